@@ -16,6 +16,12 @@ pub enum Planted {
     /// What a controller decided takes effect although another one has been elected since.
     #[cfg(feature = "planted")]
     StaleController,
+    /// A broker deletes every log that the metadata does not assign to it.
+    #[cfg(feature = "planted")]
+    DeleteUnknownLogs,
+    /// A voter with an empty disk forms a cluster without checking that none exists.
+    #[cfg(feature = "planted")]
+    FormWithoutProof,
 }
 
 impl Planted {
@@ -47,6 +53,22 @@ impl Planted {
     pub fn obeys_the_deposed(self) -> bool {
         #[cfg(feature = "planted")]
         return self == Self::StaleController;
+        #[cfg(not(feature = "planted"))]
+        match self {}
+    }
+
+    /// Whether a broker deletes logs without a committed deletion or reassignment.
+    pub fn deletes_unknown_logs(self) -> bool {
+        #[cfg(feature = "planted")]
+        return self == Self::DeleteUnknownLogs;
+        #[cfg(not(feature = "planted"))]
+        match self {}
+    }
+
+    /// Whether a voter skips the probe of the other voters at start-up.
+    pub fn forms_without_proof(self) -> bool {
+        #[cfg(feature = "planted")]
+        return self == Self::FormWithoutProof;
         #[cfg(not(feature = "planted"))]
         match self {}
     }
