@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Three nodes of goatQ and of Kafka, workload by workload, in turn: what compare.sh is for one node.
 #
-#   KAFKA=kafka-up.sh perf/scenarios/cluster.sh --rounds 5
+#   KAFKA=integration/kafka/kafka.sh perf/scenarios/cluster.sh --rounds 5
 #
 # Everything behind the name goes to `goatq-perf compare`; without --workload these are the cluster-goals. Env:
 #   PERF, BROKER  the programs                      (target/release/goatq-perf, target/release/goatq)

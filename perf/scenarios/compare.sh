@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # goatQ and another broker of the Kafka protocol, workload by workload, in turn: one report. Both are started and stopped here.
 #
-#   KAFKA_UP='PORT={port} DATA={dir} kafka-up.sh' perf/scenarios/compare.sh --workload goals --rounds 5
+#   KAFKA_UP='PORT={port} DATA={dir} integration/kafka/kafka.sh' perf/scenarios/compare.sh --workload goals --rounds 5
 #
 # Everything behind the name goes to `goatq-perf compare` (its --help lists the options; --list the workloads). Env:
 #   PERF      the program                               (target/release/goatq-perf)

@@ -3,13 +3,15 @@
 # and how long one takes to be emptied.
 #
 #   perf/scenarios/members.sh
-#   SYSTEM=kafka KAFKA=kafka-up.sh KAFKA_TOOL=kafka-tool.sh perf/scenarios/members.sh
+#   SYSTEM=kafka KAFKA=integration/kafka/kafka.sh perf/scenarios/members.sh
 #
 # Env: TOPICS       made one after the other (200)        MIB  that a node misses, and that one is emptied of (1024)
-#      KAFKA_TOOL   script that runs a tool of Kafka by its class: brokers of Kafka are emptied with kafka-reassign-partitions
+#      KAFKA_TOOL   script that runs a Kafka tool by its class (integration/kafka/kafka.sh tool)
 #      and that of nodes.sh
 set -euo pipefail
 TOPICS=${TOPICS:-200} MIB=${MIB:-1024}
+kafka_tool=("$(dirname "$0")/../../integration/kafka/kafka.sh" tool)
+[ -z "${KAFKA_TOOL:-}" ] || kafka_tool=("$KAFKA_TOOL")
 . "$(dirname "$0")/nodes.sh"
 sound='0 without leader, 0 under-replicated'
 
@@ -30,7 +32,7 @@ drain() {
     replicas=$((partition % 2 + 1)),$((2 - partition % 2))
     printf '{"topic":"emptied","partition":%d,"replicas":[%s]}\n' "$partition" "$replicas"
   done | paste -sd, | sed 's/.*/{"version":1,"partitions":[&]}/' >"$plan"
-  "${KAFKA_TOOL:?a script that runs tools of Kafka}" org.apache.kafka.tools.reassign.ReassignPartitionsCommand \
+  "${kafka_tool[@]}" org.apache.kafka.tools.reassign.ReassignPartitionsCommand \
     --bootstrap-server "$bootstrap" --execute --reassignment-json-file "$plan" >/dev/null
   until status | awk '$1 == 3 { exit $6 }'; do sleep 0.1; done
 }

@@ -5,7 +5,7 @@
 #   PARTITIONS=30000 REPLICAS=3 perf/scenarios/scale.sh
 #
 # Env: PARTITIONS   in topics of at most 10,000           REPLICAS of each (1)
-#      and that of nodes.sh: SYSTEM=kafka KAFKA=kafka-up.sh does the same with Kafka
+#      and that of nodes.sh: SYSTEM=kafka KAFKA=integration/kafka/kafka.sh does the same with Kafka
 #
 # Needs a limit of open files of about 4 x PARTITIONS x REPLICAS / 3 for each node, which it sets if it may.
 set -euo pipefail
