@@ -17,6 +17,7 @@ const TOP_LEVEL: &[&str] = &[
     "README.md",
     "broker",
     "controller",
+    "docs",
     "helm",
     "integration",
     "perf",
@@ -35,6 +36,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("controller", &["goatq-protocol", "goatq-storage"]),
     ("broker", &["goatq-protocol", "goatq-storage", "goatq-controller"]),
     ("integration", &["goatq-protocol", "goatq-storage", "goatq-controller", "goatq-broker"]),
+    ("integration/differential", &["goatq-protocol"]),
     ("perf", &["goatq-protocol"]),
 ];
 

@@ -1,0 +1,5 @@
+//! Produce, Fetch, ListOffsets, DeleteRecords and OffsetForLeaderEpoch.
+
+use super::Scenario;
+
+pub(super) const SCENARIOS: &[Scenario] = &[];

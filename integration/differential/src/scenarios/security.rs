@@ -1,0 +1,5 @@
+//! ACLs, quotas, SCRAM credentials and SASL.
+
+use super::Scenario;
+
+pub(super) const SCENARIOS: &[Scenario] = &[];

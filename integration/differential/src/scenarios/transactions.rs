@@ -1,0 +1,5 @@
+//! Transactions and idempotent producers.
+
+use super::Scenario;
+
+pub(super) const SCENARIOS: &[Scenario] = &[];
