@@ -2,6 +2,9 @@
 //!
 //! Without a subcommand it serves, with defaults that need no file: `127.0.0.1:9092`, data in `./goatq-data`.
 
+#[macro_use]
+mod output;
+
 mod cluster;
 mod config;
 mod dump;
@@ -105,7 +108,7 @@ pub fn main() -> ExitCode {
             Ok(ExitCode::SUCCESS)
         }
     };
-    result.unwrap_or_else(|error| {
+    result.and_then(|status| output::check().map(|()| status)).unwrap_or_else(|error| {
         eprintln!("goatq: {}", told(&error));
         ExitCode::FAILURE
     })

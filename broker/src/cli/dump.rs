@@ -26,11 +26,11 @@ pub(super) fn run(files: &[PathBuf], records: bool) -> anyhow::Result<ExitCode> 
         match dump(&disk, path, records, &mut out).with_context(about) {
             Ok(file_is_sound) => sound &= file_is_sound,
             // Who pipes into `head` has seen enough.
-            Err(error) if is_closed_pipe(&error) => return Ok(ExitCode::SUCCESS),
+            Err(error) if is_closed_pipe(&error) => break,
             Err(error) => return Err(error),
         }
     }
-    out.flush()?;
+    out.flush().or_else(|error| if error.kind() == io::ErrorKind::BrokenPipe { Ok(()) } else { Err(error) })?;
     Ok(if sound { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
