@@ -151,7 +151,7 @@ pub struct NetworkConfig {
     pub max_connection_creation_rate: u32,
     /// `connections.max.idle.ms`: a connection without a request for this long is closed.
     pub idle_timeout: Duration,
-    /// `request.frame.timeout.ms`: time from the first byte of a frame to its last.
+    /// `request.frame.timeout.ms`: how long an incomplete request may stall.
     pub frame_timeout: Duration,
     /// `response.send.timeout.ms`: a client that does not read its replies for this long is cut off.
     pub send_timeout: Duration,

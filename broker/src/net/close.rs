@@ -18,16 +18,16 @@ pub enum CloseReason {
     #[error("{0}: a listener with TLS needs clients with security.protocol=SSL or SASL_SSL that trust its certificate")]
     Tls(String),
     /// The peer wanted something before it had proved who it is.
-    #[error("{0} before the client has proved who it is: this listener needs clients with security.protocol=SASL_...")]
+    #[error("{0} before SASL authentication completed: this listener needs clients with security.protocol=SASL_...")]
     NotProved(ApiKey),
     /// The peer took too long to prove who it is.
-    #[error("nobody has proved who it is within {0:?}")]
+    #[error("SASL authentication did not complete within {0:?}")]
     SlowLogin(Duration),
     /// What was announced is no frame.
     #[error(transparent)]
     Frame(#[from] FrameError),
     /// A frame did not arrive in time.
-    #[error("a frame was not complete {0:?} after its first byte")]
+    #[error("an incomplete request stalled for {0:?}: see request.frame.timeout.ms")]
     SlowFrame(Duration),
     /// `connections.max.idle.ms` passed without a request.
     #[error("idle")]

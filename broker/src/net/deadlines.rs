@@ -6,14 +6,18 @@ use std::time::Duration;
 
 use super::close::CloseReason;
 
+/// Bytes of an incomplete frame that count as progress and restart its timeout. `connections.max.idle.ms`, counted from
+/// the first byte, bounds the whole frame.
+const FRAME_PROGRESS_BYTES: usize = 1024;
+
 /// The limits in time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeadlineConfig {
     /// `connections.max.idle.ms`: without a request in this time the connection ends.
     pub idle: Duration,
-    /// From the first byte of a frame to its last, for a frame that takes no time to send.
+    /// How long an incomplete frame may take to grow by 1 KiB.
     pub frame: Duration,
-    /// Bytes a second that extend the frame's deadline, so that large frames may take longer, silence may not.
+    /// Each time this many bytes of a frame have arrived, it may stall for one second more.
     pub frame_min_rate: u32,
     /// How long replies may wait for a peer that reads nothing.
     pub stalled: Duration,
@@ -25,7 +29,7 @@ impl Default for DeadlineConfig {
     fn default() -> Self {
         Self {
             idle: Duration::from_secs(600),
-            frame: Duration::from_secs(10),
+            frame: Duration::from_secs(30),
             frame_min_rate: 64 * 1024,
             stalled: Duration::from_secs(60),
             login: Duration::from_secs(10),
@@ -57,8 +61,16 @@ pub struct Deadlines {
     begun: Duration,
     active: (u64, Duration),
     stalled: Option<(u64, Duration)>,
-    /// Number of the frame in progress and when it was first seen.
-    frame: Option<(u64, Duration)>,
+    frame: Option<FrameProgress>,
+}
+
+/// The last time that the incomplete frame made progress.
+#[derive(Debug, Clone, Copy)]
+struct FrameProgress {
+    /// Requests before the frame, which identifies it.
+    requests: u64,
+    bytes: usize,
+    since: Duration,
 }
 
 impl Deadlines {
@@ -77,15 +89,20 @@ impl Deadlines {
             Some((written, since)) if written == seen.written => Some((written, since)),
             _ => Some((seen.written, now)),
         };
-        self.frame = match self.frame {
+        let progress = FrameProgress { requests: seen.requests, bytes: seen.frame, since: now };
+        self.frame = match self.frame.filter(|last| last.requests == seen.requests) {
             _ if seen.frame == 0 => None,
-            Some((requests, since)) if requests == seen.requests => Some((requests, since)),
-            _ => Some((seen.requests, now)),
+            Some(last) if seen.frame.saturating_sub(last.bytes) < FRAME_PROGRESS_BYTES => Some(last),
+            Some(_) => Some(progress),
+            None => {
+                self.active.1 = now;
+                Some(progress)
+            }
         };
         if self.stalled.is_some_and(|(_, since)| now.saturating_sub(since) >= self.config.stalled) {
             return Some(CloseReason::StalledReader(self.config.stalled));
         }
-        if let Some((_, since)) = self.frame {
+        if let Some(FrameProgress { since, .. }) = self.frame {
             let earned = Duration::from_secs_f64(seen.frame as f64 / f64::from(self.config.frame_min_rate.max(1)));
             if now.saturating_sub(since) >= self.config.frame.saturating_add(earned) {
                 return Some(CloseReason::SlowFrame(now.saturating_sub(since)));
@@ -110,7 +127,7 @@ mod tests {
     }
 
     fn deadlines() -> Deadlines {
-        Deadlines::new(DeadlineConfig::default(), Duration::ZERO)
+        Deadlines::new(DeadlineConfig { frame: at(10), ..DeadlineConfig::default() }, Duration::ZERO)
     }
 
     #[test]
@@ -169,5 +186,26 @@ mod tests {
         assert_eq!(deadlines.on_tick(unread(11), at(60)), None);
         assert_eq!(deadlines.on_tick(unread(11), at(119)), None);
         assert!(matches!(deadlines.on_tick(unread(11), at(120)), Some(CloseReason::StalledReader(_))));
+    }
+
+    /// Sends a frame from second `start` on. Returns when and why the connection is closed.
+    fn upload(start: u64, received: impl Fn(usize) -> usize) -> Option<(usize, CloseReason)> {
+        let mut deadlines = deadlines();
+        (0..1000).find_map(|second| {
+            let seen = Observation { frame: 4 + received(second), ..QUIET };
+            Some((second, deadlines.on_tick(seen, at(start + second as u64))?))
+        })
+    }
+
+    #[test]
+    fn a_slow_uplink_has_the_whole_idle_timeout_for_one_frame() {
+        for (start, bytes_per_second) in [(0, 16_000), (0, 200), (595, 16_000)] {
+            assert_eq!(upload(start, |second| second * bytes_per_second), Some((600, CloseReason::Idle)));
+        }
+    }
+
+    #[test]
+    fn an_upload_that_stalls_is_closed() {
+        assert_eq!(upload(0, |second| second.min(20) * 2_000), Some((31, CloseReason::SlowFrame(at(11)))));
     }
 }

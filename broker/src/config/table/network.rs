@@ -41,8 +41,9 @@ keys! { pub(super) KEYS:
         "Memory that all requests in flight may take together, bytes; at least socket.request.max.bytes. -1 means a \
          quarter of the memory of the machine or its container.";
     "queued.max.requests" Int Some("500"), High ReadOnly AtLeast(1), Inert OWN_THREADS;
-    "request.frame.timeout.ms" Long Some("10000"), Medium ReadOnly AtLeast(1), Honoured
-        "Time from the first byte of a request to its last; a slower connection is closed.";
+    "request.frame.timeout.ms" Long Some("30000"), Medium ReadOnly AtLeast(1), Honoured
+        "The broker closes a connection whose incomplete request grows by less than 1 KiB in this time, plus one \
+         second for each 64 KiB already received.";
     "request.timeout.ms" Int Some("30000"), High ReadOnly Any, Honoured
         "How long the broker waits for the controller to act on a request that brings no timeout of its own.";
     "response.send.timeout.ms" Long Some("60000"), Medium ReadOnly AtLeast(1), Honoured
