@@ -7,7 +7,7 @@ mod stand_in;
 mod tls;
 
 use std::io::{self, IoSlice};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::time::Duration;
@@ -153,30 +153,49 @@ fn do_not_pace(socket: &Socket) {
     let _ = socket.set_tcp_congestion(UNPACED);
 }
 
+/// Binds a TCP listener. As in Java, `0.0.0.0` and `::` both accept IPv4 and IPv6 clients where the system can.
+/// Returns the listener and `address` with the bound port.
+pub(crate) fn listen(
+    mut address: SocketAddr,
+    config: &SocketConfig,
+) -> io::Result<(tokio::net::TcpListener, SocketAddr)> {
+    let listener = if address.ip() == Ipv4Addr::UNSPECIFIED {
+        bind_socket((Ipv6Addr::UNSPECIFIED, address.port()).into(), config).or_else(|error| {
+            bind_socket(address, config).inspect(|_| tracing::info!(%address, %error, "listening on IPv4 only"))
+        })?
+    } else {
+        bind_socket(address, config)?
+    };
+    address.set_port(listener.local_addr()?.port());
+    Ok((listener, address))
+}
+
+fn bind_socket(address: SocketAddr, config: &SocketConfig) -> io::Result<tokio::net::TcpListener> {
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
+    socket.set_reuse_address(true)?;
+    socket.set_nonblocking(true)?;
+    if address.is_ipv6() && address.ip().is_unspecified() {
+        socket.set_only_v6(false)?;
+    }
+    // Accepted sockets inherit them; after the handshake it would be too late for the size of the window.
+    if let Some(bytes) = config.send_buffer {
+        socket.set_send_buffer_size(bytes)?;
+    }
+    if let Some(bytes) = config.receive_buffer {
+        socket.set_recv_buffer_size(bytes)?;
+    }
+    if address.ip().is_loopback() {
+        // For all who come: a socket that was paced once never gets quite rid of it.
+        do_not_pace(&socket);
+    }
+    socket.bind(&address.into())?;
+    socket.listen(i32::try_from(config.backlog).unwrap_or(i32::MAX))?;
+    tokio::net::TcpListener::from_std(socket.into())
+}
+
 impl Listener {
     fn of_system(address: SocketAddr, config: &SocketConfig) -> io::Result<Self> {
-        let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-        socket.set_reuse_address(true)?;
-        socket.set_nonblocking(true)?;
-        if address.is_ipv6() && address.ip().is_unspecified() {
-            // As Java: the wildcard serves both families where the kernel can.
-            let _ = socket.set_only_v6(false);
-        }
-        // Accepted sockets inherit them; after the handshake it would be too late for the size of the window.
-        if let Some(bytes) = config.send_buffer {
-            socket.set_send_buffer_size(bytes)?;
-        }
-        if let Some(bytes) = config.receive_buffer {
-            socket.set_recv_buffer_size(bytes)?;
-        }
-        if address.ip().is_loopback() {
-            // For all who come: a socket that was paced once never gets quite rid of it.
-            do_not_pace(&socket);
-        }
-        socket.bind(&address.into())?;
-        socket.listen(i32::try_from(config.backlog).unwrap_or(i32::MAX))?;
-        let inner = tokio::net::TcpListener::from_std(socket.into())?;
-        let address = inner.local_addr()?;
+        let (inner, address) = listen(address, config)?;
         Ok(Self { inner: Listening::Socket(inner), address, tls: None })
     }
 
@@ -198,7 +217,9 @@ impl Listener {
     pub async fn accept(&self) -> io::Result<Incoming> {
         match &self.inner {
             Listening::Socket(listener) => {
-                let (stream, peer) = listener.accept().await?;
+                let (stream, mut peer) = listener.accept().await?;
+                // A dual-stack socket reports IPv4 clients as ::ffff:a.b.c.d, which per-address limits would not match.
+                peer.set_ip(peer.ip().to_canonical());
                 let stream = stream.into_std()?;
                 let inner = match &self.tls {
                     Some(config) => Detached::Tls(stream, Session::new(Arc::clone(config))?),
@@ -415,5 +436,21 @@ mod tests {
         assert_eq!(socket.send_buffer_size().unwrap(), 100_000);
         assert_eq!(socket.recv_buffer_size().unwrap(), 80_000);
         drop(client);
+    }
+
+    #[tokio::test]
+    async fn wildcard_listeners_accept_both_families_and_report_plain_addresses() {
+        for wildcard in ["0.0.0.0:0", "[::]:0"] {
+            let wildcard: SocketAddr = wildcard.parse().unwrap();
+            let listener = Transport::System.bind(wildcard, &SocketConfig::default()).unwrap();
+            assert_eq!(listener.address().ip(), wildcard.ip());
+            for host in ["127.0.0.1", "::1"] {
+                let client = tokio::net::TcpStream::connect((host, listener.address().port())).await;
+                let client = client.expect("this test needs IPv4 and IPv6 on loopback");
+                assert_eq!(listener.accept().await.unwrap().peer, client.local_addr().unwrap());
+            }
+            let second = Transport::System.bind(listener.address(), &SocketConfig::default());
+            assert_eq!(second.err().map(|error| error.kind()), Some(io::ErrorKind::AddrInUse));
+        }
     }
 }
