@@ -29,6 +29,7 @@ use tokio_util::sync::CancellationToken;
 use crate::clock::Clock;
 use crate::health::{Health, Phase};
 use crate::metrics::Metrics;
+use crate::net::transport::{SocketConfig, listen};
 use crate::threads::offload::Offload;
 use connection::BoundedListener;
 
@@ -71,6 +72,10 @@ impl HttpServer {
     /// # Errors
     /// The address is not known or in use.
     pub async fn bind(address: &str) -> io::Result<Self> {
+        if let Ok(address) = address.parse() {
+            let (listener, address) = listen(address, &SocketConfig::default())?;
+            return Ok(Self { listener, address });
+        }
         let listener = TcpListener::bind(address).await?;
         let address = listener.local_addr()?;
         Ok(Self { listener, address })
@@ -109,6 +114,7 @@ fn router(state: HttpState) -> Router {
 
 async fn metrics(State(state): State<HttpState>) -> Response {
     let turn = state.scrape.acquire().await;
+    state.metrics.remote_watermarks.refresh().await;
     let (metrics, clock) = (state.metrics.clone(), state.clock.clone());
     let text = state.offload.run(move || metrics.encode(clock.monotonic())).await;
     drop(turn);

@@ -24,6 +24,7 @@ use prometheus_client::collector::Collector;
 use prometheus_client::registry::Registry;
 
 use coordinator::GroupMetrics;
+use lag::remote::RemoteWatermarks;
 use network::NetworkMetrics;
 use replication::ReplicationCounts;
 use requests::RequestMetrics;
@@ -46,6 +47,8 @@ pub struct Metrics {
     pub groups: Arc<GroupMetrics>,
     /// Share groups.
     pub shares: Arc<ShareMetrics>,
+    /// High watermarks of partitions that other brokers lead, for consumer lag.
+    pub(crate) remote_watermarks: RemoteWatermarks,
 }
 
 impl Metrics {
@@ -59,6 +62,7 @@ impl Metrics {
             replication: Arc::default(),
             groups: Arc::default(),
             shares: Arc::default(),
+            remote_watermarks: RemoteWatermarks::default(),
         };
         metrics.collect_from(metrics.requests.clone());
         metrics.collect_from(metrics.topics.clone());

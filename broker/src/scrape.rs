@@ -1,6 +1,7 @@
 //! What a node holds, read when it is scraped: partitions and their logs, groups and their lag, brokers, directories.
 
 mod groups;
+pub(crate) mod leaders;
 mod storage;
 mod waiting;
 
@@ -12,7 +13,7 @@ use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 
-use crate::metrics::encode::Metric;
+use crate::metrics::encode::{Metric, shorten_label};
 use crate::metrics::lag::history::LagHistory;
 use crate::metrics::lag::{GroupSnapshot, GroupSource};
 use crate::node::Node;
@@ -255,7 +256,8 @@ fn is_under_replicated(image: &MetadataImage, partition: &Partition) -> bool {
 impl Collector for StateCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let Some(node) = self.node.upgrade() else { return Ok(()) };
-        let groups = node.groups.groups(groups::MAX_GROUPS);
+        let mut groups = node.groups.groups(groups::MAX_GROUPS);
+        groups.iter_mut().for_each(|group| shorten_label(&mut group.group));
         let view = View { image: node.image(), partitions: node.partitions.all(), groups, node };
         view.replica_gauges(&mut encoder)?;
         view.controller_gauges(&mut encoder)?;

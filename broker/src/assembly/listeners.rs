@@ -19,6 +19,7 @@ use crate::http::{HttpServer, HttpState};
 use crate::metrics::idle::IdleCollector;
 use crate::net::server::{BoundListeners, Entrance, Server};
 use crate::node::Node;
+use crate::scrape::leaders::LeaderWatermarks;
 use crate::threads::workers::Workers;
 
 /// The HTTP server comes first, so that probes see how far the start is.
@@ -103,6 +104,7 @@ pub(super) fn serve(
 ) -> Servers {
     let config = node.config.current();
     node.metrics.collect_from(IdleCollector::new(workers.busy(), starting.clock.clone()));
+    node.metrics.remote_watermarks.set_source(LeaderWatermarks(Arc::downgrade(node)));
     let clients = match peers.clients {
         Some(server) => {
             peers.doors.send_replace(Some(Arc::new(Dispatcher::new(node.clone()))));

@@ -2,12 +2,26 @@
 
 use std::fmt;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::exemplar::Exemplar;
 
 /// Labels of one sample: names are ours, values may be anything (the encoder escapes them).
 pub(crate) type Labels<'a> = &'a [(&'a str, &'a str)];
+
+/// Longest label value that a client can cause. Topic names are shorter.
+const MAX_LABEL_BYTES: usize = 255;
+
+/// Shortens a client-chosen name to [`MAX_LABEL_BYTES`]. A shortened name ends in `~` and 32 hex digits of its SHA-256, so
+/// names with a common prefix keep separate series.
+pub(crate) fn shorten_label(name: &mut String) {
+    if name.len() > MAX_LABEL_BYTES {
+        let hash = digest(&SHA256, name.as_bytes());
+        let suffix = format!("~{:032x}", hash.as_ref().first_chunk().copied().map_or(0, u128::from_be_bytes));
+        *name = format!("{}{suffix}", &name[..name.floor_char_boundary(MAX_LABEL_BYTES - suffix.len())]);
+    }
+}
 
 /// One metric family whose samples are written one after the other.
 pub(crate) struct Metric<'a> {

@@ -1,9 +1,11 @@
 //! Groups, what they committed and how far they are behind, under the names of kafka_exporter, kafka-lag-exporter and
 //! Redpanda.
+//!
+//! The group's coordinator reports its lag, wherever the partitions are. If a high watermark is unknown, the coordinator
+//! omits every sum and maximum that would include it.
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
 use std::time::Duration;
 
 use prometheus_client::encoding::DescriptorEncoder;
@@ -12,11 +14,10 @@ use super::{View, count, gauges};
 use crate::metrics::encode::Metric;
 use crate::metrics::lag::GroupSnapshot;
 use crate::metrics::lag::history::{LagHistory, PartitionKey};
-use crate::partition::Partition;
 
 /// Groups that are looked at.
 pub(super) const MAX_GROUPS: usize = 5_000;
-/// Committed offsets that get series of their own, over all groups.
+/// Committed offsets that get series of their own, over all groups. The same limit applies to sums by topic.
 const MAX_OFFSETS: usize = 50_000;
 
 /// The high watermarks of this and earlier scrapes, and when this one is.
@@ -32,7 +33,7 @@ struct Behind {
     seconds: Option<f64>,
 }
 
-/// One committed offset and how far it is behind; None for partitions that are elsewhere.
+/// One committed offset and how far it is behind; `None` if that is unknown.
 struct Lag<'a> {
     group: &'a str,
     topic: &'a str,
@@ -43,11 +44,14 @@ struct Lag<'a> {
 
 /// Lag of a group over all of its partitions.
 #[derive(Default)]
-struct GroupLag {
+struct GroupLag<'a> {
     sum: i64,
     max: i64,
     max_seconds: Option<f64>,
-    by_topic: BTreeMap<String, i64>,
+    /// Partitions whose high watermark is unknown.
+    unknown: usize,
+    /// `None` for a topic with such a partition.
+    by_topic: BTreeMap<&'a str, Option<i64>>,
 }
 
 impl View {
@@ -81,9 +85,12 @@ impl View {
 
     /// Notes the high watermarks that lag is counted from, of no more partitions than get series.
     fn note(&self, history: &mut LagHistory, now: Duration) {
-        let offsets = self.groups.iter().flat_map(|group| &group.offsets).take(MAX_OFFSETS);
-        let partitions: BTreeMap<_, _> =
-            offsets.filter_map(|(topic, index, _)| self.node.partitions.get(topic, *index)).map(watermark).collect();
+        let mut partitions = BTreeMap::new();
+        for (topic, index, _) in self.groups.iter().flat_map(|group| &group.offsets) {
+            if partitions.len() < MAX_OFFSETS {
+                partitions.extend(self.high_watermark(topic, *index));
+            }
+        }
         history.note(now, partitions);
     }
 
@@ -113,19 +120,31 @@ impl View {
             let Some(seconds) = lag.behind.as_ref().and_then(|behind| behind.seconds) else { continue };
             metric.value(&[("group", lag.group), ("topic", lag.topic), ("partition", &lag.partition)], seconds)?;
         }
-        let sums: Vec<_> = groups.iter().map(|group| (group.group.as_str(), self.sums(group, watermarks))).collect();
+        self.sum_gauges(encoder, watermarks)
+    }
+
+    fn sum_gauges(&self, encoder: &mut DescriptorEncoder<'_>, watermarks: &Watermarks<'_>) -> fmt::Result {
+        let mut sums: Vec<_> =
+            self.groups.iter().map(|group| (group.group.as_str(), self.sums(group, watermarks))).collect();
+        let name = "goatq_consumergroup_lag_unknown_partitions";
+        let mut metric = Metric::gauge(encoder, name, "Partitions of the group whose high watermark is unavailable.")?;
+        for (group, sums) in &sums {
+            metric.whole(&[("consumergroup", group)], count(sums.unknown))?;
+        }
+        let help = "Lag over all partitions of a topic.";
+        let mut metric = Metric::gauge(encoder, "kafka_consumergroup_lag_sum", help)?;
+        let by_topic = sums.iter().flat_map(|(group, sums)| {
+            sums.by_topic.iter().filter_map(move |(topic, sum)| Some((*group, *topic, (*sum)?)))
+        });
+        for (group, topic, sum) in by_topic.take(MAX_OFFSETS) {
+            metric.whole(&[("consumergroup", group), ("topic", topic)], sum)?;
+        }
+        sums.retain(|(_, sums)| sums.unknown == 0);
         let name = "kafka_consumergroup_group_max_lag_seconds";
         let mut metric = Metric::gauge(encoder, name, "The longest of these times over the group.")?;
         for (group, sums) in &sums {
             let Some(seconds) = sums.max_seconds else { continue };
             metric.value(&[("group", group)], seconds)?;
-        }
-        let help = "Lag over all partitions of a topic.";
-        let mut metric = Metric::gauge(encoder, "kafka_consumergroup_lag_sum", help)?;
-        for (group, sums) in &sums {
-            for (topic, sum) in &sums.by_topic {
-                metric.whole(&[("consumergroup", group), ("topic", topic)], *sum)?;
-            }
         }
         for (name, label, of_max) in [
             ("kafka_consumergroup_group_max_lag", "group", true),
@@ -146,7 +165,7 @@ impl View {
         let mut lags = Vec::new();
         for group in groups {
             if lags.len() + group.offsets.len() > MAX_OFFSETS {
-                break;
+                continue;
             }
             lags.extend(group.offsets.iter().map(|(topic, index, offset)| Lag {
                 group: &group.group,
@@ -159,29 +178,40 @@ impl View {
         lags
     }
 
-    fn sums(&self, group: &GroupSnapshot, watermarks: &Watermarks<'_>) -> GroupLag {
+    fn sums<'a>(&self, group: &'a GroupSnapshot, watermarks: &Watermarks<'_>) -> GroupLag<'a> {
         let mut sums = GroupLag::default();
         for (topic, index, offset) in &group.offsets {
-            let behind = self.behind(topic, *index, *offset, watermarks);
-            let lag = behind.as_ref().map_or(0, |behind| behind.records);
-            sums.sum = sums.sum.saturating_add(lag);
-            sums.max = sums.max.max(lag);
-            let seconds = behind.and_then(|behind| behind.seconds);
+            let exists = self.image.topics.by_name(topic).is_some_and(|topic| topic.partition(*index).is_some());
+            if !exists || *offset < 0 {
+                continue;
+            }
+            let of_topic = sums.by_topic.entry(topic.as_str()).or_insert(Some(0));
+            let Some(Behind { records, seconds }) = self.behind(topic, *index, *offset, watermarks) else {
+                *of_topic = None;
+                sums.unknown += 1;
+                continue;
+            };
+            *of_topic = of_topic.map(|sum| sum.saturating_add(records));
+            sums.sum = sums.sum.saturating_add(records);
+            sums.max = sums.max.max(records);
             sums.max_seconds = sums.max_seconds.into_iter().chain(seconds).reduce(f64::max);
-            let of_topic = sums.by_topic.entry(topic.clone()).or_default();
-            *of_topic = of_topic.saturating_add(lag);
         }
         sums
     }
 
-    /// How far a committed offset is behind; None for partitions that are elsewhere.
+    /// How far a committed offset is behind. `None` if the high watermark is unknown, or for a negative offset, which
+    /// means that the group has no position.
     fn behind(&self, topic: &str, index: i32, committed: i64, watermarks: &Watermarks<'_>) -> Option<Behind> {
-        let (key, high_watermark) = watermark(self.node.partitions.get(topic, index)?);
+        let (key, high_watermark) = self.high_watermark(topic, index).filter(|_| committed >= 0)?;
         let records = high_watermark.saturating_sub(committed).max(0);
         Some(Behind { records, seconds: watermarks.history.seconds_behind(key, committed, watermarks.now) })
     }
-}
 
-fn watermark(partition: Arc<Partition>) -> (PartitionKey, i64) {
-    ((partition.topic_id(), partition.index()), partition.high_watermark())
+    /// The leader's high watermark or, if the leader did not report it, that of an in-sync replica on this node.
+    fn high_watermark(&self, topic: &str, index: i32) -> Option<(PartitionKey, i64)> {
+        let topic = self.image.topics.by_name(topic)?;
+        let (key, in_sync) = ((topic.id, index), topic.partition(index)?.isr.contains(&self.node.id));
+        let local = || Some(self.node.partitions.get_by_id(topic.id, index).filter(|_| in_sync)?.high_watermark());
+        Some((key, self.node.metrics.remote_watermarks.get(key).or_else(local)?))
+    }
 }

@@ -1,0 +1,48 @@
+//! High watermarks of partitions that other brokers lead.
+//!
+//! Collectors are synchronous, so the HTTP handler refreshes these before it encodes the metrics.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::sync::OnceLock;
+
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+
+use super::history::PartitionKey;
+
+/// High watermarks by partition.
+pub(crate) type HighWatermarks = BTreeMap<PartitionKey, i64>;
+
+/// Requests high watermarks from partition leaders.
+pub(crate) trait WatermarkSource: Debug + Send + Sync + 'static {
+    /// Returns the high watermarks that leaders report within a timeout.
+    fn fetch(&self) -> BoxFuture<'_, HighWatermarks>;
+}
+
+/// The result of the latest refresh.
+#[derive(Debug, Default)]
+pub(crate) struct RemoteWatermarks {
+    source: OnceLock<Box<dyn WatermarkSource>>,
+    latest: Mutex<HighWatermarks>,
+}
+
+impl RemoteWatermarks {
+    /// Sets the source once the node has started. Later calls have no effect.
+    pub(crate) fn set_source(&self, source: impl WatermarkSource) {
+        self.source.get_or_init(|| Box::new(source));
+    }
+
+    /// Replaces all values, so a partition whose leader does not respond becomes unknown instead of stale.
+    pub(crate) async fn refresh(&self) {
+        if let Some(source) = self.source.get() {
+            let fetched = source.fetch().await;
+            *self.latest.lock() = fetched;
+        }
+    }
+
+    /// Returns the high watermark of a partition, if its leader reported one.
+    pub(crate) fn get(&self, partition: PartitionKey) -> Option<i64> {
+        self.latest.lock().get(&partition).copied()
+    }
+}

@@ -1,0 +1,159 @@
+//! What operators read: consumer lag and labels in `/metrics`, and commands whose output cannot be written.
+
+#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real processes waits in real time")]
+
+use std::collections::BTreeSet;
+use std::process::Command;
+
+use goatq_integration::client::{self, PATIENCE};
+use goatq_integration::cluster::{CLUSTER_ID, Cluster, ask, brokers_serve, create_topic, partition, until};
+use goatq_integration::node::{Node, binary, free_port};
+use goatq_integration::peer::Peer;
+use goatq_protocol::message::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use goatq_protocol::message::{FindCoordinatorRequest, MetadataRequest, OffsetCommitRequest};
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use rustix::process::{Pid, Signal, kill_process};
+
+fn produce(node: &Node, topic: &str, partition: i32, records: usize) {
+    let producer: BaseProducer = client::config(node).set("enable.idempotence", "true").create().unwrap();
+    for _ in 0..records {
+        producer.send(BaseRecord::<str, str>::to(topic).partition(partition).payload("value")).unwrap();
+    }
+    producer.flush(PATIENCE).unwrap();
+}
+
+/// Commits one offset for each partition, from partition 0 on.
+fn commit(coordinator: &Node, group: &str, topic: &str, offsets: &[i64]) {
+    let partitions = (0..).zip(offsets).map(|(partition_index, offset)| OffsetCommitRequestPartition {
+        partition_index,
+        committed_offset: *offset,
+        ..Default::default()
+    });
+    let topics =
+        vec![OffsetCommitRequestTopic { name: topic.into(), partitions: partitions.collect(), ..Default::default() }];
+    let request = OffsetCommitRequest { group_id: group.into(), topics, ..Default::default() };
+    until("the offsets are committed", || {
+        ask(coordinator, &FindCoordinatorRequest { coordinator_keys: vec![group.into()], ..Default::default() }, 4)?;
+        let response = ask(coordinator, &request, 8)?;
+        Ok(response.topics[0].partitions.iter().all(|partition| partition.error_code == 0).then_some(()))
+    })
+    .unwrap();
+}
+
+/// Scrapes until the metrics contain all of `lines`.
+fn metrics_with(node: &Node, lines: &[&str]) -> String {
+    until(&lines.join(", "), || {
+        Ok(Some(node.get("/metrics")?).filter(|text| lines.iter().all(|line| text.lines().any(|found| found == *line))))
+    })
+    .unwrap()
+}
+
+#[test]
+fn lag_includes_remote_partitions_and_is_omitted_when_unknown() {
+    let cluster =
+        Cluster::start_with(1, &["offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1"]).unwrap();
+    let coordinator = &cluster.nodes[0];
+    brokers_serve(coordinator, 1).unwrap();
+    create_topic(coordinator, "local", 2, 1).unwrap();
+    produce(coordinator, "local", 0, 5);
+    commit(coordinator, "g", "local", &[0, -1]);
+    let mut other = cluster.start_broker(2, CLUSTER_ID).unwrap();
+    brokers_serve(coordinator, 2).unwrap();
+    create_topic(coordinator, "spread", 2, 1).unwrap();
+    for index in 0..2 {
+        let is_remote = partition(coordinator, "spread", index).unwrap().unwrap().leader_id == 2;
+        produce(coordinator, "spread", index, if is_remote { 110 } else { 30 });
+    }
+    commit(coordinator, "g", "spread", &[10, 10]);
+    let local = r#"kafka_consumergroup_lag_sum{consumergroup="g",topic="local"} 5"#;
+    let totals = [
+        r#"kafka_consumergroup_lag_sum{consumergroup="g",topic="spread"} 120"#,
+        r#"kafka_consumergroup_group_sum_lag{group="g"} 125"#,
+        r#"kafka_consumergroup_group_max_lag{group="g"} 100"#,
+        r#"redpanda_kafka_consumer_group_lag_sum{redpanda_group="g"} 125"#,
+    ];
+    metrics_with(coordinator, &totals);
+    other.kill().unwrap();
+    let text =
+        metrics_with(coordinator, &[local, r#"goatq_consumergroup_lag_unknown_partitions{consumergroup="g"} 1"#]);
+    for (series, _) in totals.iter().filter_map(|line| line.split_once(' ')) {
+        assert!(!text.contains(series), "{series} would be too low");
+    }
+}
+
+#[test]
+fn group_labels_are_bounded_distinct_and_escaped() {
+    let node = Node::start(&[]).unwrap();
+    create_topic(&node, "t", 1, 1).unwrap();
+    let (long, longest_kept) = (format!("x{}", "é".repeat(15_000)), "k".repeat(255));
+    for group in [&format!("{long}1"), &format!("{long}2"), &longest_kept, "a\"b\\c\nd"] {
+        commit(&node, group, "t", &[0]);
+    }
+    let text = metrics_with(&node, &[r#"kafka_consumergroup_members{consumergroup="a\"b\\c\nd"} 0"#]);
+    assert!(text.contains(&longest_kept));
+    assert_eq!(text.lines().find(|line| line.len() > 400), None);
+    let series: BTreeSet<_> = text.lines().filter(|line| line.starts_with("kafka_consumergroup_members{")).collect();
+    assert_eq!(series.len(), 4, "{series:?}");
+}
+
+fn goatq(args: &[&str]) -> Command {
+    let mut command = Command::new(binary().unwrap());
+    command.args(args).env_clear();
+    command
+}
+
+fn into_closed_pipe(args: &[&str]) -> Command {
+    let (reader, pipe) = std::io::pipe().unwrap();
+    drop(reader);
+    let mut command = goatq(args);
+    command.stdout(pipe.try_clone().unwrap()).stderr(pipe);
+    command
+}
+
+#[test]
+fn a_closed_pipe_does_not_change_the_exit_status() {
+    let node = Node::start(&[]).unwrap();
+    produce(&node, "t", 0, 1);
+    let (server, segment) = (node.bootstrap(), node.data().join("t-0/00000000000000000000.log"));
+    let commands: [&[&str]; 12] = [
+        &["version"],
+        &["--help"],
+        &["config", "list"],
+        &["config", "check"],
+        &["config", "explain", "log.dirs"],
+        &["config", "explain", "no.such.key"],
+        &["log", "dump", "--records", segment.to_str().unwrap()],
+        &["cluster", "status", "-b", &server],
+        &["cluster", "status", "--json", "-b", &server],
+        &["cluster", "unclean", "-b", &server],
+        &["cluster", "balance", "--dry-run", "-b", &server],
+        &["cluster", "drain", "1", "--dry-run", "-b", &server],
+    ];
+    for args in commands {
+        let expected = goatq(args).output().unwrap().status.code();
+        assert!(matches!(expected, Some(0 | 1)), "{args:?}: {expected:?}");
+        assert_eq!(into_closed_pipe(args).status().unwrap().code(), expected, "{args:?}");
+    }
+}
+
+#[test]
+fn a_node_serves_while_its_output_is_closed() {
+    let (data, port) = (tempfile::tempdir().unwrap(), free_port().unwrap());
+    let listeners = format!("listeners=PLAINTEXT://127.0.0.1:{port}");
+    let mut command = into_closed_pipe(&["serve", "--set", &listeners, "--set", "http.listener=127.0.0.1:0"]);
+    let mut node = command.current_dir(data.path()).spawn().unwrap();
+    let served = until("the node responds", || {
+        Peer::connect(([127, 0, 0, 1], port).into())?.ask(&MetadataRequest::default(), 12)
+    });
+    kill_process(Pid::from_child(&node), Signal::TERM).unwrap();
+    assert_eq!(node.wait().unwrap().code(), Some(0));
+    served.unwrap();
+}
+
+#[test]
+fn a_full_disk_on_standard_output_fails_the_command() {
+    let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
+    let output = goatq(&["config", "list"]).stdout(full).output().unwrap();
+    assert_eq!(output.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("cannot write to standard output"), "{output:?}");
+}
