@@ -142,6 +142,16 @@ impl RequestContext {
         i32::try_from(rest.as_millis()).unwrap_or(i32::MAX)
     }
 
+    /// Bytes that the client's quota allows it to fetch now: 0 while it is throttled, `i32::MAX` without a quota.
+    fn fetch_allowance(&self) -> i32 {
+        if !self.node.quotas.are_set() {
+            return i32::MAX;
+        }
+        let client = (self.connection.login.principal(), self.client_id.as_deref().unwrap_or_default());
+        let bytes = self.node.quotas.allowance(Flow::Consumed, client, self.node.clock.monotonic());
+        i32::try_from(bytes).unwrap_or(i32::MAX)
+    }
+
     /// The reply that carries `response`.
     fn reply<R: Response>(&self, response: &R) -> Outcome {
         self.reply_with_files(response, Vec::new(), None)
@@ -185,6 +195,10 @@ impl Dispatcher {
     }
 
     fn start(&self, connection: &Arc<ConnectionInfo>, frame: Bytes) -> Result<Started, CloseReason> {
+        if connection.login.expects_raw_token() {
+            let step = sasl_authenticate::handle_raw_token(Arc::clone(&self.node), Arc::clone(connection), frame);
+            return Ok(Started::Alone(Box::pin(step)));
+        }
         let size = frame.len() as u64;
         let (header, body) = RequestHeader::decode(frame).map_err(|error| match error {
             HeaderError::UnknownApiKey(key) => CloseReason::UnknownApi(key),

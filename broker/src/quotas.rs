@@ -1,7 +1,8 @@
 //! Client quotas (KIP-13, KIP-55, KIP-546): how many bytes a second clients may send and get.
 //!
-//! Who exceeds a quota is answered, and told how long to rest; nothing is read from the connection meanwhile (KIP-219). While no quota is set, this
-//! costs a look at a flag.
+//! When a client exceeds its quota, the broker sets `throttle_time_ms` in the response and mutes the connection for that
+//! time (KIP-219). A fetch returns at most what is left of the quota, or one batch, and no records while the client is
+//! throttled. Without any quota, a request costs one atomic load.
 
 pub(crate) mod entity;
 
@@ -13,10 +14,10 @@ use bytestring::ByteString;
 use goatq_controller::image::MetadataImage;
 use parking_lot::Mutex;
 
-use crate::replication::throttle::{Throttle, ThrottleConfig, UNLIMITED};
+use crate::replication::throttle::{Throttle, ThrottleConfig};
 use entity::{Entity, Who};
 
-/// Clients that are measured one by one. More of them share what one may have.
+/// Clients that are measured one by one. Further clients share one meter per configured quota.
 const MAX_METERS: usize = 10_000;
 /// Clients with a longer name do as well.
 const MAX_NAME: usize = 256;
@@ -52,13 +53,10 @@ struct State {
     config: ThrottleConfig,
     /// Bytes a second.
     limits: BTreeMap<(Flow, Entity), u64>,
-    meters: BTreeMap<(Flow, Payer), Throttle>,
+    meters: BTreeMap<(Flow, Entity), Throttle>,
     /// When those that were quiet were last forgotten.
     swept: Duration,
 }
-
-/// Who shares a quota: a user, a client id, a user's client id, or all that are too many.
-type Payer = (Option<ByteString>, Option<ByteString>);
 
 impl ClientQuotas {
     /// No quotas. `config` says how traffic is measured.
@@ -88,59 +86,57 @@ impl ClientQuotas {
         self.is_set.load(Ordering::Relaxed)
     }
 
-    /// A client has caused traffic: how long it has to rest for that.
-    pub(crate) fn spend(
-        &self,
-        flow: Flow,
-        (principal, client_id): (&str, &str),
-        bytes: u64,
-        now: Duration,
-    ) -> Duration {
-        let user = principal.split_once(':').map_or(principal, |(_, name)| name);
+    /// Records traffic of a client, given as principal and client id. Returns its throttle time.
+    pub(crate) fn spend(&self, flow: Flow, client: (&str, &str), bytes: u64, now: Duration) -> Duration {
         let mut state = self.state.lock();
-        let Some((payer, rate)) = state.quota_of(flow, user, client_id) else { return Duration::ZERO };
-        let meter = state.meter(flow, payer, now);
-        meter.set_rate(rate);
+        let Some(meter) = state.meter(flow, client, now) else { return Duration::ZERO };
         meter.record(bytes, now);
         meter.rest(now)
+    }
+
+    /// Bytes that a client can transfer now without being throttled; 0 while it is throttled.
+    pub(crate) fn allowance(&self, flow: Flow, client: (&str, &str), now: Duration) -> u64 {
+        self.state.lock().meter(flow, client, now).map_or(u64::MAX, |meter| meter.allowance(now))
     }
 }
 
 impl State {
-    /// The quota that counts for a client, and with whom it is shared. The closest one does: by user and client id, by user, by client id, and
-    /// each by name before the default.
-    fn quota_of(&self, flow: Flow, user: &str, client_id: &str) -> Option<(Payer, u64)> {
+    /// Finds the most specific quota that matches a client, in Kafka's order of precedence.
+    fn quota_of(&self, flow: Flow, user: &str, client_id: &str) -> Option<(Entity, u64)> {
         let (user, client_id) = (ByteString::from(user), ByteString::from(client_id));
-        let (users, clients) =
-            ([Who::Named(user.clone()), Who::Default], [Who::Named(client_id.clone()), Who::Default]);
+        let (users, clients) = ([Who::Named(user), Who::Default], [Who::Named(client_id), Who::Default]);
         let of_user = users.iter().flat_map(|user| {
             let both =
                 clients.iter().map(|client| Entity { user: Some(user.clone()), client_id: Some(client.clone()) });
             both.chain([Entity { user: Some(user.clone()), client_id: None }])
         });
         let of_client = clients.iter().map(|client| Entity { user: None, client_id: Some(client.clone()) });
-        let mut quotas = of_user.chain(of_client).filter_map(|entity| {
-            let payer =
-                (entity.user.as_ref().map(|_| user.clone()), entity.client_id.as_ref().map(|_| client_id.clone()));
-            self.limits.get(&(flow, entity)).map(|rate| (payer, *rate))
-        });
-        quotas.next()
+        let mut keys = of_user.chain(of_client).map(|entity| (flow, entity));
+        keys.find_map(|key| self.limits.get(&key).map(|rate| (key.1, *rate)))
     }
 
-    fn meter(&mut self, flow: Flow, payer: Payer, now: Duration) -> &mut Throttle {
+    /// Returns the meter of a client that has a quota. A default quota has one meter for each name that it applies to.
+    fn meter(&mut self, flow: Flow, (principal, client_id): (&str, &str), now: Duration) -> Option<&mut Throttle> {
+        let user = principal.split_once(':').map_or(principal, |(_, name)| name);
+        let (quota, rate) = self.quota_of(flow, user, client_id)?;
         let is_full = self.meters.len() >= MAX_METERS;
         // Whoever comes with ever new names is not to keep others busy.
         if is_full && now.saturating_sub(self.swept) >= self.config.window {
             self.swept = now;
             self.meters.retain(|_, meter| meter.rate(now) > 0);
         }
-        let is_long = payer.1.as_ref().is_some_and(|name| name.len() > MAX_NAME);
-        let mut key = (flow, payer);
-        if is_long || (self.meters.len() >= MAX_METERS && !self.meters.contains_key(&key)) {
-            key.1 = (None, None);
+        let resolve = |part: &Option<Who>, name: &str| match part {
+            Some(Who::Default) if name.len() <= MAX_NAME => Some(Who::Named(name.into())),
+            part => part.clone(),
+        };
+        let mut key =
+            (flow, Entity { user: resolve(&quota.user, user), client_id: resolve(&quota.client_id, client_id) });
+        if self.meters.len() >= MAX_METERS && !self.meters.contains_key(&key) {
+            key.1 = quota;
         }
-        let config = ThrottleConfig { rate: UNLIMITED, ..self.config };
-        self.meters.entry(key).or_insert_with(|| Throttle::new(config))
+        let meter = self.meters.entry(key).or_insert_with(|| Throttle::new(self.config));
+        meter.set_rate(rate);
+        Some(meter)
     }
 }
 
@@ -149,6 +145,7 @@ mod tests {
     use goatq_controller::image::{ConfigKind, ConfigResource};
 
     use super::*;
+    use crate::replication::throttle::UNLIMITED;
 
     const CONFIG: ThrottleConfig = ThrottleConfig { rate: UNLIMITED, windows: 11, window: Duration::from_secs(1) };
 
@@ -196,7 +193,9 @@ mod tests {
         assert_eq!(spend("a", 10_000, 0), 0);
         assert_eq!(spend("a", 500, 0), 500);
         assert_eq!(spend("b", 10_000, 0), 0, "another client has its own");
-        assert_eq!(spend("a", 1 << 40, 100), 11_000, "no longer than anything is remembered");
+        assert_eq!(spend("a", 0, 500), 0, "the throttle time has passed");
+        assert_eq!(spend("c", 100_000, 0), 90_000, "longer than all windows");
+        assert_eq!(spend("d", u64::MAX, 0), i32::MAX.unsigned_abs().into());
         assert_eq!(quotas.spend(Flow::Consumed, ("User:ANONYMOUS", "a"), 1 << 40, Duration::ZERO), Duration::ZERO);
     }
 
@@ -211,8 +210,35 @@ mod tests {
         assert_eq!(quotas.state.lock().meters.len(), MAX_METERS + 1);
         let long = "x".repeat(MAX_NAME + 1);
         let rest = quotas.spend(Flow::Produced, ("User:ANONYMOUS", &long), 9_000, Duration::ZERO);
-        assert_eq!(rest, Duration::from_secs(11), "all of them together had 27,000");
+        assert_eq!(rest, Duration::from_secs(17), "all of them together had 27,000");
         quotas.spend(Flow::Produced, ("User:ANONYMOUS", "later"), 9_000, Duration::from_mins(1));
         assert_eq!(quotas.state.lock().meters.len(), 1, "who was quiet is forgotten");
+    }
+
+    #[test]
+    fn clients_beyond_the_meter_limit_do_not_use_up_another_quota() {
+        let quotas = quotas(&[("client-id", 1_000_000), ("user=ada", 1_000)]);
+        for number in 0..=MAX_METERS {
+            quotas.spend(Flow::Produced, ("User:bob", &number.to_string()), 1_000_000, Duration::ZERO);
+        }
+        assert_eq!(quotas.spend(Flow::Produced, ("User:ada", "a"), 10_000, Duration::ZERO), Duration::ZERO);
+    }
+
+    #[test]
+    fn the_average_stays_near_the_quota() {
+        // Kafka's formula is least exact for one batch of twice the burst: the windows expire during its throttle time.
+        let cases = [(100, 1_150), (5_000, 1_250), (9_999, 1_250), (10_001, 1_250), (21_000, 2_000), (200_000, 1_100)];
+        for (batch, highest) in cases {
+            let (quotas, client) = (quotas(&[("client-id", 1_000)]), ("User:ada", "a"));
+            let (mut now, mut total) = (Duration::ZERO, 0);
+            while now < Duration::from_mins(30) {
+                let allowance = quotas.allowance(Flow::Produced, client, now);
+                let bytes = if allowance == 0 { 0 } else { (allowance / batch).max(1) * batch };
+                total += bytes;
+                now += quotas.spend(Flow::Produced, client, bytes, now) + Duration::from_millis(20);
+            }
+            let rate = total / now.as_secs();
+            assert!((850..=highest).contains(&rate), "{rate} bytes a second with batches of {batch}");
+        }
     }
 }

@@ -43,13 +43,14 @@ pub(super) async fn change<C, T>(
     cx: &RequestContext,
     allowed: Result<(), WireError>,
     command: C,
+    too_many_code: ErrorCode,
 ) -> Result<T, WireError>
 where
     C: LeaderRequest<Answer = Result<T, TooManyAcls>>,
 {
     allowed?;
     let changed = submit(cx, command, 0).await?;
-    changed.map_err(|too_many| (ErrorCode::PolicyViolation, too_many.to_string().into()))
+    changed.map_err(|too_many| (too_many_code, too_many.to_string().into()))
 }
 
 fn invalid<T>(why: impl Into<ByteString>) -> Result<T, WireError> {
@@ -106,8 +107,8 @@ pub(super) fn rule(new: &AclCreation) -> Result<Acl, WireError> {
     if resource_type == ResourceType::Cluster && &*new.resource_name != CLUSTER {
         return invalid(format!("The only valid name for the CLUSTER resource is {CLUSTER}"));
     }
-    if !new.principal.split_once(':').is_some_and(|(kind, name)| !kind.is_empty() && !name.is_empty()) {
-        return invalid(format!("expected a string in format principalType:principalName but got {}", new.principal));
+    if !new.principal.contains(':') {
+        return invalid("The principal must have the form Type:name, such as User:alice.");
     }
     let (resource_name, principal, host) = (new.resource_name.clone(), new.principal.clone(), new.host.clone());
     Ok(Acl { resource_type, resource_name, pattern_type, principal, host, operation, allows })

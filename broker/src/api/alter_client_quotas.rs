@@ -1,5 +1,7 @@
 //! AlterClientQuotas (key 49, versions 0-1): sets quotas of users and clients (KIP-546).
 
+use std::collections::BTreeSet;
+
 use bytestring::ByteString;
 use goatq_controller::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs};
 use goatq_controller::image::AclOperation;
@@ -11,34 +13,48 @@ use goatq_protocol::message::describe_client_quotas::QuotaEntity;
 
 use super::RequestContext;
 use super::config_resource::outcome;
-use super::submit::{WireError, submit_with};
+use super::submit::{WireError, refusal, submit};
 use crate::quotas::entity::{Entity, Who};
 
+/// Largest fraction that Kafka ignores in a quota that must be a whole number.
+const ROUNDING_ERROR: f64 = 1e-6;
+
 pub(crate) async fn handle(cx: &RequestContext, request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
+    if let Err(code) = cx.check_cluster(AclOperation::AlterConfigs) {
+        let entries = request.entries.into_iter().map(|entry| result(entry, Some(refusal(code))));
+        return AlterClientQuotasResponse { throttle_time_ms: 0, entries: entries.collect() };
+    }
     let entities: Vec<_> = request.entries.iter().map(|entry| entity(&entry.entity)).collect();
     let wanted = entities.iter().zip(&request.entries);
     let wanted = wanted.filter_map(|(entity, entry)| Some((entity.as_ref().ok()?.resource(), changes(entry))));
     let command = IncrementalAlterConfigs { resources: wanted.collect(), validate_only: request.validate_only };
-    let decided = submit_with(cx, AclOperation::AlterConfigs, command, 0).await;
-    let entries = entities.into_iter().zip(request.entries).map(|(entity, entry)| {
-        let error = match entity {
-            Ok(entity) => outcome(&decided, &entity.resource()),
-            Err(error) => Some(error),
-        };
-        AlteredQuota {
-            error_code: error.as_ref().map_or(ErrorCode::None, |(code, _)| *code).code(),
-            error_message: error.map(|(_, message)| message),
-            entity: entry.entity,
-        }
+    let decided = submit(cx, command, 0).await;
+    // An entity that the request repeats gets one result.
+    let mut seen = BTreeSet::new();
+    let entries = entities.into_iter().zip(request.entries).filter(|(_, entry)| {
+        let parts = entry.entity.iter().map(|part| (part.entity_type.clone(), part.entity_name.clone()));
+        seen.insert(parts.collect::<BTreeSet<_>>())
     });
+    let entries = entries
+        .map(|(entity, entry)| result(entry, entity.map_or_else(Some, |entity| outcome(&decided, &entity.resource()))));
     AlterClientQuotasResponse { throttle_time_ms: 0, entries: entries.collect() }
+}
+
+fn result(entry: QuotaChanges, error: Option<WireError>) -> AlteredQuota {
+    AlteredQuota {
+        error_code: error.as_ref().map_or(ErrorCode::None, |(code, _)| *code).code(),
+        error_message: error.map(|(_, message)| message),
+        entity: entry.entity,
+    }
 }
 
 fn changes(entry: &QuotaChanges) -> Vec<ConfigChange> {
     let change = |op: &QuotaChange| ConfigChange {
         key: op.key.clone(),
         operation: if op.remove { ConfigOperation::Delete } else { ConfigOperation::Set },
-        value: Some(op.value.to_string().into()),
+        value: Some(
+            if op.value.fract().abs() <= ROUNDING_ERROR { op.value.trunc() } else { op.value }.to_string().into(),
+        ),
     };
     entry.ops.iter().map(change).collect()
 }

@@ -13,7 +13,7 @@ use goatq_protocol::message::alter_user_scram_credentials::{
 
 use super::RequestContext;
 use super::config_resource::outcome;
-use super::submit::{WireError, refusal, submit};
+use super::submit::{WireError, refusal, submit_with};
 use crate::security::scram::{Credential, Hash, ITERATIONS};
 use crate::security::users::{credential, keep, resource};
 
@@ -41,7 +41,9 @@ pub(crate) async fn handle(
         }
     }
     let wanted = users.iter().filter_map(|(user, changes)| Some((resource(user), changes.clone().ok()?))).collect();
-    let decided = submit(cx, IncrementalAlterConfigs { resources: wanted, validate_only: false }, 0).await;
+    let decided =
+        submit_with(cx, AclOperation::Alter, IncrementalAlterConfigs { resources: wanted, validate_only: false }, 0)
+            .await;
     let results = users.into_iter().map(|(user, changes)| {
         let error = changes.err().or_else(|| outcome(&decided, &resource(&user)));
         AlteredScramUser {

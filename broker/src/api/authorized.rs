@@ -31,7 +31,10 @@ pub(super) fn on_group(cx: &RequestContext, asked: bool, id: &str) -> i32 {
     if asked { bits(cx, GROUP, ResourceType::Group, id) } else { NOT_ASKED }
 }
 
-/// What may be done with the cluster.
+/// Operations allowed on the cluster. A principal without Describe on the cluster is shown none.
 pub(super) fn on_cluster(cx: &RequestContext, asked: bool) -> i32 {
+    if asked && cx.check_cluster(Describe).is_err() {
+        return 0;
+    }
     if asked { bits(cx, OF_CLUSTER, ResourceType::Cluster, CLUSTER) } else { NOT_ASKED }
 }

@@ -2,6 +2,7 @@
 
 use goatq_controller::decide::acls::CreateAcls;
 use goatq_controller::image::AclOperation;
+use goatq_protocol::ErrorCode;
 use goatq_protocol::message::create_acls::{AclCreationResult, CreateAclsRequest, CreateAclsResponse};
 
 use super::RequestContext;
@@ -11,7 +12,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: CreateAclsRequest) -> C
     let allowed = check(cx, AclOperation::Alter);
     let rules: Vec<_> = request.creations.iter().map(|new| allowed.clone().and_then(|()| rule(new))).collect();
     let acls = rules.iter().flatten().cloned().collect();
-    let made = change(cx, allowed, CreateAcls { acls }).await;
+    let made = change(cx, allowed, CreateAcls { acls }, ErrorCode::PolicyViolation).await;
     let results = rules.into_iter().map(|rule| match rule.and_then(|_| made.clone()) {
         Ok(()) => AclCreationResult::default(),
         Err((code, message)) => AclCreationResult { error_code: code.code(), error_message: Some(message) },

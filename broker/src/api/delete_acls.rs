@@ -20,7 +20,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: DeleteAclsRequest) -> D
     };
     let filters: Vec<_> = request.filters.into_iter().map(read).collect();
     let wanted = filters.iter().flatten().cloned().collect();
-    let deleted = change(cx, allowed, DeleteAcls { filters: wanted }).await;
+    let deleted = change(cx, allowed, DeleteAcls { filters: wanted }, ErrorCode::InvalidRequest).await;
     let mut found = deleted.as_ref().map(|deleted| deleted.iter()).map_err(Clone::clone);
     let results = filters.into_iter().map(|filter| {
         let acls = match &mut found {

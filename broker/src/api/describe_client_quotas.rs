@@ -11,6 +11,9 @@ use super::RequestContext;
 use super::submit::WireError;
 use crate::quotas::entity::{CLIENT_ID, Entity, USER, Who};
 
+/// Entity type of connection quotas. A filter can name it, but matches nothing: such quotas cannot be set.
+const IP: &str = "ip";
+
 /// What a part of an entity has to be.
 enum Wanted {
     Exactly(Who),
@@ -21,8 +24,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: DescribeClientQuotasReq
     if let Err(error) = cx.check_cluster(AclOperation::DescribeConfigs) {
         return DescribeClientQuotasResponse { error_code: error.code(), ..Default::default() };
     }
-    let wanted: Result<Vec<(&str, Wanted)>, WireError> = request.components.iter().map(read).collect();
-    let wanted = match wanted.and_then(check_distinct) {
+    let wanted = match parse_filter(&request.components) {
         Ok(wanted) => wanted,
         Err((code, message)) => {
             let (error_code, error_message) = (code.code(), Some(message));
@@ -58,28 +60,30 @@ fn told(part: &str, who: &Who) -> QuotaEntity {
     QuotaEntity { entity_type: part.into(), entity_name }
 }
 
-fn read(filter: &QuotaFilter) -> Result<(&str, Wanted), WireError> {
+/// Validates the components in Kafka's order, which decides the error code when several are invalid.
+fn parse_filter(components: &[QuotaFilter]) -> Result<Vec<(&str, Wanted)>, WireError> {
     let invalid = |why: &'static str| Err((ErrorCode::InvalidRequest, ByteString::from_static(why)));
-    let wanted = match (filter.match_type, &filter.match_name) {
-        _ if filter.entity_type.is_empty() => return invalid("An entity type is empty."),
-        (0, Some(name)) => Wanted::Exactly(Who::Named(name.clone())),
-        (1, None) => Wanted::Exactly(Who::Default),
-        (2, None) => Wanted::Any,
-        (0, None) => return invalid("A name to match is missing."),
-        (1 | 2, Some(_)) => return invalid("There is a name where none is matched."),
-        _ => return invalid("There is no such match type."),
-    };
-    // Addresses can be asked for, but have no quotas here.
-    match &*filter.entity_type {
-        USER | CLIENT_ID | "ip" => Ok((&filter.entity_type, wanted)),
-        other => Err((ErrorCode::UnsupportedVersion, format!("There are no quotas by {other}.").into())),
+    let mut filter: Vec<(&str, Wanted)> = Vec::new();
+    for component in components {
+        let entity_type = &*component.entity_type;
+        if entity_type.is_empty() || filter.iter().any(|(earlier, _)| *earlier == entity_type) {
+            return invalid("The filter has an empty or repeated entity type.");
+        }
+        if ![USER, CLIENT_ID, IP].contains(&entity_type) {
+            return Err((ErrorCode::UnsupportedVersion, "The entity type must be user, client-id or ip.".into()));
+        }
+        let wanted = match (component.match_type, &component.match_name) {
+            (0, Some(name)) => Wanted::Exactly(Who::Named(name.clone())),
+            (1, None) => Wanted::Exactly(Who::Default),
+            (2, None) => Wanted::Any,
+            (0, None) => return invalid("An exact match needs a name."),
+            (1 | 2, Some(_)) => return invalid("Only an exact match takes a name."),
+            _ => return invalid("The match type must be 0 (exact), 1 (default) or 2 (any)."),
+        };
+        filter.push((entity_type, wanted));
     }
-}
-
-fn check_distinct(wanted: Vec<(&str, Wanted)>) -> Result<Vec<(&str, Wanted)>, WireError> {
-    let is_twice = |at: usize| wanted.iter().take(at).any(|(name, _)| *name == wanted[at].0);
-    if (0..wanted.len()).any(is_twice) {
-        return Err((ErrorCode::InvalidRequest, "An entity type is there more than once.".into()));
+    if filter.len() > 1 && filter.iter().any(|(entity_type, _)| *entity_type == IP) {
+        return invalid("A filter cannot combine ip with user or client-id.");
     }
-    Ok(wanted)
+    Ok(filter)
 }

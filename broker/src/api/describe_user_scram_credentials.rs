@@ -18,7 +18,9 @@ pub(crate) async fn handle(
     request: DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
     if let Err(error) = cx.check_cluster(AclOperation::Describe) {
-        return DescribeUserScramCredentialsResponse { error_code: error.code(), ..Default::default() };
+        let denied = |_| ScramUserResult { error_code: error.code(), ..Default::default() };
+        let results = request.users.iter().flatten().map(denied).collect();
+        return DescribeUserScramCredentialsResponse { error_code: error.code(), results, ..Default::default() };
     }
     let image = cx.node.image();
     let mut wanted: BTreeMap<ByteString, usize> = BTreeMap::new();
@@ -27,6 +29,8 @@ pub(crate) async fn handle(
     }
     if wanted.is_empty() {
         let known = image.configs.iter().filter(|(resource, _)| resource.kind == ConfigKind::ScramUser);
+        let known =
+            known.filter(|(user, _)| Hash::ALL.iter().any(|hash| credential(&image, *hash, &user.name).is_some()));
         wanted = known.map(|(resource, _)| (resource.name.as_str().into(), 1)).collect();
     }
     let results = wanted.into_iter().map(|(user, times)| describe(&image, user, times)).collect();
@@ -41,8 +45,8 @@ fn describe(image: &MetadataImage, user: ByteString, times: usize) -> ScramUserR
     let credential_infos: Vec<_> = Hash::ALL.into_iter().filter_map(info).collect();
     let error = match (times, credential_infos.is_empty()) {
         (1, false) => return ScramUserResult { user, credential_infos, ..Default::default() },
-        (1, true) => (ErrorCode::ResourceNotFound, format!("There are no credentials of {:?}.", &*user)),
-        _ => (ErrorCode::DuplicateResource, format!("The request has {:?} more than once.", &*user)),
+        (1, true) => (ErrorCode::ResourceNotFound, "The user has no SCRAM credentials."),
+        _ => (ErrorCode::DuplicateResource, "The request names the user more than once."),
     };
     ScramUserResult { user, error_code: error.0.code(), error_message: Some(error.1.into()), ..Default::default() }
 }

@@ -43,6 +43,8 @@ pub(crate) async fn handle(cx: &RequestContext, request: FetchRequest) -> Outcom
         REPLICA_STATE.. => (request.replica_state.replica_id, request.replica_state.replica_epoch),
         _ => (request.replica_id, -1),
     };
+    let allowance = || if replica_id < 0 { cx.fetch_allowance() } else { i32::MAX };
+    let request = FetchRequest { max_bytes: request.max_bytes.min(allowance()), ..request };
     let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(cx.node.fetch.max_bytes);
     let wanted = Wanted {
         min_bytes: usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
@@ -61,6 +63,10 @@ pub(crate) async fn handle(cx: &RequestContext, request: FetchRequest) -> Outcom
     let kind = begun.kind;
     let mut reading = Reading::new(cx, wanted, rack, begun);
     reading.until_enough().await;
+    // Other connections may have used up the quota during the wait.
+    if allowance() == 0 {
+        reading.withhold_records();
+    }
     let (answers, watch, charge) = reading.load().await;
     let finished = cx.node.fetch.finish(kind, &answer::told(&answers), watch, cx.node.clock.monotonic());
     match finished {

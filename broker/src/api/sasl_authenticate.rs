@@ -1,45 +1,69 @@
-//! SaslAuthenticate (key 36, versions 0-2; KIP-152): what the mechanism has the client say.
+//! SaslAuthenticate (key 36, versions 0-2; KIP-152): carries the tokens of a SASL mechanism.
 //!
-//! Whoever fails waits a while for the answer, is not told what was wrong, and has to begin with another connection.
+//! When authentication fails, the broker waits for `connection.failed.authentication.delay.ms`, responds without naming
+//! the cause and closes the connection.
+
+use std::fmt::Display;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 
 use super::RequestContext;
-use crate::security::users::Unproven;
+use crate::net::{CloseReason, ConnectionInfo, Outcome, Reply};
+use crate::node::Node;
 
 pub(crate) async fn handle(cx: &RequestContext, request: SaslAuthenticateRequest) -> SaslAuthenticateResponse {
-    let (login, users) = (&cx.connection.login, &cx.node.users);
-    let Some(exchange) = login.take() else {
-        return refused(ErrorCode::IllegalSaslState, "There is nothing to prove on this connection any more.");
+    if cx.connection.login.is_done() {
+        return refused(ErrorCode::IllegalSaslState, "No SASL authentication is in progress on this connection.");
+    }
+    match evaluate(&cx.node, &cx.connection, &request.auth_bytes).await {
+        Some(auth_bytes) => SaslAuthenticateResponse { auth_bytes, ..Default::default() },
+        None => refused(ErrorCode::SaslAuthenticationFailed, "Authentication failed: unknown user or wrong password."),
+    }
+}
+
+/// Handles a token that follows SaslHandshake v0. This framing has no error code, so a failure gets no response.
+pub(super) async fn handle_raw_token(node: Arc<Node>, connection: Arc<ConnectionInfo>, token: Bytes) -> Outcome {
+    let Some(challenge) = evaluate(&node, &connection, &token).await else { return Outcome::NoReply };
+    let Ok(length) = i32::try_from(challenge.len()) else {
+        return Outcome::Close(CloseReason::Encode("the SASL challenge is too long".to_owned()));
     };
-    let counts = cx.node.metrics.network.listener(&cx.connection.listener);
-    match users.hear(exchange, &request.auth_bytes, &cx.node.image()) {
-        Ok((heard, rest)) => {
-            match &heard.user {
+    let frame = Bytes::from([&length.to_be_bytes()[..], &challenge].concat());
+    Outcome::Reply(Reply { chunks: vec![frame.into()], ..Reply::default() })
+}
+
+/// Advances the exchange by one client token. Returns the broker's token, or `None` if authentication failed.
+async fn evaluate(node: &Node, connection: &ConnectionInfo, token: &[u8]) -> Option<Bytes> {
+    let login = &connection.login;
+    let evaluated = node.users.hear(login.take()?, token, &node.image());
+    match evaluated {
+        Ok((step, exchange)) => {
+            match &step.user {
                 Some(user) => {
                     login.prove(user);
-                    counts.logins.add(1);
+                    node.metrics.network.listener(&connection.listener).logins.add(1);
                 }
-                None => login.begin(rest),
+                None => login.begin(exchange),
             }
-            SaslAuthenticateResponse { auth_bytes: heard.answer, ..Default::default() }
+            Some(step.answer)
         }
         Err(why) => {
-            counts.failed_logins.add(1);
-            tell(cx, why);
-            tokio::time::sleep(users.failure_delay).await;
-            refused(ErrorCode::SaslAuthenticationFailed, "Authentication failed: unknown user or wrong password.")
+            on_failure(node, connection, why).await;
+            None
         }
     }
 }
 
-fn tell(cx: &RequestContext, why: Unproven) {
-    if let Some(held_back) = cx.node.users.on_refusal(cx.node.clock.monotonic()) {
-        let (peer, listener) = (cx.connection.peer, &cx.connection.listener);
-        tracing::warn!(%peer, listener, %why, held_back, "a client has not proved who it is");
+/// Counts and logs a failed authentication, then delays the response.
+pub(super) async fn on_failure(node: &Node, connection: &ConnectionInfo, why: impl Display) {
+    let (peer, listener) = (connection.peer, &connection.listener);
+    node.metrics.network.listener(listener).failed_logins.add(1);
+    if let Some(held_back) = node.users.on_refusal(node.clock.monotonic()) {
+        tracing::warn!(%peer, listener, %why, held_back, "SASL authentication failed");
     }
+    tokio::time::sleep(node.users.failure_delay).await;
 }
 
 fn refused(error: ErrorCode, message: &'static str) -> SaslAuthenticateResponse {

@@ -1,23 +1,36 @@
-//! SaslHandshake (key 17, version 1; KIP-43): the client says how it is going to prove who it is.
+//! SaslHandshake (key 17, versions 0-1; KIP-43): selects the SASL mechanism.
 //!
-//! After version 0 the tokens came without headers. No client since Kafka 1.0 does that, and it is not served.
+//! After version 1 the client sends its tokens in SaslAuthenticate requests. After version 0 (kafka-python 2.0, older
+//! Sarama) both sides send them as frames without a header.
 
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 
 use super::RequestContext;
+use super::sasl_authenticate::on_failure;
 use crate::security::users::Exchange;
 
 pub(crate) async fn handle(cx: &RequestContext, request: SaslHandshakeRequest) -> SaslHandshakeResponse {
     let login = &cx.connection.login;
+    let illegal_state =
+        || SaslHandshakeResponse { error_code: ErrorCode::IllegalSaslState.code(), ..Default::default() };
     if login.is_done() {
-        return SaslHandshakeResponse { error_code: ErrorCode::IllegalSaslState.code(), ..Default::default() };
+        return illegal_state();
     }
-    let served = &cx.node.users.mechanisms;
-    let wanted = served.iter().find(|mechanism| mechanism.name() == &*request.mechanism);
-    login.begin(wanted.map(|mechanism| Exchange::Begun(*mechanism)));
+    if login.take().is_some() {
+        on_failure(&cx.node, &cx.connection, "second SaslHandshake request").await;
+        return illegal_state();
+    }
+    let enabled = &cx.node.users.mechanisms;
+    let selected = enabled.iter().find(|mechanism| mechanism.name() == &*request.mechanism);
+    login.begin(selected.map(|mechanism| Exchange::Begun(*mechanism)));
+    if selected.is_none() {
+        on_failure(&cx.node, &cx.connection, "the client's mechanism is not in sasl.enabled.mechanisms").await;
+    } else if cx.api_version == 0 {
+        login.use_raw_tokens();
+    }
     SaslHandshakeResponse {
-        error_code: wanted.map_or(ErrorCode::UnsupportedSaslMechanism, |_| ErrorCode::None).code(),
-        mechanisms: served.iter().map(|mechanism| mechanism.name().into()).collect(),
+        error_code: selected.map_or(ErrorCode::UnsupportedSaslMechanism, |_| ErrorCode::None).code(),
+        mechanisms: enabled.iter().map(|mechanism| mechanism.name().into()).collect(),
     }
 }

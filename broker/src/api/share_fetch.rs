@@ -85,7 +85,7 @@ async fn answer(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<A
         rules,
         max_wait,
         min_bytes: usize::try_from(request.min_bytes).unwrap_or(0),
-        max_bytes: request.max_bytes,
+        max_bytes: request.max_bytes.min(cx.fetch_allowance()),
         max_records: request.max_records.into(),
         batch_size: request.batch_size.into(),
         exact: request.share_acquire_mode == 1,

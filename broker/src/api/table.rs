@@ -48,10 +48,9 @@ impl Api {
     }
 
     /// Versions that ApiVersions tells. Produce is told from 0 on though 0 to 2 are gone: librdkafka before 2.8 takes any
-    /// other answer for a broker of before 0.8 and gives up (KAFKA-18659). Without version 0 of SaslHandshake it leaves that out.
+    /// other answer for a broker of before 0.8 and gives up (KAFKA-18659).
     pub(crate) fn advertised(&self) -> VersionRange {
-        let is_told_whole = matches!(self.key, ApiKey::Produce | ApiKey::SaslHandshake);
-        let min = if is_told_whole { 0 } else { self.versions.min };
+        let min = if self.key == ApiKey::Produce { 0 } else { self.versions.min };
         VersionRange::new(min, self.versions.max)
     }
 }
@@ -97,10 +96,10 @@ macro_rules! apis {
             Started::Running(watch.run(answer).boxed())
         }
     };
-    ($($key:ident => $module:ident $kind:ident $(, pipelined = $pipelined:literal)? $(, from = $from:literal)?;)*) => {
+    ($($key:ident => $module:ident $kind:ident $(, pipelined = $pipelined:literal)?;)*) => {
         static APIS: &[Api] = &[$(Api {
             key: ApiKey::$key,
-            versions: ApiKey::$key.stable_versions()$(.from($from))?,
+            versions: ApiKey::$key.stable_versions(),
             pipelined: false $(|| $pipelined)?,
             handle: apis!(@handle $key $module $kind),
         },)*];
@@ -121,7 +120,7 @@ apis! {
     SyncGroup => sync_group plain;
     DescribeGroups => describe_groups plain;
     ListGroups => list_groups plain;
-    SaslHandshake => sasl_handshake plain, from = 1;
+    SaslHandshake => sasl_handshake plain;
     ApiVersions => api_versions plain;
     CreateTopics => create_topics plain;
     DeleteTopics => delete_topics plain;

@@ -88,10 +88,12 @@ fn check_group(values: &BTreeMap<String, String>, changed: &[&str], layers: &Lay
 fn check_quota(values: &BTreeMap<String, String>, changed: &[&str]) -> Checked {
     for name in changed {
         let rate = values.get(*name).and_then(|value| value.parse::<u64>().ok());
+        // Quotas are doubles on the wire, where the largest long is rounded up.
+        let rate = rate.filter(|rate| *rate as f64 <= i64::MAX as f64);
         match *name {
             "producer_byte_rate" | "consumer_byte_rate" if rate.is_some_and(|rate| rate > 0) => {}
             "producer_byte_rate" | "consumer_byte_rate" => {
-                return refuse(format!("{name} is a whole number of bytes a second, 1 or more"));
+                return refuse(format!("{name} is a whole number of bytes a second, from 1 to 2^63"));
             }
             "request_percentage" | "controller_mutation_rate" | "connection_creation_rate" => {
                 return refuse(format!("{name} is not served: quotas are producer_byte_rate and consumer_byte_rate"));

@@ -134,7 +134,7 @@ pub(super) struct Connection {
     started: Instant,
     deadlines: Deadlines,
     /// Nothing is read or started before, as the client has exceeded its quota.
-    rests_until: Option<Instant>,
+    throttled_until: Option<Instant>,
 }
 
 /// How the service of a connection by one thread ended.
@@ -176,7 +176,7 @@ impl Connection {
             closing: None,
             started: Instant::now(),
             deadlines,
-            rests_until: None,
+            throttled_until: None,
         }
     }
 
@@ -232,7 +232,7 @@ impl Connection {
             let may_pop = self.outbox.bytes() < self.shared.config.max_unread;
             let due = self.held.as_ref().filter(|held| held.charge.is_none()).map(|held| held.frame.len());
             let may_read = self.may_read();
-            let rests_until = self.rests_until;
+            let throttled_until = self.throttled_until;
             tokio::select! {
                 biased;
                 outcome = next_outcome(&mut self.in_flight), if may_pop && !self.in_flight.is_empty() => {
@@ -257,7 +257,7 @@ impl Connection {
                         return Pause::Close(error.into());
                     }
                 }
-                () = rest(rests_until), if rests_until.is_some() => self.rests_until = None,
+                () = rest(throttled_until), if throttled_until.is_some() => self.throttled_until = None,
                 () = &mut drained, if self.closing.is_none() => self.closing = Some(CloseReason::Shutdown),
                 () = &mut tick => {
                     if let Some(reason) = self.deadlines.on_tick(self.observe(), self.started.elapsed()) {
@@ -311,7 +311,7 @@ impl Connection {
     /// Room for one more request.
     fn may_start(&self) -> bool {
         !self.alone
-            && self.rests_until.is_none()
+            && self.throttled_until.is_none()
             && self.in_flight.len() < self.shared.config.max_in_flight
             && self.outbox.bytes() < self.shared.config.max_unread
     }
@@ -333,8 +333,10 @@ impl Connection {
 
     /// Starts the frames that are there, as far as order and limits allow.
     fn start_requests(&mut self, flow: &Arc<Flow>) {
-        self.reader.frames.allow(self.info.login.longest_request(self.shared.config.max_frame));
         while self.may_start() {
+            // The previous frame may have advanced authentication.
+            self.reader.frames.allow(self.info.login.longest_request(self.shared.config.max_frame));
+            self.reader.frames.set_raw_tokens(self.info.login.expects_raw_token());
             let held = match self.held.take() {
                 Some(held) => held,
                 None if self.closing.is_some() => return,
@@ -379,6 +381,8 @@ impl Connection {
                 Progress::Running(future)
             }
         };
+        // Waiting for the response would admit a whole pipeline of requests beyond the quota.
+        self.apply_throttle();
         // Other requests may wait for what is yet to be sent.
         let wait = (pipelined && matches!(progress, Progress::Running(_))).then(|| flow.wait());
         let counted = Counted::new(&self.shared.metrics);
@@ -392,8 +396,16 @@ impl Connection {
         self.answer(outcome);
     }
 
+    /// Mutes the connection for the throttle time that a handler has set, if any.
+    fn apply_throttle(&mut self) {
+        self.throttled_until = self.info.rest.take().map(|time| Instant::now() + time).max(self.throttled_until);
+    }
+
     fn answer(&mut self, outcome: Outcome) {
-        self.rests_until = self.info.rest.take().map(|time| Instant::now() + time).max(self.rests_until);
+        self.apply_throttle();
+        if self.info.login.has_failed() {
+            self.closing = Some(CloseReason::InvalidRequest("SASL authentication failed".to_owned()));
+        }
         match outcome {
             Outcome::Reply(reply) => {
                 if reply.cold {

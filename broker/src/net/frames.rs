@@ -22,6 +22,8 @@ const GROWTH: usize = 2;
 pub struct Frames {
     buffer: BytesMut,
     limit: usize,
+    /// Frames are SASL tokens, which can be shorter than a request header.
+    raw_tokens: bool,
     /// Room that the next allocation shares among small frames. It doubles with each, so that only busy connections
     /// have large ones.
     shared: usize,
@@ -35,12 +37,17 @@ impl Frames {
 
     /// Frames of at most `limit` bytes.
     pub fn new(limit: usize) -> Self {
-        Self { buffer: BytesMut::new(), limit, shared: SMALLEST, proven: 0 }
+        Self { buffer: BytesMut::new(), limit, raw_tokens: false, shared: SMALLEST, proven: 0 }
     }
 
     /// Frames of at most `limit` bytes from now on.
     pub fn allow(&mut self, limit: usize) {
         self.limit = limit;
+    }
+
+    /// Sets whether the next frames are SASL tokens instead of requests.
+    pub(super) fn set_raw_tokens(&mut self, raw_tokens: bool) {
+        self.raw_tokens = raw_tokens;
     }
 
     /// The next whole frame without its size, if it is there.
@@ -92,7 +99,10 @@ impl Frames {
     /// As [`Self::next_frame`].
     pub fn announced(&self) -> Result<Option<usize>, FrameError> {
         let Some(prefix) = self.buffer.first_chunk::<PREFIX_LEN>() else { return Ok(None) };
-        request_length(*prefix, self.limit).map(Some)
+        match request_length(*prefix, self.limit) {
+            Err(FrameError::TooShort(length)) if self.raw_tokens => Ok(Some(length)),
+            length => length.map(Some),
+        }
     }
 
     /// What is there of the frame that is being received, if its first bytes are: the key of its API.

@@ -62,14 +62,32 @@ impl Throttle {
         u64::try_from(rate).unwrap_or(u64::MAX)
     }
 
-    /// How long clients have to rest until the average is at the limit again. It is taken over all windows but one at least, so whoever was quiet
-    /// may begin with more, as in Kafka; and nobody rests for longer than anything is remembered.
+    /// A client's throttle time: how long until its average is back at the limit. As in Kafka, it can be longer than all
+    /// windows together; it is at most what `throttle_time_ms` can hold.
     pub fn rest(&self, now: Duration) -> Duration {
-        let Some((first, bytes)) = self.counted(now) else { return Duration::ZERO };
-        let needed_ms = u128::from(bytes) * 1_000 / u128::from(self.config.rate.max(1));
-        let needed = Duration::from_millis(u64::try_from(needed_ms).unwrap_or(u64::MAX));
-        let elapsed = now.saturating_sub(first).max(self.span().saturating_sub(self.config.window));
-        needed.saturating_sub(elapsed).min(self.span())
+        let (bytes, period_ms) = self.client_usage(now);
+        let needed_ms = bytes * 1_000 / u128::from(self.config.rate.max(1));
+        let throttle_ms = i32::try_from(needed_ms.saturating_sub(period_ms)).unwrap_or(i32::MAX);
+        Duration::from_millis(throttle_ms.unsigned_abs().into())
+    }
+
+    /// Bytes that a client can transfer now without being throttled. It is 0 only while the client is throttled.
+    pub(crate) fn allowance(&self, now: Duration) -> u64 {
+        if !self.rest(now).is_zero() {
+            return 0;
+        }
+        let (bytes, period_ms) = self.client_usage(now);
+        let allowed = period_ms.saturating_mul(self.config.rate.into()) / 1_000;
+        u64::try_from(allowed.saturating_sub(bytes)).unwrap_or(u64::MAX).max(1)
+    }
+
+    /// Recorded bytes, and the milliseconds that client quotas average them over. Missing windows count as empty, so an idle
+    /// client can start with a burst.
+    fn client_usage(&self, now: Duration) -> (u128, u128) {
+        let (first, bytes) = self.counted(now).unwrap_or((now, 0));
+        let elapsed_ms = now.saturating_sub(first).as_millis();
+        let full_windows_ms = self.span().saturating_sub(self.config.window).as_millis();
+        (bytes.into(), elapsed_ms.max(full_windows_ms + elapsed_ms % self.config.window.as_millis().max(1)))
     }
 
     /// Whether replicas have to wait.

@@ -3,6 +3,7 @@
 //! On a listener with SASL nothing is answered before it is over but ApiVersions, and what belongs to it.
 
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use goatq_protocol::ApiKey;
 use parking_lot::Mutex;
@@ -18,6 +19,8 @@ pub struct Login {
     /// There once it is proved.
     principal: OnceLock<String>,
     step: Mutex<Step>,
+    /// The client used SaslHandshake v0, so its tokens have no request header.
+    raw_tokens: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -36,10 +39,11 @@ impl Login {
 
     /// The peer may be anybody, or has to prove who it is.
     pub fn new(is_required: bool) -> Self {
-        match is_required {
-            true => Self { principal: OnceLock::new(), step: Mutex::new(Step::Handshake) },
-            false => Self { principal: Self::ANONYMOUS.to_owned().into(), step: Mutex::new(Step::Over) },
-        }
+        let (principal, step) = match is_required {
+            true => (OnceLock::new(), Step::Handshake),
+            false => (Self::ANONYMOUS.to_owned().into(), Step::Over),
+        };
+        Self { principal, step: Mutex::new(step), raw_tokens: AtomicBool::new(false) }
     }
 
     /// Who it is, as `Type:name`; empty until it is proved.
@@ -52,6 +56,21 @@ impl Login {
         self.principal.get().is_some()
     }
 
+    /// Whether authentication ended without a principal. Call it between requests: a handler takes the exchange out.
+    pub(crate) fn has_failed(&self) -> bool {
+        !self.is_done() && matches!(*self.step.lock(), Step::Over)
+    }
+
+    /// Treats every frame as a SASL token until authentication ends.
+    pub(crate) fn use_raw_tokens(&self) {
+        self.raw_tokens.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the next frame is a SASL token instead of a request.
+    pub(crate) fn expects_raw_token(&self) -> bool {
+        !self.is_done() && self.raw_tokens.load(Ordering::Relaxed)
+    }
+
     /// Longest request that is taken, of `most` bytes that others may send.
     pub(crate) fn longest_request(&self, most: usize) -> usize {
         if self.is_done() { most } else { most.min(LONGEST) }
@@ -62,7 +81,7 @@ impl Login {
         self.is_done()
             || match *self.step.lock() {
                 Step::Handshake => matches!(key, ApiKey::ApiVersions | ApiKey::SaslHandshake),
-                Step::Exchange(_) => key == ApiKey::SaslAuthenticate,
+                Step::Exchange(_) => matches!(key, ApiKey::SaslAuthenticate | ApiKey::SaslHandshake),
                 Step::Over => false,
             }
     }
@@ -72,7 +91,8 @@ impl Login {
         *self.step.lock() = exchange.map_or(Step::Over, Step::Exchange);
     }
 
-    /// The exchange that is under way, to be gone on with by [`Self::begin`]. It is over if it is not.
+    /// Takes the SASL exchange in progress, if any. Pass it back to [`Self::begin`] to continue; otherwise
+    /// authentication ends.
     pub(crate) fn take(&self) -> Option<Exchange> {
         match std::mem::replace(&mut *self.step.lock(), Step::Over) {
             Step::Exchange(exchange) => Some(exchange),

@@ -11,6 +11,9 @@ use crate::{
     record::{AclRecord, MetadataRecord},
 };
 
+/// Most matches in one DeleteAcls response. An ACL counts once for each filter that matches it.
+const MAX_MATCHES: usize = 10 * MAX_CONFIGS_PER_REQUEST;
+
 /// Asks for access rules to be made. What is there already stays.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct CreateAcls {
@@ -105,8 +108,15 @@ impl Command for DeleteAcls {
     type Response = Result<Vec<Vec<Acl>>, TooManyAcls>;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
-        let matched = |filter: &AclFilter| cx.image.acls.iter().filter(|acl| filter.matches(acl)).cloned().collect();
-        let found: Vec<Vec<Acl>> = self.filters.iter().map(matched).collect();
+        let (mut found, mut matches) = (Vec::new(), 0);
+        for filter in &self.filters {
+            let matched: Vec<Acl> = cx.image.acls.iter().filter(|acl| filter.matches(acl)).cloned().collect();
+            matches += matched.len();
+            if matches > MAX_MATCHES {
+                return Decision::unchanged(Err(TooManyAcls));
+            }
+            found.push(matched);
+        }
         let gone: BTreeSet<&Acl> = found.iter().flatten().collect();
         if gone.len() > MAX_CONFIGS_PER_REQUEST {
             return Decision::unchanged(Err(TooManyAcls));

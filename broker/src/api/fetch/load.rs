@@ -85,6 +85,13 @@ impl Source {
 }
 
 impl Reading<'_> {
+    /// Leaves all records out of the response. Offsets and errors remain.
+    pub(super) fn withhold_records(&mut self) {
+        for read in self.targets.iter_mut().flat_map(|target| &mut target.read) {
+            read.slice = None;
+        }
+    }
+
     /// Finds the records, and brings into memory what cannot be sent from where it is; with what that holds of the response
     /// budget.
     pub(super) async fn load(self) -> (Vec<(Asked, Answer)>, Watch, Option<Charge>) {

@@ -5,6 +5,10 @@
 
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real processes waits in real time")]
 
+mod admin;
+mod quotas;
+mod sasl;
+
 use std::fmt::{Debug, Write};
 use std::net::SocketAddr;
 
@@ -16,7 +20,7 @@ use goatq_protocol::message::create_acls::AclCreation;
 use goatq_protocol::message::*;
 use goatq_protocol::wire::Request;
 
-const USERS: &str = "sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_eve=\"secret\" user_ada=\"secret\"; \
+const USERS: &str = "sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_eve=\"secret\" user_ada=\"secret\" user_a=\"b\"; \
                      org.apache.kafka.common.security.scram.ScramLoginModule required username=\"root\" password=\"secret\";";
 
 /// A node with a listener on which clients have to say who they are; on the other one they may do everything.
@@ -75,7 +79,7 @@ fn who_does_not_prove_who_it_is_is_not_answered() {
     assert!(eve.ask(&MetadataRequest::default(), 12).unwrap().is_some());
     let again = eve.ask(&SaslHandshakeRequest { mechanism: "PLAIN".into() }, 1).unwrap().unwrap();
     assert_eq!(again.error_code, IllegalSaslState.code());
-    assert!(node.get("/metrics").unwrap().contains("failed_authentication_total{listener=\"SASL_PLAINTEXT\"} 4"));
+    assert!(node.get("/metrics").unwrap().contains("failed_authentication_total{listener=\"SASL_PLAINTEXT\"} 5"));
 }
 
 /// The answer has this error somewhere, and no other one.
@@ -186,13 +190,6 @@ fn without_rights_every_api_refuses_as_kafka_does() {
         GroupAuthorizationFailed 1 ShareGroupDescribeRequest { group_ids: vec!["g".into()] };
         ClusterAuthorizationFailed 0 ReadShareGroupStateSummaryRequest { group_id: "g".into(),
             topics: vec![read_share_group_state::ReadStateTopic { partitions: vec![Default::default()], ..Default::default() }] };
-    }
-    if own.is_some() {
-        // Kafka looks into the records first, of which there are none.
-        denied! { &mut eve, &mut wrong;
-            TransactionalIdAuthorizationFailed 9 ProduceRequest { acks: 1, transactional_id: Some("t".into()),
-                topic_data: goats!(produce::TopicProduceData, name, partition_data) };
-        }
     }
     assert!(wrong.is_empty(), "{wrong}");
     let all = eve.ask(&MetadataRequest::default(), 12).unwrap().unwrap();

@@ -1,0 +1,129 @@
+//! Enforcement of byte-rate quotas.
+
+use goatq_integration::cluster::{ask, create_topic, metadata, until};
+use goatq_integration::node::Node;
+use goatq_integration::peer::Peer;
+use goatq_protocol::message::alter_client_quotas::{QuotaChange, QuotaChanges};
+use goatq_protocol::message::describe_client_quotas::QuotaEntity;
+use goatq_protocol::message::fetch::{FetchPartition, FetchTopic};
+use goatq_protocol::message::produce::{PartitionProduceData, TopicProduceData};
+use goatq_protocol::message::share_fetch::{ShareFetchPartition, ShareFetchTopic};
+use goatq_protocol::message::*;
+use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
+
+const TOPIC: &str = "metered";
+/// Bytes a second. The windows of [`start`] make it a burst of 100,000 bytes, which the test's duration hardly changes.
+const RATE: f64 = 10.0;
+const VALUE_BYTES: usize = 30_000;
+
+/// A default quota for client ids.
+pub(crate) fn quota(key: &str, value: f64) -> QuotaChanges {
+    QuotaChanges {
+        entity: vec![QuotaEntity { entity_type: "client-id".into(), entity_name: None }],
+        ops: vec![QuotaChange { key: key.into(), value, remove: false }],
+    }
+}
+
+fn set_quota(node: &Node, key: &str, value: f64) {
+    let request = AlterClientQuotasRequest { entries: vec![quota(key, value)], validate_only: false };
+    assert_eq!(ask(node, &request, 1).unwrap().entries[0].error_code, 0);
+}
+
+fn start(key: &str) -> Node {
+    let node = Node::start(&["quota.window.size.seconds=1000"]).unwrap();
+    create_topic(&node, TOPIC, 1, 1).unwrap();
+    set_quota(&node, key, RATE);
+    node
+}
+
+fn produce_request(value_bytes: usize) -> ProduceRequest {
+    let mut batch = BatchBuilder::new(BatchOptions::default());
+    let timestamp = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis().try_into().unwrap();
+    batch.push(NewRecord { timestamp, key: None, value: Some(&vec![7; value_bytes]), headers: &[] }).unwrap();
+    let data = PartitionProduceData { index: 0, records: Some(batch.build().unwrap().into()) };
+    let topic = TopicProduceData { name: TOPIC.into(), partition_data: vec![data], ..Default::default() };
+    ProduceRequest { acks: -1, timeout_ms: 15_000, topic_data: vec![topic], ..Default::default() }
+}
+
+fn fill(node: &Node) {
+    for _ in 0..10 {
+        assert_eq!(
+            ask(node, &produce_request(VALUE_BYTES), 9).unwrap().responses[0].partition_responses[0].error_code,
+            0
+        );
+    }
+}
+
+#[test]
+fn a_fetch_returns_what_is_left_of_the_quota_even_on_a_new_connection() {
+    let node = start("consumer_byte_rate");
+    fill(&node);
+    let partitions = vec![FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() }];
+    let topics = vec![FetchTopic { topic: TOPIC.into(), partitions, ..Default::default() }];
+    let mut request = FetchRequest { max_bytes: 50 << 20, session_epoch: 0, topics, ..Default::default() };
+    let mut fetch = || {
+        let response = ask(&node, &request, 12).unwrap();
+        assert_eq!(response.error_code, 0);
+        (request.session_id, request.session_epoch) = (response.session_id, request.session_epoch + 1);
+        request.topics.clear();
+        let records = response.responses.iter().flat_map(|topic| &topic.partitions[0].records);
+        (records.map(|records| records.len() / VALUE_BYTES).sum::<usize>(), response.throttle_time_ms > 0)
+    };
+    assert_eq!(fetch(), (3, false));
+    assert_eq!(fetch(), (1, true), "a batch larger than the remainder does not block the consumer");
+    assert_eq!(fetch(), (0, true));
+    set_quota(&node, "consumer_byte_rate", 1e9);
+    assert_eq!(fetch(), (10, false), "the session returns the withheld records");
+}
+
+#[test]
+fn a_throttled_share_consumer_acquires_nothing() {
+    let node = start("consumer_byte_rate");
+    let member = "AAAAAAAAAAAAAAAAAAAAAQ";
+    let join = ShareGroupHeartbeatRequest {
+        group_id: "g".into(),
+        member_id: member.into(),
+        subscribed_topic_names: Some(vec![TOPIC.into()]),
+        ..Default::default()
+    };
+    let topic_id =
+        metadata(&node).unwrap().topics.iter().find(|topic| topic.name.as_deref() == Some(TOPIC)).unwrap().topic_id;
+    let request = ShareFetchRequest {
+        group_id: Some("g".into()),
+        member_id: Some(member.into()),
+        max_wait_ms: 100,
+        max_bytes: 50 << 20,
+        max_records: 500,
+        batch_size: 500,
+        topics: vec![ShareFetchTopic { topic_id, partitions: vec![ShareFetchPartition::default()] }],
+        ..Default::default()
+    };
+    let fetch = || {
+        fill(&node);
+        let response = ask(&node, &request, 1).unwrap();
+        let acquired = response.responses.iter().flat_map(|topic| &topic.partitions[0].acquired_records);
+        (acquired.map(|range| range.last_offset - range.first_offset + 1).sum::<i64>(), response.throttle_time_ms > 0)
+    };
+    until("the consumer is throttled", || {
+        ask(&node, &FindCoordinatorRequest { coordinator_keys: vec!["g".into()], ..Default::default() }, 4)?;
+        ask(&node, &join, 1)?;
+        let (acquired, throttled) = fetch();
+        assert!(acquired <= 3, "{acquired} records exceed the burst");
+        Ok(throttled.then_some(()))
+    })
+    .unwrap();
+    assert_eq!(fetch(), (0, true));
+}
+
+#[test]
+fn a_producer_is_muted_before_its_pipelined_requests_start() {
+    let node = start("producer_byte_rate");
+    let response = ask(&node, &produce_request(500_000), 9).unwrap();
+    assert!((40_000_000..40_100_000).contains(&response.throttle_time_ms), "{response:?}");
+    let mut peer = Peer::connect(node.address()).unwrap();
+    let frame = goatq_protocol::frame::encode_request(1, Some(&"goatq-test".into()), &produce_request(1), 9).unwrap();
+    peer.write(&frame.concat().repeat(5)).unwrap();
+    assert!(peer.answer::<ProduceResponse>(1, 9).unwrap().unwrap().throttle_time_ms > 0);
+    let next = ask(&node, &produce_request(1), 9).unwrap();
+    assert_eq!(next.responses[0].partition_responses[0].base_offset, 2);
+}
