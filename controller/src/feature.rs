@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 
 use bytestring::ByteString;
 
+use crate::format::{BASE_FORMAT_LEVEL, FORMAT_FEATURE, LATEST_FORMAT_LEVEL};
+
 /// The format of metadata and of what brokers say to each other.
 pub const METADATA_VERSION: &str = "metadata.version";
 /// The kind of quorum: 1 has voters with directory ids that change at run time (KIP-853).
@@ -67,6 +69,8 @@ impl SupportedFeatures {
             (TRANSACTION_VERSION, FeatureRange { min: 0, max: 2, initial: 2 }),
             (GROUP_VERSION, FeatureRange { min: 0, max: 1, initial: 1 }),
             (SHARE_VERSION, FeatureRange { min: 0, max: 1, initial: 1 }),
+            // The level of a new cluster depends on all its nodes; the leader sets it when it forms the cluster.
+            (FORMAT_FEATURE, FeatureRange { min: BASE_FORMAT_LEVEL, max: LATEST_FORMAT_LEVEL, initial: 0 }),
         ])
     }
 

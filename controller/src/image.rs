@@ -15,6 +15,7 @@ mod delta;
 mod features;
 pub mod ordered;
 mod records;
+mod removals;
 mod topics;
 
 pub use acls::{Acl, AclOperation, AclsImage, PatternType, ResourceType};
@@ -23,6 +24,8 @@ pub use configs::{ConfigKind, ConfigResource, ConfigsImage};
 pub use delta::{MetadataDelta, TopicChange};
 pub use features::FeaturesImage;
 pub use records::records;
+pub(crate) use removals::Removal;
+pub use removals::RemovalHistory;
 pub use topics::{LOST_DIRECTORY, NO_LEADER, PartitionImage, TopicImage, TopicsImage};
 
 /// The metadata of a cluster at one index of its log. Cheap to clone.

@@ -15,9 +15,11 @@ pub mod topic;
 
 pub use acl::AclRecord;
 pub use broker::{BrokerChangeRecord, EndpointPart, FeaturePart, RegisterBrokerRecord, UnregisterBrokerRecord};
-pub use cluster::{BrokerEpochRecord, ClusterRecord, FeatureLevelRecord, ProducerIdsRecord};
+pub use cluster::{BrokerEpochRecord, ClusterRecord, FeatureLevelRecord, FormatLevelRecord, ProducerIdsRecord};
 pub use config::ConfigRecord;
-pub use topic::{NO_LEADER_CHANGE, PartitionChangeRecord, PartitionRecord, RemoveTopicRecord, TopicRecord};
+pub use topic::{
+    NO_LEADER_CHANGE, PartitionChangeRecord, PartitionRecord, RemovalRecord, RemoveTopicRecord, TopicRecord,
+};
 
 /// Bytes before the body of a record: type (u16), version (i16), length of the body (u32), big-endian.
 const FRAME: usize = 8;
@@ -29,7 +31,9 @@ pub enum RecordError {
     #[error("the bytes end within a metadata record")]
     Truncated,
     /// A type this build does not know.
-    #[error("metadata record type {0} is not known: written by a newer release?")]
+    #[error(
+        "metadata record type {0} is not known: start this node with a release that supports the cluster's format level"
+    )]
     UnknownType(u16),
     /// The body is not a record of its type and version.
     #[error("metadata record of type {kind} version {version}: {source}")]
@@ -44,7 +48,7 @@ pub enum RecordError {
 }
 
 macro_rules! metadata_records {
-    ($($(#[$doc:meta])* $id:literal v $version:literal => $variant:ident($body:ty)),+ $(,)?) => {
+    ($($(#[$doc:meta])* $id:literal v $version:literal level $level:literal => $variant:ident($body:ty)),+ $(,)?) => {
         /// One change of metadata.
         #[derive(Debug, Clone, PartialEq)]
         pub enum MetadataRecord {
@@ -55,6 +59,11 @@ macro_rules! metadata_records {
             /// The number of its type in the log.
             pub fn kind(&self) -> u16 {
                 match self { $(MetadataRecord::$variant(_) => $id),+ }
+            }
+
+            /// The format level that a cluster must have reached before this record is written.
+            pub(crate) fn format_level(&self) -> i16 {
+                match self { $(MetadataRecord::$variant(_) => $level),+ }
             }
 
             /// Appends the record with its frame.
@@ -83,33 +92,38 @@ macro_rules! metadata_records {
     };
 }
 
+// Type, version, format level. A new type takes a level that no published release supports yet.
 metadata_records! {
     /// Names the cluster.
-    1 v 0 => Cluster(ClusterRecord),
+    1 v 0 level 1 => Cluster(ClusterRecord),
     /// Finalizes a feature level.
-    2 v 0 => FeatureLevel(FeatureLevelRecord),
+    2 v 0 level 1 => FeatureLevel(FeatureLevelRecord),
     /// Registers a broker, or registers it anew.
-    3 v 0 => RegisterBroker(RegisterBrokerRecord),
+    3 v 0 level 1 => RegisterBroker(RegisterBrokerRecord),
     /// Fences a broker, lets it serve, or changes what it said of itself.
-    4 v 0 => BrokerChange(BrokerChangeRecord),
+    4 v 0 level 1 => BrokerChange(BrokerChangeRecord),
     /// Forgets a broker.
-    5 v 0 => UnregisterBroker(UnregisterBrokerRecord),
+    5 v 0 level 1 => UnregisterBroker(UnregisterBrokerRecord),
     /// Creates a topic, without partitions.
-    6 v 0 => Topic(TopicRecord),
+    6 v 0 level 1 => Topic(TopicRecord),
     /// Adds a partition to a topic.
-    7 v 0 => Partition(PartitionRecord),
+    7 v 0 level 1 => Partition(PartitionRecord),
     /// Changes a partition.
-    8 v 0 => PartitionChange(PartitionChangeRecord),
+    8 v 0 level 1 => PartitionChange(PartitionChangeRecord),
     /// Deletes a topic with its partitions and its configuration.
-    9 v 0 => RemoveTopic(RemoveTopicRecord),
+    9 v 0 level 1 => RemoveTopic(RemoveTopicRecord),
     /// Sets or removes one configuration value.
-    10 v 0 => Config(ConfigRecord),
+    10 v 0 level 1 => Config(ConfigRecord),
     /// Hands out producer ids.
-    11 v 0 => ProducerIds(ProducerIdsRecord),
+    11 v 0 level 1 => ProducerIds(ProducerIdsRecord),
     /// Says which broker epoch comes next; in snapshots only.
-    12 v 0 => BrokerEpoch(BrokerEpochRecord),
+    12 v 0 level 1 => BrokerEpoch(BrokerEpochRecord),
     /// Makes or deletes an access rule.
-    13 v 0 => Acl(AclRecord),
+    13 v 0 level 1 => Acl(AclRecord),
+    /// Raises the format level. It is the step that leaves level 1, and stops any node that supports only that.
+    14 v 0 level 1 => FormatLevel(FormatLevelRecord),
+    /// One entry of the removal history; in snapshots only.
+    15 v 0 level 2 => Removal(RemovalRecord),
 }
 
 impl MetadataRecord {

@@ -9,9 +9,10 @@ use bytestring::ByteString;
 use goatq_protocol::Uuid;
 
 use crate::{
+    format::{FORMAT_FEATURE, UnsupportedFormat, check_supported},
     image::{
         Acl, AclOperation, BrokerImage, ConfigKind, ConfigResource, Endpoint, MetadataImage, PartitionImage,
-        PatternType, ResourceType, SecurityProtocol, TopicImage,
+        PatternType, Removal, ResourceType, SecurityProtocol, TopicImage,
     },
     record::{
         AclRecord, BrokerChangeRecord, ConfigRecord, MetadataRecord, NO_LEADER_CHANGE, PartitionChangeRecord,
@@ -69,13 +70,36 @@ pub enum ReplayError {
         /// The value it should get.
         to: i64,
     },
+    /// The record type needs a format level that the cluster has not reached.
+    #[error(
+        "record type {kind} needs format level {required}, but the cluster is at {current}: run `goatq cluster upgrade`"
+    )]
+    AboveFormatLevel {
+        /// The record type.
+        kind: u16,
+        /// The level that it needs.
+        required: i16,
+        /// The cluster's level.
+        current: i16,
+    },
+    /// The cluster has moved to a format level that this build does not support.
+    #[error(transparent)]
+    UnsupportedFormat(#[from] UnsupportedFormat),
 }
 
 /// Applies one record to an image. After an error the image is unusable: it may be half changed.
 pub fn replay(image: &mut MetadataImage, record: &MetadataRecord) -> Result<(), ReplayError> {
+    let (required, current) = (record.format_level(), image.features.format_level());
+    if required > current {
+        return Err(ReplayError::AboveFormatLevel { kind: record.kind(), required, current });
+    }
     match record {
         MetadataRecord::Cluster(record) => image.cluster_id = own(&record.cluster_id),
         MetadataRecord::FeatureLevel(record) => image.features.set(&own(&record.name), record.level),
+        MetadataRecord::FormatLevel(record) => {
+            check_supported(record.level)?;
+            image.features.set(&ByteString::from_static(FORMAT_FEATURE), record.level);
+        }
         MetadataRecord::RegisterBroker(record) => register_broker(image, record)?,
         MetadataRecord::BrokerChange(record) => change_broker(image, record)?,
         MetadataRecord::UnregisterBroker(record) => {
@@ -88,7 +112,13 @@ pub fn replay(image: &mut MetadataImage, record: &MetadataRecord) -> Result<(), 
         MetadataRecord::RemoveTopic(record) => {
             let topic = image.topics.remove(&record.topic_id).ok_or(ReplayError::NoTopic(record.topic_id))?;
             image.configs.remove(&ConfigResource::topic(&*topic.name));
+            image.topics.add_removal(Removal::topic(record.topic_id));
         }
+        MetadataRecord::Removal(record) => image.topics.add_removal(Removal {
+            topic_id: record.topic_id,
+            replica: (record.partition_id >= 0).then_some((record.partition_id, record.broker_id)),
+            partition_epoch: record.partition_epoch,
+        }),
         MetadataRecord::Config(record) => change_config(image, record)?,
         MetadataRecord::Acl(record) => change_acl(image, record)?,
         MetadataRecord::ProducerIds(record) => {
@@ -236,6 +266,8 @@ fn change_partition(image: &mut MetadataImage, record: &PartitionChangeRecord) -
             partition.unclean_epoch = partition.leader_epoch;
         }
     }
+    let is_removed = |broker: &i32| record.replicas.as_ref().is_some_and(|replicas| !replicas.contains(broker));
+    let removed: Vec<i32> = partition.replicas.iter().copied().filter(is_removed).collect();
     set(&mut partition.isr, record.isr.as_ref());
     set(&mut partition.replicas, record.replicas.as_ref());
     set(&mut partition.directories, record.directories.as_ref());
@@ -243,6 +275,10 @@ fn change_partition(image: &mut MetadataImage, record: &PartitionChangeRecord) -
     set(&mut partition.removing_replicas, record.removing_replicas.as_ref());
     set(&mut partition.elr, record.elr.as_ref());
     set(&mut partition.last_known_elr, record.last_known_elr.as_ref());
+    let (topic_id, partition_epoch) = (record.topic_id, partition.partition_epoch);
+    for broker in removed {
+        image.topics.add_removal(Removal { topic_id, replica: Some((record.partition_id, broker)), partition_epoch });
+    }
     Ok(())
 }
 

@@ -48,6 +48,7 @@ mod balance;
 pub mod calls;
 #[cfg(feature = "planted")]
 mod deposed;
+mod format;
 mod lead;
 mod losses;
 mod start;

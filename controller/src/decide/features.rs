@@ -8,7 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::{Command, Context, Decision};
 use crate::{
     feature::{FeatureRange, KRAFT_VERSION, METADATA_VERSION},
-    record::FeatureLevelRecord,
+    format::{BASE_FORMAT_LEVEL, FORMAT_FEATURE},
+    record::{FeatureLevelRecord, FormatLevelRecord, MetadataRecord},
 };
 
 /// Asks for feature levels to be changed, all or none.
@@ -88,7 +89,7 @@ pub enum FeatureRefusal {
         /// Highest.
         max: i16,
     },
-    /// A broker does not know the level.
+    /// A broker does not know the level; for the format level, any node that did not report it.
     #[error("Broker {0} does not support it.")]
     Broker(i32),
     /// Down without saying so.
@@ -118,10 +119,8 @@ impl Command for UpdateFeatures {
                 false => Err(FeatureRefusal::Duplicate),
             };
             match checked {
-                Ok(()) if cx.image.features.level(&update.name) == update.level => {}
-                Ok(()) => {
-                    records.push(FeatureLevelRecord { name: update.name.clone(), level: update.level }.into());
-                }
+                Ok(()) if current_level(cx, &update.name) == update.level => {}
+                Ok(()) => records.push(level_record(&update.name, update.level)),
                 Err(reason) => return Decision::unchanged(Err(refuse(reason))),
             }
         }
@@ -130,6 +129,23 @@ impl Command for UpdateFeatures {
         }
         Decision { records, response: Ok(()) }
     }
+}
+
+/// The record that finalizes a level.
+pub(crate) fn level_record(name: &ByteString, level: i16) -> MetadataRecord {
+    match &**name {
+        FORMAT_FEATURE => FormatLevelRecord { level }.into(),
+        _ => FeatureLevelRecord { name: name.clone(), level }.into(),
+    }
+}
+
+/// The level of a feature in a cluster, or on a broker, that does not mention it.
+fn implicit_level(name: &str) -> i16 {
+    if name == FORMAT_FEATURE { BASE_FORMAT_LEVEL } else { 0 }
+}
+
+fn current_level(cx: &Context<'_>, name: &str) -> i16 {
+    cx.image.features.level(name).max(implicit_level(name))
 }
 
 fn check(update: &FeatureUpdate, cx: &Context<'_>) -> Result<(), FeatureRefusal> {
@@ -145,7 +161,7 @@ fn check(update: &FeatureUpdate, cx: &Context<'_>) -> Result<(), FeatureRefusal>
     }
     let lacks = |features: &std::collections::BTreeMap<ByteString, (i16, i16)>| match features.get(&*update.name) {
         Some((min, max)) => !(*min..=*max).contains(&update.level),
-        None => update.level > 0,
+        None => update.level > implicit_level(&update.name),
     };
     // kraft.version is an affair of controllers; brokers do not register it.
     if *update.name != *KRAFT_VERSION
@@ -153,12 +169,12 @@ fn check(update: &FeatureUpdate, cx: &Context<'_>) -> Result<(), FeatureRefusal>
     {
         return Err(FeatureRefusal::Broker(broker.id));
     }
-    let current = cx.image.features.level(&update.name);
+    let current = current_level(cx, &update.name);
     if update.level < current {
         if update.upgrade_type == UpgradeType::Upgrade {
             return Err(FeatureRefusal::NotADowngrade);
         }
-        if matches!(&*update.name, METADATA_VERSION | KRAFT_VERSION) {
+        if matches!(&*update.name, METADATA_VERSION | KRAFT_VERSION | FORMAT_FEATURE) {
             return Err(FeatureRefusal::NoWayDown(current));
         }
     } else if update.level > current && update.upgrade_type != UpgradeType::Upgrade {

@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::ordered::OrderedMap;
 
+/// Names of deleted SCRAM users that an image keeps.
+const MAX_DELETED_USERS: usize = 10_000;
+
 /// What kind of thing a configuration belongs to, with Kafka's resource ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ConfigKind {
@@ -112,6 +115,8 @@ impl fmt::Display for ConfigResource {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConfigsImage {
     by_resource: OrderedMap<ConfigResource, Arc<BTreeMap<String, String>>>,
+    /// SCRAM users that have had a credential deleted.
+    deleted_users: OrderedMap<ConfigResource, ()>,
 }
 
 impl ConfigsImage {
@@ -140,12 +145,25 @@ impl ConfigsImage {
         self.by_resource.is_empty()
     }
 
+    /// Whether a SCRAM credential of this user was ever deleted. Once 10,000 names are recorded, true for every name.
+    pub fn was_user_deleted(&self, name: &str) -> bool {
+        let user = ConfigResource { kind: ConfigKind::ScramUser, name: name.to_owned() };
+        self.deleted_users.len() >= MAX_DELETED_USERS || self.deleted_users.contains_key(&user)
+    }
+
+    pub(crate) fn deleted_users(&self) -> impl Iterator<Item = &ConfigResource> + '_ {
+        self.deleted_users.keys()
+    }
+
     pub(crate) fn map(&self) -> &OrderedMap<ConfigResource, Arc<BTreeMap<String, String>>> {
         &self.by_resource
     }
 
     /// Sets a value, or takes it out with `None`.
     pub(crate) fn set(&mut self, resource: &ConfigResource, key: &str, value: Option<&str>) {
+        if resource.kind == ConfigKind::ScramUser && value.is_none() && self.deleted_users.len() < MAX_DELETED_USERS {
+            self.deleted_users.insert(resource.clone(), ());
+        }
         match (self.by_resource.get_mut(resource), value) {
             (Some(values), Some(value)) => {
                 Arc::make_mut(values).insert(key.to_owned(), value.to_owned());

@@ -2,18 +2,18 @@
 
 use bytestring::ByteString;
 
-use super::{BrokerImage, ConfigResource, MetadataImage, TopicImage};
-use crate::decide::acls::acl_record;
+use super::{BrokerImage, ConfigResource, MetadataImage, Removal, TopicImage};
+use crate::decide::{acls::acl_record, features::level_record};
 use crate::record::{
-    BrokerEpochRecord, ClusterRecord, ConfigRecord, EndpointPart, FeatureLevelRecord, FeaturePart, MetadataRecord,
-    PartitionRecord, ProducerIdsRecord, RegisterBrokerRecord, TopicRecord,
+    BrokerEpochRecord, ClusterRecord, ConfigRecord, EndpointPart, FeaturePart, MetadataRecord, PartitionRecord,
+    ProducerIdsRecord, RegisterBrokerRecord, RemovalRecord, TopicRecord,
 };
 
-/// The records that make an empty image equal to this one, but for its indexes. In an order that does not depend on its history.
+/// The records that make an empty image equal to this one, but for its indexes. Record types above its format level are left out.
 pub fn records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> + '_ {
     let cluster = (!image.cluster_id.is_empty())
         .then(|| MetadataRecord::from(ClusterRecord { cluster_id: image.cluster_id.clone() }));
-    let features = image.features.iter().map(|(name, level)| FeatureLevelRecord { name: name.clone(), level }.into());
+    let features = image.features.iter().map(|(name, level)| level_record(name, level));
     let counters = [
         BrokerEpochRecord { next_broker_epoch: image.next_broker_epoch }.into(),
         ProducerIdsRecord { next_producer_id: image.next_producer_id, ..ProducerIdsRecord::default() }.into(),
@@ -21,10 +21,21 @@ pub fn records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> + 
     let brokers = image.brokers.iter().map(|broker| broker_record(broker).into());
     let topics = image.topics.iter().flat_map(|topic| topic_records(topic));
     let configs = image.configs.iter().flat_map(|(resource, values)| {
-        values.iter().map(move |(key, value)| config_record(resource, key, value).into())
+        values.iter().map(move |(key, value)| config_record(resource, key, Some(value)).into())
     });
     let acls = image.acls.iter().map(|acl| acl_record(acl, false));
-    cluster.into_iter().chain(features).chain(counters).chain(brokers).chain(topics).chain(configs).chain(acls)
+    // Removing a key that is not set is valid at every format level: a release that keeps no deleted users ignores it.
+    let deleted_users = image.configs.deleted_users().map(|user| config_record(user, "", None).into());
+    let removals = image.topics.removals().iter().map(|removal| removal_record(removal).into());
+    let state =
+        cluster.into_iter().chain(features).chain(counters).chain(brokers).chain(topics).chain(configs).chain(acls);
+    let level = image.features.format_level();
+    state.chain(deleted_users).chain(removals).filter(move |record| record.format_level() <= level)
+}
+
+fn removal_record(removal: &Removal) -> RemovalRecord {
+    let (partition_id, broker_id) = removal.replica.unwrap_or((-1, -1));
+    RemovalRecord { topic_id: removal.topic_id, partition_id, broker_id, partition_epoch: removal.partition_epoch }
 }
 
 fn broker_record(broker: &BrokerImage) -> RegisterBrokerRecord {
@@ -73,11 +84,11 @@ fn topic_records(topic: &TopicImage) -> impl Iterator<Item = MetadataRecord> + '
     std::iter::once(head).chain(partitions)
 }
 
-fn config_record(resource: &ConfigResource, key: &str, value: &str) -> ConfigRecord {
+fn config_record(resource: &ConfigResource, key: &str, value: Option<&str>) -> ConfigRecord {
     ConfigRecord {
         resource_type: resource.kind.id(),
         resource_name: resource.name.as_str().into(),
         key: key.into(),
-        value: Some(ByteString::from(value)),
+        value: value.map(ByteString::from),
     }
 }

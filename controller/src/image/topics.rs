@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytestring::ByteString;
 use goatq_protocol::Uuid;
 
-use super::ordered::OrderedMap;
+use super::{Removal, RemovalHistory, ordered::OrderedMap};
 use crate::topic_name;
 
 /// The leader of a partition that has none.
@@ -110,6 +110,7 @@ pub struct TopicsImage {
     /// Names with a dot or an underscore, under what metrics make of them. See [`crate::topic_name::fold`].
     by_folded: OrderedMap<ByteString, ByteString>,
     partitions: usize,
+    removals: RemovalHistory,
 }
 
 impl TopicsImage {
@@ -151,6 +152,15 @@ impl TopicsImage {
     /// Number of partitions of all topics.
     pub fn partition_count(&self) -> usize {
         self.partitions
+    }
+
+    /// Recent topic deletions and replica removals.
+    pub fn removals(&self) -> &RemovalHistory {
+        &self.removals
+    }
+
+    pub(crate) fn add_removal(&mut self, removal: Removal) {
+        self.removals.add(removal);
     }
 
     pub(crate) fn ids(&self) -> &OrderedMap<Uuid, Arc<TopicImage>> {

@@ -42,3 +42,11 @@ pub struct BrokerEpochRecord {
     /// The epoch of the next registration.
     pub next_broker_epoch: i64,
 }
+
+/// Raises the format level; see [`mod@crate::format`].
+#[derive(Debug, Clone, PartialEq, Message)]
+#[message(versions = "0", flexible = "0+")]
+pub struct FormatLevelRecord {
+    /// The new level, 2 or more.
+    pub level: i16,
+}

@@ -69,6 +69,8 @@ fn every_kind() -> Vec<MetadataRecord> {
             removed: false,
         }
         .into(),
+        FormatLevelRecord { level: 2 }.into(),
+        RemovalRecord { topic_id: id, partition_id: 3, broker_id: 1, partition_epoch: 7 }.into(),
     ]
 }
 
@@ -83,7 +85,7 @@ fn records_of_every_kind_round_trip() {
     let records = every_kind();
     assert_eq!(MetadataRecord::decode_all(encoded(&records)).unwrap(), records);
     let kinds: std::collections::BTreeSet<u16> = records.iter().map(MetadataRecord::kind).collect();
-    assert!(kinds.into_iter().eq(1..=13), "a kind is missing here");
+    assert!(kinds.into_iter().eq(1..=15), "a kind is missing here");
 }
 
 /// The bytes of version 0 of every record. They are on disks: a change of them needs a new version.
@@ -121,7 +123,7 @@ fn what_is_not_known_is_an_error() {
 
 proptest! {
     #[test]
-    fn anything_can_be_read(bytes in proptest::collection::vec(any::<u8>(), 0..200), kind in 0..15u16) {
+    fn anything_can_be_read(bytes in proptest::collection::vec(any::<u8>(), 0..200), kind in 0..17u16) {
         let mut framed = BytesMut::new();
         framed.put_u16(kind);
         framed.put_i16(0);

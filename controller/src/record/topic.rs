@@ -98,3 +98,20 @@ pub struct RemoveTopicRecord {
     /// The topic.
     pub topic_id: Uuid,
 }
+
+/// A topic deletion or replica removal that was committed before the snapshot that holds this record.
+#[derive(Debug, Clone, PartialEq, Message)]
+#[message(versions = "0", flexible = "0+")]
+pub struct RemovalRecord {
+    /// The topic.
+    pub topic_id: Uuid,
+    /// The partition of the removed replica; -1 if the topic was deleted.
+    #[field(default = "-1")]
+    pub partition_id: i32,
+    /// The broker that held the replica; -1 if the topic was deleted.
+    #[field(default = "-1")]
+    pub broker_id: i32,
+    /// The partition epoch that the removal began; -1 if the topic was deleted.
+    #[field(default = "-1")]
+    pub partition_epoch: i32,
+}

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::{
     BrokerReport, Controller, QuorumStatus, SubmitError,
+    format::DescribeFormat,
     voters::{AddVoter, ForgetNode, RemoveVoter},
 };
 use crate::{
@@ -154,8 +155,8 @@ macro_rules! calls {
 
 calls! {
     AllocateProducerIds, AlterConfigs, AlterPartition, AlterPartitionReassignments, AssignDirectories, ChangeBroker, CreateAcls,
-    CreatePartitions, CreateTopics, DeleteAcls, DeleteTopics, ElectLeaders, IncrementalAlterConfigs, RegisterBroker, ReportLosses, UnregisterBroker, UpdateFeatures;
-    AddVoter, Announce, BrokerHeartbeat, BrokerReport, Describe, ForgetNode, RemoveVoter, WantHeartbeat
+    CreatePartitions, CreateTopics, DeleteAcls, DeleteTopics, ElectLeaders, IncrementalAlterConfigs, RegisterBroker, ReportLosses, UnregisterBroker;
+    AddVoter, Announce, BrokerHeartbeat, BrokerReport, Describe, DescribeFormat, ForgetNode, RemoveVoter, UpdateFeatures, WantHeartbeat
 }
 
 async fn answer_one<C: LeaderRequest>(controller: &Controller, body: &[u8]) -> Result<Bytes, SubmitError> {

@@ -257,7 +257,7 @@ async fn form(
             raft.trigger().elect(false).await.map_err(raft_error)?;
         }
         lead(raft).await?;
-        let formed = controller.submit_here(form).await;
+        let formed = controller.form_cluster(form).await;
         formed.map_err(|error| StartError::Raft(error.to_string()))??;
     } else if config.voters.contains_key(&config.node_id) {
         tokio::spawn(form_when_leading(controller.clone(), form));
@@ -313,7 +313,7 @@ async fn form_when_leading(controller: Controller, form: FormCluster) {
         }
         let leads = metrics.borrow_watched().state.is_leader();
         if leads {
-            match controller.submit_here(form.clone()).await {
+            match controller.form_cluster(form.clone()).await {
                 Ok(Err(wrong)) => return tracing::error!(error = %wrong, "this node is of another cluster"),
                 Err(SubmitError::Stopped) => return,
                 Ok(Ok(_)) | Err(_) => {}

@@ -192,6 +192,8 @@ pub(crate) fn record(image: &MetadataImage, before: &MetadataImage, record: &Met
             let verb = if record.removed { "remove" } else { "add" };
             format!("{verb} acl of {} on {}:{}", record.principal, record.resource_type, record.resource_name)
         }
+        MetadataRecord::FormatLevel(record) => format!("format level {}", record.level),
+        MetadataRecord::Removal(record) => format!("{record:?}"),
         MetadataRecord::ProducerIds(record) => format!("producer ids up to {}", record.next_producer_id),
         MetadataRecord::BrokerEpoch(record) => format!("next broker epoch {}", record.next_broker_epoch),
     };

@@ -1,0 +1,104 @@
+//! The format level: which metadata records and files the nodes of a cluster may write.
+//!
+//! | level | adds |
+//! |---|---|
+//! | 1 | the formats of release a26beba |
+//! | 2 | the format level record, the removal history in snapshots, `.goatq-format` in log directories |
+//!
+//! Each record type names its level in the table of [`crate::record`]. [`crate::replay::replay`] rejects a record above
+//! the cluster's level, and the leader replays every record before it proposes it, so such a record never reaches the
+//! log. Snapshots leave such records out.
+//!
+//! Level 1 is never written down: a level 1 broker cannot register in a cluster that has a feature it does not know.
+
+/// The name of the format level in Kafka's feature APIs.
+pub const FORMAT_FEATURE: &str = "goatq.format.version";
+/// The level of a cluster that has never raised it, and the only level of a node that reports none.
+pub const BASE_FORMAT_LEVEL: i16 = 1;
+/// The newest level that this build supports.
+pub const LATEST_FORMAT_LEVEL: i16 = 2;
+
+/// The cluster is at a format level that this build does not support.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the cluster is at format level {0}, but this goatQ release supports levels {BASE_FORMAT_LEVEL} to \
+     {LATEST_FORMAT_LEVEL}. Start this node with a release that supports level {0}; the level cannot be lowered"
+)]
+pub struct UnsupportedFormat(i16);
+
+/// Checks that this build supports `level`.
+///
+/// # Errors
+/// It does not.
+pub fn check_supported(level: i16) -> Result<(), UnsupportedFormat> {
+    if (BASE_FORMAT_LEVEL..=LATEST_FORMAT_LEVEL).contains(&level) { Ok(()) } else { Err(UnsupportedFormat(level)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use goatq_protocol::Uuid;
+
+    use crate::image::{ConfigKind, MetadataImage, RemovalHistory, records};
+    use crate::record::{
+        ConfigRecord, FormatLevelRecord, MetadataRecord, RemovalRecord, RemoveTopicRecord, TopicRecord,
+    };
+    use crate::replay::{ReplayError, replay};
+
+    const TOPIC_ID: Uuid = Uuid::from_u128(500);
+    /// The last record type that release a26beba decodes.
+    const LAST_BASE_TYPE: u16 = 13;
+
+    fn replayed(records: impl IntoIterator<Item = MetadataRecord>) -> Result<MetadataImage, ReplayError> {
+        let mut image = MetadataImage::default();
+        records.into_iter().try_for_each(|record| replay(&mut image, &record))?;
+        Ok(image)
+    }
+
+    fn after_deletions() -> MetadataImage {
+        let resource_type = ConfigKind::ScramUser.id();
+        let credential = |value| ConfigRecord { resource_type, resource_name: "ada".into(), key: "k".into(), value };
+        let log = [
+            TopicRecord { name: "t".into(), topic_id: TOPIC_ID }.into(),
+            RemoveTopicRecord { topic_id: TOPIC_ID }.into(),
+            credential(Some("v".into())).into(),
+            credential(None).into(),
+        ];
+        replayed(log).unwrap()
+    }
+
+    fn has_deletion(image: &MetadataImage) -> bool {
+        image.topics.removals().removed_since(&RemovalHistory::default(), TOPIC_ID, 0, 1)
+    }
+
+    #[test]
+    fn a_record_is_rejected_until_its_level_is_reached() {
+        let removal = MetadataRecord::from(RemovalRecord { topic_id: TOPIC_ID, ..RemovalRecord::default() });
+        let rejected = ReplayError::AboveFormatLevel { kind: removal.kind(), required: 2, current: 1 };
+        assert_eq!(replayed([removal.clone()]), Err(rejected));
+        assert!(has_deletion(&replayed([FormatLevelRecord { level: 2 }.into(), removal]).unwrap()));
+    }
+
+    #[test]
+    fn a_level_1_snapshot_has_only_level_1_records_and_keeps_deleted_users() {
+        let image = after_deletions();
+        assert!(records(&image).all(|record| record.kind() <= LAST_BASE_TYPE));
+        let loaded = replayed(records(&image)).unwrap();
+        assert_eq!((has_deletion(&image), has_deletion(&loaded)), (true, false));
+        assert!(loaded.configs.was_user_deleted("ada") && !loaded.configs.was_user_deleted("bob"));
+        assert!(loaded.configs.is_empty());
+    }
+
+    #[test]
+    fn a_level_2_snapshot_keeps_the_removal_history() {
+        let mut image = after_deletions();
+        replay(&mut image, &FormatLevelRecord { level: 2 }.into()).unwrap();
+        let loaded = replayed(records(&image)).unwrap();
+        assert!(has_deletion(&loaded) && loaded.same_content(&image));
+    }
+
+    #[test]
+    fn a_newer_level_stops_the_replay_and_names_the_remedy() {
+        let error = replayed([FormatLevelRecord { level: 99 }.into()]).unwrap_err().to_string();
+        assert!(error.contains("a release that supports level 99"), "{error}");
+    }
+}
