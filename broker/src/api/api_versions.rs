@@ -4,6 +4,7 @@
 //! cluster or node than it meant). The answer comes from the table of APIs alone.
 
 use goatq_controller::feature::SupportedFeatures;
+use goatq_controller::format::FORMAT_FEATURE;
 use goatq_protocol::message::api_versions::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
@@ -40,14 +41,12 @@ pub(crate) async fn handle(cx: &RequestContext, request: ApiVersionsRequest) -> 
         .filter(|(_, range)| range.min >= lowest)
         .map(|(name, range)| SupportedFeatureKey { name: name.clone(), min_version: range.min, max_version: range.max })
         .collect();
-    let finalized_features = image
-        .features
-        .iter()
-        .map(|(name, level)| FinalizedFeatureKey {
-            name: name.clone(),
-            max_version_level: level,
-            min_version_level: level,
-        })
+    // The image does not list format level 1.
+    let others = image.features.iter().filter(|(name, _)| **name != FORMAT_FEATURE);
+    let finalized_features = others
+        .map(|(name, level)| (name.clone(), level))
+        .chain([(FORMAT_FEATURE.into(), image.features.format_level())])
+        .map(|(name, level)| FinalizedFeatureKey { name, max_version_level: level, min_version_level: level })
         .collect();
     ApiVersionsResponse {
         api_keys: table::all().iter().filter(|api| !on_controller || api.is_on_controllers()).map(version).collect(),

@@ -3,7 +3,10 @@
 //! KIP-584, KIP-1022: all levels change or none does. Version 0 knows no upgrade types, only whether a level may go
 //! down; from version 2 on there is one error for all.
 
-use goatq_controller::decide::features::{FeatureUpdate, UpdateFeatures, UpgradeType};
+use goatq_controller::decide::features::{
+    FeatureRefusal, FeatureUpdate, UpdateFeatures, UpdateFeaturesError, UpgradeType,
+};
+use goatq_controller::format::FORMAT_FEATURE;
 use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::update_features::{
@@ -22,12 +25,26 @@ fn update(key: &FeatureUpdateKey, version: i16) -> FeatureUpdate {
     FeatureUpdate { name: key.feature.clone(), level: key.max_version_level, upgrade_type }
 }
 
+/// The text of a refusal; for the format level, with the remedy.
+fn explain(error: &UpdateFeaturesError) -> String {
+    match (&*error.feature, &error.reason) {
+        (FORMAT_FEATURE, FeatureRefusal::Broker(node)) => format!(
+            "Node {node} has not reported support for {FORMAT_FEATURE} {}: it runs an older release or is unreachable. \
+             Upgrade and start it, or remove it from the cluster.",
+            error.level
+        ),
+        (FORMAT_FEATURE, FeatureRefusal::Unsupported) => format!("{error} Upgrade every node first."),
+        _ => error.to_string(),
+    }
+}
+
 pub(crate) async fn handle(cx: &RequestContext, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
     let updates = request.feature_updates.iter().map(|key| update(key, cx.api_version)).collect();
     let command = UpdateFeatures { updates, validate_only: request.validate_only };
     let error = match submit_with(cx, AclOperation::Alter, command, request.timeout_ms).await {
         Ok(Ok(())) => None,
         Ok(Err(refused)) => {
+            let refused = explain(&refused);
             let message =
                 format!("The update failed for all features since the following feature had an error: {refused}");
             Some((ErrorCode::InvalidUpdateVersion, message.into()))

@@ -5,6 +5,7 @@ mod connection;
 mod even;
 mod report;
 mod unclean;
+mod upgrade;
 
 use std::process::ExitCode;
 
@@ -79,6 +80,8 @@ pub(super) enum ClusterCommand {
         #[arg(long, conflicts_with_all = ["dry_run", "no_wait"])]
         undo: bool,
     },
+    /// Raise the format level after all nodes were upgraded. Older releases cannot run in the cluster afterwards.
+    Upgrade(upgrade::Upgrade),
 }
 
 /// Runs a command.
@@ -91,6 +94,7 @@ pub(super) fn run(command: &ClusterCommand) -> anyhow::Result<ExitCode> {
             ClusterCommand::Drain { broker, server, undo: true, .. } => even::undo(server, *broker).await,
             ClusterCommand::Drain { broker, server, dry_run: true, .. } => even::would_drain(server, *broker).await,
             ClusterCommand::Drain { broker, server, no_wait, .. } => even::drain(server, *broker, !no_wait).await,
+            ClusterCommand::Upgrade(arguments) => upgrade::run(arguments).await,
             ClusterCommand::Unclean { topic, elect, server } => {
                 let mut connection = Connection::open(&server.bootstrap_server).await?;
                 unclean::run(&mut connection, topic.as_deref(), *elect).await
