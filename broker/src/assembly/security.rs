@@ -25,11 +25,24 @@ pub(super) async fn certificates(
     Ok(Some(shown.server_config()?))
 }
 
-/// Gives the user of `sasl.jaas.config` its password, unless it has one: that may have been changed since.
+/// Creates the SCRAM user of `sasl.jaas.config`, unless the cluster has that user or has deleted it.
 pub(super) async fn first_user(node: &Node) -> Result<(), StartError> {
     let config = node.config.current();
     let Some((user, Secret(password))) = &config.security.first_user else { return Ok(()) };
-    if node.image().config(&resource(user)).is_some() {
+    let is_known = || {
+        let image = node.controller.image();
+        image.config(&resource(user)).is_some() || image.configs.was_user_deleted(user)
+    };
+    if is_known() {
+        return Ok(());
+    }
+    // A node that is only a controller may still have stale metadata. A command without effect brings it up to date.
+    node.submit(IncrementalAlterConfigs { resources: Vec::new(), validate_only: true }).await?;
+    if !config.quorum.is_broker && !node.applied.until(node.controller.describe().await?.applied_index).await {
+        let reason = "this node has not caught up with the metadata log; start it again";
+        return Err(StartError::FirstUser(user.clone(), reason.to_owned()));
+    }
+    if is_known() {
         return Ok(());
     }
     let change = |hash| keep(hash, &Credential::of_password(hash, password, node.users.salt()));
