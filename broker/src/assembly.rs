@@ -5,8 +5,10 @@
 mod cluster;
 mod coordinators;
 pub mod error;
+mod format_marker;
 mod listeners;
 mod network;
+mod preflight;
 mod replication;
 mod security;
 pub mod start;

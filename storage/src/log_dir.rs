@@ -13,10 +13,10 @@
 //! <dir>/<topic>-<partition>/                a log
 //! <dir>/<topic>-<partition>.<id>-delete/    a deleted log whose files wait for their removal
 //! <dir>/<topic>-<partition>.<id>-future/    a copy of a log that is on its way here
+//! <dir>/<topic>-<partition>.<id>-stray/     a quarantined log
 //! ```
 //!
-//! All but the marker of failure, the names and the journal are Kafka's files in Kafka's formats: a directory moves between the two programs as it
-//! is, once its last process has ended in order.
+//! All but the marker of failure, the names and the journal are Kafka's files in Kafka's formats. The metadata log is not.
 //!
 //! | calls | where they may run |
 //! |---|---|
@@ -53,6 +53,7 @@ mod meta_properties;
 mod names;
 mod offset_checkpoint;
 pub mod partition_metadata;
+mod quarantine;
 #[cfg(test)]
 mod tests;
 
@@ -63,9 +64,12 @@ pub use logs::{FailedLogs, LogRequest, MaintenanceError, OpenLogError};
 pub use meta_properties::MetaProperties;
 pub use names::{parse_partition_dir, partition_dir};
 use offset_checkpoint::OffsetCheckpoints;
+pub use quarantine::LogFolder;
 
 /// Directory of the metadata log, which is not a partition for the broker.
 pub const CLUSTER_METADATA_DIR: &str = "__cluster_metadata-0";
+
+const LOCK_FILE: &str = ".lock";
 
 /// What a log directory is opened with.
 #[derive(Clone, Debug)]
@@ -121,6 +125,7 @@ pub struct LogDir {
     last_shutdown: LastShutdown,
     found: Vec<FoundPartition>,
     found_futures: Vec<(String, i32)>,
+    quarantined: Mutex<Vec<LogFolder>>,
     health: Arc<DirHealth>,
     commit: GroupCommit,
     resources: Arc<LogResources>,
@@ -159,17 +164,26 @@ impl LogDir {
         }
     }
 
+    /// Runs the checks of [`LogDir::open`] without creating or changing anything. Returns the directory id, if it has one.
+    pub fn check(disk: &dyn Disk, path: &Path, cluster_id: &str, node_id: i32) -> Result<Option<Uuid>, LogDirError> {
+        let entries = match disk.list(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            entries => Step(path).run("listing", entries)?,
+        };
+        if entries.iter().any(|entry| entry.name == LOCK_FILE) {
+            drop(lock(disk, path)?);
+        }
+        refuse_poisoned(disk, path)?;
+        let is_empty = !entries.iter().any(|entry| entry.is_dir && parse_partition_dir(&entry.name).is_some());
+        check_identity(disk, path, (cluster_id, node_id), is_empty)
+    }
+
     /// Opens a directory, makes it when it is missing: takes its lock, refuses it when it is marked as failed or belongs to
     /// someone else, and looks at what is there. Logs are opened by [`LogDir::open_logs`].
     pub fn open(disk: Arc<dyn Disk>, path: &Path, config: LogDirConfig) -> Result<Arc<LogDir>, LogDirError> {
         let step = Step(path);
         step.run("making it", make_dir(&*disk, path))?;
-        let lock = match disk.lock_file(&path.join(".lock")) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                return Err(LogDirError::Locked { path: path.to_owned() });
-            }
-            lock => step.run("locking", lock)?,
-        };
+        let lock = lock(&*disk, path)?;
         refuse_poisoned(&*disk, path)?;
         let entries = step.run("listing", disk.list(path))?;
         let (directories, files): (Vec<Entry>, Vec<Entry>) = entries.into_iter().partition(|entry| entry.is_dir);
@@ -205,6 +219,7 @@ impl LogDir {
             last_shutdown,
             found,
             found_futures,
+            quarantined: Mutex::new(quarantine::find(&*disk, path, &directories)),
             commit: GroupCommit::with_journal(health.clone(), journal),
             health,
             checkpoints,
@@ -249,8 +264,7 @@ impl LogDir {
         self.last_shutdown
     }
 
-    /// The partitions that were there when it was opened, in order, the metadata log apart. What the broker does not know it
-    /// deletes.
+    /// The partitions that were there when it was opened, in order, the metadata log apart.
     pub fn found(&self) -> &[FoundPartition] {
         &self.found
     }
@@ -315,23 +329,38 @@ fn refuse_poisoned(disk: &dyn Disk, path: &Path) -> Result<(), LogDirError> {
     }
 }
 
+fn lock(disk: &dyn Disk, path: &Path) -> Result<Box<dyn FileLock>, LogDirError> {
+    match disk.lock_file(&path.join(LOCK_FILE)) {
+        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(LogDirError::Locked { path: path.to_owned() }),
+        lock => Step(path).run("locking", lock),
+    }
+}
+
+/// Checks that a directory is this node's or unused. Returns the directory id, if it has one.
+fn check_identity(
+    disk: &dyn Disk,
+    path: &Path,
+    (cluster_id, node_id): (&str, i32),
+    is_empty: bool,
+) -> Result<Option<Uuid>, LogDirError> {
+    let (identity, path) = (LogDir::identity(disk, path)?, path.to_owned());
+    match identity {
+        Some(meta) if meta.cluster_id != cluster_id => {
+            Err(LogDirError::WrongCluster { path, found: meta.cluster_id, expected: cluster_id.to_owned() })
+        }
+        Some(meta) if meta.node_id != node_id => {
+            Err(LogDirError::WrongNode { path, found: meta.node_id, expected: node_id })
+        }
+        Some(meta) => Ok(meta.directory_id),
+        None if is_empty => Ok(None),
+        None => Err(LogDirError::NoIdentity { path }),
+    }
+}
+
 /// Checks whose directory it is, or makes it this node's. The directory id.
 fn settle_identity(disk: &dyn Disk, path: &Path, config: &LogDirConfig, is_empty: bool) -> Result<Uuid, LogDirError> {
-    let found = LogDir::identity(disk, path)?;
-    if let Some(meta) = &found {
-        if meta.cluster_id != config.cluster_id {
-            let (found, expected) = (meta.cluster_id.clone(), config.cluster_id.clone());
-            return Err(LogDirError::WrongCluster { path: path.to_owned(), found, expected });
-        }
-        if meta.node_id != config.node_id {
-            let (found, expected) = (meta.node_id, config.node_id);
-            return Err(LogDirError::WrongNode { path: path.to_owned(), found, expected });
-        }
-        if let Some(id) = meta.directory_id {
-            return Ok(id);
-        }
-    } else if !is_empty {
-        return Err(LogDirError::NoIdentity { path: path.to_owned() });
+    if let Some(id) = check_identity(disk, path, (&config.cluster_id, config.node_id), is_empty)? {
+        return Ok(id);
     }
     let meta = MetaProperties {
         cluster_id: config.cluster_id.clone(),
@@ -363,7 +392,9 @@ fn find_partitions(
 ) -> Vec<FoundPartition> {
     let find = |name: &String| {
         let Some((topic, partition)) = parse_partition_dir(name) else {
-            let known = names::is_deleted_dir(name) || names::parse_future_dir(name).is_some();
+            let known = names::is_deleted_dir(name)
+                || names::parse_future_dir(name).is_some()
+                || names::parse_stray_dir(name).is_some();
             if !known && name != "lost+found" {
                 tracing::warn!(dir = %path.display(), name, "unknown directory: left alone");
             }

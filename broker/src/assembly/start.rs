@@ -1,6 +1,7 @@
 //! Starting a node: one step after the other, each with what the next one needs.
 //!
-//! Directories -> listeners bound -> metadata, other nodes answered -> partitions open, broker registered -> groups -> tasks -> serving.
+//! Directories checked -> listeners bound -> directories open ->
+//! metadata, other nodes answered -> partitions open, broker registered -> groups -> tasks -> serving.
 //! Logs are opened before the broker says that it is there, so that nobody is sent to a partition that is not.
 
 use std::sync::Arc;
@@ -9,6 +10,7 @@ use std::time::Duration;
 use goatq_controller::Controller;
 use goatq_controller::decide::directories::PlacedReplica;
 use goatq_controller::entropy::Entropy;
+use goatq_controller::image::SharedImage;
 use goatq_controller::planted::Planted;
 use goatq_storage::io::Disk;
 use rand::rngs::StdRng;
@@ -22,9 +24,9 @@ use super::cluster::{join, registration as registration_of, serve_peers, start_c
 use super::coordinators::{self, Coordinators};
 use super::error::StartError;
 use super::listeners::{Addresses, bind, serve, start_http};
-use super::replication;
 use super::security::first_user;
 use super::storage::{OpenDirs, configured_or_known_cluster, open_dirs, openers, run_commits};
+use super::{format_marker, preflight, replication};
 use crate::clock::Clock;
 use crate::config::machine::Machine;
 use crate::config::settings::Settings;
@@ -156,12 +158,14 @@ async fn start_all(options: NodeOptions, cancel: CancellationToken) -> Result<Ru
         planted: options.planted,
     };
     let http_address = start_http(&starting, &fixed).await?;
-    starting.enter("log directories");
+    check_directories(&starting, options.disk.clone()).await?;
+    let (mut bound, addresses, quorum_addresses) = bind(&starting, &fixed).await?;
     let dirs = open_directories(&mut starting, options.disk.clone(), &options.workers).await?;
     starting.enter("metadata");
-    let (mut bound, addresses, quorum_addresses) = bind(&starting, &fixed).await?;
     let all = addresses.iter().chain(&quorum_addresses).map(|(name, address)| (name.clone(), *address)).collect();
     let controller = start_controller(&mut starting, &fixed, &dirs, options.disk, &all).await?;
+    // Taken before other nodes can add to it.
+    let local_image = controller.image();
     let workers = Arc::new(options.workers);
     let peers = serve_peers(&starting, &fixed, &dirs, &controller, &mut bound, &workers);
     let partitions = Arc::new(PartitionRegistry::default());
@@ -173,7 +177,7 @@ async fn start_all(options: NodeOptions, cancel: CancellationToken) -> Result<Ru
         &mut starting,
         (&fixed, &dirs, &addresses),
         &controller,
-        (&applier, &applied),
+        (&applier, &applied, local_image),
         (&directories, &mut reported.losses),
     )
     .await?;
@@ -234,13 +238,13 @@ async fn enter_cluster(
     starting: &mut Starting,
     (config, dirs, addresses): (&BrokerConfig, &OpenDirs, &Addresses),
     controller: &Controller,
-    (applier, applied): (&Applier, &Applied),
+    (applier, applied, local_image): (&Applier, &Applied, SharedImage),
     (directories, losses): (&Arc<Directories>, &mut mpsc::UnboundedReceiver<FoundLoss>),
 ) -> Result<Option<Registration>, StartError> {
     let alone = controller.votes_alone();
     if alone {
         starting.enter("partitions");
-        applier.start(controller.image()).await;
+        applier.start(local_image.clone(), controller.image()).await;
     }
     starting.enter("registration");
     let mut registration = None;
@@ -258,7 +262,7 @@ async fn enter_cluster(
     }
     if !alone {
         starting.enter("partitions");
-        applier.start(controller.image()).await;
+        applier.start(local_image, controller.image()).await;
     }
     if let Some(registration) = &registration {
         tell_losses(registration, found_losses(losses), starting.offload).await?;
@@ -373,6 +377,15 @@ fn throttles(config: &BrokerConfig) -> Throttles {
     Throttles::new(replication.leader_throttle, replication.follower_throttle, replication.move_throttle)
 }
 
+async fn check_directories(starting: &Starting, disk: Arc<dyn Disk>) -> Result<(), StartError> {
+    starting.enter("log directories");
+    if starting.planted.is_some_and(Planted::deletes_unknown_logs) {
+        return Ok(());
+    }
+    let config = starting.config.current();
+    starting.offload.run(move || preflight::check(&*disk, &config)).await
+}
+
 async fn open_directories(
     starting: &mut Starting,
     disk: Arc<dyn Disk>,
@@ -404,6 +417,7 @@ fn fetch_limits(config: &BrokerConfig) -> FetchLimits {
 fn observe(starting: &Starting, node: &Arc<Node>, dirs: &OpenDirs) {
     let (images, health) = (node.applied.watch(), starting.health.clone());
     starting.tracker.spawn(catch_up(images, node.id, health, starting.cancel.clone()));
+    starting.tracker.spawn(format_marker::maintain(node.applied.watch(), dirs.all(), starting.offload));
     let parts = TaskParts {
         config: node.config.clone(),
         clock: node.clock.clone(),

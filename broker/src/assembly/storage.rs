@@ -62,7 +62,7 @@ fn known_cluster(disk: &dyn Disk, paths: &[PathBuf]) -> Result<Option<String>, L
 }
 
 /// The directories of the configuration, that of the metadata log among them.
-fn paths(config: &BrokerConfig) -> Vec<PathBuf> {
+pub(super) fn paths(config: &BrokerConfig) -> Vec<PathBuf> {
     let mut paths = config.log.dirs.clone();
     if !paths.contains(&config.log.metadata_dir) {
         paths.push(config.log.metadata_dir.clone());
@@ -122,7 +122,7 @@ pub(super) fn open_dirs(
 
 /// Whether a directory cannot be used because of its disk, so that a node with others can go on without it. Whatever else is wrong, an operator
 /// has to look at.
-fn is_of_the_disk(error: &LogDirError) -> bool {
+pub(super) fn is_of_the_disk(error: &LogDirError) -> bool {
     matches!(error, LogDirError::Poisoned { .. } | LogDirError::Io { .. })
 }
 

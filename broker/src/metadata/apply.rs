@@ -2,6 +2,7 @@
 //!
 //! One task does it, image after image; whoever needs to know how far it is asks [`Applied`](super::applied::Applied).
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,11 +22,12 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::plan::{PartitionKey, Plan, plan};
+use super::reconcile::{Reconciler, Restorable, Transition};
 use crate::clock::Clock;
 use crate::config::layers::Dynamic;
 use crate::config::validator::SHARED;
 use crate::config::{LiveConfig, TopicConfig};
-use crate::directories::{Directories, Home, ReplicaName};
+use crate::directories::{Directories, Home};
 use crate::lifecycle::FoundLoss;
 use crate::metrics::Metrics;
 use crate::partition::{Assignment, Partition, PartitionContext, PartitionName, PartitionRegistry};
@@ -60,7 +62,7 @@ pub(crate) struct ApplyParts {
     pub(crate) clock: Arc<dyn Clock>,
     /// Where opening and deleting logs runs.
     pub(crate) offload: Offload,
-    /// Names of deleted directories.
+    /// Names of deleted and quarantined directories.
     pub(crate) entropy: Entropy,
 }
 
@@ -82,7 +84,9 @@ struct Parts {
     metrics: Arc<Metrics>,
     clock: Arc<dyn Clock>,
     offload: Offload,
-    entropy: Mutex<Entropy>,
+    reconciler: Reconciler,
+    /// A node that is only a controller never registers, so its image may be stale: it touches no partition log.
+    is_broker: bool,
     /// Partitions whose logs could not be opened for want of descriptors or room.
     waiting: Mutex<BTreeSet<PartitionKey>>,
 }
@@ -91,7 +95,16 @@ impl Applier {
     /// Nothing is in effect yet: the published image is empty.
     pub(crate) fn new(parts: ApplyParts) -> Self {
         let (published, _) = watch::channel(Arc::default());
+        let reconciler = Reconciler {
+            node_id: parts.context.node_id,
+            directories: parts.directories.clone(),
+            clock: parts.clock.clone(),
+            entropy: Mutex::new(parts.entropy),
+            planted: parts.context.planted,
+        };
         let parts = Parts {
+            reconciler,
+            is_broker: parts.config.current().quorum.is_broker,
             context: parts.context,
             quotas: parts.quotas,
             access: parts.access,
@@ -103,7 +116,6 @@ impl Applier {
             metrics: parts.metrics,
             clock: parts.clock,
             offload: parts.offload,
-            entropy: Mutex::new(parts.entropy),
             waiting: Mutex::default(),
         };
         Self { parts: Arc::new(parts), published }
@@ -115,10 +127,12 @@ impl Applier {
     }
 
     /// Puts the first image into effect: what the log directories hold is matched with it. Returns when all partitions
-    /// are open.
-    pub(crate) async fn start(&self, image: Arc<MetadataImage>) {
-        let (parts, first) = (self.parts.clone(), image.clone());
-        self.parts.offload.run(move || parts.adopt(&first)).await;
+    /// are open. `local` is the image that the node loaded from its own disk.
+    pub(crate) async fn start(&self, local: Arc<MetadataImage>, image: Arc<MetadataImage>) {
+        if self.parts.is_broker {
+            let (parts, first) = (self.parts.clone(), image.clone());
+            self.parts.offload.run(move || parts.reconciler.adopt(Transition { before: &local, after: &first })).await;
+        }
         self.advance(image).await;
     }
 
@@ -142,7 +156,7 @@ impl Applier {
         let parts = self.parts.clone();
         let work = move || {
             let keep = parts.still_waiting(&image);
-            parts.carry_out(Plan { keep, ..Plan::default() }, &image);
+            parts.carry_out(Plan { keep, ..Plan::default() }, &image, &image);
         };
         self.parts.offload.run(work).await;
     }
@@ -152,10 +166,13 @@ impl Applier {
         if after.applied_index < before.applied_index {
             return;
         }
-        let steps = plan(&before, &after, self.parts.context.node_id);
+        let mut steps = plan(&before, &after, self.parts.context.node_id);
+        if !self.parts.is_broker {
+            steps.keep.clear();
+        }
         if steps != Plan::default() {
             let (parts, after) = (self.parts.clone(), after.clone());
-            let work = move || parts.carry_out(steps, &after);
+            let work = move || parts.carry_out(steps, &before, &after);
             self.parts.offload.run(work).await;
         }
         self.published.send_replace(after);
@@ -163,97 +180,7 @@ impl Applier {
 }
 
 impl Parts {
-    /// Matches what the directories hold with the first image.
-    fn adopt(&self, image: &MetadataImage) {
-        let known = self.is_known(image);
-        for (at, dir) in self.directories.open().iter().enumerate() {
-            let mut strays = Vec::new();
-            for found in dir.found() {
-                let topic = image.topics.by_name(&found.topic);
-                let same = topic.filter(|topic| found.topic_id.is_none_or(|id| id == topic.id));
-                let partition = same.and_then(|topic| topic.partition(found.partition));
-                let assigned = partition.filter(|partition| partition.replicas.contains(&self.context.node_id));
-                if let Some(assigned) = assigned {
-                    self.settle((found.topic.clone().into(), found.partition), at, assigned);
-                } else {
-                    strays.push((found.topic.as_str(), found.partition));
-                }
-            }
-            self.remove_strays(dir, &strays, known);
-        }
-        for (at, dir) in self.directories.open().iter().enumerate() {
-            for (topic, partition) in dir.found_futures() {
-                self.resume_move((topic.as_str().into(), *partition), at);
-            }
-        }
-    }
-
-    /// A log was found. In two directories it is where a move was just over when the process ended: the one that has moved more often
-    /// counts. Otherwise somebody has brought one back: then it is the one that the metadata knows.
-    fn settle(&self, name: ReplicaName, at: usize, assigned: &PartitionImage) {
-        let open = self.directories.open();
-        let Some(other) = self.directories.homes().get(&name).map(|home| home.at) else {
-            self.directories.homes().insert(name, Home { at, anew: false });
-            return;
-        };
-        let moves = |at: usize| open[at].moves(&name.0, name.1);
-        let is_known = |at: usize| assigned.directory(self.context.node_id) == Some(open[at].directory_id());
-        let rank = |at: usize| (moves(at), is_known(at));
-        let (stays, goes) = if rank(at) > rank(other) { (at, other) } else { (other, at) };
-        let (path, gone) = (open[stays].path().display(), open[goes].path().display());
-        self.directories.homes().insert(name.clone(), Home { at: stays, anew: false });
-        if rank(stays) == rank(goes) {
-            tracing::error!(topic = %name.0, partition = name.1, used = %path, unused = %gone, "a log is in two directories: one of them is left alone");
-        } else {
-            tracing::warn!(topic = %name.0, partition = name.1, used = %path, deleted = %gone, "a log was in two directories");
-            self.delete_logs(&open[goes], &[(&name.0, name.1)]);
-        }
-    }
-
-    /// The last process ended while a replica was on its way to a directory.
-    fn resume_move(&self, name: ReplicaName, to: usize) {
-        let home = self.directories.homes().get(&name).map(|home| home.at);
-        if home.is_some_and(|home| home != to) {
-            self.directories.resume_move(name, to);
-        } else if let Err(error) = self.directories.open()[to].remove_futures(&name.0, name.1) {
-            tracing::warn!(topic = %name.0, partition = name.1, %error, "the copy of a log could not be removed");
-        }
-    }
-
-    /// Whether the metadata has heard of this node in an earlier life: it serves, something is assigned to it, or there are topics of which it
-    /// has logs.
-    fn is_known(&self, image: &MetadataImage) -> bool {
-        let id = self.context.node_id;
-        let has_replica = |partition: &Arc<PartitionImage>| partition.replicas.contains(&id);
-        let mut found = self.directories.open().iter().flat_map(|dir| dir.found());
-        image.brokers.get(id).is_some_and(|broker| !broker.fenced)
-            || image.topics.iter().any(|topic| topic.partitions.iter().any(has_replica))
-            || found.any(|found| found.topic_id.is_some_and(|id| image.topics.by_id(&id).is_some()))
-    }
-
-    /// Logs of topics that were deleted while this node was down go. Metadata that never heard of this node proves nothing
-    /// about its logs: then they are left alone.
-    fn remove_strays(&self, dir: &LogDir, strays: &[(&str, i32)], known: bool) {
-        if strays.is_empty() {
-            return;
-        }
-        let path = dir.path().display();
-        if !known {
-            tracing::warn!(dir = %path, logs = strays.len(), "the metadata does not know these logs: left alone");
-            return;
-        }
-        tracing::info!(dir = %path, logs = strays.len(), "deleting logs of topics that no longer exist");
-        self.delete_logs(dir, strays);
-    }
-
-    fn delete_logs(&self, dir: &LogDir, logs: &[(&str, i32)]) {
-        let mut entropy = self.entropy.lock();
-        if let Err(error) = dir.delete_logs(logs, self.clock.wall_ms(), || entropy.uuid()) {
-            tracing::error!(dir = %dir.path().display(), %error, "deleting logs failed");
-        }
-    }
-
-    fn carry_out(&self, steps: Plan, image: &MetadataImage) {
+    fn carry_out(&self, steps: Plan, before: &MetadataImage, image: &MetadataImage) {
         if steps.quotas {
             self.quotas.learn(image);
         }
@@ -267,7 +194,10 @@ impl Parts {
         for (partition, config) in &reconfigured {
             partition.raise_min_insync(config.min_insync_replicas);
         }
-        self.remove(&steps.remove);
+        for key in &steps.remove {
+            self.partitions.remove(key.id, key.index);
+        }
+        self.reconciler.remove(Transition { before, after: image }, &steps.remove);
         for topic in &steps.forget {
             // A topic of the same name may have taken its place.
             if image.topics.by_name(topic).is_none() {
@@ -340,28 +270,13 @@ impl Parts {
         (0..count).filter_map(|index| partitions.get(index).cloned()).collect()
     }
 
-    fn remove(&self, keys: &[PartitionKey]) {
-        let mut by_dir: BTreeMap<usize, Vec<(&str, i32)>> = BTreeMap::new();
-        for key in keys {
-            self.partitions.remove(key.id, key.index);
-            let home = self.directories.forget(&(key.topic.clone(), key.index));
-            if let Some(home) = home {
-                by_dir.entry(home.at).or_default().push((&key.topic, key.index));
-            }
-        }
-        for (at, logs) in by_dir {
-            self.delete_logs(&self.directories.open()[at], &logs);
-        }
-    }
-
-    /// The directory of a log: where it lies, else what the metadata says, else the one with the fewest logs. `None` while the directory that
+    /// The directory of a log: where it lies (in quarantine, too), else what the metadata says, else the one with the fewest logs. `None` while the directory that
     /// has it, or may have it, has failed: a log that is made anew elsewhere would pass for what it was.
-    fn home(&self, key: &PartitionKey, image: &MetadataImage) -> Option<usize> {
+    fn home(&self, key: &PartitionKey, image: &MetadataImage, restorable: &Restorable) -> Option<usize> {
         let directories = &self.directories;
         let is_healthy = |at: usize| directories.open().get(at).is_some_and(|dir| !dir.health().is_poisoned());
         let name = (key.topic.clone(), key.index);
-        let mut homes = directories.homes();
-        if let Some(home) = homes.get(&name) {
+        if let Some(home) = directories.homes().get(&name) {
             return Some(home.at).filter(|at| is_healthy(*at));
         }
         let partition = image.topics.by_id(&key.id).and_then(|topic| topic.partition(key.index));
@@ -370,22 +285,33 @@ impl Parts {
         if named.is_none() && !assigned.is_zero() && !directories.failed().is_empty() {
             return None;
         }
+        let restored = self.reconciler.restore(key, restorable).inspect_err(|error| {
+            if self.waiting.lock().insert(key.clone()) {
+                tracing::error!(topic = %key.topic, partition = key.index, %error, "failed to restore a quarantined log");
+            }
+        });
+        let restored = restored.ok()?;
         let mut counts = vec![0_usize; directories.open().len()];
-        for home in homes.values() {
+        for home in directories.homes().values() {
             counts[home.at] += 1;
         }
         let wish = directories.take_wish(&name);
-        let at = wish.or(named).unwrap_or_else(|| directories.for_new(&counts));
-        homes.insert(name, Home { at, anew: true });
+        let at = restored.or(wish).or(named).unwrap_or_else(|| directories.for_new(&counts));
+        if restored.is_none() {
+            self.reconciler.clear_name(key, &directories.open()[at]);
+        }
+        // A restored log may be an old copy, so the controller must trust it no more than a new one.
+        directories.homes().insert(name, Home { at, anew: true });
         Some(at)
     }
 
     fn open(&self, keys: &[PartitionKey], image: &MetadataImage) {
         let mut configs = BTreeMap::new();
         let mut by_dir: BTreeMap<usize, Vec<(&PartitionKey, Arc<TopicConfig>)>> = BTreeMap::new();
+        let restorable = LazyCell::new(|| self.reconciler.restorable());
         for key in keys.iter().filter(|key| self.partitions.get_by_id(key.id, key.index).is_none()) {
             let config = configs.entry(&key.topic).or_insert_with(|| self.topic_config(&key.topic, image)).clone();
-            match self.home(key, image) {
+            match self.home(key, image, &restorable) {
                 Some(home) => by_dir.entry(home).or_default().push((key, config)),
                 None => {
                     tracing::warn!(topic = %key.topic, partition = key.index, "partition is offline: its log directory has failed");

@@ -26,7 +26,7 @@ pub(crate) struct Plan {
     pub(crate) quotas: bool,
     /// Whether they may do other things.
     pub(crate) access: bool,
-    /// Partitions that are not this node's any more: to be closed, their logs deleted.
+    /// Partitions that are not this node's any more: to be closed, their logs deleted or quarantined.
     pub(crate) remove: Vec<PartitionKey>,
     /// Topics that no longer exist.
     pub(crate) forget: Vec<ByteString>,

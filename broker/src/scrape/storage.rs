@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::Path;
 
+use goatq_controller::format::LATEST_FORMAT_LEVEL;
 use prometheus_client::encoding::DescriptorEncoder;
 
 use super::{View, by_partition, count, gauges};
@@ -39,8 +40,19 @@ impl View {
             &[
                 ("kafka_log_logmanager_offlinelogdirectorycount", "Directories that failed.", count(failed)),
                 ("goatq_log_dirs_without_room", "Directories whose reserve is reached: no produce.", count(full)),
+                ("goatq_format_level", "The cluster's format level.", self.node.image().features.format_level().into()),
+                (
+                    "goatq_format_level_supported",
+                    "The newest format level that this node supports.",
+                    LATEST_FORMAT_LEVEL.into(),
+                ),
             ],
         )?;
+        let help = "Quarantined logs (folders named *-stray), which are neither served nor deleted.";
+        let mut metric = Metric::gauge(encoder, "goatq_log_dir_quarantined_logs", help)?;
+        for dir in dirs {
+            metric.whole(&[("dir", &dir.path().display().to_string())], count(dir.quarantined().len()))?;
+        }
         let uncleanable = |dir: &Path| {
             let here = self.partitions.iter().filter(|p| p.log().dir().parent() == Some(dir));
             here.filter(|p| p.log().uncleanable().is_some()).count()

@@ -13,6 +13,12 @@ const DELETED: &str = "-delete";
 /// What the name of a directory ends with that is the copy of a log on its way here.
 const FUTURE: &str = "-future";
 
+/// The end of the name of a quarantined log.
+const STRAY: &str = "-stray";
+
+/// The end of the name of a quarantined future copy.
+const FUTURE_STRAY: &str = "-future-stray";
+
 /// The directory of a partition: `<topic>-<partition>`.
 pub fn partition_dir(topic: &str, partition: i32) -> String {
     format!("{topic}-{partition}")
@@ -29,7 +35,21 @@ pub fn parse_partition_dir(name: &str) -> Option<(&str, i32)> {
 /// What a partition's directory is called from its deletion until its removal: `<topic>-<partition>.<unique>-delete`, cut
 /// where the whole would be too long for a file name, as Kafka does it.
 pub(super) fn deleted_dir(name: &str, unique: Uuid) -> String {
-    let suffix = suffix(unique, DELETED);
+    shortened(name, &suffix(unique, DELETED))
+}
+
+/// The name of a quarantined log: `<topic>-<partition>.<unique>-stray`. A long topic name is shortened to fit.
+pub(super) fn stray_dir(topic: &str, partition: i32, unique: Uuid, is_future: bool) -> String {
+    shortened(topic, &format!("-{partition}{}", suffix(unique, if is_future { FUTURE_STRAY } else { STRAY })))
+}
+
+/// The topic and partition of a quarantined log, and whether it was a future copy.
+pub(super) fn parse_stray_dir(name: &str) -> Option<((&str, i32), bool)> {
+    let future = before_suffix(name, FUTURE_STRAY);
+    Some((parse_partition_dir(future.or_else(|| before_suffix(name, STRAY))?)?, future.is_some()))
+}
+
+fn shortened(name: &str, suffix: &str) -> String {
     let mut kept = name.len().min(MAX_NAME - suffix.len());
     while !name.is_char_boundary(kept) {
         kept -= 1;
@@ -90,6 +110,20 @@ mod tests {
             assert_eq!(parse_partition_dir(name), expected, "{name}");
         }
         assert_eq!(partition_dir("a-b", 7), "a-b-7");
+    }
+
+    #[test]
+    fn quarantined_directories_fit_and_match_no_name_that_is_deleted() {
+        for (topic, is_future) in [("a.b", false), ("a-delete", true), (&"t".repeat(249), false)] {
+            let name = stray_dir(topic, 17, Uuid([0x6a; 16]), is_future);
+            let ((prefix, partition), parsed_future) = parse_stray_dir(&name).unwrap();
+            assert!(name.len() <= MAX_NAME && topic.starts_with(prefix), "{name}");
+            assert_eq!((partition, parsed_future), (17, is_future));
+            assert_eq!(
+                (is_deleted_dir(&name), parse_future_dir(&name), parse_partition_dir(&name)),
+                (false, None, None)
+            );
+        }
     }
 
     #[test]

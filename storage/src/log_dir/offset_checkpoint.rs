@@ -211,6 +211,18 @@ impl OffsetCheckpoints {
         tables.vanished.contains(name).then(|| end(&tables.recovery).max(end(&tables.high_watermarks)))?
     }
 
+    /// Records that the log which the checkpoints of this name describe is missing.
+    pub(super) fn mark_vanished(&self, name: &str) {
+        let mut tables = self.tables.lock();
+        tables.lost.remove(name);
+        tables.vanished.insert(name.to_owned());
+    }
+
+    /// Records that a log has arrived without a recovery point, so that recovery does not truncate it at old corruption.
+    pub(super) fn mark_recovery_point_lost(&self, name: &str) {
+        self.tables.lock().lost.insert(name.to_owned());
+    }
+
     /// Whether the files say something of an earlier log of that name: [`OffsetCheckpoints::make_unknown`] has not succeeded since.
     pub(super) fn has_predecessor(&self, name: &str) -> bool {
         let mut tables = self.tables.lock();

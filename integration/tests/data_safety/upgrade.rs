@@ -1,0 +1,97 @@
+//! The format level, and a directory that release a26beba left after kill -9 (`integration/upgrade/make_fixture.py`).
+
+use std::process::Command;
+
+use goatq_integration::client::{self, PATIENCE};
+use goatq_integration::cluster::{Cluster, ask, metadata, until};
+use goatq_integration::node::{Node, binary};
+use goatq_integration::workload::{read_all, value};
+use goatq_protocol::message::DescribeUserScramCredentialsRequest;
+use rdkafka::consumer::{BaseConsumer, Consumer};
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use rdkafka::{Offset, TopicPartitionList};
+
+use crate::support::{metric, strays, wait_ready, while_stopped};
+
+const FORMAT_LEVEL: &str = "goatq_format_level";
+
+fn start_on_fixture() -> Node {
+    let folder = tempfile::tempdir().unwrap();
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/a26beba-killed.tar.gz");
+    assert!(Command::new("tar").args(["-xzf", archive]).current_dir(&folder).status().unwrap().success());
+    let settings = [
+        "sasl.enabled.mechanisms=SCRAM-SHA-256",
+        r#"sasl.jaas.config=ScramLoginModule required username="admin" password="first";"#,
+        // The fixture ages.
+        "offsets.retention.minutes=2147483647",
+        "offsets.topic.num.partitions=1",
+        "transaction.state.log.num.partitions=1",
+    ];
+    let node = Node::start_in(folder, &settings).unwrap();
+    wait_ready(&node);
+    node
+}
+
+/// Runs `goatq cluster upgrade` and checks its status and output.
+fn upgrade(node: &Node, arguments: &[&str], succeeds: bool, expected: &str) {
+    let mut command = Command::new(binary().unwrap());
+    let output = command.args(["cluster", "upgrade", "-b", &node.bootstrap()]).args(arguments).output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(output.status.success() == succeeds && text.contains(expected), "{text}");
+}
+
+fn first_partition(topic: &str) -> TopicPartitionList {
+    let mut list = TopicPartitionList::new();
+    list.add_partition_offset(topic, 0, Offset::Beginning).unwrap();
+    list
+}
+
+fn assert_whole(node: &Node) {
+    let expected = (0..2).flat_map(|partition| (0..200_u32).map(move |n| ((partition, n.into()), n.into())));
+    assert_eq!(read_all(&client::config(node), "orders", 2).unwrap(), expected.collect::<Vec<_>>());
+    let consumer: BaseConsumer =
+        client::config(node).set("group.id", "billing").set("enable.auto.commit", "false").create().unwrap();
+    until("the group has its offset", || {
+        let committed = consumer.committed_offsets(first_partition("orders"), PATIENCE)?;
+        Ok((committed.elements()[0].offset() == Offset::Offset(42)).then_some(()))
+    })
+    .unwrap();
+    // 2 was aborted, and 4 was in an open transaction.
+    consumer.assign(&first_partition("payments")).unwrap();
+    assert_eq!([(); 3].map(|()| value(&client::next(&consumer).unwrap()).unwrap()), [1, 3, 5]);
+    assert!(metadata(node).unwrap().topics.iter().all(|topic| topic.name.as_deref() != Some("deleted")));
+    assert!(strays(&node.data()).is_empty());
+    // The bootstrap user was deleted, and is still configured.
+    let users = ask(node, &DescribeUserScramCredentialsRequest { users: None }, 0).unwrap().results;
+    assert_eq!(users.iter().map(|result| &*result.user).collect::<Vec<_>>(), ["ada"]);
+}
+
+#[test]
+fn data_of_a26beba_opens_whole_and_keeps_its_level_until_it_is_raised() {
+    let mut node = start_on_fixture();
+    let producer: BaseProducer = client::config(&node).set("transactional.id", "payer").create().unwrap();
+    producer.init_transactions(PATIENCE).unwrap();
+    producer.begin_transaction().unwrap();
+    producer.send(BaseRecord::<(), str>::to("payments").payload("5")).unwrap();
+    producer.commit_transaction(PATIENCE).unwrap();
+    assert_whole(&node);
+
+    upgrade(&node, &["--dry-run"], true, "All nodes support level 2");
+    upgrade(&node, &["--level", "99"], false, "supports levels 1 to 2");
+    while_stopped(&mut node, || {});
+    assert_eq!((metric(&node, FORMAT_LEVEL), node.data().join(".goatq-format").exists()), (1, false));
+
+    upgrade(&node, &[], true, "from 1 to 2");
+    while_stopped(&mut node, || {});
+    assert_eq!(metric(&node, FORMAT_LEVEL), 2);
+    upgrade(&node, &["--level", "1"], false, "cannot be lowered");
+    assert_whole(&node);
+}
+
+#[test]
+fn a_new_cluster_gets_the_newest_level() {
+    for node in &Cluster::start(3).unwrap().nodes {
+        wait_ready(node);
+        assert_eq!(metric(node, FORMAT_LEVEL), metric(node, "goatq_format_level_supported"));
+    }
+}
