@@ -1,5 +1,7 @@
 //! Partitions on the real log, on a simulated disk.
 
+mod transactions;
+
 use std::path::Path;
 use std::time::Duration;
 

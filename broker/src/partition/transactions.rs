@@ -37,8 +37,16 @@ pub struct TxnEnd {
     pub has_later_epoch: bool,
 }
 
-/// Leave for a producer to begin its transaction, if its coordinator agrees. Void once a transaction of the producer ends, or another
-/// leader may have ended it: what the coordinator said was said of that one.
+impl TxnEnd {
+    /// Whether records with the marker's own epoch belong to the next transaction. The highest epoch cannot be bumped,
+    /// so a marker with it always ends what is open.
+    fn has_bumped_epoch(&self) -> bool {
+        self.has_later_epoch && self.producer.epoch < i16::MAX
+    }
+}
+
+/// Lets a producer open its transaction in a partition once its coordinator has agreed (Kafka's verification guard).
+/// A marker that may have ended that transaction revokes it, and so does a new leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Admission(u64);
 
@@ -55,7 +63,6 @@ pub struct TxnWriter {
 #[derive(Debug)]
 struct Admitted {
     admission: Admission,
-    epoch: i16,
     /// The lowest sequence that was to begin with.
     sequence: i32,
 }
@@ -64,19 +71,15 @@ struct Admitted {
 #[derive(Debug, Default)]
 pub(super) struct Admissions {
     given: u64,
-    by_producer: BTreeMap<i64, Admitted>,
+    /// By producer id and epoch. Epochs are unverified here, so one must not displace another.
+    by_producer: BTreeMap<(i64, i16), Admitted>,
 }
 
 impl Admissions {
     fn admit(&mut self, producer: ProducerEpoch, sequence: i32) -> Admission {
-        if let Some(known) = self.by_producer.get_mut(&producer.id).filter(|known| known.epoch == producer.epoch) {
+        if let Some(known) = self.by_producer.get_mut(&(producer.id, producer.epoch)) {
             known.sequence = known.sequence.min(sequence);
             return known.admission;
-        }
-        if self.by_producer.get(&producer.id).is_some_and(|known| known.epoch > producer.epoch) {
-            // Who was replaced gets none that counts, and does not take its successor's.
-            self.given += 1;
-            return Admission(self.given);
         }
         if self.by_producer.len() >= MAX_ADMISSIONS {
             // Whoever has the oldest may ask again.
@@ -85,18 +88,26 @@ impl Admissions {
         }
         self.given += 1;
         let admission = Admission(self.given);
-        self.by_producer.insert(producer.id, Admitted { admission, epoch: producer.epoch, sequence });
+        self.by_producer.insert((producer.id, producer.epoch), Admitted { admission, sequence });
         admission
     }
 
     /// The sequence that the producer has to begin with, unless the admission is void.
     fn first_sequence(&self, producer: ProducerEpoch, admission: Admission) -> Option<i32> {
-        let known = self.by_producer.get(&producer.id)?;
-        (known.admission == admission && known.epoch == producer.epoch).then_some(known.sequence)
+        let known = self.by_producer.get(&(producer.id, producer.epoch))?;
+        (known.admission == admission).then_some(known.sequence)
     }
 
-    fn end(&mut self, producer: i64) {
-        self.by_producer.remove(&producer);
+    /// Revokes the producer's admissions, except those of a later transaction than the one that `end` closes.
+    ///
+    /// EndTxn returns before the markers are written, so the next transaction's first batch often arrives ahead of
+    /// them. Under KIP-890 that batch has the same epoch as the markers.
+    fn end(&mut self, end: &TxnEnd) {
+        let ProducerEpoch { id, epoch } = end.producer;
+        let last_ended = if end.has_bumped_epoch() { epoch.saturating_sub(1) } else { epoch };
+        while let Some((&key, _)) = self.by_producer.range((id, i16::MIN)..=(id, last_ended)).next() {
+            self.by_producer.remove(&key);
+        }
     }
 
     /// Another leader may have ended any of the transactions.
@@ -120,20 +131,37 @@ impl Partition {
         if !header.is_transactional() {
             return Ok(());
         }
+        if !self.is_leader() {
+            return Err(AppendError::NotLeader);
+        }
         let producer = ProducerEpoch { id: header.producer_id, epoch: header.producer_epoch };
-        if self.transaction_epoch(producer.id) == Some(producer.epoch) {
-            return Ok(());
+        let known = self.log().producer(producer.id);
+        match &known {
+            Some(known) if known.producer_epoch > producer.epoch => {
+                let (producer_id, got, current) = (producer.id, producer.epoch, known.producer_epoch);
+                return Err(LogAppendError::InvalidProducerEpoch { producer_id, got, current }.into());
+            }
+            Some(known) if known.producer_epoch == producer.epoch && known.current_txn_start_offset >= 0 => {
+                return Ok(());
+            }
+            _ => {}
         }
         let got = header.base_sequence;
         let first = admission.and_then(|admission| self.admissions.lock().first_sequence(producer, admission));
         match first.ok_or(AppendError::NotInTransaction { producer, sequence: got })? {
-            // What is to come before it was refused, and will be tried again.
-            expected if got > expected => {
+            // An earlier batch was refused and will be retried. The log checks the sequence of a producer it knows;
+            // there the lowest sequence seen may be that of a delayed duplicate.
+            expected if known.is_none() && got > expected => {
                 let (producer_id, epoch) = (producer.id, producer.epoch);
                 Err(LogAppendError::OutOfOrderSequence { producer_id, epoch, got, expected }.into())
             }
             _ => Ok(()),
         }
+    }
+
+    /// Whether this partition has seen a later epoch of the producer.
+    pub(crate) fn is_producer_fenced(&self, producer: ProducerEpoch) -> bool {
+        self.log().producer(producer.id).is_some_and(|known| known.producer_epoch > producer.epoch)
     }
 
     /// The epoch of the producer, if a transaction of it is open here.
@@ -148,15 +176,15 @@ impl Partition {
     /// # Errors
     /// See [`InternalAppendError`]; nothing was appended then.
     pub fn end_transaction(&self, end: &TxnEnd, now_ms: i64) -> Result<Appended, InternalAppendError> {
-        let TxnEnd { producer, committed, coordinator_epoch, has_later_epoch } = *end;
+        let TxnEnd { producer, committed, coordinator_epoch, .. } = *end;
         let marker = EndTxnMarker { committed, coordinator_epoch }.to_batch(producer.id, producer.epoch, now_ms);
         let marker = marker.map_err(|error| InternalAppendError::Invalid(error.to_string()))?;
         let permit = || {
-            let is_late = has_later_epoch && self.transaction_epoch(producer.id) == Some(producer.epoch);
+            let is_late = end.has_bumped_epoch() && self.transaction_epoch(producer.id) == Some(producer.epoch);
             if is_late {
                 return Err(AppendError::NotInTransaction { producer, sequence: NO_SEQUENCE });
             }
-            self.admissions.lock().end(producer.id);
+            self.admissions.lock().end(end);
             Ok(())
         };
         Ok(self.append(marker, Origin::Coordinator, now_ms, permit)?)
@@ -176,7 +204,7 @@ mod tests {
         assert_eq!(admissions.admit(SEVEN, 0), first);
         assert_eq!(admissions.first_sequence(SEVEN, first), Some(0));
         assert_eq!(admissions.first_sequence(ProducerEpoch { id: 8, epoch: 3 }, first), None);
-        admissions.end(7);
+        admissions.end(&TxnEnd { producer: SEVEN, committed: true, coordinator_epoch: 0, has_later_epoch: false });
         assert_eq!(admissions.first_sequence(SEVEN, first), None);
         let second = admissions.admit(SEVEN, 0);
         assert_eq!(
@@ -198,7 +226,7 @@ mod tests {
         let later = admissions.admit(next, 20);
         assert_eq!(
             (admissions.first_sequence(SEVEN, admission), admissions.first_sequence(next, later)),
-            (None, Some(20))
+            (Some(10), Some(20))
         );
     }
 
