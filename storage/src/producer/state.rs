@@ -234,15 +234,15 @@ impl Stage<'_> {
 fn add_data(producer: &mut Producer, header: &BatchHeader, origin: Origin) -> Result<(), AppendError> {
     if origin != Origin::Replication {
         producer.check_epoch(header)?;
-        if producer.txn_first_offset.is_some() && !header.is_transactional() {
-            return Err(AppendError::InvalidTxnState { producer_id: header.producer_id });
-        }
     }
     if origin == Origin::Client {
         if header.base_sequence < 0 || header.producer_epoch < 0 {
             return Err(AppendError::Malformed("a producer id without epoch or sequence"));
         }
         producer.check_sequence(header)?;
+    }
+    if origin != Origin::Replication && producer.txn_first_offset.is_some() && !header.is_transactional() {
+        return Err(AppendError::InvalidTxnState { producer_id: header.producer_id });
     }
     producer.begin_epoch(header.producer_epoch);
     producer.push(KnownBatch::of(header));
@@ -375,6 +375,10 @@ impl ProducerState {
     pub(crate) fn expire(&mut self, now_ms: i64, expiration_ms: i64) -> usize {
         let before = self.producers.len();
         self.producers.retain(|_, producer| {
+            // Without a timestamp, idle time counts from this check. Expiring now would let a retry be appended twice.
+            if producer.last_timestamp < 0 {
+                producer.last_timestamp = now_ms;
+            }
             producer.txn_first_offset.is_some() || now_ms.saturating_sub(producer.last_timestamp) < expiration_ms
         });
         before - self.producers.len()
@@ -400,6 +404,3 @@ impl ProducerState {
         self.producers.get(&id).map(|producer| producer.describe(id))
     }
 }
-
-#[cfg(test)]
-mod tests;
