@@ -16,9 +16,6 @@ pub(crate) async fn handle(cx: &RequestContext, request: AddOffsetsToTxnRequest)
 }
 
 async fn add(cx: &RequestContext, request: AddOffsetsToTxnRequest) -> Result<(), ErrorCode> {
-    if request.transactional_id.is_empty() {
-        return Err(ErrorCode::InvalidRequest);
-    }
     cx.check_transaction(AclOperation::Write, &request.transactional_id)?;
     cx.check_group(AclOperation::Read, &request.group_id)?;
     let offsets = (InternalTopic::ConsumerOffsets.name().into(), cx.node.groups.partition_of(&request.group_id));

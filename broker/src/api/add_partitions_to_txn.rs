@@ -14,6 +14,7 @@ use goatq_protocol::message::add_partitions_to_txn::{
 };
 
 use super::RequestContext;
+use super::partition_error::is_internal;
 use super::txn_error::{code, code_for};
 use crate::coordinator::txn::request::AddRequest;
 use crate::coordinator::txn::state::TopicPartition;
@@ -34,6 +35,9 @@ pub(crate) async fn handle(cx: &RequestContext, request: AddPartitionsToTxnReque
         let results_by_topic_v3_and_below = add(cx, transaction, false).await;
         return AddPartitionsToTxnResponse { results_by_topic_v3_and_below, ..AddPartitionsToTxnResponse::default() };
     }
+    if let Err(error) = cx.check_cluster(AclOperation::ClusterAction) {
+        return AddPartitionsToTxnResponse { error_code: error.code(), ..AddPartitionsToTxnResponse::default() };
+    }
     let mut results_by_transaction = Vec::new();
     for transaction in request.transactions {
         let transactional_id = transaction.transactional_id.clone();
@@ -43,43 +47,31 @@ pub(crate) async fn handle(cx: &RequestContext, request: AddPartitionsToTxnReque
     AddPartitionsToTxnResponse { results_by_transaction, ..AddPartitionsToTxnResponse::default() }
 }
 
-/// Who has brokers add its partitions has an epoch for each transaction.
+/// Brokers add partitions only for producers that get a new epoch with each transaction.
 async fn add(
     cx: &RequestContext,
     transaction: AddPartitionsToTxnTransaction,
-    bumps: bool,
+    from_broker: bool,
 ) -> Vec<AddPartitionsToTxnTopicResult> {
     let AddPartitionsToTxnTransaction { transactional_id: id, topics, verify_only, .. } = transaction;
-    if id.is_empty() {
-        return results(&topics, |_| ErrorCode::InvalidRequest);
-    }
-    let allowed = match bumps {
-        true => cx.check_cluster(AclOperation::ClusterAction),
-        false => cx.check_transaction(AclOperation::Write, &id),
-    };
-    if let Err(error) = allowed {
+    if !from_broker && let Err(error) = cx.check_transaction(AclOperation::Write, &id) {
         return results(&topics, |_| error);
     }
-    let may_write = |topic: &ByteString| bumps || cx.check_topic(AclOperation::Write, topic).is_ok();
-    if !topics.iter().all(|topic| may_write(&topic.name)) {
-        return results(&topics, |(topic, _)| match may_write(topic) {
-            true => ErrorCode::OperationNotAttempted,
-            false => ErrorCode::TopicAuthorizationFailed,
-        });
-    }
     let image = cx.node.image();
-    let exists = |(topic, partition): &TopicPartition| {
-        image.topics.by_name(topic).is_some_and(|topic| topic.partition(*partition).is_some())
+    let partition_error = |(topic, index): &TopicPartition| {
+        // A client must not have markers written to the logs of coordinators.
+        if !from_broker && (is_internal(topic) || cx.check_topic(AclOperation::Write, topic).is_err()) {
+            return Some(ErrorCode::TopicAuthorizationFailed);
+        }
+        let exists = image.topics.by_name(topic).is_some_and(|topic| topic.partition(*index).is_some());
+        (!exists).then_some(ErrorCode::UnknownTopicOrPartition)
     };
     let partitions: Vec<TopicPartition> = flat(&topics).collect();
-    if !partitions.iter().all(exists) {
-        return results(&topics, |partition| match exists(partition) {
-            true => ErrorCode::OperationNotAttempted,
-            false => ErrorCode::UnknownTopicOrPartition,
-        });
+    if partitions.iter().any(|partition| partition_error(partition).is_some()) {
+        return results(&topics, |partition| partition_error(partition).unwrap_or(ErrorCode::OperationNotAttempted));
     }
     let producer = ProducerEpoch { id: transaction.producer_id, epoch: transaction.producer_epoch };
-    let request = AddRequest { id, producer, partitions: partitions.clone(), bumps };
+    let request = AddRequest { id, producer, partitions: partitions.clone(), bumps: from_broker };
     if verify_only {
         let found = cx.node.txns.verify(request).await;
         let verified = partitions.iter().zip(found.iter().flatten());

@@ -2,7 +2,6 @@
 
 use bytestring::ByteString;
 use goatq_controller::image::AclOperation;
-use goatq_protocol::ErrorCode;
 use goatq_protocol::message::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData, TransactionState,
 };
@@ -14,12 +13,9 @@ use crate::coordinator::txn::state::{Txn, by_topic};
 pub(crate) async fn handle(cx: &RequestContext, request: DescribeTransactionsRequest) -> DescribeTransactionsResponse {
     let mut transaction_states = Vec::new();
     for id in request.transactional_ids {
-        let described = match id.is_empty() {
-            true => Err(ErrorCode::InvalidRequest),
-            false => match cx.check_transaction(AclOperation::Describe, &id) {
-                Ok(()) => cx.node.txns.describe(&id).await.map_err(code),
-                Err(error) => Err(error),
-            },
+        let described = match cx.check_transaction(AclOperation::Describe, &id) {
+            Ok(()) => cx.node.txns.describe(&id).await.map_err(code),
+            Err(error) => Err(error),
         };
         transaction_states.push(match described {
             Ok(txn) => describe(cx, id, &txn),

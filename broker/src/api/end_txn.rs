@@ -17,9 +17,6 @@ const BUMPS: i16 = 5;
 
 pub(crate) async fn handle(cx: &RequestContext, request: EndTxnRequest) -> EndTxnResponse {
     let refused = |error: ErrorCode| EndTxnResponse { error_code: error.code(), ..EndTxnResponse::default() };
-    if request.transactional_id.is_empty() {
-        return refused(ErrorCode::InvalidRequest);
-    }
     if let Err(error) = cx.check_transaction(AclOperation::Write, &request.transactional_id) {
         return refused(error);
     }

@@ -49,6 +49,10 @@ async fn ask(cx: &RequestContext, coordinator: i32, request: AddRequest) -> Resu
         tracing::debug!(coordinator, %error, "the coordinator of a transaction is not reached");
         TxnError::NotAvailable
     })?;
+    if response.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
+        tracing::warn!(coordinator, "cannot verify a transaction: grant this broker's principal ClusterAction");
+        return Err(TxnError::InvalidState);
+    }
     if let Some(error) = refusal(response.error_code) {
         return Err(error);
     }

@@ -30,13 +30,17 @@ pub(crate) async fn handle(cx: &RequestContext, request: InitProducerIdRequest) 
 }
 
 async fn init(cx: &RequestContext, request: &InitProducerIdRequest) -> Result<ProducerEpoch, ErrorCode> {
+    match &request.transactional_id {
+        Some(id) => cx.check_transaction(AclOperation::Write, id)?,
+        None if cx.may_with_any(AclOperation::Write, ResourceType::Topic) => {}
+        None => cx.check_cluster(AclOperation::IdempotentWrite)?,
+    }
     let was = match (request.producer_id, request.producer_epoch) {
         (-1, -1) => None,
         (-1, _) | (_, -1) => return Err(ErrorCode::InvalidRequest),
         (id, epoch) => Some(ProducerEpoch { id, epoch }),
     };
     if let Some(id) = &request.transactional_id {
-        cx.check_transaction(AclOperation::Write, id)?;
         let max = cx.node.config.current().transactions.max_timeout;
         return match u128::try_from(request.transaction_timeout_ms) {
             _ if id.is_empty() => Err(ErrorCode::InvalidRequest),
@@ -46,9 +50,6 @@ async fn init(cx: &RequestContext, request: &InitProducerIdRequest) -> Result<Pr
             }
             _ => Err(ErrorCode::InvalidTransactionTimeout),
         };
-    }
-    if !cx.may_with_any(AclOperation::Write, ResourceType::Topic) {
-        cx.check_cluster(AclOperation::IdempotentWrite)?;
     }
     let id = cx.node.producer_ids.next().await.map_err(|error| {
         tracing::warn!(%error, "no producer id to give out");

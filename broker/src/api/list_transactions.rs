@@ -1,14 +1,20 @@
 //! ListTransactions (66), versions 0-2: the transactions that this broker coordinates (KIP-664, KIP-994, KIP-1152).
 
+use std::sync::Arc;
+
 use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::list_transactions::{ListTransactionsRequest, ListTransactionsResponse, TransactionState};
 use regex::Regex;
 
 use super::RequestContext;
+use super::distinct::distinct;
 use super::txn_error::code;
 use crate::coordinator::txn::request::TxnFilter;
 use crate::coordinator::txn::state::TxnState;
+
+/// States that Kafka accepts as filters but never lists.
+const TRANSIENT_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
 pub(crate) async fn handle(cx: &RequestContext, request: ListTransactionsRequest) -> ListTransactionsResponse {
     let refused =
@@ -21,12 +27,13 @@ pub(crate) async fn handle(cx: &RequestContext, request: ListTransactionsRequest
     let known = request.state_filters.iter().filter_map(|name| TxnState::from_name(name));
     let filter = TxnFilter {
         states: known.collect(),
-        producers: request.producer_id_filters,
+        producers: Arc::new(request.producer_id_filters.into_iter().collect()),
         longer_than_ms: (request.duration_filter >= 0).then_some(request.duration_filter),
     };
-    let unknown_state_filters: Vec<_> =
-        request.state_filters.iter().filter(|name| TxnState::from_name(name).is_none()).cloned().collect();
-    if filter.states.is_empty() && !unknown_state_filters.is_empty() {
+    let is_unknown = |name: &str| TxnState::from_name(name).is_none() && !TRANSIENT_STATES.contains(&name);
+    let unknown = request.state_filters.iter().filter(|name| is_unknown(name)).cloned();
+    let unknown_state_filters = distinct(unknown.collect::<Vec<_>>(), Clone::clone).collect();
+    if filter.states.is_empty() && !request.state_filters.is_empty() {
         return ListTransactionsResponse { unknown_state_filters, ..ListTransactionsResponse::default() };
     }
     let listed = match cx.node.txns.list(&filter).await {

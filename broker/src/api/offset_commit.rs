@@ -11,8 +11,8 @@ use goatq_protocol::message::offset_commit::{
 };
 
 use super::RequestContext;
-use super::group_error::code;
-use crate::coordinator::group::request::{CommitRequest, OffsetToCommit, TopicToCommit};
+use super::group_error::{code, error_code};
+use crate::coordinator::group::request::{CommitRequest, OffsetToCommit, TopicOutcomes, TopicToCommit};
 
 /// The version that names topics by id.
 const BY_ID: i16 = 10;
@@ -28,16 +28,18 @@ pub(crate) async fn handle(cx: &RequestContext, request: OffsetCommitRequest) ->
         transaction: None,
         topics: Vec::new(),
     };
-    let topics = commit_existing(cx, commit, &request.topics, cx.api_version >= BY_ID).await;
+    let write = |commit| async move { cx.node.groups.commit(commit).await.map_err(error_code) };
+    let topics = commit_existing(cx, commit, &request.topics, cx.api_version >= BY_ID, write).await;
     OffsetCommitResponse { topics, ..OffsetCommitResponse::default() }
 }
 
-/// Commits the offsets of those topics and partitions that exist. What became of each, in the order asked.
-pub(super) async fn commit_existing(
+/// Passes the authorized offsets of existing partitions, if any, to `write`. Returns the results in request order.
+pub(super) async fn commit_existing<F: Future<Output = Result<TopicOutcomes, ErrorCode>>>(
     cx: &RequestContext,
     commit: CommitRequest,
     asked: &[OffsetCommitRequestTopic],
     by_id: bool,
+    write: impl FnOnce(CommitRequest) -> F,
 ) -> Vec<OffsetCommitResponseTopic> {
     let image = cx.node.image();
     let allowed = cx.check_group(AclOperation::Read, &commit.group);
@@ -47,7 +49,7 @@ pub(super) async fn commit_existing(
         return topics;
     }
     let valid = to_commit.iter().flatten().cloned().collect();
-    match cx.node.groups.commit(CommitRequest { topics: valid, ..commit }).await {
+    match write(CommitRequest { topics: valid, ..commit }).await {
         Ok(outcomes) => {
             let rows = topics.iter_mut().zip(&to_commit).filter(|(_, valid)| valid.is_some());
             for ((row, _), (_, outcomes)) in rows.zip(outcomes) {
@@ -55,7 +57,7 @@ pub(super) async fn commit_existing(
                 fill(row, codes);
             }
         }
-        Err(error) => topics.iter_mut().for_each(|row| fill(row, std::iter::repeat(code(Some(error))))),
+        Err(error) => topics.iter_mut().for_each(|row| fill(row, std::iter::repeat(error.code()))),
     }
     topics
 }

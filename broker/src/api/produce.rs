@@ -138,12 +138,13 @@ impl From<AppendError> for Failure {
 
 pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl Future<Output = Outcome>> {
     let acks = Acks::from_wire(request.acks).ok_or(ErrorCode::InvalidRequiredAcks);
-    let writer = request.transactional_id.as_deref();
-    let may_write = writer.map_or(Ok(()), |id| cx.check_transaction(AclOperation::Write, id));
-    let acks = match acks.and_then(|acks| may_write.map(|()| acks)) {
+    let acks = match transaction::check(&cx, &request).and(acks) {
         Ok(acks) => acks,
         Err(error) => {
-            let responses = request.topic_data.into_iter().map(|topic| refuse(topic, error)).collect();
+            let responses: Vec<_> = request.topic_data.into_iter().map(|topic| refuse(topic, error)).collect();
+            if acks == Ok(Acks::None) {
+                return Stage::Answered(unacknowledged(&cx, &responses));
+            }
             return Stage::Answered(cx.reply(&ProduceResponse { responses, ..ProduceResponse::default() }));
         }
     };
@@ -154,7 +155,6 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
     let mut append = Append {
         cx: &cx,
         acks,
-        transactional: transaction.is_some(),
         now_ms,
         pending: Vec::new(),
         leaving: Vec::new(),
@@ -164,7 +164,7 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
     let topics = request.topic_data.into_iter().enumerate();
     let mut responses: Vec<_> = topics.map(|(at, topic)| append.topic(at, topic)).collect();
     let Append { mut pending, leaving, beginning, long, .. } = append;
-    if acks == Acks::None && long.is_empty() {
+    if acks == Acks::None && long.is_empty() && beginning.is_empty() {
         return Stage::Answered(unacknowledged(&cx, &responses));
     }
     // What need not be synced counts by now.
@@ -179,11 +179,11 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
         for one in long {
             pending.extend(apart::append_long(&cx, one, acks, now_ms, &mut responses).await);
         }
+        if let Some(id) = transaction.filter(|_| begins) {
+            pending.extend(transaction::begin(&cx, &id, acks, beginning, &mut responses).await);
+        }
         if acks == Acks::None {
             return unacknowledged(&cx, &responses);
-        }
-        if let Some(id) = transaction.filter(|_| begins) {
-            pending.extend(transaction::begin(&cx, &id, beginning, &mut responses).await);
         }
         wait(&cx, acks, pending, deadline, &mut responses).await;
         let soon = deadline.min(Instant::now() + LEAVING);
@@ -210,8 +210,6 @@ fn answer(cx: &RequestContext, throttle_time_ms: i32, mut responses: Vec<TopicPr
 struct Append<'a> {
     cx: &'a RequestContext,
     acks: Acks,
-    /// The request names a transactional id.
-    transactional: bool,
     now_ms: i64,
     pending: Vec<Pending>,
     leaving: Vec<Leaving>,
@@ -280,10 +278,6 @@ impl Append<'_> {
             Err(error) if takes_long(&error) => {
                 self.long.push(Long { place, log: Arc::clone(partition), records: kept });
                 Err(error.into())
-            }
-            // A transaction of nobody's is nobody's to write to.
-            Err(AppendError::NotInTransaction { .. }) if !self.transactional => {
-                Err(ErrorCode::TransactionalIdAuthorizationFailed.into())
             }
             Err(error @ AppendError::NotInTransaction { producer, sequence }) => {
                 self.beginning.push(Beginning {

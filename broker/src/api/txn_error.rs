@@ -4,7 +4,8 @@ use goatq_protocol::ErrorCode;
 
 use crate::coordinator::txn::error::TxnError;
 
-const CODES: [(TxnError, ErrorCode); 11] = [
+const CODES: [(TxnError, ErrorCode); 12] = [
+    (TxnError::EmptyId, ErrorCode::InvalidRequest),
     (TxnError::UnknownProducer, ErrorCode::InvalidProducerIdMapping),
     (TxnError::Fenced, ErrorCode::ProducerFenced),
     (TxnError::Concurrent, ErrorCode::ConcurrentTransactions),

@@ -3,6 +3,7 @@
 //! Up to version 4 AddOffsetsToTxn has taken them into the transaction before; from 5 on that is done here (KIP-890). Version 6 names topics by
 //! id (KIP-1319).
 
+use bytestring::ByteString;
 use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -14,9 +15,11 @@ use goatq_protocol::record::NO_SEQUENCE;
 
 use super::RequestContext;
 use super::enlist::enlist;
+use super::group_error::error_code;
 use super::offset_commit::commit_existing;
 use super::txn_error::code;
-use crate::coordinator::group::request::CommitRequest;
+use crate::coordinator::group::error::GroupError;
+use crate::coordinator::group::request::{CommitRequest, TopicOutcomes};
 use crate::coordinator::txn::error::TxnError;
 use crate::coordinator::txn::request::AddRequest;
 use crate::partition::{ProducerEpoch, TxnWriter};
@@ -32,23 +35,6 @@ pub(crate) async fn handle(cx: &RequestContext, request: TxnOffsetCommitRequest)
         return refuse(&request.topics, error);
     }
     let producer = ProducerEpoch { id: request.producer_id, epoch: request.producer_epoch };
-    let (topic_of_offsets, partition) =
-        (InternalTopic::ConsumerOffsets.name(), cx.node.groups.partition_of(&request.group_id));
-    // Before anybody is asked: what ends the transaction meanwhile makes it void.
-    let log = cx.node.partitions.get(topic_of_offsets, partition);
-    let admission = log.map(|log| log.admit(producer, NO_SEQUENCE));
-    let offsets = (topic_of_offsets.into(), partition);
-    let enlisted = enlist(
-        cx,
-        AddRequest { id: request.transactional_id, producer, partitions: vec![offsets], bumps: cx.api_version >= ADDS },
-    );
-    let refused = match enlisted.await {
-        Ok(outcomes) => outcomes.into_iter().flatten().next(),
-        Err(error) => Some(error),
-    };
-    if let Some(error) = refused {
-        return refuse(&request.topics, refusal_code(error, cx.api_version));
-    }
     let commit = CommitRequest {
         group: request.group_id,
         member: request.member_id,
@@ -56,11 +42,12 @@ pub(crate) async fn handle(cx: &RequestContext, request: TxnOffsetCommitRequest)
         generation: request.generation_id,
         retention_ms: None,
         knows_group_not_found: false,
-        transaction: Some(TxnWriter { producer, admission }),
+        transaction: None,
         topics: Vec::new(),
     };
     let topics: Vec<_> = request.topics.into_iter().map(topic).collect();
-    let committed = commit_existing(cx, commit, &topics, cx.api_version >= BY_ID).await;
+    let write = |commit| write_offsets(cx, request.transactional_id, producer, commit);
+    let committed = commit_existing(cx, commit, &topics, cx.api_version >= BY_ID, write).await;
     let rows = committed.into_iter().map(|topic| TxnOffsetCommitResponseTopic {
         name: topic.name,
         topic_id: topic.topic_id,
@@ -69,19 +56,52 @@ pub(crate) async fn handle(cx: &RequestContext, request: TxnOffsetCommitRequest)
     TxnOffsetCommitResponse { topics: rows.collect(), ..TxnOffsetCommitResponse::default() }
 }
 
+/// Writes the offsets once the transaction coordinator has added or verified the group's partition.
+async fn write_offsets(
+    cx: &RequestContext,
+    id: ByteString,
+    producer: ProducerEpoch,
+    commit: CommitRequest,
+) -> Result<TopicOutcomes, ErrorCode> {
+    if commit.group.is_empty() {
+        return Err(ErrorCode::InvalidGroupId);
+    }
+    let (topic, index) = (InternalTopic::ConsumerOffsets.name(), cx.node.groups.partition_of(&commit.group));
+    let log = cx.node.partitions.get(topic, index).filter(|log| log.is_leader()).ok_or(ErrorCode::NotCoordinator)?;
+    if log.is_producer_fenced(producer) {
+        return Err(ErrorCode::InvalidProducerEpoch);
+    }
+    // Taken before the coordinator is asked, so that a marker that overtakes its response revokes it.
+    let admission = Some(log.admit(producer, NO_SEQUENCE));
+    let request = AddRequest { id, producer, partitions: vec![(topic.into(), index)], bumps: cx.api_version >= ADDS };
+    if let Some(error) = enlist(cx, request).await.map_or_else(Some, |errors| errors.into_iter().flatten().next()) {
+        return Err(refusal_code(error, cx.api_version));
+    }
+    let commit = CommitRequest { transaction: Some(TxnWriter { producer, admission }), ..commit };
+    cx.node.groups.commit(commit).await.map_err(|error| match error {
+        // A new leader epoch or a repeated marker revoked the admission; the transaction may well be open.
+        GroupError::ProducerFenced if !log.is_producer_fenced(producer) => retry_code(cx.api_version),
+        GroupError::Loading => retry_code(cx.api_version),
+        error => error_code(error),
+    })
+}
+
+/// The error that makes a client retry. Clients before version 2 treat COORDINATOR_LOAD_IN_PROGRESS as fatal.
+fn retry_code(version: i16) -> ErrorCode {
+    if version < 2 { ErrorCode::CoordinatorNotAvailable } else { ErrorCode::CoordinatorLoadInProgress }
+}
+
 /// Clients look for the coordinator of the *group* after most errors, which is not the one that refuses.
 fn refusal_code(error: TxnError, version: i16) -> ErrorCode {
     match error {
         TxnError::Concurrent if version >= ADDS => ErrorCode::ConcurrentTransactions,
         TxnError::NotInTransaction if version < 4 => ErrorCode::InvalidTxnState,
         TxnError::Fenced => ErrorCode::InvalidProducerEpoch,
-        TxnError::Concurrent | TxnError::Loading | TxnError::NotAvailable | TxnError::NotCoordinator => {
-            if version < 2 {
-                ErrorCode::CoordinatorNotAvailable
-            } else {
-                ErrorCode::CoordinatorLoadInProgress
-            }
-        }
+        TxnError::Concurrent
+        | TxnError::Loading
+        | TxnError::NotAvailable
+        | TxnError::NotCoordinator
+        | TxnError::UnknownPartition => retry_code(version),
         error => code(error),
     }
 }

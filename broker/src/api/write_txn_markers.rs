@@ -41,7 +41,9 @@ async fn write(cx: &RequestContext, marker: WritableTxnMarker) -> WritableTxnMar
 }
 
 async fn write_one(cx: &RequestContext, topic: &str, index: i32, end: &TxnEnd) -> WritableTxnMarkerPartitionResult {
-    if let Err(error) = cx.check_cluster(AclOperation::ClusterAction) {
+    // Brokers have ClusterAction; an operator who aborts a hanging transaction needs only Alter.
+    if let Err(error) = cx.check_cluster(AclOperation::ClusterAction).or_else(|_| cx.check_cluster(AclOperation::Alter))
+    {
         return WritableTxnMarkerPartitionResult { partition_index: index, error_code: error.code() };
     }
     let error = match cx.node.markers.write(topic, index, end).await {

@@ -242,6 +242,9 @@ impl TxnCoordinator {
     }
 
     async fn call(&self, id: &str, request: TxnRequest) -> Result<TxnResponse, TxnError> {
+        if id.is_empty() {
+            return Err(TxnError::EmptyId);
+        }
         Ok(self.ask(id, request).await?)
     }
 }

@@ -6,6 +6,8 @@
 
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real processes waits in real time")]
 
+mod authorization;
+mod back_to_back;
 mod producer;
 mod walk;
 

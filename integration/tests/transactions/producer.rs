@@ -14,6 +14,7 @@ use goatq_protocol::message::produce::{PartitionProduceData, ProduceRequest, Top
 use goatq_protocol::message::txn_offset_commit::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
 };
+use goatq_protocol::message::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
 use goatq_protocol::wire::Request;
 
@@ -29,6 +30,10 @@ pub(crate) struct Producer {
     pub(crate) producer_id: i64,
     pub(crate) epoch: i16,
     pub(crate) timeout_ms: i32,
+    pub(crate) topic: &'static str,
+    pub(crate) group: &'static str,
+    /// The SASL/PLAIN user, whose password is `secret`.
+    pub(crate) user: Option<&'static str>,
 }
 
 /// Asks a broker; each request has a connection of its own.
@@ -58,7 +63,17 @@ fn settle(ask: impl Fn() -> i16) -> String {
 
 impl Producer {
     pub(crate) fn new(address: SocketAddr, id: &'static str) -> Self {
-        Self { address, id, producer_id: -1, epoch: -1, timeout_ms: 60_000 }
+        Self { address, id, producer_id: -1, epoch: -1, timeout_ms: 60_000, topic: TOPIC, group: GROUP, user: None }
+    }
+
+    /// Sends a request on a new connection, authenticated if the producer has a user.
+    pub(crate) fn send<R: Request>(&self, request: &R, version: i16) -> R::Response {
+        let mut peer = Peer::connect(self.address).unwrap();
+        if let Some(user) = self.user {
+            peer.ask(&SaslHandshakeRequest { mechanism: "PLAIN".into() }, 1).unwrap();
+            peer.ask(&SaslAuthenticateRequest { auth_bytes: format!("\0{user}\0secret").into() }, 2).unwrap();
+        }
+        peer.ask(request, version).unwrap().expect("a response")
     }
 
     /// Begins; what it was is told if `goes_on`. The epoch with the answer.
@@ -73,7 +88,7 @@ impl Producer {
         };
         let given = std::cell::Cell::new((self.producer_id, self.epoch));
         let said = settle(|| {
-            let answer = ask(self.address, &request, 4);
+            let answer = self.send(&request, 4);
             if answer.error_code == 0 {
                 given.set((answer.producer_id, answer.producer_epoch));
             }
@@ -89,12 +104,15 @@ impl Producer {
             v3_and_below_transactional_id: self.id.into(),
             v3_and_below_producer_id: self.producer_id,
             v3_and_below_producer_epoch: self.epoch,
-            v3_and_below_topics: vec![AddPartitionsToTxnTopic { name: TOPIC.into(), partitions: partitions.to_vec() }],
+            v3_and_below_topics: vec![AddPartitionsToTxnTopic {
+                name: self.topic.into(),
+                partitions: partitions.to_vec(),
+            }],
             ..AddPartitionsToTxnRequest::default()
         };
         let said = |at: usize| {
             settle(|| {
-                let mut answer = ask(self.address, &request, version);
+                let mut answer = self.send(&request, version);
                 let mut partitions = answer.results_by_topic_v3_and_below.remove(0).results_by_partition;
                 partitions.sort_by_key(|partition| partition.partition_index);
                 partitions[at].partition_error_code
@@ -105,6 +123,16 @@ impl Producer {
 
     /// Writes a record.
     pub(crate) fn produce(&self, version: i16, partition: i32, sequence: i32, transactional: bool) -> String {
+        self.send_produce(&self.produce_request(partition, sequence, transactional), version)
+    }
+
+    /// Returns the error of the request's first partition.
+    pub(crate) fn send_produce(&self, request: &ProduceRequest, version: i16) -> String {
+        settle(|| self.send(request, version).responses[0].partition_responses[0].error_code)
+    }
+
+    /// A request with one record.
+    pub(crate) fn produce_request(&self, partition: i32, sequence: i32, transactional: bool) -> ProduceRequest {
         let options = BatchOptions {
             producer_id: self.producer_id,
             producer_epoch: self.epoch,
@@ -115,10 +143,10 @@ impl Producer {
         let mut builder = BatchBuilder::new(options);
         builder.push(NewRecord { timestamp: 1, value: Some(b"v"), ..NewRecord::default() }).unwrap();
         let data = PartitionProduceData { index: partition, records: Some(builder.build().unwrap().into()) };
-        let topic = TopicProduceData { name: TOPIC.into(), partition_data: vec![data], ..TopicProduceData::default() };
+        let topic =
+            TopicProduceData { name: self.topic.into(), partition_data: vec![data], ..TopicProduceData::default() };
         let transactional_id = transactional.then(|| self.id.into());
-        let request = ProduceRequest { transactional_id, acks: -1, timeout_ms: 10_000, topic_data: vec![topic] };
-        settle(|| ask(self.address, &request, version).responses[0].partition_responses[0].error_code)
+        ProduceRequest { transactional_id, acks: -1, timeout_ms: 10_000, topic_data: vec![topic] }
     }
 
     /// Commits or aborts. From version 5 on it goes on with what is answered.
@@ -131,7 +159,7 @@ impl Producer {
         };
         let given = std::cell::Cell::new(None);
         let said = settle(|| {
-            let answer = ask(self.address, &request, version);
+            let answer = self.send(&request, version);
             given.set(Some((answer.producer_id, answer.producer_epoch)).filter(|(id, _)| *id >= 0));
             answer.error_code
         });
@@ -149,33 +177,33 @@ impl Producer {
             transactional_id: self.id.into(),
             producer_id: self.producer_id,
             producer_epoch: self.epoch,
-            group_id: GROUP.into(),
+            group_id: self.group.into(),
         };
-        settle(|| ask(self.address, &request, version).error_code)
+        settle(|| self.send(&request, version).error_code)
     }
 
     pub(crate) fn commit_offset(&self, version: i16, generation_id: i32, offset: i64) -> String {
         let partition = TxnOffsetCommitRequestPartition { committed_offset: offset, ..Default::default() };
         let topic =
-            TxnOffsetCommitRequestTopic { name: TOPIC.into(), partitions: vec![partition], ..Default::default() };
+            TxnOffsetCommitRequestTopic { name: self.topic.into(), partitions: vec![partition], ..Default::default() };
         let request = TxnOffsetCommitRequest {
             transactional_id: self.id.into(),
-            group_id: GROUP.into(),
+            group_id: self.group.into(),
             producer_id: self.producer_id,
             producer_epoch: self.epoch,
             generation_id,
             topics: vec![topic],
             ..TxnOffsetCommitRequest::default()
         };
-        settle(|| ask(self.address, &request, version).topics[0].partitions[0].error_code)
+        settle(|| self.send(&request, version).topics[0].partitions[0].error_code)
     }
 
     /// The state of its transaction, once that does not change by itself.
     pub(crate) fn describe(&self) -> String {
         let request = DescribeTransactionsRequest { transactional_ids: vec![self.id.into()] };
-        settle(|| ask(self.address, &request, 0).transaction_states[0].error_code);
+        settle(|| self.send(&request, 0).transaction_states[0].error_code);
         loop {
-            let state = ask(self.address, &request, 0).transaction_states.remove(0);
+            let state = self.send(&request, 0).transaction_states.remove(0);
             if !state.transaction_state.starts_with("Prepare") {
                 let mut partitions: Vec<_> = state.topics.iter().flat_map(|topic| topic.partitions.clone()).collect();
                 partitions.sort_unstable();

@@ -3,6 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use goatq_integration::cluster::until;
+use goatq_integration::peer::Peer;
+use goatq_protocol::message::ListTransactionsRequest;
 use goatq_protocol::message::create_topics::{CreatableTopic, CreateTopicsRequest};
 use goatq_protocol::message::find_coordinator::FindCoordinatorRequest;
 use goatq_protocol::message::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
@@ -27,11 +30,13 @@ pub(crate) fn walk(address: SocketAddr) -> String {
     of_today(address, &mut book);
     too_long(address, &mut book);
     replaced(address, &mut book);
+    invalid_requests(address, &mut book);
+    after_timeout(address, &mut book);
     book.0
 }
 
 /// Makes the topics, and waits for the coordinators.
-fn prepare(address: SocketAddr) {
+pub(crate) fn prepare(address: SocketAddr) {
     let topic =
         CreatableTopic { name: TOPIC.into(), num_partitions: 2, replication_factor: 1, ..CreatableTopic::default() };
     ask(address, &CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() }, 7);
@@ -44,7 +49,7 @@ fn prepare(address: SocketAddr) {
 }
 
 /// The end of a partition for readers with `read_committed`, and for all others.
-fn ends(address: SocketAddr, partition_index: i32) -> String {
+pub(crate) fn ends(address: SocketAddr, partition_index: i32) -> String {
     let end = |isolation_level| {
         let partition = ListOffsetsPartition { partition_index, timestamp: -1, ..ListOffsetsPartition::default() };
         let topic = ListOffsetsTopic { name: TOPIC.into(), partitions: vec![partition] };
@@ -188,4 +193,48 @@ fn replaced(address: SocketAddr, book: &mut Book) {
     book.line("abort", &older.end(3, false));
     book.line("state", &older.describe());
     // If the second one aborts now, Kafka 4.3 gives it the epoch of the older client. Here it is fenced.
+}
+
+/// Requests that clients should not send: which error wins, and what they leave behind.
+fn invalid_requests(address: SocketAddr, book: &mut Book) {
+    let mut producer = Producer::new(address, "invalid");
+    producer.init(false);
+    let on_topic = |topic| Producer { topic, ..producer.clone() };
+    book.line("add an internal topic", &on_topic("__transaction_state").add(3, &[0]));
+    book.line("offset of an unknown topic", &on_topic("unknown").commit_offset(5, -1, 1));
+    book.line("offset of the empty group id", &Producer { group: "", ..producer.clone() }.commit_offset(5, -1, 1));
+    let unnamed = Producer { id: "", ..producer.clone() };
+    book.line("offset with an empty transactional id", &unnamed.commit_offset(5, -1, 1));
+    book.line("records with an empty transactional id", &unnamed.produce(12, 1, 0, true));
+    let mut mixed = producer.produce_request(0, 0, true);
+    let mut other = Producer { epoch: 1, ..producer.clone() }.produce_request(1, 0, true);
+    mixed.topic_data[0].partition_data.append(&mut other.topic_data[0].partition_data);
+    book.line("two epochs in one request", &producer.send_produce(&mixed, 12));
+    book.line("state", &producer.describe());
+    book.line("first batch not at sequence 0", &producer.produce(12, 0, 1, true));
+    let (before, mut peer) = (ends(address, 0), Peer::connect(address).unwrap());
+    let mut unacknowledged = producer.produce_request(0, 0, true);
+    unacknowledged.acks = 0;
+    peer.send(1, &unacknowledged, 12).unwrap();
+    let after = until("the batch is appended", || Ok(Some(ends(address, 0)).filter(|after| *after != before)));
+    book.line("first batch with acks=0", &after.unwrap());
+    book.line("plain batch out of sequence", &producer.produce(12, 0, 5, false));
+    let mut anonymous = producer.produce_request(0, 1, true);
+    anonymous.transactional_id = None;
+    book.line("records without the transactional id", &producer.send_produce(&anonymous, 12));
+    book.line("abort", &producer.end(5, false));
+    let state_filters = ["Dead", "PrepareEpochFence", "Odd", "Odd"].map(Into::into).to_vec();
+    let listed = ask(address, &ListTransactionsRequest { state_filters, ..Default::default() }, 1);
+    book.line("unknown state filters", &format!("{:?} {:?}", listed.unknown_state_filters, listed.transaction_states));
+}
+
+/// A producer recovers from a timeout with InitProducerId (KIP-360).
+fn after_timeout(address: SocketAddr, book: &mut Book) {
+    let mut slow = Producer { timeout_ms: 500, ..Producer::new(address, "recovering") };
+    slow.init(false);
+    slow.add(3, &[1]);
+    book.line("timed out", &slow.time_out());
+    book.line("abort, version 5", &slow.clone().end(5, false));
+    book.line("init with the previous epoch", &slow.init(true));
+    book.line("state", &slow.describe());
 }

@@ -1,39 +1,56 @@
 //! Records that begin a transaction in their partition: they are appended once its coordinator has agreed.
 
 use bytestring::ByteString;
+use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;
-use goatq_protocol::message::produce::TopicProduceResponse;
+use goatq_protocol::message::produce::{ProduceRequest, TopicProduceResponse};
+use goatq_protocol::record::BatchHeader;
 
+use super::super::RequestContext;
 use super::super::enlist::enlist;
 use super::super::txn_error::code;
-use super::super::{RequestContext, partition_error::append_code};
 use super::apart::append_apart;
 use super::{Acks, Beginning, Failure, Pending, append, settle, takes_long};
 use crate::coordinator::txn::error::TxnError;
 use crate::coordinator::txn::request::AddRequest;
-use crate::partition::{Admission, ClientAppend};
+use crate::partition::{Admission, AppendError, ClientAppend};
 
 /// The version from which partitions are taken into the transaction here (KIP-890).
 const ADDS: i16 = 12;
 /// The version that knows of transactions that can only be aborted.
 const ABORTABLE: i16 = 11;
 
+/// Checks a request's transactional batches before any batch is appended: they need a transactional id that the client
+/// may write to, and must all come from one producer. Without such batches the transactional id is ignored.
+pub(super) fn check(cx: &RequestContext, request: &ProduceRequest) -> Result<(), ErrorCode> {
+    let partitions = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
+    // Decoded records are one chunk. The append refuses a malformed header and a second batch.
+    let headers = partitions.filter_map(|data| BatchHeader::parse(data.records.as_ref()?.chunks().first()?).ok());
+    let mut producers =
+        headers.filter(BatchHeader::is_transactional).map(|header| (header.producer_id, header.producer_epoch));
+    let Some(first) = producers.next() else { return Ok(()) };
+    let id = request.transactional_id.as_ref().ok_or(ErrorCode::TransactionalIdAuthorizationFailed)?;
+    cx.check_transaction(AclOperation::Write, id)?;
+    if producers.all(|producer| producer == first) { Ok(()) } else { Err(ErrorCode::InvalidProducerIdMapping) }
+}
+
 /// Asks the coordinator of the transaction, and appends what it agrees to. What is to be waited for.
 pub(super) async fn begin(
     cx: &RequestContext,
     id: &ByteString,
+    acks: Acks,
     beginning: Vec<Beginning>,
     responses: &mut [TopicProduceResponse],
 ) -> Vec<Pending> {
     let Some(producer) = beginning.first().map(|first| first.producer) else { return Vec::new() };
     let partitions = beginning.iter().map(|one| (ByteString::from(one.log.topic()), one.log.index())).collect();
-    // Before anybody is asked: what ends the transaction meanwhile makes them void.
-    let admissions: Vec<Admission> = beginning.iter().map(|one| one.log.admit(one.producer, one.sequence)).collect();
-    let request = AddRequest { id: id.clone(), producer, partitions, bumps: cx.api_version >= ADDS };
-    let outcomes = match beginning.iter().all(|one| one.producer == producer) {
-        true => enlist(cx, request).await,
-        false => Err(TxnError::UnknownProducer),
-    };
+    let bumps = cx.api_version >= ADDS;
+    // A transaction with an epoch of its own starts at sequence 0.
+    let first_sequence = |sequence| if bumps { 0 } else { sequence };
+    // Taken before the coordinator is asked, so that a marker that overtakes its response revokes them.
+    let admissions: Vec<Admission> =
+        beginning.iter().map(|one| one.log.admit(producer, first_sequence(one.sequence))).collect();
+    let outcomes = enlist(cx, AddRequest { id: id.clone(), producer, partitions, bumps }).await;
     let mut pending = Vec::new();
     for (at, (one, admission)) in beginning.into_iter().zip(admissions).enumerate() {
         let refused = match &outcomes {
@@ -44,12 +61,20 @@ pub(super) async fn begin(
         let appended = match refused {
             Some(error) => Err(refusal(error, cx.api_version)),
             None => {
-                let how = ClientAppend { admission: Some(admission), ..Acks::AllInSync.how(cx) };
+                let how = ClientAppend { admission: Some(admission), ..acks.how(cx) };
                 let appended = match append(&log, records.clone(), how, now_ms) {
                     Err(error) if takes_long(&error) => append_apart(cx, &log, records, how, now_ms).await,
                     appended => appended,
                 };
-                appended.map_err(|error| append_code(&error).into())
+                appended.map_err(|error| match error {
+                    // A new leader epoch or a repeated marker revoked the admission. The transaction may well be
+                    // open, so the producer retries; its later batches must not overtake this one meanwhile.
+                    AppendError::NotInTransaction { sequence, .. } => {
+                        log.admit(producer, first_sequence(sequence));
+                        refusal(TxnError::NotAvailable, cx.api_version)
+                    }
+                    error => error.into(),
+                })
             }
         };
         pending.extend(settle(responses, place, log, appended));

@@ -5,6 +5,9 @@ use crate::coordinator::runtime::shard::{CallError, Trouble};
 /// Why a request about a transaction was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum TxnError {
+    /// The transactional id is the empty string.
+    #[error("the transactional id is empty")]
+    EmptyId,
     /// The transactional id has another producer, or none.
     #[error("the transactional id does not have this producer id")]
     UnknownProducer,

@@ -1,5 +1,8 @@
 //! What is asked of transactions and what is answered.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
 use bytestring::ByteString;
 
 use super::error::TxnError;
@@ -31,9 +34,9 @@ pub(crate) struct AddRequest {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct TxnFilter {
     /// Empty for all.
-    pub(crate) states: Vec<TxnState>,
+    pub(crate) states: BTreeSet<TxnState>,
     /// Empty for all.
-    pub(crate) producers: Vec<i64>,
+    pub(crate) producers: Arc<BTreeSet<i64>>,
     /// Only those that have run for longer.
     pub(crate) longer_than_ms: Option<i64>,
 }

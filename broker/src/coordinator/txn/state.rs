@@ -32,7 +32,7 @@ pub(crate) fn by_topic<'a>(
 }
 
 /// Where the last transaction is in its life. The numbers are those of the log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum TxnState {
     /// There was none since the producer began.
     Empty = 0,
@@ -171,7 +171,7 @@ impl Txn {
         let epoch = self.producer.epoch;
         if self.state == TxnState::Ongoing {
             // Who was replaced does not abort what its successor does.
-            let is_older = was.is_some_and(|was| was.id == self.producer.id && was.epoch < epoch);
+            let is_older = was.is_some_and(|was| was.id != self.producer.id || was.epoch < epoch);
             return if is_older { Err(TxnError::Fenced) } else { Ok(Step::To(Box::new(self.fence(now_ms)))) };
         }
         if let Some(was) = was.filter(|was| was.epoch != epoch) {
@@ -180,7 +180,8 @@ impl Txn {
                 return Err(TxnError::Fenced);
             }
             if epoch <= LAST_EPOCH {
-                return Ok(Step::Stay);
+                let is_unchanged = self.state == TxnState::Empty && self.timeout_ms == timeout_ms;
+                return Ok(if is_unchanged { Step::Stay } else { self.clone().reset(timeout_ms, now_ms) });
             }
         }
         let mut next = Self { last_epoch: was.map_or(NO_EPOCH, |was| was.epoch), ..self.clone() };
@@ -190,8 +191,12 @@ impl Txn {
             let Some(id) = fresh else { return Ok(Step::NeedsProducerId) };
             (next.previous_id, next.producer) = (self.producer.id, ProducerEpoch { id, epoch: 0 });
         }
-        (next.state, next.started_ms, next.updated_ms, next.timeout_ms) = (TxnState::Empty, -1, now_ms, timeout_ms);
-        Ok(Step::To(Box::new(next)))
+        Ok(next.reset(timeout_ms, now_ms))
+    }
+
+    /// The state after InitProducerId: no transaction, and the requested timeout.
+    fn reset(self, timeout_ms: i32, now_ms: i64) -> Step {
+        Step::To(Box::new(Self { state: TxnState::Empty, started_ms: -1, updated_ms: now_ms, timeout_ms, ..self }))
     }
 
     /// Aborts the transaction under an epoch that its producer does not have. It gets that once it aborts the transaction itself, or begins anew;
@@ -199,7 +204,9 @@ impl Txn {
     pub(super) fn fence(&self, now_ms: i64) -> Self {
         let last_epoch = self.producer.epoch;
         let producer = ProducerEpoch { epoch: last_epoch.saturating_add(1), ..self.producer };
-        Self { state: TxnState::PrepareAbort, producer, last_epoch, updated_ms: now_ms, ..self.clone() }
+        // Whatever the client's version, the markers have a later epoch than the records. Saying so keeps a repeated
+        // marker from aborting the producer's next transaction.
+        Self { state: TxnState::PrepareAbort, bumps: true, producer, last_epoch, updated_ms: now_ms, ..self.clone() }
     }
 
     fn check_producer(&self, producer: ProducerEpoch) -> Result<(), TxnError> {
@@ -260,6 +267,10 @@ impl Txn {
         match (self.state, committed) {
             (Ongoing, _) if is_current => self.prepare(request, now_ms),
             (PrepareCommit, true) | (PrepareAbort, false) => Err(TxnError::Concurrent),
+            // The coordinator aborted it in the last epoch, so the producer continues under a new id.
+            (CompleteAbort, false) if is_again && self.producer.epoch > LAST_EPOCH => {
+                Self { producer, ..self.clone() }.prepare(request, now_ms)
+            }
             (CompleteCommit, true) | (CompleteAbort, false) if is_again || !bumps => Ok(Step::Stay),
             // Its partitions come with the records: of a transaction without any nobody knew.
             (Empty | CompleteCommit | CompleteAbort, false) if bumps && !is_again => self.prepare(request, now_ms),
@@ -271,8 +282,7 @@ impl Txn {
     /// one that took too long. After the last epoch there is only another id.
     fn was_ended_by(&self, producer: ProducerEpoch) -> bool {
         let ProducerEpoch { id, epoch } = self.producer;
-        let goes_on = producer.epoch < LAST_EPOCH || self.next_id != NONE;
-        let has_next = producer.id == id && producer.epoch.checked_add(1) == Some(epoch) && goes_on;
+        let has_next = producer.id == id && producer.epoch.checked_add(1) == Some(epoch);
         let has_next_id = producer.id == self.previous_id && producer.epoch == LAST_EPOCH && epoch == 0;
         let has_ended = !matches!(self.state, TxnState::Ongoing | TxnState::Empty);
         has_ended && self.bumps && (has_next || has_next_id)

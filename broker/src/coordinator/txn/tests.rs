@@ -61,11 +61,14 @@ fn a_producer_that_has_used_up_its_epochs_gets_another_id() {
     assert_eq!(ended.end(end, 4), Ok(Step::Stay), "the answer was lost");
 
     let too_long = ongoing.fence(2).complete(3);
-    assert_eq!(
-        too_long.end(EndRequest { committed: false, ..end }, 4),
-        Err(TxnError::Fenced),
-        "there is no next epoch"
-    );
+    let abort = EndRequest { committed: false, ..end };
+    assert_eq!(too_long.end(end, 4), Err(TxnError::InvalidState));
+    assert_eq!(too_long.end(abort, 4), Ok(Step::NeedsProducerId));
+    let aborted = next(too_long.end(EndRequest { fresh: Some(8), ..abort }, 4));
+    assert_eq!((aborted.producer, aborted.state), (ProducerEpoch { id: 8, epoch: 0 }, TxnState::CompleteAbort));
+    assert_eq!(aborted.end(abort, 5), Ok(Step::Stay), "a retry");
+    let successor = next(aborted.add(aborted.producer, &partitions, true, 5));
+    assert_eq!(successor.init(60_000, Some(was), None, 6), Err(TxnError::Fenced));
     assert_eq!(too_long.init(60_000, Some(was), None, 4), Ok(Step::NeedsProducerId));
     assert_eq!(next(too_long.init(60_000, Some(was), Some(8), 4)).producer, ProducerEpoch { id: 8, epoch: 0 });
 }
@@ -167,7 +170,7 @@ fn request(directive: &str, args: &Args) -> TxnRequest {
         "describe" => TxnRequest::Describe(id),
         "list" => TxnRequest::List(TxnFilter {
             states: args.list("states").iter().filter_map(|name: &String| TxnState::from_name(name)).collect(),
-            producers: args.list("producers").iter().map(|id: &String| id.parse().expect("an id")).collect(),
+            producers: Arc::new(args.list("producers").iter().map(|id: &String| id.parse().expect("an id")).collect()),
             longer_than_ms: args.get("longer"),
         }),
         "courier" => TxnRequest::NextEndings { epoch: args.or("epoch", 5), after: args.or("after", 0) },
