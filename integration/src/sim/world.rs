@@ -309,6 +309,7 @@ impl World {
             Fault::Jump(id, by_ms) => {
                 self.note(&format!("{fault:?}"));
                 self.machine(*id).jump(*by_ms);
+                self.shared.history.borrow_mut().clock_jumped = true;
             }
             Fault::Disk(id, illness) => {
                 if !self.fall_ill(*id, *illness, until) {

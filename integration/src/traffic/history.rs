@@ -75,6 +75,8 @@ pub struct History {
     pub content: BTreeMap<Place, BTreeMap<i64, Value>>,
     /// Transactions, by the value that each wrote to these partitions.
     pub transactions: BTreeMap<Value, (Vec<i32>, Fate)>,
+    /// A node's wall clock has jumped, so transactions may time out early.
+    pub clock_jumped: bool,
     /// Topics whose creation was acknowledged.
     pub topics: BTreeMap<String, Uuid>,
     /// Topics whose deletion was acknowledged. Names are not given again.

@@ -1,12 +1,15 @@
 //! A producer of transactions: each writes the same value to several partitions, and is committed or aborted as a whole. After whatever went wrong
 //! it begins anew, which ends what it left. Some have an epoch for each transaction (KIP-890), others keep theirs.
+//!
+//! Most transactions start as soon as the previous one has ended, while its markers are still in flight. A broker may
+//! fail a transaction only for a reason that `check_failure` knows; any other failure is a violation.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use bytestring::ByteString;
-use goatq_protocol::ErrorCode;
 use goatq_protocol::message::add_partitions_to_txn::{AddPartitionsToTxnRequest, AddPartitionsToTxnTopic};
 use goatq_protocol::message::end_txn::EndTxnRequest;
 use goatq_protocol::message::find_coordinator::FindCoordinatorRequest;
@@ -14,6 +17,7 @@ use goatq_protocol::message::init_producer_id::InitProducerIdRequest;
 use goatq_protocol::message::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
 use goatq_protocol::wire::Request;
+use goatq_protocol::{ApiKey, ErrorCode};
 use rand::RngExt;
 
 use super::client::Client;
@@ -40,6 +44,9 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
         producer: (-1, -1),
         sequences: BTreeMap::new(),
         coordinator: None,
+        started: Duration::ZERO,
+        has_lost_init: false,
+        needs_init: false,
     };
     transactor.init(&shared, &mut client).await;
     for number in 0.. {
@@ -57,10 +64,12 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
         if last && fate == Fate::Committed {
             break;
         }
-        if fate != Fate::Committed {
+        if transactor.needs_init || client.rng.random_bool(0.1) {
             transactor.init(&shared, &mut client).await;
         }
-        rest(&mut client.rng, 400).await;
+        if client.rng.random_bool(0.3) {
+            rest(&mut client.rng, 1_200).await;
+        }
     }
     // Nobody begins anew before the last transaction has all its markers.
     transactor.init(&shared, &mut client).await;
@@ -75,6 +84,12 @@ struct Transactor {
     /// The next sequence of each partition, in this epoch.
     sequences: BTreeMap<i32, i32>,
     coordinator: Option<i32>,
+    /// When the current transaction started.
+    started: Duration,
+    /// An InitProducerId got no response. It may still arrive and fence this producer.
+    has_lost_init: bool,
+    /// The next transaction needs a new epoch.
+    needs_init: bool,
 }
 
 /// What an answer says.
@@ -95,8 +110,28 @@ impl Transactor {
         let answer = client.ask(self.coordinator?, request, version).await.ok();
         if answer.is_none() {
             self.coordinator = None;
+            self.has_lost_init |= R::KEY == ApiKey::InitProducerId;
+            // Under the same epoch, a delayed request would act on the next transaction.
+            self.needs_init |= !self.bumps;
         }
         answer
+    }
+
+    /// Records a violation unless something provoked the error that failed the transaction. Only fencing can be provoked:
+    /// by the transaction timeout, which a wall clock jump shortens, or by the producer's own delayed InitProducerId.
+    fn check_failure(&mut self, shared: &Shared, api: ApiKey, error: ErrorCode) {
+        self.needs_init = true;
+        let (now, mut history) = (shared.now(), shared.history.borrow_mut());
+        let age = now.saturating_sub(self.started);
+        let is_fenced = matches!(error, ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch)
+            || (api, error) == (ApiKey::EndTxn, ErrorCode::InvalidTxnState);
+        let timed_out = age.as_millis() >= u128::from(TIMEOUT_MS.unsigned_abs());
+        let failure = format!("{} {:?} got {} from {api} after {age:?}", self.id, self.producer, error.name());
+        if is_fenced && (timed_out || history.clock_jumped || self.has_lost_init) {
+            history.trace.note(now, format_args!("{failure}"));
+        } else {
+            history.violation(now, format!("unprovoked transaction failure: {failure}"));
+        }
     }
 
     /// Begins, or begins anew: what was under way is aborted.
@@ -111,6 +146,7 @@ impl Transactor {
                 Some(given) if given.error_code == 0 => {
                     self.producer = (given.producer_id, given.producer_epoch);
                     self.sequences.clear();
+                    self.needs_init = false;
                     return;
                 }
                 refused => {
@@ -135,24 +171,24 @@ impl Transactor {
         (value, partitions): (Value, &[i32]),
         commits: bool,
     ) -> Fate {
-        if !self.bumps && !self.add(client, partitions).await {
+        self.started = shared.now();
+        if !self.bumps
+            && let Err(error) = self.add(client, partitions).await
+        {
+            self.check_failure(shared, ApiKey::AddPartitionsToTxn, error);
             return Fate::Aborted;
         }
         for partition in partitions {
-            if let Err(refused) = self.produce(shared, client, *partition, value).await {
-                shared
-                    .history
-                    .borrow_mut()
-                    .trace
-                    .note(shared.now(), format_args!("{value:?} is not taken: {refused:?}"));
+            if let Err(error) = self.produce(shared, client, *partition, value).await {
+                self.check_failure(shared, ApiKey::Produce, error);
                 return Fate::Aborted;
             }
         }
-        self.end(client, commits).await
+        self.end(shared, client, commits).await
     }
 
-    /// Takes partitions into the transaction. False when that is over.
-    async fn add(&mut self, client: &mut Client, partitions: &[i32]) -> bool {
+    /// Takes partitions into the transaction.
+    async fn add(&mut self, client: &mut Client, partitions: &[i32]) -> Result<(), ErrorCode> {
         let topic = AddPartitionsToTxnTopic { name: ATOMIC.into(), partitions: partitions.to_vec() };
         let request = AddPartitionsToTxnRequest {
             v3_and_below_transactional_id: self.id.clone(),
@@ -166,8 +202,8 @@ impl Transactor {
             let result = answer.and_then(|answer| answer.results_by_topic_v3_and_below.into_iter().next());
             let result = result.and_then(|topic| topic.results_by_partition.into_iter().next());
             match result.map(|result| code(result.partition_error_code)) {
-                Some(ErrorCode::None) => return true,
-                Some(ErrorCode::ProducerFenced | ErrorCode::InvalidProducerIdMapping) => return false,
+                Some(ErrorCode::None) => return Ok(()),
+                Some(error @ (ErrorCode::ProducerFenced | ErrorCode::InvalidProducerIdMapping)) => return Err(error),
                 refused => {
                     self.coordinator = self.coordinator.filter(|_| refused == Some(ErrorCode::ConcurrentTransactions));
                     rest(&mut client.rng, 100).await;
@@ -216,7 +252,7 @@ impl Transactor {
     }
 
     /// Ends the transaction.
-    async fn end(&mut self, client: &mut Client, commits: bool) -> Fate {
+    async fn end(&mut self, shared: &Shared, client: &mut Client, commits: bool) -> Fate {
         let request = EndTxnRequest {
             transactional_id: self.id.clone(),
             producer_id: self.producer.0,
@@ -234,7 +270,12 @@ impl Transactor {
                     }
                     return if commits { Fate::Committed } else { Fate::Aborted };
                 }
-                Some(ErrorCode::ProducerFenced | ErrorCode::InvalidProducerIdMapping | ErrorCode::InvalidTxnState) => {
+                Some(
+                    error @ (ErrorCode::ProducerFenced
+                    | ErrorCode::InvalidProducerIdMapping
+                    | ErrorCode::InvalidTxnState),
+                ) => {
+                    self.check_failure(shared, ApiKey::EndTxn, error);
                     return if commits && is_doubtful { Fate::Doubtful } else { Fate::Aborted };
                 }
                 refused => {
