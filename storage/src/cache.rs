@@ -5,7 +5,7 @@
 //! - [`ahead`]: parts of segments on their way for readers of cold data;
 //! - [`lending`]: memory for what is read past the page cache;
 //! - [`reads`]: how much was read from where;
-//! - [`spares`]: files of removed segments, for new ones;
+//! - [`spares`]: removal of the spare files of earlier versions;
 //! - [`tail`]: the batches appended last, for consumers that are close to the end.
 
 pub(crate) mod ahead;

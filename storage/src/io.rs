@@ -112,8 +112,11 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// before both directories are synced: until then a crash may leave it under either name, both or none.
     fn move_file(&self, from: &Path, to: &Path) -> io::Result<()>;
 
-    /// Whether anybody has a file open, be it another process. True also where that cannot be found out.
-    fn is_held(&self, path: &Path) -> io::Result<bool>;
+    /// Returns whether a file may be open elsewhere. Real disks cannot rule that out. Kept for existing callers.
+    #[doc(hidden)]
+    fn is_held(&self, path: &Path) -> io::Result<bool> {
+        self.open(path, OpenMode::Read).map(|_| true)
+    }
 
     /// Removes a file; open handles keep working. Not durable before the directory is synced.
     fn remove_file(&self, path: &Path) -> io::Result<()>;

@@ -21,7 +21,7 @@ mod open;
 mod range;
 mod read;
 mod recovery;
-pub(crate) mod recycled;
+mod recycled;
 mod replay;
 mod retention;
 mod run;

@@ -4,14 +4,12 @@
 //! - [`cursor`]: walks over batches with every check on the way, the one reader of segment bytes;
 //! - [`writer`]: appends and keeps the indexes in step;
 //! - [`locate`]: finds the part of the file to send, without looking at each batch;
-//! - [`told`]: what makes batches in a recycled file count;
 //! - [`reader`]: finds offsets and times through the indexes, and repairs an index that lies.
 
 pub(crate) mod cursor;
 pub(crate) mod format;
 pub(crate) mod locate;
 pub(crate) mod reader;
-pub(crate) mod told;
 pub(crate) mod writer;
 
 use std::{
@@ -23,7 +21,6 @@ use std::{
     },
 };
 
-use goatq_protocol::record::Batch;
 use parking_lot::Mutex;
 
 use crate::{
@@ -34,7 +31,6 @@ use crate::{
     log::AbortedTxn,
 };
 use format::{FileKind, FileName, Suffix};
-use told::Told;
 
 /// What is known of the indexes of a segment once they were checked, or written by this process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -65,9 +61,6 @@ pub(crate) struct Segment {
     has_txns: AtomicBool,
     /// Up to here readers had it from the disk past the page cache.
     pub(crate) passed: AtomicU64,
-    is_recycled: AtomicBool,
-    /// As long as it is so.
-    told: Mutex<Option<Told>>,
 }
 
 impl Segment {
@@ -84,8 +77,6 @@ impl Segment {
             facts: Mutex::new(None),
             has_txns: AtomicBool::new(false),
             passed: AtomicU64::new(0),
-            is_recycled: AtomicBool::new(false),
-            told: Mutex::new(None),
         }
     }
 
@@ -98,35 +89,9 @@ impl Segment {
         self.size.store(size, Ordering::Release);
     }
 
-    /// Whether batches of another segment may lie behind its own, see `log/recycled.rs`.
-    pub(crate) fn is_recycled(&self) -> bool {
-        self.is_recycled.load(Ordering::Acquire)
-    }
-
-    /// It begins in a recycled file.
-    pub(crate) fn begin_recycled(&self, told: Told) {
-        *self.told.lock() = Some(told);
-        self.is_recycled.store(true, Ordering::Release);
-    }
-
-    /// Its file has nothing but its batches, and says so by its name, durably. What was told of them, to be removed.
-    pub(crate) fn end_recycled(&self) -> Option<Told> {
-        self.is_recycled.store(false, Ordering::Release);
-        self.told.lock().take()
-    }
-
-    /// Tells of batches that were written from a position on, where its file is a recycled one: without that they do not count. What is to be synced with them.
-    pub(crate) fn tell(&self, position: u64, batches: &[Batch]) -> io::Result<Option<Arc<dyn DiskFile>>> {
-        if !self.is_recycled() {
-            return Ok(None);
-        }
-        let mut told = self.told.lock();
-        told.as_mut().map(|told| told.add(self.base_offset, position, batches)).transpose()
-    }
-
-    /// Cuts off what the last block of its file was filled up with. Whether there was anything. What lies behind it in a recycled file goes later.
+    /// Cuts off what the last block of its file was filled up with. Whether there was anything.
     pub(crate) fn trim(&self, file: &dyn DiskFile) -> io::Result<bool> {
-        let longer = !self.is_recycled() && file.len()? > self.size();
+        let longer = file.len()? > self.size();
         if longer {
             file.truncate(self.size())?;
         }
@@ -228,7 +193,6 @@ impl Segment {
         for (_, slot) in self.slots() {
             removed += usize::from(slot.remove()?);
         }
-        self.end_recycled().map_or(Ok(()), Told::end)?;
         Ok(removed)
     }
 

@@ -66,8 +66,6 @@ struct World {
     now_ms: i64,
     total: JournalStats,
     playbacks: u64,
-    /// Segments that began in files of others.
-    recycled: u64,
 }
 
 fn open(disk: &SimDisk, journal: JournalLimits) -> Arc<LogDir> {
@@ -144,7 +142,7 @@ impl World {
         let dir = open(&disk, limits);
         let topics = BTreeMap::new();
         let total = JournalStats::default();
-        World { disk, dir, limits, topics, rng, count: 0, now_ms: 0, total, playbacks: 0, recycled: 0 }
+        World { disk, dir, limits, topics, rng, count: 0, now_ms: 0, total, playbacks: 0 }
     }
 
     fn some_topic(&mut self) -> Option<(&'static str, Arc<Log>)> {
@@ -301,7 +299,6 @@ impl World {
     /// What ends this life: 0 a clean end, 1 a kill, more a power cut.
     fn restart_after(&mut self, end: u32) {
         let JournalStats { frames, checkpoints, .. } = self.dir.commit().stats().journal;
-        self.recycled += self.dir.resources().segments_recycled();
         self.total.frames += frames;
         self.total.checkpoints += checkpoints;
         self.disk = match end {
@@ -343,28 +340,27 @@ impl World {
     }
 }
 
-fn live(seed: u64) -> (JournalStats, u64, u64) {
+fn live(seed: u64) -> (JournalStats, u64) {
     let mut world = World::new(seed);
     for _ in 0..150 {
         world.step();
     }
     world.restart();
-    (world.total, world.playbacks, world.recycled)
+    (world.total, world.playbacks)
 }
 
 #[test]
 fn nothing_acknowledged_is_lost_and_nothing_gone_comes_back() {
     let seeds = seeds::chosen(USUAL_SEEDS);
-    let (mut frames, mut freed, mut playbacks, mut recycled) = (0, 0, 0, 0);
+    let (mut frames, mut freed, mut playbacks) = (0, 0, 0);
     for seed in seeds.clone() {
         let lived = std::panic::catch_unwind(|| live(seed));
-        let Ok((stats, played, begun)) = lived else { panic!("seed {seed}: replay with GOATQ_SEED={seed}") };
+        let Ok((stats, played)) = lived else { panic!("seed {seed}: replay with GOATQ_SEED={seed}") };
         (frames, freed, playbacks) = (frames + stats.frames, freed + stats.checkpoints, playbacks + played);
-        recycled += begun;
     }
-    println!("{frames} frames, {freed} times freed, {playbacks} playbacks, {recycled} files used again");
+    println!("{frames} frames, {freed} times freed, {playbacks} playbacks");
     let many = seeds.end - seeds.start;
-    assert!(many < USUAL_SEEDS || (frames > many * 5 && freed > many / 2 && playbacks > many / 2 && recycled > 0));
+    assert!(many < USUAL_SEEDS || (frames > many * 5 && freed > many / 2 && playbacks > many / 2));
 }
 
 #[test]

@@ -90,7 +90,7 @@ impl View {
         metric.count(&[("from", "page_cache")], counts.iter().map(|counts| counts.cached_bytes).sum())?;
         metric.count(&[("from", "file")], counts.iter().map(|counts| counts.loaded_bytes).sum())?;
         let recycled = self.node.directories.open().iter().map(|dir| dir.resources().segments_recycled()).sum();
-        let help = "Segments that began in the file of a removed one.";
+        let help = "Deprecated and always 0: segment files are not reused.";
         Metric::counter(encoder, "goatq_log_segments_recycled", help)?.count(&[], recycled)
     }
 

@@ -198,13 +198,6 @@ impl FileSlot {
         Ok(())
     }
 
-    /// Somebody else has moved the file to that path.
-    pub(crate) fn is_now_at(&self, path: PathBuf) {
-        let mut inner = self.inner.lock();
-        inner.forget();
-        inner.path = path;
-    }
-
     /// Removes the file from the disk; one that does not exist is fine.
     pub(crate) fn remove(&self) -> io::Result<bool> {
         let mut inner = self.inner.lock();

@@ -13,7 +13,6 @@ use super::{
     blocks::BlockCache,
     files::FileCache,
     reads::{ReadCounters, ReadCounts},
-    spares::Spares,
     tail::TailBudget,
 };
 use crate::{config::CacheLimits, io::Disk, log::Log};
@@ -31,7 +30,6 @@ pub struct LogResources {
     pub(crate) ahead: ReadAhead,
     pub(crate) cold: Semaphore,
     pub(crate) reads: ReadCounters,
-    pub(crate) spares: Spares,
     /// Held by the checkpoint that has the page cache written back: several at a time would queue up more at the disk than appends should wait for.
     pub(crate) writing_back: Mutex<()>,
     /// The disk refuses direct writes of segments.
@@ -49,7 +47,6 @@ impl LogResources {
             ahead: ReadAhead::default(),
             cold: Semaphore::new(COLD_READS),
             reads: ReadCounters::default(),
-            spares: Spares::default(),
             writing_back: Mutex::default(),
             indirect: AtomicBool::new(false),
             logs: Mutex::default(),
@@ -66,9 +63,10 @@ impl LogResources {
         self.reads.counts()
     }
 
-    /// Segments that began in the file of a removed one.
+    /// Returns 0, because segment files are never reused. Kept for existing callers.
+    #[doc(hidden)]
     pub fn segments_recycled(&self) -> u64 {
-        self.spares.used()
+        0
     }
 
     /// Whether segments can be written past the page cache, as far as is known.

@@ -191,15 +191,12 @@ fn moving(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     make(disk, &from, b"content")?;
     make(disk, &there.join("file"), b"replaced")?;
     let file = disk.open(&from, OpenMode::Read)?;
-    assert!(disk.is_held(&from)?);
     disk.move_file(&from, &there.join("file"))?;
-    assert!(!disk.exists(&from)? && disk.is_held(&there.join("file"))?);
+    assert!(!disk.exists(&from)?);
     assert_eq!(read(&*file, 0, 10)?, b"content");
     drop(file);
-    assert!(!disk.is_held(&there.join("file"))?, "nobody has it any more");
     assert_eq!(read(&*disk.open(&there.join("file"), OpenMode::Read)?, 0, 10)?, b"content");
     refused(disk.move_file(&from, &there.join("file")), ErrorKind::NotFound);
-    refused(disk.is_held(&from), ErrorKind::NotFound);
     Ok(())
 }
 

@@ -171,11 +171,6 @@ impl<D: Driver> Disk for OsDisk<D> {
         Ok(rustix::fs::rename(from, to)?)
     }
 
-    fn is_held(&self, path: &Path) -> io::Result<bool> {
-        let file = self.spare.open(|| options(OpenMode::Read).open(path))?;
-        Ok(!syscall::is_only_descriptor(file.as_fd()))
-    }
-
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         Ok(rustix::fs::unlink(path)?)
     }

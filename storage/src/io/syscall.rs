@@ -76,17 +76,6 @@ pub(super) fn write_back(file: BorrowedFd<'_>, offset: u64, len: u64) -> io::Res
     if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
-/// Whether a descriptor, opened for reading, is the only one of its file in the whole system: the kernel gives a write lease on no other.
-/// False also where it gives none at all.
-#[expect(unsafe_code, reason = "rustix has no leases")]
-pub(super) fn is_only_descriptor(file: BorrowedFd<'_>) -> bool {
-    let lease = |kind: libc::c_int| {
-        // SAFETY: the call takes no memory, and the descriptor is open for the time of the borrow.
-        unsafe { libc::fcntl(file.as_raw_fd(), libc::F_SETLEASE, kind) == 0 }
-    };
-    lease(libc::F_WRLCK) && lease(libc::F_UNLCK)
-}
-
 /// Gives huge pages to whoever asks for them in particular, as the buffers of direct writes do, and to nothing else: elsewhere they
 /// keep memory that is not used. For the whole process; where the system does not know the difference (Linux before 6.18) it is left as it is
 /// if it would give them to all.

@@ -8,7 +8,7 @@ use std::{
 use bytes::Bytes;
 use goatq_protocol::record::{Batch, TimestampType, control};
 
-use super::{AbortedTxn, AppendOptions, Appended, Log, Origin, recycled, run::ZEROS, state::State};
+use super::{AbortedTxn, AppendOptions, Appended, Log, Origin, state::State};
 use crate::{
     cache::tail,
     error::AppendError,
@@ -140,9 +140,7 @@ impl Log {
         if relative(addition.base_offset, addition.last_offset).is_none() {
             return Err(AppendError::Malformed("offsets too far apart for one segment"));
         }
-        if state.writer.must_roll(&state.config, state.jitter_ms(self.hash), options.now_ms, &addition)
-            || self.is_worth_recycling(state, options.now_ms)
-        {
+        if state.writer.must_roll(&state.config, state.jitter_ms(self.hash), options.now_ms, &addition) {
             self.roll(state, &addition, options.now_ms)?;
             afterwards.sync = true;
         }
@@ -202,16 +200,10 @@ impl Log {
         }
         let segment = &state.writer.segment;
         let (file, position) = (segment.log.get()?, state.writer.size());
-        let mut slices: Vec<IoSlice<'_>> = run.iter().flat_map(Batch::chunks).map(IoSlice::new).collect();
-        if segment.is_recycled() {
-            let end = position + slices.iter().map(|slice| slice.len() as u64).sum::<u64>();
-            slices.push(IoSlice::new(&ZEROS[..recycled::fill(position, end)]));
-        }
-        let written = file.write_at(&slices, position).and_then(|()| segment.tell(position, run));
-        let told = written.map_err(|error| self.undo_write(file.as_ref(), position, error))?;
+        let slices: Vec<IoSlice<'_>> = run.iter().flat_map(Batch::chunks).map(IoSlice::new).collect();
+        file.write_at(&slices, position).map_err(|error| self.undo_write(file.as_ref(), position, error))?;
         state.changes += 1;
         state.mark_unsynced(&file, now_ms);
-        told.iter().for_each(|told| state.mark_unsynced(told, now_ms));
         for batch in run {
             let position = state.writer.size();
             match state.writer.added(position, batch.header()) {
@@ -253,8 +245,7 @@ impl Log {
             base_offset = addition.base_offset;
         }
         let segment = Segment::new(&self.resources.files, &self.dir, base_offset, 0, Suffix::None);
-        let recycled = addition.bytes > 0 && self.recycle(state, &segment, now_ms);
-        let [file, dir] = match self.prepare_roll(state, &segment, recycled) {
+        let [file, dir] = match self.prepare_roll(state, &segment) {
             Ok(unsynced) => unsynced,
             Err(error) => {
                 segment.remove().map_err(|error| self.poison("removing an unused segment", error))?;
@@ -280,17 +271,15 @@ impl Log {
 
     /// Everything about a roll that can fail harmlessly: the end of the old file, the new one, the rest of the old indexes, the
     /// producer snapshot. What is to be synced: the new file and the directory.
-    fn prepare_roll(&self, state: &mut State, segment: &Segment, recycled: bool) -> io::Result<[Arc<dyn DiskFile>; 2]> {
+    fn prepare_roll(&self, state: &mut State, segment: &Segment) -> io::Result<[Arc<dyn DiskFile>; 2]> {
         let file = segment.log.get_or_create()?;
         let dir = self.resources.disk().open_dir(&self.dir)?;
         if state.staging.is_idle() {
             // Else whoever writes the rest does it.
             state.writer.trim()?;
         }
-        if !recycled {
-            file.truncate(0)?;
-            segment.reserve(&state.config)?;
-        }
+        file.truncate(0)?;
+        segment.reserve(&state.config)?;
         let sealed = state.writer.seal();
         sealed.map_err(|error| if is_refusal(&error) { error } else { self.poison("write of an index", error) })?;
         match self.write_snapshot(state.end, &state.producers) {

@@ -92,7 +92,6 @@ impl Log {
                 self.writable(&state)?;
                 if closing {
                     self.settle_fully(&mut state)?;
-                    self.end_recycling(&state)?;
                     trim(&mut state, now_ms)?;
                 }
                 if is_proven(&state) {

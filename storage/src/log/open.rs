@@ -14,7 +14,7 @@ use super::{
     OpenOptions, files,
     loss::{self, Loss},
     recovery::{self, Recovered},
-    replay,
+    recycled, replay,
     state::State,
 };
 use crate::{
@@ -26,7 +26,6 @@ use crate::{
         Segment,
         cursor::{Cursor, HEADER_WINDOW},
         format::{FileKind, FileName, Suffix},
-        told,
     },
 };
 
@@ -139,8 +138,8 @@ impl Loader<'_> {
             self.take_over(base_offset)?;
             names = self.names()?.unwrap_or_default().files;
         }
-        for base_offset in recycled(&names) {
-            self.end_recycled(base_offset)?;
+        for base_offset in recycled_segments(&names) {
+            recycled::recover(self.disk(), self.dir(), base_offset, self.options.recovery_point.unwrap_or(0))?;
             (names, changed) = (self.names()?.unwrap_or_default().files, true);
         }
         let mut inventory = Inventory::default();
@@ -164,21 +163,6 @@ impl Loader<'_> {
             self.disk().sync_dir(self.dir())?;
         }
         Ok(inventory)
-    }
-
-    /// Ends a recycled file behind what counts, see [`super::recycled`]. Durable, but for the name.
-    fn end_recycled(&self, base_offset: i64) -> Result<(), OpenError> {
-        let path = |suffix| self.dir().join(FileName { base_offset, kind: FileKind::Log, suffix }.to_string());
-        let from = path(Suffix::Recycled);
-        if self.disk().exists(&path(Suffix::None))? {
-            // A segment that was removed before anything counted.
-            return Ok(self.disk().remove_file(&from)?);
-        }
-        let file = self.disk().open(&from, OpenMode::Write)?;
-        let proven = self.options.recovery_point.unwrap_or(0);
-        file.truncate(told::end_of(self.disk(), self.dir(), base_offset, &*file, proven)?)?;
-        file.sync_now()?;
-        Ok(self.disk().rename(&from, &path(Suffix::None))?)
     }
 
     fn remove(&self, name: FileName) -> Result<bool, OpenError> {
@@ -207,7 +191,7 @@ impl Loader<'_> {
 }
 
 /// Segments in recycled files, by base offset.
-fn recycled(names: &[(FileName, u64)]) -> Vec<i64> {
+fn recycled_segments(names: &[(FileName, u64)]) -> Vec<i64> {
     let recycled = names.iter().filter(|(name, _)| name.suffix == Suffix::Recycled && name.kind == FileKind::Log);
     recycled.map(|(name, _)| name.base_offset).collect()
 }

@@ -80,7 +80,6 @@ impl Log {
     /// Removes segments that retention by time, size or start offset allows to go, none at or above the high watermark. Segments
     /// whose records carry no timestamps have no age. Blocks.
     pub fn retain(&self, now_ms: i64, high_watermark: i64) -> Result<Retained, LogError> {
-        self.leave_recycled(now_ms)?;
         if let Some(retained) = self.try_retain(now_ms, high_watermark, false)? {
             return Ok(retained);
         }
@@ -129,7 +128,7 @@ impl Log {
     }
 
     /// Begins a new segment so that the growing one grows no more. False when something was appended since the log ended at `end`.
-    pub(super) fn roll_at(&self, end: i64, now_ms: i64) -> Result<bool, LogError> {
+    fn roll_at(&self, end: i64, now_ms: i64) -> Result<bool, LogError> {
         let mut state = self.state.lock();
         if state.end != end {
             return Ok(false);
@@ -200,9 +199,8 @@ impl Log {
         };
         let (mut removed, mut outcome) = (0, Ok(()));
         for doomed in due {
-            let kept = usize::from(self.keep_spare(&doomed.segment, now_ms));
             match doomed.segment.remove() {
-                Ok(files) => removed += kept + files,
+                Ok(files) => removed += files,
                 Err(error) => {
                     self.state.lock().doomed.push_back(doomed);
                     outcome = Err(error);

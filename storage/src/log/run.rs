@@ -19,7 +19,7 @@ use crate::{
 pub(super) const BLOCK: u64 = ALIGNMENT as u64;
 
 /// What the last block of a segment is filled up with.
-pub(super) static ZEROS: [u8; ALIGNMENT] = [0; ALIGNMENT];
+static ZEROS: [u8; ALIGNMENT] = [0; ALIGNMENT];
 
 /// Bytes that count for all logs of a directory until they are dropped.
 #[derive(Debug)]

@@ -171,9 +171,6 @@ impl Staging {
 impl Log {
     /// Whether batches are to be staged.
     pub(super) fn is_to_stage(&self, state: &mut State, bytes: u64) -> bool {
-        if state.writer.segment.is_recycled() {
-            return false;
-        }
         if !state.staging.is_idle() {
             // What is in memory is bounded. While group commit writes, it is about to become less.
             return !self.mark.has_staged_enough() || !matches!(self.settle(state), Ok(true));

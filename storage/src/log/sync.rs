@@ -68,9 +68,6 @@ impl Syncable for Log {
         if trimmed {
             self.flush();
         }
-        if let Err(error) = self.retire_recycled() {
-            tracing::debug!(log = %self.name, %error, "a recycled file could not be cut to its length yet");
-        }
         has_old
     }
 
@@ -111,7 +108,6 @@ impl Log {
         if !state.staging.is_idle() {
             return Err(io::Error::other("what is staged has to be written first"));
         }
-        self.end_recycling(state)?;
         state.history = self.mark.begin_history();
         let mut ended = EndedHistory { files: Vec::new(), next: state.history };
         if self.mark.journal().is_some_and(|journal| journal.has_begun()) {

@@ -12,26 +12,19 @@ use super::{
     LogDir, LogDirError, Step,
     names::{deleted_dir, is_deleted_dir, partition_dir},
 };
-use crate::{
-    config::removals_of_a_round,
-    io::is_refusal,
-    log::recycled::least_spare,
-    segment::format::{FileKind, FileName},
-};
+use crate::{config::removals_of_a_round, io::is_refusal};
 
 /// A deleted log whose files are still there.
 #[derive(Debug)]
 pub(super) struct Doomed {
     path: PathBuf,
     remove_at_ms: i64,
-    /// From this length on its segments' files may serve others.
-    least_spare: u64,
 }
 
 /// What earlier processes deleted but did not remove.
 pub(super) fn doomed_at_start(dir: &Path, directories: &BTreeSet<String>) -> VecDeque<Doomed> {
     let doomed = directories.iter().filter(|name| is_deleted_dir(name));
-    doomed.map(|name| Doomed { path: dir.join(name), remove_at_ms: i64::MIN, least_spare: u64::MAX }).collect()
+    doomed.map(|name| Doomed { path: dir.join(name), remove_at_ms: i64::MIN }).collect()
 }
 
 impl LogDir {
@@ -52,7 +45,7 @@ impl LogDir {
             Err(error) if !is_refusal(&error) => step.run("forgetting deleted logs", Err(error))?,
             _ => {}
         }
-        for (name, (delay, least_spare)) in names.into_iter().zip(delays) {
+        for (name, delay) in names.into_iter().zip(delays) {
             let target = self.path.join(deleted_dir(&name, unique()));
             match self.disk.rename(&self.path.join(&name), &target) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
@@ -60,17 +53,16 @@ impl LogDir {
             }
             self.unopened.lock().remove(&name);
             let remove_at_ms = now_ms.saturating_add(delay);
-            self.doomed.lock().push_back(Doomed { path: target, remove_at_ms, least_spare });
+            self.doomed.lock().push_back(Doomed { path: target, remove_at_ms });
         }
         step.run("syncing its names", self.sync_names())
     }
 
-    /// Closes a log that is to be deleted, if it is open. How long its files stay, in ms, and the least length that others have use for.
-    fn abandon(&self, name: &str) -> (i64, u64) {
-        let Some(log) = self.logs.lock().remove(name) else { return (0, u64::MAX) };
+    /// Closes a log that is to be deleted, if it is open. How long its files stay, in ms.
+    fn abandon(&self, name: &str) -> i64 {
+        let Some(log) = self.logs.lock().remove(name) else { return 0 };
         log.abandon();
-        let config = log.config();
-        (config.file_delete_delay_ms, least_spare(config.segment_limit()))
+        log.config().file_delete_delay_ms
     }
 
     /// A share of what is due; all of it where room is short.
@@ -85,7 +77,7 @@ impl LogDir {
                 doomed.iter().position(is_due).and_then(|index| doomed.remove(index))
             };
             let Some(doomed) = next else { break };
-            match self.keep_spares(&doomed, now_ms).and_then(|()| self.disk.remove_dir_all(&doomed.path)) {
+            match self.disk.remove_dir_all(&doomed.path) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
                     // Behind the others: one that cannot go does not keep them.
                     self.doomed.lock().push_back(doomed);
@@ -95,20 +87,5 @@ impl LogDir {
             }
         }
         outcome
-    }
-
-    /// Keeps the files of a deleted log's segments for others, as far as they are wanted.
-    fn keep_spares(&self, doomed: &Doomed, now_ms: i64) -> io::Result<()> {
-        if doomed.least_spare == u64::MAX {
-            return Ok(());
-        }
-        for entry in self.disk.list(&doomed.path)? {
-            let is_log = FileName::parse(&entry.name).is_some_and(|name| name.kind == FileKind::Log);
-            if is_log && entry.len >= doomed.least_spare {
-                let (disk, health) = (&*self.disk, &*self.health);
-                self.resources.spares.keep((disk, health), &doomed.path.join(&entry.name), entry.len, now_ms);
-            }
-        }
-        Ok(())
     }
 }

@@ -314,7 +314,6 @@ impl LogDir {
         self.health.check_space()?;
         // Before anything is written: a full disk must not keep what would make room.
         let removed = self.remove_doomed(now_ms);
-        let removed = removed.and(self.resources.spares.expire(&*self.disk, &self.health, now_ms));
         if !self.health.is_poisoned() {
             self.checkpoint_logs(now_ms, false)?;
         }

@@ -1,12 +1,12 @@
 //! Names of the files in a partition's directory.
 //!
 //! `%020d.log`, `.index`, `.timeindex`, `.txnindex` by the base offset of their segment, and `%020d.snapshot` by the offset as of
-//! which it holds the producers; `.told` see [`super::told`]. A suffix says that the file is not part of the log (any more, or yet):
+//! which it holds the producers; `.told` is the manifest of a recycled file. A suffix says that the file is not part of the log (any more, or yet):
 //!
 //! - `.deleted`: removed, waiting for readers under way; removed at start;
 //! - `.cleaned`: being written by compaction; removed at start;
 //! - `.swap`: written by compaction and complete, about to replace the segments it was made from; taken over at start;
-//! - `.recycled`: the growing segment, in a file that has held another one, see `log/recycled.rs`;
+//! - `.recycled`: a segment that an earlier version wrote into a reused file; recovered at start, see `log/recycled.rs`;
 //! - `.tmp`: an index or snapshot being written anew; removed at start.
 
 use std::fmt;

@@ -43,7 +43,6 @@ pub(crate) struct Coverage {
     replayed: u64,
     rewritten: u64,
     blocks_written: u64,
-    recycled: u64,
 }
 
 impl Coverage {
@@ -66,7 +65,6 @@ impl Coverage {
             (&mut self.replayed, other.replayed),
             (&mut self.rewritten, other.rewritten),
             (&mut self.blocks_written, other.blocks_written),
-            (&mut self.recycled, other.recycled),
         ];
         pairs.into_iter().for_each(|(sum, more)| *sum += more);
     }
@@ -90,7 +88,6 @@ impl Coverage {
             self.replayed,
             self.rewritten,
             self.blocks_written,
-            self.recycled,
         ];
         assert!(all.iter().all(|count| *count > 0), "something is no longer exercised: {self:?}");
     }
@@ -112,8 +109,8 @@ struct Life {
     compacts: bool,
     /// Appends come from a leader elsewhere, offsets jump, and the tail may be truncated.
     follows: bool,
-    /// Segments begin in the files of those that retention has taken.
-    recycles: bool,
+    /// Retention deletes segments as fast as they are rolled.
+    churns: bool,
     rng: StdRng,
     /// Draws what concerns the journal, if there is one: seeds without it stay what they were.
     journal_rng: Option<StdRng>,
@@ -168,8 +165,8 @@ pub(crate) fn live(seed: u64, verbose: bool, (journaled, big): (bool, bool), has
         config.segment_bytes *= big_rng.random_range(1..20);
         config.durability = [Durability::Fsync, Durability::Fsync, Durability::PageCache][big_rng.random_range(0..3)];
     }
-    let recycles = big && seed % 8 >= 6;
-    if recycles {
+    let churns = big && seed % 8 >= 6;
+    if churns {
         config = LogConfig {
             segment_bytes: big_rng.random_range(15_000..60_000),
             retention_bytes: big_rng.random_range(0..40_000),
@@ -199,7 +196,7 @@ pub(crate) fn live(seed: u64, verbose: bool, (journaled, big): (bool, bool), has
         epoch: 0,
         compacts,
         follows: !compacts && rng.random_bool(0.3),
-        recycles,
+        churns,
         rng,
         journal_rng: journaled.then_some(journal_rng),
         big_rng: big.then_some(big_rng),
@@ -210,7 +207,7 @@ pub(crate) fn live(seed: u64, verbose: bool, (journaled, big): (bool, bool), has
     let slowness = [0, 0, 3][life.rng.random_range(0..3)];
     life.bench().disk.set_slowness(slowness);
     for _ in 0..life.rng.random_range(2..6) {
-        let steps = if recycles { 50..200 } else { 5..60 };
+        let steps = if churns { 50..200 } else { 5..60 };
         for _ in 0..life.rng.random_range(steps) {
             if !life.step() {
                 break;
@@ -233,7 +230,7 @@ impl Life {
     /// One event. False when the directory is poisoned and this life is over.
     fn step(&mut self) -> bool {
         // Now and then a log that was fast has become slow.
-        let pause = if self.recycles && self.rng.random_bool(0.02) { 700_000 } else { 0 };
+        let pause = if self.churns && self.rng.random_bool(0.02) { 700_000 } else { 0 };
         let advance = pause + self.rng.random_range(0..50);
         self.bench.as_mut().expect("a log is open but in a restart").now_ms += advance;
         let (what, event): (&str, fn(&mut Life)) = match self.rng.random_range(0..100) {
@@ -401,7 +398,7 @@ impl Life {
     fn turn(&mut self) {
         self.bench().sync();
         self.acknowledge();
-        if self.recycles {
+        if self.churns {
             self.retain();
             if self.rng.random_bool(0.1) {
                 Syncable::upkeep(&*self.bench().log);
@@ -581,7 +578,7 @@ impl Life {
             // What a failed sync lost is still in the page cache: the machine has to go down for the truth to come out.
             1 if !poisoned => End::Kill,
             // A power cut takes what was acknowledged without a sync, but nothing that is proven.
-            2 if self.recycles => {
+            2 if self.churns => {
                 let proven = bench.remembered.recovery_points.lock().get("t-0").copied().unwrap_or(0);
                 self.model.acked = self.model.acked.min(proven);
                 End::Crash
@@ -598,7 +595,6 @@ impl Life {
         self.coverage.frames += stats.journal.frames;
         self.coverage.freed += stats.journal.checkpoints;
         self.coverage.blocks_written += stats.blocks_written;
-        self.coverage.recycled += bench.resources.segments_recycled();
         let staged = bench.log.staged_bytes();
         let bench = bench.reopen(end).unwrap();
         self.coverage.replayed += bench.replayed.frames;
@@ -617,7 +613,7 @@ impl Life {
         self.coverage.lost_batches += self.model.batches.range(log_end..).count() as u64;
         self.model.cut(log_end);
         self.model.acked = log_end;
-        if self.recycles && end == End::Crash {
+        if self.churns && end == End::Crash {
             // Producers have lost what they were told of, and begin anew behind what is left.
             let last: BTreeMap<i64, i32> = self.model.last_sequences().into_iter().collect();
             for (id, producer) in &mut self.producers {

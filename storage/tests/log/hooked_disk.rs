@@ -68,10 +68,6 @@ impl Disk for HookedDisk {
         self.sim.move_file(from, to)
     }
 
-    fn is_held(&self, path: &Path) -> io::Result<bool> {
-        self.sim.is_held(path)
-    }
-
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         (self.hook)(Change::Names, path);
         self.sim.remove_file(path)
