@@ -1,7 +1,7 @@
 //! Record batches of message format v2 (KIP-98): the bytes that producers send, logs store and consumers get.
 //!
 //! - [`BatchHeader`] and [`Batch`] look at a batch without copying it; [`split`] cuts a record set into batches.
-//! - [`Batch::records`] and [`Batch::validate_records`] walk through the records as a stream, whatever the codec, with a bound
+//! - [`Batch::records`], [`Batch::scan_records`] and [`Batch::validate_records`] walk through the records as a stream, whatever the codec, with a bound
 //!   on the inflated size.
 //! - [`BatchBuilder`] writes batches; [`control`] knows the keys and values of control records.
 //!
@@ -21,6 +21,8 @@ mod error;
 mod header;
 mod iter;
 mod parse;
+mod rewrite;
+mod scan;
 mod validate;
 mod varint;
 
@@ -36,4 +38,5 @@ pub use header::{
     NO_TIMESTAMP, TimestampType, add_sequence,
 };
 pub use iter::{Record, RecordHeader, RecordIter};
+pub use scan::RecordSummary;
 pub use validate::{Limits, RecordStats, Validation};

@@ -1,30 +1,27 @@
 //! What a producer's records must be like before they are appended. Pure.
 //!
 //! Order and answers are Kafka's: exactly one batch of format v2 (KIP-98, KIP-724), base offset 0, size, CRC, header rules, then
-//! the records themselves. Records of an uncompressed batch are always looked at. A compressed batch is inflated only when
-//! the topic demands it: compaction (keys), another `compression.type`, a `max.decompressed.message.bytes` below Kafka's
-//! default, a `message.timestamp.before.max.ms`. Kafka inflates every batch; here the header must do, since inflating costs
-//! several times as much as everything else a batch goes through. What a batch inflates to is not known before: [`Pace`] says how much of it
-//! may be looked at.
+//! the records themselves. Every compressed batch is decompressed as a stream, because its header may be wrong: the broker
+//! corrects the maximum timestamp and renumbers offset deltas. The decompressed size is not known in advance, so [`Pace`]
+//! limits it on a thread that serves other connections.
 
-mod convert;
+mod records;
 
-use goatq_protocol::record::{
-    Batch, BatchError, BatchErrorKind, Compression, Limits, RecordFault, RecordStats, TimestampType, Validation,
-};
+use goatq_protocol::record::{Batch, BatchError, BatchErrorKind, Compression, Limits, RecordFault, TimestampType};
 use goatq_protocol::wire::Records;
 
+use self::records::RecordChecks;
 use crate::config::TopicConfig;
 use crate::config::topic::TopicCompression;
 
-/// Kafka's default of `max.decompressed.message.bytes`: with it no batch has to be inflated just to be measured.
-const UNLIMITED: usize = 2_147_483_639;
-/// What a batch may inflate to on a thread that others wait for: some milliseconds' work.
-const IN_PASSING: u64 = 16 << 20;
+/// Most bytes that a network thread decompresses for one batch.
+const INLINE_BYTES: u64 = 4 << 20;
+/// Most bytes that a network thread decompresses per byte received, so that many tiny batches cannot occupy it either.
+const INLINE_RATIO: u64 = 32;
+/// Largest decompressed size of a batch that is rewritten in memory, as a multiple of `max.message.bytes`.
+const REWRITE_RATIO: u64 = 128;
 /// Version of Produce from which zstd may be used (KIP-110).
 const ZSTD_VERSION: i16 = 7;
-/// Time stamp of a record without one.
-const NO_TIMESTAMP: i64 = -1;
 
 /// Why records were refused. Nothing was appended.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -79,15 +76,6 @@ impl Refusal {
     fn new(kind: RefusalKind, message: impl Into<String>) -> Self {
         Self { kind, message: message.into(), records: Vec::new() }
     }
-
-    fn of_record(kind: RefusalKind, index: i32, message: String) -> Self {
-        // As Kafka words it.
-        let summary = format!(
-            "One or more records have been rejected due to 1 record errors in total, and only showing the first \
-             three errors at most: [RecordError(batchIndex={index}, message='{message}')]"
-        );
-        Self { kind, message: summary, records: vec![(index, message)] }
-    }
 }
 
 impl From<BatchError> for Refusal {
@@ -104,11 +92,9 @@ impl From<BatchError> for Refusal {
             BatchErrorKind::TooLarge => RefusalKind::TooLarge,
         };
         match error {
-            // What single records can be told by; the rest makes the whole batch unreadable.
-            BatchError::InvalidRecord {
-                index,
-                fault: fault @ (RecordFault::NullKey | RecordFault::NegativeTimestamp),
-            } => Self::of_record(kind, index, fault.to_string()),
+            BatchError::InvalidRecord { index, fault: fault @ RecordFault::NullKey } => {
+                Self { kind, message: error.to_string(), records: vec![(index, fault.to_string())] }
+            }
             error => Self::new(kind, error.to_string()),
         }
     }
@@ -158,76 +144,57 @@ pub fn validate(mut batch: Batch, config: &TopicConfig, pace: Pace, now_ms: i64)
     batch.verify_crc()?;
     batch.header().check_produced()?;
     let codec = batch.header().compression()?;
-    if batch.header().timestamp_type() == TimestampType::LogAppendTime {
-        if config.log_append_time {
-            let message = "Invalid timestamp type in message. Producer should not set timestamp type to LogAppendTime.";
-            return Err(Refusal::of_record(RefusalKind::Timestamp, 0, message.to_owned()));
-        }
-        // On other topics Kafka clears the flag and takes the records' own time stamps.
+    if codec == Compression::Lz4 {
+        check_lz4_frame(batch.body())?;
+    }
+    let claims_append_time = batch.header().timestamp_type() == TimestampType::LogAppendTime;
+    if claims_append_time && !config.log_append_time {
+        // Kafka clears the flag, after which the records' own timestamps count.
         batch.set_max_timestamp(batch.header().max_timestamp);
     }
+    let checks = RecordChecks::new(config, claims_append_time && config.log_append_time, now_ms);
+    let records = inspect(&batch, config, pace, checks)?;
     let target = target_codec(config, codec);
-    let inflate = config.compact
-        || target.is_some()
-        || config.max_decompressed_message_bytes < UNLIMITED
-        || (config.timestamp_before_max_ms != i64::MAX && !config.log_append_time);
-    let mut times = Times { min: batch.header().base_timestamp, max: batch.header().max_timestamp, max_at: 0 };
-    if codec == Compression::None || inflate {
-        let stats = inspect(&batch, config, pace)?;
-        times = Times { min: stats.min_timestamp, max: stats.max_timestamp, max_at: stats.max_timestamp_delta };
-    }
-    if !config.log_append_time {
-        times.check(config, now_ms)?;
-    }
-    if let Some((codec, level)) = target {
-        let batch = convert::recompress(&batch, codec, level, config, now_ms)?;
+    let converted = target.is_some() || !records.consecutive;
+    if converted {
+        let (codec, level) = target.map_or((codec, None), |(codec, level)| (codec, Some(level)));
+        let max_decompressed_bytes = (config.max_message_bytes as u64).saturating_mul(REWRITE_RATIO);
+        batch = batch.rewrite(codec, level, Limits { max_decompressed_bytes })?;
         check_size(&batch, config)?;
-        return Ok(Accepted { batch, converted: true });
     }
     if config.log_append_time {
         batch.set_log_append_time(now_ms);
-    } else if times.max != batch.header().max_timestamp {
-        batch.set_max_timestamp(times.max);
+    } else if records.max_timestamp != batch.header().max_timestamp {
+        batch.set_max_timestamp(records.max_timestamp);
     }
-    Ok(Accepted { batch, converted: false })
+    Ok(Accepted { batch, converted })
 }
 
-/// Walks through the records, none of which is kept.
-fn inspect(batch: &Batch, config: &TopicConfig, pace: Pace) -> Result<RecordStats, Refusal> {
+/// Runs the checks on every record.
+fn inspect(batch: &Batch, config: &TopicConfig, pace: Pace, mut checks: RecordChecks) -> Result<RecordChecks, Refusal> {
     let most = config.max_decompressed_message_bytes as u64;
-    let max_decompressed_bytes = if pace == Pace::InPassing { most.min(IN_PASSING) } else { most };
-    let rules = Validation { limits: Limits { max_decompressed_bytes }, require_keys: config.compact };
-    batch.validate_records(rules).map_err(|error| match error {
-        BatchError::TooLarge { limit } if limit < most => Refusal::new(RefusalKind::TakesLong, error.to_string()),
-        error => error.into(),
-    })
+    let max_decompressed_bytes = match pace {
+        Pace::InPassing => most.min(INLINE_BYTES).min(batch.size() as u64 * INLINE_RATIO),
+        Pace::Thorough => most,
+    };
+    match batch.scan_records(Limits { max_decompressed_bytes }, |record| checks.check(record)) {
+        Ok(_) => checks.finish(),
+        Err(error @ BatchError::TooLarge { limit }) if limit < most => {
+            Err(Refusal::new(RefusalKind::TakesLong, error.to_string()))
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
-/// The smallest and largest time stamp of a batch.
-struct Times {
-    min: i64,
-    max: i64,
-    /// Index of the record with the largest.
-    max_at: i32,
-}
-
-impl Times {
-    fn check(&self, config: &TopicConfig, now_ms: i64) -> Result<(), Refusal> {
-        let (before, after) = (config.timestamp_before_max_ms, config.timestamp_after_max_ms);
-        let earliest = now_ms.saturating_sub(before);
-        let latest = now_ms.saturating_add(after);
-        let (timestamp, index) = if self.max != NO_TIMESTAMP && self.max > latest {
-            (self.max, self.max_at)
-        } else if self.min != NO_TIMESTAMP && self.min < earliest {
-            (self.min, 0)
-        } else {
-            return Ok(());
-        };
-        let message = format!(
-            "Timestamp {timestamp} of message with offset {index} is out of range. The timestamp should be within \
-             [{earliest}, {latest}]"
-        );
-        Err(Refusal::of_record(RefusalKind::Timestamp, index, message))
+/// Rejects LZ4 frames with linked blocks, which liblz4 decodes but Java consumers cannot.
+fn check_lz4_frame(frame: &[u8]) -> Result<(), Refusal> {
+    const INDEPENDENT_BLOCKS: u8 = 0x20;
+    match frame {
+        [0x04, 0x22, 0x4d, 0x18, flags, ..] if flags & INDEPENDENT_BLOCKS == 0 => Err(Refusal::new(
+            RefusalKind::Invalid,
+            "The LZ4 frame has linked blocks; compress with independent blocks.",
+        )),
+        _ => Ok(()),
     }
 }
 

@@ -34,9 +34,7 @@ pub(crate) const ROWS: &[Row] = &[
     row("43 -1 headers", |b| raw_record(b, &[0x01]), "87 INVALID_RECORD"),
     row("44 base offset 1", |b| forge(b, 0, &1_i64.to_be_bytes()), "87 INVALID_RECORD"),
     row("44 last offset delta 7", |b| forge(b, 23, &7_i32.to_be_bytes()), "87 INVALID_RECORD"),
-    // Kafka computes on and finds the result out of range.
-    row("44 time stamps that overflow", |b| forge(b, 27, &i64::MAX.to_be_bytes()), "87 INVALID_RECORD")
-        .kafka("32 INVALID_TIMESTAMP"),
+    row("44 time stamps that overflow", |b| forge(b, 27, &i64::MAX.to_be_bytes()), "32 INVALID_TIMESTAMP"),
     row("45 no batch", |b| plain(b, Some(Bytes::new())), "87 INVALID_RECORD"),
     row("45 two batches", |b| plain(b, Some([batch(), batch()].concat().into())), "87 INVALID_RECORD"),
     // Kafka never answers.
@@ -56,7 +54,7 @@ pub(crate) const ROWS: &[Row] = &[
     row("49 16 MiB in snappy", |b| bomb(b, Compression::Snappy), "10 MESSAGE_TOO_LARGE").only_here(),
     row("49 16 MiB in lz4", |b| bomb(b, Compression::Lz4), "10 MESSAGE_TOO_LARGE").only_here(),
     row("49 16 MiB in zstd", |b| bomb(b, Compression::Zstd), "10 MESSAGE_TOO_LARGE").only_here(),
-    row("49 20 MiB where every batch is looked into", |b| swollen(b, Some(b"key")), "0 NONE"),
+    row("49 20 MiB in zstd", |b| swollen(b, Some(b"key")), "0 NONE"),
     row("49 20 MiB, and no key", |b| swollen(b, None), "87 INVALID_RECORD"),
     row("50 snappy that claims 4 GiB", |b| garbage(b, 2, &[0xff, 0xff, 0xff, 0xff, 0x0f, 0, 1]), "87 INVALID_RECORD")
         .kafka(UNEXPECTED),
@@ -66,8 +64,10 @@ pub(crate) const ROWS: &[Row] = &[
     row("51 a batch above max.message.bytes", too_large, "10 MESSAGE_TOO_LARGE"),
     row("52 a time stamp two hours ahead", |b| dated(b, 7_200_000), "32 INVALID_TIMESTAMP"),
     row("52 a time stamp of 1970", |b| dated(b, -now_ms()), "0 NONE"),
+    row("52 a time stamp of 1969", |b| dated(b, -now_ms() - 86_400_000), "0 NONE"),
     row("52 the broker's kind of time stamp", |b| attributes(b, TIMESTAMP_TYPE), "0 NONE"),
     row("53 no key on a compacted topic", no_key, "87 INVALID_RECORD"),
+    row("53 two of four records without a key", some_keys, "87 for records [1, 3]"),
     row("54 a topic that is not there", |b| to(b, "absent", 0, Some(batch())), "3 UNKNOWN_TOPIC_OR_PARTITION"),
     row("54 a partition that is not there", |b| to(b, "plain", 9, Some(batch())), "3 UNKNOWN_TOPIC_OR_PARTITION"),
     row("54 a negative partition", |b| to(b, "plain", -1, Some(batch())), "3 UNKNOWN_TOPIC_OR_PARTITION"),
@@ -243,9 +243,9 @@ fn swollen(bench: &Bench, key: Option<&[u8]>) -> anyhow::Result<Seen> {
     to(bench, "compact", 0, Some(build(options, &[(now_ms(), key, &vec![0; 20 << 20])])))
 }
 
-/// Bytes that no codec made, on a topic whose batches are looked into.
+/// Bytes that no codec made.
 fn garbage(bench: &Bench, codec: i16, body: &[u8]) -> anyhow::Result<Seen> {
-    to(bench, "compact", 0, Some(with_body(codec, 1, body)))
+    to(bench, "plain", 0, Some(with_body(codec, 1, body)))
 }
 
 fn too_large(bench: &Bench) -> anyhow::Result<Seen> {
@@ -259,6 +259,14 @@ fn dated(bench: &Bench, ahead_ms: i64) -> anyhow::Result<Seen> {
 
 fn no_key(bench: &Bench) -> anyhow::Result<Seen> {
     to(bench, "compact", 0, Some(batch()))
+}
+
+fn some_keys(bench: &Bench) -> anyhow::Result<Seen> {
+    let records = [Some(&b"k"[..]), None, Some(b"k"), None].map(|key| (now_ms(), key, &b"v"[..]));
+    let batch = build(BatchOptions { compression: Compression::Gzip, ..BatchOptions::default() }, &records);
+    let Some(response) = Produce::new(bench, "compact", Some(batch)).send(bench)? else { return Ok(Seen::Closed) };
+    let named: Vec<i32> = response.record_errors.iter().map(|error| error.batch_index).collect();
+    Ok(Seen::Text(format!("{} for records {named:?}", response.error_code)))
 }
 
 fn unknown_id(bench: &Bench) -> anyhow::Result<Seen> {

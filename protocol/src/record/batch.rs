@@ -2,7 +2,7 @@ use bytes::Bytes;
 
 use super::header::{CRC_START, TIMESTAMP_TYPE_BIT, put};
 use super::{
-    BATCH_HEADER_LEN, BatchError, BatchHeader, HeaderFault, LOG_OVERHEAD, Limits, RecordIter, RecordStats,
+    BATCH_HEADER_LEN, BatchError, BatchHeader, Compression, HeaderFault, LOG_OVERHEAD, Limits, RecordIter, RecordStats,
     TimestampType, Validation, validate,
 };
 
@@ -154,6 +154,16 @@ impl Batch {
     /// Any of [`BatchError`] but those about length and CRC.
     pub fn validate_records(&self, rules: Validation) -> Result<RecordStats, BatchError> {
         validate::validate(self, rules)
+    }
+
+    /// Returns the batch with the same records in another encoding.
+    pub(super) fn with_body(&self, codec: Compression, body: Bytes) -> Result<Self, BatchError> {
+        let length = i32::try_from(BATCH_HEADER_LEN - LOG_OVERHEAD + body.len());
+        let mut batch = Self { header: self.header, head: self.head, body };
+        batch.header.batch_length = length.map_err(|_| BatchError::TooLarge { limit: i32::MAX as u64 })?;
+        batch.header.attributes = batch.header.attributes & !0x07 | i16::from(codec.codec());
+        batch.seal();
+        Ok(batch)
     }
 
     fn seal(&mut self) {

@@ -116,7 +116,7 @@ pub enum BuildError {
         /// The refused offset.
         offset: i64,
     },
-    /// Time stamps further apart than 64 bits can say.
+    /// Not returned: timestamp deltas wrap. Kept for existing callers.
     #[error("time stamp {timestamp} is too far from the first one of the batch")]
     Timestamp {
         /// The refused time stamp.
@@ -164,8 +164,7 @@ impl BatchBuilder {
         let delta = offset.checked_sub(self.options.base_offset).and_then(|delta| i32::try_from(delta).ok());
         let delta = delta.filter(|delta| *delta > self.last_delta).ok_or(BuildError::Offset { offset })?;
         let base = self.base_timestamp.unwrap_or(record.timestamp);
-        let timestamp_delta =
-            record.timestamp.checked_sub(base).ok_or(BuildError::Timestamp { timestamp: record.timestamp })?;
+        let timestamp_delta = record.timestamp.wrapping_sub(base);
         let len = record_len(timestamp_delta, delta, &record);
         let size = self.size().saturating_add(len).saturating_add(varlong_len(len as i64));
         let len = i32::try_from(len).ok().filter(|_| size <= i32::MAX as usize).ok_or(BuildError::TooLarge)?;

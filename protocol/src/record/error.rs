@@ -115,7 +115,7 @@ pub enum HeaderFault {
     /// More records than the remaining bytes can hold (an uncompressed record takes at least 7 bytes).
     #[error("record count is larger than the batch can hold")]
     RecordCountTooLarge,
-    /// A time stamp below -1 (-1 means none).
+    /// Not returned: negative timestamps are valid. Kept for existing callers.
     #[error("time stamp is negative")]
     Timestamp,
     /// Only brokers write control batches.
@@ -159,10 +159,10 @@ pub enum RecordFault {
     /// Offset deltas of a produced batch are 0, 1, 2, …; those of a stored one grow and end at the last offset delta.
     #[error("offset delta is out of order")]
     OffsetDelta,
-    /// Base time stamp plus delta leaves the range of a time stamp.
+    /// Not returned: timestamp deltas wrap. Kept for existing callers.
     #[error("time stamp overflow")]
     TimestampOverflow,
-    /// A time stamp below -1 (-1 means none).
+    /// Not returned: negative timestamps are valid. Kept for existing callers.
     #[error("time stamp is negative")]
     NegativeTimestamp,
     /// Compacted topics need a key in every record.

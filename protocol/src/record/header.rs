@@ -193,7 +193,7 @@ impl BatchHeader {
     }
 
     /// Checks that need the header only, for a batch that a client produced: base offset 0, a positive record count that
-    /// matches the last offset delta and fits the bytes, sane time stamps, no control batch, producer fields consistent,
+    /// matches the last offset delta and fits the bytes, no control batch, producer fields consistent,
     /// known codec. Constant time.
     ///
     /// # Errors
@@ -209,8 +209,6 @@ impl BatchHeader {
             HeaderFault::RecordCount
         } else if self.last_offset_delta != self.record_count - 1 {
             HeaderFault::LastOffsetDelta
-        } else if self.base_timestamp < NO_TIMESTAMP || self.max_timestamp < NO_TIMESTAMP {
-            HeaderFault::Timestamp
         } else if self.has_producer_id() && (self.base_sequence < 0 || self.producer_epoch < 0) {
             HeaderFault::Sequence
         } else if self.is_transactional() && !self.has_producer_id() {

@@ -87,7 +87,7 @@ impl RecordIter {
         self.last_delta = raw.offset_delta;
         Ok(Record {
             offset: offset(&self.header, raw.offset_delta)?,
-            timestamp: timestamp(&self.header, &raw)?,
+            timestamp: timestamp(&self.header, &raw),
             sequence: match self.header.base_sequence {
                 ..0 => NO_SEQUENCE,
                 base => add_sequence(base, raw.offset_delta),
@@ -160,11 +160,10 @@ fn offset(header: &BatchHeader, delta: i32) -> Result<i64, Fault> {
     header.base_offset.checked_add(i64::from(delta)).ok_or_else(|| RecordFault::OffsetDelta.into())
 }
 
-/// The record's time stamp; the sum is checked even where log append time makes it irrelevant.
-pub(super) fn timestamp<F>(header: &BatchHeader, raw: &RawRecord<F>) -> Result<i64, RecordFault> {
-    let created = header.base_timestamp.checked_add(raw.timestamp_delta).ok_or(RecordFault::TimestampOverflow)?;
-    Ok(match header.timestamp_type() {
-        TimestampType::CreateTime => created,
+/// Returns the record's timestamp. The sum wraps, as in Kafka, so any two timestamps can share a batch.
+pub(super) fn timestamp<F>(header: &BatchHeader, raw: &RawRecord<F>) -> i64 {
+    match header.timestamp_type() {
+        TimestampType::CreateTime => header.base_timestamp.wrapping_add(raw.timestamp_delta),
         TimestampType::LogAppendTime => header.max_timestamp,
-    })
+    }
 }

@@ -179,6 +179,14 @@ impl Stream {
         Ok(self.position == self.filled)
     }
 
+    /// Takes the next record if all of it is in the buffer. A slice parses faster than the stream.
+    pub(super) fn next_buffered(&mut self) -> Option<Slice<'_>> {
+        let mut rest = Slice(&self.buffer[self.position..self.filled]);
+        let record = rest.next_record().ok()?;
+        self.position = self.filled - rest.0.len();
+        Some(record)
+    }
+
     pub(super) fn next_length(&mut self) -> Result<usize, Fault> {
         read_length(&mut Skim { stream: self, left: usize::MAX })
     }
@@ -199,7 +207,7 @@ impl Stream {
         Ok(byte)
     }
 
-    fn consume(&mut self, mut len: usize, mut with: impl FnMut(&[u8])) -> Result<(), Fault> {
+    pub(super) fn consume(&mut self, mut len: usize, mut with: impl FnMut(&[u8])) -> Result<(), Fault> {
         while len > 0 {
             if self.at_end()? {
                 return Err(RecordFault::Truncated.into());

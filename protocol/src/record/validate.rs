@@ -1,6 +1,4 @@
-use super::iter::timestamp;
-use super::parse::{RawRecord, Skim, Slice, Stream, parse_record};
-use super::{Batch, BatchError, BatchHeader, Compression, HeaderFault, NO_TIMESTAMP, RecordFault};
+use super::{Batch, BatchError, HeaderFault, RecordFault};
 
 /// Bounds for inflating a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,7 +16,7 @@ impl Default for Limits {
 }
 
 /// What [`Batch::validate_records`] demands beyond the format: records parse to the last byte, their count is the header's,
-/// offset deltas are 0, 1, 2, … up to the last offset delta, time stamps are at least -1 and do not overflow.
+/// offset deltas are 0, 1, 2, … up to the last offset delta.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Validation {
     /// Bounds for inflating.
@@ -47,70 +45,21 @@ pub(super) fn validate(batch: &Batch, rules: Validation) -> Result<RecordStats, 
     if header.last_offset_delta.checked_add(1) != Some(header.record_count) {
         return Err(BatchError::InvalidHeader(HeaderFault::LastOffsetDelta));
     }
-    let mut walk = Walk { header, rules, max: (i64::MIN, 0), min: i64::MAX };
-    let decompressed_bytes = match header.compression()? {
-        Compression::None => walk.plain(batch.body())?,
-        codec => {
-            let inflate = codec.decompress(batch.body().clone(), rules.limits.max_decompressed_bytes)?;
-            walk.inflated(&mut Stream::new(inflate))?
+    let (mut min_timestamp, mut max_timestamp, mut max_timestamp_delta) = (i64::MAX, i64::MIN, 0);
+    let mut invalid = None;
+    let scanned = batch.scan_records(rules.limits, |record| {
+        if record.offset_delta != record.index {
+            invalid.get_or_insert((record.index, RecordFault::OffsetDelta));
+        } else if rules.require_keys && !record.has_key {
+            invalid.get_or_insert((record.index, RecordFault::NullKey));
         }
-    };
-    let (max_timestamp, max_timestamp_delta) = walk.max;
-    Ok(RecordStats { max_timestamp, min_timestamp: walk.min, max_timestamp_delta, decompressed_bytes })
-}
-
-struct Walk<'a> {
-    header: &'a BatchHeader,
-    rules: Validation,
-    max: (i64, i32),
-    min: i64,
-}
-
-impl Walk<'_> {
-    fn plain(&mut self, body: &[u8]) -> Result<u64, BatchError> {
-        let mut rest = Slice(body);
-        for index in 0..self.header.record_count {
-            let record = rest.next_record().and_then(|mut record| parse_record(&mut record, |_, _| ()));
-            self.check(index, record).map_err(|fault| BatchError::record(index, fault))?;
+        min_timestamp = min_timestamp.min(record.timestamp);
+        if record.timestamp > max_timestamp {
+            (max_timestamp, max_timestamp_delta) = (record.timestamp, record.index);
         }
-        self.end(rest.0.is_empty())?;
-        Ok(body.len() as u64)
-    }
-
-    fn inflated(&mut self, stream: &mut Stream) -> Result<u64, BatchError> {
-        for index in 0..self.header.record_count {
-            let record = stream
-                .next_length()
-                .and_then(|left| parse_record(&mut Skim { stream: &mut *stream, left }, |(), _| ()));
-            self.check(index, record).map_err(|fault| fault.at(index))?;
-        }
-        self.end(stream.at_end()?)?;
-        Ok(stream.produced())
-    }
-
-    fn check<F, E>(&mut self, index: i32, record: Result<RawRecord<F>, E>) -> Result<(), E>
-    where
-        E: From<RecordFault>,
-    {
-        let record = record?;
-        if record.offset_delta != index {
-            return Err(RecordFault::OffsetDelta.into());
-        }
-        if self.rules.require_keys && record.key.is_none() {
-            return Err(RecordFault::NullKey.into());
-        }
-        let timestamp = timestamp(self.header, &record)?;
-        if timestamp < NO_TIMESTAMP {
-            return Err(RecordFault::NegativeTimestamp.into());
-        }
-        self.min = self.min.min(timestamp);
-        if timestamp > self.max.0 {
-            self.max = (timestamp, index);
-        }
-        Ok(())
-    }
-
-    fn end(&self, at_end: bool) -> Result<(), BatchError> {
-        if at_end { Ok(()) } else { Err(BatchError::record(self.header.record_count, RecordFault::TrailingData)) }
+    });
+    match invalid {
+        Some((index, fault)) => Err(BatchError::record(index, fault)),
+        None => Ok(RecordStats { max_timestamp, min_timestamp, max_timestamp_delta, decompressed_bytes: scanned? }),
     }
 }

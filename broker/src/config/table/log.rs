@@ -82,7 +82,7 @@ keys! { pub(super) KEYS:
     "log.segment.delete.delay.ms" Long Some("60000"), High Cluster AtLeast(0), Honoured
         "How long files of deleted segments and partitions stay on disk before they are removed.";
     "max.decompressed.message.bytes" Int Some("2147483639"), Medium Cluster Between(1, 2147483639), Honoured
-        "Most bytes that a compressed batch may inflate to wherever the broker has to look inside.";
+        "Largest decompressed size of a batch, bytes. The broker decompresses every produced batch to validate it.";
     "message.max.bytes" Int Some("1048588"), High Cluster AtLeast(0), Honoured
         "Largest batch of records that is accepted, after compression, bytes.";
     "num.recovery.threads.per.data.dir" Int Some("2"), High ReadOnly AtLeast(1), Honoured

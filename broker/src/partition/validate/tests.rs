@@ -6,14 +6,14 @@ use super::*;
 const NOW: i64 = 1_700_000_000_000;
 
 fn validate(batch: Batch, config: &TopicConfig, now_ms: i64) -> Result<Accepted, Refusal> {
-    super::validate(batch, config, Pace::InPassing, now_ms)
+    super::validate(batch, config, Pace::Thorough, now_ms)
 }
 
 fn config() -> TopicConfig {
     TopicConfig {
         log: goatq_storage::config::LogConfig::default(),
         max_message_bytes: 1_048_588,
-        max_decompressed_message_bytes: UNLIMITED,
+        max_decompressed_message_bytes: 2_147_483_639,
         min_insync_replicas: 1,
         compression: TopicCompression::Producer,
         log_append_time: false,
@@ -145,9 +145,79 @@ fn time_stamps_far_from_now() {
 
 #[test]
 fn a_wrong_maximum_time_is_corrected() {
-    let good = batch(&[(NOW, None, "a"), (NOW + 5, None, "b")]);
-    let lying = forged(&good, 35, &0_i64.to_be_bytes());
-    assert_eq!(validate(lying, &config(), NOW).expect("accepted").batch, good);
+    for codec in Compression::ALL {
+        let good = compressed(codec, &[(NOW, None, "a"), (NOW + 5, None, "b")]);
+        for claimed in [i64::MIN, -1, 0, NOW, i64::MAX] {
+            let accepted = validate(forged(&good, 35, &claimed.to_be_bytes()), &config(), NOW);
+            assert_eq!(accepted, Ok(Accepted { batch: good.clone(), converted: false }), "{codec}");
+        }
+    }
+}
+
+#[test]
+fn negative_timestamps_are_valid_within_the_topics_range() {
+    let strict = TopicConfig { timestamp_before_max_ms: 1000, ..config() };
+    for codec in Compression::ALL {
+        let early = compressed(codec, &[(-86_400_000, None, "a"), (-2, None, "b")]);
+        let accepted = validate(forged(&early, 35, &(-2_i64).to_be_bytes()), &config(), NOW).expect("accepted");
+        assert_eq!((accepted.batch.header().max_timestamp, accepted.batch.body()), (-1, early.body()));
+        assert_eq!(kind(validate(early, &strict, NOW)), RefusalKind::Timestamp);
+        let beside_absent = compressed(codec, &[(-1, None, "a"), (5, None, "b")]);
+        assert_eq!(rejected(beside_absent, &strict), (RefusalKind::Timestamp, vec![1]));
+    }
+}
+
+fn rejected(batch: Batch, config: &TopicConfig) -> (RefusalKind, Vec<i32>) {
+    let refusal = validate(batch, config, NOW).expect_err("refused");
+    (refusal.kind, refusal.records.iter().map(|(index, _)| *index).collect())
+}
+
+#[test]
+fn every_invalid_record_is_named() {
+    let config = TopicConfig { compact: true, ..config() };
+    let (good, keyless, late) = ((NOW, Some("k"), "v"), (NOW, None, "v"), (2 * NOW, Some("k"), "v"));
+    for codec in Compression::ALL {
+        let check = |records: &[_]| rejected(compressed(codec, records), &config);
+        assert_eq!(check(&[good, keyless, good, keyless]), (RefusalKind::Invalid, vec![1, 3]));
+        assert_eq!(check(&[keyless, late, good, late]), (RefusalKind::Timestamp, vec![0, 1, 3]));
+        assert_eq!(check(&[(2 * NOW, None, "v")]), (RefusalKind::Invalid, vec![0]));
+    }
+    let mut many = vec![keyless; records::MAX_RECORD_ERRORS];
+    many.push(late);
+    let (kind, named) = rejected(batch(&many), &config);
+    assert_eq!((kind, named.len()), (RefusalKind::Timestamp, records::MAX_RECORD_ERRORS));
+}
+
+#[test]
+fn compressed_records_must_match_their_header() {
+    for codec in Compression::ALL {
+        let good = compressed(codec, &[(NOW, None, "a"); 3]);
+        for count in [1_i32, 4, 1_000_000] {
+            let wrong = forged(&forged(&good, 57, &count.to_be_bytes()), 23, &(count - 1).to_be_bytes());
+            assert_eq!(kind(validate(wrong, &config(), NOW)), RefusalKind::Invalid, "{codec}, {count}");
+        }
+        let garbage = forged(&good, BATCH_HEADER_LEN, b"not compressed");
+        assert_eq!(kind(validate(garbage, &config(), NOW)), RefusalKind::Invalid, "{codec}");
+    }
+    // Flags, block size and header checksum of a frame with linked blocks.
+    let linked = forged(&compressed(Compression::Lz4, &[(NOW, None, "a")]), BATCH_HEADER_LEN + 4, &[0x40, 0x40, 0xc0]);
+    assert!(linked.scan_records(Limits::default(), |_| ()).is_ok());
+    assert_eq!(kind(validate(linked, &config(), NOW)), RefusalKind::Invalid);
+}
+
+#[test]
+fn wrong_offset_deltas_are_renumbered() {
+    let value = "v".repeat(50_000);
+    for compression in Compression::ALL {
+        let mut builder = BatchBuilder::new(BatchOptions { compression, ..BatchOptions::default() });
+        for offset in [0, 5_000] {
+            let record = NewRecord { timestamp: NOW, key: None, value: Some(value.as_bytes()), headers: &[] };
+            builder.push_at(offset, record).expect("fits");
+        }
+        let sparse = forged(&builder.build_batch().expect("valid"), 23, &1_i32.to_be_bytes());
+        let batch = compressed(compression, &[(NOW, None, value.as_str()); 2]);
+        assert_eq!(validate(sparse, &config(), NOW), Ok(Accepted { batch, converted: true }));
+    }
 }
 
 #[test]
@@ -232,14 +302,16 @@ fn a_batch_may_not_outgrow_its_limit_by_conversion() {
 
 #[test]
 fn what_inflates_to_much_is_left_to_a_thread_that_has_time() {
-    let zeros = "0".repeat(17 << 20);
-    let long = compressed(Compression::Zstd, &[(NOW, Some("k"), &zeros)]);
-    assert!(validate(long.clone(), &config(), NOW).is_ok(), "nobody has to inflate it");
-    let compact = TopicConfig { compact: true, ..config() };
-    assert_eq!(kind(validate(long.clone(), &compact, NOW)), RefusalKind::TakesLong);
-    assert_eq!(super::validate(long.clone(), &compact, Pace::Thorough, NOW).expect("accepted").batch, long);
-    let strict = TopicConfig { max_decompressed_message_bytes: 1 << 20, ..compact };
-    assert_eq!(kind(validate(long, &strict, NOW)), RefusalKind::TooLarge, "no time would help");
+    let inline = |batch: &Batch, config: &TopicConfig| super::validate(batch.clone(), config, Pace::InPassing, NOW);
+    let zeros = |codec, len| compressed(codec, &[(NOW, None, &"0".repeat(len))]);
+    assert!(inline(&zeros(Compression::Snappy, 1 << 20), &config()).is_ok());
+    // The first exceeds the size, the second the ratio.
+    for long in [zeros(Compression::Snappy, 5 << 20), zeros(Compression::Zstd, 100_000)] {
+        assert_eq!(kind(inline(&long, &config())), RefusalKind::TakesLong);
+        assert_eq!(validate(long.clone(), &config(), NOW).expect("accepted").batch, long);
+        let strict = TopicConfig { max_decompressed_message_bytes: 1_000, ..config() };
+        assert_eq!(kind(inline(&long, &strict)), RefusalKind::TooLarge, "no time would help");
+    }
 }
 
 #[test]

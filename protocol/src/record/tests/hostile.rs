@@ -92,8 +92,6 @@ fn record_fields() {
     assert_eq!(refused(&record(0, 0, 1, i32::MAX, 0)), RecordFault::LengthTooLarge);
     assert_eq!(refused(&record(0, 0, -2, 1, 0)), RecordFault::NegativeLength);
     assert_eq!(refused(&record(0, 0, 1, i32::MIN, 0)), RecordFault::NegativeLength);
-    assert_eq!(refused(&record(i64::MAX, 0, 1, 1, 0)), RecordFault::TimestampOverflow);
-    assert_eq!(refused(&record(-1002, 0, 1, 1, 0)), RecordFault::NegativeTimestamp);
     assert_eq!(refused(&record(0, 1, 1, 1, 0)), RecordFault::OffsetDelta);
     assert_eq!(refused(&record(0, -1, 1, 1, 0)), RecordFault::OffsetDelta);
     let mut longer = record(0, 0, 1, 1, 0);
@@ -147,8 +145,8 @@ fn produced_headers() {
     assert_eq!(check(&|header| header.last_offset_delta = i32::MIN), Some(HeaderFault::LastOffsetDelta));
     let huge = |header: &mut BatchHeader| (header.record_count, header.last_offset_delta) = (i32::MAX, i32::MAX - 1);
     assert_eq!(check(&huge), Some(HeaderFault::RecordCountTooLarge));
-    assert_eq!(check(&|header| header.base_timestamp = -2), Some(HeaderFault::Timestamp));
-    assert_eq!(check(&|header| header.max_timestamp = i64::MIN), Some(HeaderFault::Timestamp));
+    assert_eq!(check(&|header| header.base_timestamp = -2), None);
+    assert_eq!(check(&|header| header.max_timestamp = i64::MIN), None);
     assert_eq!(check(&|header| header.attributes |= 0x20), Some(HeaderFault::Control));
     assert_eq!(check(&|header| header.attributes |= 0x40), Some(HeaderFault::DeleteHorizon));
     assert_eq!(check(&|header| header.attributes |= 0x10), Some(HeaderFault::Transactional));
