@@ -212,6 +212,17 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     /// Reserves room for the first `len` bytes without changing the length. File systems that cannot do it ignore it.
     fn preallocate(&self, len: u64) -> io::Result<()>;
 
+    /// Returns the modification time in milliseconds since 1970, or `None` if the disk keeps none.
+    fn modified_ms(&self) -> io::Result<Option<i64>> {
+        Ok(None)
+    }
+
+    /// Sets the modification time, if the disk keeps one.
+    fn set_modified_ms(&self, time_ms: i64) -> io::Result<()> {
+        let _ = time_ms;
+        Ok(())
+    }
+
     /// The descriptor, for calls such as sendfile; `None` where there is none.
     fn as_fd(&self) -> Option<BorrowedFd<'_>>;
 

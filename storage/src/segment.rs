@@ -4,12 +4,16 @@
 //! - [`cursor`]: walks over batches with every check on the way, the one reader of segment bytes;
 //! - [`writer`]: appends and keeps the indexes in step;
 //! - [`locate`]: finds the part of the file to send, without looking at each batch;
+//! - [`exposed`]: keeps bytes that were handed out for `sendfile` from changing;
+//! - [`unindexed`]: finds the record timestamps that batch headers omit;
 //! - [`reader`]: finds offsets and times through the indexes, and repairs an index that lies.
 
 pub(crate) mod cursor;
+pub(crate) mod exposed;
 pub(crate) mod format;
 pub(crate) mod locate;
 pub(crate) mod reader;
+pub(crate) mod unindexed;
 pub(crate) mod writer;
 
 use std::{
@@ -17,7 +21,7 @@ use std::{
     path::Path,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
     },
 };
 
@@ -30,7 +34,9 @@ use crate::{
     io::{Disk, DiskFile, is_refusal},
     log::AbortedTxn,
 };
+use exposed::Exposed;
 use format::{FileKind, FileName, Suffix};
+use unindexed::UnindexedTimes;
 
 /// What is known of the indexes of a segment once they were checked, or written by this process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -61,6 +67,10 @@ pub(crate) struct Segment {
     has_txns: AtomicBool,
     /// Up to here readers had it from the disk past the page cache.
     pub(crate) passed: AtomicU64,
+    exposed: Mutex<Exposed>,
+    pub(crate) unindexed: Mutex<UnindexedTimes>,
+    /// Wall time of the last append; negative until it is known.
+    modified_ms: AtomicI64,
 }
 
 impl Segment {
@@ -77,6 +87,9 @@ impl Segment {
             facts: Mutex::new(None),
             has_txns: AtomicBool::new(false),
             passed: AtomicU64::new(0),
+            exposed: Mutex::default(),
+            unindexed: Mutex::default(),
+            modified_ms: AtomicI64::new(-1),
         }
     }
 
@@ -87,6 +100,21 @@ impl Segment {
 
     pub(crate) fn set_size(&self, size: u64) {
         self.size.store(size, Ordering::Release);
+    }
+
+    /// Returns the time of the last append. After a restart, that is the file's modification time, if the disk keeps one.
+    pub(crate) fn modified_ms(&self) -> io::Result<Option<i64>> {
+        if self.modified_ms.load(Ordering::Relaxed) < 0
+            && let Some(time_ms) = self.log.get()?.modified_ms()?
+        {
+            self.touch(time_ms);
+        }
+        Ok(Some(self.modified_ms.load(Ordering::Relaxed)).filter(|time_ms| *time_ms >= 0))
+    }
+
+    /// Advances the time of the last append.
+    pub(crate) fn touch(&self, time_ms: i64) {
+        self.modified_ms.fetch_max(time_ms, Ordering::Relaxed);
     }
 
     /// Cuts off what the last block of its file was filled up with. Whether there was anything.

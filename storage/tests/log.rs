@@ -15,7 +15,13 @@ mod hooked_disk;
 mod last_block;
 #[path = "log/ranges.rs"]
 mod ranges;
+#[path = "log/real_disk.rs"]
+mod real_disk;
+#[path = "log/recycled.rs"]
+mod recycled;
 #[path = "log/scripts.rs"]
 mod scripts;
 #[path = "log/start_reads.rs"]
 mod start_reads;
+#[path = "log/timestamps.rs"]
+mod timestamps;

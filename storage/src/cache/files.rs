@@ -179,8 +179,13 @@ impl FileSlot {
         file.truncate(0)?;
         file.write_at(&[IoSlice::new(content)], 0)?;
         file.sync().await?;
+        self.replace_with(&temporary)
+    }
+
+    /// Renames another file over this one. Open handles keep the old content.
+    pub(crate) fn replace_with(&self, other: &Path) -> io::Result<()> {
         let mut inner = self.inner.lock();
-        self.cache.disk.rename(&temporary, &inner.path)?;
+        self.cache.disk.rename(other, &inner.path)?;
         inner.forget();
         self.content_changed();
         Ok(())

@@ -11,6 +11,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
+    time::{Duration, UNIX_EPOCH},
 };
 
 use bytes::Bytes;
@@ -412,6 +413,15 @@ impl<D: Driver> DiskFile for OsFile<D> {
             Err(error) if error.raw_os_error() == Some(Errno::OPNOTSUPP.raw_os_error()) => Ok(()),
             result => result,
         }
+    }
+
+    fn modified_ms(&self) -> io::Result<Option<i64>> {
+        let since_1970 = self.file.metadata()?.modified()?.duration_since(UNIX_EPOCH).ok();
+        Ok(since_1970.and_then(|time| i64::try_from(time.as_millis()).ok()))
+    }
+
+    fn set_modified_ms(&self, time_ms: i64) -> io::Result<()> {
+        self.file.set_modified(UNIX_EPOCH + Duration::from_millis(u64::try_from(time_ms).unwrap_or(0)))
     }
 
     fn as_fd(&self) -> Option<BorrowedFd<'_>> {

@@ -152,6 +152,7 @@ impl Log {
             Err(error) => return Err(self.undo_note(state, noted, error)),
         };
         afterwards.bytes += addition.bytes;
+        state.writer.segment.touch(options.now_ms);
         state.end = next;
         let pinned = if written { i64::MAX } else { state.written };
         for (batch, chunks) in run.iter().zip(kept) {

@@ -28,6 +28,7 @@ use crate::{
         cursor::{Cursor, HEADER_WINDOW},
         format::Suffix,
         relative,
+        unindexed::header_timestamp,
         writer::{IndexBuilder, SegmentWriter},
     },
 };
@@ -107,8 +108,10 @@ impl Log {
         if config.min_compaction_lag_ms <= 0 {
             return Ok(false);
         }
-        let newest = block_on(self.reader(config).view(segment))?.facts.max_timestamp;
-        Ok(newest > now_ms.saturating_sub(config.min_compaction_lag_ms))
+        let reader = self.reader(config);
+        let view = block_on(reader.view(segment))?;
+        let cutoff_ms = now_ms.saturating_sub(config.min_compaction_lag_ms - 1);
+        Ok(!block_on(reader.is_older(&view, cutoff_ms, now_ms))?)
     }
 
     /// Compacts once over what is dirty, as far as the map holds; does nothing unless the policy says so. A log with data that
@@ -255,6 +258,7 @@ impl Log {
         truncated_at: u64,
         now_ms: i64,
     ) -> io::Result<bool> {
+        inherit_age(group, cleaned);
         cleaned.sync_now()?;
         let _structure = self.structure.lock();
         let unchanged = {
@@ -307,17 +311,29 @@ impl Log {
     }
 }
 
+/// Carries the time of the last append over to a rewritten segment: records without timestamps expire by it.
+fn inherit_age(group: &[Bounded], cleaned: &Segment) {
+    // After any failure the segment counts as new, which only delays retention.
+    let times: Option<Vec<i64>> = group.iter().map(|(segment, _)| segment.modified_ms().ok()?).collect();
+    let Some(modified_ms) = times.into_iter().flatten().max() else { return };
+    cleaned.touch(modified_ms);
+    if let Err(error) = cleaned.log.get().and_then(|file| file.set_modified_ms(modified_ms)) {
+        tracing::debug!(%error, "could not set the modification time of a rewritten segment");
+    }
+}
+
 /// The sealed segments with their ends.
 fn bounded(state: &State) -> Vec<Bounded> {
     let ends = state.segments().skip(1).map(|segment| segment.base_offset);
     state.sealed.values().cloned().zip(ends).collect()
 }
 
+/// Returns the timestamp of the first batch or, if it has none, the time of the last append.
 fn first_timestamp(segment: &Segment) -> Option<i64> {
     let file = segment.log.get().ok()?;
     let mut cursor = Cursor::new(file, segment.base_offset, 0, segment.size(), HEADER_WINDOW);
     let found = block_on(cursor.next()).ok()??;
-    (found.header.max_timestamp >= 0).then_some(found.header.max_timestamp)
+    Some(header_timestamp(&found.header)).filter(|first| *first >= 0).or_else(|| segment.modified_ms().ok()?)
 }
 
 /// Neighbours that fit in one segment together, by size and by offsets.

@@ -36,6 +36,7 @@ use crate::{
     segment::{
         Segment,
         cursor::{Cursor, HEADER_WINDOW, WHOLE_WINDOW, WalkError},
+        unindexed::header_timestamp,
         writer::{IndexBuilder, SegmentWriter},
     },
 };
@@ -179,7 +180,7 @@ impl Loader<'_> {
         let first = block_on(first.next()).ok().flatten();
         segment.set_size(u64::try_from(entry.position).unwrap_or(0));
         let mut writer = SegmentWriter::new(segment, builder, (offsets, times), self.now_ms);
-        writer.first_timestamp = first.map(|found| found.header.max_timestamp);
+        writer.first_timestamp = first.map(|found| header_timestamp(&found.header));
         Ok((writer, cut))
     }
 

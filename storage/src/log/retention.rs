@@ -11,7 +11,7 @@ use crate::{
     config::LogConfig,
     error::LogError,
     io::is_out_of_descriptors,
-    segment::{Segment, writer::Addition},
+    segment::{Segment, reader::View, writer::Addition},
 };
 
 /// A log as retention sees it.
@@ -22,8 +22,8 @@ struct Survey {
     start: i64,
     end: i64,
     size: u64,
-    /// Greatest timestamp of the growing segment.
-    newest: i64,
+    /// The active segment.
+    active: View,
     /// Offset of the newest durable producer snapshot.
     snapshot: i64,
 }
@@ -36,10 +36,13 @@ impl Survey {
         for (index, (segment, end)) in self.segments.iter().enumerate() {
             let growing = index + 1 == self.segments.len();
             let size = i64::try_from(segment.size()).unwrap_or(i64::MAX);
+            if *end > high_watermark || (growing && size == 0) {
+                return Ok(index);
+            }
             let by_size = self.config.retention_bytes >= 0 && excess >= size;
             let due = *end <= self.start
                 || (self.config.cleanup_policy.delete && (by_size || self.too_old(log, segment, growing, now_ms)?));
-            if !due || *end > high_watermark || (growing && size == 0) {
+            if !due {
                 return Ok(index);
             }
             excess = excess.saturating_sub(size);
@@ -51,10 +54,9 @@ impl Survey {
         if self.config.retention_ms < 0 {
             return Ok(false);
         }
-        let newest =
-            if growing { self.newest } else { block_on(log.reader(&self.config).view(segment))?.facts.max_timestamp };
-        // Records without timestamps have no age.
-        Ok(newest >= 0 && now_ms.saturating_sub(newest) > self.config.retention_ms)
+        let reader = log.reader(&self.config);
+        let view = if growing { self.active.clone() } else { block_on(reader.view(segment))? };
+        Ok(block_on(reader.is_older(&view, now_ms.saturating_sub(self.config.retention_ms), now_ms))?)
     }
 }
 
@@ -78,8 +80,12 @@ impl Log {
     }
 
     /// Removes segments that retention by time, size or start offset allows to go, none at or above the high watermark. Segments
-    /// whose records carry no timestamps have no age. Blocks.
+    /// whose records carry no timestamps age from their last append. Blocks.
     pub fn retain(&self, now_ms: i64, high_watermark: i64) -> Result<Retained, LogError> {
+        // This may scan segments, so it first runs without the structure lock. The second run reports any error.
+        if let Ok(0) = self.survey()?.expired(self, now_ms, high_watermark) {
+            return Ok(Retained::default());
+        }
         if let Some(retained) = self.try_retain(now_ms, high_watermark, false)? {
             return Ok(retained);
         }
@@ -122,7 +128,7 @@ impl Log {
             start: state.start,
             end: state.end,
             size: state.size(),
-            newest: state.writer.max_timestamp().0,
+            active: state.writer_view(),
             snapshot: state.durable_snapshot,
         })
     }

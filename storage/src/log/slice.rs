@@ -197,11 +197,13 @@ impl Pending {
             return Ok(self.cold());
         }
         loop {
+            let content_id = self.place.segment.log.content_id();
             match self.look().await {
                 Ok(Found::Extent(extent)) => {
                     let range = FileRange::new(self.place.segment.log.get()?, extent.start, extent.end - extent.start);
-                    let content_id = self.place.segment.log.content_id();
-                    if extent.cold || self.log.resources.ahead.has(content_id, extent.start) || !range.is_cached() {
+                    let cold =
+                        extent.cold || self.log.resources.ahead.has(content_id, extent.start) || !range.is_cached();
+                    if cold || !self.place.segment.expose(content_id, extent.end) {
                         // A part at a time, of which memory can be promised.
                         let most = LONGEST.max(usize::try_from(extent.first).unwrap_or(usize::MAX));
                         self.range.max_bytes = usize::try_from(range.len()).unwrap_or(usize::MAX).min(most);

@@ -23,7 +23,8 @@ impl Log {
         let (segments, start, config) = self.segments_by_age();
         let reader = self.reader(&config);
         for segment in segments {
-            let view = self.view_of(segment, &config).await?;
+            let mut view = self.view_of(segment, &config).await?;
+            reader.include_unindexed(&mut view, timestamp).await?;
             if view.facts.max_timestamp < timestamp {
                 continue;
             }
@@ -42,6 +43,11 @@ impl Log {
         let mut views: Vec<View> = Vec::with_capacity(segments.len());
         for segment in segments {
             views.push(self.view_of(segment, &config).await?);
+        }
+        let mut largest = -1;
+        for view in views.iter_mut().rev() {
+            reader.include_unindexed(view, largest).await?;
+            largest = largest.max(view.facts.max_timestamp);
         }
         // Among equals the oldest stays first.
         views.sort_by_key(|view| std::cmp::Reverse(view.facts.max_timestamp));

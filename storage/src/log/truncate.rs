@@ -15,6 +15,7 @@ use crate::{
     segment::{
         Segment,
         cursor::HEADER_WINDOW,
+        exposed::Truncation,
         format::Suffix,
         reader::{View, damage},
         writer::{IndexBuilder, SegmentWriter},
@@ -56,6 +57,10 @@ impl Log {
         if cut.offset < start {
             return self.restart_at(start);
         }
+        // Outside the state lock, because this may copy most of a segment.
+        let truncation = segment.prepare_truncation(self.resources.disk().as_ref(), cut.position);
+        let mut truncation =
+            truncation.map_err(|error| if is_refusal(&error) { error } else { self.poison("truncation", error) })?;
         if cut.offset < recovery_point {
             self.checkpoints.lower_recovery_point(&self.name, cut.offset)?;
         }
@@ -63,7 +68,7 @@ impl Log {
         let mut state = self.state.lock();
         self.settle_fully(&mut state)?;
         self.part_from_journal(&mut state, true)?;
-        let cut = self.cut(&mut state, cut).and_then(|()| {
+        let cut = self.cut(&mut state, cut, &mut truncation).and_then(|()| {
             // The batch before may end below, where offsets have gaps.
             self.checkpoints.lower_recovery_point(&self.name, state.end)?;
             if state.end < start { self.remove_all(&mut state, start) } else { Ok(()) }
@@ -128,7 +133,7 @@ impl Log {
         self.truncated(state, offset)
     }
 
-    fn cut(&self, state: &mut State, place: Place) -> io::Result<()> {
+    fn cut(&self, state: &mut State, place: Place, truncation: &mut Truncation<'_>) -> io::Result<()> {
         // What stays may be unsynced; afterwards only the cut itself is.
         for unsynced in std::mem::take(&mut state.unsynced) {
             unsynced.file.sync_now()?;
@@ -139,10 +144,11 @@ impl Log {
         self.doom_from(state, gone)?;
         let last_kept = state.segments().filter(|segment| segment.base_offset < gone).last().cloned();
         let (writer, end) = match last_kept {
-            Some(segment) => {
-                let position = if segment.base_offset == place.segment { place.position } else { segment.size() };
-                self.shorten(state, &segment, position)?
+            Some(segment) if segment.base_offset == place.segment => {
+                truncation.detach_exposed_file()?;
+                self.shorten(state, &segment, place.position)?
             }
+            Some(segment) => self.shorten(state, &segment, segment.size())?,
             None => (self.new_segment(state, place.offset)?, place.offset),
         };
         state.sealed.remove(&writer.segment.base_offset);
@@ -208,6 +214,7 @@ impl Log {
             slot.content_changed();
         }
         segment.set_facts(None);
+        *segment.unindexed.lock() = Default::default();
         segment.set_size(position);
         let options = OpenOptions {
             dir: self.dir.clone(),

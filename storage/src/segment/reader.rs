@@ -2,7 +2,7 @@
 //!
 //! All of it is asynchronous and holds at most one window of the segment in memory.
 
-use std::{io, ops::ControlFlow, sync::Arc};
+use std::{io, sync::Arc};
 
 use bytes::Bytes;
 use goatq_protocol::record::{BATCH_HEADER_LEN, Batch, Limits};
@@ -10,6 +10,7 @@ use goatq_protocol::record::{BATCH_HEADER_LEN, Batch, Limits};
 use super::{
     IndexFacts, Segment,
     cursor::{Cursor, Found, HEADER_WINDOW, WalkError},
+    unindexed::{is_understated, yield_now},
     writer::IndexBuilder,
 };
 use crate::{
@@ -210,6 +211,7 @@ impl<'a> Reader<'a> {
         };
         let base = view.segment.base_offset;
         let known = entry.map_or(base, |entry| base.saturating_add(i64::from(entry.relative_offset)));
+        let known = view.segment.unindexed.lock().search_start(timestamp).map_or(known, |offset| offset.min(known));
         let mut cursor = self.seek(view, known.max(start), HEADER_WINDOW).await?;
         loop {
             let found = match cursor.next().await {
@@ -217,13 +219,15 @@ impl<'a> Reader<'a> {
                 Ok(None) => return Ok(None),
                 Err(error) => return Err(damage(&view.segment, start, error)),
             };
-            if found.header.max_timestamp < timestamp || found.header.last_offset() < start {
+            let older = found.header.max_timestamp < timestamp && !is_understated(&found.header);
+            if older || found.header.last_offset() < start {
                 continue;
             }
             let bytes = cursor.load(&found).await.map_err(|error| damage(&view.segment, start, error))?;
             if let Some(record) = self.first_record(view, &found, bytes, timestamp, start)? {
                 return Ok(Some(record));
             }
+            yield_now().await;
         }
     }
 
@@ -241,14 +245,15 @@ impl<'a> Reader<'a> {
                 continue;
             }
             // The header speaks of records before `start`, too.
-            newest = newest.max(if found.header.base_offset < start {
+            newest = newest.max(if found.header.base_offset < start || is_understated(&found.header) {
+                yield_now().await;
                 let bytes = cursor.load(&found).await.map_err(|error| damage(&view.segment, start, error))?;
                 self.newest_in(view, &found, bytes, start)?
             } else {
                 Some(found.header.max_timestamp)
             });
         }
-        match newest {
+        match newest.filter(|timestamp| *timestamp >= 0) {
             Some(timestamp) => self.find_time(view, timestamp, start).await,
             None => Ok(None),
         }
@@ -263,29 +268,31 @@ impl<'a> Reader<'a> {
         timestamp: i64,
         start: i64,
     ) -> Result<Option<TimestampOffset>, ReadError> {
-        self.fold_records(view, found, bytes, start, None, |_, record| match record.timestamp >= timestamp {
-            true => ControlFlow::Break(Some(record)),
-            false => ControlFlow::Continue(None),
-        })
+        let mut first = None;
+        self.visit_records(view, found, bytes, start, |record| {
+            if record.timestamp >= timestamp {
+                first.get_or_insert(record);
+            }
+        })?;
+        Ok(first)
     }
 
     /// The greatest timestamp of a batch's records at or after an offset.
     fn newest_in(&self, view: &View, found: &Found, bytes: Bytes, start: i64) -> Result<Option<i64>, ReadError> {
-        self.fold_records(view, found, bytes, start, None, |newest: Option<i64>, record| {
-            ControlFlow::Continue(newest.max(Some(record.timestamp)))
-        })
+        let mut newest = None;
+        self.visit_records(view, found, bytes, start, |record| newest = newest.max(Some(record.timestamp)))?;
+        Ok(newest)
     }
 
-    /// Goes through a batch's records at or after an offset.
-    fn fold_records<T>(
+    /// Visits a batch's records at or after an offset, without holding any in memory.
+    fn visit_records(
         &self,
         view: &View,
         found: &Found,
         bytes: Bytes,
         start: i64,
-        mut folded: T,
-        mut visit: impl FnMut(T, TimestampOffset) -> ControlFlow<T, T>,
-    ) -> Result<T, ReadError> {
+        mut visit: impl FnMut(TimestampOffset),
+    ) -> Result<(), ReadError> {
         let corrupt = |reason: String| ReadError::Corrupt {
             offset: found.header.base_offset,
             segment: view.segment.base_offset,
@@ -293,19 +300,22 @@ impl<'a> Reader<'a> {
             reason,
         };
         let batch = Batch::parse(bytes).map_err(|error| corrupt(error.to_string()))?;
-        for record in batch.records(Limits { max_decompressed_bytes: self.max_decompressed }) {
-            let record = record.map_err(|error| corrupt(error.to_string()))?;
-            if record.offset < start {
-                continue;
+        let header = &found.header;
+        let scanned = batch.scan_records(Limits { max_decompressed_bytes: self.max_decompressed }, |record| {
+            let offset = header.base_offset + i64::from(record.offset_delta.clamp(0, header.last_offset_delta));
+            if offset >= start {
+                visit(TimestampOffset {
+                    timestamp: record.timestamp,
+                    offset,
+                    leader_epoch: header.partition_leader_epoch,
+                });
             }
-            let leader_epoch = found.header.partition_leader_epoch;
-            let place = TimestampOffset { timestamp: record.timestamp, offset: record.offset, leader_epoch };
-            folded = match visit(folded, place) {
-                ControlFlow::Continue(folded) => folded,
-                ControlFlow::Break(folded) => return Ok(folded),
-            };
+        });
+        match scanned {
+            // An unreadable batch that was stored without validation must not fail every lookup that passes it.
+            Err(error) if !is_understated(header) => Err(corrupt(error.to_string())),
+            _ => Ok(()),
         }
-        Ok(folded)
     }
 
     /// What the indexes of a sealed segment hold, checked against its batches the first time it is asked for. Indexes that are

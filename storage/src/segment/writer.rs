@@ -12,7 +12,7 @@ use std::{
 
 use goatq_protocol::record::{Batch, BatchHeader};
 
-use super::{IndexFacts, Segment, relative};
+use super::{IndexFacts, Segment, relative, unindexed::header_timestamp};
 use crate::{
     cache::files::FileSlot,
     config::LogConfig,
@@ -121,7 +121,7 @@ impl Addition {
         Addition {
             base_offset: batches.first().map_or(0, |batch| batch.header().base_offset),
             last_offset: batches.last().map_or(0, |batch| batch.header().last_offset()),
-            max_timestamp: batches.iter().map(|batch| batch.header().max_timestamp).max().unwrap_or(-1),
+            max_timestamp: batches.iter().map(|batch| header_timestamp(batch.header())).max().unwrap_or(-1),
             bytes: batches.iter().map(|batch| batch.size() as u64).sum(),
         }
     }
@@ -193,7 +193,7 @@ impl SegmentWriter {
             return false;
         }
         let age = match self.first_timestamp {
-            Some(first) if first >= 0 => addition.max_timestamp.saturating_sub(first),
+            Some(first) if first >= 0 && addition.max_timestamp >= 0 => addition.max_timestamp.saturating_sub(first),
             _ => now_ms.saturating_sub(self.created_ms),
         };
         self.size().saturating_add(addition.bytes) > config.segment_limit()
@@ -209,7 +209,8 @@ impl SegmentWriter {
 
     /// The same for a batch that is written later.
     pub(crate) fn staged(&mut self, position: u64, header: &BatchHeader) -> io::Result<()> {
-        self.first_timestamp.get_or_insert(header.max_timestamp);
+        self.first_timestamp.get_or_insert(header_timestamp(header));
+        self.segment.unindexed.lock().observe(position, header);
         self.builder.add(position, header);
         self.size = position + header.size() as u64;
         if self.builder.offsets.len() >= PENDING_ENTRIES { self.write_indexes() } else { Ok(()) }

@@ -519,6 +519,12 @@ impl Life {
         }
         let log = self.bench().log.clone();
         let offset = self.rng.random_range(log.log_start_offset()..=self.model.end);
+        if offset % 2 == 0
+            && let Ok(slice) = log.read(offset, 1 << 20, i64::MAX, true)
+        {
+            // Where a consumer has been given a file range, truncation replaces the file. Injected faults may fail the read.
+            let _range = wait(slice.locate());
+        }
         match log.truncate_to(offset) {
             Ok(()) => {
                 let end = log.log_end_offset();

@@ -18,7 +18,7 @@ use super::bench::{Bench, End, batch, wait};
 const LIMITS: CacheLimits = CacheLimits { open_files: 8, index_bytes: 64 << 10, tail_bytes: 16 << 10 };
 
 /// What a log has for a turn goes past the page cache from 5,000 bytes on.
-const JOURNAL: JournalLimits = JournalLimits {
+pub(crate) const JOURNAL: JournalLimits = JournalLimits {
     slot_bytes: 64 << 10,
     slots: 2,
     small_bytes: 0,

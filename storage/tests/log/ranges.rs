@@ -15,7 +15,7 @@ use goatq_storage::{
 };
 use proptest::prelude::*;
 
-use super::bench::{Bench, batch, batches_of, wait};
+use super::bench::{Bench, End, batch, batches_of, wait};
 
 const LIMITS: CacheLimits = CacheLimits { open_files: 8, index_bytes: 64 << 10, tail_bytes: 0 };
 
@@ -197,14 +197,35 @@ fn a_range_outlives_its_segment() {
 }
 
 #[test]
-fn a_range_that_was_truncated_is_an_error_and_no_other_data() {
-    let bench = bench(1, &[(1_000, 1, 0); 5], config(), LIMITS);
-    let range = cached(&bench, 0, 1 << 20);
-    bench.log.truncate_to(2).unwrap();
-    let error = wait(range.clone().load()).unwrap_err();
-    assert_eq!(error.kind(), std::io::ErrorKind::UnexpectedEof);
-    let mut buffer = Vec::new();
-    assert!(!range.copy_cached(&mut buffer).unwrap() && buffer.is_empty());
+fn a_range_keeps_its_bytes_when_the_log_is_truncated_and_grows_again() {
+    for offset in 0..5 {
+        let bench = bench(1, &[(1_000, 1, 0); 5], config(), LIMITS);
+        let mut expected = bench.read_all(1 << 20);
+        let range = cached(&bench, 0, 1 << 20);
+        let before = wait(range.clone().load()).unwrap();
+        bench.log.truncate_to(offset).unwrap();
+        bench.append_as(sized(offset, 3_000, 1), Origin::Replication).unwrap();
+        bench.sync();
+        assert_eq!(wait(range.load()).unwrap(), before);
+        expected.truncate(offset as usize);
+        expected.push(sized(offset, 3_000, 1));
+        assert_eq!(batches_of(&[wait(cached(&bench, 0, 1 << 20).load()).unwrap()]), expected);
+        assert_eq!(bench.reopen(End::Crash).unwrap().read_all(1 << 20), expected);
+    }
+}
+
+#[test]
+fn truncation_needs_free_space_only_where_it_reaches_a_range() {
+    let bench = bench(1, &[(100_000, 1, 0); 10], LogConfig::default(), LIMITS);
+    assert_eq!(cached(&bench, 0, 850_000).len() / 100_000, 8);
+    bench.disk.set_capacity(1_200_000);
+    bench.log.truncate_to(8).unwrap();
+    bench.log.truncate_to(7).unwrap_err();
+    assert_eq!(bench.read_all(1 << 20).len(), 8);
+    assert!(!bench.files().iter().any(|(name, _)| name.ends_with(".tmp")));
+    bench.disk.set_capacity(2_000_000);
+    bench.log.truncate_to(7).unwrap();
+    assert_eq!(bench.read_all(1 << 20).len(), 7);
 }
 
 #[test]
