@@ -49,8 +49,11 @@ pub(crate) async fn handle(cx: &RequestContext, request: ListOffsetsRequest) -> 
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
+        let allowed = cx.check_topic(AclOperation::Describe, &topic.name);
         for wanted in &topic.partitions {
-            let found = if twice.contains(&(&topic.name, wanted.partition_index)) {
+            let found = if let Err(error) = allowed {
+                Err(error)
+            } else if twice.contains(&(&topic.name, wanted.partition_index)) {
                 Err(ErrorCode::InvalidRequest)
             } else {
                 find(cx, &topic.name, wanted, (isolation, request.replica_id == DEBUGGING)).await
@@ -94,7 +97,6 @@ async fn find(
     if known_since(wanted.timestamp).is_none_or(|since| cx.api_version < since) {
         return Err(ErrorCode::UnsupportedVersion);
     }
-    cx.check_topic(AclOperation::Describe, topic)?;
     let partition = match any_replica {
         true => find_replica(cx, topic, wanted.partition_index, wanted.current_leader_epoch)?,
         false => find_led(cx, topic, wanted.partition_index, wanted.current_leader_epoch)?,

@@ -34,7 +34,8 @@ fn end_of_epoch(
     topic: &str,
     wanted: &OffsetForLeaderPartition,
 ) -> Result<Option<(i32, i64)>, ErrorCode> {
-    cx.check_topic(AclOperation::Describe, topic)?;
+    // A broker's CLUSTER_ACTION covers every topic.
+    cx.check_cluster(AclOperation::ClusterAction).or_else(|_| cx.check_topic(AclOperation::Describe, topic))?;
     let partition = find_led(cx, topic, wanted.partition, wanted.current_leader_epoch)?;
     Ok(partition.end_of_epoch(wanted.leader_epoch))
 }
