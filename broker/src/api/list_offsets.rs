@@ -126,8 +126,12 @@ async fn look_up(
         LATEST_TIMESTAMP => return at(end, partition.leader_epoch()),
         EARLIEST_TIMESTAMP | EARLIEST_LOCAL_TIMESTAMP => {
             let start = partition.log_start_offset();
-            let first = partition.log().epochs().first().copied();
-            return at(start, first.filter(|(_, offset)| *offset <= start).map_or(-1, |(epoch, _)| epoch));
+            if partition.is_leader() && start == partition.log().log_end_offset() {
+                return at(start, partition.leader_epoch());
+            }
+            // DeleteRecords may have moved the start past the first epochs of the oldest segment.
+            let epochs = partition.log().epochs();
+            return at(start, epochs.iter().rfind(|(_, offset)| *offset <= start).map_or(-1, |(epoch, _)| *epoch));
         }
         LATEST_TIERED_TIMESTAMP | EARLIEST_PENDING_UPLOAD_TIMESTAMP => return at(UNKNOWN, -1),
         MAX_TIMESTAMP => partition.log().max_timestamp_offset().await?,

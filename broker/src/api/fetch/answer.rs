@@ -12,13 +12,8 @@ use goatq_storage::log::{AbortedTxn, FileRange};
 use super::super::RequestContext;
 use super::super::partition_error::leader_hint;
 use super::load::Found;
-use crate::config::topic::TopicCompression;
 use crate::fetch::session::{Asked, Finished, PartitionKey, Told, TopicKey};
 
-/// Version from which clients know zstd (KIP-110).
-const ZSTD_VERSION: i16 = 10;
-/// Codec id of zstd.
-const ZSTD: i8 = 4;
 /// Version from which clients know KAFKA_STORAGE_ERROR.
 const STORAGE_ERROR_VERSION: i16 = 6;
 /// Version from which replies say where the leader is.
@@ -111,9 +106,6 @@ fn partition_data(
     endpoints: &mut Vec<NodeEndpoint>,
     files: &mut Vec<FileRange>,
 ) -> PartitionData {
-    if cx.api_version < ZSTD_VERSION && demands_zstd(cx, key) {
-        answer = Answer::failed(ErrorCode::UnsupportedCompressionType);
-    }
     if answer.error == ErrorCode::KafkaStorageError && cx.api_version < STORAGE_ERROR_VERSION {
         answer.error = ErrorCode::NotLeaderOrFollower;
     }
@@ -147,15 +139,6 @@ fn partition_data(
         current_leader: hint(cx, key, answer.error, endpoints),
         ..PartitionData::default()
     }
-}
-
-fn demands_zstd(cx: &RequestContext, key: &PartitionKey) -> bool {
-    let partition = match &key.topic {
-        TopicKey::Name(name) => cx.node.partitions.get(name, key.partition),
-        TopicKey::Id(id) => cx.node.partitions.get_by_id(*id, key.partition),
-    };
-    let compression = partition.map(|partition| partition.config().compression);
-    matches!(compression, Some(TopicCompression::Fixed { codec: ZSTD, .. }))
 }
 
 /// Who leads, for a client that asked the wrong node or has an old epoch.
