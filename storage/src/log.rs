@@ -25,6 +25,7 @@ mod recycled;
 mod replay;
 mod retention;
 mod run;
+mod salvage;
 mod slice;
 mod staging;
 mod state;

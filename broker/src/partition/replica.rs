@@ -153,7 +153,11 @@ impl Partition {
     ) -> Result<(), LogError> {
         let mut guard = self.follower.lock();
         let Some(follower) = guard.as_mut() else { return Ok(()) };
-        let cut = match follower.on_objection(asked, objection, &Replica(&self.log()), now) {
+        let step = follower.on_objection(asked, objection, &Replica(&self.log()), now);
+        if let Step::Truncate(offset) | Step::CutAfterUnclean { offset, .. } | Step::StartOver(offset) = step {
+            self.save_before_truncation(offset);
+        }
+        let cut = match step {
             Step::Truncate(offset) => {
                 tracing::info!(partition = ?self, offset, end = self.log().log_end_offset(), "truncating to the leader's log");
                 self.log().truncate_to(offset)
@@ -179,6 +183,19 @@ impl Partition {
         self.durable.restart(self.log().durable_end());
         drop(leader);
         Ok(())
+    }
+
+    /// Keeps a copy of the records that the leader lacks. A failure does not keep the replica out of the ISR.
+    fn save_before_truncation(&self, offset: i64) {
+        match self.log().save_before_truncation(offset) {
+            Ok(None) => {}
+            Ok(Some(file)) => {
+                tracing::info!(partition = ?self, file = %file.display(), "saved records before truncating them")
+            }
+            Err(error) => {
+                tracing::warn!(partition = ?self, offset, %error, "cannot save records before truncating them")
+            }
+        }
     }
 
     /// Cuts what the log has beyond that of a leader that was elected unclean: people are told how much, as some of it may have been

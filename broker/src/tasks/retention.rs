@@ -33,6 +33,9 @@ fn retain(parts: &TaskParts) -> (usize, u64) {
             }
             Err(error) => tracing::warn!(log = partition.log().name(), %error, "retention failed"),
         }
+        if let Err(error) = partition.log().expire_truncated() {
+            tracing::warn!(log = partition.log().name(), %error, "cannot remove expired copies of truncated records");
+        }
     }
     (segments, bytes)
 }
