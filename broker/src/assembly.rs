@@ -9,6 +9,7 @@ mod format_marker;
 mod listeners;
 mod network;
 mod preflight;
+mod recovery;
 mod replication;
 mod security;
 pub mod start;
@@ -32,6 +33,7 @@ use crate::partition::LastAppend;
 use crate::tasks::high_watermarks::note;
 pub use error::StartError;
 use listeners::Servers;
+pub use recovery::recover_quorum;
 pub use start::NodeOptions;
 
 /// How long requests under way may take when the node stops.

@@ -26,6 +26,7 @@ pub struct Health {
     gate: Mutex<()>,
     /// Its replicas were in sync once since the start.
     caught_up: AtomicBool,
+    problems: Mutex<Vec<String>>,
 }
 
 impl Default for Health {
@@ -34,6 +35,7 @@ impl Default for Health {
             phase: watch::Sender::new(Phase::Starting("configuration")),
             gate: Mutex::new(()),
             caught_up: AtomicBool::new(false),
+            problems: Mutex::default(),
         }
     }
 }
@@ -57,6 +59,23 @@ impl Health {
     /// All replicas of the node are in sync.
     pub fn caught_up(&self) {
         self.caught_up.store(true, Ordering::Release);
+    }
+
+    /// Conditions that need an operator but that a restart does not fix, such as a lost quorum or a full disk.
+    pub(crate) fn problems(&self) -> Vec<String> {
+        self.problems.lock().clone()
+    }
+
+    /// Replaces the current problems and logs the changes.
+    pub(crate) fn set_problems(&self, problems: Vec<String>) {
+        let mut current = self.problems.lock();
+        for problem in problems.iter().filter(|problem| !current.contains(problem)) {
+            tracing::warn!("node is degraded: {problem}");
+        }
+        if problems.is_empty() && !current.is_empty() {
+            tracing::info!("node is no longer degraded");
+        }
+        *current = problems;
     }
 
     /// Enters a phase. A failure stays, and what stops does not serve again.

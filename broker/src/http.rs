@@ -7,6 +7,9 @@
 //! | `/healthz` | 200 unless a disk or the controller failed |
 //! | `/readyz` | 200 while requests are served and, since the start, all replicas were in sync once; else 503 with what the node is doing |
 //!
+//! Both health routes add a `degraded:` line for a lost quorum and for each full disk. The status code stays the same:
+//! a restart fixes neither, and the node can still serve reads.
+//!
 //! At most 64 connections are served at a time, each for a minute at most.
 
 mod connection;
@@ -124,20 +127,28 @@ async fn metrics(State(state): State<HttpState>) -> Response {
     }
 }
 
+/// One line per problem.
+fn degraded(health: &Health) -> String {
+    health.problems().iter().map(|problem| format!("degraded: {problem}\n")).collect()
+}
+
 async fn healthz(State(state): State<HttpState>) -> Response {
+    let problems = degraded(&state.health);
     match state.health.phase() {
         Phase::Failed(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("failed: {reason}\n")).into_response(),
-        _ => "healthy\n".into_response(),
+        _ if problems.is_empty() => "healthy\n".into_response(),
+        _ => problems.into_response(),
     }
 }
 
 async fn readyz(State(state): State<HttpState>) -> Response {
-    let busy = |text: String| (StatusCode::SERVICE_UNAVAILABLE, text).into_response();
-    match state.health.phase() {
-        Phase::Serving if state.health.has_caught_up() => "ready\n".into_response(),
+    let busy = |text: String| (StatusCode::SERVICE_UNAVAILABLE, text);
+    let (status, text) = match state.health.phase() {
+        Phase::Serving if state.health.has_caught_up() => (StatusCode::OK, "ready\n".to_owned()),
         Phase::Serving => busy("serving; its replicas are not all in sync yet\n".to_owned()),
         Phase::Starting(step) => busy(format!("starting: {step}\n")),
         Phase::Stopping => busy("stopping\n".to_owned()),
         Phase::Failed(reason) => busy(format!("failed: {reason}\n")),
-    }
+    };
+    (status, text + &degraded(&state.health)).into_response()
 }

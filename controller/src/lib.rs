@@ -23,6 +23,7 @@ pub mod placement;
 pub mod planted;
 pub mod raft;
 pub mod record;
+pub mod recovery;
 pub mod replay;
 pub mod service;
 pub mod topic_name;

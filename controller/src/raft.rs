@@ -5,6 +5,7 @@
 //! - [`state_machine`]: applies entries to the image and publishes it.
 //! - [`network`]: how nodes of the quorum talk; the seam behind which the wire lies. [`wire`]: what they say as bytes, [`pieces`]: how a
 //!   snapshot is cut for it. [`admission`]: who may be a node of the quorum, [`voters`]: who may vote in it.
+//! - `history` and `guard`: the checks that keep wiped or restored disks from starting a second history.
 
 use std::fmt;
 
@@ -13,6 +14,8 @@ use openraft::vote::leader_id_std::{CommittedLeaderId, LeaderId};
 
 pub mod admission;
 pub mod entry;
+pub(crate) mod guard;
+pub(crate) mod history;
 pub mod log_store;
 pub mod membership;
 pub mod network;

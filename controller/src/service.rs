@@ -1,7 +1,7 @@
 //! The controller as the rest of the node sees it.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt,
     path::PathBuf,
     sync::{
@@ -20,6 +20,7 @@ use goatq_storage::{
 };
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
+use openraft::raft::{AppendEntriesResponse, VoteResponse};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -39,6 +40,7 @@ use crate::{
     raft::{
         MetadataRaft,
         admission::Refusal,
+        guard::HistoryGuard,
         network::{Members, NoTransport, QuorumRequest, QuorumResponse, QuorumTransport},
         state_machine::StateMachine,
     },
@@ -49,8 +51,10 @@ pub mod calls;
 #[cfg(feature = "planted")]
 mod deposed;
 mod format;
+mod formation;
 mod lead;
 mod losses;
+mod rejoin;
 mod start;
 mod status;
 pub mod voters;
@@ -58,6 +62,7 @@ mod writer;
 
 pub use balance::BrokerReport;
 use calls::LeaderRequest;
+pub(crate) use start::open_storage;
 use writer::{Job, Submission};
 
 /// Who this node is and with whom it forms a quorum.
@@ -117,6 +122,15 @@ impl ClusterConfig {
             planted: None,
         }
     }
+}
+
+/// What the quorum needs to know about the rest of this node.
+#[derive(Clone, Copy, Debug)]
+pub struct LocalNode {
+    /// Whether `process.roles` includes `controller`. Only a controller regains a vote after losing its disk.
+    pub is_controller: bool,
+    /// Whether the log directories hold partitions, which proves that a cluster has existed.
+    pub has_partitions: bool,
 }
 
 /// Times of the quorum. They matter to quorums of several voters only: one voter elects itself at once.
@@ -282,6 +296,13 @@ struct Running {
     reports: Mutex<balance::Reports>,
     /// Held while the membership changes.
     admitting: tokio::sync::Mutex<()>,
+    local: LocalNode,
+    directory_id: Uuid,
+    configured_voters: BTreeSet<u64>,
+    guard: Arc<HistoryGuard>,
+    join_state: watch::Sender<formation::JoinState>,
+    /// When this node last heard from the leader or, as leader, from a majority.
+    quorum_contact: Mutex<Instant>,
 }
 
 /// Nodes whose ids are not known yet are asked under numbers from here on.
@@ -344,7 +365,19 @@ impl Controller {
         validator: Arc<dyn ConfigValidator>,
         transport: Arc<dyn QuorumTransport>,
     ) -> Result<Controller, StartError> {
-        start::start(config, storage, validator, transport).await
+        let local = LocalNode { is_controller: true, has_partitions: false };
+        Controller::start_on_node(config, local, storage, validator, transport).await
+    }
+
+    /// As [`Controller::start_in_quorum`], on a node that may also be a broker.
+    pub async fn start_on_node(
+        config: ClusterConfig,
+        local: LocalNode,
+        storage: MetadataStorage,
+        validator: Arc<dyn ConfigValidator>,
+        transport: Arc<dyn QuorumTransport>,
+    ) -> Result<Controller, StartError> {
+        start::start(config, local, storage, validator, transport).await
     }
 
     /// The newest image: everything that is applied.
@@ -382,9 +415,21 @@ impl Controller {
         let raft = &self.running.raft;
         let stopped = |_| SubmitError::Stopped;
         Ok(match request {
+            QuorumRequest::Call(call) => QuorumResponse::Call(self.answer_call(call).await),
+            _ if self.divergence().is_some() => return Err(SubmitError::Stopped),
             QuorumRequest::Append(request) => {
                 self.heard_leader(Some(request.vote.leader_id().voted_for));
-                QuorumResponse::Append(raft.append_entries(request).await.map_err(|_| SubmitError::Stopped)?)
+                let committed = request.leader_commit;
+                let response = raft.append_entries(request).await.map_err(|_| SubmitError::Stopped)?;
+                if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+                    self.on_leader_contact(committed);
+                }
+                QuorumResponse::Append(response)
+            }
+            QuorumRequest::Vote(request) | QuorumRequest::PreVote(request)
+                if !self.running.guard.elections.lock().may_vote_for(request.last_log_id) =>
+            {
+                QuorumResponse::Vote(VoteResponse::new(self.running.server().vote, None, false))
             }
             QuorumRequest::Vote(request) => {
                 QuorumResponse::Vote(raft.vote(request).await.map_err(|_| SubmitError::Stopped)?)
@@ -399,7 +444,6 @@ impl Controller {
             QuorumRequest::TransferLeader(request) => {
                 QuorumResponse::TransferLeader(raft.handle_transfer_leader(request).await.map_err(stopped)?)
             }
-            QuorumRequest::Call(call) => QuorumResponse::Call(self.answer_call(call).await),
         })
     }
 
@@ -427,7 +471,8 @@ impl Controller {
     /// How the quorum is, as this node sees it.
     pub fn status(&self) -> QuorumStatus {
         let applied = self.running.images.borrow().applied_index;
-        status::status(&self.running.raft.metrics().borrow_watched(), applied)
+        let status = status::status(&self.running.raft.metrics().borrow_watched(), applied);
+        QuorumStatus { failure: self.divergence().or(status.failure), ..status }
     }
 
     /// Bytes of the metadata log on disk.

@@ -4,6 +4,8 @@
 
 #[path = "raft/calls.rs"]
 mod calls;
+#[path = "raft/history.rs"]
+mod history;
 #[path = "raft/log_store.rs"]
 mod log_store;
 #[path = "raft/losses.rs"]

@@ -79,12 +79,11 @@ impl Node {
         bail!("no port is free for long enough")
     }
 
-    /// Starts the process again after [`Node::kill`] or [`Node::terminate`].
-    pub fn restart(&mut self) -> anyhow::Result<()> {
-        let log = std::fs::OpenOptions::new().create(true).append(true).open(self.log_path())?;
+    /// Builds a `goatq` command that is given this node's configuration.
+    pub fn command(&self, subcommand: &[&str]) -> anyhow::Result<Command> {
         let mut command = Command::new(binary()?);
         let beside = self.beside.iter().map(|listener| format!(",{listener}")).collect::<String>();
-        command.arg("serve").arg("--set").arg(format!("listeners=PLAINTEXT://{}{beside}", self.bootstrap()));
+        command.args(subcommand).arg("--set").arg(format!("listeners=PLAINTEXT://{}{beside}", self.bootstrap()));
         command.arg("--set").arg(format!("log.dirs={}", self.data().display()));
         command.arg("--set").arg(format!("http.listener=127.0.0.1:{}", self.http_port));
         // What steers the tests is no configuration of the node.
@@ -94,6 +93,13 @@ impl Node {
         for setting in &self.settings {
             command.arg("--set").arg(setting);
         }
+        Ok(command)
+    }
+
+    /// Starts the process again after [`Node::kill`] or [`Node::terminate`].
+    pub fn restart(&mut self) -> anyhow::Result<()> {
+        let log = std::fs::OpenOptions::new().create(true).append(true).open(self.log_path())?;
+        let mut command = self.command(&["serve"])?;
         command.current_dir(self.folder.path()).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         self.process = Some(command.spawn().context("goatq does not start")?);
         let started = std::time::Instant::now();

@@ -134,7 +134,7 @@ fn the_active_controller_may_die() {
 
 #[test]
 fn brokers_join_and_strangers_do_not() {
-    let mut cluster = Cluster::start(3).unwrap();
+    let cluster = Cluster::start(3).unwrap();
     brokers_serve(&cluster.nodes[0], 3).unwrap();
     let broker = cluster.start_broker(4, CLUSTER_ID).unwrap();
     brokers_serve(&cluster.nodes[0], 4).unwrap();
@@ -154,13 +154,6 @@ fn brokers_join_and_strangers_do_not() {
     })
     .unwrap();
 
-    // A voter with an empty disk gave its promises on another one.
-    knows_disks(&cluster.nodes[0]);
-    cluster.nodes[2].kill().unwrap();
-    std::fs::remove_dir_all(cluster.nodes[2].data()).unwrap();
-    cluster.nodes[2].restart().unwrap();
-    until("it is told why", || Ok(cluster.nodes[2].log().contains("INVALID_VOTER_KEY").then_some(()))).unwrap();
-    create(&cluster.nodes[0], "without-it");
     let brokers: BTreeSet<_> =
         metadata(&cluster.nodes[0]).unwrap().brokers.iter().map(|broker| broker.node_id).collect();
     assert!(!brokers.contains(&5), "{brokers:?}");

@@ -11,10 +11,11 @@ use goatq_controller::decide::brokers::RegisterBroker;
 use goatq_controller::feature::SupportedFeatures;
 use goatq_controller::image::Endpoint;
 use goatq_controller::planted::Planted;
-use goatq_controller::service::{ClusterConfig, MetadataStorage, QuorumNode, QuorumTiming};
+use goatq_controller::service::{ClusterConfig, LocalNode, MetadataStorage, QuorumNode, QuorumTiming};
 use goatq_protocol::Uuid;
 use goatq_storage::config::Durability;
 use goatq_storage::io::Disk;
+use goatq_storage::log_dir::health::DirHealth;
 use tokio::sync::watch;
 
 use super::error::StartError;
@@ -27,6 +28,7 @@ use crate::config::broker::QuorumAddress;
 use crate::config::listener::Listener;
 use crate::config::validator::TableValidator;
 use crate::directories::Directories;
+use crate::health::Health;
 use crate::lifecycle::{self, Registration};
 use crate::metadata::applied::Applied;
 use crate::net::budget::MemoryBudget;
@@ -46,6 +48,8 @@ const PEER_MEMORY: usize = MAX_REQUEST + (64 << 20);
 const HEARTBEATS: u32 = 4;
 /// How much later than usual a heartbeat may come of a node whose other connection has broken off.
 const HEARTBEAT_IS_LATE: Duration = Duration::from_millis(50);
+/// How often the health output is refreshed.
+const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Makes the service of clients known to the service of nodes, once there is one.
 pub(super) type Doors = watch::Sender<Option<Arc<dyn Service>>>;
@@ -105,7 +109,7 @@ fn first_name(config: &BrokerConfig) -> &str {
 }
 
 /// What the controller is started with.
-fn cluster_config(
+pub(super) fn cluster_config(
     config: &BrokerConfig,
     own: &Identity,
     addresses: &BTreeMap<String, SocketAddr>,
@@ -159,16 +163,38 @@ pub(super) async fn start_controller(
     let topics = starting.config.topic(None);
     cluster.topic_defaults.min_insync_replicas = topics.min_insync_replicas;
     cluster.topic_defaults.synced = topics.log.durability == Durability::Fsync;
-    let storage = MetadataStorage {
+    let storage = metadata_storage(disk, dirs, starting.offload);
+    let validator = Arc::new(TableValidator::new(starting.config.clone()));
+    let peers = Arc::new(Peers::new(own, starting.transport.clone(), config.quorum.request_timeout, starting.seed()));
+    let has_partitions = dirs.data.iter().any(|dir| !dir.found().is_empty());
+    let local = LocalNode { is_controller: config.quorum.is_controller, has_partitions };
+    let controller = Controller::start_on_node(cluster, local, storage, validator, peers).await?;
+    let disks = dirs.all().iter().map(|dir| dir.health().clone()).collect();
+    let report = report_problems(controller.clone(), disks, starting.health.clone());
+    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(report));
+    Ok(controller)
+}
+
+pub(super) fn metadata_storage(disk: Arc<dyn Disk>, dirs: &OpenDirs, offload: Offload) -> MetadataStorage {
+    MetadataStorage {
         disk,
         log_dir: dirs.metadata.path().to_owned(),
         resources: dirs.metadata.resources().clone(),
         commit: dirs.metadata.commit().clone(),
-        offload: starting.offload == Offload::Threads,
-    };
-    let validator = Arc::new(TableValidator::new(starting.config.clone()));
-    let peers = Arc::new(Peers::new(own, starting.transport.clone(), config.quorum.request_timeout, starting.seed()));
-    Ok(Controller::start_in_quorum(cluster, storage, validator, peers).await?)
+        offload: offload == Offload::Threads,
+    }
+}
+
+/// Keeps the health output current, also while the start waits for a quorum.
+async fn report_problems(controller: Controller, disks: Vec<Arc<DirHealth>>, health: Arc<Health>) {
+    loop {
+        tokio::time::sleep(HEALTH_INTERVAL).await;
+        let quorum = controller.quorum_problem().map(|reason| format!("no metadata quorum: {reason}"));
+        let full = disks.iter().filter(|disk| !disk.has_room()).map(|disk| {
+            format!("disk full: produce requests to {} fail. Add space or lower retention", disk.path().display())
+        });
+        health.set_problems(quorum.into_iter().chain(full).collect());
+    }
 }
 
 /// Servers of a node that has listeners for other nodes.
@@ -254,8 +280,13 @@ pub(super) async fn join(
     directories: Arc<Directories>,
 ) -> Result<Registration, StartError> {
     let registration = Registration::new(controller.clone(), applied.clone(), command, interval, directories);
+    let register = async {
+        // A broker must not register with the controller of another history.
+        controller.joined().await?;
+        Ok::<_, StartError>(lifecycle::register(&registration).await?)
+    };
     tokio::select! {
-        registered = lifecycle::register(&registration) => registered?,
+        registered = register => registered?,
         refusal = controller.refused() => return Err(refusal.into()),
     }
     Ok(registration)

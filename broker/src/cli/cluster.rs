@@ -3,7 +3,9 @@
 mod balance;
 mod connection;
 mod even;
+mod recover;
 mod report;
+mod status;
 mod unclean;
 mod upgrade;
 
@@ -21,7 +23,6 @@ use goatq_protocol::message::{
 };
 
 use connection::Connection;
-use report::{Answers, Report};
 
 /// How long a broker may take, ms.
 const TIMEOUT_MS: i32 = 30_000;
@@ -45,6 +46,8 @@ pub(super) enum ClusterCommand {
         #[arg(long)]
         json: bool,
     },
+    /// Rebuild a lost metadata quorum from this stopped node. Takes the node's own configuration.
+    Recover(recover::Recover),
     /// Show what is at risk in partitions that nobody can lead without loss, and elect leaders all the same.
     Unclean {
         /// Only this topic.
@@ -89,7 +92,8 @@ pub(super) fn run(command: &ClusterCommand) -> anyhow::Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         match command {
-            ClusterCommand::Status { server, json } => status(server, *json).await,
+            ClusterCommand::Status { server, json } => status::run(server, *json).await,
+            ClusterCommand::Recover(arguments) => recover::run(arguments).await,
             ClusterCommand::Balance { server, dry_run } => even::balance(server, *dry_run).await,
             ClusterCommand::Drain { broker, server, undo: true, .. } => even::undo(server, *broker).await,
             ClusterCommand::Drain { broker, server, dry_run: true, .. } => even::would_drain(server, *broker).await,
@@ -140,19 +144,4 @@ async fn moving(connection: &mut Connection) -> anyhow::Result<ListPartitionReas
     let moving = connection.ask(&moving, 0).await?;
     sound(moving.error_code, moving.error_message.as_deref())?;
     Ok(moving)
-}
-
-async fn status(server: &Server, json: bool) -> anyhow::Result<ExitCode> {
-    let mut connection = Connection::open(&server.bootstrap_server).await?;
-    let cluster = brokers(&mut connection).await?;
-    let quorum = quorum(&mut connection).await?;
-    let moving = moving(&mut connection).await?;
-    let metadata = metadata(&mut connection).await?;
-    let answers = Answers { cluster: &cluster, metadata: &metadata, quorum: &quorum, moving: &moving };
-    let report = Report::of(&answers);
-    match json {
-        true => println!("{}", serde_json::to_string_pretty(&report)?),
-        false => print!("{report}"),
-    }
-    Ok(ExitCode::SUCCESS)
 }

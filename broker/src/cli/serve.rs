@@ -12,9 +12,10 @@ use super::load::{Loaded, load};
 use super::{SettingsArgs, logging};
 use crate::assembly::{NodeOptions, RunningNode};
 use crate::clock::SystemClock;
-use crate::config::LiveConfig;
 use crate::config::listener::SecurityProtocol;
 use crate::config::machine::Machine;
+use crate::config::{LiveConfig, Settings};
+use crate::loggers::Loggers;
 use crate::net::Transport;
 use crate::threads::offload::Offload;
 use crate::threads::workers::Workers;
@@ -33,20 +34,7 @@ pub(super) fn run(args: &SettingsArgs) -> anyhow::Result<ExitCode> {
     // Looked at before any thread is made: how many there are to be.
     let threads = LiveConfig::new(settings.clone(), machine.clone())?.current().network.threads;
     let (workers, worker_threads) = Workers::start(threads).context("network threads")?;
-    let mut seed = [0; 32];
-    SysRng.try_fill_bytes(&mut seed).context("the system's source of randomness")?;
-    let options = NodeOptions {
-        settings,
-        machine,
-        clock: Arc::new(SystemClock::new()),
-        disk: goatq_storage::io::default_disk(),
-        transport: Transport::System,
-        workers,
-        offload: Offload::Threads,
-        loggers,
-        seed,
-        planted: None,
-    };
+    let options = node_options(settings, machine, workers, loggers)?;
     // One thread for all that is not a connection: metadata, groups, group commit, tasks, HTTP.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().thread_name("goatq").build()?;
     let ended = runtime.block_on(async {
@@ -60,6 +48,29 @@ pub(super) fn run(args: &SettingsArgs) -> anyhow::Result<ExitCode> {
     worker_threads.join();
     runtime.shutdown_background();
     ended
+}
+
+/// The options of a node on this machine's real disk, network and clock.
+pub(super) fn node_options(
+    settings: Settings,
+    machine: Machine,
+    workers: Workers,
+    loggers: Loggers,
+) -> anyhow::Result<NodeOptions> {
+    let mut seed = [0; 32];
+    SysRng.try_fill_bytes(&mut seed).context("the system's source of randomness")?;
+    Ok(NodeOptions {
+        settings,
+        machine,
+        clock: Arc::new(SystemClock::new()),
+        disk: goatq_storage::io::default_disk(),
+        transport: Transport::System,
+        workers,
+        offload: Offload::Threads,
+        loggers,
+        seed,
+        planted: None,
+    })
 }
 
 async fn serve(node: RunningNode) -> anyhow::Result<ExitCode> {

@@ -165,6 +165,9 @@ pub(crate) struct HelloRequest {
     /// The node that it means; -1 when it does not know.
     #[field(default = "-1")]
     pub(crate) target: i32,
+    /// Whether the node probes the other voters before it forms a cluster, and checks histories when it leads.
+    #[field(tag = 0)]
+    pub(crate) checks_history: bool,
 }
 
 /// Who answers.

@@ -230,6 +230,7 @@ impl Lane {
             node_id: own.node_id,
             directory_id: own.directory_id,
             target: meant.unwrap_or(-1),
+            checks_history: true,
         };
         let body = hello.to_bytes(0).map_err(|error| error.to_string())?;
         let (mut read, mut write) = stream.split();

@@ -135,7 +135,7 @@ impl Quorum {
             node_id: hello.node_id,
             directory_id: hello.directory_id,
         };
-        let checked = self.check(&other, hello.target);
+        let checked = self.check(&other, hello.target, hello.checks_history);
         if let Err(refused) = &checked {
             let held_back = self.refusals.lock().on_line("refused", self.started.elapsed());
             if let Some(held_back) = held_back {
@@ -157,9 +157,10 @@ impl Quorum {
         }
     }
 
-    /// A node that has no vote may come with another disk: then it begins anew.
-    fn check(&self, other: &Identity, target: i32) -> Result<(), String> {
-        let known = self.controller.member(other.node_id).filter(|(_, voter)| *voter);
+    /// A voter may connect with a new disk only if it checks histories; it then has to regain its vote. Its former
+    /// vote never counts, because requests to a voter go only to the disk that the membership lists.
+    fn check(&self, other: &Identity, target: i32, checks_history: bool) -> Result<(), String> {
+        let known = self.controller.member(other.node_id).filter(|(_, voter)| *voter && !checks_history);
         let known = known.map_or(Uuid::ZERO, |(node, _)| node.directory_id);
         if target >= 0 && target != self.own.node_id {
             return Err(format!("node {target} was meant, this is node {}", self.own.node_id));

@@ -1,7 +1,7 @@
 //! Who may be a node of the quorum: rules on the membership, pure.
 //!
 //! A node id belongs to a log directory. A voter that comes with another one has lost its disk, and with it the votes it gave and the
-//! entries that it acknowledged: it must not take part any more. A node without a vote may begin anew.
+//! entries that it acknowledged: it may vote again only after it has copied the log as a learner. A node without a vote may begin anew.
 
 use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};
@@ -27,8 +27,8 @@ pub enum Admission {
 pub enum Refusal {
     /// A voter with another disk.
     #[error(
-        "node {node} votes in the quorum with log directory {expected}, but comes with {given}: its disk was swapped or wiped, so it \
-         must not vote"
+        "voter {node} has log directory {expected}, but this node uses the same node.id with log directory {given}. Give \
+         it a node.id of its own; to replace the voter, stop the voter and start this node with the controller role"
     )]
     SwappedDisk {
         /// The node.
@@ -85,6 +85,38 @@ pub fn admit(membership: &Membership, id: i32, node: &QuorumNode) -> Result<Admi
         return Err(Refusal::SwappedDisk { node: id, expected: known.directory_id, given: directory });
     }
     Ok(if known == node { Admission::Known } else { Admission::Update })
+}
+
+/// Whether a node has lost its vote with its disk, or in a recovery, and gets it back once it has caught up.
+///
+/// The membership lists such a node as a learner with the zero directory id; every other learner has a real one.
+pub(crate) fn is_pending_voter(membership: &Membership, id: u64) -> bool {
+    membership.get_node(&id).is_some_and(|node| node.directory_id.is_zero())
+        && !membership.voter_ids().any(|voter| voter == id)
+}
+
+/// A step by which a controller with a new disk regains its vote.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RejoinStep {
+    /// Turn the voter into a pending voter.
+    Demote,
+    /// Record the new address of the pending voter, so that the leader can replicate to it.
+    UpdateEndpoints,
+    /// Restore the vote once the node has caught up.
+    Promote,
+}
+
+/// Returns the next step for controller `id`, or `None` if it has no vote to regain.
+pub(crate) fn rejoin_step(membership: &Membership, id: i32, node: &QuorumNode) -> Option<RejoinStep> {
+    let own = u64::try_from(id).ok()?;
+    match admit(membership, id, node) {
+        Err(Refusal::SwappedDisk { expected, .. }) if !expected.is_zero() => Some(RejoinStep::Demote),
+        Ok(_) if is_pending_voter(membership, own) => {
+            let moved = membership.get_node(&own)?.endpoints != node.endpoints;
+            Some(if moved { RejoinStep::UpdateEndpoints } else { RejoinStep::Promote })
+        }
+        _ => None,
+    }
 }
 
 #[cfg(test)]

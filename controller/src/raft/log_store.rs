@@ -219,14 +219,12 @@ impl LogStore {
         self.state.state().purged
     }
 
+    pub(crate) fn reader(&self) -> LogReader {
+        LogReader { shared: self.shared.clone() }
+    }
+
     fn last_log_id(&self) -> Option<LogId> {
-        let log = &self.shared.log;
-        let end = log.log_end_offset();
-        if end <= log.log_start_offset() {
-            return self.purged();
-        }
-        let term = log.latest_epoch().and_then(|epoch| u64::try_from(epoch).ok())?;
-        Some(log_id(term, u64::try_from(end - 1).ok()?))
+        self.reader().last_entry_id().or(self.purged())
     }
 
     /// Waits until everything appended is durable.
@@ -325,7 +323,7 @@ impl RaftLogStorage<MetadataRaft> for LogStore {
     }
 
     async fn get_log_reader(&mut self) -> LogReader {
-        LogReader { shared: self.shared.clone() }
+        self.reader()
     }
 
     async fn save_vote(&mut self, vote: &VoteOf<MetadataRaft>) -> io::Result<()> {
@@ -399,6 +397,17 @@ impl RaftLogStorage<MetadataRaft> for LogStore {
 }
 
 impl LogReader {
+    /// The id of the last entry; `None` if the log is empty or wholly purged.
+    pub(crate) fn last_entry_id(&self) -> Option<LogId> {
+        let log = &self.shared.log;
+        let end = log.log_end_offset();
+        if end <= log.log_start_offset() {
+            return None;
+        }
+        let term = log.latest_epoch().and_then(|epoch| u64::try_from(epoch).ok())?;
+        Some(log_id(term, u64::try_from(end - 1).ok()?))
+    }
+
     /// Entries of a range of indexes, as far as the log has them; at least one, and about `max_bytes` of them.
     async fn read(&self, from: i64, upper: i64, max_bytes: usize) -> io::Result<Vec<Entry>> {
         let slice = self.shared.log.read(from, max_bytes, upper, true).map_err(other)?;

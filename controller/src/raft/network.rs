@@ -21,7 +21,11 @@ use openraft::{
 
 use parking_lot::RwLock;
 
-use super::{Entry, Membership, MetadataRaft, QuorumNode, SnapshotMeta, Vote, snapshot::SnapshotData};
+use super::{
+    Entry, LogId, Membership, MetadataRaft, QuorumNode, SnapshotMeta, Vote,
+    guard::{HistoryGuard, NodeClient},
+    snapshot::SnapshotData,
+};
 use crate::{image::Endpoint, service::SubmitError, service::calls::is_of_life};
 
 /// Bytes of records from which a request takes no more entries.
@@ -183,11 +187,12 @@ impl Members {
 pub(crate) struct Network {
     transport: Arc<dyn QuorumTransport>,
     members: Members,
+    guard: Arc<HistoryGuard>,
 }
 
 impl Network {
-    pub(crate) fn new(transport: Arc<dyn QuorumTransport>, members: Members) -> Self {
-        Network { transport, members }
+    pub(crate) fn new(transport: Arc<dyn QuorumTransport>, members: Members, guard: Arc<HistoryGuard>) -> Self {
+        Network { transport, members, guard }
     }
 }
 
@@ -195,7 +200,7 @@ impl RaftNetworkFactory<MetadataRaft> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, target: u64, node: &QuorumNode) -> Peer {
-        Peer { target, node: node.clone(), transport: self.transport.clone(), members: self.members.clone() }
+        Peer { target, node: node.clone(), network: self.clone(), verified: false }
     }
 }
 
@@ -203,8 +208,9 @@ impl RaftNetworkFactory<MetadataRaft> for Network {
 pub(crate) struct Peer {
     target: u64,
     node: QuorumNode,
-    transport: Arc<dyn QuorumTransport>,
-    members: Members,
+    network: Network,
+    /// Whether the node's log was found to belong to this leader's history, and no request has failed since.
+    verified: bool,
 }
 
 type Rpc<T> = Result<T, RPCError<MetadataRaft>>;
@@ -219,9 +225,34 @@ fn confused() -> Unreachable<MetadataRaft> {
 }
 
 impl Peer {
-    async fn call(&self, request: QuorumRequest, deadline: Duration) -> Result<QuorumResponse, TransportError> {
-        let newest = self.members.get(self.target);
-        self.transport.send(self.target, newest.as_ref().unwrap_or(&self.node), request, deadline).await
+    fn current_node(&self) -> QuorumNode {
+        self.network.members.get(self.target).unwrap_or_else(|| self.node.clone())
+    }
+
+    async fn call(&mut self, request: QuorumRequest, deadline: Duration) -> Result<QuorumResponse, TransportError> {
+        // After a request that failed or was cancelled, the node may have restarted with another copy of its disk.
+        let verified = std::mem::take(&mut self.verified);
+        let response = self.network.transport.send(self.target, &self.current_node(), request, deadline).await?;
+        self.verified = verified;
+        Ok(response)
+    }
+
+    /// Checks the node's history before this leader changes its log.
+    async fn verify(&mut self, vote: Vote, committed: Option<LogId>) -> Result<(), Unreachable<MetadataRaft>> {
+        if !self.verified {
+            let (transport, node) = (&*self.network.transport, &self.current_node());
+            let follower = NodeClient { transport, target: self.target, node, timeout: APPEND_TIME };
+            self.network.guard.verify(&follower, vote, committed).await.map_err(|error| unreachable(&error))?;
+            self.verified = true;
+        }
+        Ok(())
+    }
+
+    fn check_campaign(&self, request: &VoteRequest<MetadataRaft>) -> Result<(), Unreachable<MetadataRaft>> {
+        match self.network.guard.elections.lock().may_campaign(request.last_log_id) {
+            true => Ok(()),
+            false => Err(Unreachable::new(&AnyError::error("this node requests no votes until it has caught up"))),
+        }
     }
 }
 
@@ -255,6 +286,7 @@ impl RaftNetworkV2<MetadataRaft> for Peer {
         mut rpc: AppendEntriesRequest<MetadataRaft>,
         option: RPCOption,
     ) -> Rpc<AppendEntriesResponse<MetadataRaft>> {
+        self.verify(rpc.vote, rpc.leader_commit).await?;
         let kept = entries_within(&rpc.entries, APPEND_BYTES);
         let cut = kept < rpc.entries.len();
         rpc.entries.truncate(kept);
@@ -271,6 +303,7 @@ impl RaftNetworkV2<MetadataRaft> for Peer {
     }
 
     async fn vote(&mut self, rpc: VoteRequest<MetadataRaft>, option: RPCOption) -> Rpc<VoteResponse<MetadataRaft>> {
+        self.check_campaign(&rpc)?;
         match self.call(QuorumRequest::Vote(rpc), option.soft_ttl()).await {
             Ok(QuorumResponse::Vote(response)) => Ok(response),
             Ok(_) => Err(confused().into()),
@@ -279,6 +312,7 @@ impl RaftNetworkV2<MetadataRaft> for Peer {
     }
 
     async fn pre_vote(&mut self, rpc: VoteRequest<MetadataRaft>, option: RPCOption) -> Rpc<VoteResponse<MetadataRaft>> {
+        self.check_campaign(&rpc)?;
         match self.call(QuorumRequest::PreVote(rpc), option.soft_ttl()).await {
             Ok(QuorumResponse::Vote(response)) => Ok(response),
             Ok(_) => Err(confused().into()),
@@ -293,6 +327,7 @@ impl RaftNetworkV2<MetadataRaft> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<MetadataRaft>, StreamingError<MetadataRaft>> {
+        self.verify(vote, snapshot.meta.last_log_id).await?;
         let request = QuorumRequest::Snapshot { vote, meta: snapshot.meta, data: snapshot.snapshot };
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),

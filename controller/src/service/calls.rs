@@ -36,6 +36,7 @@ use crate::{
     raft::{
         QuorumNode,
         admission::Refusal,
+        guard::{LogDiverged, ProbeLog},
         network::{CallAnswer, LeaderCall, QuorumRequest, QuorumResponse},
     },
 };
@@ -50,6 +51,9 @@ const ONE_NODE: Duration = Duration::from_secs(10);
 pub(crate) struct Announce {
     pub(crate) node_id: i32,
     pub(crate) node: QuorumNode,
+    /// Whether the node may regain a vote that it lost with its disk.
+    #[serde(default)]
+    pub(crate) is_controller: bool,
 }
 
 /// Asks a node, whether it leads or not, for a heartbeat of its broker to the leader.
@@ -76,6 +80,7 @@ impl LeaderRequest for Announce {
     type Answer = Result<(), Refusal>;
 
     async fn answer(self, controller: &Controller) -> Result<Self::Answer, SubmitError> {
+        controller.advance_rejoin(&self).await?;
         controller.admit(self).await
     }
 }
@@ -120,7 +125,7 @@ impl LeaderRequest for Describe {
 
 /// Whether a call of this name says, or asks, who is alive.
 pub(crate) fn is_of_life(name: &str) -> bool {
-    [BrokerHeartbeat::NAME, WantHeartbeat::NAME].contains(&name)
+    [BrokerHeartbeat::NAME, WantHeartbeat::NAME, ProbeLog::NAME].contains(&name)
 }
 
 macro_rules! calls {
@@ -156,7 +161,8 @@ macro_rules! calls {
 calls! {
     AllocateProducerIds, AlterConfigs, AlterPartition, AlterPartitionReassignments, AssignDirectories, ChangeBroker, CreateAcls,
     CreatePartitions, CreateTopics, DeleteAcls, DeleteTopics, ElectLeaders, IncrementalAlterConfigs, RegisterBroker, ReportLosses, UnregisterBroker;
-    AddVoter, Announce, BrokerHeartbeat, BrokerReport, Describe, DescribeFormat, ForgetNode, RemoveVoter, UpdateFeatures, WantHeartbeat
+    AddVoter, Announce, BrokerHeartbeat, BrokerReport, Describe, DescribeFormat, ForgetNode, LogDiverged, ProbeLog,
+    RemoveVoter, UpdateFeatures, WantHeartbeat
 }
 
 async fn answer_one<C: LeaderRequest>(controller: &Controller, body: &[u8]) -> Result<Bytes, SubmitError> {

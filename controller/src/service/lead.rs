@@ -142,7 +142,7 @@ impl Controller {
     }
 
     /// Makes sure that this node leads, and that its image has all that was committed until now.
-    async fn be_certain(&self) -> Result<(), SubmitError> {
+    pub(super) async fn be_certain(&self) -> Result<(), SubmitError> {
         let certain = self.running.raft.ensure_linearizable(ReadPolicy::ReadIndex).await;
         certain.map(drop).map_err(|_| self.not_leader())
     }
@@ -154,7 +154,7 @@ impl Controller {
         }
         // Memberships change one after the other: who comes in between asks again.
         let Ok(_turn) = self.running.admitting.try_lock() else { return Err(self.not_leader()) };
-        let Announce { node_id, node } = announce;
+        let Announce { node_id, node, .. } = announce;
         let raft = &self.running.raft;
         let admission = {
             let now = self.running.server();
@@ -195,7 +195,8 @@ impl Controller {
         let node_id = i32::try_from(*self.running.raft.node_id()).unwrap_or(i32::MAX);
         let mut stop = self.running.stop.subscribe();
         loop {
-            let call = self.call(Announce { node_id, node: node.clone() });
+            let call =
+                self.call(Announce { node_id, node: node.clone(), is_controller: self.running.local.is_controller });
             let answer = tokio::select! {
                 answer = call => answer,
                 _ = stop.wait_for(|stop| *stop) => return false,

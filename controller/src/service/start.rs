@@ -19,8 +19,9 @@ use tokio::{
 };
 
 use super::{
-    ClusterConfig, Controller, MetadataQuorum, MetadataStorage, QuorumNode, QuorumTiming, Running, StartError,
-    SubmitError, UNKNOWN_NODE,
+    ClusterConfig, Controller, LocalNode, MetadataQuorum, MetadataStorage, QuorumNode, QuorumTiming, Running,
+    StartError, SubmitError, UNKNOWN_NODE,
+    formation::JoinState,
     writer::{QUEUE, Rules, Writer},
 };
 use crate::{
@@ -30,6 +31,8 @@ use crate::{
     liveness::{BrokerSessions, LostNodes},
     planted::Planted,
     raft::{
+        admission::is_pending_voter,
+        guard::HistoryGuard,
         log_store::{self, LogStore},
         network::{Members, Network, QuorumTransport},
         snapshot::{SnapshotContent, SnapshotStore},
@@ -40,6 +43,7 @@ use crate::{
 
 pub(super) async fn start(
     config: ClusterConfig,
+    local: LocalNode,
     storage: MetadataStorage,
     validator: Arc<dyn ConfigValidator>,
     transport: Arc<dyn QuorumTransport>,
@@ -47,21 +51,15 @@ pub(super) async fn start(
     let node_id = u32::try_from(config.node_id)
         .map_err(|_| StartError::Config(format!("node.id {} is negative", config.node_id)))?;
     let voters = voters(&config, u64::from(node_id))?;
-    let (directory_id, offload) = (config.directory_id, storage.offload);
-    let opening = storage.clone();
-    let open = move || open(&opening, node_id, directory_id);
-    let opened = match offload {
-        true => tokio::task::spawn_blocking(open).await.map_err(io::Error::other).and_then(|opened| opened),
-        false => open(),
-    };
-    let (log_store, snapshots, content) = opened.map_err(|error| StartError::Storage(error.to_string()))?;
+    let (log_store, snapshots, content) = open(storage.clone(), node_id, config.directory_id).await?;
+    let guard = Arc::new(HistoryGuard::new(log_store.reader()));
     let log = log_store.log().clone();
     let (published, images) = watch::channel(SharedImage::default());
     let told = voters.iter().filter(|(_, node)| !node.endpoints.is_empty());
     let members = Members::new(told.map(|(id, node)| (*id, node.endpoints.clone())).collect());
     let machine = StateMachine::new(snapshots, content, published, members.clone());
     let raft_config = Arc::new(raft_config(&config)?);
-    let network = Network::new(transport.clone(), members.clone());
+    let network = Network::new(transport.clone(), members.clone(), guard.clone());
     let raft =
         MetadataQuorum::new(u64::from(node_id), raft_config, network, log_store, machine).await.map_err(raft_error)?;
     let (queue, jobs) = mpsc::channel(QUEUE);
@@ -82,7 +80,7 @@ pub(super) async fn start(
         stop,
         writer,
         log,
-        offload,
+        offload: storage.offload,
         transport,
         members,
         servers: servers(&config),
@@ -100,6 +98,12 @@ pub(super) async fn start(
         refused: watch::Sender::new(None),
         reports: Mutex::default(),
         admitting: tokio::sync::Mutex::default(),
+        local,
+        directory_id: config.directory_id,
+        configured_voters: voters.keys().copied().collect(),
+        guard,
+        join_state: watch::Sender::new(JoinState::Waiting),
+        quorum_contact: Mutex::new(Instant::now()),
     };
     let controller = Controller { running: Arc::new(running) };
     obey_the_deposed(&controller, insisted);
@@ -140,6 +144,7 @@ fn attend(controller: &Controller, config: &ClusterConfig) {
     }
     if config.timing != QuorumTiming::ALONE {
         controller.hear_losses();
+        tokio::spawn(controller.clone().suppress_elections_of_replaced_disk());
         tokio::spawn(controller.clone().end_changes());
         tokio::spawn(controller.clone().keep_sessions());
         tokio::spawn(controller.clone().keep_even(config.balance.clone()));
@@ -152,7 +157,15 @@ async fn attend_quorum(controller: Controller, node: QuorumNode, auto_join: bool
     if controller.announce(node.clone()).await && auto_join {
         controller.clone().join_voters(directory_id).await;
     }
-    while controller.until_silence().await && controller.announce(node.clone()).await {}
+    loop {
+        let running = tokio::select! {
+            running = controller.until_silence() => running,
+            running = controller.until_pending_voter() => running,
+        };
+        if !running || !controller.announce(node.clone()).await {
+            return;
+        }
+    }
 }
 
 /// Whom to ask when the leader is not known: the configured voters, or the servers whose ids are not known.
@@ -184,8 +197,27 @@ fn voters(config: &ClusterConfig, node_id: u64) -> Result<BTreeMap<u64, QuorumNo
 
 type Opened = (LogStore, SnapshotStore, Option<SnapshotContent>);
 
-/// Opens what is on disk. Blocks.
-fn open(storage: &MetadataStorage, node_id: u32, directory_id: goatq_protocol::Uuid) -> io::Result<Opened> {
+/// Runs [`open_storage`] on a thread that may block.
+async fn open(
+    storage: MetadataStorage,
+    node_id: u32,
+    directory_id: goatq_protocol::Uuid,
+) -> Result<Opened, StartError> {
+    let offload = storage.offload;
+    let open = move || open_storage(&storage, node_id, directory_id);
+    let opened = match offload {
+        true => tokio::task::spawn_blocking(open).await.map_err(io::Error::other).and_then(|opened| opened),
+        false => open(),
+    };
+    opened.map_err(|error| StartError::Storage(error.to_string()))
+}
+
+/// Opens the metadata log and the newest snapshot. Blocks.
+pub(crate) fn open_storage(
+    storage: &MetadataStorage,
+    node_id: u32,
+    directory_id: goatq_protocol::Uuid,
+) -> io::Result<Opened> {
     let log_store = LogStore::open(storage, node_id, directory_id)?;
     let (snapshots, content) = SnapshotStore::open(storage.disk.clone(), &log_store::directory(storage))?;
     let reached = content.as_ref().and_then(|content| content.last).map(|last| last.index);
@@ -217,7 +249,8 @@ fn raft_config(config: &ClusterConfig) -> Result<Config, StartError> {
         enable_pre_vote: Some(true),
         // Every life leads under a term of its own: what of it is applied proves that everything before is.
         enable_leader_restore: Some(false),
-        // A disk may come back as an older copy. Who holds on to what the node had would never get it to go on.
+        // A wiped or restored follower has fewer entries than it acknowledged; without this option the leader never
+        // resends them. The option only affects replication. The danger is that node's vote, which `guard` restricts.
         allow_log_reversion: Some(true),
         install_snapshot_timeout: 60_000,
         max_payload_entries: 64,
@@ -242,13 +275,15 @@ async fn form(
     if !new {
         check_voters(raft, &voters).await?;
     }
-    if new && voters.contains_key(raft.node_id()) {
-        raft.initialize(voters).await.map_err(raft_error)?;
+    let needs_proof = voters.len() > 1 && !config.planted.is_some_and(Planted::forms_without_proof);
+    if new && voters.contains_key(raft.node_id()) && !needs_proof {
+        raft.initialize(voters.clone()).await.map_err(raft_error)?;
     }
+    tokio::spawn(controller.clone().find_quorum(voters));
     // Asked of Raft itself: the metrics may still show a node without voters.
     let id = *raft.node_id();
     let alone = raft.with_raft_state(move |state| state.membership_state.effective().voter_ids().eq([id])).await;
-    let alone = alone.map_err(raft_error)?;
+    let alone = alone.map_err(raft_error)? && !controller.is_disk_replaced();
     let form = FormCluster { cluster_id: config.cluster_id.clone() };
     if alone {
         // Nobody else can win, so there is nothing to wait for. A new quorum has called its election already; another one would
@@ -267,8 +302,10 @@ async fn form(
 
 /// A quorum that exists knows its voters. Starting one of them for another quorum would make two clusters of one.
 async fn check_voters(raft: &MetadataQuorum, configured: &BTreeMap<u64, QuorumNode>) -> Result<(), StartError> {
-    let known = raft.with_raft_state(|state| state.membership_state.effective().voter_ids().collect::<BTreeSet<_>>());
-    let known = known.await.map_err(raft_error)?;
+    let membership = raft.with_raft_state(|state| state.membership_state.effective().membership().clone());
+    let membership = membership.await.map_err(raft_error)?;
+    let pending = membership.learner_ids().filter(|id| is_pending_voter(&membership, *id));
+    let known: BTreeSet<_> = membership.voter_ids().chain(pending).collect();
     let configured: BTreeSet<_> = configured.keys().copied().collect();
     if could_split(&known, &configured) {
         return Err(StartError::Config(format!(

@@ -142,7 +142,7 @@ impl Controller {
     /// Whether this node has the only vote: then it decides alone, and has all of the log.
     pub fn votes_alone(&self) -> bool {
         let now = self.running.server();
-        now.membership_config.voter_ids().eq([now.id])
+        now.membership_config.voter_ids().eq([now.id]) && !self.is_disk_replaced()
     }
 
     /// Whether this node may change the voters of the cluster that is meant.
@@ -168,7 +168,7 @@ impl Controller {
     }
 
     /// The membership, if this node leads and no change is under way.
-    fn settled_membership(&self) -> Result<Option<Membership>, SubmitError> {
+    pub(super) fn settled_membership(&self) -> Result<Option<Membership>, SubmitError> {
         if !self.running.leads() {
             return Err(self.not_leader());
         }
@@ -192,7 +192,7 @@ impl Controller {
         self.was_heard(id)
     }
 
-    async fn change_members(&self, change: ChangeMembers<u64, QuorumNode>, retain: bool) -> Changed {
+    pub(super) async fn change_members(&self, change: ChangeMembers<u64, QuorumNode>, retain: bool) -> Changed {
         match self.running.raft.change_membership(change, retain).await {
             Ok(_) => Ok(Ok(())),
             Err(error) => match submit_error(error) {

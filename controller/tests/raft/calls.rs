@@ -10,7 +10,6 @@ use goatq_controller::{
     },
     image::PartitionImage,
     liveness::{BrokerHeartbeat, HeartbeatAnswer},
-    raft::admission::Refusal,
     service::{ClusterConfig, QuorumNode, SubmitError},
 };
 use goatq_protocol::Uuid;
@@ -107,19 +106,6 @@ async fn a_node_without_a_vote_may_come_back_with_an_older_copy_of_its_disk() {
     quorum.agree_on(2).await;
     quorum.set(3).await;
     quorum.agree_on(3).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_voter_that_lost_its_disk_is_refused() {
-    let mut quorum = Quorum::start().await;
-    quorum.set(1).await;
-    let victim = NODES.into_iter().find(|node| quorum.node(*node).status().leader != Some(number(*node))).unwrap();
-    quorum.crash(victim).await;
-    quorum.wipe(victim);
-    quorum.start_with(victim, directory_id(99)).await;
-    let refusal = quorum.node(victim).refused().await;
-    let (expected, given) = (directory_id(number(victim)), directory_id(99));
-    assert_eq!(refusal, Refusal::SwappedDisk { node: number(victim), expected, given });
 }
 
 #[tokio::test(start_paused = true)]

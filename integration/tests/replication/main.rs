@@ -6,6 +6,7 @@
 mod deleted;
 mod groups;
 mod kills;
+mod lost_disks;
 mod min_insync;
 mod racks;
 mod rolling;

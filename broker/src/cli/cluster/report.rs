@@ -26,6 +26,8 @@ pub(super) struct Report {
     not_preferred: usize,
     /// All partitions that are not as they should be.
     troubled: Vec<PartitionRow>,
+    /// A lost quorum, and full or offline disks, each with its remedy.
+    problems: Vec<String>,
 }
 
 /// The metadata quorum.
@@ -78,7 +80,7 @@ pub(super) struct Answers<'a> {
 
 impl Report {
     /// The cluster as it was answered.
-    pub(super) fn of(answers: &Answers<'_>) -> Self {
+    pub(super) fn of(answers: &Answers<'_>, problems: Vec<String>) -> Self {
         let quorum = answers.quorum;
         let ids = |replicas: &[DescribeQuorumReplica]| replicas.iter().map(|replica| replica.replica_id).collect();
         let mut report = Report {
@@ -97,6 +99,7 @@ impl Report {
             under_replicated: 0,
             not_preferred: 0,
             troubled: Vec::new(),
+            problems,
         };
         let mut nodes = nodes(answers);
         report.count(answers, &mut nodes);
@@ -180,7 +183,13 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Quorum { leader, epoch, voters, .. } = &self.quorum;
         writeln!(f, "cluster {}: {} nodes", self.cluster_id, self.nodes.len())?;
-        writeln!(f, "quorum: node {leader} leads in epoch {epoch}, nodes {} vote", list(voters))?;
+        for problem in &self.problems {
+            writeln!(f, "PROBLEM: {problem}")?;
+        }
+        match leader {
+            0.. => writeln!(f, "quorum: node {leader} leads in epoch {epoch}, nodes {} vote", list(voters))?,
+            _ => writeln!(f, "quorum: no leader")?,
+        }
         let (partitions, topics) = (self.partitions, self.topics);
         writeln!(
             f,

@@ -1,0 +1,39 @@
+//! `goatq cluster recover`: rebuilds a lost metadata quorum from one stopped node.
+
+use std::process::ExitCode;
+
+use clap::Args;
+
+use crate::assembly::recover_quorum;
+use crate::cli::SettingsArgs;
+use crate::cli::load::load;
+use crate::cli::serve::node_options;
+use crate::config::machine::Machine;
+use crate::loggers::Loggers;
+use crate::threads::workers::Workers;
+
+#[derive(Debug, Args)]
+pub(in crate::cli) struct Recover {
+    #[command(flatten)]
+    settings: SettingsArgs,
+    /// Rebuild the quorum. Without this flag, only print what may be lost.
+    #[arg(long)]
+    execute: bool,
+}
+
+pub(super) async fn run(args: &Recover) -> anyhow::Result<ExitCode> {
+    let options =
+        node_options(load(&args.settings)?.settings, Machine::detect(), Workers::current(), Loggers::detached())?;
+    let confirm = |report: &str| {
+        println!("{report}");
+        args.execute
+    };
+    recover_quorum(options, confirm).await?;
+    match args.execute {
+        true => {
+            println!("This node is now the only voter. Start it; the other voters regain their votes as they rejoin.")
+        }
+        false => println!("The quorum is unchanged. If the lost disks cannot be brought back, repeat with --execute."),
+    }
+    Ok(ExitCode::SUCCESS)
+}

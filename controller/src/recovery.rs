@@ -1,0 +1,168 @@
+//! Rebuilds a lost metadata quorum from the log of one stopped node, the survivor.
+//!
+//! Recovery appends two ordinary entries in a new term: the records of a [`RecoveryPlan`], and a membership in which
+//! the survivor is the only voter. The other voters become pending voters and regain their votes when they return. A
+//! node that holds committed entries which the survivor lacks is refused as diverged, and keeps its data.
+
+mod plan;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+};
+
+use bytes::BytesMut;
+use futures_util::{StreamExt, stream};
+use goatq_protocol::Uuid;
+use openraft::{
+    EntryPayload, RaftLogReader,
+    storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine},
+};
+use tokio::sync::watch;
+
+use crate::{
+    image::{MetadataImage, SharedImage},
+    raft::{
+        Entry, EntryData, LogId, Membership, QuorumNode, Vote,
+        admission::is_pending_voter,
+        guard::NodeClient,
+        log_id,
+        log_store::LogStore,
+        network::{Members, QuorumTransport},
+        state_machine::StateMachine,
+    },
+    service::{ClusterConfig, MetadataStorage, open_storage},
+};
+pub use plan::{LocalReplica, PartitionOutcome, RecoveryPlan};
+
+/// Terms that recovery skips, so that its entries outrank those of elections which the survivor missed.
+const TERM_GAP: u64 = 1_000;
+/// Nodes that are probed at a time.
+const CONCURRENT_PROBES: usize = 64;
+
+/// The state of another member of the quorum, relative to the survivor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PeerState {
+    /// It did not respond.
+    Unreachable,
+    /// It runs without a metadata log.
+    Empty,
+    /// It runs, and the survivor's metadata log reaches as far as what it has committed.
+    Intact,
+    /// It runs and has committed metadata past the end of the survivor's log.
+    Ahead,
+}
+
+/// The metadata log of a stopped node, replayed to its end.
+pub struct Survivor {
+    config: ClusterConfig,
+    id: u64,
+    store: LogStore,
+    last: LogId,
+    membership: Membership,
+    image: SharedImage,
+}
+
+impl Survivor {
+    /// Replays every entry, committed or not: the lost voters may have committed it. `storage.commit` must be running.
+    ///
+    /// # Errors
+    /// The log cannot be read, or holds no cluster.
+    pub async fn open(config: ClusterConfig, storage: &MetadataStorage) -> io::Result<Self> {
+        let id = u32::try_from(config.node_id).map_err(io::Error::other)?;
+        let (mut store, snapshots, content) = open_storage(storage, id, config.directory_id)?;
+        let (published, images) = watch::channel(SharedImage::default());
+        let mut machine = StateMachine::new(snapshots, content, published, Members::default());
+        let mut reader = store.reader();
+        let (last, membership) = loop {
+            let (applied, membership) = machine.applied_state().await?;
+            let entries = reader.limited_get_log_entries(applied.map_or(0, |last| last.index + 1), u64::MAX).await?;
+            if entries.is_empty() {
+                break (applied, membership.membership().clone());
+            }
+            machine.apply(stream::iter(entries.into_iter().map(|entry| Ok((entry, None))))).await?;
+        };
+        let image = images.borrow().clone();
+        let last = last.filter(|_| !image.cluster_id.is_empty());
+        let last = last.ok_or_else(|| io::Error::other("the metadata log is empty; recover from another node"))?;
+        if store.get_log_state().await?.last_log_id < Some(last) {
+            // The node stopped between installing a snapshot and purging the entries that it replaces.
+            store.purge(last).await?;
+        }
+        Ok(Self { config, id: id.into(), store, last, membership, image })
+    }
+
+    /// The metadata at the end of the log.
+    pub fn image(&self) -> &MetadataImage {
+        &self.image
+    }
+
+    /// The epoch and offset of the last entry. The best survivor has the highest pair.
+    pub fn log_end(&self) -> (u64, u64) {
+        (self.last.leader_id.term, self.last.index)
+    }
+
+    /// The voters of the quorum, and those that are waiting to regain their votes.
+    pub fn voters(&self) -> BTreeSet<i32> {
+        let pending = self.membership.learner_ids().filter(|id| is_pending_voter(&self.membership, *id));
+        self.membership.voter_ids().chain(pending).filter_map(|id| i32::try_from(id).ok()).collect()
+    }
+
+    /// Whether the survivor and these peers can elect a leader without recovery.
+    pub fn has_quorum(&self, peers: &BTreeMap<i32, PeerState>) -> bool {
+        let own_disk = |node: &QuorumNode| node.directory_id.is_zero() || node.directory_id == self.config.directory_id;
+        let can_vote = |id: &&u64| match i32::try_from(**id).ok().and_then(|id| peers.get(&id)) {
+            Some(state) => matches!(state, PeerState::Intact | PeerState::Ahead),
+            None => self.membership.get_node(&self.id).is_some_and(own_disk),
+        };
+        let configs = self.membership.get_joint_config();
+        configs.iter().all(|voters| voters.iter().filter(can_vote).count() * 2 > voters.len())
+    }
+
+    /// Probes every other member of the quorum, brokers included.
+    pub async fn probe_peers(&self, transport: &dyn QuorumTransport) -> BTreeMap<i32, PeerState> {
+        let others = self.membership.nodes().filter(|(id, _)| **id != self.id);
+        let probes = others.map(|(&target, known)| async move {
+            let id = i32::try_from(target).unwrap_or(i32::MAX);
+            let endpoints = self.config.voters.get(&id).unwrap_or(known).endpoints.clone();
+            let node = &QuorumNode { directory_id: Uuid::ZERO, endpoints };
+            let client = NodeClient { transport, target, node, timeout: self.config.timing.election_timeout * 3 };
+            let state = match client.probe(0).await {
+                Err(_) => PeerState::Unreachable,
+                Ok(Some(summary)) if !summary.has_history() => PeerState::Empty,
+                Ok(Some(summary)) if summary.committed > Some(self.last.into()) => PeerState::Ahead,
+                Ok(_) => PeerState::Intact,
+            };
+            (id, state)
+        });
+        stream::iter(probes).buffered(CONCURRENT_PROBES).collect().await
+    }
+
+    /// Writes the plan and makes this node the only voter, durably. An interrupted recovery can be repeated.
+    ///
+    /// # Errors
+    /// The log cannot be written.
+    pub async fn rebuild(mut self, plan: &RecoveryPlan) -> io::Result<()> {
+        let mut records = BytesMut::new();
+        for record in &plan.records {
+            record.encode(&mut records).map_err(io::Error::other)?;
+        }
+        let data = EntryData { based_on: self.image.changed_index, records: records.freeze() };
+        let mut nodes: BTreeMap<_, _> = self.membership.nodes().map(|(id, node)| (*id, node.clone())).collect();
+        for id in self.membership.voter_ids() {
+            nodes.entry(id).or_default().directory_id = Uuid::ZERO;
+        }
+        nodes.insert(self.id, QuorumNode { directory_id: self.config.directory_id, endpoints: self.config.endpoints });
+        let membership = Membership::new(vec![BTreeSet::from([self.id])], nodes).map_err(io::Error::other)?;
+
+        let voted = self.store.reader().read_vote().await?.map_or(0, |vote| vote.leader_id.term);
+        let term = voted.max(self.last.leader_id.term) + TERM_GAP;
+        self.store.save_vote(&Vote::new_committed(term, self.id)).await?;
+        let entries = [
+            Entry { log_id: log_id(term, self.last.index + 1), payload: EntryPayload::Normal(data) },
+            Entry { log_id: log_id(term, self.last.index + 2), payload: EntryPayload::Membership(membership) },
+        ];
+        self.store.blocking_append(entries).await.map_err(io::Error::other)?;
+        self.store.log().close(0).map(drop).map_err(io::Error::other)
+    }
+}

@@ -1,0 +1,96 @@
+//! Voters lose their disks: one rejoins by itself, two need `goatq cluster recover`.
+
+use std::process::{Command, Output};
+
+use goatq_integration::client;
+use goatq_integration::cluster::{Cluster, brokers_serve, create_topic, quorum, until};
+use goatq_integration::ledger::Ledger;
+use goatq_integration::node::{Node, binary};
+use goatq_integration::workload::{Writer, read_all};
+
+use crate::support::{PARTITIONS, TOPIC, cluster, in_sync, replicas_are_equal};
+
+fn text(output: &Output) -> String {
+    String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned()
+}
+
+fn recover(node: &Node, flags: &[&str]) -> Output {
+    node.command(&["cluster", "recover"]).unwrap().args(flags).output().unwrap()
+}
+
+fn status(node: &Node) -> Output {
+    Command::new(binary().unwrap()).args(["cluster", "status", "-b", &node.bootstrap()]).output().unwrap()
+}
+
+fn health_reports(node: &Node, problem: &str) {
+    for path in ["/healthz", "/readyz"] {
+        until(problem, || Ok(node.get(path)?.contains(problem).then_some(()))).unwrap();
+    }
+}
+
+fn replace_disks(nodes: &mut [Node]) {
+    nodes.iter_mut().for_each(|node| node.kill().unwrap());
+    for node in nodes {
+        std::fs::remove_dir_all(node.data()).unwrap();
+        node.restart().unwrap();
+    }
+}
+
+fn all_vote_with_their_disks(cluster: &Cluster) {
+    for node in &cluster.nodes {
+        until("the node votes with its disk", || {
+            let identity = std::fs::read_to_string(node.data().join("meta.properties"))?;
+            let voters = quorum(node)?.current_voters;
+            Ok(voters.iter().any(|voter| identity.contains(&voter.replica_directory_id.to_string())).then_some(()))
+        })
+        .unwrap();
+    }
+    in_sync(&cluster.nodes, 3);
+}
+
+#[test]
+fn recover_brings_back_everything_the_survivor_held() {
+    let mut cluster = cluster(&[]);
+    assert_eq!(create_topic(&cluster.nodes[0], "single", 3, 1).unwrap().0, 0);
+    let writer = Writer::start(client::config_of(&cluster.nodes), TOPIC, PARTITIONS).unwrap();
+    writer.until_more(1_000).unwrap();
+    let mut ledger = Ledger::default();
+    writer.finish().unwrap().iter().for_each(|&(value, place)| ledger.acknowledge(value, place));
+    all_vote_with_their_disks(&cluster);
+
+    replace_disks(&mut cluster.nodes[..1]);
+    all_vote_with_their_disks(&cluster);
+    cluster.node(1).terminate().unwrap();
+    assert!(text(&recover(cluster.node(1), &["--execute"])).contains("the quorum is not lost"));
+    cluster.node(1).restart().unwrap();
+    all_vote_with_their_disks(&cluster);
+
+    replace_disks(&mut cluster.nodes[1..]);
+    cluster.nodes.iter().for_each(|node| health_reports(node, "goatq cluster recover"));
+    let report = status(cluster.node(1));
+    assert!(!report.status.success() && text(&report).contains("no metadata quorum"), "{}", text(&report));
+    assert!(!recover(cluster.node(1), &["--execute"]).status.success(), "the node is still running");
+
+    cluster.node(1).kill().unwrap();
+    let plan = text(&recover(cluster.node(1), &[]));
+    assert!(plan.contains("Node 2 runs without a metadata log") && plan.contains("4 of 6 partitions"), "{plan}");
+    assert_eq!(plan.matches("  - single-").count(), 2, "{plan}");
+    let recovered = recover(cluster.node(1), &["--execute"]);
+    assert!(recovered.status.success(), "{}", text(&recovered));
+    cluster.node(1).restart().unwrap();
+    all_vote_with_their_disks(&cluster);
+    health_reports(cluster.node(1), "200 OK");
+    assert!(status(cluster.node(2)).status.success());
+    ledger.read_all(read_all(&client::config_of(&cluster.nodes), TOPIC, PARTITIONS).unwrap()).unwrap();
+    replicas_are_equal(&mut cluster);
+}
+
+#[test]
+fn a_second_node_with_a_running_voters_id_is_refused() {
+    let cluster = cluster(&[]);
+    all_vote_with_their_disks(&cluster);
+    let duplicate = cluster.start_controller(3, &[]).unwrap();
+    until("it is refused", || Ok(duplicate.log().contains("uses the same node.id").then_some(()))).unwrap();
+    all_vote_with_their_disks(&cluster);
+    brokers_serve(&cluster.nodes[0], 3).unwrap();
+}
