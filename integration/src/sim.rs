@@ -7,6 +7,7 @@
 //! - [`world`]: phases, and what strikes when. [`nemesis`]: which faults there are; [`ambush`]: one that waits for its moment; [`worn`]: what
 //!   of it is borne.
 //! - [`machine`]: a disk, clocks and the node on it; `illness`: what its disk goes through; [`net`], [`clock`]: the node's seams.
+//! - [`operator`]: runs in which an operator wipes, swaps or restores disks and changes the configuration.
 //! - Clients, what they are told and the verdict on it: [`crate::traffic`].
 //! - [`invariants`]: what must be true, one file each. [`defect`]: what is broken on purpose, to see that they notice.
 
@@ -18,5 +19,6 @@ pub mod invariants;
 pub mod machine;
 pub mod nemesis;
 pub mod net;
+pub mod operator;
 pub mod world;
 pub mod worn;

@@ -19,6 +19,11 @@ fn worlds_are_good() {
 }
 
 #[test]
+fn operator_mistakes_neither_delete_nor_fork_data() {
+    simulator(&["run", "--operator", "--seeds", "16"]);
+}
+
+#[test]
 fn a_seed_is_a_world() {
     simulator(&["meta", "--first", "100", "--seeds", "2"]);
 }

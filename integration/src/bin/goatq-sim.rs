@@ -22,6 +22,9 @@ const WORLD_SECONDS: u64 = 300;
 struct Cli {
     #[command(subcommand)]
     command: Task,
+    /// Simulate operator mistakes (wiped, swapped or restored disks, changed settings) instead of machine faults.
+    #[arg(long, global = true)]
+    operator: bool,
 }
 
 #[derive(Subcommand)]
@@ -78,8 +81,10 @@ struct Many {
 }
 
 fn main() -> anyhow::Result<ExitCode> {
-    let good = match Cli::parse().command {
-        Task::Replay { seed, loud, defect } => return Ok(replay(seed, Options { loud, defect })),
+    let Cli { command, operator } = Cli::parse();
+    let (once, twice) = (|seed| once(seed, operator), |seed| twice(seed, operator));
+    let good = match command {
+        Task::Replay { seed, loud, defect } => return Ok(replay(seed, operator, Options { loud, defect })),
         Task::Hunt { defect, within, first } => hunt(defect, first, within)?,
         Task::Run(Many { seeds, first, jobs }) => many(first, seeds, jobs, Patience::ToTheEnd, once)?,
         Task::Soak { first, jobs } => many(first, u64::MAX - first, jobs, Patience::None, once)?,
@@ -89,14 +94,14 @@ fn main() -> anyhow::Result<ExitCode> {
 }
 
 /// The world of a seed, in this process: everything random in it is drawn from the seed.
-fn replay(seed: u64, options: Options) -> ExitCode {
+fn replay(seed: u64, operator: bool, options: Options) -> ExitCode {
     mad_turmoil::rand::set_rng(StdRng::seed_from_u64(seed));
     tracing_subscriber::fmt()
         .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
         .with_ansi(std::io::stdout().is_terminal())
         .without_time()
         .init();
-    let report = run(seed, options);
+    let report = if operator { goatq_integration::sim::operator::run(seed, options) } else { run(seed, options) };
     let Report { trace, lasted, faults, acked, violations, lines, .. } = report;
     let verdict = if violations.is_empty() { "good" } else { "BAD" };
     println!("seed {seed}: {verdict}, trace {trace:016x}, {lasted:?}, {faults} faults, {acked} records acknowledged");
@@ -112,20 +117,21 @@ fn replay(seed: u64, options: Options) -> ExitCode {
 }
 
 /// A world in a process of its own.
-fn once(seed: u64) -> anyhow::Result<bool> {
-    let output = child(seed, None)?;
+fn once(seed: u64, operator: bool) -> anyhow::Result<bool> {
+    let output = child(seed, operator, None)?;
     let text = String::from_utf8_lossy(&output.stdout);
     if output.status.success() {
         print!("{text}");
         return Ok(true);
     }
     print!("{}\n{}", text, String::from_utf8_lossy(&output.stderr));
-    println!("seed {seed}: {}. To run it again: goatq-sim replay {seed}", output.status);
+    let flag = if operator { " --operator" } else { "" };
+    println!("seed {seed}: {}. To run it again: goatq-sim replay {seed}{flag}", output.status);
     Ok(false)
 }
 
-fn twice(seed: u64) -> anyhow::Result<bool> {
-    let (first, second) = (child(seed, None)?, child(seed, None)?);
+fn twice(seed: u64, operator: bool) -> anyhow::Result<bool> {
+    let (first, second) = (child(seed, operator, None)?, child(seed, operator, None)?);
     let same = first == second;
     let line = String::from_utf8_lossy(&first.stdout);
     print!(
@@ -140,7 +146,7 @@ fn twice(seed: u64) -> anyhow::Result<bool> {
 /// Whether a defect shows itself.
 fn hunt(defect: Defect, first: u64, within: u64) -> anyhow::Result<bool> {
     for seed in (first..).zip(0..within).map(|(seed, _)| seed) {
-        let output = child(seed, Some(defect))?;
+        let output = child(seed, defect.needs_operator(), Some(defect))?;
         if !output.status.success() {
             let text = String::from_utf8_lossy(&output.stdout);
             let shown = text.lines().find(|line| line.starts_with("VIOLATION")).unwrap_or("it ended otherwise");
@@ -152,9 +158,9 @@ fn hunt(defect: Defect, first: u64, within: u64) -> anyhow::Result<bool> {
     Ok(false)
 }
 
-fn child(seed: u64, defect: Option<Defect>) -> anyhow::Result<Output> {
+fn child(seed: u64, operator: bool, defect: Option<Defect>) -> anyhow::Result<Output> {
     let mut command = Command::new(std::env::current_exe()?);
-    command.arg("replay").arg(seed.to_string());
+    command.arg("replay").arg(seed.to_string()).args(operator.then_some("--operator"));
     if let Some(defect) = defect {
         command.args(["--defect", defect.name()]);
     }

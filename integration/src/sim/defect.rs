@@ -23,6 +23,10 @@ impl Defect {
         ("stale-controller", Self::Node(Planted::StaleController)),
         #[cfg(feature = "planted")]
         ("truncation-to-high-watermark", Self::Node(Planted::TruncationToHighWatermark)),
+        #[cfg(feature = "planted")]
+        ("delete-unknown-logs", Self::Node(Planted::DeleteUnknownLogs)),
+        #[cfg(feature = "planted")]
+        ("form-without-proof", Self::Node(Planted::FormWithoutProof)),
     ];
 
     /// The defect of a name.
@@ -38,6 +42,11 @@ impl Defect {
     /// The name of a defect.
     pub fn name(self) -> &'static str {
         Self::ALL.iter().find(|(_, known)| *known == self).map_or("", |(name, _)| name)
+    }
+
+    /// Whether the defect shows only after an operator's mistake.
+    pub fn needs_operator(self) -> bool {
+        self.planted().is_some_and(|planted| planted.deletes_unknown_logs() || planted.forms_without_proof())
     }
 
     /// That of nodes.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use goatq_broker::assembly::{NodeOptions, RunningNode};
+use goatq_broker::assembly::{NodeOptions, RunningNode, recover_quorum};
 use goatq_broker::config::machine::Machine as Size;
 use goatq_broker::config::settings::{Entry, Origin, Settings};
 use goatq_broker::health::Health;
@@ -30,7 +30,7 @@ pub const PORT: u16 = 9092;
 /// Where partitions are.
 pub(super) const DATA: &str = "/data";
 /// Where the metadata log is, unless it is there, too.
-const METADATA: &str = "/metadata";
+pub(super) const METADATA: &str = "/metadata";
 const CLUSTER_ID: &str = "goats-goats-goats-goaw";
 
 /// A machine of the world. Its first node is number 1.
@@ -39,6 +39,7 @@ pub struct Machine {
     pub id: i32,
     /// Name in the network.
     pub host: String,
+    pub(super) metadata_dir: &'static str,
     settings: Vec<(&'static str, String)>,
     planted: Option<Planted>,
     skew: Arc<AtomicI64>,
@@ -52,8 +53,21 @@ pub(super) struct State {
     /// There was no room on the disk in this life: what that led to may show later.
     pub(super) has_been_full: bool,
     seeds: StdRng,
-    life: u32,
+    pub(super) life: u32,
     running: Option<Running>,
+    pub(super) operator: OperatorState,
+}
+
+/// What the operator has done to a machine, and what came of it.
+#[derive(Default)]
+pub(super) struct OperatorState {
+    /// Settings that override the machine's own.
+    pub(super) settings: Vec<(&'static str, String)>,
+    /// Run `cluster recover` before the next start.
+    pub(super) recover: bool,
+    /// Whether the node may refuse to start or to continue.
+    pub(super) may_refuse: bool,
+    refusal: Option<String>,
 }
 
 #[derive(Clone)]
@@ -116,6 +130,7 @@ impl Machine {
         Arc::new(Self {
             id,
             host: host(id),
+            metadata_dir: metadata_dir(shape),
             settings: settings(id, shape),
             planted: shape.defect.and_then(Defect::planted),
             skew: Arc::default(),
@@ -127,6 +142,7 @@ impl Machine {
                 seeds,
                 life: 0,
                 running: None,
+                operator: OperatorState::default(),
             }),
         })
     }
@@ -136,6 +152,27 @@ impl Machine {
     /// # Errors
     /// It does not start, or it fails.
     pub async fn live(self: Arc<Self>) -> anyhow::Result<()> {
+        let ended = self.run_node().await;
+        let mut state = self.state.lock();
+        match ended {
+            Err(error) if state.operator.may_refuse => {
+                (state.operator.refusal, state.running) = (Some(format!("{error:#}")), None);
+                Ok(())
+            }
+            ended => ended,
+        }
+    }
+
+    /// Why the node has refused to start or to continue since it was last started.
+    pub(super) fn refusal(&self) -> Option<String> {
+        self.state.lock().operator.refusal.clone()
+    }
+
+    async fn run_node(&self) -> anyhow::Result<()> {
+        if std::mem::take(&mut self.state.lock().operator.recover) {
+            recover_quorum(self.options()?, |_| true).await?;
+            self.end(End::PowerCut);
+        }
         let is_failed = self.is_marked();
         let node = match RunningNode::start(self.options()?).await {
             Ok(node) => node,
@@ -166,8 +203,8 @@ impl Machine {
             value: value.clone(),
             origin: Origin::CommandLine,
         };
-        let settings = Settings::new(self.settings.iter().map(entry))?;
         let mut state = self.state.lock();
+        let settings = Settings::new(self.settings.iter().chain(&state.operator.settings).map(entry))?;
         state.life += 1;
         let mut seed = [0; 32];
         state.seeds.fill_bytes(&mut seed);
@@ -206,6 +243,7 @@ impl Machine {
     pub fn begin_again(&self) {
         let mut state = self.state.lock();
         state.disk = state.disk.restart();
+        state.operator.refusal = None;
         state.has_been_full = state.trouble == Trouble::Full;
     }
 
@@ -236,9 +274,12 @@ pub fn host(id: i32) -> String {
     format!("n{id}")
 }
 
+fn metadata_dir(shape: &Shape) -> &'static str {
+    if shape.disks == Disks::Lost { METADATA } else { DATA }
+}
+
 /// Everything that takes time is faster than by default, so that a short history holds many elections.
 fn settings(id: i32, shape: &Shape) -> Vec<(&'static str, String)> {
-    let metadata = if shape.disks == Disks::Lost { METADATA } else { DATA };
     let voters: Vec<_> = (1..=shape.machines).map(|id| format!("{id}@{}:9093", host(id))).collect();
     let servers: Vec<_> = (1..=shape.machines).map(|id| format!("{}:9093", host(id))).collect();
     // Who comes later finds the quorum without being one of its voters.
@@ -252,7 +293,7 @@ fn settings(id: i32, shape: &Shape) -> Vec<(&'static str, String)> {
         ("node.id", id.to_string()),
         ("cluster.id", text(CLUSTER_ID)),
         ("log.dirs", text(DATA)),
-        ("metadata.log.dir", text(metadata)),
+        ("metadata.log.dir", text(metadata_dir(shape))),
         ("log.dir.reserve.bytes", RESERVE.to_string()),
         ("listeners", format!("PLAINTEXT://0.0.0.0:{PORT},CONTROLLER://0.0.0.0:9093")),
         ("advertised.listeners", format!("PLAINTEXT://{0}:{PORT},CONTROLLER://{0}:9093", host(id))),

@@ -78,19 +78,30 @@ pub struct Options {
 pub fn run(seed: u64, options: Options) -> Report {
     let mut world = World::new(seed, options);
     let outcome = world.history_of_it();
-    let at = world.sim.elapsed();
-    if let Err(what) = outcome {
-        world.shared.history.borrow_mut().violation(at, what);
-    }
-    let history = world.shared.history.borrow();
-    Report {
-        seed,
-        trace: history.trace.hash(),
-        lasted: at,
-        faults: world.strikes,
-        acked: history.acked_count(),
-        violations: history.violations.clone(),
-        lines: history.trace.lines().map(str::to_owned).collect(),
+    Report::new(seed, &world.shared, world.sim.elapsed(), world.strikes, outcome)
+}
+
+impl Report {
+    pub(super) fn new(
+        seed: u64,
+        shared: &Shared,
+        lasted: Duration,
+        faults: usize,
+        outcome: Result<(), String>,
+    ) -> Self {
+        let mut history = shared.history.borrow_mut();
+        if let Err(what) = outcome {
+            history.violation(lasted, what);
+        }
+        Report {
+            seed,
+            trace: history.trace.hash(),
+            lasted,
+            faults,
+            acked: history.acked_count(),
+            violations: history.violations.clone(),
+            lines: history.trace.lines().map(str::to_owned).collect(),
+        }
     }
 }
 
@@ -139,16 +150,7 @@ impl World {
         };
         // Segments have to be full to be old.
         let is_long = matches!(shape.disks, Disks::Rotten(_)) || rng.random_bool(0.1);
-        let mut sim = Builder::new()
-            .rng_seed(rng.random())
-            .epoch(std::time::UNIX_EPOCH)
-            .simulation_duration(Duration::from_secs(600))
-            .tick_duration(TICK)
-            .min_message_latency(TICK)
-            .max_message_latency(Duration::from_millis(rng.random_range(5..15)))
-            .tcp_capacity(4_096)
-            .enable_random_order()
-            .build();
+        let mut sim = new_network(&mut rng);
         let newcomer = rng.random_bool(0.3).then_some(MACHINES + 1);
         let manner = Manner {
             newcomer,
@@ -399,11 +401,7 @@ impl World {
     }
 
     fn nodes(&self) -> Vec<Sight> {
-        let running = self.machines.iter().filter_map(|machine| {
-            let (life, node) = machine.node()?;
-            Some(Sight { id: machine.id, life, node })
-        });
-        running.collect()
+        running_nodes(&self.machines)
     }
 
     /// What nodes have now, in one line.
@@ -448,13 +446,13 @@ impl World {
 }
 
 /// A leader, all replicas in sync, and none that comes or goes.
-fn is_whole(partition: &PartitionImage) -> bool {
+pub(super) fn is_whole(partition: &PartitionImage) -> bool {
     let all = partition.isr.len() == partition.replicas.len();
     partition.has_leader() && all && !partition.is_reassigning()
 }
 
 /// A machine gets its place in the network, and begins to live.
-fn settle(sim: &mut Sim<'_>, machine: &Arc<Machine>) {
+pub(super) fn settle(sim: &mut Sim<'_>, machine: &Arc<Machine>) {
     let lives = machine.clone();
     sim.host(machine.host.as_str(), move || {
         let machine = lives.clone();
@@ -463,7 +461,7 @@ fn settle(sim: &mut Sim<'_>, machine: &Arc<Machine>) {
 }
 
 /// Runs what looks at nodes while they stand still; nothing if it waits for one of them.
-fn promptly<T>(work: impl Future<Output = T>) -> Option<T> {
+pub(super) fn promptly<T>(work: impl Future<Output = T>) -> Option<T> {
     /// More than any log takes: disks end a read after a few.
     const MOST_POLLS: u32 = 1_000_000;
     let mut work = std::pin::pin!(work);
@@ -472,4 +470,26 @@ fn promptly<T>(work: impl Future<Output = T>) -> Option<T> {
         Poll::Ready(done) => Some(done),
         Poll::Pending => None,
     })
+}
+
+/// Creates a simulated network with a random latency.
+pub(super) fn new_network(rng: &mut StdRng) -> Sim<'static> {
+    Builder::new()
+        .rng_seed(rng.random())
+        .epoch(std::time::UNIX_EPOCH)
+        .simulation_duration(Duration::from_secs(600))
+        .tick_duration(TICK)
+        .min_message_latency(TICK)
+        .max_message_latency(Duration::from_millis(rng.random_range(5..15)))
+        .tcp_capacity(4_096)
+        .enable_random_order()
+        .build()
+}
+
+pub(super) fn running_nodes(machines: &[Arc<Machine>]) -> Vec<Sight> {
+    let running = machines.iter().filter_map(|machine| {
+        let (life, node) = machine.node()?;
+        Some(Sight { id: machine.id, life, node })
+    });
+    running.collect()
 }
