@@ -3,6 +3,7 @@
 //! Always answered when the change is committed, also where version 1 would be content with less (KIP-1186): controllers of this
 //! program that join by themselves do not ask by this API. Where the controller is reached it has said itself.
 
+use goatq_controller::image::AclOperation;
 use goatq_controller::service::voters::AddVoter;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::{AddRaftVoterRequest, AddRaftVoterResponse};
@@ -12,8 +13,13 @@ use super::voter_error::change_members;
 
 pub(crate) async fn handle(cx: &RequestContext, request: AddRaftVoterRequest) -> AddRaftVoterResponse {
     let answer = |(error_code, error_message)| AddRaftVoterResponse { throttle_time_ms: 0, error_code, error_message };
+    if let Err(error) = cx.check_cluster(AclOperation::Alter) {
+        return answer((error.code(), Some(error.name().into())));
+    }
+    // A wrong cluster id, which the controller reports, takes precedence over a missing listener.
+    let is_this_cluster = request.cluster_id.as_ref().is_none_or(|id| *id == cx.node.image().cluster_id);
     let config = cx.node.config.current();
-    let names = config.quorum.listener_names.first();
+    let names = config.quorum.listener_names.first().filter(|_| is_this_cluster);
     if let Some(name) = names.filter(|name| !request.listeners.iter().any(|listener| *listener.name == ***name)) {
         let message = format!("The request does not say where the voter is reached by listener {name}.");
         return answer((ErrorCode::InvalidRequest.code(), Some(message.into())));

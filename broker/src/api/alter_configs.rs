@@ -10,7 +10,8 @@ use goatq_protocol::message::alter_configs::{
 };
 
 use super::RequestContext;
-use super::config_resource::{Resource, check, outcome, parse};
+use super::config_resource::{BROKER_LOGGER, Resource, check_form, outcome, resolve};
+use super::distinct::duplicates;
 use super::submit::{WireError, submit};
 
 fn answer(resource: &AlterConfigsResource, error: Option<WireError>) -> AlterConfigsResourceResponse {
@@ -23,21 +24,22 @@ fn answer(resource: &AlterConfigsResource, error: Option<WireError>) -> AlterCon
 }
 
 fn stored(cx: &RequestContext, resource: &AlterConfigsResource) -> Result<ConfigResource, WireError> {
-    let parsed = parse(resource.resource_type, &resource.resource_name, cx.node.id())?;
-    check(cx, AclOperation::AlterConfigs, &parsed)?;
-    match parsed {
-        Resource::Stored(resource) => Ok(resource),
-        Resource::Loggers => {
-            let message = "Broker loggers can only be changed with IncrementalAlterConfigs";
-            Err((ErrorCode::InvalidRequest, message.into()))
-        }
+    if resource.resource_type != BROKER_LOGGER
+        && let Resource::Stored(resource) =
+            resolve(cx, AclOperation::AlterConfigs, resource.resource_type, &resource.resource_name)?
+    {
+        return Ok(resource);
     }
+    Err((ErrorCode::InvalidRequest, "Broker loggers can only be changed with IncrementalAlterConfigs".into()))
 }
 
 pub(crate) async fn handle(cx: &RequestContext, request: AlterConfigsRequest) -> AlterConfigsResponse {
     let (mut responses, mut wanted, mut asked) = (Vec::new(), Vec::new(), Vec::new());
+    let identity = |resource: &AlterConfigsResource| (resource.resource_type, resource.resource_name.clone());
+    let repeated = duplicates(request.resources.iter().map(identity));
     for resource in request.resources {
-        match stored(cx, &resource) {
+        let configs = resource.configs.iter().map(|config| (&config.name, config.value.is_none()));
+        match check_form(repeated.contains(&identity(&resource)), configs).and_then(|()| stored(cx, &resource)) {
             Ok(target) => {
                 let configs = resource.configs.iter().map(|config| (config.name.clone(), config.value.clone()));
                 wanted.push((target.clone(), configs.collect()));

@@ -7,6 +7,7 @@ use goatq_controller::topic_name;
 use goatq_protocol::ErrorCode;
 
 use super::RequestContext;
+use super::distinct::duplicates;
 use super::submit::{WireError, refusal};
 
 /// The type of broker loggers, which are no part of the metadata.
@@ -26,7 +27,7 @@ fn invalid(message: impl Into<ByteString>) -> WireError {
 }
 
 /// Reads type and name, which must fit each other.
-pub(super) fn parse(kind: i8, name: &str, node_id: i32) -> Result<Resource, WireError> {
+fn parse(kind: i8, name: &str, node_id: i32) -> Result<Resource, WireError> {
     if kind == BROKER_LOGGER {
         return match name.parse::<i32>() {
             Ok(id) if id == node_id => Ok(Resource::Loggers),
@@ -36,7 +37,7 @@ pub(super) fn parse(kind: i8, name: &str, node_id: i32) -> Result<Resource, Wire
         };
     }
     let known = ConfigKind::from_id(kind).filter(|kind| kind.is_public());
-    let kind = known.ok_or_else(|| invalid(format!("Unknown resource type {kind}")))?;
+    let kind = known.ok_or_else(|| unknown_type(kind))?;
     if kind == ConfigKind::Topic && !name.is_empty() {
         let checked = topic_name::check(name);
         checked.map_err(|error| (ErrorCode::InvalidTopicException, error.to_string().into()))?;
@@ -44,17 +45,49 @@ pub(super) fn parse(kind: i8, name: &str, node_id: i32) -> Result<Resource, Wire
     Ok(Resource::Stored(ConfigResource { kind, name: name.to_owned() }))
 }
 
-/// The client may do this with the configuration of a resource.
+/// Authorizes `operation` on a resource, then validates its name.
 ///
 /// # Errors
-/// It may not.
-pub(super) fn check(cx: &RequestContext, operation: AclOperation, resource: &Resource) -> Result<(), WireError> {
-    let allowed = match resource {
-        Resource::Stored(ConfigResource { kind: ConfigKind::Topic, name }) => cx.check_topic(operation, name),
-        Resource::Stored(ConfigResource { kind: ConfigKind::Group, name }) => cx.check_group(operation, name),
-        Resource::Stored(_) | Resource::Loggers => cx.check_cluster(operation),
+/// The principal lacks the permission, or the type or name is invalid.
+pub(super) fn resolve(
+    cx: &RequestContext,
+    operation: AclOperation,
+    kind: i8,
+    name: &str,
+) -> Result<Resource, WireError> {
+    let allowed = match ConfigKind::from_id(kind).filter(|kind| kind.is_public()) {
+        Some(ConfigKind::Topic) => cx.check_topic(operation, name),
+        Some(ConfigKind::Group) => cx.check_group(operation, name),
+        None if kind != BROKER_LOGGER => return Err(unknown_type(kind)),
+        _ => cx.check_cluster(operation),
     };
-    allowed.map_err(refusal)
+    allowed.map_err(refusal)?;
+    parse(kind, name, cx.node.id())
+}
+
+fn unknown_type(kind: i8) -> WireError {
+    invalid(format!("Unknown resource type {kind}"))
+}
+
+/// Checks the form of one resource's alteration, which Kafka does before authorization. `configs` yields each key and
+/// whether it lacks a required value.
+///
+/// # Errors
+/// The request repeats the resource or a key, or a value is missing.
+pub(super) fn check_form<'a>(
+    is_repeated: bool,
+    mut configs: impl Iterator<Item = (&'a ByteString, bool)> + Clone,
+) -> Result<(), WireError> {
+    let error = if is_repeated {
+        AlterConfigError::DuplicateResource
+    } else if let Some(key) = duplicates(configs.clone().map(|(key, _)| key)).pop_first() {
+        AlterConfigError::DuplicateKey(key.clone())
+    } else if let Some((key, _)) = configs.find(|(_, lacks_value)| *lacks_value) {
+        AlterConfigError::NullValue(key.clone())
+    } else {
+        return Ok(());
+    };
+    Err(invalid(error.to_string()))
 }
 
 /// The code of a configuration that stays as it is.

@@ -11,6 +11,7 @@ use goatq_protocol::message::create_partitions::{
 };
 
 use super::RequestContext;
+use super::distinct::duplicates;
 use super::submit::{refusal, submit};
 
 fn error_code(error: &CreatePartitionsError) -> ErrorCode {
@@ -31,7 +32,9 @@ fn result(name: ByteString, error: Option<(ErrorCode, ByteString)>) -> CreatePar
 
 pub(crate) async fn handle(cx: &RequestContext, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
     let may_alter = |topic: &CreatePartitionsTopic| cx.check_topic(AclOperation::Alter, &topic.name).is_ok();
-    let (allowed, denied): (Vec<_>, Vec<_>) = request.topics.into_iter().partition(may_alter);
+    let repeated = duplicates(request.topics.iter().map(|topic| topic.name.clone()));
+    let unique = request.topics.into_iter().filter(|topic| !repeated.contains(&topic.name));
+    let (allowed, denied): (Vec<_>, Vec<_>) = unique.partition(may_alter);
     let names: Vec<_> = allowed.iter().map(|topic| topic.name.clone()).collect();
     let topics = allowed.into_iter().map(|topic| MorePartitions {
         name: topic.name,
@@ -41,13 +44,14 @@ pub(crate) async fn handle(cx: &RequestContext, request: CreatePartitionsRequest
             .map(|assignments| assignments.into_iter().map(|assignment| assignment.broker_ids).collect()),
     });
     let command = CreatePartitions { topics: topics.collect(), validate_only: request.validate_only };
+    let code = |error: CreatePartitionsError| (error_code(&error), error.to_string().into());
     let mut results: Vec<_> = match submit(cx, command, request.timeout_ms).await {
         Ok(response) => {
-            let code = |error: CreatePartitionsError| (error_code(&error), error.to_string().into());
             response.topics.into_iter().map(|(name, outcome)| result(name, outcome.err().map(code))).collect()
         }
         Err(error) => names.into_iter().map(|name| result(name, Some(error.clone()))).collect(),
     };
+    results.extend(repeated.into_iter().map(|name| result(name, Some(code(CreatePartitionsError::Duplicate)))));
     let refused = Some(refusal(ErrorCode::TopicAuthorizationFailed));
     results.extend(denied.into_iter().map(|topic| result(topic.name, refused.clone())));
     CreatePartitionsResponse { throttle_time_ms: 0, results }

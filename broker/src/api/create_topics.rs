@@ -6,12 +6,14 @@
 use bytestring::ByteString;
 use goatq_controller::decide::topics::{CreateTopicError, CreateTopics, CreatedTopic, ManualAssignment, NewTopic};
 use goatq_controller::image::AclOperation;
+use goatq_controller::topic_name::METADATA_TOPIC;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::create_topics::{
     CreatableTopic, CreatableTopicConfigs, CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse,
 };
 
 use super::RequestContext;
+use super::distinct::duplicates;
 use super::submit::{refusal, submit, submit_code};
 use crate::config::describe;
 use crate::topics::auto_create::{AutoCreateError, default_replication_factor};
@@ -76,7 +78,8 @@ fn failed(name: ByteString, code: ErrorCode, message: ByteString) -> CreatableTo
 fn created(cx: &RequestContext, name: ByteString, topic: CreatedTopic) -> CreatableTopicResult {
     if let Err(error) = cx.check_topic(AclOperation::DescribeConfigs, &name) {
         let (topic_id, topic_config_error_code) = (topic.id, error.code());
-        return CreatableTopicResult { name, topic_id, topic_config_error_code, ..CreatableTopicResult::default() };
+        let configs = Some(Vec::new());
+        return CreatableTopicResult { name, topic_id, configs, topic_config_error_code, ..Default::default() };
     }
     let entries = cx.node.config.with_layers(|layers| describe::topic(&topic.configs, layers, |_| true));
     let configs = entries.into_iter().map(|entry| CreatableTopicConfigs {
@@ -100,12 +103,18 @@ fn created(cx: &RequestContext, name: ByteString, topic: CreatedTopic) -> Creata
 
 pub(crate) async fn handle(cx: &RequestContext, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let default_factor = default_replication_factor(&cx.node.config.current(), &cx.node.image());
-    let may_create = |topic: &CreatableTopic| {
-        cx.check_cluster(AclOperation::Create).or_else(|_| cx.check_topic(AclOperation::Create, &topic.name)).is_ok()
-    };
-    let (allowed, denied): (Vec<_>, Vec<_>) = request.topics.into_iter().partition(may_create);
-    let (code, message) = refusal(ErrorCode::TopicAuthorizationFailed);
-    let denied = denied.into_iter().map(|topic| failed(topic.name, code, message.clone()));
+    let repeated = duplicates(request.topics.iter().map(|topic| topic.name.clone()));
+    let invalid = |name, error: CreateTopicError| failed(name, error_code(&error), error.to_string().into());
+    let mut rejected: Vec<_> = repeated.iter().map(|name| invalid(name.clone(), CreateTopicError::Duplicate)).collect();
+    let mut allowed = Vec::new();
+    let on_cluster = cx.check_cluster(AclOperation::Create);
+    for topic in request.topics.into_iter().filter(|topic| !repeated.contains(&topic.name)) {
+        match on_cluster.or_else(|_| cx.check_topic(AclOperation::Create, &topic.name)).map_err(refusal) {
+            _ if topic.name == METADATA_TOPIC => rejected.push(invalid(topic.name, CreateTopicError::MetadataTopic)),
+            Err((code, message)) => rejected.push(failed(topic.name, code, message)),
+            Ok(()) => allowed.push(topic),
+        }
+    }
     let names: Vec<_> = allowed.iter().map(|topic| topic.name.clone()).collect();
     let topics = allowed.into_iter().map(|topic| new_topic(topic, default_factor)).collect();
     let command = CreateTopics { topics, validate_only: request.validate_only };
@@ -120,6 +129,6 @@ pub(crate) async fn handle(cx: &RequestContext, request: CreateTopicsRequest) ->
             .collect(),
         Err((code, message)) => names.into_iter().map(|name| failed(name, code, message.clone())).collect(),
     };
-    topics.extend(denied);
+    topics.extend(rejected);
     CreateTopicsResponse { throttle_time_ms: 0, topics }
 }

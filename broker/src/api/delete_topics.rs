@@ -2,14 +2,16 @@
 //!
 //! KIP-516: from version 6 on by name or by id. With `delete.topic.enable=false` nothing is deleted (KIP-322).
 
-use bytestring::ByteString;
+use std::collections::BTreeSet;
+
 use goatq_controller::decide::topics::{DeleteTopicError, DeleteTopics, TopicReference};
 use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::delete_topics::{DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse};
 
 use super::RequestContext;
-use super::submit::{refusal, submit};
+use super::distinct::duplicates;
+use super::submit::{WireError, refusal, submit};
 
 fn error_code(error: &DeleteTopicError) -> ErrorCode {
     match error {
@@ -21,7 +23,7 @@ fn error_code(error: &DeleteTopicError) -> ErrorCode {
     }
 }
 
-fn result(topic: TopicReference, error: Option<(ErrorCode, ByteString)>) -> DeletableTopicResult {
+fn result(topic: TopicReference, error: Option<WireError>) -> DeletableTopicResult {
     let (code, message) = error.map_or((ErrorCode::None, None), |(code, message)| (code, Some(message)));
     DeletableTopicResult { name: topic.name, topic_id: topic.id, error_code: code.code(), error_message: message }
 }
@@ -29,28 +31,81 @@ fn result(topic: TopicReference, error: Option<(ErrorCode, ByteString)>) -> Dele
 pub(crate) async fn handle(cx: &RequestContext, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     let by_name = request.topic_names.into_iter().map(TopicReference::name);
     let by_either = request.topics.into_iter().map(|topic| TopicReference { name: topic.name, id: topic.topic_id });
-    let (topics, denied): (Vec<_>, Vec<_>) = by_name.chain(by_either).partition(|topic| may_delete(cx, topic));
-    let asked = topics.clone();
-    let decided = if cx.node.config.current().topics.delete_enable {
-        submit(cx, DeleteTopics { topics }, request.timeout_ms).await
-    } else {
+    let requested = by_name.chain(by_either);
+    if !cx.node.config.current().topics.delete_enable {
         let code = if cx.api_version < 3 { ErrorCode::InvalidRequest } else { ErrorCode::TopicDeletionDisabled };
-        Err((code, "Topic deletion is disabled.".into()))
-    };
-    let mut responses: Vec<_> = match decided {
-        Ok(response) => {
-            let code = |error: DeleteTopicError| (error_code(&error), error.to_string().into());
-            response.topics.into_iter().map(|(topic, outcome)| result(topic, outcome.err().map(code))).collect()
-        }
-        Err(error) => asked.into_iter().map(|topic| result(topic, Some(error.clone()))).collect(),
-    };
-    let refused = Some(refusal(ErrorCode::TopicAuthorizationFailed));
-    responses.extend(denied.into_iter().map(|topic| result(topic, refused.clone())));
+        let responses = requested.map(|topic| result(topic, Some((code, "Topic deletion is disabled.".into()))));
+        return DeleteTopicsResponse { throttle_time_ms: 0, responses: responses.collect() };
+    }
+    let (topics, mut responses) = admit(cx, requested.collect());
+    match submit(cx, DeleteTopics { topics: topics.clone() }, request.timeout_ms).await {
+        Ok(response) => responses
+            .extend(response.topics.into_iter().map(|(topic, outcome)| result(topic, outcome.err().map(wire_error)))),
+        Err(error) => responses.extend(topics.into_iter().map(|topic| result(topic, Some(error.clone())))),
+    }
     DeleteTopicsResponse { throttle_time_ms: 0, responses }
 }
 
-/// Whether a topic may be deleted. What an id that nobody knows stands for is not a secret.
-fn may_delete(cx: &RequestContext, topic: &TopicReference) -> bool {
-    let name = topic.name.clone().or_else(|| Some(cx.node.image().topics.by_id(&topic.id)?.name.clone()));
-    name.is_none_or(|name| cx.check_topic(AclOperation::Delete, &name).is_ok())
+fn wire_error(error: DeleteTopicError) -> WireError {
+    (error_code(&error), error.to_string().into())
+}
+
+fn rejected(topic: TopicReference, error: DeleteTopicError) -> DeletableTopicResult {
+    result(topic, Some(wire_error(error)))
+}
+
+/// Splits a request into the topics to submit and the results of the others. A topic that the request names twice,
+/// in whatever form, is not deleted.
+fn admit(cx: &RequestContext, requested: Vec<TopicReference>) -> (Vec<TopicReference>, Vec<DeletableTopicResult>) {
+    let is_well_formed = |topic: &&TopicReference| topic.name.is_some() == topic.id.is_zero();
+    let repeated = duplicates(requested.iter().filter(is_well_formed).cloned());
+    let duplicate = |topic: TopicReference| {
+        let form = if topic.id.is_zero() { "name" } else { "id" };
+        rejected(topic, DeleteTopicError::Duplicate(form.into()))
+    };
+    let mut results: Vec<_> = repeated.iter().cloned().map(duplicate).collect();
+    let mut admitted = Vec::new();
+    for topic in requested.into_iter().filter(|topic| !repeated.contains(topic)) {
+        match (&topic.name, topic.id.is_zero()) {
+            (None, true) => results.push(rejected(topic, DeleteTopicError::Neither)),
+            (Some(_), false) => results.push(rejected(topic, DeleteTopicError::Both)),
+            _ => match authorize(cx, topic) {
+                Ok(topic) => admitted.push(topic),
+                Err(result) => results.push(result),
+            },
+        }
+    }
+    let image = cx.node.image();
+    let ids: BTreeSet<_> = admitted.iter().chain(&repeated).map(|topic| topic.id).collect();
+    let named = admitted.iter().filter_map(|topic| image.topics.by_name(topic.name.as_ref()?));
+    let mut by_name_and_id = BTreeSet::new();
+    for topic in named.filter(|topic| ids.contains(&topic.id)) {
+        results.push(duplicate(TopicReference { name: Some(topic.name.clone()), id: topic.id }));
+        by_name_and_id.extend([TopicReference::name(topic.name.clone()), TopicReference::id(topic.id)]);
+    }
+    admitted.retain(|topic| !by_name_and_id.contains(topic));
+    (admitted, results)
+}
+
+/// Requires DELETE on the cluster or the topic. Only DESCRIBE reveals whether a name exists and what an id stands for.
+fn authorize(cx: &RequestContext, topic: TopicReference) -> Result<TopicReference, DeletableTopicResult> {
+    if cx.check_cluster(AclOperation::Delete).is_ok() {
+        return Ok(topic);
+    }
+    let image = cx.node.image();
+    let may_delete = |name: &str| cx.check_topic(AclOperation::Delete, name).is_ok();
+    let may_describe = |name: &str| cx.check_topic(AclOperation::Describe, name).is_ok();
+    let denied = |topic| result(topic, Some(refusal(ErrorCode::TopicAuthorizationFailed)));
+    match &topic.name {
+        Some(name) if !may_describe(name) => Err(denied(topic)),
+        Some(name) if may_delete(name) => Ok(topic),
+        Some(name) if image.topics.by_name(name).is_none() => Err(rejected(topic, DeleteTopicError::UnknownName)),
+        Some(_) => Err(denied(topic)),
+        None => match image.topics.by_id(&topic.id).map(|known| &known.name) {
+            // The controller may know the id already, and would delete the topic without an ACL check.
+            None => Err(rejected(topic, DeleteTopicError::UnknownId)),
+            Some(name) if may_delete(name) => Ok(topic),
+            Some(name) => Err(denied(TopicReference { name: may_describe(name).then(|| name.clone()), ..topic })),
+        },
+    }
 }

@@ -1,5 +1,6 @@
 //! DescribeCluster (key 60, versions 0-2): id, controller and brokers (KIP-700), fenced ones on demand (KIP-1073).
 
+use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::describe_cluster::{
     DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse,
@@ -39,6 +40,9 @@ fn controllers(cx: &RequestContext, request: &DescribeClusterRequest) -> Describ
 
 pub(crate) async fn handle(cx: &RequestContext, request: DescribeClusterRequest) -> DescribeClusterResponse {
     let refused = match request.endpoint_type {
+        _ if cx.on_controller() && cx.check_cluster(AclOperation::Alter).is_err() => {
+            Some((ErrorCode::ClusterAuthorizationFailed, "A controller listener requires ALTER on the cluster"))
+        }
         BROKERS if cx.on_controller() => {
             Some((ErrorCode::MismatchedEndpointType, "The request was sent to an endpoint of type CONTROLLER"))
         }

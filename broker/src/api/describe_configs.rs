@@ -15,14 +15,12 @@ use goatq_protocol::message::describe_configs::{
 };
 
 use super::RequestContext;
-use super::config_resource::{Resource, check, parse};
+use super::config_resource::{BROKER_LOGGER, Resource, resolve};
 use super::distinct::distinct;
 use super::submit::WireError;
 use crate::config::describe::{self, Described};
 use crate::config::key::Kind;
 
-/// The type of topics.
-const TOPIC: i8 = 2;
 /// The source of loggers' levels (DYNAMIC_BROKER_LOGGER_CONFIG).
 const LOGGER_SOURCE: i8 = 6;
 
@@ -130,9 +128,7 @@ fn describe(
     resource: &DescribeConfigsResource,
     wish: &Wish<'_>,
 ) -> Result<Vec<DescribeConfigsResourceResult>, WireError> {
-    let parsed = parse(resource.resource_type, &resource.resource_name, cx.node.id())?;
-    check(cx, AclOperation::DescribeConfigs, &parsed)?;
-    let entries = match parsed {
+    let entries = match resolve(cx, AclOperation::DescribeConfigs, resource.resource_type, &resource.resource_name)? {
         Resource::Loggers => return Ok(loggers(cx, wish)),
         Resource::Stored(ConfigResource { kind: ConfigKind::Topic, name }) => topic(cx, &name, wish)?,
         Resource::Stored(ConfigResource { kind: ConfigKind::Broker, name }) => broker(cx, &name, wish)?,
@@ -151,7 +147,8 @@ fn describe(
 /// What a resource is told by: the ids of brokers can be written in many ways.
 fn identity(resource: &DescribeConfigsResource) -> (i8, Result<i32, ByteString>) {
     let name = &resource.resource_name;
-    let id = if resource.resource_type == TOPIC { None } else { name.parse().ok() };
+    let names_broker = [ConfigKind::Broker.id(), BROKER_LOGGER].contains(&resource.resource_type);
+    let id = name.parse().ok().filter(|_| names_broker);
     (resource.resource_type, id.ok_or_else(|| name.clone()))
 }
 

@@ -3,7 +3,6 @@
 //! Only the leader of the quorum knows, so it is asked, whichever node the client reached. Where Kafka counts a follower's fetches, here
 //! the leader pushes: the time of the last fetch is when it last heard an acknowledgement.
 
-use bytestring::ByteString;
 use goatq_controller::image::AclOperation;
 use goatq_controller::service::{QuorumNode, QuorumStatus};
 use goatq_controller::topic_name::METADATA_TOPIC;
@@ -20,14 +19,10 @@ pub(crate) async fn handle(cx: &RequestContext, request: DescribeQuorumRequest) 
     if let Err(error) = cx.check_cluster(AclOperation::Describe) {
         return DescribeQuorumResponse { error_code: error.code(), ..Default::default() };
     }
-    let is_quorum = |topic: &str, partition: i32| topic == METADATA_TOPIC && partition == 0;
-    let names = request.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(move |partition| (topic.topic_name.clone(), partition.partition_index))
-    });
-    let asked: Vec<(ByteString, i32)> = names.collect();
-    if let Some((topic, partition)) = asked.iter().find(|(topic, partition)| !is_quorum(topic, *partition)) {
-        let message = format!("{topic}-{partition} is no quorum: there is one, {METADATA_TOPIC}-0.");
-        return failed(ErrorCode::UnknownTopicOrPartition, message);
+    let names_quorum = matches!(&request.topics[..], [topic] if topic.topic_name == METADATA_TOPIC
+        && matches!(&topic.partitions[..], [partition] if partition.partition_index == 0));
+    if !names_quorum {
+        return unknown_partitions(request);
     }
     let patience = cx.node.config.current().network.controller_timeout;
     let status = match tokio::time::timeout(patience, cx.node.controller.describe()).await {
@@ -43,9 +38,23 @@ pub(crate) async fn handle(cx: &RequestContext, request: DescribeQuorumRequest) 
     DescribeQuorumResponse {
         error_code: ErrorCode::None.code(),
         error_message: None,
-        topics: if asked.is_empty() { Vec::new() } else { vec![topic] },
+        topics: vec![topic],
         nodes: nodes.collect(),
     }
+}
+
+fn unknown_partitions(request: DescribeQuorumRequest) -> DescribeQuorumResponse {
+    let error_message = Some(format!("Request only {METADATA_TOPIC}-0.").into());
+    let topics = request.topics.into_iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|partition| DescribeQuorumPartition {
+            partition_index: partition.partition_index,
+            error_code: ErrorCode::UnknownTopicOrPartition.code(),
+            error_message: error_message.clone(),
+            ..DescribeQuorumPartition::default()
+        });
+        DescribeQuorumTopic { topic_name: topic.topic_name, partitions: partitions.collect() }
+    });
+    DescribeQuorumResponse { topics: topics.collect(), ..DescribeQuorumResponse::default() }
 }
 
 fn failed(error: ErrorCode, message: String) -> DescribeQuorumResponse {

@@ -19,6 +19,14 @@ pub(crate) async fn handle(
     cx: &RequestContext,
     request: DescribeTopicPartitionsRequest,
 ) -> DescribeTopicPartitionsResponse {
+    if let Some(cursor) = &request.cursor {
+        let is_requested =
+            request.topics.is_empty() || request.topics.iter().any(|topic| topic.name == cursor.topic_name);
+        if !is_requested || cursor.partition_index < 0 {
+            let topics = request.topics.iter().map(|topic| failed(&topic.name, ErrorCode::InvalidRequest)).collect();
+            return DescribeTopicPartitionsResponse { topics, ..Default::default() };
+        }
+    }
     let image = cx.node.image();
     let limit = cx.node.config.current().topics.max_request_partitions;
     let wished = usize::try_from(request.response_partition_limit).unwrap_or(0);
@@ -36,16 +44,29 @@ pub(crate) async fn handle(
     let mut names: Vec<_> = request.topics.into_iter().map(|topic| topic.name).collect();
     names.sort_unstable();
     names.dedup();
-    for name in names.iter().filter(|name| **name >= start.topic_name) {
+    let remaining = names.iter().filter(|name| **name >= start.topic_name);
+    let (allowed, denied): (Vec<_>, Vec<_>) =
+        remaining.partition(|name| cx.check_topic(AclOperation::Describe, name).is_ok());
+    for name in allowed {
         if !page.add(name, image.topics.by_name(name).map(|topic| &**topic), start_index(&start, name)) {
             break;
         }
     }
+    page.response.topics.extend(denied.into_iter().map(|name| failed(name, ErrorCode::TopicAuthorizationFailed)));
     page.response
 }
 
+fn failed(name: &ByteString, error: ErrorCode) -> DescribeTopicPartitionsResponseTopic {
+    DescribeTopicPartitionsResponseTopic {
+        error_code: error.code(),
+        name: Some(name.clone()),
+        is_internal: is_internal(name),
+        ..DescribeTopicPartitionsResponseTopic::default()
+    }
+}
+
 fn start_index(start: &Cursor, name: &str) -> i32 {
-    if *start.topic_name == *name { start.partition_index.max(0) } else { 0 }
+    if *start.topic_name == *name { start.partition_index } else { 0 }
 }
 
 struct Page<'a> {
@@ -62,17 +83,10 @@ impl Page<'_> {
             self.response.next_cursor = Some(Cursor { topic_name: name.clone(), partition_index: start });
             return false;
         }
-        let allowed = self.cx.check_topic(AclOperation::Describe, name);
-        let Some(topic) = topic.filter(|_| allowed.is_ok()) else {
+        let Some(topic) = topic else {
             let valid = topic_name::check(name).is_ok();
             let missing = if valid { ErrorCode::UnknownTopicOrPartition } else { ErrorCode::InvalidTopicException };
-            let error = allowed.err().unwrap_or(missing);
-            self.response.topics.push(DescribeTopicPartitionsResponseTopic {
-                error_code: error.code(),
-                name: Some(name.clone()),
-                is_internal: is_internal(name),
-                ..DescribeTopicPartitionsResponseTopic::default()
-            });
+            self.response.topics.push(failed(name, missing));
             return true;
         };
         let indexes = (start..topic.partition_count()).take(self.left);

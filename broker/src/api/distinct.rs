@@ -7,3 +7,9 @@ pub(super) fn distinct<T, K: Ord>(items: Vec<T>, key: impl Fn(&T) -> K) -> impl 
     let mut seen = BTreeSet::new();
     items.into_iter().filter(move |item| seen.insert(key(item)))
 }
+
+/// Returns the keys that occur more than once.
+pub(super) fn duplicates<K: Ord>(keys: impl IntoIterator<Item = K>) -> BTreeSet<K> {
+    let mut seen = BTreeSet::new();
+    keys.into_iter().filter_map(|key| seen.replace(key)).collect()
+}

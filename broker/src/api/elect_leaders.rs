@@ -12,7 +12,7 @@ use goatq_protocol::message::elect_leaders::{
 };
 
 use super::RequestContext;
-use super::submit::submit_with;
+use super::submit::{WireError, refusal, submit};
 
 fn error_code(error: &ElectLeadersError) -> ErrorCode {
     match error {
@@ -25,31 +25,40 @@ fn error_code(error: &ElectLeadersError) -> ErrorCode {
 }
 
 pub(crate) async fn handle(cx: &RequestContext, request: ElectLeadersRequest) -> ElectLeadersResponse {
-    let Some(election) = Election::from_id(request.election_type) else {
-        return ElectLeadersResponse { error_code: ErrorCode::InvalidRequest.code(), ..Default::default() };
-    };
     let partitions = request.topic_partitions.map(|topics| topics.into_iter().map(|of| (of.topic, of.partitions)));
     let partitions = partitions.map(Iterator::collect::<Vec<_>>);
-    let command = ElectLeaders { election, partitions: partitions.clone() };
-    let results = match submit_with(cx, AclOperation::Alter, command, request.timeout_ms).await {
-        Ok(elected) => {
-            warn(election, &elected);
-            group(elected.into_iter().map(|(topic, number, elected)| (topic, result(election, number, elected))))
-        }
-        // Without a name there is nothing to say it of.
-        Err((code, _)) if partitions.is_none() => {
-            return ElectLeadersResponse { error_code: code.code(), ..Default::default() };
-        }
+    match elect(cx, request.election_type, partitions.clone(), request.timeout_ms).await {
+        Ok(replica_election_results) => ElectLeadersResponse { replica_election_results, ..Default::default() },
+        // Version 0 has no top-level error code, so each partition repeats it.
         Err((code, message)) => {
             let all = partitions.into_iter().flatten();
             let named = all.flat_map(|(topic, numbers)| numbers.into_iter().map(move |number| (topic.clone(), number)));
-            group(named.map(|(topic, number)| {
+            let replica_election_results = group(named.map(|(topic, number)| {
                 let error_message = Some(message.clone());
                 (topic, PartitionResult { partition_id: number, error_code: code.code(), error_message })
-            }))
+            }));
+            ElectLeadersResponse { throttle_time_ms: 0, error_code: code.code(), replica_election_results }
         }
+    }
+}
+
+async fn elect(
+    cx: &RequestContext,
+    election_type: i8,
+    partitions: Option<Vec<(ByteString, Vec<i32>)>>,
+    timeout_ms: i32,
+) -> Result<Vec<ReplicaElectionResult>, WireError> {
+    cx.check_cluster(AclOperation::Alter).map_err(refusal)?;
+    if partitions.as_ref().is_some_and(Vec::is_empty) {
+        return Ok(Vec::new());
+    }
+    let Some(election) = Election::from_id(election_type) else {
+        let message = format!("Unknown election type {election_type}; use 0 (preferred) or 1 (unclean).");
+        return Err((ErrorCode::InvalidRequest, message.into()));
     };
-    ElectLeadersResponse { replica_election_results: results, ..Default::default() }
+    let elected = submit(cx, ElectLeaders { election, partitions }, timeout_ms).await?;
+    warn(election, &elected);
+    Ok(group(elected.into_iter().map(|(topic, number, elected)| (topic, result(election, number, elected)))))
 }
 
 fn result(election: Election, number: i32, elected: Result<ElectedLeader, ElectLeadersError>) -> PartitionResult {

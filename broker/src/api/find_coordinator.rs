@@ -44,13 +44,16 @@ async fn find(cx: &RequestContext, key_type: i8, key: &ByteString) -> Result<(i3
     let topic = match key_type {
         GROUP => InternalTopic::ConsumerOffsets,
         TRANSACTION => InternalTopic::TransactionState,
-        SHARE if is_share_key(key) => InternalTopic::ShareGroupState,
+        SHARE if cx.api_version >= 6 => InternalTopic::ShareGroupState,
         _ => return Err(ErrorCode::InvalidRequest),
     };
     match topic {
         InternalTopic::ConsumerOffsets => cx.check_group(AclOperation::Describe, key)?,
         InternalTopic::TransactionState => cx.check_transaction(AclOperation::Describe, key)?,
         InternalTopic::ShareGroupState => cx.check_cluster(AclOperation::ClusterAction)?,
+    }
+    if key_type == SHARE && !is_share_key(key) {
+        return Err(ErrorCode::InvalidRequest);
     }
     if cx.node.image().topics.by_name(topic.name()).is_none() && cx.node.auto_create.internal(topic).await.is_err() {
         return Err(ErrorCode::CoordinatorNotAvailable);
@@ -68,9 +71,7 @@ fn is_share_key(key: &str) -> bool {
     let mut parts = key.rsplitn(3, ':');
     let partition = parts.next().and_then(|partition| partition.parse::<i32>().ok());
     let topic = parts.next().and_then(|topic| topic.parse::<Uuid>().ok());
-    partition.is_some_and(|partition| partition >= 0)
-        && topic.is_some()
-        && parts.next().is_some_and(|group| !group.is_empty())
+    partition.is_some() && topic.is_some() && parts.next().is_some_and(|group| !group.trim().is_empty())
 }
 
 /// The leader of a partition and where it is reached by the listener that the client came in on.

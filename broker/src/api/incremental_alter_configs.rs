@@ -2,8 +2,6 @@
 //!
 //! KIP-339, and KIP-412 for this node's loggers, whose levels are forgotten when it stops.
 
-use std::collections::BTreeSet;
-
 use bytestring::ByteString;
 use goatq_controller::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs};
 use goatq_controller::image::AclOperation;
@@ -14,7 +12,8 @@ use goatq_protocol::message::incremental_alter_configs::{
 };
 
 use super::RequestContext;
-use super::config_resource::{Resource, check, outcome, parse};
+use super::config_resource::{Resource, check_form, outcome, resolve};
+use super::distinct::duplicates;
 use super::submit::{WireError, submit};
 use crate::loggers::{LoggerError, Loggers};
 
@@ -41,11 +40,7 @@ fn changes(resource: &AlterConfigsResource) -> Result<Vec<ConfigChange>, WireErr
 fn change_loggers(cx: &RequestContext, changes: &[ConfigChange], validate_only: bool) -> Result<(), WireError> {
     let invalid = |message: String| (ErrorCode::InvalidRequest, ByteString::from(message));
     let mut levels = Vec::with_capacity(changes.len());
-    let mut names = BTreeSet::new();
     for change in changes {
-        if !names.insert(&change.key) {
-            return Err(invalid("Error due to duplicate config keys".to_owned()));
-        }
         let level = match change.operation {
             ConfigOperation::Set => Some(change.value.as_deref().unwrap_or_default()),
             ConfigOperation::Delete => None,
@@ -71,9 +66,15 @@ pub(crate) async fn handle(
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
     let (mut responses, mut wanted, mut asked) = (Vec::new(), Vec::new(), Vec::new());
+    let identity = |resource: &AlterConfigsResource| (resource.resource_type, resource.resource_name.clone());
+    let repeated = duplicates(request.resources.iter().map(identity));
     for resource in request.resources {
-        let parsed = parse(resource.resource_type, &resource.resource_name, cx.node.id())
-            .and_then(|target| check(cx, AclOperation::AlterConfigs, &target).map(|()| target))
+        let configs = resource.configs.iter().map(|config| {
+            let deletes = ConfigOperation::from_id(config.config_operation) == Some(ConfigOperation::Delete);
+            (&config.name, config.value.is_none() && !deletes)
+        });
+        let parsed = check_form(repeated.contains(&identity(&resource)), configs)
+            .and_then(|()| resolve(cx, AclOperation::AlterConfigs, resource.resource_type, &resource.resource_name))
             .and_then(|target| Ok((target, changes(&resource)?)));
         match parsed {
             Ok((Resource::Stored(target), changes)) => {

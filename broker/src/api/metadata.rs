@@ -31,7 +31,9 @@ pub(crate) async fn handle(cx: &RequestContext, request: MetadataRequest) -> Met
         wanted => wanted,
     };
     let topics = match wanted {
-        Some(wanted) if cx.api_version < 12 && wanted.iter().any(names_no_topic) => refused(wanted),
+        Some(wanted) if cx.api_version < 12 && wanted.iter().any(names_no_topic) => {
+            return MetadataResponse { topics: refused(wanted), ..MetadataResponse::default() };
+        }
         None => {
             let image = cx.node.image();
             let told = image.topics.iter().filter(|topic| cx.check_topic(AclOperation::Describe, &topic.name).is_ok());

@@ -46,7 +46,12 @@ fn canonical(key: &Key, text: &str) -> String {
         Kind::Boolean => text.to_ascii_lowercase(),
         Kind::List => list_items(text).collect::<Vec<_>>().join(","),
         Kind::Short | Kind::Int | Kind::Long => text.parse::<i64>().map_or(text.to_owned(), |n| n.to_string()),
-        Kind::Double | Kind::Text | Kind::Class | Kind::Password => text.to_owned(),
+        Kind::Double => match text.parse::<f64>() {
+            // The range in which Java prints no exponent.
+            Ok(number) if number == 0.0 || (1e-3..1e7).contains(&number) => format!("{number:?}"),
+            _ => text.to_owned(),
+        },
+        Kind::Text | Kind::Class | Kind::Password => text.to_owned(),
     }
 }
 
@@ -61,7 +66,11 @@ pub fn documentation(key: &Key) -> String {
 
 fn described(key: &'static Key, value: Option<&str>, values: Vec<Layered<'_>>, read_only: bool) -> Described {
     let sensitive = key.kind == Kind::Password;
-    let show = |text: &str| (!sensitive).then(|| text.to_owned());
+    let show = |layered: &Layered<'_>| match layered.source {
+        _ if sensitive => None,
+        Source::Topic | Source::Group => Some(canonical(key, layered.value)),
+        _ => Some(layered.value.to_owned()),
+    };
     Described {
         name: key.name,
         value: value.filter(|_| !sensitive).map(|text| canonical(key, text)),
@@ -70,7 +79,7 @@ fn described(key: &'static Key, value: Option<&str>, values: Vec<Layered<'_>>, r
         sensitive,
         synonyms: values
             .into_iter()
-            .map(|layered| Synonym { name: layered.name, value: show(layered.value), source: layered.source })
+            .map(|layered| Synonym { name: layered.name, value: show(&layered), source: layered.source })
             .collect(),
         kind: key.kind,
         doc: documentation(key),
@@ -101,8 +110,10 @@ pub fn group(
 ) -> Vec<Described> {
     let describe = |key: &'static Key| {
         let own = overrides.get(key.name).map(|value| Layered { name: key.name, value, source: Source::Group });
-        let of_brokers = table::group_bounds(key.name).and_then(|bounds| table::broker_key(bounds.default));
-        let inherited = of_brokers.map(|key| layers.synonyms(key)).unwrap_or_default();
+        let inherited = match table::broker_key(&format!("group.{}", key.name)) {
+            Some(broker_key) => layers.synonyms(broker_key),
+            None => Vec::from_iter(key.default.map(|value| Layered { name: key.name, value, source: Source::Default })),
+        };
         let values: Vec<_> = own.into_iter().chain(inherited).collect();
         let value = values.first().map(|layered| layered.value).or(key.default);
         described(key, value, values, false)
