@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use goatq_protocol::ApiKey;
 use goatq_protocol::header::{RequestHeader, decode_response_header};
@@ -108,7 +108,11 @@ impl Connection {
         let mut prefix = [0; 4];
         match self.stream.read_exact(&mut prefix) {
             Err(error) if is_disconnect(&error) => return Ok(None),
-            result => result.with_context(|| format!("{} did not respond to {:?}", self.server, self.sent.last()))?,
+            Err(error) if error.kind() == ErrorKind::WouldBlock => {
+                let request = self.sent.last().map_or("a frame", |(api, _)| api.name());
+                bail!("{} did not respond to {request} within {TIMEOUT:?}", self.server);
+            }
+            result => result.with_context(|| format!("cannot read from {}", self.server))?,
         }
         let length = u32::from_be_bytes(prefix) as usize;
         ensure!(length <= MAX_RESPONSE_BYTES, "{} announced a response of {length} bytes", self.server);

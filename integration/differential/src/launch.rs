@@ -47,9 +47,10 @@ impl Launcher {
     }
 
     pub(crate) fn goatq(&mut self, binary: &Path) -> Result<Server> {
-        let [clients, brokers, _] = free_addresses()?;
+        let [clients, brokers, controller] = free_addresses()?;
         let settings = format!(
-            "{SETTINGS}listeners=PLAINTEXT://{brokers},SASL_PLAINTEXT://{clients}\nhttp.listener=\n\
+            "{SETTINGS}listeners=PLAINTEXT://{brokers},CONTROLLER://{controller},SASL_PLAINTEXT://{clients}\n\
+             controller.listener.names=CONTROLLER\nhttp.listener=\n\
              cluster.id={CLUSTER_ID}\nlog.dirs={}\nsasl.jaas.config={}",
             self.directory.join("goatq").display(),
             plain_users(),

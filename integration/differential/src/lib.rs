@@ -18,6 +18,8 @@ mod report;
 mod run;
 mod scenarios;
 mod sequence;
+#[cfg(test)]
+mod tests;
 mod value;
 
 pub use connection::{Connection, PASSWORD, Server, poll};

@@ -3,10 +3,12 @@
 use anyhow::Result;
 use bytestring::ByteString;
 use goatq_protocol::message::describe_configs::DescribeConfigsResource;
+use goatq_protocol::message::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use goatq_protocol::message::{
     AlterConfigsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
-    alter_configs, incremental_alter_configs,
+    alter_configs,
 };
+use goatq_protocol::wire::Request;
 
 use super::{clients, distinct, topic_name};
 use crate::Operation::{AlterConfigs, DescribeConfigs};
@@ -17,12 +19,18 @@ const BROKER: i8 = 4;
 const BROKER_LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
+const UNKNOWN_TYPES: &[i8] = &[0, -1, 3, 64];
+
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+const APPEND: i8 = 2;
+const SUBTRACT: i8 = 3;
 
 /// Config names, each with values on both sides of its limits.
 type Settings = &'static [(&'static str, &'static [&'static str])];
 
 const TOPIC_SETTINGS: Settings = &[
-    ("cleanup.policy", &["compact", "delete", "compact, delete", "delete,delete", "Compact"]),
+    ("cleanup.policy", &["compact", "delete", "compact,delete", "Compact"]),
     ("compression.type", &["producer", "zstd", "uncompressed", "none"]),
     ("compression.gzip.level", &["-1", "0", "9", "10"]),
     ("delete.retention.ms", &["0", "-1"]),
@@ -97,57 +105,97 @@ fn resource(s: &Sequence) -> (i8, ByteString) {
         14..17 => (BROKER, s.pick(&["1", "1", "", "", "2", "x"]).into()),
         17 => (BROKER_LOGGER, s.pick(&["1", "1", "", "2"]).into()),
         18 => (CLIENT_METRICS, s.mostly(s.name("a"), &["".into()])),
-        _ => (s.pick(&[0, -1, 3, 64]), s.name("a")),
+        _ => (s.pick(UNKNOWN_TYPES), s.name("a")),
     }
+}
+
+pub(super) fn enables_unclean_election(name: &str, value: Option<&str>) -> bool {
+    name == "unclean.leader.election.enable" && value == Some("TRUE")
 }
 
 fn describe(s: &Sequence, client: Client) -> Result<()> {
-    let resources =
-        distinct(s.several(0..4, || resource(s)), Clone::clone).into_iter().map(|(resource_type, resource_name)| {
-            // Most broker configs and all loggers are specific to the implementation.
-            let names_keys = matches!(resource_type, BROKER | BROKER_LOGGER) || s.chance(70);
-            let configuration_keys = names_keys.then(|| s.several(1..5, || setting(s, resource_type).0));
-            DescribeConfigsResource { resource_type, resource_name, configuration_keys }
-        });
-    let resources = resources.collect();
-    s.check(
-        client,
-        &DescribeConfigsRequest { resources, include_synonyms: s.chance(50), include_documentation: s.chance(10) },
-    )
+    // Unlike broker ids, group ids that are equal as numbers are different resources.
+    let numeric_groups = vec![(GROUP, "1".into()), (GROUP, "01".into())];
+    let targets = s.mostly(distinct(s.several(0..4, || resource(s)), Clone::clone), &[numeric_groups]);
+    let has_unknown_type = targets.iter().any(|(resource_type, _)| UNKNOWN_TYPES.contains(resource_type));
+    let resources = targets.into_iter().map(|(resource_type, resource_name)| {
+        // Most broker configs and all loggers are specific to the implementation.
+        let names_keys = matches!(resource_type, BROKER | BROKER_LOGGER) || s.chance(70);
+        let configuration_keys = names_keys.then(|| s.several(1..5, || setting(s, resource_type).0));
+        DescribeConfigsResource { resource_type, resource_name, configuration_keys }
+    });
+    let request = DescribeConfigsRequest {
+        resources: resources.collect(),
+        include_synonyms: s.chance(50),
+        include_documentation: s.chance(10),
+    };
+    s.request(client, s.version::<DescribeConfigsRequest>(), &request)
+        .case("unknown resource type", has_unknown_type)
+        .check()
 }
 
-/// Draws the resources of an alteration and its `validate_only`, which is set for resources that sequences share.
-fn targets(s: &Sequence) -> (Vec<(i8, ByteString)>, bool) {
-    let first = resource(s);
-    let is_private = |(resource_type, _): &(i8, _)| matches!(*resource_type, TOPIC | GROUP);
-    if !is_private(&first) {
-        return (vec![first], true);
+/// Draws the resources of an alteration. One that sequences share comes alone.
+fn alterations(s: &Sequence) -> Vec<AlterConfigsResource> {
+    let mut resources = s.several(1..3, || {
+        let (resource_type, resource_name) = resource(s);
+        let configs = s.several(0..3, || {
+            let (name, value) = setting(s, resource_type);
+            let is_list = name.ends_with("policy") || name.ends_with("throttled.replicas");
+            let config_operation = match value.as_deref() {
+                Some("") => SET,
+                _ if is_list => s.pick(&[SET, DELETE, APPEND, SUBTRACT]),
+                _ => s.mostly(s.pick(&[SET, SET, DELETE]), &[APPEND, SUBTRACT]),
+            };
+            AlterableConfig { name, config_operation, value }
+        });
+        AlterConfigsResource { resource_type, resource_name, configs }
+    });
+    if resources.iter().any(is_shared) {
+        resources.truncate(1);
     }
-    ([first].into_iter().chain(s.several(0..2, || resource(s))).filter(is_private).collect(), s.chance(40))
+    resources
+}
+
+fn is_shared(resource: &AlterConfigsResource) -> bool {
+    !matches!(resource.resource_type, TOPIC | GROUP)
+}
+
+/// Sends the request that `build` makes from `validate_only`. Changes to shared resources are only validated.
+fn alter<R: Request + Clone>(
+    s: &Sequence,
+    client: Client,
+    resources: &[AlterConfigsResource],
+    build: impl FnOnce(bool) -> R,
+) -> Result<()> {
+    let configs = || resources.iter().flat_map(|resource| &resource.configs);
+    let unclean = configs().any(|config| enables_unclean_election(&config.name, config.value.as_deref()));
+    let is_missing = |resource: &AlterConfigsResource| !is_shared(resource) && resource.resource_name != s.name("a");
+    let first = &resources[0];
+    let broker = (first.resource_type == BROKER).then_some(&*first.resource_name);
+    s.request(client, s.version::<R>(), &build(is_shared(first) || unclean || s.chance(40)))
+        .case("unclean election", unclean)
+        .case("missing resource", resources.iter().any(is_missing))
+        .case("client metrics", first.resource_type == CLIENT_METRICS)
+        .case("broker", broker.is_some())
+        .case("other broker", broker == Some("2"))
+        .case("cluster defaults", broker == Some(""))
+        .case("unknown broker config", broker.is_some() && configs().any(|config| config.name == "unknown"))
+        .check()
 }
 
 fn replace(s: &Sequence, client: Client) -> Result<()> {
-    let (targets, validate_only) = targets(s);
-    let resources = targets.iter().cloned().map(|(resource_type, resource_name)| {
-        let configs = s.several(0..3, || {
-            let (name, value) = setting(s, resource_type);
-            alter_configs::AlterableConfig { name, value }
-        });
-        alter_configs::AlterConfigsResource { resource_type, resource_name, configs }
+    // Kafka never responds to an AlterConfigs request that repeats a resource.
+    let drawn = distinct(alterations(s), |resource| (resource.resource_type, resource.resource_name.clone()));
+    let config = |AlterableConfig { name, value, .. }| alter_configs::AlterableConfig { name, value };
+    let resources = drawn.iter().cloned().map(|resource| alter_configs::AlterConfigsResource {
+        resource_type: resource.resource_type,
+        resource_name: resource.resource_name,
+        configs: resource.configs.into_iter().map(config).collect(),
     });
-    s.check(client, &AlterConfigsRequest { resources: resources.collect(), validate_only })
+    alter(s, client, &drawn, |validate_only| AlterConfigsRequest { resources: resources.collect(), validate_only })
 }
 
 fn alter_incrementally(s: &Sequence, client: Client) -> Result<()> {
-    let (targets, validate_only) = targets(s);
-    let resources = targets.iter().cloned().map(|(resource_type, resource_name)| {
-        let configs = s.several(1..3, || {
-            let (name, value) = setting(s, resource_type);
-            let is_list = name.ends_with("policy") || name.ends_with("throttled.replicas");
-            let config_operation = if is_list { s.range(0..4) } else { s.mostly(s.pick(&[0, 0, 1]), &[2, 3]) };
-            incremental_alter_configs::AlterableConfig { name, config_operation, value }
-        });
-        incremental_alter_configs::AlterConfigsResource { resource_type, resource_name, configs }
-    });
-    s.check(client, &IncrementalAlterConfigsRequest { resources: resources.collect(), validate_only })
+    let drawn = alterations(s);
+    alter(s, client, &drawn, |validate_only| IncrementalAlterConfigsRequest { resources: drawn.clone(), validate_only })
 }

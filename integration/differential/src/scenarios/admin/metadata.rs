@@ -1,6 +1,7 @@
 //! Metadata, DescribeTopicPartitions and FindCoordinator.
 
 use anyhow::Result;
+use bytestring::ByteString;
 use goatq_protocol::message::describe_topic_partitions::{Cursor, TopicRequest};
 use goatq_protocol::message::metadata::MetadataRequestTopic;
 use goatq_protocol::message::{DescribeTopicPartitionsRequest, FindCoordinatorRequest, MetadataRequest};
@@ -61,15 +62,26 @@ fn metadata(s: &Sequence, client: Client, ids: &[Uuid], may_create: bool) -> Res
 }
 
 fn describe_partitions(s: &Sequence, client: Client) -> Result<()> {
-    let topics = s.several(0..5, || TopicRequest { name: topic_name(s) });
+    let cursor = s.chance(40).then(|| Cursor { topic_name: topic_name(s), partition_index: s.range(-1..5) });
+    let partitions = |topic: &ByteString| if *topic == s.name("a") { 3 } else { 1 };
+    let past_end = cursor.clone().filter(|cursor| cursor.partition_index > partitions(&cursor.topic_name));
+    let mut topics = match &past_end {
+        Some(cursor) => vec![TopicRequest { name: cursor.topic_name.clone() }],
+        None => s.several(0..5, || TopicRequest { name: topic_name(s) }),
+    };
+    // Kafka fails the whole request on an empty name, so that name comes alone.
+    let has_empty_name = topics.iter().any(|topic| topic.name.is_empty());
+    if has_empty_name {
+        topics = vec![TopicRequest::default()];
+    }
     // The topics of other sequences would fill the super user's pages.
     let sees_all = topics.is_empty() && client == ADMIN;
-    let request = DescribeTopicPartitionsRequest {
-        topics,
-        response_partition_limit: if sees_all { 2000 } else { s.pick(&[-1, 0, 1, 2, 3, 4, i32::MAX]) },
-        cursor: s.chance(40).then(|| Cursor { topic_name: topic_name(s), partition_index: s.range(-1..5) }),
-    };
-    s.check(client, &request)
+    let response_partition_limit = if sees_all { 2000 } else { s.pick(&[-1, 0, 1, 2, 3, 4, i32::MAX]) };
+    let request = DescribeTopicPartitionsRequest { topics, response_partition_limit, cursor };
+    s.request(client, s.version::<DescribeTopicPartitionsRequest>(), &request)
+        .case("empty name", has_empty_name)
+        .case("cursor past the end", past_end.is_some())
+        .check()
 }
 
 fn find_coordinator(s: &Sequence, client: Client) -> Result<()> {

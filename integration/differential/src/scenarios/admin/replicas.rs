@@ -60,7 +60,9 @@ fn reassign(s: &Sequence, client: Client) -> Result<()> {
             partitions: indexes.into_iter().map(partition).collect(),
         }),
     };
-    s.check(client, &request)
+    s.request(client, s.version::<AlterPartitionReassignmentsRequest>(), &request)
+        .case("no topics", request.topics.is_empty())
+        .check()
 }
 
 fn elect(s: &Sequence, client: Client) -> Result<()> {
