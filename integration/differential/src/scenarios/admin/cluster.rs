@@ -36,7 +36,7 @@ pub(super) fn run(s: &Sequence) -> Result<()> {
             _ => s.check(client, &UnregisterBrokerRequest { broker_id: s.pick(UNKNOWN_NODES) })?,
         }
     }
-    s.check(ADMIN, &UnregisterControllerRequest { controller_id: s.pick(UNKNOWN_NODES) })?;
+    s.check(s.pick(&clients), &UnregisterControllerRequest { controller_id: s.pick(UNKNOWN_NODES) })?;
     // Both servers advertise Produce 0 to 2 for old librdkafka releases, and disconnect a client that sends them.
     (0..3).try_for_each(|version| s.request(ADMIN, version, &ProduceRequest { acks: 1, ..Default::default() }).check())
 }
@@ -110,6 +110,7 @@ fn add_voter(s: &Sequence, client: Client, address: SocketAddr) -> Result<()> {
 }
 
 fn remove_voter(s: &Sequence, client: Client) -> Result<()> {
-    let (voter_id, voter_directory_id) = (s.pick(&[NODE, 2, -1]), s.mostly(s.uuid(), &[Uuid::ZERO]));
+    // Unknown nodes are rare because goatQ waits two seconds for their heartbeat.
+    let (voter_id, voter_directory_id) = (s.mostly(NODE, &[2, -1]), s.mostly(s.uuid(), &[Uuid::ZERO]));
     s.check(client, &RemoveRaftVoterRequest { cluster_id: cluster_id(s), voter_id, voter_directory_id })
 }
