@@ -43,6 +43,7 @@ pub(crate) mod producer_ids;
 pub mod purgatory;
 pub(crate) mod quorum;
 pub(crate) mod quotas;
+mod re2;
 pub mod replication;
 mod report;
 pub(crate) mod scrape;

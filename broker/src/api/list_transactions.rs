@@ -5,13 +5,13 @@ use std::sync::Arc;
 use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::list_transactions::{ListTransactionsRequest, ListTransactionsResponse, TransactionState};
-use regex::Regex;
 
 use super::RequestContext;
 use super::distinct::distinct;
 use super::txn_error::code;
 use crate::coordinator::txn::request::TxnFilter;
 use crate::coordinator::txn::state::TxnState;
+use crate::re2::{Alphabet, Pattern};
 
 /// States that Kafka accepts as filters but never lists.
 const TRANSIENT_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
@@ -21,7 +21,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: ListTransactionsRequest
         |error: ErrorCode| ListTransactionsResponse { error_code: error.code(), ..ListTransactionsResponse::default() };
     let pattern = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty());
     // As a whole: Kafka's tools write `.*` where they mean anything.
-    let Ok(pattern) = pattern.map(|pattern| Regex::new(&format!("^(?:{pattern})$"))).transpose() else {
+    let Ok(pattern) = pattern.map(|pattern| Pattern::new(&pattern, Alphabet::Unicode)).transpose() else {
         return refused(ErrorCode::InvalidRegularExpression);
     };
     let known = request.state_filters.iter().filter_map(|name| TxnState::from_name(name));
@@ -40,7 +40,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: ListTransactionsRequest
         Ok(listed) => listed,
         Err(error) => return refused(code(error)),
     };
-    let matching = listed.into_iter().filter(|txn| pattern.as_ref().is_none_or(|pattern| pattern.is_match(&txn.id)));
+    let matching = listed.into_iter().filter(|txn| pattern.as_ref().is_none_or(|pattern| pattern.matches(&txn.id)));
     let visible = matching.filter(|txn| cx.check_transaction(AclOperation::Describe, &txn.id).is_ok());
     let transaction_states = visible.map(|txn| TransactionState {
         transactional_id: txn.id,
