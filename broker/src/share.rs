@@ -98,9 +98,7 @@ impl Shares {
 
     /// A member fetches: what it fetches from.
     pub(crate) fn open(&self, opened: Opened<'_>) -> Result<Vec<(Uuid, i32)>, SessionError> {
-        let (ended, wanted) = self.sessions.lock().open(opened);
-        ended.into_iter().for_each(|(group, member)| self.release(&group, &member));
-        wanted
+        self.sessions.lock().open(opened)
     }
 
     /// A member acknowledges without fetching.
@@ -109,32 +107,36 @@ impl Shares {
     }
 
     /// A member has ended its session: others may have what it still has.
-    pub(crate) fn end(&self, group: &ByteString, member: &ByteString) {
+    pub(crate) fn end(self: &Arc<Self>, group: &ByteString, member: &ByteString) {
         if self.sessions.lock().end(group, member) {
             self.release(group, member);
         }
     }
 
     /// A connection is gone, and the sessions on it.
-    fn hang_up(&self, connection: u64) {
+    fn hang_up(self: &Arc<Self>, connection: u64) {
         let ended = self.sessions.lock().hang_up(connection);
         ended.into_iter().for_each(|(group, member)| self.release(&group, &member));
     }
 
-    fn release(&self, group: &ByteString, member: &ByteString) {
-        let is_last = !self.sessions.lock().has_members(group);
+    fn release(self: &Arc<Self>, group: &ByteString, member: &ByteString) {
         let first = ShareKey { group: group.clone(), topic: Uuid::ZERO, partition: i32::MIN };
-        let mut all = self.led.lock();
-        let of_group = all.range(first..).take_while(|(key, _)| key.group == *group);
-        let of_group: Vec<_> = of_group.map(|(key, cell)| (key.clone(), cell.clone())).collect();
-        for (key, cell) in of_group {
-            if let Some(led) = cell.get() {
-                led.release(member);
+        let keys: Vec<ShareKey> =
+            self.led.lock().range(first..).map(|(key, _)| key).take_while(|key| key.group == *group).cloned().collect();
+        for key in keys {
+            if let Some(led) = self.get(&key) {
+                led.release(self, member);
             }
-            // Nobody is left to need it; the share coordinator has what is to stay.
-            if is_last {
-                all.remove(&key);
-            }
+            self.evict_if_unused(&key);
+        }
+    }
+
+    /// Drops a share partition whose group has no session on this node. It stays while a state write is in flight: the next
+    /// member would otherwise load the delivery counts from before that write.
+    fn evict_if_unused(&self, key: &ShareKey) {
+        let sessions = self.sessions.lock();
+        if !sessions.has_members(&key.group) && self.get(key).is_none_or(|led| !led.is_saving()) {
+            self.led.lock().remove(key);
         }
     }
 }

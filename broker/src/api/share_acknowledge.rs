@@ -8,7 +8,7 @@ use goatq_protocol::message::share_acknowledge::{
 };
 
 use super::RequestContext;
-use super::share_fetch::{leader, lock_ms, session_code};
+use super::share_fetch::{leader, lock_ms, null_group, session_code};
 use super::share_group_heartbeat::{is_enabled, is_name, settings};
 use super::submit::{WireError, refusal};
 use super::verdicts::{Heard, Said, Speaker, hear};
@@ -26,7 +26,8 @@ async fn answer(cx: &RequestContext, request: ShareAcknowledgeRequest) -> Result
     if !is_enabled(cx) {
         return Err((ErrorCode::UnsupportedVersion, "share.version is 0".into()));
     }
-    let (group, member) = (request.group_id.unwrap_or_default(), request.member_id.unwrap_or_default());
+    let group = request.group_id.ok_or_else(null_group)?;
+    let member = request.member_id.unwrap_or_default();
     cx.check_group(AclOperation::Read, &group).map_err(refusal)?;
     if !is_name(&member) {
         return Err((ErrorCode::InvalidRequest, "Invalid member id in the request.".into()));

@@ -109,7 +109,7 @@ fn check(cx: &RequestContext, request: &ShareFetchRequest) -> Result<(), WireErr
     if !is_enabled(cx) {
         return Err((ErrorCode::UnsupportedVersion, "share.version is 0".into()));
     }
-    cx.check_group(AclOperation::Read, request.group_id.as_deref().unwrap_or_default()).map_err(refusal)?;
+    cx.check_group(AclOperation::Read, request.group_id.as_deref().ok_or_else(null_group)?).map_err(refusal)?;
     if !is_name(request.member_id.as_deref().unwrap_or_default()) {
         return invalid("Invalid member id in the request.");
     }
@@ -177,11 +177,17 @@ fn response(cx: &RequestContext, found: Vec<Found>, heard: Vec<Heard>, lock_ms: 
     response
 }
 
+/// The error for a request without a group id.
+pub(super) fn null_group() -> WireError {
+    (ErrorCode::InvalidRequest, "The group id must not be null.".into())
+}
+
 /// The code of a [`SessionError`].
 pub(super) fn session_code(error: SessionError) -> WireError {
     let code = match error {
         SessionError::NotFound => ErrorCode::ShareSessionNotFound,
         SessionError::InvalidEpoch => ErrorCode::InvalidShareSessionEpoch,
+        SessionError::TooManyPartitions => ErrorCode::InvalidRequest,
         SessionError::TooMany => ErrorCode::ShareSessionLimitReached,
     };
     (code, error.to_string().into())

@@ -55,10 +55,13 @@ async fn hear_one(
 ) -> Result<(), WireError> {
     let wire = |code: ErrorCode| (code, ByteString::from_static(code.name()));
     let renews = cx.api_version >= RENEWALS && speaker.renews;
-    let verdicts = read(batches, renews).ok_or_else(|| wire(ErrorCode::InvalidRequest))?;
     let image = cx.node.image();
     let known = image.topics.by_id(&topic).ok_or_else(|| wire(ErrorCode::UnknownTopicId))?;
+    let verdicts = read(batches, renews).ok_or_else(|| wire(ErrorCode::InvalidRequest))?;
     cx.check_topic(AclOperation::Read, &known.name).map_err(wire)?;
+    if batches.is_empty() && known.partition(partition).is_some() {
+        return Ok(());
+    }
     let key = ShareKey { group: speaker.group.clone(), topic, partition };
     let here = cx.node.partitions.get_by_id(topic, partition).filter(|partition| partition.is_leader());
     let Some(led) = here.and_then(|_| cx.node.shares.get(&key)) else {
@@ -96,7 +99,7 @@ fn read(batches: &[AcknowledgementBatch], renews: bool) -> Option<Vec<Run<Verdic
     let mut verdicts: Vec<Run<Verdict>> = Vec::new();
     let mut last = -1;
     for batch in batches {
-        let length = batch.last_offset.checked_sub(batch.first_offset)?.checked_add(1)?;
+        let length = batch.last_offset.checked_sub(batch.first_offset)?.saturating_add(1);
         let types = &batch.acknowledge_types;
         let fits = types.len() == 1 || i64::try_from(types.len()).ok()? == length;
         let is_allowed = |id: &i8| *id != RENEW || renews;
@@ -108,7 +111,7 @@ fn read(batches: &[AcknowledgementBatch], renews: bool) -> Option<Vec<Run<Verdic
             verdicts.push(Run { first: batch.first_offset, last, value: verdict(one)? });
             continue;
         }
-        for (offset, id) in (batch.first_offset..).zip(types) {
+        for (offset, id) in (batch.first_offset..=last).zip(types) {
             let value = verdict(*id)?;
             match verdicts.last_mut().filter(|run| run.last + 1 == offset && run.value == value) {
                 Some(run) => run.last = offset,
@@ -157,6 +160,8 @@ mod tests {
             run(9, 9, Fate::Archived),
         ];
         assert_eq!(read(&mixed, false), Some(wanted.to_vec()));
+        let highest = run(i64::MAX - 1, i64::MAX, Fate::Acknowledged);
+        assert_eq!(read(&[batch(highest.first, highest.last, &[1, 1])], false), Some(vec![highest]));
         assert_eq!(read(&[batch(1, 1, &[4])], true), Some(vec![Run { first: 1, last: 1, value: Verdict::Renew }]));
     }
 

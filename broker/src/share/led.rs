@@ -38,6 +38,8 @@ pub(crate) struct Led {
 
 struct State {
     rules: SharePartition,
+    /// The group's configuration at the latest request. It applies when a connection closes.
+    config: ShareRules,
     /// Members who wait for a save. As many as requests are under way.
     waiting: BTreeMap<u64, Vec<oneshot::Sender<Remembered>>>,
 }
@@ -74,7 +76,8 @@ impl Led {
         let epoch = partition.leader_epoch();
         let known = shares.coordinator.lead(key.clone(), epoch).await?;
         let begin = if known.start_offset < 0 { begin(shares, partition, rules).await } else { known.start_offset };
-        let state = State { rules: SharePartition::new(&known, begin, epoch), waiting: BTreeMap::new() };
+        let state =
+            State { rules: SharePartition::new(&known, begin, epoch), config: *rules, waiting: BTreeMap::new() };
         let led = Arc::new(Self {
             key,
             partition: partition.clone(),
@@ -113,10 +116,18 @@ impl Led {
     }
 
     /// Where to read for somebody, if there may be something to be had.
-    pub(crate) fn next_offset(&self, rules: &ShareRules, now: Duration) -> Option<i64> {
-        let mut state = self.state.lock();
-        state.rules.fit(self.partition.log_start_offset(), self.partition.log_end_offset());
-        state.rules.next_offset(rules, now)
+    pub(crate) fn next_offset(self: &Arc<Self>, shares: &Arc<Shares>, rules: &ShareRules) -> Option<i64> {
+        let now = shares.clock.monotonic();
+        let (locks_expired, offset) = {
+            let mut state = self.state.lock();
+            state.rules.fit(self.partition.log_start_offset(), self.partition.log_end_offset());
+            (state.rules.next_expiry().is_some_and(|expiry| expiry <= now), state.rules.next_offset(rules, now))
+        };
+        // Records that reached the delivery limit are archived even if there is nothing else to fetch.
+        if locks_expired {
+            self.save(shares, *rules);
+        }
+        offset
     }
 
     /// When the next record that somebody has is free again, if nothing is heard of it.
@@ -158,11 +169,21 @@ impl Led {
         }
     }
 
-    /// Others may have what a member has.
-    pub(super) fn release(&self, member: &ByteString) {
-        if self.state.lock().rules.release(member) {
+    /// Releases the records that a member has acquired and persists their delivery counts.
+    pub(super) fn release(self: &Arc<Self>, shares: &Arc<Shares>, member: &ByteString) {
+        let config = self.state.lock().config;
+        if self.state.lock().rules.release(member, &config) {
             self.tell();
         }
+        // A connection that is dropped together with its runtime cannot start a task.
+        if tokio::runtime::Handle::try_current().is_ok() {
+            self.save(shares, config);
+        }
+    }
+
+    /// Whether a write to the share coordinator is in flight.
+    pub(super) fn is_saving(&self) -> bool {
+        self.state.lock().rules.is_saving()
     }
 
     /// Somebody who waits is to look again.
@@ -172,7 +193,12 @@ impl Led {
 
     /// Has the share coordinator remember what has changed, as long as something has.
     fn save(self: &Arc<Self>, node: &Arc<Shares>, rules: ShareRules) {
-        let Some(mut next) = self.state.lock().rules.next_save() else { return };
+        let next = {
+            let mut state = self.state.lock();
+            state.config = rules;
+            state.rules.next_save()
+        };
+        let Some(mut next) = next else { return };
         let (led, shares) = (self.clone(), node.clone());
         let saving = async move {
             loop {
@@ -180,9 +206,10 @@ impl Led {
                 let saved = shares.coordinator.write(led.key.clone(), change).await;
                 match led.on_saved(&shares, (save, saved), &rules) {
                     Some(more) => next = more,
-                    None => return,
+                    None => break,
                 }
             }
+            shares.evict_if_unused(&led.key);
         };
         let cancel = node.cancel.clone();
         node.tasks.spawn(async move { cancel.run_until_cancelled(saving).await });

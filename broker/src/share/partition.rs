@@ -52,12 +52,14 @@ impl Record {
         Self { count, hold }
     }
 
-    fn delivery(&self) -> Delivery {
-        let fate = match self.hold {
-            Hold::Free | Hold::Taken { .. } => Fate::Available,
-            Hold::Settling { fate, .. } | Hold::Done(fate) => fate,
+    /// The state to persist, if any. A delivery in progress counts once it has ended.
+    fn delivery(&self) -> Option<Delivery> {
+        let (count, fate) = match self.hold {
+            Hold::Free => (self.count, Fate::Available),
+            Hold::Taken { .. } => (self.count - 1, Fate::Available),
+            Hold::Settling { fate, .. } | Hold::Done(fate) => (self.count, fate),
         };
-        Delivery { count: self.count, fate }
+        (count > 0 || fate != Fate::Available).then_some(Delivery { count, fate })
     }
 }
 
@@ -231,21 +233,23 @@ impl SharePartition {
         got.into_iter().flat_map(|run| cut(run, wish)).collect()
     }
 
-    /// Takes note of what is in the log, as far as there is room for more.
+    /// Takes note of what is in the log, as far as the request needs it and the in-flight limit allows.
     fn learn(&mut self, wish: &Wish<'_>, rules: &ShareRules) {
-        let mut next = wish.from;
+        let (mut next, mut available) = (wish.from, 0);
         for batch in wish.found {
             self.archive(next, batch.first - 1);
             next = batch.last.saturating_add(1);
             if !batch.is_readable {
                 self.archive(batch.first, batch.last);
             } else if batch.last >= self.end {
-                if self.end - self.start >= rules.max_records {
+                if available >= wish.records || self.end - self.start >= rules.max_records {
                     return;
                 }
                 self.records.set(self.end.max(batch.first), batch.last, UNTOUCHED);
                 self.end = next;
             }
+            let free = self.records.within(batch.first, batch.last).filter(|run| run.value.hold == Hold::Free);
+            available += free.map(|run| run.last - run.first + 1).sum::<i64>();
         }
     }
 
@@ -310,23 +314,19 @@ impl SharePartition {
         Ok(waits.then_some(self.gathering))
     }
 
-    /// A member is gone. What it has was not looked at, or it would have said so: it does not count as given to anybody.
-    pub(crate) fn release(&mut self, member: &ByteString) -> bool {
-        let mut released = false;
-        if self.start < self.end {
-            let is_held =
-                |record: &Record| matches!(&record.hold, Hold::Taken { member: holder, .. } if holder == member);
-            released = self.records.iter().any(|run| is_held(run.value));
-            let free =
-                |record: &Record| is_held(record).then_some(Record { count: record.count - 1, hold: Hold::Free });
-            self.records.change(self.start, self.end - 1, free);
-        }
-        released
+    /// Releases the records of a member whose session ended, and returns whether it had any. The deliveries count, so a
+    /// record that crashes every consumer reaches the delivery limit.
+    pub(crate) fn release(&mut self, member: &ByteString, rules: &ShareRules) -> bool {
+        self.unlock(rules, |record| matches!(&record.hold, Hold::Taken { member: holder, .. } if holder == member))
     }
 
-    /// Frees what members have had for too long.
+    /// Releases the records whose acquisition locks have expired.
     fn expire(&mut self, rules: &ShareRules, now: Duration) {
-        let is_over = |record: &Record| matches!(record.hold, Hold::Taken { until, .. } if until <= now);
+        self.unlock(rules, |record| matches!(record.hold, Hold::Taken { until, .. } if until <= now));
+    }
+
+    /// Makes the selected records available, or archives them at the delivery limit. Returns whether there were any.
+    fn unlock(&mut self, rules: &ShareRules, is_over: impl Fn(&Record) -> bool) -> bool {
         let over: Vec<Run<Record>> = self
             .records
             .iter()
@@ -334,13 +334,19 @@ impl SharePartition {
             .map(|run| Run { first: run.first, last: run.last, value: Record::freed(run.value.count, rules) })
             .collect();
         if over.is_empty() {
-            return;
+            return false;
         }
         for run in over {
             self.records.set(run.first, run.last, run.value);
         }
         self.is_due = true;
         self.pass_done();
+        true
+    }
+
+    /// Whether a save awaits [`Self::on_saved`].
+    pub(crate) fn is_saving(&self) -> bool {
+        self.saving.is_some()
     }
 
     /// What the share coordinator is to be told now, and the number of that save. One is under way at a time: what comes meanwhile goes together with
@@ -355,9 +361,9 @@ impl SharePartition {
         let start_offset = ending.map_or(self.start, |run| run.last + 1);
         let behind = || self.records.iter().filter(|run| run.first >= start_offset);
         let done: i64 = behind().filter(|run| run.value.is_ending()).map(|run| run.last - run.first + 1).sum();
-        let is_news = |record: &Record| !matches!(record.hold, Hold::Taken { .. }) && *record != UNTOUCHED;
-        let told = behind().filter(|run| is_news(run.value));
-        let records = told.map(|run| Run { first: run.first, last: run.last, value: run.value.delivery() }).collect();
+        let records = behind()
+            .filter_map(|run| Some(Run { first: run.first, last: run.last, value: run.value.delivery()? }))
+            .collect();
         (self.saving, self.is_due, self.told_start) = (Some(save), false, start_offset);
         self.gathering += 1;
         let change = StateChange {

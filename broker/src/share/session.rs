@@ -1,6 +1,6 @@
 //! Share sessions: a member says once which partitions it fetches from, then what has changed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytestring::ByteString;
 use goatq_protocol::Uuid;
@@ -11,6 +11,8 @@ use crate::coordinator::own::own;
 pub(crate) const FIRST: i32 = 0;
 /// Epoch of the request that ends it.
 pub(crate) const FINAL: i32 = -1;
+/// Partitions of one session.
+const MAX_PARTITIONS: usize = 100_000;
 
 /// Why a request does not belong to a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -21,6 +23,8 @@ pub(crate) enum SessionError {
     InvalidEpoch,
     #[error("The limit of share sessions has been reached.")]
     TooMany,
+    #[error("A share session can have at most {MAX_PARTITIONS} partitions.")]
+    TooManyPartitions,
 }
 
 /// A member and its group.
@@ -46,7 +50,7 @@ struct Session {
     /// The epoch that the next request has to have.
     epoch: i32,
     connection: u64,
-    /// In the order in which they came. What a request can name is bounded by its size.
+    /// In the order in which they came. At most [`MAX_PARTITIONS`].
     partitions: Places,
     /// Where the next look begins, so that each partition is first now and then.
     turn: usize,
@@ -63,45 +67,48 @@ fn after(epoch: i32) -> i32 {
     if epoch == i32::MAX { FIRST + 1 } else { epoch + 1 }
 }
 
+/// Returns a session's partitions after a request, each once.
+fn updated(current: &[(Uuid, i32)], added: Places, forgotten: Places) -> Result<Places, SessionError> {
+    let mut excluded = BTreeSet::from_iter(forgotten);
+    let distinct = current.iter().copied().chain(added).filter(|partition| excluded.insert(*partition));
+    let partitions: Places = distinct.take(MAX_PARTITIONS + 1).collect();
+    if partitions.len() > MAX_PARTITIONS { Err(SessionError::TooManyPartitions) } else { Ok(partitions) }
+}
+
 impl Sessions {
     pub(crate) fn new(max: usize) -> Self {
         Self { max, all: BTreeMap::new() }
     }
 
-    /// Sessions that were ended by this, and the partitions that the member fetches from now.
-    pub(crate) fn open(&mut self, opened: Opened<'_>) -> (Vec<Member>, Result<Places, SessionError>) {
+    /// Opens or updates a session and returns its partitions. A member that replaces its session keeps its acquired records.
+    pub(crate) fn open(&mut self, opened: Opened<'_>) -> Result<Places, SessionError> {
         let Opened { group, member, epoch, connection, partitions, forgotten } = opened;
         let key = (own(group), own(member));
         if epoch == FIRST {
-            let ended = self.all.remove(&key).map(|_| key.clone()).into_iter().collect();
-            if self.all.len() >= self.max {
-                return (ended, Err(SessionError::TooMany));
+            if self.all.len() >= self.max && !self.all.contains_key(&key) {
+                return Err(SessionError::TooMany);
             }
+            let partitions = updated(&[], partitions, Vec::new())?;
             let session = Session { epoch: after(FIRST), connection, partitions: partitions.clone(), turn: 0 };
             self.all.insert(key, session);
-            return (ended, Ok(partitions));
+            return Ok(partitions);
         }
-        let Some(session) = self.all.get_mut(&key) else { return (Vec::new(), Err(SessionError::NotFound)) };
+        let session = self.all.get_mut(&key).ok_or(SessionError::NotFound)?;
         if epoch == FINAL {
-            return (Vec::new(), Ok(Vec::new()));
+            return Ok(Vec::new());
         }
         if epoch != session.epoch {
-            return (Vec::new(), Err(SessionError::InvalidEpoch));
+            return Err(SessionError::InvalidEpoch);
         }
+        session.partitions = updated(&session.partitions, partitions, forgotten)?;
         session.epoch = after(epoch);
-        for partition in partitions {
-            if !session.partitions.contains(&partition) {
-                session.partitions.push(partition);
-            }
-        }
-        session.partitions.retain(|partition| !forgotten.contains(partition));
         session.turn = session.turn.wrapping_add(1);
         let mut wanted = session.partitions.clone();
         if !wanted.is_empty() {
             let middle = session.turn % wanted.len();
             wanted.rotate_left(middle);
         }
-        (Vec::new(), Ok(wanted))
+        Ok(wanted)
     }
 
     pub(crate) fn touch(&mut self, group: &ByteString, member: &ByteString, epoch: i32) -> Result<(), SessionError> {
@@ -133,5 +140,32 @@ impl Sessions {
     pub(crate) fn has_members(&self, group: &ByteString) -> bool {
         let first = (group.clone(), ByteString::new());
         self.all.range(first..).next().is_some_and(|((of, _), _)| of == group)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn open(
+        sessions: &mut Sessions,
+        member: &str,
+        epoch: i32,
+        indexes: impl IntoIterator<Item = i32>,
+    ) -> Result<usize, SessionError> {
+        let partitions = indexes.into_iter().map(|index| (Uuid::ZERO, index)).collect();
+        let (group, member) = (&"g".into(), &member.into());
+        sessions
+            .open(Opened { group, member, epoch, connection: 1, partitions, forgotten: Vec::new() })
+            .map(|all| all.len())
+    }
+
+    #[test]
+    fn sessions_and_their_partitions_are_bounded() {
+        let mut sessions = Sessions::new(1);
+        assert_eq!(open(&mut sessions, "a", FIRST, [0, 0, 1]), Ok(2));
+        assert_eq!(open(&mut sessions, "b", FIRST, [0]), Err(SessionError::TooMany));
+        assert_eq!(open(&mut sessions, "a", FIRST, 0..100_000), Ok(MAX_PARTITIONS));
+        assert_eq!(open(&mut sessions, "a", 1, [100_000]), Err(SessionError::TooManyPartitions));
     }
 }

@@ -78,7 +78,10 @@ impl Reader<'_> {
     /// Looks until the member has enough, or something is wrong, or time is over.
     pub(super) async fn run(&self, partitions: Partitions) -> (Vec<Found>, Option<Charge>) {
         if partitions.is_empty() || self.wanted.max_records <= 0 || self.wanted.max_bytes <= 0 {
-            return (Vec::new(), None);
+            let failed = partitions.into_iter().filter_map(|(topic, partition)| {
+                Some(Found { topic, partition, outcome: Err(self.find(topic, partition).err()?) })
+            });
+            return (failed.collect(), None);
         }
         let deadline = Instant::now() + self.wanted.max_wait;
         loop {
@@ -112,12 +115,17 @@ impl Reader<'_> {
         join_all(partitions.iter().map(open)).await
     }
 
-    async fn lead(&self, topic: Uuid, index: i32) -> Result<(Arc<Partition>, Arc<Led>), WireError> {
+    /// Finds a partition that this node leads and the client may read.
+    fn find(&self, topic: Uuid, index: i32) -> Result<Arc<Partition>, WireError> {
         let wire = |code: ErrorCode| (code, ByteString::from_static(code.name()));
         let image = self.cx.node.image();
         let name = &image.topics.by_id(&topic).ok_or_else(|| wire(ErrorCode::UnknownTopicId))?.name;
         self.cx.check_topic(AclOperation::Read, name).map_err(wire)?;
-        let partition = find_led(self.cx, name, index, -1).map_err(wire)?;
+        find_led(self.cx, name, index, -1).map_err(wire)
+    }
+
+    async fn lead(&self, topic: Uuid, index: i32) -> Result<(Arc<Partition>, Arc<Led>), WireError> {
+        let partition = self.find(topic, index)?;
         let key = ShareKey { group: self.wanted.group.clone(), topic, partition: index };
         let led = self.cx.node.shares.lead(key, &partition, &self.wanted.rules).await.map_err(told)?;
         Ok((partition, led))
@@ -171,7 +179,7 @@ impl Reader<'_> {
             let Some(bounds) = planner.next_read(i32::try_from(MOST).unwrap_or(i32::MAX)) else { break };
             // Who reads for the group tells when it has.
             let Some(reading) = led.begin_reading() else { continue };
-            let Some(offset) = led.next_offset(&self.wanted.rules, self.cx.node.clock.monotonic()) else { continue };
+            let Some(offset) = led.next_offset(&self.cx.node.shares, &self.wanted.rules) else { continue };
             match partition.read(offset, Some(bounds), self.isolation()) {
                 Ok(read) => {
                     if let Some(slice) = read.slice {

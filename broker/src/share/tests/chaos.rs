@@ -128,7 +128,7 @@ fn play(steps: Vec<Step>) {
             Step::Say { member, of, verdict } => model.say(&mut world, &member.to_string().into(), of, verdict),
             Step::Gone(member) => {
                 let member: ByteString = member.to_string().into();
-                world.partition.release(&member);
+                world.partition.release(&member, &world.rules);
                 model.held.retain(|_, (holder, _)| *holder != member);
             }
             Step::Pause(seconds) => world.now += Duration::from_secs(seconds),

@@ -91,7 +91,7 @@ fn step(world: &mut World, line: &str) -> Option<String> {
                 Err(error) => format!("{error:?}"),
             })
         }
-        "gone" => Some(if world.partition.release(&member) { "had some" } else { "had none" }.to_owned()),
+        "gone" => Some(if world.partition.release(&member, &world.rules) { "had some" } else { "had none" }.to_owned()),
         "save" => Some(world.save().map_or("nothing".to_owned(), show)),
         "saved" => {
             world.saved(!args.has("not"), !args.has("not"));
