@@ -15,10 +15,12 @@ use super::group_error::error_code;
 use super::share_acknowledge::told;
 use super::share_group_heartbeat::is_enabled;
 use super::share_state_error;
-use super::share_states::{Beginning, begin};
+use super::share_states::{Beginning, begin, forget};
 use super::submit::{WireError, refusal};
+use crate::coordinator::group::consumer::Partitions;
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::share::request::{ShareGroupRequest, ShareGroupResponse};
+use crate::coordinator::share::state::NOT_BEGUN;
 
 pub(crate) async fn handle(
     cx: &RequestContext,
@@ -36,13 +38,7 @@ async fn alter(
     cx: &RequestContext,
     request: AlterShareGroupOffsetsRequest,
 ) -> Result<AlterShareGroupOffsetsResponse, ErrorCode> {
-    if request.group_id.is_empty() {
-        return Err(ErrorCode::InvalidGroupId);
-    }
     cx.check_group(AclOperation::Read, &request.group_id)?;
-    if request.topics.is_empty() {
-        return Ok(AlterShareGroupOffsetsResponse::default());
-    }
     let image = cx.node.image();
     let mut wanted = Vec::new();
     for topic in &request.topics {
@@ -51,12 +47,14 @@ async fn alter(
             continue;
         }
         let partitions = topic.partitions.iter().filter(|one| known.partition(one.partition_index).is_some());
-        wanted.extend(partitions.map(|one| (known.id, one.partition_index, one.start_offset.max(0))));
+        wanted.extend(partitions.map(|one| (known.id, one.partition_index, start_offset(one))));
     }
     let group = &request.group_id;
     let outcomes = restart(cx, group, wanted).await.map_err(error_code)?;
     let responses = request.topics.into_iter().map(|topic| {
-        let topic_id = image.topics.id_of(&topic.topic_name).unwrap_or_default();
+        let may = |operation| cx.check_topic(operation, &topic.topic_name).is_ok();
+        let is_visible = may(AclOperation::Read) || may(AclOperation::Describe);
+        let topic_id = image.topics.id_of(&topic.topic_name).filter(|_| is_visible).unwrap_or_default();
         let partition = |one: AlterSharePartition| {
             let denied = cx.check_topic(AclOperation::Read, &topic.topic_name).err();
             let unknown = || Some(refusal(denied.unwrap_or(ErrorCode::UnknownTopicOrPartition)));
@@ -70,17 +68,34 @@ async fn alter(
     Ok(AlterShareGroupOffsetsResponse { responses: responses.collect(), ..AlterShareGroupOffsetsResponse::default() })
 }
 
+/// -1 leaves the start offset to `share.auto.offset.reset`. Lower offsets mean the log start offset.
+fn start_offset(partition: &AlterSharePartition) -> i64 {
+    if partition.start_offset < NOT_BEGUN { 0 } else { partition.start_offset }
+}
+
 /// What became of each partition.
 async fn restart(
     cx: &RequestContext,
     group: &ByteString,
     partitions: Vec<(Uuid, i32, i64)>,
 ) -> Result<BTreeMap<(Uuid, i32), Option<WireError>>, GroupError> {
+    if partitions.is_empty() {
+        cx.node.groups.share(group, ShareGroupRequest::ValidateRestart(group.clone())).await?;
+        return Ok(BTreeMap::new());
+    }
     let ShareGroupResponse::Epoch(epoch) =
         cx.node.groups.share(group, ShareGroupRequest::Restart(group.clone())).await?
     else {
         return Err(GroupError::Unexpected);
     };
+    // The share coordinator keeps existing state when it initializes a partition without a start offset.
+    let mut unset = Partitions::new();
+    for (topic, index, _) in partitions.iter().filter(|(.., offset)| *offset == NOT_BEGUN) {
+        unset.entry(*topic).or_default().insert(*index);
+    }
+    if !forget(cx, group, &unset).await.is_empty() {
+        return Err(GroupError::NotAvailable);
+    }
     let outcomes = begin(cx, Beginning { group, epoch, partitions }).await?;
     let outcomes = outcomes.into_iter();
     Ok(outcomes.map(|(topic, index, outcome)| ((topic, index), outcome.err().map(share_state_error::told))).collect())

@@ -1,6 +1,7 @@
 //! ConsumerGroupDescribe (69), versions 0-1: state and members of consumer groups (KIP-848, KIP-1099).
 
 use bytestring::ByteString;
+use goatq_controller::feature::GROUP_VERSION;
 use goatq_controller::image::{AclOperation, MetadataImage};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::consumer_group_describe::{
@@ -22,26 +23,51 @@ pub(crate) async fn handle(
     cx: &RequestContext,
     request: ConsumerGroupDescribeRequest,
 ) -> ConsumerGroupDescribeResponse {
-    let image = cx.node.image();
     let mut groups = Vec::new();
     for id in distinct(request.group_ids, Clone::clone) {
-        if let Err(error) = cx.check_group(AclOperation::Describe, &id) {
-            groups.push(failed(id, error));
-            continue;
-        }
-        groups.push(match cx.node.groups.describe_consumers(&id).await {
-            Ok(found) => {
-                let authorized_operations = authorized::on_group(cx, request.include_authorized_operations, &id);
-                DescribedConsumerGroup { authorized_operations, ..describe(&image, id, found) }
-            }
-            Err(error) => failed(id, error_code(error)),
-        });
+        let described = describe_authorized(cx, &id, request.include_authorized_operations).await;
+        groups.push(described.unwrap_or_else(|error| failed(id, error)));
     }
     ConsumerGroupDescribeResponse { groups, ..ConsumerGroupDescribeResponse::default() }
 }
 
+async fn describe_authorized(
+    cx: &RequestContext,
+    id: &ByteString,
+    with_operations: bool,
+) -> Result<DescribedConsumerGroup, ErrorCode> {
+    if cx.node.image().features.level(GROUP_VERSION) < 1 {
+        return Err(ErrorCode::UnsupportedVersion);
+    }
+    cx.check_group(AclOperation::Describe, id)?;
+    let found = cx.node.groups.describe_consumers(id).await.map_err(error_code)?;
+    let group = describe(&cx.node.image(), id.clone(), found);
+    authorize_topics(cx, group.members.iter().flat_map(|member| [&member.assignment, &member.target_assignment]))?;
+    Ok(DescribedConsumerGroup { authorized_operations: authorized::on_group(cx, with_operations, id), ..group })
+}
+
+/// A client may see a group's members only if it may describe every topic assigned to them.
+pub(super) fn authorize_topics<'a>(
+    cx: &RequestContext,
+    assignments: impl Iterator<Item = &'a DescribedAssignment>,
+) -> Result<(), ErrorCode> {
+    let mut topics = assignments.flat_map(|assignment| &assignment.topic_partitions);
+    topics.try_for_each(|topic| cx.check_topic(AclOperation::Describe, &topic.topic_name))
+}
+
+/// The message for a group that cannot be described.
+pub(super) fn error_message(group_id: &str, error: ErrorCode) -> Option<ByteString> {
+    match error {
+        ErrorCode::GroupIdNotFound => Some(format!("Group {group_id} not found.").into()),
+        ErrorCode::TopicAuthorizationFailed => {
+            Some("Describing a group requires the Describe permission on all its assigned topics.".into())
+        }
+        _ => None,
+    }
+}
+
 fn failed(group_id: ByteString, error: ErrorCode) -> DescribedConsumerGroup {
-    let error_message = (error == ErrorCode::GroupIdNotFound).then(|| format!("Group {group_id} not found.").into());
+    let error_message = error_message(&group_id, error);
     DescribedConsumerGroup { group_id, error_code: error.code(), error_message, ..DescribedConsumerGroup::default() }
 }
 

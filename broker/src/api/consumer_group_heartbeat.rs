@@ -1,12 +1,13 @@
 //! ConsumerGroupHeartbeat (68), versions 0-1: being a member of a consumer group (KIP-848, KIP-1082).
 //!
-//! A group of the classic protocol that has members is no such group; Kafka would take its members along.
+//! A regular expression matches the topics that its own member may describe, checked with each heartbeat. Kafka resolves it
+//! for the whole group, with the permissions of whichever member triggers the refresh.
 
 use std::collections::BTreeSet;
 
 use bytestring::ByteString;
 use goatq_controller::feature::GROUP_VERSION;
-use goatq_controller::image::AclOperation;
+use goatq_controller::image::{AclOperation, ResourceType};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeldPartitions, MemberAssignment,
@@ -19,7 +20,8 @@ use super::share_group_heartbeat::settings;
 use crate::coordinator::group::GroupCoordinator;
 use crate::coordinator::group::consumer::Partitions;
 use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::request::{ConsumerHeartbeat, ConsumerLeave, Heard};
+use crate::coordinator::group::request::{ConsumerHeartbeat, ConsumerLeave, Heard, TopicFilter};
+use crate::security::access::Asker;
 
 /// Epoch with which a static member leaves for a while; with -1 members leave for good.
 const LEAVES_FOR_A_WHILE: i32 = -2;
@@ -88,12 +90,22 @@ async fn stay(cx: &RequestContext, request: ConsumerGroupHeartbeatRequest) -> An
         rebalance_timeout_ms: (request.rebalance_timeout_ms >= 0).then_some(request.rebalance_timeout_ms),
         topics: request.subscribed_topic_names,
         pattern: request.subscribed_topic_regex,
+        describable: describable_topics(cx),
         assignor: request.server_assignor,
         classic: None,
         held,
         image,
     };
     cx.node.groups.consumer_heartbeat(heartbeat).await
+}
+
+/// Lets the coordinator check which topics the client may describe.
+fn describable_topics(cx: &RequestContext) -> TopicFilter {
+    let Some(access) = cx.node.access.clone() else { return TopicFilter::default() };
+    let (principal, address) = (cx.connection.login.principal().to_owned(), cx.connection.peer.ip().to_canonical());
+    TopicFilter::new(move |topic| {
+        access.allows(Asker { principal: &principal, address }, AclOperation::Describe, ResourceType::Topic, topic)
+    })
 }
 
 /// What can be wrong with a request by itself, in the order in which Kafka looks.

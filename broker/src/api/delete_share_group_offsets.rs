@@ -56,7 +56,12 @@ async fn delete(
             Some(id) => failed.get(&id).map(|error| share_state_error::told(*error)),
         };
         let (error_code, error_message) = told(outcome);
-        DeletedShareTopic { topic_name, topic_id: id.unwrap_or_default(), error_code, error_message }
+        DeletedShareTopic {
+            topic_name,
+            topic_id: id.filter(|id| known.contains(id)).unwrap_or_default(),
+            error_code,
+            error_message,
+        }
     });
     Ok(DeleteShareGroupOffsetsResponse { responses: responses.collect(), ..DeleteShareGroupOffsetsResponse::default() })
 }

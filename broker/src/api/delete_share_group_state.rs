@@ -4,7 +4,7 @@ use goatq_protocol::message::delete_share_group_state::{DeleteShareGroupStateReq
 use goatq_protocol::message::write_share_group_state::StateResult;
 
 use super::RequestContext;
-use super::write_share_group_state::{here, outcome};
+use super::write_share_group_state::{here, is_ignored, outcome};
 use crate::coordinator::share::shard::ShareRequest;
 use crate::coordinator::share::state::ShareKey;
 
@@ -12,6 +12,9 @@ pub(crate) async fn handle(
     cx: &RequestContext,
     request: DeleteShareGroupStateRequest,
 ) -> DeleteShareGroupStateResponse {
+    if is_ignored(cx, &request.group_id, request.topics.iter().map(|topic| topic.partitions.len())) {
+        return DeleteShareGroupStateResponse::default();
+    }
     let mut results = Vec::new();
     for topic in request.topics {
         let mut partitions = Vec::new();

@@ -20,8 +20,10 @@ use super::share_acknowledge::told;
 use super::share_group_describe::find;
 use super::share_group_heartbeat::is_enabled;
 use super::share_state_error;
+use super::share_states::has_state_topic;
 use super::submit::refusal;
 use crate::coordinator::group::error::GroupError;
+use crate::coordinator::share::error::ShareStateError;
 use crate::coordinator::share::state::{NOT_BEGUN, ShareKey};
 
 /// The version of ListOffsets that brokers speak with each other.
@@ -53,12 +55,14 @@ pub(crate) async fn handle(
 async fn describe(cx: &RequestContext, group: ShareOffsetsGroup) -> Result<Vec<DescribedShareTopic>, ErrorCode> {
     let id = group.group_id;
     cx.check_group(AclOperation::Describe, &id)?;
-    let known = known(cx, &id).await.map_err(error_code)?;
-    let may_see = |topic: &ShareOffsetsTopic| cx.check_topic(AclOperation::Describe, &topic.topic_name).is_ok();
-    let wanted = group.topics.unwrap_or_else(|| known.into_iter().filter(may_see).collect());
+    let may_see = |topic: &str| cx.check_topic(AclOperation::Describe, topic).is_ok();
+    let wanted = match group.topics {
+        Some(topics) => topics,
+        None => known(cx, &id).await.map_err(error_code)?.into_iter().filter(|one| may_see(&one.topic_name)).collect(),
+    };
     let image = cx.node.image();
     let topics = wanted.into_iter().map(async |ShareOffsetsTopic { topic_name, partitions }| {
-        let topic_id = image.topics.id_of(&topic_name).unwrap_or_default();
+        let topic_id = image.topics.id_of(&topic_name).filter(|_| may_see(&topic_name)).unwrap_or_default();
         let found = partitions.iter().map(|partition| describe_one(cx, &id, (&topic_name, topic_id), *partition));
         let partitions = join_all(found).await;
         DescribedShareTopic { topic_name, topic_id, partitions }
@@ -68,7 +72,10 @@ async fn describe(cx: &RequestContext, group: ShareOffsetsGroup) -> Result<Vec<D
 
 /// The topics and partitions that a group is somewhere with.
 async fn known(cx: &RequestContext, group: &ByteString) -> Result<Vec<ShareOffsetsTopic>, GroupError> {
-    let found = find(cx, group).await?;
+    let found = match find(cx, group).await {
+        Err(GroupError::GroupNotFound | GroupError::InvalidGroupId) => return Ok(Vec::new()),
+        found => found?,
+    };
     let topics: BTreeMap<_, _> = found.states.partitions().map(|(_, name, all)| (name.clone(), all.clone())).collect();
     let topics = topics.into_iter();
     Ok(topics
@@ -88,10 +95,13 @@ async fn describe_one(
         let (error_code, error_message) = told(Some(refusal(error)));
         return DescribedSharePartition { error_code, error_message, ..unknown };
     }
+    if !has_state_topic(cx) {
+        return unknown;
+    }
     let key = ShareKey { group: group.clone(), topic, partition: partition_index };
     let standing = match cx.node.share_states.look(key).await {
         Ok(Some(standing)) if standing.start_offset != NOT_BEGUN => standing,
-        Ok(_) => return unknown,
+        Ok(_) | Err(ShareStateError::UnknownPartition) => return unknown,
         Err(error) => {
             let (error_code, error_message) = told(Some(share_state_error::told(error)));
             return DescribedSharePartition { error_code, error_message, ..unknown };
@@ -102,7 +112,7 @@ async fn describe_one(
     DescribedSharePartition {
         start_offset: standing.start_offset,
         leader_epoch: standing.leader_epoch,
-        lag: end.map_or(UNKNOWN, |end| (end - standing.start_offset - done).max(0)),
+        lag: end.map_or(UNKNOWN, |end| end.saturating_sub(standing.start_offset).saturating_sub(done).max(0)),
         ..unknown
     }
 }

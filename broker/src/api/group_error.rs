@@ -28,7 +28,7 @@ pub(super) fn error_code(error: GroupError) -> ErrorCode {
         GroupError::StaleEpoch => ErrorCode::StaleMemberEpoch,
         GroupError::UnreleasedInstance => ErrorCode::UnreleasedInstanceId,
         GroupError::UnsupportedAssignor => ErrorCode::UnsupportedAssignor,
-        GroupError::InvalidPattern => ErrorCode::InvalidRegularExpression,
+        GroupError::InvalidPattern(_) => ErrorCode::InvalidRegularExpression,
         GroupError::TooOld => ErrorCode::UnsupportedVersion,
         GroupError::OffsetMetadataTooLarge => ErrorCode::OffsetMetadataTooLarge,
         GroupError::UnstableOffset => ErrorCode::UnstableOffsetCommit,

@@ -6,7 +6,7 @@ use goatq_protocol::message::initialize_share_group_state::{
 use goatq_protocol::message::write_share_group_state::StateResult;
 
 use super::RequestContext;
-use super::write_share_group_state::{here, outcome};
+use super::write_share_group_state::{here, is_ignored, outcome};
 use crate::coordinator::share::shard::ShareRequest;
 use crate::coordinator::share::state::ShareKey;
 
@@ -14,6 +14,9 @@ pub(crate) async fn handle(
     cx: &RequestContext,
     request: InitializeShareGroupStateRequest,
 ) -> InitializeShareGroupStateResponse {
+    if is_ignored(cx, &request.group_id, request.topics.iter().map(|topic| topic.partitions.len())) {
+        return InitializeShareGroupStateResponse::default();
+    }
     let mut results = Vec::new();
     for topic in request.topics {
         let mut partitions = Vec::new();

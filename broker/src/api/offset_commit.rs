@@ -84,7 +84,7 @@ fn resolve(
     };
     let name = known.map_or(&topic.name, |known| &known.name);
     let allowed =
-        allowed.and_then(|()| if name.is_empty() { Ok(()) } else { cx.check_topic(AclOperation::Read, name) });
+        allowed.and_then(|()| if by_id && known.is_none() { Ok(()) } else { cx.check_topic(AclOperation::Read, name) });
     let known = known.filter(|_| allowed.is_ok());
     let missing = allowed.err().unwrap_or(missing);
     let exists = |known: &TopicImage, index| known.partition(index).is_some();

@@ -78,8 +78,8 @@ async fn fetch(cx: &RequestContext, asked: OffsetFetchRequestGroup, require_stab
         known
     });
     let all = topics.is_none();
-    let member = asked.member_id.filter(|member| !member.is_empty() || asked.member_epoch >= 0);
-    let member = member.map(|member| (member, asked.member_epoch));
+    let member = asked.member_id.unwrap_or_default();
+    let member = (!member.is_empty() || asked.member_epoch >= 0).then_some((member, asked.member_epoch));
     let request = FetchRequest { group: asked.group_id.clone(), topics, require_stable, member };
     match cx.node.groups.fetch(request).await {
         Ok(fetched) => {

@@ -5,13 +5,16 @@ use goatq_protocol::message::read_share_group_state::{
 };
 
 use super::RequestContext;
-use super::write_share_group_state::{here, outcome};
+use super::write_share_group_state::{here, is_ignored, outcome};
 use crate::coordinator::share::error::ShareStateError;
 use crate::coordinator::share::records::to_batch;
 use crate::coordinator::share::shard::ShareRequest;
 use crate::coordinator::share::state::ShareKey;
 
 pub(crate) async fn handle(cx: &RequestContext, request: ReadShareGroupStateRequest) -> ReadShareGroupStateResponse {
+    if is_ignored(cx, &request.group_id, request.topics.iter().map(|topic| topic.partitions.len())) {
+        return ReadShareGroupStateResponse::default();
+    }
     let mut results = Vec::new();
     for topic in request.topics {
         let mut partitions = Vec::new();
@@ -26,7 +29,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: ReadShareGroupStateRequ
                 error_code: refused.error_code,
                 error_message: refused.error_message,
                 state_epoch: known.as_ref().map_or(0, |known| known.state_epoch),
-                start_offset: known.as_ref().map_or(-1, |known| known.start_offset),
+                start_offset: known.as_ref().map_or(0, |known| known.start_offset),
                 state_batches: known.iter().flat_map(|known| known.records.iter().map(to_batch)).collect(),
             });
         }

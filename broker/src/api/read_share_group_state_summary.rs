@@ -5,7 +5,7 @@ use goatq_protocol::message::read_share_group_state_summary::{
 };
 
 use super::RequestContext;
-use super::write_share_group_state::{here, outcome};
+use super::write_share_group_state::{here, is_ignored, outcome};
 use crate::coordinator::share::shard::ShareRequest;
 use crate::coordinator::share::state::ShareKey;
 
@@ -13,6 +13,9 @@ pub(crate) async fn handle(
     cx: &RequestContext,
     request: ReadShareGroupStateSummaryRequest,
 ) -> ReadShareGroupStateSummaryResponse {
+    if is_ignored(cx, &request.group_id, request.topics.iter().map(|topic| topic.partitions.len())) {
+        return ReadShareGroupStateSummaryResponse::default();
+    }
     let mut results = Vec::new();
     for topic in request.topics {
         let mut partitions = Vec::new();
@@ -20,6 +23,7 @@ pub(crate) async fn handle(
             let key = ShareKey { group: request.group_id.clone(), topic: topic.topic_id, partition: one.partition };
             let known = here(cx, &key, ShareRequest::Look(key.clone())).await;
             let refused = outcome(one.partition, known.as_ref().err().copied());
+            let no_offset = if known.is_ok() { -1 } else { 0 };
             let known = known.ok().flatten();
             partitions.push(PartitionStateSummary {
                 partition: one.partition,
@@ -27,7 +31,7 @@ pub(crate) async fn handle(
                 error_message: refused.error_message,
                 state_epoch: known.as_ref().map_or(0, |known| known.state_epoch),
                 leader_epoch: known.as_ref().map_or(0, |known| known.leader_epoch),
-                start_offset: known.as_ref().map_or(-1, |known| known.start_offset),
+                start_offset: known.as_ref().map_or(no_offset, |known| known.start_offset),
                 delivery_complete_count: known.as_ref().map_or(-1, |known| known.done),
             });
         }

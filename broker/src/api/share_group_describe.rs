@@ -7,7 +7,7 @@ use goatq_protocol::message::share_group_describe::{
     DescribedShareGroup, DescribedShareMember, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
 };
 
-use super::consumer_group_describe::assignment;
+use super::consumer_group_describe::{assignment, authorize_topics, error_message};
 use super::distinct::distinct;
 use super::group_error::error_code;
 use super::share_group_heartbeat::is_enabled;
@@ -19,21 +19,24 @@ use crate::coordinator::group::share::request::{DescribedShares, ShareGroupReque
 pub(crate) async fn handle(cx: &RequestContext, request: ShareGroupDescribeRequest) -> ShareGroupDescribeResponse {
     let mut groups = Vec::new();
     for id in distinct(request.group_ids, Clone::clone) {
-        if let Err(error) = cx.check_group(AclOperation::Describe, &id) {
-            groups.push(failed(id, error));
-            continue;
-        }
-        let found =
-            if is_enabled(cx) { find(cx, &id).await.map_err(error_code) } else { Err(ErrorCode::UnsupportedVersion) };
-        groups.push(match found {
-            Ok(found) => {
-                let authorized_operations = authorized::on_group(cx, request.include_authorized_operations, &id);
-                DescribedShareGroup { authorized_operations, ..describe(cx, id, found) }
-            }
-            Err(error) => failed(id, error),
-        });
+        let described = describe_authorized(cx, &id, request.include_authorized_operations).await;
+        groups.push(described.unwrap_or_else(|error| failed(id, error)));
     }
     ShareGroupDescribeResponse { groups, ..ShareGroupDescribeResponse::default() }
+}
+
+async fn describe_authorized(
+    cx: &RequestContext,
+    id: &ByteString,
+    with_operations: bool,
+) -> Result<DescribedShareGroup, ErrorCode> {
+    if !is_enabled(cx) {
+        return Err(ErrorCode::UnsupportedVersion);
+    }
+    cx.check_group(AclOperation::Describe, id)?;
+    let group = describe(cx, id.clone(), find(cx, id).await.map_err(error_code)?);
+    authorize_topics(cx, group.members.iter().map(|member| &member.assignment))?;
+    Ok(DescribedShareGroup { authorized_operations: authorized::on_group(cx, with_operations, id), ..group })
 }
 
 /// What a share group knows of itself.
@@ -45,7 +48,7 @@ pub(super) async fn find(cx: &RequestContext, group: &ByteString) -> Result<Desc
 }
 
 fn failed(group_id: ByteString, error: ErrorCode) -> DescribedShareGroup {
-    let error_message = (error == ErrorCode::GroupIdNotFound).then(|| format!("Group {group_id} not found.").into());
+    let error_message = error_message(&group_id, error);
     DescribedShareGroup { group_id, error_code: error.code(), error_message, ..DescribedShareGroup::default() }
 }
 

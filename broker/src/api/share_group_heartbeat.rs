@@ -48,10 +48,14 @@ pub(crate) async fn handle(cx: &RequestContext, request: ShareGroupHeartbeatRequ
     if !is_enabled(cx) {
         return refused(ErrorCode::UnsupportedVersion, "share.version is 0: it can be raised with kafka-features.sh");
     }
-    let names = request.subscribed_topic_names.iter().flatten();
-    let may_read = cx.check_group(AclOperation::Read, &request.group_id);
-    let mut seen = names.map(|name| cx.check_topic(AclOperation::Describe, name));
-    if let Err(error) = may_read.and_then(|()| seen.find(Result::is_err).unwrap_or(Ok(()))) {
+    if let Err(error) = cx.check_group(AclOperation::Read, &request.group_id) {
+        return refused(error, error.name());
+    }
+    if !is_name(&request.member_id) {
+        return refused(ErrorCode::InvalidRequest, "Invalid member id in the request.");
+    }
+    let mut names = request.subscribed_topic_names.iter().flatten();
+    if let Err(error) = names.try_for_each(|name| cx.check_topic(AclOperation::Describe, name)) {
         return refused(error, error.name());
     }
     if let Err(why) = check(&request) {
@@ -131,9 +135,6 @@ async fn complete(cx: &RequestContext, group: &ByteString, missing: Missing) -> 
 
 /// What can be wrong with a request by itself, in the order in which Kafka looks.
 fn check(request: &ShareGroupHeartbeatRequest) -> Result<(), &'static str> {
-    if !is_name(&request.member_id) {
-        return Err("Invalid member id in the request.");
-    }
     if request.member_id.trim().is_empty() {
         return Err("MemberId can't be empty.");
     }

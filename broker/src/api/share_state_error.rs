@@ -9,14 +9,15 @@ use crate::coordinator::share::error::ShareStateError;
 pub(super) fn told(error: ShareStateError) -> WireError {
     let code = match error {
         ShareStateError::FencedLeader | ShareStateError::FencedState => ErrorCode::NotLeaderOrFollower,
-        ShareStateError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
+        ShareStateError::UnknownPartition | ShareStateError::NegativePartition => ErrorCode::UnknownTopicOrPartition,
         ShareStateError::NotCoordinator | ShareStateError::Loading | ShareStateError::NotAvailable => {
             ErrorCode::CoordinatorNotAvailable
         }
         ShareStateError::Denied => ErrorCode::ClusterAuthorizationFailed,
-        ShareStateError::NotBegun | ShareStateError::TooMuch | ShareStateError::Unexpected => {
-            ErrorCode::UnknownServerError
-        }
+        ShareStateError::NotBegun
+        | ShareStateError::TooMuch
+        | ShareStateError::InvalidBatch
+        | ShareStateError::Unexpected => ErrorCode::UnknownServerError,
     };
     (code, error.to_string().into())
 }

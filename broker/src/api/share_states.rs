@@ -30,11 +30,16 @@ pub(super) struct Beginning<'a> {
     pub(super) partitions: Vec<(Uuid, i32, i64)>,
 }
 
+/// Whether `__share_group_state` exists. Without it no share partition has state.
+pub(super) fn has_state_topic(cx: &RequestContext) -> bool {
+    cx.node.image().topics.by_name(InternalTopic::ShareGroupState.name()).is_some()
+}
+
 /// Has the share coordinator begin with partitions, and the group know of it.
 pub(super) async fn begin(cx: &RequestContext, beginning: Beginning<'_>) -> Result<Vec<Outcome>, GroupError> {
     let Beginning { group, epoch, partitions } = beginning;
     let topic = InternalTopic::ShareGroupState;
-    if cx.node.image().topics.by_name(topic.name()).is_none() && cx.node.auto_create.internal(topic).await.is_err() {
+    if !has_state_topic(cx) && cx.node.auto_create.internal(topic).await.is_err() {
         return Err(GroupError::NotAvailable);
     }
     let begin = async |(topic, partition, offset)| {
@@ -59,6 +64,9 @@ pub(super) async fn forget(
     group: &ByteString,
     partitions: &Partitions,
 ) -> BTreeMap<Uuid, ShareStateError> {
+    if !has_state_topic(cx) {
+        return BTreeMap::new();
+    }
     let forget = async |(topic, partition)| {
         let key = ShareKey { group: group.clone(), topic, partition };
         (topic, cx.node.share_states.forget(key).await)

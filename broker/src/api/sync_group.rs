@@ -11,12 +11,12 @@ use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::request::SyncRequest;
 
 pub(crate) async fn handle(cx: &RequestContext, request: SyncGroupRequest) -> SyncGroupResponse {
-    if let Err(error) = cx.check_group(AclOperation::Read, &request.group_id) {
-        return SyncGroupResponse { error_code: error.code(), ..SyncGroupResponse::default() };
-    }
     let refuse = |error| SyncGroupResponse { error_code: error_code(error).code(), ..SyncGroupResponse::default() };
     if cx.api_version >= 5 && (request.protocol_type.is_none() || request.protocol_name.is_none()) {
         return refuse(GroupError::InconsistentProtocol);
+    }
+    if let Err(error) = cx.check_group(AclOperation::Read, &request.group_id) {
+        return SyncGroupResponse { error_code: error.code(), ..SyncGroupResponse::default() };
     }
     let synced = cx.node.groups.sync(SyncRequest {
         group: request.group_id,

@@ -14,6 +14,9 @@ use crate::coordinator::share::shard::{ShareAnswer, ShareRequest};
 use crate::coordinator::share::state::{ShareKey, StateChange};
 
 pub(crate) async fn handle(cx: &RequestContext, request: WriteShareGroupStateRequest) -> WriteShareGroupStateResponse {
+    if is_ignored(cx, &request.group_id, request.topics.iter().map(|topic| topic.partitions.len())) {
+        return WriteShareGroupStateResponse::default();
+    }
     let mut results = Vec::new();
     for topic in request.topics {
         let mut partitions = Vec::new();
@@ -27,7 +30,10 @@ pub(crate) async fn handle(cx: &RequestContext, request: WriteShareGroupStateReq
 }
 
 async fn write(cx: &RequestContext, key: ShareKey, written: WriteStatePartition) -> Result<(), ShareStateError> {
-    let records = from_batches(written.state_batches).ok_or(ShareStateError::TooMuch)?;
+    authorize(cx)?;
+    let records = from_batches(written.state_batches)
+        .filter(|runs| runs.iter().all(|run| 0 <= run.first && run.first <= run.last && run.last < i64::MAX))
+        .ok_or(ShareStateError::InvalidBatch)?;
     let change = StateChange {
         state_epoch: written.state_epoch,
         leader_epoch: written.leader_epoch,
@@ -38,9 +44,21 @@ async fn write(cx: &RequestContext, key: ShareKey, written: WriteStatePartition)
     here(cx, &key, ShareRequest::Write { key: key.clone(), change }).await.map(drop)
 }
 
+fn authorize(cx: &RequestContext) -> Result<(), ShareStateError> {
+    cx.check_cluster(AclOperation::ClusterAction).map_err(|_| ShareStateError::Denied)
+}
+
+/// An authorized request with an empty group id, or with a topic that lists no partitions, gets an empty response.
+pub(super) fn is_ignored(cx: &RequestContext, group: &str, mut partition_counts: impl Iterator<Item = usize>) -> bool {
+    (group.is_empty() || partition_counts.any(|count| count == 0)) && authorize(cx).is_ok()
+}
+
 /// Asks the share coordinator of this node, which brokers may.
 pub(super) async fn here(cx: &RequestContext, key: &ShareKey, request: ShareRequest) -> ShareAnswer {
-    cx.check_cluster(AclOperation::ClusterAction).map_err(|_| ShareStateError::Denied)?;
+    authorize(cx)?;
+    if key.partition < 0 {
+        return Err(ShareStateError::NegativePartition);
+    }
     cx.node.share_states.here(key, request).await
 }
 

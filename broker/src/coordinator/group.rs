@@ -50,6 +50,7 @@ use crate::config::broker::{GroupConfig, OffsetsConfig};
 use crate::metrics::coordinator::GroupMetrics;
 use crate::metrics::lag::{GroupSnapshot, GroupSource};
 use crate::partition::TxnEnd;
+use crate::re2::{Alphabet, Pattern, PatternError};
 use crate::topics::auto_create::InternalTopic;
 use consumer::ConsumerRules;
 use consumer::assignor::Assignor;
@@ -71,6 +72,8 @@ const MAX_PENDING_MEMBERS: usize = 10_000;
 const MAX_SUBSCRIPTION: usize = 512 << 10;
 /// Time in which a regular expression is to have looked at all topics.
 const LONGEST_MATCH: Duration = Duration::from_millis(50);
+/// Attempts to stay within that time. The error is fatal to a consumer, so one scheduling pause must not cause it.
+const MATCH_ATTEMPTS: u32 = 3;
 /// Groups of one shard.
 const MAX_GROUPS: usize = 1_000_000;
 /// Calls that wait in one shard: the members of its groups, mostly.
@@ -238,14 +241,15 @@ impl GroupCoordinator {
         image: &MetadataImage,
         now: impl Fn() -> Duration,
     ) -> Result<(), GroupError> {
-        let (pattern, begun) = (consumer::pattern(text)?, now());
-        for topic in image.topics.iter() {
-            std::hint::black_box(pattern.is_match(topic.name.as_bytes()));
-            if now().saturating_sub(begun) > LONGEST_MATCH {
-                return Err(GroupError::InvalidPattern);
-            }
-        }
-        Ok(())
+        let pattern = Pattern::new(text, Alphabet::Ascii).map_err(GroupError::InvalidPattern)?;
+        let is_fast = |_| {
+            let started = now();
+            image.topics.iter().all(|topic| {
+                std::hint::black_box(pattern.matches(&topic.name));
+                now().saturating_sub(started) <= LONGEST_MATCH
+            })
+        };
+        if (0..MATCH_ATTEMPTS).any(is_fast) { Ok(()) } else { Err(GroupError::InvalidPattern(PatternError::TooLarge)) }
     }
 
     /// Everything that is asked about one share group.

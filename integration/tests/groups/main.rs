@@ -8,10 +8,12 @@
 
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real processes waits in real time")]
 
+mod authorization;
 mod consumers;
 mod lapses;
 mod mixed;
 mod requests;
+mod shares;
 mod show;
 mod walk;
 mod wire;

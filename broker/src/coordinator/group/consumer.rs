@@ -30,8 +30,8 @@ use goatq_protocol::Uuid;
 use assignor::Assignor;
 pub(crate) use member::{Classic, Holding, Partitions, Subscriber, places};
 pub(crate) use records::Change;
-use subscription::Looked;
-pub(super) use subscription::{hash, pattern};
+use subscription::CachedTopics;
+pub(super) use subscription::hash;
 
 /// Limits of consumer groups, from the broker's configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -90,7 +90,7 @@ pub(super) struct ConsumerGroup {
     /// Who holds a partition, or still has to give it up.
     holders: BTreeMap<(Uuid, i32), ByteString>,
     /// What was found in the metadata last; not durable.
-    looked: Option<Looked>,
+    cached_topics: Option<CachedTopics>,
     /// Members of the classic protocol that have to join, or to ask for their assignment, before a timer ends; not durable.
     awaited: BTreeSet<ByteString>,
 }
@@ -111,6 +111,9 @@ impl ConsumerGroup {
             Change::Member(id, None) => {
                 self.forget(&id);
                 self.awaited.remove(&id);
+                if self.members.is_empty() {
+                    self.cached_topics = None;
+                }
             }
             Change::Target(id, Some(target)) => drop(self.targets.insert(id, target)),
             Change::Target(id, None) => drop(self.targets.remove(&id)),
@@ -139,7 +142,7 @@ impl ConsumerGroup {
 
     /// What the log alone decides, to compare with the replay of the log.
     pub(super) fn durable(&self) -> Self {
-        Self { looked: None, awaited: BTreeSet::new(), ..self.clone() }
+        Self { cached_topics: None, awaited: BTreeSet::new(), ..self.clone() }
     }
 
     pub(super) fn state(&self) -> ConsumerState {

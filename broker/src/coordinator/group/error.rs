@@ -2,6 +2,7 @@
 
 use crate::coordinator::runtime::log::WriteError;
 use crate::coordinator::runtime::shard::CallError;
+use crate::re2::PatternError;
 
 /// Why a group refused a request, or why a part of it failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -67,8 +68,8 @@ pub(crate) enum GroupError {
     #[error("the assignor is not one of group.consumer.assignors")]
     UnsupportedAssignor,
     /// A regular expression that is none, or too large.
-    #[error("the regular expression is not valid, or too large")]
-    InvalidPattern,
+    #[error("invalid regular expression: {0}")]
+    InvalidPattern(PatternError),
     /// The version of the request does not fit members of consumer groups.
     #[error("members of consumer groups have to use a newer version of the request")]
     TooOld,

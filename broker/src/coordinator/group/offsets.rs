@@ -258,9 +258,6 @@ impl GroupShard {
     /// The offsets of a group. A group that does not exist has none, which is no error.
     pub(super) fn fetch(&self, request: &FetchRequest) -> Result<Vec<FetchedTopic>, GroupError> {
         self.consumers.get(&request.group).map_or(Ok(()), |group| group.check_fetch(request))?;
-        if self.shares.contains_key(&request.group) {
-            return Err(GroupError::GroupNotFound);
-        }
         let Some(topics) = &request.topics else { return Ok(self.fetch_all(request)) };
         let fetch = |(topic, topic_id, partitions): &(ByteString, Uuid, Vec<i32>)| {
             let offsets = partitions.iter().map(|partition| {

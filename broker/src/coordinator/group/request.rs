@@ -223,6 +223,32 @@ pub(crate) struct ListedGroup {
     pub(crate) kind: &'static str,
 }
 
+/// Selects topics by name. The default selects all.
+#[derive(Clone)]
+pub(crate) struct TopicFilter(Arc<dyn Fn(&str) -> bool + Send + Sync>);
+
+impl TopicFilter {
+    pub(crate) fn new(allows: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
+        Self(Arc::new(allows))
+    }
+
+    pub(super) fn allows(&self, topic: &str) -> bool {
+        (self.0)(topic)
+    }
+}
+
+impl Default for TopicFilter {
+    fn default() -> Self {
+        Self::new(|_| true)
+    }
+}
+
+impl std::fmt::Debug for TopicFilter {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str("TopicFilter")
+    }
+}
+
 /// ConsumerGroupHeartbeat of a member that stays. What is absent is as it was.
 #[derive(Debug, Clone)]
 pub(crate) struct ConsumerHeartbeat {
@@ -238,6 +264,8 @@ pub(crate) struct ConsumerHeartbeat {
     pub(crate) topics: Option<Vec<ByteString>>,
     /// Checked; empty for none any more.
     pub(crate) pattern: Option<ByteString>,
+    /// The topics that the member may describe. Its regular expression matches no others.
+    pub(crate) describable: TopicFilter,
     /// One that there is.
     pub(crate) assignor: Option<ByteString>,
     /// It is in fact a JoinGroup.

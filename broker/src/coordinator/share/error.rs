@@ -20,6 +20,12 @@ pub(crate) enum ShareStateError {
     /// More ranges of records than a leader may give out.
     #[error("There is more to remember than there can be.")]
     TooMuch,
+    /// The request names a partition below 0.
+    #[error("The partition index must not be negative.")]
+    NegativePartition,
+    /// A state batch cannot describe records of a log.
+    #[error("A state batch needs non-negative offsets in ascending order and delivery state 0, 2 or 4.")]
+    InvalidBatch,
     /// This node does not coordinate it.
     #[error("This is not the correct coordinator.")]
     NotCoordinator,

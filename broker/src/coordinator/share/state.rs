@@ -105,10 +105,12 @@ impl ShareState {
         now_ms: i64,
     ) -> Result<Option<Self>, ShareStateError> {
         let known = before.map(|before| &before.standing);
-        if known.is_some_and(|known| known.state_epoch > state_epoch) {
+        if state_epoch != -1 && known.is_some_and(|known| known.state_epoch > state_epoch) {
             return Err(ShareStateError::FencedState);
         }
-        if start_offset == NOT_BEGUN && known.is_some_and(|known| known.state_epoch == state_epoch) {
+        // Members that join together each initialize the partition, under different group epochs. Resetting it the second
+        // time would skip or repeat the records delivered in between.
+        if start_offset == NOT_BEGUN && known.is_some() {
             return Ok(None);
         }
         let standing = Standing {
@@ -159,8 +161,8 @@ impl Standing {
     /// Takes in what has changed. Requests may overtake each other: what is older than what is known is left out.
     pub(crate) fn apply(&mut self, change: &StateChange) {
         self.leader_epoch = self.leader_epoch.max(change.leader_epoch);
-        if change.start_offset > AS_IT_WAS && change.start_offset >= self.start_offset {
-            self.start_offset = change.start_offset;
+        if change.start_offset == AS_IT_WAS || change.start_offset >= self.start_offset {
+            self.start_offset = self.start_offset.max(change.start_offset);
             self.done = change.done;
         }
         for run in &change.records {

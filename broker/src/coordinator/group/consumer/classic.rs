@@ -13,7 +13,7 @@ use crate::config::group::MemberTimes;
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::member::own_protocols;
 use crate::coordinator::group::request::{
-    ConsumerHeartbeat, GroupResponse, HeartbeatRequest, JoinRequest, Joined, Protocol, SyncRequest, Synced,
+    ConsumerHeartbeat, GroupResponse, HeartbeatRequest, JoinRequest, Joined, Protocol, SyncRequest, Synced, TopicFilter,
 };
 use crate::coordinator::group::shard::GroupShard;
 use crate::coordinator::group::state::millis;
@@ -89,6 +89,7 @@ impl ConsumerGroup {
             rebalance_timeout_ms: Some(request.rebalance_timeout_ms),
             topics: Some(said.topics),
             pattern: Some(ByteString::new()),
+            describable: TopicFilter::default(),
             assignor: None,
             held: Some(by_id(said.owned_partitions.iter().map(|one| (&one.topic, &one.partitions)), image)),
             times: MemberTimes { session_timeout: millis(request.session_timeout_ms), heartbeat_interval_ms: 0 },

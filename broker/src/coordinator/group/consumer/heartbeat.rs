@@ -10,7 +10,7 @@ use super::assignor::{Assignee, Assignor};
 use super::member::{AWAY, Holding, MemberState, Partitions, Subscriber, is_part};
 use super::migration::Upgrade;
 use super::reconcile::{Goal, step};
-use super::subscription::{Looked, Topics};
+use super::subscription::{CachedTopics, Members, Topics};
 use super::{Change, ConsumerGroup, ConsumerRules, without};
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::records::GroupRecord;
@@ -35,7 +35,7 @@ struct Beat {
     rebalance_timeout_ms: i32,
     /// The group has another epoch.
     bumped: bool,
-    looked: Option<Looked>,
+    cached_topics: Option<CachedTopics>,
 }
 
 /// A member as it was found, or is to begin.
@@ -91,7 +91,7 @@ impl GroupShard {
         turn.counts.rebalances += u64::from(beat.bumped);
         turn.write_all(&id, beat.changes);
         if let Some(group) = self.consumers.get_mut(&id) {
-            group.looked = beat.looked;
+            group.cached_topics = beat.cached_topics;
         }
         Ok(Heard {
             epoch: beat.holding.epoch,
@@ -145,24 +145,22 @@ impl ConsumerGroup {
         if found.before.is_none() || found.replaces.is_some() || *now != *known {
             beat.changes.push(Change::Member(id.clone(), Some(now.clone())));
         }
-        let mut bumps = now.topics != known.topics;
-        let members = || -> BTreeMap<&ByteString, &Arc<Subscriber>> {
+        let members = || -> Members<'_> {
             let others = self.members.iter().filter(|(of, _)| **of != id && Some(*of) != found.replaces.as_ref());
             others.chain([(&id, &now)]).collect()
         };
-        let fresh = Looked { at: image.changed_index, epoch: self.epoch };
-        let mut topics = None;
         let is_new = self.members.is_empty() && self.epoch == FIRST_EPOCH;
-        if bumps || now.pattern != known.pattern || self.looked.as_ref() != Some(&fresh) {
-            let all = topics.insert(Topics::find(members().into_values(), image));
-            bumps |= all.hash != self.topics_hash && !(is_new && all.partitions.is_empty());
-            bumps |=
-                now.pattern != known.pattern && all.of(&now) != Topics::find([&known].into_iter(), image).of(&known);
-        }
+        let (topics, member_changed) = self.resolve(request, (&known, &now), members, image);
+        let topics_changed = topics.hash != self.topics_hash && !(is_new && topics.partitions.is_empty());
+        // An epoch that still awaits its assignment, as after a member left, also covers a change of topics.
+        let bumps = member_changed
+            || (topics_changed && (is_new || self.epoch <= self.assigned_epoch))
+            // The log may have refused the assignment that took a denied topic away.
+            || found.target.keys().any(|topic| topics.is_denied(&id, topic));
         let epoch = self.epoch.saturating_add(i32::from(bumps));
-        beat.looked = Some(Looked { epoch, ..fresh });
+        beat.cached_topics = Some(CachedTopics { at: image.changed_index, epoch, topics: topics.clone() });
         beat.bumped = bumps;
-        if let Some(topics) = topics.as_ref().filter(|_| bumps || is_new) {
+        if bumps || is_new || topics_changed {
             beat.changes.push(Change::Epoch(Some((epoch, topics.hash))));
         }
         let mut target = found.target;
@@ -170,7 +168,6 @@ impl ConsumerGroup {
             beat.changes.push(Change::Target(id.clone(), Some(target.clone())));
         }
         let assigned_epoch = if epoch > self.assigned_epoch {
-            let topics = topics.unwrap_or_else(|| Topics::find(members().into_values(), image));
             let mut targets = self.assign(rules, &members(), &topics, (&id, &target));
             for (of, new) in &targets {
                 let before = if *of == id { Some(&target) } else { self.targets.get(of) };
@@ -184,7 +181,8 @@ impl ConsumerGroup {
         } else {
             self.assigned_epoch
         };
-        let goal = Goal { epoch: assigned_epoch, target: &target };
+        let subscribed = member_changed.then(|| topics.of(&id, &now));
+        let goal = Goal { epoch: assigned_epoch, target: &target, subscribed };
         let is_taken = |topic, partition| {
             let holder = self.holders.get(&(topic, partition));
             holder.is_some_and(|holder| *holder != id && Some(holder) != found.replaces.as_ref())
@@ -222,8 +220,12 @@ impl ConsumerGroup {
         }
         let target = self.target(&request.member);
         if joins {
-            // Also one that is known: it begins anew, and holds nothing.
-            return Ok(Found { before: known.cloned(), holding: Holding::default(), target, replaces: None });
+            // A known member keeps its epochs. Its request says that it owns nothing, so it has nothing to revoke.
+            let mut holding = self.holding(&request.member);
+            if holding.epoch == AWAY {
+                holding = Holding { epoch: 0, previous_epoch: 0, ..holding };
+            }
+            return Ok(Found { before: known.cloned(), holding, target, replaces: None });
         }
         let before = Some(known.ok_or(GroupError::UnknownMember)?.clone());
         let holding = self.holding(&request.member);
@@ -240,14 +242,14 @@ impl ConsumerGroup {
     fn assign(
         &self,
         rules: &ConsumerRules,
-        members: &BTreeMap<&ByteString, &Arc<Subscriber>>,
+        members: &Members<'_>,
         topics: &Topics,
         (newest, had): (&ByteString, &Partitions),
     ) -> BTreeMap<ByteString, Partitions> {
         let assignees = members.iter().map(|(id, member)| Assignee {
             id,
             instance: member.instance.as_ref(),
-            topics: topics.of(member),
+            topics: topics.of(id, member),
             before: if *id == newest { had.clone() } else { self.target(id) },
         });
         elect(rules, members.values().copied()).assign(assignees.collect(), &topics.partitions)

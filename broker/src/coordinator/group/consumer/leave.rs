@@ -33,7 +33,9 @@ impl GroupShard {
             .map(|group| {
                 if request.returns {
                     // Nobody else gets what it holds, as long as its session lasts.
-                    let holding = group.holding(&member);
+                    let mut holding = group.holding(&member);
+                    // Its successor joins with epoch 0 and owns the partitions from then on.
+                    holding.since.values_mut().for_each(|epoch| *epoch = 0);
                     let away = Holding { epoch: AWAY, revoking: Partitions::new(), ..holding }.dated();
                     turn.write_all(&id, vec![Change::Holding(member.clone(), Some(away))]);
                     return AWAY;

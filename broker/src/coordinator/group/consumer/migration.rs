@@ -131,7 +131,7 @@ fn beginning(classic: &Group, image: &MetadataImage) -> Result<Vec<Change>, Grou
         );
         members.insert(&member.id, Arc::new(subscriber(member, &told)));
     }
-    let topics = Topics::find(members.values(), image);
+    let topics = Topics::named(members.values(), image);
     let mut taken: BTreeSet<_> = said.values().flat_map(|(_, assigned)| places(assigned)).collect();
     // What nobody has, such as partitions that are new, is to be assigned with the next heartbeat: then the topics have to look changed.
     let is_whole =

@@ -39,10 +39,9 @@ impl ConsumerGroup {
     /// Whoever says that it is a member has to be one, in its epoch.
     pub(in crate::coordinator::group) fn check_fetch(&self, request: &FetchRequest) -> Result<(), GroupError> {
         let Some((member, epoch)) = &request.member else { return Ok(()) };
-        if !self.members.contains_key(member) {
-            return Err(GroupError::UnknownMember);
-        }
-        if *epoch == self.holding(member).epoch { Ok(()) } else { Err(GroupError::StaleEpoch) }
+        let is_classic = self.members.get(member).ok_or(GroupError::UnknownMember)?.classic.is_some();
+        let mismatch = if is_classic { GroupError::IllegalGeneration } else { GroupError::StaleEpoch };
+        if *epoch == self.holding(member).epoch { Ok(()) } else { Err(mismatch) }
     }
 }
 

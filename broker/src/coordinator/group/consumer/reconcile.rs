@@ -10,6 +10,8 @@ use super::member::{Holding, MemberState, Partitions};
 pub(super) struct Goal<'a> {
     pub(super) epoch: i32,
     pub(super) target: &'a Partitions,
+    /// The member's topics, if this heartbeat changed them.
+    pub(super) subscribed: Option<BTreeSet<Uuid>>,
 }
 
 /// What the member holds after it was heard of. `held` is what it says to hold, if it does; `is_taken` whether another member holds a
@@ -22,21 +24,24 @@ pub(super) fn step(
 ) -> Holding {
     let next = match now.state {
         MemberState::Stable if now.epoch == goal.epoch => return now.clone(),
-        MemberState::Revoking if still_has(held, &now.revoking) => return now.clone(),
-        // What it had to give up is gone: this epoch is over for it.
-        MemberState::Revoking => towards(now, now.epoch.saturating_add(1), goal, held, is_taken),
-        MemberState::Stable | MemberState::Waiting => towards(now, now.epoch, goal, held, is_taken),
+        MemberState::Revoking if still_has(held, &now.revoking) => revoke_unsubscribed(now, goal),
+        _ => towards(now, goal, held, is_taken),
     };
     next.dated()
 }
 
-fn towards(
-    now: &Holding,
-    epoch: i32,
-    goal: &Goal<'_>,
-    held: Option<&Partitions>,
-    is_taken: impl Fn(Uuid, i32) -> bool,
-) -> Holding {
+/// A member that is still revoking partitions does not move toward its target, but it loses the topics it unsubscribed from.
+fn revoke_unsubscribed(now: &Holding, goal: &Goal<'_>) -> Holding {
+    let mut next = now.clone();
+    if let Some(subscribed) = &goal.subscribed {
+        for (topic, partitions) in next.assigned.extract_if(.., |topic, _| !subscribed.contains(topic)) {
+            next.revoking.entry(topic).or_default().extend(partitions);
+        }
+    }
+    next
+}
+
+fn towards(now: &Holding, goal: &Goal<'_>, held: Option<&Partitions>, is_taken: impl Fn(Uuid, i32) -> bool) -> Holding {
     let (mut assigned, mut revoking) = (Partitions::new(), Partitions::new());
     let (mut more, mut waits) = (Partitions::new(), false);
     let none = BTreeSet::new();
@@ -52,7 +57,7 @@ fn towards(
         put(&mut more, topic, free);
     }
     if !revoking.is_empty() && still_has(held, &revoking) {
-        return Holding { state: MemberState::Revoking, assigned, revoking, ..now.in_epoch(epoch) };
+        return Holding { state: MemberState::Revoking, assigned, revoking, ..now.clone() };
     }
     for (topic, partitions) in more {
         assigned.entry(topic).or_default().extend(partitions);

@@ -131,7 +131,7 @@ impl ShareGroup {
                 return Err(GroupError::FencedEpoch);
             }
         }
-        let now = Arc::new(request.applied_to(before.filter(|_| !joins)));
+        let now = Arc::new(request.applied_to(before));
         let mut changes = Vec::new();
         if before != Some(&now) {
             changes.push(Change::Member(id.clone(), Some(now.clone())));
@@ -147,9 +147,11 @@ impl ShareGroup {
         let others = self.members.iter().filter(|(other, _)| **other != id);
         let members: BTreeMap<&ByteString, &Arc<Sharer>> = others.chain([(&id, &now)]).collect();
         let Wanted { ready, missing, hash } = self.wanted(members.values().copied(), image);
-        bumped |= hash != self.partitions_hash;
+        // An epoch that no member has reached, as after a member left, also covers a change of partitions.
+        let partitions_changed = hash != self.partitions_hash;
+        bumped |= partitions_changed && self.shares.values().any(|share| share.epoch == self.epoch);
         let epoch = self.epoch.saturating_add(i32::from(bumped));
-        if bumped {
+        if bumped || partitions_changed {
             changes.push(Change::Epoch(Some((epoch, hash))));
         }
         let share = if epoch == had.epoch {

@@ -41,6 +41,7 @@ impl GroupShard {
             ShareGroupRequest::Describe(group) => self.describe_shares(&group),
             ShareGroupRequest::Begun { group, partitions, image } => self.begun(turn, &group, &partitions, &image),
             ShareGroupRequest::Restart(group) => self.restart(turn, &group),
+            ShareGroupRequest::ValidateRestart(group) => self.restart_epoch(&group).map(|_| ShareGroupResponse::Done),
             ShareGroupRequest::GiveUp { group, topics } => self.give_up(turn, &group, topics.as_deref()),
             ShareGroupRequest::Forgotten { group, topics } => self.forgotten(turn, &group, &topics),
         };
@@ -70,15 +71,20 @@ impl GroupShard {
 
     /// What was known under the old epoch is void once the share coordinator hears of the new one.
     fn restart(&self, turn: &mut Turn<'_>, id: &ByteString) -> Result<ShareGroupResponse, GroupError> {
-        let (epoch, hash) = match self.shares.get(id) {
-            Some(group) if !group.is_empty() => return Err(GroupError::NonEmptyGroup),
-            Some(group) => (group.epoch.saturating_add(1), group.partitions_hash),
-            None if self.has_group(id) => return Err(GroupError::GroupNotFound),
-            None if self.is_full() => return Err(GroupError::GroupFull),
-            None => (1, 0),
-        };
+        let (epoch, hash) = self.restart_epoch(id)?;
         turn.write_shares(&own(id), vec![Change::Epoch(Some((epoch, hash)))]);
         Ok(ShareGroupResponse::Epoch(epoch))
+    }
+
+    /// The epoch and partition hash of a group after a restart.
+    fn restart_epoch(&self, id: &ByteString) -> Result<(i32, i64), GroupError> {
+        match self.shares.get(id) {
+            Some(group) if !group.is_empty() => Err(GroupError::NonEmptyGroup),
+            Some(group) => Ok((group.epoch.saturating_add(1), group.partitions_hash)),
+            None if self.has_group(id) => Err(GroupError::GroupNotFound),
+            None if self.is_full() => Err(GroupError::GroupFull),
+            None => Ok((1, 0)),
+        }
     }
 
     fn give_up(

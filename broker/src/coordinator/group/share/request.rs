@@ -65,6 +65,8 @@ pub(crate) enum ShareGroupRequest {
     },
     /// A group without members is to begin elsewhere: the epoch under which.
     Restart(ByteString),
+    /// Fails as [`Self::Restart`] would, but neither creates nor changes the group.
+    ValidateRestart(ByteString),
     /// A group without members gives up topics, or all of them: what the share coordinator has to forget.
     GiveUp {
         group: ByteString,

@@ -12,7 +12,9 @@ use proptest::prelude::*;
 
 use super::super::consumer::Partitions;
 use super::super::error::GroupError;
-use super::super::request::{ConsumerHeartbeat, ConsumerLeave, GroupRequest, GroupResponse, Heard, LeavingMember};
+use super::super::request::{
+    ConsumerHeartbeat, ConsumerLeave, GroupRequest, GroupResponse, Heard, LeavingMember, TopicFilter,
+};
 use super::super::shard::GroupShard;
 use super::classic_client::ClassicClient;
 use crate::coordinator::runtime::log::WriteError;
@@ -146,6 +148,7 @@ impl Client {
             rebalance_timeout_ms: full.then_some(REBALANCE_MS),
             topics: full.then(|| vec!["t".into(), "u".into()]),
             pattern: None,
+            describable: TopicFilter::default(),
             assignor: None,
             classic: None,
             held: news.then(|| self.uses.clone()),

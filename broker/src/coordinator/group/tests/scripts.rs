@@ -15,7 +15,7 @@ use goatq_protocol::Uuid;
 use super::super::consumer::Partitions;
 use super::super::request::{
     CommitRequest, ConsumerHeartbeat, ConsumerLeave, FetchRequest, GroupRequest, GroupResponse, HeartbeatRequest,
-    JoinRequest, LeavingMember, ListFilter, OffsetToCommit, Protocol, SyncRequest, TopicToCommit,
+    JoinRequest, LeavingMember, ListFilter, OffsetToCommit, Protocol, SyncRequest, TopicFilter, TopicToCommit,
 };
 use super::super::shard::GroupShard;
 use super::{sharing, show};
@@ -214,7 +214,7 @@ impl Script {
         let topics = args.has("topics").then(|| args.texts("topics").into_iter().map(Into::into).collect());
         let held = args.has("held") || epoch == 0;
         let held = held.then(|| args.by_topic("held"));
-
+        let denied = args.texts("denied");
         ConsumerHeartbeat {
             group,
             member: args.text("id").unwrap_or_default(),
@@ -226,6 +226,7 @@ impl Script {
             rebalance_timeout_ms: (epoch == 0).then(|| args.or("rebalance", 60_000)),
             topics,
             pattern: args.text("pattern"),
+            describable: TopicFilter::new(move |topic| !denied.iter().any(|name| name == topic)),
             assignor: args.text("assignor"),
             classic: None,
             held,

@@ -1,0 +1,104 @@
+//! A client that may use a group learns nothing through it about topics that it may not describe.
+
+use goatq_integration::cluster::ask;
+use goatq_integration::node::{Node, free_port};
+use goatq_protocol::message::create_acls::AclCreation;
+use goatq_protocol::message::describe_share_group_offsets::{ShareOffsetsGroup, ShareOffsetsTopic};
+use goatq_protocol::message::{
+    ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, CreateAclsRequest, DescribeShareGroupOffsetsRequest,
+    SaslAuthenticateRequest, SaslHandshakeRequest, ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
+};
+use goatq_protocol::{ErrorCode, Uuid};
+
+use super::shares::{GROUP, SMALL_INTERNAL_TOPICS, create_queue, rewind};
+use super::wire::Connection;
+
+const TOPIC_RESOURCE: i8 = 2;
+const GROUP_RESOURCE: i8 = 3;
+
+/// Starts a node and connects as a user who may read every group and no topic.
+fn start() -> (Node, Connection) {
+    let address = format!("127.0.0.1:{}", free_port().unwrap());
+    let security = [
+        "sasl.enabled.mechanisms=PLAIN",
+        "sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_ada=\"secret\";",
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users=User:ANONYMOUS",
+    ];
+    let settings = [&security[..], &SMALL_INTERNAL_TOPICS].concat();
+    let node = Node::start_beside(Some(&format!("SASL_PLAINTEXT://{address}")), &settings).unwrap();
+    allow_read(&node, GROUP_RESOURCE, "*");
+    let mut ada = Connection::open(&address);
+    ada.ask(1, &SaslHandshakeRequest { mechanism: "PLAIN".into() });
+    assert_eq!(ada.ask(2, &SaslAuthenticateRequest { auth_bytes: "\0ada\0secret".into() }).error_code, 0);
+    (node, ada)
+}
+
+fn allow_read(node: &Node, resource_type: i8, name: &str) {
+    let (literal, read, allow) = (3, 3, 3);
+    let creations = vec![AclCreation {
+        resource_type,
+        resource_name: name.into(),
+        resource_pattern_type: literal,
+        principal: "User:ada".into(),
+        host: "*".into(),
+        operation: read,
+        permission_type: allow,
+    }];
+    assert_eq!(ask(node, &CreateAclsRequest { creations }, 3).unwrap().results[0].error_code, 0);
+}
+
+#[test]
+fn consumer_groups_hide_unauthorized_topics() {
+    let (node, mut ada) = start();
+    let [mine, _] = ["app-mine", "app-hidden"].map(|topic| create_queue(&node, topic));
+    allow_read(&node, TOPIC_RESOURCE, "app-mine");
+    let join = |member: &str| ConsumerGroupHeartbeatRequest {
+        group_id: "readers".into(),
+        member_id: member.into(),
+        rebalance_timeout_ms: 60_000,
+        subscribed_topic_regex: Some(r"app[\w-.]+".into()),
+        topic_partitions: Some(Vec::new()),
+        ..Default::default()
+    };
+    let assigned = ada.ask(1, &join("ada")).assignment.unwrap().topic_partitions;
+    assert_eq!(assigned.iter().map(|topic| topic.topic_id).collect::<Vec<_>>(), [mine]);
+
+    let mut describe = || {
+        let request = ConsumerGroupDescribeRequest { group_ids: vec!["readers".into()], ..Default::default() };
+        let group = ada.ask(1, &request).groups.remove(0);
+        (group.error_code, group.members.len())
+    };
+    assert_eq!(describe(), (0, 1));
+    assert_eq!(ask(&node, &join("root"), 1).unwrap().error_code, 0);
+    assert_eq!(describe(), (ErrorCode::TopicAuthorizationFailed.code(), 0));
+    allow_read(&node, TOPIC_RESOURCE, "app-hidden");
+    assert_eq!(describe(), (0, 2));
+}
+
+#[test]
+fn share_groups_hide_unauthorized_topics() {
+    let (node, mut ada) = start();
+    create_queue(&node, "hidden");
+    let denied = ErrorCode::TopicAuthorizationFailed.code();
+    let altered = ada.ask(0, &rewind("hidden")).responses.remove(0);
+    assert_eq!((altered.topic_id, altered.partitions[0].error_code), (Uuid::ZERO, denied));
+
+    let mut offsets = |topics| {
+        let groups = vec![ShareOffsetsGroup { group_id: GROUP.into(), topics }];
+        ada.ask(1, &DescribeShareGroupOffsetsRequest { groups }).groups.remove(0).topics
+    };
+    assert_eq!(offsets(None), []);
+    let described = offsets(Some(vec![ShareOffsetsTopic { topic_name: "hidden".into(), partitions: vec![0] }]));
+    assert_eq!((described[0].topic_id, described[0].partitions[0].error_code), (Uuid::ZERO, denied));
+
+    let join = ShareGroupHeartbeatRequest {
+        group_id: GROUP.into(),
+        member_id: "root".into(),
+        subscribed_topic_names: Some(vec!["hidden".into()]),
+        ..Default::default()
+    };
+    assert_eq!(ask(&node, &join, 1).unwrap().error_code, 0);
+    let groups = ada.ask(1, &ShareGroupDescribeRequest { group_ids: vec![GROUP.into()], ..Default::default() }).groups;
+    assert_eq!((groups[0].error_code, groups[0].members.len()), (denied, 0));
+}

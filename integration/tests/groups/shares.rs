@@ -1,0 +1,92 @@
+//! Delivery counts of share groups across lost connections, new sessions and restarts.
+
+use goatq_integration::cluster::{ask, create_topic, until};
+use goatq_integration::node::Node;
+use goatq_integration::peer::Peer;
+use goatq_protocol::Uuid;
+use goatq_protocol::message::alter_share_group_offsets::{AlterSharePartition, AlterShareTopic};
+use goatq_protocol::message::describe_share_group_offsets::ShareOffsetsGroup;
+use goatq_protocol::message::produce::{PartitionProduceData, TopicProduceData};
+use goatq_protocol::message::share_fetch::{ShareFetchPartition, ShareFetchTopic};
+use goatq_protocol::message::{
+    AlterShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest, FindCoordinatorRequest, ProduceRequest,
+    ShareFetchRequest,
+};
+use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
+
+pub(crate) const GROUP: &str = "workers";
+pub(crate) const SMALL_INTERNAL_TOPICS: [&str; 2] =
+    ["offsets.topic.num.partitions=1", "share.coordinator.state.topic.num.partitions=1"];
+
+pub(crate) fn rewind(topic: &str) -> AlterShareGroupOffsetsRequest {
+    let topics = vec![AlterShareTopic { topic_name: topic.into(), partitions: vec![AlterSharePartition::default()] }];
+    AlterShareGroupOffsetsRequest { group_id: GROUP.into(), topics }
+}
+
+/// Creates a topic that [`GROUP`] consumes from offset 0, and returns its id.
+pub(crate) fn create_queue(node: &Node, topic: &str) -> Uuid {
+    assert_eq!(create_topic(node, topic, 1, 1).unwrap().0, 0);
+    until("the share partition is initialized", || {
+        ask(node, &FindCoordinatorRequest { key: GROUP.into(), ..Default::default() }, 0)?;
+        let result = ask(node, &rewind(topic), 0)?.responses.pop();
+        Ok(result.filter(|topic| topic.partitions[0].error_code == 0).map(|topic| topic.topic_id))
+    })
+    .unwrap()
+}
+
+fn start_with_one_record() -> (Node, Uuid) {
+    let node = Node::start(&SMALL_INTERNAL_TOPICS).unwrap();
+    let topic_id = create_queue(&node, "jobs");
+    let mut batch = BatchBuilder::new(BatchOptions::default());
+    batch.push(NewRecord { timestamp: -1, value: Some(b"poison"), ..Default::default() }).unwrap();
+    let partition_data = vec![PartitionProduceData { index: 0, records: Some(batch.build().unwrap().into()) }];
+    let topic_data = vec![TopicProduceData { name: "jobs".into(), partition_data, ..Default::default() }];
+    let produced = ask(&node, &ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data, ..Default::default() }, 9);
+    assert_eq!(produced.unwrap().responses[0].partition_responses[0].error_code, 0);
+    (node, topic_id)
+}
+
+/// Opens a share session and returns the delivery count of the record that it acquires, if any.
+fn acquire(peer: &mut Peer, member: i16, topic_id: Uuid) -> Option<i16> {
+    let request = ShareFetchRequest {
+        group_id: Some(GROUP.into()),
+        member_id: Some(member.to_string().into()),
+        max_records: 1,
+        topics: vec![ShareFetchTopic { topic_id, partitions: vec![ShareFetchPartition::default()] }],
+        ..Default::default()
+    };
+    let response = peer.ask(&request, 1).unwrap().unwrap();
+    assert_eq!(response.error_code, 0);
+    Some(response.responses.first()?.partitions[0].acquired_records.first()?.delivery_count)
+}
+
+fn await_start_offset(node: &Node, expected: i64) {
+    let request =
+        DescribeShareGroupOffsetsRequest { groups: vec![ShareOffsetsGroup { group_id: GROUP.into(), topics: None }] };
+    until("the start offset is persisted", || {
+        Ok(ask(node, &request, 1)?.groups[0].topics.pop().filter(|topic| topic.partitions[0].start_offset == expected))
+    })
+    .unwrap();
+}
+
+#[test]
+fn a_record_that_kills_its_consumers_is_archived_at_the_delivery_limit() {
+    let (mut node, topic_id) = start_with_one_record();
+    for delivery in 1..=5 {
+        let mut peer = Peer::connect(node.address()).unwrap();
+        assert_eq!(until("a delivery", || Ok(acquire(&mut peer, delivery, topic_id))).unwrap(), delivery);
+    }
+    await_start_offset(&node, 1);
+    node.kill().unwrap();
+    node.restart().unwrap();
+    await_start_offset(&node, 1);
+    assert_eq!(acquire(&mut Peer::connect(node.address()).unwrap(), 6, topic_id), None);
+}
+
+#[test]
+fn a_member_that_replaces_its_session_keeps_its_records() {
+    let (node, topic_id) = start_with_one_record();
+    let mut peer = Peer::connect(node.address()).unwrap();
+    assert_eq!(until("a delivery", || Ok(acquire(&mut peer, 1, topic_id))).unwrap(), 1);
+    assert_eq!(acquire(&mut peer, 1, topic_id), None);
+}
