@@ -8,7 +8,6 @@ mod sockets;
 mod sync;
 
 use std::collections::BTreeSet;
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -83,7 +82,6 @@ pub(crate) fn run(args: &LimitArgs) -> Result<()> {
             let line = measure(&name, probe, &scope);
             if !json_only {
                 println!("{line}");
-                std::io::stdout().flush()?;
             }
             lines.push(line);
         }

@@ -1,5 +1,8 @@
 //! `goatq-perf`: load generation and measurement against any Kafka broker.
 
+#[macro_use]
+mod output;
+
 mod args;
 mod clock;
 mod cluster;
@@ -29,7 +32,7 @@ use clap::Parser;
 use crate::args::{Cli, Command};
 
 fn main() -> ExitCode {
-    match run(&Cli::parse().command) {
+    match run(&Cli::parse().command).and_then(|()| output::check()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("goatq-perf: {error:#}");

@@ -236,7 +236,7 @@ pub(crate) fn emit(report: &Report, args: &RunArgs) -> Result<()> {
         write_json(path, report)?;
     }
     if args.json.as_deref() != Some(Path::new("-")) {
-        write!(std::io::stdout().lock(), "{report}")?;
+        print!("{report}");
     }
     Ok(())
 }
@@ -251,7 +251,7 @@ pub(crate) fn write_json(path: &Path, result: &impl Serialize) -> Result<()> {
 /// Writes a file, or to the standard output if the path is `-`.
 pub(crate) fn write_text(path: &Path, text: &str) -> Result<()> {
     if path == Path::new("-") {
-        std::io::stdout().lock().write_all(text.as_bytes())?;
+        print!("{text}");
         return Ok(());
     }
     let file = std::fs::OpenOptions::new().write(true).create(true).truncate(true).open(path);

@@ -1,7 +1,6 @@
 //! The `table` command: reports side by side, as Markdown.
 
 use std::fs::read_to_string;
-use std::io::Write as _;
 
 use anyhow::{Context, Result};
 
@@ -19,7 +18,7 @@ pub(crate) fn run(args: &TableArgs) -> Result<()> {
         let text = read_to_string(path).with_context(|| format!("{}", path.display()))?;
         reports.push(serde_json::from_str(&text).with_context(|| format!("{}", path.display()))?);
     }
-    std::io::stdout().lock().write_all(table(&reports).as_bytes())?;
+    print!("{}", table(&reports));
     Ok(())
 }
 

@@ -94,3 +94,14 @@ fn a_broker_that_does_not_start_is_named() {
     assert!(errors.contains("x ended") && errors.contains("no such luck 31900"), "{errors}");
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0, "nothing is left behind");
 }
+
+#[test]
+fn a_closed_pipe_does_not_change_the_exit_status() {
+    for (args, code) in [(["compare", "--list"], 0), (["table", "no-such-report.json"], 1)] {
+        let (reader, pipe) = std::io::pipe().unwrap();
+        drop(reader);
+        let mut command = Command::new(env!("CARGO_BIN_EXE_goatq-perf"));
+        command.args(args).stdout(pipe.try_clone().unwrap()).stderr(pipe);
+        assert_eq!(command.status().unwrap().code(), Some(code), "{args:?}");
+    }
+}
