@@ -64,8 +64,8 @@ fn entity(parts: &[QuotaEntity]) -> Result<Entity, WireError> {
     let mut entity = Entity::default();
     for QuotaEntity { entity_type, entity_name } in parts {
         let part = entity.part(entity_type);
-        let part = part
-            .ok_or_else(|| invalid(format!("Quotas by {entity_type:?} are not served: by user and client-id are.")))?;
+        let part =
+            part.ok_or_else(|| invalid(format!("Unsupported entity type {entity_type:.100}: use user or client-id.")))?;
         if part.is_some() || entity_name.as_ref().is_some_and(|name| name.is_empty()) {
             return Err(invalid(format!("{entity_type} is there twice, or has an empty name.")));
         }

@@ -81,6 +81,10 @@ fn set(new: &ScramCredentialUpsertion) -> Change {
         let (fewest, most) = ITERATIONS.into_inner();
         return refuse(ErrorCode::UnacceptableCredential, format!("Iterations have to be {fewest} to {most}."));
     }
+    // Any client could compute the proof for an empty key.
+    if new.salted_password.is_empty() {
+        return refuse(ErrorCode::UnacceptableCredential, "The salted password must not be empty.");
+    }
     let credential = Credential::of_salted(hash, &new.salted_password, new.salt.to_vec(), new.iterations);
     Ok(keep(hash, &credential))
 }

@@ -98,7 +98,7 @@ fn check_quota(values: &BTreeMap<String, String>, changed: &[&str]) -> Checked {
             "request_percentage" | "controller_mutation_rate" | "connection_creation_rate" => {
                 return refuse(format!("{name} is not served: quotas are producer_byte_rate and consumer_byte_rate"));
             }
-            _ => return refuse(format!("Invalid configuration key {name}")),
+            _ => return refuse(format!("Invalid configuration key {name:.100}")),
         }
     }
     Ok(())

@@ -22,6 +22,9 @@ pub(crate) const ROWS: &[Row] = &[
     row("a quota with a rounding error", |b| alter(b, ADA, RATE, 1_000.000_000_1), "0 NONE"),
     row("a filter by ip and user", |b| describe(b, &[("ip", 2, None), ("user", 2, None)]), "42 INVALID_REQUEST"),
     row("an unknown entity type and match type", |b| describe(b, &[("cat", 9, None)]), "35 UNSUPPORTED_VERSION"),
+    row("the longest quota key", |b| alter(b, ADA, &"k".repeat(32_767), 1.0), "42 INVALID_REQUEST").only_here(),
+    row("the longest entity type", |b| alter(b, &[(&"t".repeat(32_767), None)], RATE, 1.0), "42 INVALID_REQUEST")
+        .only_here(),
     row("a quota for nobody", |b| alter(b, &[], RATE, 1.0), "42 INVALID_REQUEST"),
     row("a quota for cats", |b| alter(b, &[("cat", None)], RATE, 1.0), "42 INVALID_REQUEST"),
     row("a quota for one without a name", |b| alter(b, &[("user", Some(""))], RATE, 1.0), "42 INVALID_REQUEST"),
