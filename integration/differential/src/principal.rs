@@ -15,8 +15,9 @@ use crate::connection::{Connection, Server};
 use crate::sequence::{Client, Sequence};
 
 const SCRAM_SHA_256: i8 = 1;
+const SCRAM_SHA_512: i8 = 2;
 /// Both creating a user and authenticating take the salted password, so no password is ever hashed.
-const SALTED_PASSWORD: &[u8] = &[7; 32];
+pub(crate) const SALTED_PASSWORD: &[u8] = &[7; 32];
 
 pub(crate) const ANY: i8 = 1;
 const LITERAL: i8 = 3;
@@ -101,13 +102,7 @@ impl Sequence<'_> {
     pub fn user(&self, permissions: &[Permission]) -> Result<Client> {
         let name = self.name(&format!("principal{}", self.users.borrow().len()));
         self.users.borrow_mut().push(name.clone());
-        let upsertions = vec![ScramCredentialUpsertion {
-            name: name.clone(),
-            mechanism: SCRAM_SHA_256,
-            iterations: 4096,
-            salt: "salt".into(),
-            salted_password: SALTED_PASSWORD.into(),
-        }];
+        let upsertions = vec![credential(name.clone(), SCRAM_SHA_256)];
         self.set_up(0, &AlterUserScramCredentialsRequest { upsertions, deletions: Vec::new() })?;
         let client = self.add_client(Some(name));
         self.grant(client, permissions)?;
@@ -133,6 +128,16 @@ impl Sequence<'_> {
         self.await_metadata()
     }
 
+    /// Creates a user without ACLs who keeps a credential of each mechanism for the whole run. When one metadata batch
+    /// deletes the last credential of a mechanism and adds another, Kafka's `ScramDelta` can drop the new one.
+    pub(crate) fn pin_scram_mechanisms(&self) -> Result<()> {
+        for mechanism in [SCRAM_SHA_256, SCRAM_SHA_512] {
+            let upsertions = vec![credential(self.name("pinned"), mechanism)];
+            self.set_up(0, &AlterUserScramCredentialsRequest { upsertions, deletions: Vec::new() })?;
+        }
+        self.await_metadata()
+    }
+
     pub(crate) fn delete_users(&self, connection: &mut Connection) -> Result<()> {
         let users = self.users.borrow();
         if users.is_empty() {
@@ -142,6 +147,16 @@ impl Sequence<'_> {
         let deletion = |name: &ByteString| ScramCredentialDeletion { name: name.clone(), mechanism: SCRAM_SHA_256 };
         let deletions = users.iter().map(deletion).collect();
         connection.call(0, &AlterUserScramCredentialsRequest { deletions, upsertions: Vec::new() }).map(drop)
+    }
+}
+
+fn credential(name: ByteString, mechanism: i8) -> ScramCredentialUpsertion {
+    ScramCredentialUpsertion {
+        name,
+        mechanism,
+        iterations: 4096,
+        salt: "salt".into(),
+        salted_password: SALTED_PASSWORD.into(),
     }
 }
 

@@ -84,7 +84,9 @@ pub fn run(options: &Options) -> Result<bool> {
         next_namespace: AtomicU32::new(RandomState::new().hash_one(()) as u32),
         failures: AtomicU32::new(0),
     };
-    run.sequence("setup", 0).start_coordinators()?;
+    let setup = run.sequence("setup", 0);
+    setup.pin_scram_mechanisms()?;
+    setup.start_coordinators()?;
     let start = Instant::now();
     match options.replay {
         Some(seed) => run.execute(scenarios[0], seed),
