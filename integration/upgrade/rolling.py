@@ -1,0 +1,191 @@
+"""Upgrades three nodes under load, rolls back, upgrades again and raises the format level: rolling.py OLD NEW."""
+
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections import Counter
+from pathlib import Path
+
+from confluent_kafka.admin import (
+    AdminClient,
+    AlterConfigOpType,
+    ConfigEntry,
+    ConfigResource,
+    NewTopic,
+    ResourceType,
+    ScramCredentialInfo,
+    ScramMechanism,
+    UserScramCredentialDeletion,
+    UserScramCredentialUpsertion,
+)
+
+from load import PARTITIONS, SINK, SOURCE, Load
+from nodes import ENVIRONMENT, TIMEOUT_S, Node, check, free_addresses, until
+
+# Metadata entries between two snapshots.
+SNAPSHOT_INTERVAL = 5_000
+
+
+def snapshots(node: Node) -> set[Path]:
+    return set(node.data.glob("__cluster_metadata-0/*.checkpoint"))
+
+
+class Cluster:
+    """Three combined nodes, and a controller-only node that joins without a vote before the level is raised."""
+
+    def __init__(self, folder: Path, old: str, new: str) -> None:
+        self.old, self.new = old, new
+        self.retention_ms = 10**9
+        addresses = free_addresses(11)
+        self.brokers, controllers, http = addresses[:3], addresses[3:7], addresses[7:]
+        voters = ",".join(f"{index + 1}@{address}" for index, address in enumerate(controllers[:3]))
+
+        def node(index: int, own: dict[str, str]) -> Node:
+            shared = {
+                "node.id": str(index + 1),
+                "cluster.id": "goats-goats-goats-goaw",
+                "min.insync.replicas": "2",
+                "offsets.topic.num.partitions": "3",
+                "transaction.state.log.num.partitions": "3",
+            }
+            return Node(folder / f"node-{index + 1}", http[index], shared | own)
+
+        listeners = [f"PLAINTEXT://{self.brokers[index]},CONTROLLER://{controllers[index]}" for index in range(3)]
+        self.nodes = [node(i, {"listeners": listeners[i], "controller.quorum.voters": voters}) for i in range(3)]
+        observer = {
+            "process.roles": "controller",
+            "listeners": f"CONTROLLER://{controllers[3]}",
+            "controller.quorum.bootstrap.servers": ",".join(controllers[:3]),
+            "controller.quorum.auto.join.enable": "false",
+        }
+        self.observer = node(3, observer)
+        self.admin = AdminClient({"bootstrap.servers": ",".join(self.brokers), "log_level": 0})
+
+    def start(self) -> None:
+        for node in self.nodes:
+            node.start(self.old)
+        for node in self.nodes:
+            node.wait_ready()
+        for result in self.admin.create_topics(
+            [NewTopic(t, PARTITIONS, 3) for t in (SOURCE, SINK, "deleted")]
+        ).values():
+            result.result()
+        # Most entries up to the first snapshot are written now, which is faster than under load.
+        for _ in range(SNAPSHOT_INTERVAL - 200):
+            self.append_metadata_entry()
+
+    def append_metadata_entry(self) -> None:
+        self.retention_ms += 1
+        value = ConfigEntry("retention.ms", str(self.retention_ms), incremental_operation=AlterConfigOpType.SET)
+        resource = ConfigResource(ResourceType.TOPIC, SINK, incremental_configs=[value])
+        # A change that fails during an election is simply followed by the next one.
+        self.admin.incremental_alter_configs([resource])[resource].exception()
+
+    def is_in_sync(self) -> bool:
+        topics = self.admin.list_topics(timeout=10).topics.values()
+        return all(len(partition.isrs) == 3 for topic in topics for partition in topic.partitions.values())
+
+    def replace(self, index: int, binary: str, load: Load) -> None:
+        """Restarts a node with `binary`. The second node is killed, so that each release recovers the other's logs."""
+        node = self.nodes[index]
+        if index == 1:
+            node.kill()
+        else:
+            node.stop()
+        load.wait_for_progress()
+        node.start(binary)
+        node.wait_ready()
+        until("all replicas are in sync", self.is_in_sync)
+        load.wait_for_progress()
+        print(f"  node {index + 1} runs {binary}: {len(load.acknowledged)} records, {load.commits} commits", flush=True)
+
+    def raise_level(self, succeeds: bool, expected: str) -> None:
+        command = [self.new, "cluster", "upgrade", "--bootstrap-server", self.brokers[0]]
+        result = subprocess.run(command, env=ENVIRONMENT, capture_output=True, text=True, check=False)
+        output = (result.stdout + result.stderr).strip()
+        print(f"  {output}", flush=True)
+        check((result.returncode == 0) == succeeds and expected in output, f"expected {expected!r}")
+
+    def write_snapshots(self) -> None:
+        """Deletes a topic and a user, which the new release remembers, and has every node write a snapshot."""
+        self.admin.delete_topics(["deleted"])["deleted"].result()
+        mechanism = ScramMechanism.SCRAM_SHA_256
+        created = UserScramCredentialUpsertion("ada", ScramCredentialInfo(mechanism, 4096), b"test")
+        for change in created, UserScramCredentialDeletion("ada", mechanism):
+            self.admin.alter_user_scram_credentials([change])["ada"].result()
+        earlier = [snapshots(node) for node in self.nodes]
+        for _ in range(2 * SNAPSHOT_INTERVAL):
+            if all(snapshots(node) - known for node, known in zip(self.nodes, earlier)):
+                return
+            self.append_metadata_entry()
+        raise AssertionError("the nodes wrote no snapshot")
+
+
+def upgrade_and_roll_back(cluster: Cluster, load: Load) -> None:
+    print("upgrading", flush=True)
+    unknown = cluster.nodes[0].data / "restored-0"
+    unknown.mkdir()
+    (unknown / "partition.metadata").write_text("version: 0\ntopic_id: topic-topic-topic-topw")
+    for index in range(3):
+        cluster.raise_level(False, "pgrade")
+        cluster.replace(index, cluster.new, load)
+    cluster.write_snapshots()
+    print("rolling back", flush=True)
+    for index in range(3):
+        cluster.replace(index, cluster.old, load)
+        check("snapshot cannot be read" not in cluster.nodes[index].log.read_text(), "a snapshot was not readable")
+    quarantined = [path.name.split(".")[0] for node in cluster.nodes for path in node.data.glob("*-stray")]
+    check(quarantined == [unknown.name], f"unexpected quarantined logs: {quarantined}")
+
+
+def upgrade_and_raise(cluster: Cluster, load: Load) -> None:
+    print("upgrading again", flush=True)
+    for index in range(3):
+        cluster.replace(index, cluster.new, load)
+    print("raising the format level", flush=True)
+    observer = cluster.observer
+    observer.start(cluster.old)
+    until("node 4 has joined", lambda: any(file.stat().st_size for file in observer.data.glob("__cluster*/*.log")))
+    cluster.raise_level(False, "Node 4")
+    observer.stop()
+    cluster.raise_level(False, "Node 4")
+    observer.start(cluster.new)
+    observer.wait_ready()
+    load.wait_for_progress()
+    cluster.raise_level(True, "from 1 to 2")
+    everyone = [*cluster.nodes, observer]
+    until("all nodes are at level 2", lambda: all("goatq_format_level 2" in node.get("/metrics") for node in everyone))
+    for node in observer, cluster.nodes[2]:
+        node.stop()
+        check(node.start(cluster.old).wait(TIMEOUT_S) != 0, "the old release ran at level 2")
+        check("written by a newer release" in node.log.read_text(), "the old release named no cause")
+        node.start(cluster.new)
+        node.wait_ready()
+    until("all replicas are in sync", cluster.is_in_sync)
+    load.wait_for_progress()
+
+
+def main(old: str, new: str) -> None:
+    folder = Path(tempfile.mkdtemp(prefix="goatq-upgrade-"))
+    print(f"data and logs are in {folder}, which is kept after a failure", flush=True)
+    cluster, load = Cluster(folder, old, new), None
+    try:
+        cluster.start()
+        load = Load(",".join(cluster.brokers))
+        load.wait_for_progress()
+        upgrade_and_roll_back(cluster, load)
+        upgrade_and_raise(cluster, load)
+        load.verify()
+    finally:
+        if load:
+            load.stop()
+        for node in *cluster.nodes, cluster.observer:
+            node.kill()
+    shutil.rmtree(folder)
+    print(f"passed: {len(load.acknowledged)} records, each copied once in {load.commits} transactions")
+    print(f"errors that restarted the copier: {dict(Counter(load.failed_transactions))}")
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
