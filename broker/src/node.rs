@@ -6,7 +6,6 @@ use goatq_controller::Controller;
 use goatq_controller::image::MetadataImage;
 use goatq_controller::service::SubmitError;
 use goatq_controller::service::calls::LeaderRequest;
-use tokio::sync::Mutex;
 
 use crate::clock::Clock;
 use crate::config::LiveConfig;
@@ -30,6 +29,7 @@ use crate::replication::throttle::Throttles;
 use crate::security::access::Access;
 use crate::security::users::Users;
 use crate::share::Shares;
+use crate::threads::offload::DecompressionSlots;
 use crate::threads::offload::Offload;
 use crate::topics::auto_create::AutoCreate;
 
@@ -59,8 +59,8 @@ pub struct Node {
     pub(crate) applied: Applied,
     pub(crate) loggers: Loggers,
     pub(crate) offload: Offload,
-    /// Held by who inflates a batch that takes long: one at a time.
-    pub(crate) inflating: Arc<Mutex<()>>,
+    /// Bounds the large batches that are decompressed at a time.
+    pub(crate) inflating: Arc<DecompressionSlots>,
     pub(crate) transport: Transport,
     /// Leaders that may be gone, whatever the metadata says.
     pub(crate) lost: LostBrokers,

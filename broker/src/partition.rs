@@ -288,7 +288,13 @@ impl Partition {
 
     /// End of what readers with `read_committed` may see.
     pub fn last_stable_offset(&self) -> i64 {
-        self.last_stable.reached().max(self.log().log_start_offset()).min(self.high_watermark())
+        let (log, high_watermark) = (self.log(), self.high_watermark());
+        let mut stable = self.last_stable.reached();
+        if stable < high_watermark {
+            // The gate advances after the high watermark, so a producer may get its acknowledgement first.
+            stable = stable.max(log.last_stable_offset(high_watermark));
+        }
+        stable.max(log.log_start_offset()).min(high_watermark)
     }
 
     /// Something in a segment cannot be read: if there are other replicas, it is fetched again from them. Whether that is so.

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytestring::ByteString;
+use futures_util::FutureExt;
 use goatq_controller::image::AclOperation;
 use goatq_protocol::message::produce::{
     BatchIndexAndErrorMessage, LeaderIdAndEpoch, NodeEndpoint, PartitionProduceData, PartitionProduceResponse,
@@ -38,6 +39,8 @@ const LEAVING: Duration = Duration::from_millis(200);
 const LEADER_HINTS: i16 = 10;
 /// Version from which topics are named by id.
 const TOPIC_IDS: i16 = 13;
+/// Most invalid records that a response names. Its partitions get equal shares, but at least one each.
+const MAX_RECORD_ERRORS: usize = 100_000;
 
 /// How many replicas have to have the records before the reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -110,6 +113,8 @@ struct Long {
     place: (usize, usize),
     log: Arc<Partition>,
     records: Option<Records>,
+    /// [`Pace::Thorough`] if the batch is known to be too large for this thread.
+    pace: Pace,
 }
 
 /// Why a partition's records were not appended.
@@ -117,6 +122,17 @@ struct Failure {
     error: ErrorCode,
     message: Option<ByteString>,
     records: Vec<(i32, String)>,
+}
+
+impl Failure {
+    /// Keeps this partition's share of [`MAX_RECORD_ERRORS`].
+    fn limit_records(mut self, partitions: impl FnOnce() -> usize) -> Self {
+        if self.records.len() > 1 {
+            self.records.truncate((MAX_RECORD_ERRORS / partitions().max(1)).max(1));
+            self.records.shrink_to_fit();
+        }
+        self
+    }
 }
 
 impl From<ErrorCode> for Failure {
@@ -156,6 +172,8 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
         cx: &cx,
         acks,
         now_ms,
+        partitions: request.topic_data.iter().map(|topic| topic.partition_data.len()).sum(),
+        cost: 0,
         pending: Vec::new(),
         leaving: Vec::new(),
         beginning: Vec::new(),
@@ -163,7 +181,9 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
     };
     let topics = request.topic_data.into_iter().enumerate();
     let mut responses: Vec<_> = topics.map(|(at, topic)| append.topic(at, topic)).collect();
-    let Append { mut pending, leaving, beginning, long, .. } = append;
+    let Append { mut pending, leaving, mut beginning, long, cost, .. } = append;
+    // If this uses up the budget, the connection yields before it reads its next request.
+    apart::charge(cost).now_or_never();
     if acks == Acks::None && long.is_empty() && beginning.is_empty() {
         return Stage::Answered(unacknowledged(&cx, &responses));
     }
@@ -173,13 +193,18 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
         return Stage::Answered(answer(&cx, throttle_time_ms, responses));
     }
     let deadline = Instant::now() + timeout;
-    let begins = !beginning.is_empty();
-    let holds_up = begins || !long.is_empty();
+    let holds_up = !beginning.is_empty() || !long.is_empty();
     let rest = async move {
-        for one in long {
-            pending.extend(apart::append_long(&cx, one, acks, now_ms, &mut responses).await);
+        for Long { place, log, records, pace } in long {
+            match apart::append_later(&cx, &log, records.clone(), ClientAppend { pace, ..acks.how(&cx) }, now_ms).await
+            {
+                Err(AppendError::NotInTransaction { producer, sequence }) => {
+                    beginning.push(Beginning { place, log, records, producer, sequence, now_ms });
+                }
+                appended => pending.extend(settle(&mut responses, place, log, appended.map_err(Into::into))),
+            }
         }
-        if let Some(id) = transaction.filter(|_| begins) {
+        if let Some(id) = transaction.filter(|_| !beginning.is_empty()) {
             pending.extend(transaction::begin(&cx, &id, acks, beginning, &mut responses).await);
         }
         if acks == Acks::None {
@@ -211,6 +236,10 @@ struct Append<'a> {
     cx: &'a RequestContext,
     acks: Acks,
     now_ms: i64,
+    /// Partitions in the request.
+    partitions: usize,
+    /// The [`apart::cost`] of the batches validated so far.
+    cost: usize,
     pending: Vec<Pending>,
     leaving: Vec<Leaving>,
     beginning: Vec<Beginning>,
@@ -220,23 +249,29 @@ struct Append<'a> {
 impl Append<'_> {
     fn topic(&mut self, at: usize, topic: TopicProduceData) -> TopicProduceResponse {
         let found = self.find(&topic);
-        let name: &str = found.as_ref().map_or(&topic.name, |found| found.name());
-        // What has no name here is not there.
-        let allowed = if name.is_empty() { Ok(()) } else { self.cx.check_topic(AclOperation::Write, name) };
+        let by_id = self.cx.api_version >= TOPIC_IDS;
+        // The topic may exist although this node has no replica of it.
+        let image = (by_id && found.is_none()).then(|| self.cx.node.image());
+        let elsewhere = image.as_ref().and_then(|image| image.topics.by_id(&topic.topic_id));
+        let name: &str = elsewhere.map_or(&topic.name, |known| &known.name);
+        let name = found.as_ref().map_or(name, |found| found.name());
+        let allowed = match by_id && name.is_empty() {
+            true => Err(ErrorCode::UnknownTopicId),
+            false => self.cx.check_topic(AclOperation::Write, name),
+        };
         let mut answers = Vec::with_capacity(topic.partition_data.len());
         for data in topic.partition_data {
             let index = data.index;
             let place = (at, answers.len());
-            let by_name = topic.topic_id.is_zero();
             let appended = allowed.map_err(Failure::from);
-            let appended = appended.and_then(|()| self.partition(name, found.as_deref(), (place, by_name), data));
+            let appended = appended.and_then(|()| self.partition(name, found.as_deref(), place, data));
             let answer = match appended {
                 Ok((log, appended)) => {
                     let answer = success(index, &appended);
                     self.pending.push(Pending::of(place, log, &appended));
                     answer
                 }
-                Err(failure) => failed(index, failure),
+                Err(failure) => failed(index, failure.limit_records(|| self.partitions)),
             };
             answers.push(answer);
         }
@@ -254,19 +289,23 @@ impl Append<'_> {
         &mut self,
         name: &str,
         found: Option<&TopicPartitions>,
-        (place, by_name): ((usize, usize), bool),
+        place: (usize, usize),
         data: PartitionProduceData,
     ) -> Result<(Arc<Partition>, Appended), Failure> {
         let Some(partition) = found.and_then(|found| found.get(data.index)) else {
-            let image = self.cx.node.image();
-            let unknown_id = found.is_none() && self.cx.api_version >= TOPIC_IDS && !by_name;
-            let error = if unknown_id { ErrorCode::UnknownTopicId } else { missing(&image, name, data.index) };
-            return Err(error.into());
+            return Err(missing(&self.cx.node.image(), name, data.index).into());
         };
         if is_internal(name) {
             return Err(ErrorCode::InvalidTopicException.into());
         }
         partition.counts().produce_requests.add(1);
+        let cost = apart::cost(partition, data.records.as_ref());
+        if cost > 0 && self.cost >= apart::FIRST_STAGE_COST {
+            self.long.push(Long { place, log: Arc::clone(partition), records: data.records, pace: Pace::InPassing });
+            // The second stage replaces this result.
+            return Err(ErrorCode::RequestTimedOut.into());
+        }
+        self.cost += cost;
         // They may be needed a second time.
         let kept = data.records.clone();
         match append(partition, data.records, self.acks.how(self.cx), self.now_ms) {
@@ -276,7 +315,7 @@ impl Append<'_> {
                 Err(error.into())
             }
             Err(error) if takes_long(&error) => {
-                self.long.push(Long { place, log: Arc::clone(partition), records: kept });
+                self.long.push(Long { place, log: Arc::clone(partition), records: kept, pace: Pace::Thorough });
                 Err(error.into())
             }
             Err(error @ AppendError::NotInTransaction { producer, sequence }) => {
@@ -318,6 +357,8 @@ fn settle(
     log: Arc<Partition>,
     appended: Result<Appended, Failure>,
 ) -> Option<Pending> {
+    let partitions = || responses.iter().map(|topic| topic.partition_responses.len()).sum();
+    let appended = appended.map_err(|failure| failure.limit_records(partitions));
     let answer = responses.get_mut(place.0)?.partition_responses.get_mut(place.1)?;
     match appended {
         Ok(appended) => {

@@ -1,5 +1,7 @@
 //! Work that blocks: on threads of its own, or at once where everything has to be repeatable.
 
+use tokio::sync::Semaphore;
+
 /// Where blocking work runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Offload {
@@ -23,5 +25,16 @@ impl Offload {
                 },
             },
         }
+    }
+}
+
+/// Bounds the batches that a node validates on blocking threads at a time, and so their memory. A connection holds at most
+/// one slot.
+#[derive(Debug)]
+pub(crate) struct DecompressionSlots(pub(crate) Semaphore);
+
+impl Default for DecompressionSlots {
+    fn default() -> Self {
+        Self(Semaphore::new(4))
     }
 }

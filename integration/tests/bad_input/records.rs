@@ -56,6 +56,9 @@ pub(crate) const ROWS: &[Row] = &[
     row("49 16 MiB in zstd", |b| bomb(b, Compression::Zstd), "10 MESSAGE_TOO_LARGE").only_here(),
     row("49 20 MiB in zstd", |b| swollen(b, Some(b"key")), "0 NONE"),
     row("49 20 MiB, and no key", |b| swollen(b, None), "87 INVALID_RECORD"),
+    // Kafka keeps only the last batch for a partition that a request names twice.
+    row("49 3,000 compressed batches in one request", many_batches, "3000 appended in order").only_here(),
+    row("49 200,000 invalid records in one request", many_invalid_records, "100000 named").only_here(),
     row("50 snappy that claims 4 GiB", |b| garbage(b, 2, &[0xff, 0xff, 0xff, 0xff, 0x0f, 0, 1]), "87 INVALID_RECORD")
         .kafka(UNEXPECTED),
     row("50 gzip that is none", |b| garbage(b, 1, &[1, 2, 3, 4]), "87 INVALID_RECORD").kafka(UNEXPECTED),
@@ -241,6 +244,28 @@ fn bomb(bench: &Bench, compression: Compression) -> anyhow::Result<Seen> {
 fn swollen(bench: &Bench, key: Option<&[u8]>) -> anyhow::Result<Seen> {
     let options = BatchOptions { compression: Compression::Zstd, ..BatchOptions::default() };
     to(bench, "compact", 0, Some(build(options, &[(now_ms(), key, &vec![0; 20 << 20])])))
+}
+
+/// Sends one request with copies of a compressed batch of records without keys.
+fn copies(bench: &Bench, topic: &str, batches: usize, records: usize) -> anyhow::Result<Vec<PartitionProduceResponse>> {
+    let options = BatchOptions { compression: Compression::Snappy, ..BatchOptions::default() };
+    let batch = build(options, &vec![(now_ms(), None, &b"v"[..]); records]);
+    let mut request = Produce::new(bench, topic, Some(batch)).request();
+    let partitions = &mut request.topic_data[0].partition_data;
+    *partitions = vec![partitions[0].clone(); batches];
+    Ok(bench.ask(&request, 12)?.responses.remove(0).partition_responses)
+}
+
+fn many_batches(bench: &Bench) -> anyhow::Result<Seen> {
+    let responses = copies(bench, "plain", 3_000, 1)?;
+    anyhow::ensure!(responses.is_sorted_by(|a, b| a.base_offset < b.base_offset), "appended out of order");
+    let appended = responses.iter().filter(|response| response.error_code == 0).count();
+    Ok(Seen::Text(format!("{appended} appended in order")))
+}
+
+fn many_invalid_records(bench: &Bench) -> anyhow::Result<Seen> {
+    let named: usize = copies(bench, "compact", 2_000, 100)?.iter().map(|response| response.record_errors.len()).sum();
+    Ok(Seen::Text(format!("{named} named")))
 }
 
 /// Bytes that no codec made.

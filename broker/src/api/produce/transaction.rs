@@ -9,8 +9,8 @@ use goatq_protocol::record::BatchHeader;
 use super::super::RequestContext;
 use super::super::enlist::enlist;
 use super::super::txn_error::code;
-use super::apart::append_apart;
-use super::{Acks, Beginning, Failure, Pending, append, settle, takes_long};
+use super::apart::append_later;
+use super::{Acks, Beginning, Failure, Pending, settle};
 use crate::coordinator::txn::error::TxnError;
 use crate::coordinator::txn::request::AddRequest;
 use crate::partition::{Admission, AppendError, ClientAppend};
@@ -62,10 +62,7 @@ pub(super) async fn begin(
             Some(error) => Err(refusal(error, cx.api_version)),
             None => {
                 let how = ClientAppend { admission: Some(admission), ..acks.how(cx) };
-                let appended = match append(&log, records.clone(), how, now_ms) {
-                    Err(error) if takes_long(&error) => append_apart(cx, &log, records, how, now_ms).await,
-                    appended => appended,
-                };
+                let appended = append_later(cx, &log, records, how, now_ms).await;
                 appended.map_err(|error| match error {
                     // A new leader epoch or a repeated marker revoked the admission. The transaction may well be
                     // open, so the producer retries; its later batches must not overtake this one meanwhile.
