@@ -32,7 +32,8 @@ async fn turn(parts: &TaskParts, told: &AtomicUsize) {
     let is_last = failed.len() == parts.dirs.len() || (failed.len() == data.count() && !parts.metadata_has_partitions);
     // As Kafka does: the node goes on with the other directories, and ends with the last one or that of the metadata.
     if parts.metadata_dir.health().is_poisoned() || is_last {
-        parts.health.enter(Phase::Failed(why(first)));
+        let cause = if parts.metadata_dir.health().is_poisoned() { &parts.metadata_dir } else { *first };
+        parts.health.enter(Phase::Failed(why(cause)));
         return;
     }
     if told.swap(failed.len(), Ordering::Relaxed) < failed.len() {

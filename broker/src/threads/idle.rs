@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// The kernel counts in hundredths of a second.
-const TICK: Duration = Duration::from_millis(10);
+const TICK_MS: u64 = 10;
 
 /// Time that the cores of the machine were idle since it was started, summed over them. `None` where the kernel does not say.
 pub(crate) fn idle_time() -> Option<Duration> {
@@ -12,10 +12,10 @@ pub(crate) fn idle_time() -> Option<Duration> {
 
 fn parse(stat: &str) -> Option<Duration> {
     let mut fields = stat.lines().next()?.strip_prefix("cpu ")?.split_ascii_whitespace();
-    let idle: u32 = fields.nth(3)?.parse().ok()?;
+    let idle: u64 = fields.nth(3)?.parse().ok()?;
     // A core that waits for a disk is free, too.
-    let waiting: u32 = fields.next()?.parse().ok()?;
-    TICK.checked_mul(idle.checked_add(waiting)?)
+    let waiting: u64 = fields.next()?.parse().ok()?;
+    TICK_MS.checked_mul(idle.checked_add(waiting)?).map(Duration::from_millis)
 }
 
 #[cfg(test)]
@@ -27,6 +27,7 @@ mod tests {
         let stat = "cpu  2160855 573166 474767 1599779 448554 0 36398 58958 0 0\ncpu0 1 2 3 4 5\n";
         assert_eq!(parse(stat), Some(Duration::from_millis(20_483_330)));
         assert_eq!(parse("cpu  1 2 3\n"), None);
+        assert_eq!(parse("cpu  1 2 3 5000000000 0\n"), Some(Duration::from_secs(50_000_000)));
         assert_eq!(parse("intr 5\n"), None);
     }
 }
