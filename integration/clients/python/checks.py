@@ -6,6 +6,9 @@ import sys
 import threading
 import time
 import traceback
+from collections.abc import Callable
+
+Check = tuple[str, Callable[[], str | None]]
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 RECORDS = 1000
@@ -36,7 +39,7 @@ class Checks:
         self.prefix = f"{os.environ.get('PREFIX', 'matrix')}-{self.name}"
         self.failed = 0
 
-    def run(self):
+    def run(self, extra=()):
         checks = [(f"codec-{codec}", lambda codec=codec: self.codec(codec)) for codec in CODECS]
         checks += [
             ("group-rebalance", self.group_rebalance),
@@ -46,7 +49,7 @@ class Checks:
         ]
         if hasattr(self.client, "copy"):
             checks.append(("transactions", self.transactions))
-        for name, check in checks:
+        for name, check in [*checks, *extra]:
             try:
                 print(f"PASS {self.name} {name} {check() or ''}".rstrip(), flush=True)
             except Exception as error:  # a check reports whatever went wrong and the next one runs
