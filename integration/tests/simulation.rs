@@ -23,6 +23,12 @@ fn operator_mistakes_neither_delete_nor_fork_data() {
     simulator(&["run", "--operator", "--seeds", "16"]);
 }
 
+/// Two nodes restart between creating empty logs on new disks and reporting them.
+#[test]
+fn an_empty_replacement_log_does_not_lead() {
+    simulator(&["replay", "166", "--operator"]);
+}
+
 #[test]
 fn a_seed_is_a_world() {
     simulator(&["meta", "--first", "100", "--seeds", "2"]);

@@ -328,7 +328,11 @@ impl Parts {
             });
             let opened = self.directories.open()[at].open_logs(requests.collect(), self.clock.wall_ms());
             for ((key, config), log) in wanted.into_iter().zip(opened) {
-                self.take_in(key, config, log, &self.directories.open()[at]);
+                let dir = &self.directories.open()[at];
+                if let Ok(log) = &log {
+                    self.report_if_replaced(key, log, dir, image);
+                }
+                self.take_in(key, config, log, dir);
             }
         }
     }
@@ -342,6 +346,20 @@ impl Parts {
         let mut waiting = self.waiting.lock();
         waiting.retain(is_assigned);
         waiting.iter().cloned().collect()
+    }
+
+    /// Reports an empty log that replaces one in a lost directory, so that the replica stops being an eligible leader.
+    ///
+    /// The test uses only what is on disk, because an earlier process may have created the log and stopped before it
+    /// reported it. A broker neither fetches nor checkpoints high watermarks until the controller has this report.
+    fn report_if_replaced(&self, key: &PartitionKey, log: &Arc<Log>, dir: &LogDir, image: &MetadataImage) {
+        let partition = image.topics.by_id(&key.id).and_then(|topic| topic.partition(key.index));
+        let assigned = partition.and_then(|partition| partition.directory(self.context.node_id));
+        let is_lost = assigned.is_some_and(|id| !id.is_zero() && self.directories.with_id(id).is_none());
+        if is_lost && log.log_end_offset() == 0 && dir.high_watermark(&key.topic, key.index).is_none() {
+            let replica = ShortReplica { topic_id: key.id, partition: key.index, certain: true };
+            self.losses.send(FoundLoss { replica, log: log.clone() }).ok();
+        }
     }
 
     fn take_in(&self, key: &PartitionKey, config: Arc<TopicConfig>, log: Result<Arc<Log>, OpenLogError>, dir: &LogDir) {
