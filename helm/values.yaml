@@ -1,14 +1,15 @@
-# Paths are those of the well-known Kafka charts where the meaning carries over.
+# Value names follow the common Kafka charts where the meaning is the same. See docs/kubernetes.md.
 
 controller:
-  # Nodes, each controller and broker at once: 1, or 3 for a quorum, which need config.cluster\.id. It cannot change later.
+  # Number of nodes, each both broker and controller: 1 or 3. Three need cluster.id under `config`.
+  # The number cannot change after installation.
   replicaCount: 1
   persistence:
     enabled: true
     size: 10Gi
     storageClass: ""
     accessModes: [ReadWriteOnce]
-    # What becomes of the disks when the release is removed or scaled down: Retain or Delete.
+    # Whether to Retain or Delete the volumes when the release is uninstalled or scaled down.
     retentionPolicy: { whenDeleted: Retain, whenScaled: Retain }
   resources:
     requests: { cpu: 250m, memory: 256Mi }
@@ -22,9 +23,8 @@ controller:
   podLabels: {}
   extraEnvVars: []
 
-# broker.rack of each node, so that the replicas of a partition lie in different zones and consumers may read from their own: the
-# label that Kubernetes copies from its node to the pod, topology.kubernetes.io/zone or topology.kubernetes.io/region (1.35 and
-# later; before, with the feature gate PodTopologyLabelsAdmission). Empty: no rack. The pods are spread over the zones, too.
+# Sets broker.rack from topology.kubernetes.io/zone or topology.kubernetes.io/region, and spreads the pods by that
+# label. Needs Kubernetes 1.35 or the feature gate PodTopologyLabelsAdmission. Empty means no rack.
 rack:
   fromTopologyLabel: ""
 
@@ -40,19 +40,19 @@ listeners:
   client: { containerPort: 9092, name: CLIENT, protocol: PLAINTEXT }
   controller: { containerPort: 9093, name: CONTROLLER, protocol: PLAINTEXT }
 
-# The client port is plain text without authentication; the network policy below limits who reaches it.
+# The client port is plaintext and unauthenticated. Only the network policy restricts access.
 allowInsecureListeners: true
 
-# Server configs by Kafka's names, written to goatq's config file: {log.retention.hours: 24}
+# Broker configs for goatQ's config file, for example {log.retention.hours: 24}.
 config: {}
 
-# A config map of your own with the key goatq.properties, in place of the one made from `config`.
+# An existing ConfigMap with the key goatq.properties. It replaces the whole generated file, listeners included.
 existingConfigmap: ""
 
 http:
   port: 9644
 
-# Clients inside the cluster: they are told the names of the pods.
+# The bootstrap Service. Brokers advertise pod names, so clients must run inside the Kubernetes cluster.
 service:
   ports: { client: 9092 }
   annotations: {}
@@ -63,7 +63,7 @@ pdb:
 
 networkPolicy:
   enabled: true
-  # Namespaces whose pods may reach the client port, by label; empty: this namespace only.
+  # Labels of other namespaces that may reach the client and HTTP ports. The release's namespace always may.
   allowedNamespaceLabels: {}
 
 serviceAccount:
@@ -77,8 +77,8 @@ podSecurityContext:
   runAsGroup: 65532
   fsGroup: 65532
   fsGroupChangePolicy: OnRootMismatch
-  # The runtime's default profile refuses io_uring: goatq then reads and syncs on threads and says so once.
-  # With a Localhost profile that allows io_uring_setup, io_uring_enter and io_uring_register it uses the ring.
+  # The default profile denies io_uring, so goatQ logs a warning and uses a thread pool. To use io_uring, set a
+  # Localhost profile that allows io_uring_setup, io_uring_enter and io_uring_register.
   seccompProfile: { type: RuntimeDefault }
 
 containerSecurityContext:
@@ -86,8 +86,8 @@ containerSecurityContext:
   readOnlyRootFilesystem: true
   capabilities: { drop: [ALL] }
 
-# Long enough to hand leadership over, answer what is in flight, write the clean-shutdown marker and close the log. All of that
-# begins with the signal to end: there is nothing for a preStop hook to do.
+# Time for a controlled shutdown: transfer leadership, finish requests and close the logs. SIGTERM starts it, so no
+# preStop hook is needed.
 terminationGracePeriodSeconds: 90
 
 metrics:

@@ -29,14 +29,14 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- $name := include "goatq.name" .root }}{{ printf "%s-%v.%s-headless.%s.svc" $name .n $name .root.Release.Namespace }}
 {{- end }}
 
-{{/* What cannot work is refused here, and not by pods that start again and again. */}}
+{{/* Rejects invalid values at install time, before they cause a crash loop. */}}
 {{- define "goatq.check" -}}
 {{- $nodes := int .Values.controller.replicaCount }}
 {{- $id := or .Values.existingConfigmap (index .Values.config "cluster.id") }}
 {{- range .Values.controller.extraEnvVars }}{{ if eq .name "GOATQ_CLUSTER_ID" }}{{ $id = true }}{{ end }}{{ end }}
 {{- if gt $nodes 1 }}
 {{- if not $id }}{{ fail "several nodes need config.cluster\\.id, the same for all: 22 characters of URL-safe base64, such as those of: head -c 16 /dev/urandom | base64 | tr '+/' '-_' | tr -d =" }}{{ end }}
-{{- if not .Values.controller.persistence.enabled }}{{ fail "several nodes need controller.persistence: one that comes back without its disk has no vote any more" }}{{ end }}
+{{- if not .Values.controller.persistence.enabled }}{{ fail "several nodes need controller.persistence: a restarted pod would lose its data, and two restarts could lose the quorum" }}{{ end }}
 {{- end }}
 {{- $present := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "goatq.name" .) }}
 {{- $before := 0 }}

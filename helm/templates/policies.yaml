@@ -48,7 +48,7 @@ spec:
       ports:
         - { port: http, protocol: TCP }
     {{- end }}
-    # The nodes' own quorum: nobody else.
+    # Only the nodes may reach the controller port.
     - from:
         - podSelector:
             matchLabels: {{- include "goatq.selector" . | nindent 14 }}

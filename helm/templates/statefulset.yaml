@@ -93,11 +93,11 @@ spec:
           env:
             - name: POD_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
-            # Counts from 0; node ids follow it.
+            # The pod index, from 0, is the node id.
             - name: POD_INDEX
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } }
             {{- with .Values.rack.fromTopologyLabel }}
-            # Empty where the node has no such label: that is no rack.
+            # Empty, meaning no rack, if the Kubernetes node lacks the label.
             - name: GOATQ_BROKER_RACK
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['{{ . }}']" } }
             {{- end }}
@@ -106,8 +106,8 @@ spec:
             - { name: client, containerPort: {{ .Values.listeners.client.containerPort }} }
             - { name: controller, containerPort: {{ .Values.listeners.controller.containerPort }} }
             - { name: http, containerPort: {{ .Values.http.port }} }
-          # Ready once its replicas are in sync again, which may take hours after a long absence: nothing ends a pod for that. A start that fails says
-          # so by /healthz.
+          # A pod is ready once its replicas are in sync. That can take hours, so there is no startup probe to time
+          # out. /healthz reports a failed start.
           readinessProbe:
             httpGet: { path: /readyz, port: http }
             periodSeconds: 5
