@@ -1,13 +1,11 @@
 //! Offsets and what is known of them, where many that lie side by side mostly have the same told of them.
 
-use std::collections::BTreeMap;
-use std::ops::Bound;
+use rangemap::RangeInclusiveMap;
 
 /// Values by ranges of offsets, which do not overlap. Ranges that touch and have equal values are one.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Runs<T> {
-    /// The last offset and the value, by the first offset.
-    runs: BTreeMap<i64, (i64, T)>,
+pub(crate) struct Runs<T: Clone + PartialEq> {
+    runs: RangeInclusiveMap<i64, T>,
 }
 
 /// Offsets from `first` to `last`, and what is known of all of them.
@@ -18,9 +16,9 @@ pub(crate) struct Run<T> {
     pub(crate) value: T,
 }
 
-impl<T> Default for Runs<T> {
+impl<T: Clone + PartialEq> Default for Runs<T> {
     fn default() -> Self {
-        Self { runs: BTreeMap::new() }
+        Self { runs: RangeInclusiveMap::new() }
     }
 }
 
@@ -40,33 +38,21 @@ impl<T: Clone + PartialEq> Runs<T> {
 
     /// All ranges, in order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = Run<&T>> {
-        self.runs.iter().map(|(first, (last, value))| Run { first: *first, last: *last, value })
+        self.runs.iter().map(|(range, value)| Run { first: *range.start(), last: *range.end(), value })
     }
 
     /// What lies between `first` and `last`, cut at both.
     pub(crate) fn within(&self, first: i64, last: i64) -> impl Iterator<Item = Run<&T>> {
-        let before = self.runs.range(..first).next_back().filter(|(_, (end, _))| *end >= first);
-        let inside = (first <= last).then(|| self.runs.range(first..=last)).into_iter().flatten();
-        before.into_iter().chain(inside).filter(move |_| first <= last).map(move |(from, (to, value))| Run {
-            first: first.max(*from),
-            last: last.min(*to),
+        self.runs.overlapping(first..=last).map(move |(range, value)| Run {
+            first: first.max(*range.start()),
+            last: last.min(*range.end()),
             value,
         })
     }
 
     /// Has all offsets from `first` to `last` say this, whatever they said.
     pub(crate) fn set(&mut self, first: i64, last: i64, value: T) {
-        if first > last {
-            return;
-        }
-        self.split(first);
-        self.split(last.saturating_add(1));
-        while let Some(inner) = self.runs.range(first..=last).next().map(|(from, _)| *from) {
-            self.runs.remove(&inner);
-        }
-        self.runs.insert(first, (last, value));
-        self.join(last);
-        self.join(first.saturating_sub(1));
+        self.runs.insert(first..=last, value);
     }
 
     /// Has offsets between `first` and `last` that say something say something else, where `change` gives it.
@@ -80,41 +66,21 @@ impl<T: Clone + PartialEq> Runs<T> {
 
     /// Forgets what lies below `start`.
     pub(crate) fn forget_below(&mut self, start: i64) {
-        self.split(start);
-        self.runs = self.runs.split_off(&start);
+        if let Some(last) = start.checked_sub(1) {
+            self.runs.remove(i64::MIN..=last);
+        }
     }
 
     /// Forgets what lies at `end` and behind.
     pub(crate) fn forget_from(&mut self, end: i64) {
-        self.split(end);
-        self.runs.split_off(&end);
-    }
-
-    /// Cuts a range so that one begins at `offset`.
-    fn split(&mut self, offset: i64) {
-        let covering = self.runs.range_mut((Bound::Unbounded, Bound::Excluded(offset))).next_back();
-        let Some((_, (last, value))) = covering.filter(|(_, (last, _))| *last >= offset) else { return };
-        let rest = (std::mem::replace(last, offset - 1), value.clone());
-        self.runs.insert(offset, rest);
-    }
-
-    /// Makes one of the range that ends at `last` and the one behind it, if both say the same.
-    fn join(&mut self, last: i64) {
-        let Some(next) = last.checked_add(1).filter(|next| self.runs.contains_key(next)) else { return };
-        let Some((first, (end, value))) = self.runs.range(..next).next_back() else { return };
-        if *end == last && self.runs.get(&next).is_some_and(|(_, other)| other == value) {
-            let first = *first;
-            if let Some((end, _)) = self.runs.remove(&next)
-                && let Some(run) = self.runs.get_mut(&first)
-            {
-                run.0 = end;
-            }
-        }
+        self.runs.remove(end..=i64::MAX);
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use proptest::prelude::*;
 
     use super::*;
