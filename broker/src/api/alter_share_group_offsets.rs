@@ -12,11 +12,10 @@ use goatq_protocol::{ErrorCode, Uuid};
 
 use super::RequestContext;
 use super::group_error::error_code;
-use super::share_acknowledge::told;
-use super::share_group_heartbeat::is_enabled;
+use super::share_group::share_groups_enabled;
 use super::share_state_error;
 use super::share_states::{Beginning, begin, forget};
-use super::submit::{WireError, refusal};
+use super::submit::{WireError, error_fields, refusal};
 use crate::coordinator::group::consumer::Partitions;
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::share::request::{ShareGroupRequest, ShareGroupResponse};
@@ -26,7 +25,7 @@ pub(crate) async fn handle(
     cx: &RequestContext,
     request: AlterShareGroupOffsetsRequest,
 ) -> AlterShareGroupOffsetsResponse {
-    let altered = if is_enabled(cx) { alter(cx, request).await } else { Err(ErrorCode::UnsupportedVersion) };
+    let altered = if share_groups_enabled(cx) { alter(cx, request).await } else { Err(ErrorCode::UnsupportedVersion) };
     altered.unwrap_or_else(|code| AlterShareGroupOffsetsResponse {
         error_code: code.code(),
         error_message: Some(code.name().into()),
@@ -59,7 +58,7 @@ async fn alter(
             let denied = cx.check_topic(AclOperation::Read, &topic.topic_name).err();
             let unknown = || Some(refusal(denied.unwrap_or(ErrorCode::UnknownTopicOrPartition)));
             let outcome = outcomes.get(&(topic_id, one.partition_index)).cloned().unwrap_or_else(unknown);
-            let (error_code, error_message) = told(outcome);
+            let (error_code, error_message) = error_fields(outcome);
             AlteredSharePartition { partition_index: one.partition_index, error_code, error_message }
         };
         let partitions = topic.partitions.into_iter().map(partition).collect();

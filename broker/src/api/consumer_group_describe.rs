@@ -5,14 +5,13 @@ use goatq_controller::feature::GROUP_VERSION;
 use goatq_controller::image::{AclOperation, MetadataImage};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::consumer_group_describe::{
-    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedAssignment, DescribedConsumer,
-    DescribedConsumerGroup, DescribedPartitions,
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedConsumer, DescribedConsumerGroup,
 };
 
 use super::distinct::distinct;
+use super::group_description::{authorize_topics, describe_assignment, describe_error_message};
 use super::group_error::error_code;
 use super::{RequestContext, authorized};
-use crate::coordinator::group::consumer::Partitions;
 use crate::coordinator::group::request;
 
 /// Which protocol a member uses.
@@ -46,28 +45,8 @@ async fn describe_authorized(
     Ok(DescribedConsumerGroup { authorized_operations: authorized::on_group(cx, with_operations, id), ..group })
 }
 
-/// A client may see a group's members only if it may describe every topic assigned to them.
-pub(super) fn authorize_topics<'a>(
-    cx: &RequestContext,
-    assignments: impl Iterator<Item = &'a DescribedAssignment>,
-) -> Result<(), ErrorCode> {
-    let mut topics = assignments.flat_map(|assignment| &assignment.topic_partitions);
-    topics.try_for_each(|topic| cx.check_topic(AclOperation::Describe, &topic.topic_name))
-}
-
-/// The message for a group that cannot be described.
-pub(super) fn error_message(group_id: &str, error: ErrorCode) -> Option<ByteString> {
-    match error {
-        ErrorCode::GroupIdNotFound => Some(format!("Group {group_id} not found.").into()),
-        ErrorCode::TopicAuthorizationFailed => {
-            Some("Describing a group requires the Describe permission on all its assigned topics.".into())
-        }
-        _ => None,
-    }
-}
-
 fn failed(group_id: ByteString, error: ErrorCode) -> DescribedConsumerGroup {
-    let error_message = error_message(&group_id, error);
+    let error_message = describe_error_message(&group_id, error);
     DescribedConsumerGroup { group_id, error_code: error.code(), error_message, ..DescribedConsumerGroup::default() }
 }
 
@@ -82,8 +61,8 @@ fn describe(image: &MetadataImage, group_id: ByteString, found: request::Describ
         subscribed_topic_names: member.about.topics.iter().cloned().collect(),
         // Kafka has it so for members without one.
         subscribed_topic_regex: Some(member.about.pattern.clone().unwrap_or_default()),
-        assignment: assignment(image, &member.holding.partitions()),
-        target_assignment: assignment(image, &member.target),
+        assignment: describe_assignment(image, &member.holding.partitions()),
+        target_assignment: describe_assignment(image, &member.target),
         member_type: if member.about.classic.is_some() { CLASSIC } else { CONSUMER },
     });
     DescribedConsumerGroup {
@@ -95,13 +74,4 @@ fn describe(image: &MetadataImage, group_id: ByteString, found: request::Describ
         members: members.collect(),
         ..DescribedConsumerGroup::default()
     }
-}
-
-/// Topics that are gone are left out, as they have no name.
-pub(super) fn assignment(image: &MetadataImage, partitions: &Partitions) -> DescribedAssignment {
-    let topics = partitions.iter().filter_map(|(id, all)| {
-        let topic_name = image.topics.by_id(id)?.name.clone();
-        Some(DescribedPartitions { topic_id: *id, topic_name, partitions: all.iter().copied().collect() })
-    });
-    DescribedAssignment { topic_partitions: topics.collect() }
 }

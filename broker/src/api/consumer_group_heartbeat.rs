@@ -10,15 +10,13 @@ use goatq_controller::feature::GROUP_VERSION;
 use goatq_controller::image::{AclOperation, ResourceType};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::consumer_group_heartbeat::{
-    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, HeldPartitions, MemberAssignment,
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, MemberAssignment,
 };
 
 use super::RequestContext;
 use super::group_error::error_code;
-use super::join_group::client_host;
-use super::share_group_heartbeat::settings;
+use super::group_membership::{client_host, encode_partitions, group_settings};
 use crate::coordinator::group::GroupCoordinator;
-use crate::coordinator::group::consumer::Partitions;
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::request::{ConsumerHeartbeat, ConsumerLeave, Heard, TopicFilter};
 use crate::security::access::Asker;
@@ -54,7 +52,9 @@ pub(crate) async fn handle(
             member_id: Some(member),
             member_epoch: heard.epoch,
             heartbeat_interval_ms: heard.interval_ms,
-            assignment: heard.assignment.map(|assigned| MemberAssignment { topic_partitions: told(assigned) }),
+            assignment: heard
+                .assignment
+                .map(|assigned| MemberAssignment { topic_partitions: encode_partitions(assigned) }),
             ..ConsumerGroupHeartbeatResponse::default()
         },
         Err(error) => refused(error_code(error), &error.to_string()),
@@ -79,7 +79,7 @@ async fn stay(cx: &RequestContext, request: ConsumerGroupHeartbeatRequest) -> An
         topics.map(|topic| (topic.topic_id, topic.partitions.into_iter().collect::<BTreeSet<_>>())).collect()
     });
     let heartbeat = ConsumerHeartbeat {
-        times: settings(cx, &request.group_id).consumers,
+        times: group_settings(cx, &request.group_id).consumers,
         group: request.group_id,
         member: request.member_id,
         epoch: request.member_epoch,
@@ -148,10 +148,4 @@ fn check(request: &ConsumerGroupHeartbeatRequest, version: i16) -> Result<(), &'
 fn refused(error: ErrorCode, why: &str) -> ConsumerGroupHeartbeatResponse {
     let error_message = Some(why.to_owned().into());
     ConsumerGroupHeartbeatResponse { error_code: error.code(), error_message, ..Default::default() }
-}
-
-/// The form of the wire.
-pub(super) fn told(partitions: Partitions) -> Vec<HeldPartitions> {
-    let topics = partitions.into_iter();
-    topics.map(|(topic_id, all)| HeldPartitions { topic_id, partitions: all.into_iter().collect() }).collect()
 }

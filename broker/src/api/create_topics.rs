@@ -14,41 +14,10 @@ use goatq_protocol::message::create_topics::{
 
 use super::RequestContext;
 use super::distinct::duplicates;
-use super::submit::{refusal, submit, submit_code};
+use super::submit::{refusal, submit};
+use super::topic_error::create_error_code;
 use crate::config::describe;
-use crate::topics::auto_create::{AutoCreateError, default_replication_factor};
-
-/// The code of a topic that is not created.
-pub(super) fn error_code(error: &CreateTopicError) -> ErrorCode {
-    match error {
-        CreateTopicError::Exists(_) => ErrorCode::TopicAlreadyExists,
-        CreateTopicError::Name(_) => ErrorCode::InvalidTopicException,
-        CreateTopicError::Duplicate | CreateTopicError::MetadataTopic | CreateTopicError::CountAndAssignment(_) => {
-            ErrorCode::InvalidRequest
-        }
-        CreateTopicError::Partitions => ErrorCode::InvalidPartitions,
-        CreateTopicError::ReplicationFactor(_) => ErrorCode::InvalidReplicationFactor,
-        CreateTopicError::Assignment(_) => ErrorCode::InvalidReplicaAssignment,
-        CreateTopicError::Config(_) => ErrorCode::InvalidConfig,
-        CreateTopicError::TooManyPartitions => ErrorCode::PolicyViolation,
-    }
-}
-
-/// The code of a topic that was asked for by name and could not be made. What may work later is retriable.
-pub(super) fn auto_create_code(error: &AutoCreateError) -> ErrorCode {
-    match error {
-        // There may be more brokers soon, or fewer partitions.
-        AutoCreateError::Refused(CreateTopicError::ReplicationFactor(_) | CreateTopicError::TooManyPartitions) => {
-            ErrorCode::UnknownTopicOrPartition
-        }
-        AutoCreateError::Refused(error) => error_code(error),
-        AutoCreateError::Unavailable(error) => match submit_code(error) {
-            ErrorCode::NotController => ErrorCode::UnknownTopicOrPartition,
-            code => code,
-        },
-        AutoCreateError::NotOpen => ErrorCode::LeaderNotAvailable,
-    }
-}
+use crate::topics::auto_create::default_replication_factor;
 
 fn new_topic(topic: CreatableTopic, default_factor: i16) -> NewTopic {
     let chosen_by_hand = !topic.assignments.is_empty();
@@ -104,7 +73,7 @@ fn created(cx: &RequestContext, name: ByteString, topic: CreatedTopic) -> Creata
 pub(crate) async fn handle(cx: &RequestContext, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let default_factor = default_replication_factor(&cx.node.config.current(), &cx.node.image());
     let repeated = duplicates(request.topics.iter().map(|topic| topic.name.clone()));
-    let invalid = |name, error: CreateTopicError| failed(name, error_code(&error), error.to_string().into());
+    let invalid = |name, error: CreateTopicError| failed(name, create_error_code(&error), error.to_string().into());
     let mut rejected: Vec<_> = repeated.iter().map(|name| invalid(name.clone(), CreateTopicError::Duplicate)).collect();
     let mut allowed = Vec::new();
     let on_cluster = cx.check_cluster(AclOperation::Create);
@@ -124,7 +93,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: CreateTopicsRequest) ->
             .into_iter()
             .map(|(name, result)| match result {
                 Ok(topic) => created(cx, name, topic),
-                Err(error) => failed(name, error_code(&error), error.to_string().into()),
+                Err(error) => failed(name, create_error_code(&error), error.to_string().into()),
             })
             .collect(),
         Err((code, message)) => names.into_iter().map(|name| failed(name, code, message.clone())).collect(),

@@ -8,19 +8,17 @@ use goatq_protocol::{ErrorCode, Uuid};
 
 use super::RequestContext;
 use super::group_error::error_code;
-use super::share_acknowledge::told;
-use super::share_group_describe::find;
-use super::share_group_heartbeat::is_enabled;
+use super::share_group::{describe_share_group, share_groups_enabled};
 use super::share_state_error;
 use super::share_states::give_up;
-use super::submit::refusal;
+use super::submit::{error_fields, refusal};
 use crate::coordinator::group::error::GroupError;
 
 pub(crate) async fn handle(
     cx: &RequestContext,
     request: DeleteShareGroupOffsetsRequest,
 ) -> DeleteShareGroupOffsetsResponse {
-    let deleted = if is_enabled(cx) { delete(cx, request).await } else { Err(ErrorCode::UnsupportedVersion) };
+    let deleted = if share_groups_enabled(cx) { delete(cx, request).await } else { Err(ErrorCode::UnsupportedVersion) };
     deleted.unwrap_or_else(|code| DeleteShareGroupOffsetsResponse {
         error_code: code.code(),
         error_message: Some(code.name().into()),
@@ -55,7 +53,7 @@ async fn delete(
             }
             Some(id) => failed.get(&id).map(|error| share_state_error::told(*error)),
         };
-        let (error_code, error_message) = told(outcome);
+        let (error_code, error_message) = error_fields(outcome);
         DeletedShareTopic {
             topic_name,
             topic_id: id.filter(|id| known.contains(id)).unwrap_or_default(),
@@ -68,6 +66,6 @@ async fn delete(
 
 /// The topics that a group is somewhere with, or that were not forgotten the last time.
 async fn known(cx: &RequestContext, group: &bytestring::ByteString) -> Result<Vec<Uuid>, GroupError> {
-    let states = find(cx, group).await?.states;
+    let states = describe_share_group(cx, group).await?.states;
     Ok(states.begun.keys().chain(states.forgetting.keys()).copied().collect())
 }

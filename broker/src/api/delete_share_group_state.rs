@@ -4,7 +4,7 @@ use goatq_protocol::message::delete_share_group_state::{DeleteShareGroupStateReq
 use goatq_protocol::message::write_share_group_state::StateResult;
 
 use super::RequestContext;
-use super::write_share_group_state::{here, is_ignored, outcome};
+use super::share_state_request::{call_local_coordinator, is_ignored, partition_state_result};
 use crate::coordinator::share::shard::ShareRequest;
 use crate::coordinator::share::state::ShareKey;
 
@@ -20,8 +20,8 @@ pub(crate) async fn handle(
         let mut partitions = Vec::new();
         for one in topic.partitions {
             let key = ShareKey { group: request.group_id.clone(), topic: topic.topic_id, partition: one.partition };
-            let forgotten = here(cx, &key, ShareRequest::Forget(key.clone())).await;
-            partitions.push(outcome(one.partition, forgotten.err()));
+            let forgotten = call_local_coordinator(cx, &key, ShareRequest::Forget(key.clone())).await;
+            partitions.push(partition_state_result(one.partition, forgotten.err()));
         }
         results.push(StateResult { topic_id: topic.topic_id, partitions });
     }

@@ -6,7 +6,7 @@ use goatq_protocol::message::describe_cluster::{
     DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse,
 };
 
-use super::metadata::controller;
+use super::cluster_view::advertised_controller;
 use super::{RequestContext, authorized};
 
 /// The client asks about brokers.
@@ -74,7 +74,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: DescribeClusterRequest)
     DescribeClusterResponse {
         endpoint_type: BROKERS,
         cluster_id: image.cluster_id.clone(),
-        controller_id: controller(cx, &image),
+        controller_id: advertised_controller(cx, &image),
         brokers: brokers.collect(),
         cluster_authorized_operations: authorized::on_cluster(cx, request.include_cluster_authorized_operations),
         ..DescribeClusterResponse::default()

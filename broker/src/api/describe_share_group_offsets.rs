@@ -16,12 +16,10 @@ use goatq_protocol::{ErrorCode, Uuid};
 
 use super::RequestContext;
 use super::group_error::error_code;
-use super::share_acknowledge::told;
-use super::share_group_describe::find;
-use super::share_group_heartbeat::is_enabled;
+use super::share_group::{describe_share_group, share_groups_enabled};
 use super::share_state_error;
 use super::share_states::has_state_topic;
-use super::submit::refusal;
+use super::submit::{error_fields, refusal};
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::share::error::ShareStateError;
 use crate::coordinator::share::state::{NOT_BEGUN, ShareKey};
@@ -38,7 +36,8 @@ pub(crate) async fn handle(
     let mut groups = Vec::new();
     for group in request.groups {
         let group_id = group.group_id.clone();
-        let found = if is_enabled(cx) { describe(cx, group).await } else { Err(ErrorCode::UnsupportedVersion) };
+        let found =
+            if share_groups_enabled(cx) { describe(cx, group).await } else { Err(ErrorCode::UnsupportedVersion) };
         groups.push(match found {
             Ok(topics) => DescribedShareOffsets { group_id, topics, ..DescribedShareOffsets::default() },
             Err(code) => DescribedShareOffsets {
@@ -72,7 +71,7 @@ async fn describe(cx: &RequestContext, group: ShareOffsetsGroup) -> Result<Vec<D
 
 /// The topics and partitions that a group is somewhere with.
 async fn known(cx: &RequestContext, group: &ByteString) -> Result<Vec<ShareOffsetsTopic>, GroupError> {
-    let found = match find(cx, group).await {
+    let found = match describe_share_group(cx, group).await {
         Err(GroupError::GroupNotFound | GroupError::InvalidGroupId) => return Ok(Vec::new()),
         found => found?,
     };
@@ -92,7 +91,7 @@ async fn describe_one(
     let unknown =
         DescribedSharePartition { partition_index, start_offset: UNKNOWN, lag: UNKNOWN, ..Default::default() };
     if let Err(error) = cx.check_topic(AclOperation::Describe, name) {
-        let (error_code, error_message) = told(Some(refusal(error)));
+        let (error_code, error_message) = error_fields(Some(refusal(error)));
         return DescribedSharePartition { error_code, error_message, ..unknown };
     }
     if !has_state_topic(cx) {
@@ -103,7 +102,7 @@ async fn describe_one(
         Ok(Some(standing)) if standing.start_offset != NOT_BEGUN => standing,
         Ok(_) | Err(ShareStateError::UnknownPartition) => return unknown,
         Err(error) => {
-            let (error_code, error_message) = told(Some(share_state_error::told(error)));
+            let (error_code, error_message) = error_fields(Some(share_state_error::told(error)));
             return DescribedSharePartition { error_code, error_message, ..unknown };
         }
     };

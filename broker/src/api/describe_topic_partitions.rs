@@ -11,7 +11,7 @@ use goatq_protocol::message::describe_topic_partitions::{
     DescribeTopicPartitionsResponseTopic,
 };
 
-use super::metadata::offline;
+use super::cluster_view::offline_replicas;
 use super::partition_error::is_internal;
 use super::{RequestContext, authorized};
 
@@ -122,7 +122,7 @@ impl Page<'_> {
             isr_nodes: partition.isr.clone(),
             eligible_leader_replicas: Some(partition.elr.clone()),
             last_known_elr: Some(partition.last_known_elr.clone()),
-            offline_replicas: offline(self.image, listener, partition),
+            offline_replicas: offline_replicas(self.image, listener, partition),
         }
     }
 }

@@ -6,7 +6,7 @@ use goatq_protocol::message::initialize_share_group_state::{
 use goatq_protocol::message::write_share_group_state::StateResult;
 
 use super::RequestContext;
-use super::write_share_group_state::{here, is_ignored, outcome};
+use super::share_state_request::{call_local_coordinator, is_ignored, partition_state_result};
 use crate::coordinator::share::shard::ShareRequest;
 use crate::coordinator::share::state::ShareKey;
 
@@ -24,7 +24,7 @@ pub(crate) async fn handle(
             let key = ShareKey { group: request.group_id.clone(), topic: topic.topic_id, partition: one.partition };
             let (state_epoch, start_offset) = (one.state_epoch, one.start_offset);
             let begin = ShareRequest::Begin { key: key.clone(), state_epoch, start_offset };
-            partitions.push(outcome(one.partition, here(cx, &key, begin).await.err()));
+            partitions.push(partition_state_result(one.partition, call_local_coordinator(cx, &key, begin).await.err()));
         }
         results.push(StateResult { topic_id: topic.topic_id, partitions });
     }

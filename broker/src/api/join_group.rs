@@ -13,6 +13,7 @@ use goatq_protocol::message::join_group::{
 
 use super::RequestContext;
 use super::group_error::error_code;
+use super::group_membership::client_host;
 use crate::coordinator::group::request::{JoinRequest, Protocol};
 
 pub(crate) async fn handle(cx: &RequestContext, request: JoinGroupRequest) -> JoinGroupResponse {
@@ -64,11 +65,6 @@ pub(crate) async fn handle(cx: &RequestContext, request: JoinGroupRequest) -> Jo
             ..JoinGroupResponse::default()
         },
     }
-}
-
-/// The address as Java prints it, which is what tools show.
-pub(super) fn client_host(cx: &RequestContext) -> ByteString {
-    format!("/{}", cx.connection.peer.ip()).into()
 }
 
 /// Each protocol once, at its first place.

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use bytestring::ByteString;
-use goatq_controller::image::{AclOperation, BrokerImage, LOST_DIRECTORY, MetadataImage, PartitionImage, TopicImage};
+use goatq_controller::image::{AclOperation, BrokerImage, MetadataImage, PartitionImage, TopicImage};
 use goatq_controller::topic_name;
 use goatq_protocol::message::metadata::{
     MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseBroker, MetadataResponsePartition,
@@ -16,8 +16,9 @@ use goatq_protocol::message::metadata::{
 use goatq_protocol::{ErrorCode, Uuid};
 use tokio::time::Instant;
 
-use super::create_topics::auto_create_code;
+use super::cluster_view::{advertised_controller, offline_replicas};
 use super::partition_error::is_internal;
+use super::topic_error::auto_create_code;
 use super::{RequestContext, authorized};
 use crate::topics::auto_create::InternalTopic;
 
@@ -45,7 +46,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: MetadataRequest) -> Met
     let mut response = MetadataResponse {
         brokers: brokers(cx, &image),
         cluster_id: Some(image.cluster_id.clone()),
-        controller_id: controller(cx, &image),
+        controller_id: advertised_controller(cx, &image),
         topics,
         cluster_authorized_operations: authorized::on_cluster(cx, request.include_cluster_authorized_operations),
         ..MetadataResponse::default()
@@ -70,13 +71,6 @@ fn refused(wanted: Vec<MetadataRequestTopic>) -> Vec<MetadataResponseTopic> {
         ..MetadataResponseTopic::default()
     });
     refused.collect()
-}
-
-/// Whom to send what concerns the cluster: the leader of the quorum, if clients may see it, else any broker.
-pub(super) fn controller(cx: &RequestContext, image: &MetadataImage) -> i32 {
-    let leader = cx.node.controller.status().leader;
-    let visible = leader.filter(|id| image.brokers.get(*id).is_some_and(|broker| !broker.fenced));
-    visible.or_else(|| image.brokers.unfenced().next().map(|broker| broker.id)).unwrap_or(-1)
 }
 
 fn brokers(cx: &RequestContext, image: &MetadataImage) -> Vec<MetadataResponseBroker> {
@@ -223,20 +217,8 @@ fn partition_of(
         leader_epoch: partition.leader_epoch,
         replica_nodes: partition.replicas.clone(),
         isr_nodes: partition.isr.clone(),
-        offline_replicas: offline(image, listener, partition),
+        offline_replicas: offline_replicas(image, listener, partition),
     }
-}
-
-/// Replicas on brokers that cannot be reached by this listener, or whose log directory is not in order.
-pub(super) fn offline(image: &MetadataImage, listener: &str, partition: &PartitionImage) -> Vec<i32> {
-    let is_offline = |(at, id): &(usize, &i32)| {
-        let Some(broker) = image.brokers.get(**id) else { return true };
-        let directory = partition.directories.get(*at).copied().unwrap_or(Uuid::ZERO);
-        let is_gone = !directory.is_reserved() && !broker.log_dirs.is_empty() && !broker.log_dirs.contains(&directory);
-        let lost = directory == LOST_DIRECTORY || is_gone;
-        broker.fenced || broker.endpoint(listener).is_none() || lost
-    };
-    partition.replicas.iter().enumerate().filter(is_offline).map(|(_, id)| *id).collect()
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use goatq_protocol::message::read_share_group_state::{
 };
 
 use super::RequestContext;
-use super::write_share_group_state::{here, is_ignored, outcome};
+use super::share_state_request::{call_local_coordinator, is_ignored, partition_state_result};
 use crate::coordinator::share::error::ShareStateError;
 use crate::coordinator::share::records::to_batch;
 use crate::coordinator::share::shard::ShareRequest;
@@ -21,9 +21,9 @@ pub(crate) async fn handle(cx: &RequestContext, request: ReadShareGroupStateRequ
         for one in topic.partitions {
             let key = ShareKey { group: request.group_id.clone(), topic: topic.topic_id, partition: one.partition };
             let lead = ShareRequest::Lead { key: key.clone(), leader_epoch: one.leader_epoch };
-            let known = here(cx, &key, lead).await;
+            let known = call_local_coordinator(cx, &key, lead).await;
             let known = known.and_then(|known| known.ok_or(ShareStateError::Unexpected));
-            let refused = outcome(one.partition, known.as_ref().err().copied());
+            let refused = partition_state_result(one.partition, known.as_ref().err().copied());
             partitions.push(PartitionState {
                 partition: one.partition,
                 error_code: refused.error_code,

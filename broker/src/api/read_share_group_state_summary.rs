@@ -5,7 +5,7 @@ use goatq_protocol::message::read_share_group_state_summary::{
 };
 
 use super::RequestContext;
-use super::write_share_group_state::{here, is_ignored, outcome};
+use super::share_state_request::{call_local_coordinator, is_ignored, partition_state_result};
 use crate::coordinator::share::shard::ShareRequest;
 use crate::coordinator::share::state::ShareKey;
 
@@ -21,8 +21,8 @@ pub(crate) async fn handle(
         let mut partitions = Vec::new();
         for one in topic.partitions {
             let key = ShareKey { group: request.group_id.clone(), topic: topic.topic_id, partition: one.partition };
-            let known = here(cx, &key, ShareRequest::Look(key.clone())).await;
-            let refused = outcome(one.partition, known.as_ref().err().copied());
+            let known = call_local_coordinator(cx, &key, ShareRequest::Look(key.clone())).await;
+            let refused = partition_state_result(one.partition, known.as_ref().err().copied());
             let no_offset = if known.is_ok() { -1 } else { 0 };
             let known = known.ok().flatten();
             partitions.push(PartitionStateSummary {

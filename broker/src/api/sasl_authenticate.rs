@@ -3,7 +3,6 @@
 //! When authentication fails, the broker waits for `connection.failed.authentication.delay.ms`, responds without naming
 //! the cause and closes the connection.
 
-use std::fmt::Display;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -11,6 +10,7 @@ use goatq_protocol::ErrorCode;
 use goatq_protocol::message::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 
 use super::RequestContext;
+use super::sasl_failure::on_failure;
 use crate::net::{CloseReason, ConnectionInfo, Outcome, Reply};
 use crate::node::Node;
 
@@ -54,16 +54,6 @@ async fn evaluate(node: &Node, connection: &ConnectionInfo, token: &[u8]) -> Opt
             None
         }
     }
-}
-
-/// Counts and logs a failed authentication, then delays the response.
-pub(super) async fn on_failure(node: &Node, connection: &ConnectionInfo, why: impl Display) {
-    let (peer, listener) = (connection.peer, &connection.listener);
-    node.metrics.network.listener(listener).failed_logins.add(1);
-    if let Some(held_back) = node.users.on_refusal(node.clock.monotonic()) {
-        tracing::warn!(%peer, listener, %why, held_back, "SASL authentication failed");
-    }
-    tokio::time::sleep(node.users.failure_delay).await;
 }
 
 fn refused(error: ErrorCode, message: &'static str) -> SaslAuthenticateResponse {

@@ -1,6 +1,5 @@
 //! ShareAcknowledge (79), versions 1-2: what became of records that a member of a share group was given (KIP-932, KIP-1222).
 
-use bytestring::ByteString;
 use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::share_acknowledge::{
@@ -8,9 +7,10 @@ use goatq_protocol::message::share_acknowledge::{
 };
 
 use super::RequestContext;
-use super::share_fetch::{leader, lock_ms, null_group, session_code};
-use super::share_group_heartbeat::{is_enabled, is_name, settings};
-use super::submit::{WireError, refusal};
+use super::group_membership::group_settings;
+use super::share_group::{is_valid_member_id, share_groups_enabled};
+use super::share_response::{current_leader, lock_timeout_ms, null_group_error, session_error};
+use super::submit::{WireError, error_fields, refusal};
 use super::verdicts::{Heard, Said, Speaker, hear};
 use crate::share::session::FINAL;
 
@@ -23,17 +23,17 @@ pub(crate) async fn handle(cx: &RequestContext, request: ShareAcknowledgeRequest
 }
 
 async fn answer(cx: &RequestContext, request: ShareAcknowledgeRequest) -> Result<ShareAcknowledgeResponse, WireError> {
-    if !is_enabled(cx) {
+    if !share_groups_enabled(cx) {
         return Err((ErrorCode::UnsupportedVersion, "share.version is 0".into()));
     }
-    let group = request.group_id.ok_or_else(null_group)?;
+    let group = request.group_id.ok_or_else(null_group_error)?;
     let member = request.member_id.unwrap_or_default();
     cx.check_group(AclOperation::Read, &group).map_err(refusal)?;
-    if !is_name(&member) {
+    if !is_valid_member_id(&member) {
         return Err((ErrorCode::InvalidRequest, "Invalid member id in the request.".into()));
     }
-    cx.node.shares.touch(&group, &member, request.share_session_epoch).map_err(session_code)?;
-    let rules = settings(cx, &group).share;
+    cx.node.shares.touch(&group, &member, request.share_session_epoch).map_err(session_error)?;
+    let rules = group_settings(cx, &group).share;
     let said: Vec<Said> = request
         .topics
         .into_iter()
@@ -47,14 +47,14 @@ async fn answer(cx: &RequestContext, request: ShareAcknowledgeRequest) -> Result
     if request.share_session_epoch == FINAL {
         cx.node.shares.end(&group, &member);
     }
-    Ok(response(cx, heard, lock_ms(&rules)))
+    Ok(response(cx, heard, lock_timeout_ms(&rules)))
 }
 
 fn response(cx: &RequestContext, heard: Vec<Heard>, lock_ms: i32) -> ShareAcknowledgeResponse {
     let mut response = ShareAcknowledgeResponse { acquisition_lock_timeout_ms: lock_ms, ..Default::default() };
     for (topic_id, partition_index, error) in heard {
-        let (error_code, error_message) = told(error);
-        let current_leader = leader(cx, (topic_id, partition_index), error_code, &mut response.node_endpoints);
+        let (error_code, error_message) = error_fields(error);
+        let current_leader = current_leader(cx, (topic_id, partition_index), error_code, &mut response.node_endpoints);
         let partition = AcknowledgedPartition { partition_index, error_code, error_message, current_leader };
         match response.responses.last_mut().filter(|topic| topic.topic_id == topic_id) {
             Some(topic) => topic.partitions.push(partition),
@@ -62,12 +62,4 @@ fn response(cx: &RequestContext, heard: Vec<Heard>, lock_ms: i32) -> ShareAcknow
         }
     }
     response
-}
-
-/// Code and text of an outcome.
-pub(super) fn told(error: Option<WireError>) -> (i16, Option<ByteString>) {
-    match error {
-        Some((code, message)) => (code.code(), Some(message)),
-        None => (ErrorCode::None.code(), None),
-    }
 }

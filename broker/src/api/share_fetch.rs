@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytestring::ByteString;
 use goatq_controller::image::AclOperation;
-use goatq_protocol::message::fetch::{LeaderIdAndEpoch, NodeEndpoint};
+use goatq_protocol::message::fetch::LeaderIdAndEpoch;
 use goatq_protocol::message::share_fetch::{
     ShareFetchRequest, ShareFetchResponse, ShareFetchedPartition, ShareFetchedTopic,
 };
@@ -17,12 +17,11 @@ use goatq_protocol::wire::Records;
 use goatq_protocol::{ErrorCode, Uuid};
 
 use super::RequestContext;
-use super::partition_error::leader_hint;
-use super::share_acknowledge::told;
-use super::share_group_heartbeat::{is_enabled, is_name, settings};
-use super::submit::{WireError, refusal};
+use super::group_membership::group_settings;
+use super::share_group::{is_valid_member_id, share_groups_enabled};
+use super::share_response::{current_leader, lock_timeout_ms, null_group_error, session_error};
+use super::submit::{WireError, error_fields, refusal};
 use super::verdicts::{Heard, Said, Speaker, hear};
-use crate::config::group::ShareRules;
 use crate::net::Outcome;
 use crate::net::budget::Charge;
 use crate::quotas::Flow;
@@ -75,10 +74,10 @@ async fn answer(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<A
                 // It would ask again at once.
                 tokio::time::sleep(max_wait).await;
             }
-            return Err(session_code(error));
+            return Err(session_error(error));
         }
     };
-    let rules = settings(cx, &group).share;
+    let rules = group_settings(cx, &group).share;
     let wanted = Wanted {
         group: &group,
         member: &member,
@@ -100,17 +99,17 @@ async fn answer(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<A
     if request.share_session_epoch == FINAL {
         cx.node.shares.end(&group, &member);
     }
-    Ok((response(cx, found, heard, lock_ms(&rules)), charge))
+    Ok((response(cx, found, heard, lock_timeout_ms(&rules)), charge))
 }
 
 /// What can be wrong with a request by itself.
 fn check(cx: &RequestContext, request: &ShareFetchRequest) -> Result<(), WireError> {
     let invalid = |why: &'static str| Err((ErrorCode::InvalidRequest, ByteString::from_static(why)));
-    if !is_enabled(cx) {
+    if !share_groups_enabled(cx) {
         return Err((ErrorCode::UnsupportedVersion, "share.version is 0".into()));
     }
-    cx.check_group(AclOperation::Read, request.group_id.as_deref().ok_or_else(null_group)?).map_err(refusal)?;
-    if !is_name(request.member_id.as_deref().unwrap_or_default()) {
+    cx.check_group(AclOperation::Read, request.group_id.as_deref().ok_or_else(null_group_error)?).map_err(refusal)?;
+    if !is_valid_member_id(request.member_id.as_deref().unwrap_or_default()) {
         return invalid("Invalid member id in the request.");
     }
     let limits = [request.max_bytes, request.min_bytes, request.max_records, request.max_wait_ms];
@@ -153,7 +152,7 @@ fn response(cx: &RequestContext, found: Vec<Found>, heard: Vec<Heard>, lock_ms: 
                 ..empty(partition)
             },
             Err((code, message)) => {
-                let current_leader = leader(cx, (topic, partition), code.code(), &mut response.node_endpoints);
+                let current_leader = current_leader(cx, (topic, partition), code.code(), &mut response.node_endpoints);
                 let (error_code, error_message) = (code.code(), Some(message));
                 ShareFetchedPartition { error_code, error_message, current_leader, ..empty(partition) }
             }
@@ -161,11 +160,11 @@ fn response(cx: &RequestContext, found: Vec<Found>, heard: Vec<Heard>, lock_ms: 
         partitions.insert((topic, partition), answer);
     }
     for (topic, partition, error) in heard {
-        let (code, message) = told(error);
+        let (code, message) = error_fields(error);
         let answer = partitions.entry((topic, partition)).or_insert_with(|| empty(partition));
         (answer.acknowledge_error_code, answer.acknowledge_error_message) = (code, message);
         if answer.error_code == ErrorCode::None.code() {
-            answer.current_leader = leader(cx, (topic, partition), code, &mut response.node_endpoints);
+            answer.current_leader = current_leader(cx, (topic, partition), code, &mut response.node_endpoints);
         }
     }
     for ((topic_id, _), partition) in partitions {
@@ -175,40 +174,4 @@ fn response(cx: &RequestContext, found: Vec<Found>, heard: Vec<Heard>, lock_ms: 
         }
     }
     response
-}
-
-/// The error for a request without a group id.
-pub(super) fn null_group() -> WireError {
-    (ErrorCode::InvalidRequest, "The group id must not be null.".into())
-}
-
-/// The code of a [`SessionError`].
-pub(super) fn session_code(error: SessionError) -> WireError {
-    let code = match error {
-        SessionError::NotFound => ErrorCode::ShareSessionNotFound,
-        SessionError::InvalidEpoch => ErrorCode::InvalidShareSessionEpoch,
-        SessionError::TooManyPartitions => ErrorCode::InvalidRequest,
-        SessionError::TooMany => ErrorCode::ShareSessionLimitReached,
-    };
-    (code, error.to_string().into())
-}
-
-/// For how long members have the records that they are given, ms.
-pub(super) fn lock_ms(rules: &ShareRules) -> i32 {
-    i32::try_from(rules.lock.as_millis()).unwrap_or(i32::MAX)
-}
-
-/// Who leads, for a client that asked the wrong node.
-pub(super) fn leader(
-    cx: &RequestContext,
-    (topic, partition): (Uuid, i32),
-    error: i16,
-    endpoints: &mut Vec<NodeEndpoint>,
-) -> LeaderIdAndEpoch {
-    if error != ErrorCode::NotLeaderOrFollower.code() {
-        return LeaderIdAndEpoch::default();
-    }
-    let image = cx.node.image();
-    let hint = image.topics.by_id(&topic).and_then(|topic| leader_hint(cx, &topic.name, partition));
-    hint.map(|hint| hint.told_with(endpoints)).unwrap_or_default()
 }

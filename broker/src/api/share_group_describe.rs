@@ -7,14 +7,13 @@ use goatq_protocol::message::share_group_describe::{
     DescribedShareGroup, DescribedShareMember, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
 };
 
-use super::consumer_group_describe::{assignment, authorize_topics, error_message};
 use super::distinct::distinct;
+use super::group_description::{authorize_topics, describe_assignment, describe_error_message};
 use super::group_error::error_code;
-use super::share_group_heartbeat::is_enabled;
+use super::share_group::{describe_share_group, share_groups_enabled};
 use super::{RequestContext, authorized};
-use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::share::ASSIGNOR;
-use crate::coordinator::group::share::request::{DescribedShares, ShareGroupRequest, ShareGroupResponse};
+use crate::coordinator::group::share::request::DescribedShares;
 
 pub(crate) async fn handle(cx: &RequestContext, request: ShareGroupDescribeRequest) -> ShareGroupDescribeResponse {
     let mut groups = Vec::new();
@@ -30,25 +29,17 @@ async fn describe_authorized(
     id: &ByteString,
     with_operations: bool,
 ) -> Result<DescribedShareGroup, ErrorCode> {
-    if !is_enabled(cx) {
+    if !share_groups_enabled(cx) {
         return Err(ErrorCode::UnsupportedVersion);
     }
     cx.check_group(AclOperation::Describe, id)?;
-    let group = describe(cx, id.clone(), find(cx, id).await.map_err(error_code)?);
+    let group = describe(cx, id.clone(), describe_share_group(cx, id).await.map_err(error_code)?);
     authorize_topics(cx, group.members.iter().map(|member| &member.assignment))?;
     Ok(DescribedShareGroup { authorized_operations: authorized::on_group(cx, with_operations, id), ..group })
 }
 
-/// What a share group knows of itself.
-pub(super) async fn find(cx: &RequestContext, group: &ByteString) -> Result<DescribedShares, GroupError> {
-    match cx.node.groups.share(group, ShareGroupRequest::Describe(group.clone())).await? {
-        ShareGroupResponse::Described(found) => Ok(found),
-        _ => Err(GroupError::Unexpected),
-    }
-}
-
 fn failed(group_id: ByteString, error: ErrorCode) -> DescribedShareGroup {
-    let error_message = error_message(&group_id, error);
+    let error_message = describe_error_message(&group_id, error);
     DescribedShareGroup { group_id, error_code: error.code(), error_message, ..DescribedShareGroup::default() }
 }
 
@@ -61,7 +52,7 @@ fn describe(cx: &RequestContext, group_id: ByteString, found: DescribedShares) -
         client_id: member.about.client_id.clone(),
         client_host: member.about.client_host.clone(),
         subscribed_topic_names: member.about.topics.iter().cloned().collect(),
-        assignment: assignment(&image, &member.share.partitions),
+        assignment: describe_assignment(&image, &member.share.partitions),
     });
     DescribedShareGroup {
         group_id,

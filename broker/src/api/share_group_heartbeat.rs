@@ -4,18 +4,16 @@
 //! the first one waits for that.
 
 use bytestring::ByteString;
-use goatq_controller::feature::SHARE_VERSION;
-use goatq_controller::image::{AclOperation, ConfigKind, ConfigResource};
+use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::consumer_group_heartbeat::MemberAssignment;
 use goatq_protocol::message::share_group_heartbeat::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 
 use super::RequestContext;
-use super::consumer_group_heartbeat::told;
 use super::group_error::error_code;
-use super::join_group::client_host;
+use super::group_membership::{client_host, encode_partitions, group_settings};
+use super::share_group::{is_valid_member_id, share_groups_enabled};
 use super::share_states::{Beginning, begin, forget};
-use crate::config::GroupSettings;
 use crate::coordinator::group::consumer::places;
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::request::Heard;
@@ -25,33 +23,15 @@ use crate::coordinator::group::share::request::{
 
 /// Epoch with which members leave.
 const LEAVES: i32 = -1;
-/// Longest name of a member: that of a UUID.
-const LONGEST_NAME: usize = 36;
-
-/// Whether share groups are served: a cluster that was made before they were has to be told.
-pub(super) fn is_enabled(cx: &RequestContext) -> bool {
-    cx.node.image().features.level(SHARE_VERSION) >= 1
-}
-
-/// Whether a member can have this name.
-pub(super) fn is_name(member: &str) -> bool {
-    !member.is_empty() && member.encode_utf16().count() <= LONGEST_NAME
-}
-
-/// What a group is configured with.
-pub(super) fn settings(cx: &RequestContext, group: &str) -> GroupSettings {
-    let resource = ConfigResource { kind: ConfigKind::Group, name: group.to_owned() };
-    cx.node.config.group(cx.node.image().config(&resource))
-}
 
 pub(crate) async fn handle(cx: &RequestContext, request: ShareGroupHeartbeatRequest) -> ShareGroupHeartbeatResponse {
-    if !is_enabled(cx) {
+    if !share_groups_enabled(cx) {
         return refused(ErrorCode::UnsupportedVersion, "share.version is 0: it can be raised with kafka-features.sh");
     }
     if let Err(error) = cx.check_group(AclOperation::Read, &request.group_id) {
         return refused(error, error.name());
     }
-    if !is_name(&request.member_id) {
+    if !is_valid_member_id(&request.member_id) {
         return refused(ErrorCode::InvalidRequest, "Invalid member id in the request.");
     }
     let mut names = request.subscribed_topic_names.iter().flatten();
@@ -68,7 +48,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: ShareGroupHeartbeatRequ
             member_id: Some(member),
             member_epoch: epoch,
             heartbeat_interval_ms: interval_ms,
-            assignment: assignment.map(|assigned| MemberAssignment { topic_partitions: told(assigned) }),
+            assignment: assignment.map(|assigned| MemberAssignment { topic_partitions: encode_partitions(assigned) }),
             ..ShareGroupHeartbeatResponse::default()
         },
         Err(error) => refused(error_code(error), &error.to_string()),
@@ -93,7 +73,7 @@ async fn stay(cx: &RequestContext, request: ShareGroupHeartbeatRequest) -> Resul
         client_id: cx.client_id.clone().unwrap_or_default(),
         client_host: client_host(cx),
         topics: request.subscribed_topic_names,
-        times: settings(cx, &group).sharers,
+        times: group_settings(cx, &group).sharers,
         image: cx.node.image(),
     };
     let ShareHeard { heard, missing } = beat(cx, heartbeat.clone()).await?;

@@ -62,3 +62,11 @@ pub(super) async fn submit<C: LeaderRequest>(
         Err(_) => Err((ErrorCode::RequestTimedOut, "The request timed out.".into())),
     }
 }
+
+/// Returns the `error_code` and `error_message` fields of a response.
+pub(super) fn error_fields(error: Option<WireError>) -> (i16, Option<ByteString>) {
+    match error {
+        Some((code, message)) => (code.code(), Some(message)),
+        None => (ErrorCode::None.code(), None),
+    }
+}

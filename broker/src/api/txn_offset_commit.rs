@@ -14,9 +14,9 @@ use goatq_protocol::message::txn_offset_commit::{
 use goatq_protocol::record::NO_SEQUENCE;
 
 use super::RequestContext;
+use super::commit_offsets::commit_existing;
 use super::enlist::enlist;
 use super::group_error::error_code;
-use super::offset_commit::commit_existing;
 use super::txn_error::code;
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::request::{CommitRequest, TopicOutcomes};
