@@ -26,5 +26,9 @@ pub(crate) async fn handle(cx: &RequestContext, request: AddRaftVoterRequest) ->
     }
     let add =
         AddVoter { cluster_id: request.cluster_id, id: request.voter_id, directory_id: request.voter_directory_id };
-    answer(change_members(cx, add, request.timeout_ms).await)
+    let (error_code, error_message) = change_members(cx, add, request.timeout_ms).await;
+    if error_code == 0 {
+        cx.log_change("added voter", request.voter_id, format_args!("directory_id={}", request.voter_directory_id));
+    }
+    answer((error_code, error_message))
 }

@@ -35,9 +35,27 @@ pub(crate) async fn handle(cx: &RequestContext, request: AlterClientQuotasReques
         let parts = entry.entity.iter().map(|part| (part.entity_type.clone(), part.entity_name.clone()));
         seen.insert(parts.collect::<BTreeSet<_>>())
     });
-    let entries = entries
-        .map(|(entity, entry)| result(entry, entity.map_or_else(Some, |entity| outcome(&decided, &entity.resource()))));
+    let entries = entries.map(|(entity, entry)| {
+        let error = entity.map_or_else(Some, |entity| outcome(&decided, &entity.resource()));
+        if error.is_none() && !request.validate_only {
+            log_quota_changes(cx, &entry);
+        }
+        result(entry, error)
+    });
     AlterClientQuotasResponse { throttle_time_ms: 0, entries: entries.collect() }
+}
+
+fn log_quota_changes(cx: &RequestContext, entry: &QuotaChanges) {
+    let describe =
+        |part: &QuotaEntity| format!("{}={}", part.entity_type, part.entity_name.as_deref().unwrap_or("<default>"));
+    let resource = entry.entity.iter().map(describe).collect::<Vec<_>>().join(",");
+    for op in &entry.ops {
+        if op.remove {
+            cx.log_change("removed client quota", &resource, &op.key);
+        } else {
+            cx.log_change("set client quota", &resource, format_args!("{}={}", op.key, op.value));
+        }
+    }
 }
 
 fn result(entry: QuotaChanges, error: Option<WireError>) -> AlteredQuota {

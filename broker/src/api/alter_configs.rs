@@ -2,7 +2,7 @@
 //!
 //! KIP-133. Clients since 2.3 use IncrementalAlterConfigs instead. Loggers cannot be replaced as a whole.
 
-use goatq_controller::decide::configs::AlterConfigs;
+use goatq_controller::decide::configs::{AlterConfigs, ConfigOperation};
 use goatq_controller::image::{AclOperation, ConfigResource};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::alter_configs::{
@@ -51,7 +51,16 @@ pub(crate) async fn handle(cx: &RequestContext, request: AlterConfigsRequest) ->
     if !wanted.is_empty() {
         let command = AlterConfigs { resources: wanted, validate_only: request.validate_only };
         let decided = submit(cx, command, 0).await;
-        responses.extend(asked.iter().map(|(target, resource)| answer(resource, outcome(&decided, target))));
+        for (target, resource) in &asked {
+            let error = outcome(&decided, target);
+            if error.is_none() && !request.validate_only {
+                cx.log_change("replaced all configs", format_args!("{:?}:{}", target.kind, target.name), "");
+                for config in &resource.configs {
+                    cx.log_config_change(target, ConfigOperation::Set, &config.name, config.value.as_deref());
+                }
+            }
+            responses.push(answer(resource, error));
+        }
     }
     AlterConfigsResponse { throttle_time_ms: 0, responses }
 }

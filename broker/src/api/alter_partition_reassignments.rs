@@ -31,6 +31,13 @@ fn result((partition_index, outcome): (i32, Result<(), ReassignError>)) -> Reass
     }
 }
 
+fn log_reassignment(cx: &RequestContext, topic: &str, index: i32, replicas: Option<&[i32]>) {
+    match replicas {
+        Some(ids) => cx.log_change("started reassignment", topic, format_args!("partition={index} replicas={ids:?}")),
+        None => cx.log_change("cancelled reassignment", topic, format_args!("partition={index}")),
+    }
+}
+
 pub(crate) async fn handle(
     cx: &RequestContext,
     request: AlterPartitionReassignmentsRequest,
@@ -45,8 +52,14 @@ pub(crate) async fn handle(
         allow_replication_factor_change: allow_factor_change,
         ..AlterPartitionReassignmentsResponse::default()
     };
-    match submit_with(cx, AclOperation::Alter, command, request.timeout_ms).await {
+    match submit_with(cx, AclOperation::Alter, command.clone(), request.timeout_ms).await {
         Ok(topics) => {
+            // The controller returns results in request order.
+            for ((name, targets), (_, results)) in command.topics.iter().zip(&topics) {
+                for ((index, replicas), _) in targets.iter().zip(results).filter(|(_, (_, result))| result.is_ok()) {
+                    log_reassignment(cx, name, *index, replicas.as_deref());
+                }
+            }
             let responses = topics.into_iter().map(|(name, partitions)| ReassignableTopicResponse {
                 name,
                 partitions: partitions.into_iter().map(result).collect(),

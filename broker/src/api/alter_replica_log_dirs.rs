@@ -20,8 +20,11 @@ fn ask(cx: &RequestContext, name: ReplicaName, path: &str) -> ErrorCode {
     let (directories, partitions) = (&cx.node.directories, &cx.node.partitions);
     let is_here = partitions.get(&name.0, name.1).is_some_and(|partition| !partition.is_failed());
     let exists = cx.node.image().topics.by_name(&name.0).is_some_and(|topic| topic.partition(name.1).is_some());
-    match directories.ask_move(name, path, is_here) {
-        Ok(()) if is_here => ErrorCode::None,
+    match directories.ask_move(name.clone(), path, is_here) {
+        Ok(()) if is_here => {
+            cx.log_change("requested log directory move", &name.0, format_args!("partition={} path={path}", name.1));
+            ErrorCode::None
+        }
         Ok(()) if exists => ErrorCode::ReplicaNotAvailable,
         Ok(()) => ErrorCode::UnknownTopicOrPartition,
         Err(MoveRefusal::Name) => ErrorCode::InvalidTopicException,

@@ -59,6 +59,11 @@ async fn alter(
             let unknown = || Some(refusal(denied.unwrap_or(ErrorCode::UnknownTopicOrPartition)));
             let outcome = outcomes.get(&(topic_id, one.partition_index)).cloned().unwrap_or_else(unknown);
             let (error_code, error_message) = error_fields(outcome);
+            if error_code == 0 {
+                let (name, index, offset) = (&topic.topic_name, one.partition_index, one.start_offset);
+                let details = format_args!("topic={name} partition={index} start_offset={offset}");
+                cx.log_change("altered share group offset", group, details);
+            }
             AlteredSharePartition { partition_index: one.partition_index, error_code, error_message }
         };
         let partitions = topic.partitions.into_iter().map(partition).collect();

@@ -45,7 +45,10 @@ pub(crate) async fn handle(
         submit_with(cx, AclOperation::Alter, IncrementalAlterConfigs { resources: wanted, validate_only: false }, 0)
             .await;
     let results = users.into_iter().map(|(user, changes)| {
-        let error = changes.err().or_else(|| outcome(&decided, &resource(&user)));
+        let error = changes.as_ref().err().cloned().or_else(|| outcome(&decided, &resource(&user)));
+        for change in changes.iter().flatten().filter(|_| error.is_none()) {
+            cx.log_change("altered SCRAM credential", &user, format_args!("{:?} {}", change.operation, change.key));
+        }
         AlteredScramUser {
             error_code: error.as_ref().map_or(ErrorCode::None, |(code, _)| *code).code(),
             error_message: error.map(|(_, message)| message),

@@ -13,6 +13,9 @@ pub(crate) async fn handle(cx: &RequestContext, request: CreateAclsRequest) -> C
     let rules: Vec<_> = request.creations.iter().map(|new| allowed.clone().and_then(|()| rule(new))).collect();
     let acls = rules.iter().flatten().cloned().collect();
     let made = change(cx, allowed, CreateAcls { acls }, ErrorCode::PolicyViolation).await;
+    if made.is_ok() {
+        rules.iter().flatten().for_each(|acl| cx.log_acl_change("created ACL", acl));
+    }
     let results = rules.into_iter().map(|rule| match rule.and_then(|_| made.clone()) {
         Ok(()) => AclCreationResult::default(),
         Err((code, message)) => AclCreationResult { error_code: code.code(), error_message: Some(message) },

@@ -2,6 +2,8 @@
 //!
 //! KIP-195. Partitions are only ever added: keys of old records stay where they are.
 
+use std::collections::BTreeMap;
+
 use bytestring::ByteString;
 use goatq_controller::decide::partitions::{CreatePartitions, CreatePartitionsError, MorePartitions};
 use goatq_controller::image::AclOperation;
@@ -36,6 +38,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: CreatePartitionsRequest
     let unique = request.topics.into_iter().filter(|topic| !repeated.contains(&topic.name));
     let (allowed, denied): (Vec<_>, Vec<_>) = unique.partition(may_alter);
     let names: Vec<_> = allowed.iter().map(|topic| topic.name.clone()).collect();
+    let counts: BTreeMap<_, _> = allowed.iter().map(|topic| (topic.name.clone(), topic.count)).collect();
     let topics = allowed.into_iter().map(|topic| MorePartitions {
         name: topic.name,
         count: topic.count,
@@ -51,6 +54,11 @@ pub(crate) async fn handle(cx: &RequestContext, request: CreatePartitionsRequest
         }
         Err(error) => names.into_iter().map(|name| result(name, Some(error.clone()))).collect(),
     };
+    for result in results.iter().filter(|result| result.error_code == 0 && !request.validate_only) {
+        if let Some(count) = counts.get(&result.name) {
+            cx.log_change("created partitions", &result.name, format_args!("total={count}"));
+        }
+    }
     results.extend(repeated.into_iter().map(|name| result(name, Some(code(CreatePartitionsError::Duplicate)))));
     let refused = Some(refusal(ErrorCode::TopicAuthorizationFailed));
     results.extend(denied.into_iter().map(|topic| result(topic.name, refused.clone())));

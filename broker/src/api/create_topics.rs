@@ -70,6 +70,12 @@ fn created(cx: &RequestContext, name: ByteString, topic: CreatedTopic) -> Creata
     }
 }
 
+fn log_creation(cx: &RequestContext, name: &str, topic: &CreatedTopic) {
+    let CreatedTopic { id, partitions, replication_factor, .. } = topic;
+    let details = format_args!("id={id} partitions={partitions} replication_factor={replication_factor}");
+    cx.log_change("created topic", name, details);
+}
+
 pub(crate) async fn handle(cx: &RequestContext, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let default_factor = default_replication_factor(&cx.node.config.current(), &cx.node.image());
     let repeated = duplicates(request.topics.iter().map(|topic| topic.name.clone()));
@@ -92,7 +98,12 @@ pub(crate) async fn handle(cx: &RequestContext, request: CreateTopicsRequest) ->
             .topics
             .into_iter()
             .map(|(name, result)| match result {
-                Ok(topic) => created(cx, name, topic),
+                Ok(topic) => {
+                    if !request.validate_only {
+                        log_creation(cx, &name, &topic);
+                    }
+                    created(cx, name, topic)
+                }
                 Err(error) => failed(name, create_error_code(&error), error.to_string().into()),
             })
             .collect(),

@@ -1,5 +1,7 @@
 //! DeleteAcls (key 31, versions 1-3): takes access rules back (KIP-140, KIP-290).
 
+use std::collections::BTreeSet;
+
 use goatq_controller::decide::acls::DeleteAcls;
 use goatq_controller::image::{Acl, AclOperation};
 use goatq_protocol::ErrorCode;
@@ -21,6 +23,10 @@ pub(crate) async fn handle(cx: &RequestContext, request: DeleteAclsRequest) -> D
     let filters: Vec<_> = request.filters.into_iter().map(read).collect();
     let wanted = filters.iter().flatten().cloned().collect();
     let deleted = change(cx, allowed, DeleteAcls { filters: wanted }, ErrorCode::InvalidRequest).await;
+    // Several filters may match the same ACL.
+    for acl in deleted.iter().flatten().flatten().collect::<BTreeSet<_>>() {
+        cx.log_acl_change("deleted ACL", acl);
+    }
     let mut found = deleted.as_ref().map(|deleted| deleted.iter()).map_err(Clone::clone);
     let results = filters.into_iter().map(|filter| {
         let acls = match &mut found {

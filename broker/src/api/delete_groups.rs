@@ -27,6 +27,9 @@ pub(crate) async fn handle(cx: &RequestContext, request: DeleteGroupsRequest) ->
     }
     let given_up: Vec<ByteString> = groups.iter().filter(|group| !kept.contains(*group)).cloned().collect();
     let outcomes = cx.node.groups.delete_groups(given_up.clone()).await;
+    for (group, _) in given_up.iter().zip(&outcomes).filter(|(_, error)| error.is_none()) {
+        cx.log_change("deleted group", group, "");
+    }
     let deleted = given_up.into_iter().zip(outcomes).map(|(group, outcome)| (group, code(outcome)));
     let kept = kept.into_iter().map(|group| (group, ErrorCode::GroupDeletionFailed.code()));
     let denied = denied.into_iter().map(|group| (group, ErrorCode::GroupAuthorizationFailed.code()));

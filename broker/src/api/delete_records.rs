@@ -83,6 +83,7 @@ fn delete(cx: &RequestContext, topic: &str, wanted: &DeleteRecordsPartition) -> 
         }
     })?;
     partition.nudge_readers();
+    cx.log_change("deleted records", topic, format_args!("partition={} before_offset={offset}", partition.index()));
     Ok(Deleted { partition, offset })
 }
 

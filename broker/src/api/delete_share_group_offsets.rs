@@ -54,6 +54,9 @@ async fn delete(
             Some(id) => failed.get(&id).map(|error| share_state_error::told(*error)),
         };
         let (error_code, error_message) = error_fields(outcome);
+        if error_code == 0 {
+            cx.log_change("deleted share group offsets", group, format_args!("topic={topic_name}"));
+        }
         DeletedShareTopic {
             topic_name,
             topic_id: id.filter(|id| known.contains(id)).unwrap_or_default(),

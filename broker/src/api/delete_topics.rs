@@ -43,6 +43,13 @@ pub(crate) async fn handle(cx: &RequestContext, request: DeleteTopicsRequest) ->
             .extend(response.topics.into_iter().map(|(topic, outcome)| result(topic, outcome.err().map(wire_error)))),
         Err(error) => responses.extend(topics.into_iter().map(|topic| result(topic, Some(error.clone())))),
     }
+    for topic in responses.iter().filter(|topic| topic.error_code == 0) {
+        cx.log_change(
+            "deleted topic",
+            topic.name.as_deref().unwrap_or_default(),
+            format_args!("id={}", topic.topic_id),
+        );
+    }
     DeleteTopicsResponse { throttle_time_ms: 0, responses }
 }
 

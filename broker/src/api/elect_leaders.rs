@@ -57,6 +57,11 @@ async fn elect(
         return Err((ErrorCode::InvalidRequest, message.into()));
     };
     let elected = submit(cx, ElectLeaders { election, partitions }, timeout_ms).await?;
+    for (topic, index, outcome) in &elected {
+        if let Ok(ElectedLeader { leader, .. }) = outcome {
+            cx.log_change("elected leader", topic, format_args!("partition={index} leader={leader} type={election:?}"));
+        }
+    }
     warn(election, &elected);
     Ok(group(elected.into_iter().map(|(topic, number, elected)| (topic, result(election, number, elected)))))
 }

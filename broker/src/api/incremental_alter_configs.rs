@@ -52,6 +52,11 @@ fn change_loggers(cx: &RequestContext, changes: &[ConfigChange], validate_only: 
         levels.push((&*change.key, level));
     }
     let changed = if validate_only { Loggers::check(&levels) } else { cx.node.loggers.change(&levels) };
+    if changed.is_ok() && !validate_only {
+        for (logger, level) in &levels {
+            cx.log_change("altered log level", logger, level.unwrap_or("default"));
+        }
+    }
     changed.map_err(|error| {
         let code = match error {
             LoggerError::Root => ErrorCode::InvalidRequest,
@@ -91,7 +96,15 @@ pub(crate) async fn handle(
     if !wanted.is_empty() {
         let command = IncrementalAlterConfigs { resources: wanted, validate_only: request.validate_only };
         let decided = submit(cx, command, 0).await;
-        responses.extend(asked.iter().map(|(target, resource)| answer(resource, outcome(&decided, target))));
+        for (target, resource) in &asked {
+            let error = outcome(&decided, target);
+            if error.is_none() && !request.validate_only {
+                for change in changes(resource).iter().flatten() {
+                    cx.log_config_change(target, change.operation, &change.key, change.value.as_deref());
+                }
+            }
+            responses.push(answer(resource, error));
+        }
     }
     IncrementalAlterConfigsResponse { throttle_time_ms: 0, responses }
 }

@@ -24,7 +24,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: OffsetDeleteRequest) ->
         let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
         (topic.name.clone(), indexes.filter(|index| exists(topic, *index)).collect())
     });
-    let outcomes = match cx.node.groups.delete_offsets(request.group_id, to_delete.collect()).await {
+    let outcomes = match cx.node.groups.delete_offsets(request.group_id.clone(), to_delete.collect()).await {
         Ok(outcomes) => outcomes,
         Err(error) => {
             return OffsetDeleteResponse { error_code: error_code(error).code(), ..OffsetDeleteResponse::default() };
@@ -38,6 +38,10 @@ pub(crate) async fn handle(cx: &RequestContext, request: OffsetDeleteRequest) ->
                 true => code(outcomes.next().and_then(|(_, error)| error)),
                 false => may_read(topic).err().unwrap_or(ErrorCode::UnknownTopicOrPartition).code(),
             };
+            if error_code == 0 {
+                let details = format_args!("topic={} partition={partition_index}", topic.name);
+                cx.log_change("deleted group offset", &request.group_id, details);
+            }
             OffsetDeleteResponsePartition { partition_index, error_code }
         });
         OffsetDeleteResponseTopic { name: topic.name.clone(), partitions: partitions.collect() }

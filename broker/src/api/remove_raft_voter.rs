@@ -10,5 +10,8 @@ pub(crate) async fn handle(cx: &RequestContext, request: RemoveRaftVoterRequest)
     let remove =
         RemoveVoter { cluster_id: request.cluster_id, id: request.voter_id, directory_id: request.voter_directory_id };
     let (error_code, error_message) = change_members(cx, remove, 0).await;
+    if error_code == 0 {
+        cx.log_change("removed voter", request.voter_id, format_args!("directory_id={}", request.voter_directory_id));
+    }
     RemoveRaftVoterResponse { throttle_time_ms: 0, error_code, error_message }
 }

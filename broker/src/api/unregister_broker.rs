@@ -14,6 +14,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: UnregisterBrokerRequest
     let id = request.broker_id;
     let (code, message) = match submit_with(cx, AclOperation::Alter, UnregisterBroker { id }, 0).await {
         Ok(Ok(())) => {
+            cx.log_change("unregistered broker", id, "");
             // What becomes of the broker does not depend on it.
             if let Ok(Err(kept)) = submit(cx, ForgetNode { id }, 0).await {
                 tracing::debug!(broker = id, %kept, "the node of a forgotten broker stays in the quorum");

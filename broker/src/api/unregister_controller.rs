@@ -8,5 +8,8 @@ use super::voter_error::change_members;
 
 pub(crate) async fn handle(cx: &RequestContext, request: UnregisterControllerRequest) -> UnregisterControllerResponse {
     let (error_code, error_message) = change_members(cx, ForgetNode { id: request.controller_id }, 0).await;
+    if error_code == 0 {
+        cx.log_change("unregistered controller", request.controller_id, "");
+    }
     UnregisterControllerResponse { throttle_time_ms: 0, error_code, error_message }
 }

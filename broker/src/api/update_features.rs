@@ -51,6 +51,11 @@ pub(crate) async fn handle(cx: &RequestContext, request: UpdateFeaturesRequest) 
         }
         Err(error) => Some(error),
     };
+    if error.is_none() && !request.validate_only {
+        for key in &request.feature_updates {
+            cx.log_change("updated feature", &key.feature, format_args!("level={}", key.max_version_level));
+        }
+    }
     let results = if error.is_none() && cx.api_version < 2 {
         let done = |key: FeatureUpdateKey| UpdatableFeatureResult { feature: key.feature, ..Default::default() };
         request.feature_updates.into_iter().map(done).collect()

@@ -6,6 +6,7 @@
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real processes waits in real time")]
 
 mod admin;
+mod admin_log;
 mod quotas;
 mod sasl;
 
