@@ -1,6 +1,7 @@
 //! Listeners, connections and frames. It knows nothing of APIs: a [`Service`] answers the frames.
 
 pub mod budget;
+pub(crate) mod client;
 pub mod close;
 pub mod connection;
 pub mod deadlines;

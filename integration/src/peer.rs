@@ -6,13 +6,15 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use bytes::Bytes;
-use goatq_protocol::frame::{decode_response, encode_request};
+use goatq_protocol::client::{decode_correlated, response_length};
+use goatq_protocol::frame::encode_request;
 use goatq_protocol::wire::{Request, Response};
 
 /// Longer than any answer takes, shorter than a person waits for a test.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// What [`Peer::ask`] numbers its requests with.
 const CORRELATION: i32 = 7;
+const MAX_RESPONSE_BYTES: usize = 1 << 30;
 
 /// One raw connection.
 #[derive(Debug)]
@@ -93,7 +95,7 @@ impl Peer {
     pub fn receive(&mut self) -> anyhow::Result<Option<Bytes>> {
         let mut size = [0; 4];
         let Some(()) = self.fill(&mut size)? else { return Ok(None) };
-        let mut frame = vec![0; usize::try_from(i32::from_be_bytes(size))?];
+        let mut frame = vec![0; response_length(size, MAX_RESPONSE_BYTES)?];
         self.fill(&mut frame)?.context("closed within a frame")?;
         Ok(Some(frame.into()))
     }
@@ -124,9 +126,7 @@ impl Peer {
     /// It neither answers nor closes, or answers something else.
     pub fn answer<R: Response>(&mut self, correlation_id: i32, version: i16) -> anyhow::Result<Option<R>> {
         let Some(frame) = self.receive()? else { return Ok(None) };
-        let (answered, response) = decode_response(frame, version)?;
-        anyhow::ensure!(answered == correlation_id, "the answer to another request: {answered}");
-        Ok(Some(response))
+        Ok(Some(decode_correlated(frame, correlation_id, version)?))
     }
 
     /// Sends a request; its answer, or `None` when the other side closes.

@@ -5,7 +5,7 @@ use std::io::IoSlice;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::{Bytes, BytesMut};
-use bytestring::ByteString;
+use goatq_protocol::client::{ClientCodec, decode_correlated, response_length};
 use goatq_protocol::message::{ApiVersionsRequest, ApiVersionsResponse};
 use goatq_protocol::wire::{Request, VersionRange, Versioned};
 use goatq_protocol::{ApiKey, ErrorCode, frame};
@@ -32,8 +32,7 @@ pub(crate) struct Versions(BTreeMap<i16, VersionRange>);
 /// The half that writes requests.
 pub(crate) struct Sender {
     stream: OwnedWriteHalf,
-    client_id: ByteString,
-    next_correlation: i32,
+    codec: ClientCodec,
     /// Of requests that are to go with the next ones.
     unsent: Vec<Bytes>,
     unsent_bytes: usize,
@@ -50,8 +49,8 @@ impl Connection {
         let stream = TcpStream::connect(address).await.with_context(|| format!("connecting to {address}"))?;
         stream.set_nodelay(true)?;
         let (read, write) = stream.into_split();
-        let client_id = ByteString::from_static("goatq-perf");
-        let sender = Sender { stream: write, client_id, next_correlation: 0, unsent: Vec::new(), unsent_bytes: 0 };
+        let codec = ClientCodec::new("goatq-perf");
+        let sender = Sender { stream: write, codec, unsent: Vec::new(), unsent_bytes: 0 };
         let receiver = Receiver { stream: read, buffer: BytesMut::new() };
         let oldest = Versions([(ApiKey::ApiVersions.code(), VersionRange::new(0, 0))].into());
         let mut connection = Self { versions: oldest, sender, receiver };
@@ -92,12 +91,10 @@ impl Sender {
 
     /// Leaves a request to the next [`Sender::flush`], and returns its correlation id.
     pub(crate) fn queue<R: Request>(&mut self, request: &R, version: i16) -> Result<i32> {
-        let correlation_id = self.next_correlation;
-        self.next_correlation = self.next_correlation.wrapping_add(1) & i32::MAX;
-        let chunks = frame::encode_request(correlation_id, Some(&self.client_id), request, version)?;
+        let chunks = self.codec.encode(request, version)?;
         self.unsent_bytes += chunks.iter().map(Bytes::len).sum::<usize>();
         self.unsent.extend(chunks);
-        Ok(correlation_id)
+        Ok(self.codec.correlation_id())
     }
 
     /// Bytes that wait for a flush.
@@ -124,9 +121,7 @@ impl Receiver {
     /// Reads the answer to this request, which must be the next one.
     pub(crate) async fn receive<R: Request>(&mut self, correlation_id: i32, version: i16) -> Result<R::Response> {
         let frame = self.next_frame().await.with_context(|| format!("waiting for the answer to {}", R::KEY.name()))?;
-        let (answered, response) = frame::decode_response(frame, version)?;
-        ensure!(answered == correlation_id, "answer {answered} where {correlation_id} is due");
-        Ok(response)
+        Ok(decode_correlated(frame, correlation_id, version)?)
     }
 
     async fn next_frame(&mut self) -> Result<Bytes> {
@@ -136,8 +131,7 @@ impl Receiver {
             }
             self.fill(READ_SIZE).await?;
         };
-        let length = usize::try_from(i32::from_be_bytes(prefix))?;
-        ensure!(length <= MAX_FRAME, "an answer of {length} bytes");
+        let length = response_length(prefix, MAX_FRAME)?;
         let end = frame::PREFIX_LEN + length;
         while self.buffer.len() < end {
             // All of a large answer in one buffer, and no more than is known to come once it is large.

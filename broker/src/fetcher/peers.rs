@@ -1,20 +1,20 @@
 //! Reaching other brokers.
 
-use std::io::{self, IoSlice};
+use std::io;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes, BytesMut};
 use bytestring::ByteString;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use goatq_protocol::frame::{PREFIX_LEN, decode_response, encode_request};
+use goatq_protocol::client::ClientCodec;
 use goatq_protocol::message::fetch::{FetchRequest, FetchResponse};
-use goatq_protocol::wire::{DecodeError, EncodeError, Request};
+use goatq_protocol::wire::Request;
 use tokio::time::timeout;
 
 use super::lost::LostBrokers;
 use crate::metadata::applied::Applied;
-use crate::net::transport::{Stream, Transport};
+use crate::net::client::{Client, ClientError};
+use crate::net::transport::Transport;
 
 /// The version of Fetch that brokers speak with each other.
 pub(crate) const FETCH_VERSION: i16 = 17;
@@ -31,18 +31,19 @@ pub(crate) enum PeerError {
     /// It took too long.
     #[error("no answer in time")]
     Timeout,
-    /// The answer is longer than what was asked for can be.
-    #[error("an answer of {0} bytes")]
-    TooLong(i32),
-    /// The answer belongs to another request.
-    #[error("the answer to request {0}")]
-    Correlation(i32),
-    /// The answer is none.
+    /// The request could not be encoded, or the response is invalid.
     #[error(transparent)]
-    Decode(#[from] DecodeError),
-    /// The request cannot be written.
-    #[error(transparent)]
-    Encode(#[from] EncodeError),
+    Protocol(ClientError),
+}
+
+impl From<ClientError> for PeerError {
+    fn from(error: ClientError) -> Self {
+        match error {
+            ClientError::Io(error) => Self::Io(error),
+            ClientError::Timeout => Self::Timeout,
+            ClientError::Response(_) | ClientError::Encode(_) => Self::Protocol(error),
+        }
+    }
 }
 
 /// Where connections to leaders come from.
@@ -93,7 +94,10 @@ impl TcpPeers {
         let connected = timeout(self.config.timeout, connecting).await.map_err(|_| PeerError::Timeout)?;
         let stream = connected.inspect_err(|_| self.lost.lose(broker))?;
         self.lost.find(broker);
-        Ok(TcpConnection { stream, broker, lost: self.lost.clone(), config: self.config.clone(), correlation: 0 })
+        let codec = ClientCodec::new(self.config.client_id.clone());
+        let client =
+            Client { stream, codec, read_timeout: self.config.timeout, max_response_bytes: self.config.max_answer };
+        Ok(TcpConnection { client, broker, lost: self.lost.clone(), request_timeout: self.config.whole })
     }
 }
 
@@ -105,11 +109,10 @@ impl Peers for TcpPeers {
 
 /// A connection to another broker.
 pub(crate) struct TcpConnection {
-    stream: Stream,
+    client: Client,
     broker: i32,
     lost: LostBrokers,
-    config: PeerConfig,
-    correlation: i32,
+    request_timeout: Duration,
 }
 
 impl LeaderConnection for TcpConnection {
@@ -124,67 +127,16 @@ impl TcpConnection {
     /// # Errors
     /// See [`PeerError`].
     pub(crate) async fn ask<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, PeerError> {
-        let answer = timeout(self.config.whole, self.converse(request, version)).await;
-        let answer = answer.unwrap_or(Err(PeerError::Timeout));
+        let answer = timeout(self.request_timeout, self.client.call(request, version)).await;
+        let answer = answer.unwrap_or(Err(ClientError::Timeout)).map_err(PeerError::from);
         if matches!(answer, Err(PeerError::Timeout)) {
             // It may be asked again, and then the first request must not come after the second.
-            self.stream.abandon();
+            self.client.stream.abandon();
             return Err(PeerError::Timeout);
         }
         if matches!(answer, Err(PeerError::Io(_))) {
             self.lost.lose(self.broker);
         }
         answer
-    }
-
-    async fn converse<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, PeerError> {
-        self.correlation = self.correlation.wrapping_add(1);
-        let chunks = encode_request(self.correlation, Some(&self.config.client_id), request, version)?;
-        self.write(chunks).await?;
-        let frame = self.read().await?;
-        let (correlation, response) = decode_response(frame, version)?;
-        match correlation == self.correlation {
-            true => Ok(response),
-            false => Err(PeerError::Correlation(correlation)),
-        }
-    }
-
-    async fn write(&mut self, chunks: Vec<Bytes>) -> io::Result<()> {
-        let (_, mut side) = self.stream.split();
-        for mut chunk in chunks {
-            while !chunk.is_empty() {
-                let written = side.write(&[IoSlice::new(&chunk)]).await?;
-                if written == 0 {
-                    return Err(io::ErrorKind::WriteZero.into());
-                }
-                chunk.advance(written);
-            }
-        }
-        Ok(())
-    }
-
-    /// The next frame, for which room is made as it arrives.
-    async fn read(&mut self) -> Result<Bytes, PeerError> {
-        let patience = self.config.timeout;
-        let (mut side, _) = self.stream.split();
-        let mut buffer = BytesMut::with_capacity(16 << 10);
-        let mut wanted = PREFIX_LEN;
-        let mut length = None;
-        while buffer.len() < wanted {
-            // As much again as has arrived: nobody is believed who only announces.
-            let room = (wanted - buffer.len()).min(buffer.len().max(16 << 10));
-            buffer.reserve(room);
-            let read = timeout(patience, side.read(&mut buffer)).await.map_err(|_| PeerError::Timeout)?;
-            if read? == 0 {
-                return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
-            }
-            if length.is_none() && buffer.len() >= PREFIX_LEN {
-                let announced = buffer.get_i32();
-                let body = usize::try_from(announced).ok().filter(|body| *body <= self.config.max_answer);
-                wanted = body.ok_or(PeerError::TooLong(announced))?;
-                length = Some(wanted);
-            }
-        }
-        Ok(buffer.split_to(wanted).freeze())
     }
 }

@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
@@ -17,7 +16,7 @@ use crate::{
         features::{FeatureRefusal, UpdateFeatures, UpdateFeaturesError},
     },
     format::{BASE_FORMAT_LEVEL, FORMAT_FEATURE, LATEST_FORMAT_LEVEL},
-    raft::network::{LeaderCall, QuorumRequest, QuorumResponse},
+    raft::guard::NodeClient,
     record::FormatLevelRecord,
 };
 
@@ -123,13 +122,13 @@ impl Controller {
 
     async fn format_range(&self, id: u64, recorded: QuorumNode) -> (u64, FormatRange) {
         let node = self.running.members.get(id).unwrap_or(recorded);
-        let (name, body) = (DescribeFormat::NAME.into(), Bytes::from_static(b"null"));
-        let call = LeaderCall { name, body, deadline: REPORT_TIMEOUT, relayed: true };
+        let client =
+            NodeClient { transport: &*self.running.transport, target: id, node: &node, timeout: REPORT_TIMEOUT };
         let request = async {
             loop {
-                match self.running.transport.send(id, &node, QuorumRequest::Call(call.clone()), REPORT_TIMEOUT).await {
-                    Ok(QuorumResponse::Call(answer)) => return serde_json::from_slice(&answer.result.ok()?).ok(),
-                    Ok(_) | Err(_) => tokio::time::sleep(RETRY_BACKOFF).await,
+                match client.call(DescribeFormat::NAME, &DescribeFormat).await {
+                    Ok(range) => return range,
+                    Err(_) => tokio::time::sleep(RETRY_BACKOFF).await,
                 }
             }
         };

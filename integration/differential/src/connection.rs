@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use goatq_protocol::ApiKey;
+use goatq_protocol::client::response_length;
 use goatq_protocol::header::{RequestHeader, decode_response_header};
 use goatq_protocol::message::{ApiVersionsRequest, SaslAuthenticateRequest, SaslHandshakeRequest};
 use goatq_protocol::wire::{Request, VersionRange, Versioned, Writer};
@@ -114,8 +115,7 @@ impl Connection {
             }
             result => result.with_context(|| format!("cannot read from {}", self.server))?,
         }
-        let length = u32::from_be_bytes(prefix) as usize;
-        ensure!(length <= MAX_RESPONSE_BYTES, "{} announced a response of {length} bytes", self.server);
+        let length = response_length(prefix, MAX_RESPONSE_BYTES).context(self.server)?;
         let mut frame = vec![0; length];
         self.stream.read_exact(&mut frame).with_context(|| format!("{} sent a partial response", self.server))?;
         Ok(Some(frame.into()))

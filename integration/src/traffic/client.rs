@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use goatq_protocol::frame::{decode_response, encode_request};
+use goatq_protocol::client::{ClientCodec, response_length};
 use goatq_protocol::message::metadata::{MetadataRequest, MetadataRequestTopic};
 use goatq_protocol::wire::Request;
 use rand::RngExt;
@@ -48,7 +48,7 @@ pub struct Leader {
 
 struct Connection {
     stream: Box<dyn Socket>,
-    correlation: i32,
+    codec: ClientCodec,
 }
 
 impl Client {
@@ -109,12 +109,10 @@ impl Client {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
                 let stream = self.reach.connect(node).await?;
-                new.insert(Connection { stream, correlation: 0 })
+                new.insert(Connection { stream, codec: ClientCodec::new("sim") })
             }
         };
-        connection.correlation += 1;
-        let chunks =
-            encode_request(connection.correlation, Some(&"sim".into()), request, version).map_err(io::Error::other)?;
+        let chunks = connection.codec.encode(request, version).map_err(io::Error::other)?;
         connection.stream.write_all(&chunks.concat()).await?;
         Ok(connection)
     }
@@ -123,11 +121,9 @@ impl Client {
         let connection = self.send(node, request, version).await?;
         let mut size = [0; 4];
         connection.stream.read_exact(&mut size).await?;
-        let size = usize::try_from(i32::from_be_bytes(size)).ok().filter(|size| *size <= MAX_ANSWER);
-        let mut frame = vec![0; size.ok_or(io::ErrorKind::InvalidData)?];
+        let mut frame = vec![0; response_length(size, MAX_ANSWER).map_err(io::Error::other)?];
         connection.stream.read_exact(&mut frame).await?;
-        let (answered, response) = decode_response(Bytes::from(frame), version).map_err(io::Error::other)?;
-        if answered != connection.correlation { Err(io::ErrorKind::InvalidData.into()) } else { Ok(response) }
+        connection.codec.decode(Bytes::from(frame), version).map_err(io::Error::other)
     }
 
     /// Who leads a partition, as far as some node knows.

@@ -1,0 +1,80 @@
+//! An outgoing Kafka connection with one request in flight, for inter-broker requests and the CLI.
+
+use std::io::{self, IoSlice};
+use std::time::Duration;
+
+use bytes::{Buf, Bytes, BytesMut};
+use goatq_protocol::client::{ClientCodec, ResponseError, response_length};
+use goatq_protocol::frame::PREFIX_LEN;
+use goatq_protocol::wire::{EncodeError, Request};
+use tokio::time::timeout;
+
+use super::transport::Stream;
+
+const INITIAL_BUFFER_BYTES: usize = 16 << 10;
+
+/// Why a request got no valid response.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ClientError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("the request timed out")]
+    Timeout,
+    #[error(transparent)]
+    Response(#[from] ResponseError),
+    #[error(transparent)]
+    Encode(#[from] EncodeError),
+}
+
+/// A connection to a broker.
+pub(crate) struct Client {
+    pub(crate) stream: Stream,
+    pub(crate) codec: ClientCodec,
+    /// How long the broker may send nothing while a response is due.
+    pub(crate) read_timeout: Duration,
+    pub(crate) max_response_bytes: usize,
+}
+
+impl Client {
+    /// Sends a request and waits for its response. The connection is unusable after an error or cancellation.
+    pub(crate) async fn call<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, ClientError> {
+        let chunks = self.codec.encode(request, version)?;
+        self.write_frame(chunks).await?;
+        let frame = self.read_frame().await?;
+        Ok(self.codec.decode(frame, version)?)
+    }
+
+    async fn write_frame(&mut self, chunks: Vec<Bytes>) -> io::Result<()> {
+        let (_, mut writer) = self.stream.split();
+        for mut chunk in chunks {
+            while !chunk.is_empty() {
+                match writer.write(&[IoSlice::new(&chunk)]).await? {
+                    0 => return Err(io::ErrorKind::WriteZero.into()),
+                    written => chunk.advance(written),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn read_frame(&mut self) -> Result<Bytes, ClientError> {
+        let mut buffer = BytesMut::with_capacity(INITIAL_BUFFER_BYTES);
+        self.fill(&mut buffer, PREFIX_LEN).await?;
+        let length = response_length(buffer.get_i32().to_be_bytes(), self.max_response_bytes)?;
+        self.fill(&mut buffer, length).await?;
+        Ok(buffer.split_to(length).freeze())
+    }
+
+    async fn fill(&mut self, buffer: &mut BytesMut, length: usize) -> Result<(), ClientError> {
+        let (mut reader, _) = self.stream.split();
+        while buffer.len() < length {
+            // Grow with the bytes received, so that a length prefix alone cannot cause a large allocation.
+            buffer.reserve((length - buffer.len()).min(buffer.len().max(INITIAL_BUFFER_BYTES)));
+            let read = timeout(self.read_timeout, reader.read(buffer)).await.map_err(|_| ClientError::Timeout)?;
+            if read? == 0 {
+                return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
+            }
+        }
+        Ok(())
+    }
+}
