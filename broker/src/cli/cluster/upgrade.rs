@@ -1,6 +1,5 @@
 //! `goatq cluster upgrade`: raises the format level through UpdateFeatures.
 
-use std::io::{self, Write};
 use std::process::ExitCode;
 
 use anyhow::Context;
@@ -33,7 +32,7 @@ pub(super) async fn run(arguments: &Upgrade) -> anyhow::Result<ExitCode> {
     let (current, newest) = levels(&mut connection).await?;
     let level = arguments.level.unwrap_or(newest);
     if level == current {
-        writeln!(io::stdout(), "The cluster is at format level {current}; nothing to do.")?;
+        println!("The cluster is at format level {current}; nothing to do.");
         return Ok(ExitCode::SUCCESS);
     }
     anyhow::ensure!(level > current, "the cluster is at format level {current}, and the level cannot be lowered");
@@ -52,9 +51,9 @@ pub(super) async fn run(arguments: &Upgrade) -> anyhow::Result<ExitCode> {
     sound(response.error_code, response.error_message.as_deref())
         .with_context(|| format!("cannot raise the format level from {current} to {level}"))?;
     match arguments.dry_run {
-        true => writeln!(io::stdout(), "The cluster is at format level {current}. All nodes support level {level}."),
-        false => writeln!(io::stdout(), "Raised the format level from {current} to {level}."),
-    }?;
+        true => println!("The cluster is at format level {current}. All nodes support level {level}."),
+        false => println!("Raised the format level from {current} to {level}."),
+    }
     Ok(ExitCode::SUCCESS)
 }
 
