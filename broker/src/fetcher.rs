@@ -31,6 +31,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::backoff::ExponentialBackoff;
 use crate::clock::Clock;
 use crate::metadata::applied::Applied;
 use crate::metrics::replication::ReplicationCounts;
@@ -189,7 +190,7 @@ struct LeaderFetcher {
 
 impl LeaderFetcher {
     async fn run(mut self) {
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = ExponentialBackoff::new(FIRST_PAUSE, self.parts.config.max_pause.max(FIRST_PAUSE));
         loop {
             match self.parts.peers.connect(self.leader).await {
                 Ok(mut connection) => {
@@ -198,7 +199,7 @@ impl LeaderFetcher {
                     let young_until = Instant::now() + SHORTEST_LIFE;
                     let error = loop {
                         match self.round(connection.as_mut(), young_until).await {
-                            Ok(Round::Over) => pause = FIRST_PAUSE,
+                            Ok(Round::Over) => backoff.reset(),
                             Ok(Round::GivenUp) => break None,
                             Err(error) => break Some(error),
                         }
@@ -212,8 +213,7 @@ impl LeaderFetcher {
                 }
                 Err(error) => tracing::debug!(leader = self.leader, %error, "the leader is not reached"),
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(self.parts.config.max_pause.max(FIRST_PAUSE));
+            sleep(backoff.next_delay()).await;
         }
     }
 

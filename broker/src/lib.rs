@@ -20,6 +20,7 @@
 
 pub mod api;
 pub mod assembly;
+mod backoff;
 pub mod cli;
 pub mod clock;
 pub mod config;

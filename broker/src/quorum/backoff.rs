@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::backoff::exponential_delay;
+
 /// The first wait.
 const FIRST: Duration = Duration::from_millis(50);
 /// The longest. Short, because a node that comes back should be part of the quorum again at once.
@@ -16,7 +18,7 @@ pub(crate) struct Backoff {
 impl Backoff {
     /// Another failure: how long to wait now. `chance` (any number) spreads the waits of many nodes over half of each.
     pub(crate) fn failed(&mut self, chance: u32) -> Duration {
-        let wait = FIRST.saturating_mul(1 << self.failures.min(10)).min(LONGEST);
+        let wait = exponential_delay(FIRST, LONGEST, self.failures);
         self.failures = self.failures.saturating_add(1);
         wait / 2 + (wait / 2).mul_f64(f64::from(chance) / f64::from(u32::MAX))
     }

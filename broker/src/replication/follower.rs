@@ -17,6 +17,8 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use crate::backoff::exponential_delay;
+
 /// First pause after an error; it doubles with each one. Mostly the error is that a new leader has not heard of itself yet, and producers wait until
 /// it is asked again: doubling, what they wait in vain is as long as the leader took, at most.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
@@ -278,7 +280,7 @@ impl Follower {
     }
 
     fn pause(&mut self, now: Duration) -> Step {
-        let pause = FIRST_PAUSE.saturating_mul(1 << self.failures.min(10)).min(self.max_pause);
+        let pause = exponential_delay(FIRST_PAUSE, self.max_pause, self.failures.min(10));
         self.failures = self.failures.saturating_add(1);
         self.phase = Phase::Pausing(now.saturating_add(pause));
         Step::Nothing

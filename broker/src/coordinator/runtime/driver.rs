@@ -9,6 +9,7 @@ use super::machine::StateMachine;
 use super::round::Loading;
 use super::shard::{Lost, ShardCore, ShardLimits, Waits};
 use super::{MakeMachine, Shard, load, now};
+use crate::backoff::ExponentialBackoff;
 use crate::clock::Clock;
 
 /// First pause before a log that could not be read is read again; it doubles up to [`LONGEST_PAUSE`].
@@ -61,7 +62,7 @@ impl<M: StateMachine> Driver<M> {
     /// Replays the log. What cannot be read may be mended: by then it is tried again.
     async fn load(&self) -> Result<(M, Loaded), WriteError> {
         let (name, partition, epoch) = (self.name, self.shard.partition, self.shard.epoch);
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = ExponentialBackoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         loop {
             let empty = (self.make)(partition, epoch);
             match load::load(empty, &*self.log, self.limits.load_bytes).await {
@@ -71,8 +72,7 @@ impl<M: StateMachine> Driver<M> {
                     tracing::warn!(name, partition, epoch, %error, "shard not loaded, will be tried again");
                 }
             }
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
+            tokio::time::sleep(backoff.next_delay()).await;
         }
     }
 

@@ -17,6 +17,7 @@ use super::TxnCoordinator;
 use super::markers::MarkerError;
 use super::request::{Ending, TxnRequest, TxnResponse};
 use super::state::{TopicPartition, by_topic};
+use crate::backoff::ExponentialBackoff;
 use crate::coordinator::runtime::shard::CallError;
 use crate::partition::TxnEnd;
 
@@ -107,7 +108,7 @@ impl Courier {
 
     /// Writes all markers of a transaction, and says so.
     async fn deliver(&self, Ending { number, id, end, mut partitions }: Ending) -> Result<(), Over> {
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = ExponentialBackoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         loop {
             let Some(left) = self.write(&end, partitions).await else {
                 tracing::warn!(transactional_id = &*id, "a later coordinator ends the transaction");
@@ -117,11 +118,11 @@ impl Courier {
             if partitions.is_empty() {
                 break;
             }
+            let pause = backoff.next_delay();
             if pause >= LONGEST_PAUSE {
                 tracing::warn!(transactional_id = &*id, ?partitions, "the end of a transaction is still to be written");
             }
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
         }
         loop {
             let request = TxnRequest::Ended { id: id.clone(), number };
