@@ -20,4 +20,5 @@ pub mod journal;
 pub mod log;
 pub mod log_dir;
 mod producer;
+pub mod properties;
 mod segment;

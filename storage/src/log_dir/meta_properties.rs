@@ -76,37 +76,13 @@ fn escape(value: &str) -> String {
     })
 }
 
-/// Java's properties, without continued lines and \u escapes, which no program writes here.
+/// Returns the last value of each key.
 fn properties(text: &str) -> Result<BTreeMap<String, String>, String> {
-    let mut properties = BTreeMap::new();
-    for line in text.lines().map(str::trim_start).filter(|line| !line.is_empty() && !line.starts_with(['#', '!'])) {
-        let (key, rest) = token(line, |char| matches!(char, '=' | ':') || char.is_whitespace())?;
-        let rest = rest.trim_start();
-        let rest = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start();
-        let (value, _) = token(rest, |_| false)?;
-        properties.insert(key, value);
+    let entries = crate::properties::parse(text);
+    if let Some(entry) = entries.iter().find(|entry| entry.has_invalid_escape) {
+        return Err(format!("line {} has an invalid escape sequence", entry.line));
     }
-    Ok(properties)
-}
-
-/// Takes characters up to an unescaped one that ends the token, and gives the rest from there on.
-fn token(text: &str, ends: impl Fn(char) -> bool) -> Result<(String, &str), String> {
-    let mut token = String::new();
-    let mut chars = text.char_indices();
-    while let Some((at, char)) = chars.next() {
-        match char {
-            '\\' => match chars.next() {
-                Some((_, 't')) => token.push('\t'),
-                Some((_, 'u')) | None => {
-                    return Err(format!("its line {text:?} has an escape this program does not know"));
-                }
-                Some((_, escaped)) => token.push(escaped),
-            },
-            char if ends(char) => return Ok((token, &text[at..])),
-            char => token.push(char),
-        }
-    }
-    Ok((token, ""))
+    Ok(entries.into_iter().map(|entry| (entry.key, entry.value)).collect())
 }
 
 #[cfg(test)]

@@ -2,83 +2,19 @@
 
 use std::path::Path;
 
+use goatq_storage::properties::{self, Property};
+
 use super::{Entry, Origin};
-
-/// Joins lines that end in an odd number of backslashes with the next one; each with the number of its first line.
-fn logical_lines(text: &str) -> Vec<(usize, String)> {
-    let mut lines: Vec<(usize, String)> = Vec::new();
-    let mut continued = false;
-    for (index, raw) in text.lines().enumerate() {
-        let line = raw.trim_start();
-        if continued {
-            if let Some((_, previous)) = lines.last_mut() {
-                previous.push_str(line);
-            }
-        } else if line.is_empty() || line.starts_with(['#', '!']) {
-            continue;
-        } else {
-            lines.push((index + 1, line.to_owned()));
-        }
-        let Some((_, current)) = lines.last_mut() else { continue };
-        continued = current.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1;
-        if continued {
-            current.pop();
-        }
-    }
-    lines
-}
-
-/// Position of the separator: the first `=`, `:` or white space that is not escaped.
-fn separator(line: &str) -> usize {
-    let mut escaped = false;
-    for (at, c) in line.char_indices() {
-        if !escaped && (c == '=' || c == ':' || c.is_whitespace()) {
-            return at;
-        }
-        escaped = c == '\\' && !escaped;
-    }
-    line.len()
-}
-
-fn unescape(text: &str) -> String {
-    let mut result = String::with_capacity(text.len());
-    let mut chars = text.chars();
-    while let Some(c) = chars.next() {
-        if c != '\\' {
-            result.push(c);
-            continue;
-        }
-        match chars.next() {
-            Some('t') => result.push('\t'),
-            Some('n') => result.push('\n'),
-            Some('r') => result.push('\r'),
-            Some('f') => result.push('\u{c}'),
-            Some('u') => {
-                let digits: String = chars.by_ref().take(4).collect();
-                let unit = u32::from_str_radix(&digits, 16).ok().and_then(char::from_u32);
-                result.push(unit.unwrap_or(char::REPLACEMENT_CHARACTER));
-            }
-            Some(other) => result.push(other),
-            None => {}
-        }
-    }
-    result
-}
 
 /// Reads settings; every text is a legal properties file. A key that is given twice keeps its last value, as in Java.
 /// `path` is for messages only.
 pub fn parse(text: &str, path: &Path) -> Vec<Entry> {
-    let entry = |(number, line): (usize, String)| {
-        let (name, rest) = line.split_at(separator(&line));
-        let rest = rest.trim_start();
-        let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start();
-        Entry {
-            name: unescape(name),
-            value: unescape(value).trim_end().to_owned(),
-            origin: Origin::File(path.to_owned(), number),
-        }
+    let entry = |property: Property| Entry {
+        name: property.key,
+        value: property.value.trim_end().to_owned(),
+        origin: Origin::File(path.to_owned(), property.line),
     };
-    logical_lines(text).into_iter().map(entry).collect()
+    properties::parse(text).into_iter().map(entry).collect()
 }
 
 #[cfg(test)]
