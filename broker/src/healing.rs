@@ -9,9 +9,9 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use goatq_protocol::ErrorCode;
 use goatq_protocol::message::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use goatq_protocol::record::{Batch, split};
-use goatq_protocol::{ErrorCode, Uuid};
 use goatq_storage::error::LogError;
 use goatq_storage::log::Healing;
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use crate::clock::Clock;
 use crate::fetcher::peers::{LeaderConnection, PeerError, Peers};
 use crate::metrics::replication::ReplicationCounts;
-use crate::partition::{Partition, PartitionRegistry};
+use crate::partition::{Corruption, Partition, PartitionRegistry};
 use crate::threads::offload::Offload;
 
 /// Bytes that are fetched at a time.
@@ -32,17 +32,6 @@ const MAX_WAIT_MS: i32 = 500;
 const PATIENCE: u32 = 10;
 /// Before a segment may be reported again that could not be healed.
 const PAUSE: Duration = Duration::from_secs(1);
-
-/// A damaged segment.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Damage {
-    /// Id of the topic.
-    pub topic_id: Uuid,
-    /// Index of the partition.
-    pub index: i32,
-    /// Base offset of the segment.
-    pub segment: i64,
-}
 
 /// Why a segment was not healed.
 #[derive(Debug, thiserror::Error)]
@@ -76,7 +65,7 @@ pub(crate) struct Healer {
 
 impl Healer {
     /// Works until cancelled, on one segment at a time. A partition reports one at a time, which bounds the queue.
-    pub(crate) async fn run(self, mut reported: UnboundedReceiver<Damage>, cancel: CancellationToken) {
+    pub(crate) async fn run(self, mut reported: UnboundedReceiver<Corruption>, cancel: CancellationToken) {
         loop {
             let damage = tokio::select! {
                 () = cancel.cancelled() => return,

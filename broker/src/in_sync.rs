@@ -16,7 +16,6 @@ use tokio_util::sync::CancellationToken;
 
 use crate::clock::Clock;
 use crate::metadata::applied::Applied;
-use crate::node::Node;
 use crate::partition::{PartitionProposal, PartitionRegistry};
 use crate::replication::leader::{IsrAnswer, Standing, UNKNOWN_EPOCH};
 
@@ -29,29 +28,16 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// See the module.
 pub(crate) struct InSync {
-    node_id: i32,
-    controller: Controller,
-    partitions: Arc<PartitionRegistry>,
-    applied: Applied,
-    clock: Arc<dyn Clock>,
-    max_lag: Duration,
-    planted: Option<Planted>,
+    pub(crate) node_id: i32,
+    pub(crate) controller: Controller,
+    pub(crate) partitions: Arc<PartitionRegistry>,
+    pub(crate) applied: Applied,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) max_lag: Duration,
+    pub(crate) planted: Option<Planted>,
 }
 
 impl InSync {
-    /// For the partitions that a node leads.
-    pub(crate) fn new(node: &Node, max_lag: Duration, planted: Option<Planted>) -> Self {
-        Self {
-            node_id: node.id,
-            controller: node.controller.clone(),
-            partitions: node.partitions.clone(),
-            applied: node.applied.clone(),
-            clock: node.clock.clone(),
-            max_lag,
-            planted,
-        }
-    }
-
     /// Works until cancelled.
     pub(crate) async fn run(self, proposed: UnboundedReceiver<PartitionProposal>, cancel: CancellationToken) {
         tokio::select! {

@@ -33,6 +33,7 @@ pub mod health;
 pub mod http;
 pub(crate) mod in_sync;
 pub(crate) mod lifecycle;
+mod log_limiter;
 pub mod loggers;
 pub(crate) mod metadata;
 pub mod metrics;

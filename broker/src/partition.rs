@@ -44,7 +44,6 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::mpsc;
 
 use crate::config::TopicConfig;
-use crate::healing::Damage;
 use crate::metrics::replication::ReplicationCounts;
 use crate::metrics::topics::TopicCounts;
 use crate::purgatory::{OffsetGate, Purgatory};
@@ -71,9 +70,20 @@ pub struct PartitionContext {
     /// What partitions count together.
     pub counts: Arc<ReplicationCounts>,
     /// Damaged segments. A partition reports one at a time, which bounds the queue.
-    pub damages: mpsc::UnboundedSender<Damage>,
+    pub damages: mpsc::UnboundedSender<Corruption>,
     /// What is wrong on purpose.
     pub planted: Option<Planted>,
+}
+
+/// A corrupt segment, reported for repair from another replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Corruption {
+    /// Id of the topic.
+    pub topic_id: Uuid,
+    /// Index of the partition.
+    pub index: i32,
+    /// Base offset of the segment.
+    pub segment: i64,
 }
 
 /// Which topic's partition it is.
@@ -301,7 +311,7 @@ impl Partition {
     pub fn report_damage(&self, segment: i64) -> bool {
         let heals = self.is_replicated();
         if heals && !self.damaged.swap(true, Ordering::AcqRel) {
-            let damage = Damage { topic_id: self.name.topic_id, index: self.name.index, segment };
+            let damage = Corruption { topic_id: self.name.topic_id, index: self.name.index, segment };
             // Nobody listens when the node stops.
             let _ = self.context.damages.send(damage);
         }

@@ -4,10 +4,13 @@
 //! `scram` is the exchange by which a password is proved and never told.
 
 pub(crate) mod access;
+mod config;
 pub mod login;
 pub(crate) mod scram;
 pub(crate) mod tls;
 pub(crate) mod users;
+
+pub use config::SecurityConfig;
 
 use std::fmt;
 use std::str::FromStr;

@@ -14,13 +14,13 @@ use crate::config::{BrokerConfig, LiveConfig};
 use crate::fetcher::lost::LostBrokers;
 use crate::fetcher::peers::{PeerConfig, Peers, TcpPeers};
 use crate::fetcher::{FetcherConfig, FetcherParts, ReplicaFetchers};
-use crate::healing::{Damage, Healer};
+use crate::healing::Healer;
 use crate::in_sync::InSync;
 use crate::metadata::applied::Applied;
 use crate::moves::Mover;
 use crate::net::Transport;
 use crate::node::Node;
-use crate::partition::{PartitionContext, PartitionProposal};
+use crate::partition::{Corruption, PartitionContext, PartitionProposal};
 use crate::replication::throttle::Throttles;
 
 /// How long a leader may be silent beyond the time that it was asked to wait. After a network that lost everything for a while, a connection
@@ -31,7 +31,7 @@ const OVERDUE: Duration = Duration::from_secs(3);
 pub(super) fn context(
     starting: &Starting,
     config: &BrokerConfig,
-    (proposals, damages): (UnboundedSender<PartitionProposal>, UnboundedSender<Damage>),
+    (proposals, damages): (UnboundedSender<PartitionProposal>, UnboundedSender<Corruption>),
 ) -> PartitionContext {
     PartitionContext {
         node_id: config.identity.node_id,
@@ -49,10 +49,18 @@ pub(super) fn context(
 pub(super) fn start(
     starting: &Starting,
     node: &Arc<Node>,
-    (proposed, damaged): (UnboundedReceiver<PartitionProposal>, UnboundedReceiver<Damage>),
+    (proposed, damaged): (UnboundedReceiver<PartitionProposal>, UnboundedReceiver<Corruption>),
 ) {
     let (tracker, cancel) = (&starting.tracker, &starting.cancel);
-    let in_sync = InSync::new(node, node.config.current().replication.max_lag, starting.planted);
+    let in_sync = InSync {
+        node_id: node.id,
+        controller: node.controller.clone(),
+        partitions: node.partitions.clone(),
+        applied: node.applied.clone(),
+        clock: node.clock.clone(),
+        max_lag: node.config.current().replication.max_lag,
+        planted: starting.planted,
+    };
     tracker.spawn(in_sync.run(proposed, cancel.clone()));
     let ways = (node.transport.clone(), node.applied.clone(), node.lost.clone());
     let peers: Arc<dyn Peers> =

@@ -35,7 +35,6 @@ use crate::directories::Directories;
 use crate::fetch::session::SessionConfig;
 use crate::fetch::{FetchLimits, FetchState};
 use crate::fetcher::lost::LostBrokers;
-use crate::healing::Damage;
 use crate::health::{Health, Phase};
 use crate::lifecycle::{
     FoundLoss, Registration, catch_up, found_losses, keep_alive, losses_are_known, tell_directories, tell_later_losses,
@@ -47,7 +46,7 @@ use crate::metadata::apply::{Applier, ApplyParts};
 use crate::metrics::Metrics;
 use crate::net::Transport;
 use crate::node::Node;
-use crate::partition::{PartitionProposal, PartitionRegistry};
+use crate::partition::{Corruption, PartitionProposal, PartitionRegistry};
 use crate::purgatory::Purgatory;
 use crate::quotas::ClientQuotas;
 use crate::replication::throttle::Throttles;
@@ -274,7 +273,7 @@ async fn enter_cluster(
 struct Reports {
     proposals: mpsc::UnboundedSender<PartitionProposal>,
     /// Damaged segments.
-    damages: mpsc::UnboundedSender<Damage>,
+    damages: mpsc::UnboundedSender<Corruption>,
     /// Replicas that are in another directory than the metadata says.
     misplaced: mpsc::UnboundedSender<PlacedReplica>,
     /// Replicas that have less than they had acknowledged.
@@ -284,7 +283,7 @@ struct Reports {
 /// Who hears of it.
 struct Reported {
     proposals: mpsc::UnboundedReceiver<PartitionProposal>,
-    damages: mpsc::UnboundedReceiver<Damage>,
+    damages: mpsc::UnboundedReceiver<Corruption>,
     misplaced: mpsc::UnboundedReceiver<PlacedReplica>,
     /// Who moves replicas reports them as misplaced, too.
     homes: mpsc::UnboundedSender<PlacedReplica>,

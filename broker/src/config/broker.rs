@@ -10,8 +10,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::listener::Listener;
-use super::security::SecurityConfig;
 use crate::replication::throttle::ThrottleConfig;
+use crate::security::SecurityConfig;
 
 /// Everything a node reads from its configuration while it runs.
 #[derive(Debug, Clone, PartialEq)]

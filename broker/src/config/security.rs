@@ -1,42 +1,15 @@
 //! Who clients are, and what hides what they say, as it is configured.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use super::build::{Build, Built};
 use super::jaas;
+use crate::security::Secret;
 use crate::security::access::AccessConfig;
-use crate::security::scram::Hash;
 use crate::security::tls::KeyStore;
-use crate::security::{Mechanism, Secret};
 
-/// See the module.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct SecurityConfig {
-    /// `sasl.enabled.mechanisms`.
-    pub mechanisms: Vec<Mechanism>,
-    /// Users of PLAIN, from `sasl.jaas.config`.
-    pub plain_users: BTreeMap<String, Secret>,
-    /// A user of SCRAM that is there from the beginning, likewise.
-    pub first_user: Option<(String, Secret)>,
-    /// `connection.failed.authentication.delay.ms`.
-    pub failure_delay: Duration,
-    /// `ssl.keystore.*`.
-    pub key_store: Option<KeyStore>,
-    /// `authorizer.class.name` and what belongs to it; `None` lets everybody do everything.
-    pub access: Option<AccessConfig>,
-}
-
-impl SecurityConfig {
-    /// The mechanisms of SCRAM that are served.
-    pub(crate) fn scram(&self) -> impl Iterator<Item = Hash> + '_ {
-        self.mechanisms.iter().filter_map(|mechanism| match mechanism {
-            Mechanism::Scram(hash) => Some(*hash),
-            Mechanism::Plain => None,
-        })
-    }
-}
+#[doc(hidden)]
+pub use crate::security::SecurityConfig;
 
 impl Build<'_> {
     pub(super) fn security_config(&self) -> Built<SecurityConfig> {

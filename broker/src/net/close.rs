@@ -1,9 +1,12 @@
-//! Why connections end, and how the log hears of it without being flooded.
+//! Reasons for closing a connection.
 
 use std::time::Duration;
 
 use goatq_protocol::ApiKey;
 use goatq_protocol::frame::FrameError;
+
+#[doc(hidden)]
+pub use crate::log_limiter::LogLimiter;
 
 /// Why this side closed a connection, or saw it closed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -110,47 +113,4 @@ pub enum Fault {
     Protocol,
     /// It was too slow.
     Time,
-}
-
-/// Lets one line per reason through each period and counts the rest.
-#[derive(Debug, Default)]
-pub struct LogLimiter {
-    /// Label, start of its period, lines held back in it. As many entries as there are labels.
-    entries: Vec<(&'static str, Duration, u64)>,
-}
-
-/// How long one line per reason is enough.
-const LOG_PERIOD: Duration = Duration::from_secs(10);
-
-impl LogLimiter {
-    /// Whether to log a line for `label` now, and then how many were held back since the last one.
-    pub fn on_line(&mut self, label: &'static str, now: Duration) -> Option<u64> {
-        let Some(entry) = self.entries.iter_mut().find(|entry| entry.0 == label) else {
-            self.entries.push((label, now, 0));
-            return Some(0);
-        };
-        if now.saturating_sub(entry.1) < LOG_PERIOD {
-            entry.2 = entry.2.saturating_add(1);
-            return None;
-        }
-        entry.1 = now;
-        Some(std::mem::take(&mut entry.2))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn one_line_per_reason_and_period() {
-        let mut limiter = LogLimiter::default();
-        let at = Duration::from_secs;
-        assert_eq!(limiter.on_line("idle", at(1)), Some(0));
-        assert_eq!(limiter.on_line("broken", at(1)), Some(0));
-        assert_eq!(limiter.on_line("idle", at(2)), None);
-        assert_eq!(limiter.on_line("idle", at(10)), None);
-        assert_eq!(limiter.on_line("idle", at(11)), Some(2));
-        assert_eq!(limiter.on_line("idle", at(12)), None);
-    }
 }

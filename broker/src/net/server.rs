@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::budget::MemoryBudget;
-use super::close::{CloseReason, Fault, LogLimiter};
+use super::close::{CloseReason, Fault};
 use super::connection::{Connection, ConnectionConfig, Ended, Shared};
 use super::info::{ConnectionInfo, Keepsake, Rest};
 use super::limits::{Accepting, Admission, ConnectionLimits, LimitConfig};
@@ -24,6 +24,7 @@ use super::seats::Seats;
 use super::service::Service;
 use super::timer::LazyTimer;
 use super::transport::{Incoming, Listener, SocketConfig, Transport};
+use crate::log_limiter::LogLimiter;
 use crate::metrics::network::{ListenerCounts, NetworkMetrics};
 use crate::security::login::Login;
 use crate::threads::workers::Workers;

@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 use super::frame::{self, HelloRequest, HelloResponse, Key, Request};
 use super::proof::{self, Identity};
-use crate::net::close::LogLimiter;
+use crate::log_limiter::LogLimiter;
 use crate::net::{CloseReason, ConnectionInfo, Outcome, Reply, Service, Started};
 
 /// The service that is to answer clients, once it is there.

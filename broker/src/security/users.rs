@@ -17,9 +17,8 @@ use rand::Rng;
 use rand::rngs::StdRng;
 
 use super::scram::{Credential, Hash, Offer, ScramError};
-use super::{Mechanism, Secret};
-use crate::config::security::SecurityConfig;
-use crate::net::close::LogLimiter;
+use super::{Mechanism, Secret, SecurityConfig};
+use crate::log_limiter::LogLimiter;
 
 /// Random bytes of a nonce.
 const NONCE: usize = 18;
