@@ -404,3 +404,6 @@ impl ProducerState {
         self.producers.get(&id).map(|producer| producer.describe(id))
     }
 }
+
+#[cfg(test)]
+mod tests;
