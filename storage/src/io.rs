@@ -40,6 +40,7 @@ mod os;
 pub mod parallel;
 pub mod sim;
 mod syscall;
+#[cfg(target_os = "linux")]
 pub mod uring;
 
 /// A disk operation under way. It starts when it is first polled; from then on it runs to its end even if the future is
@@ -237,6 +238,7 @@ const BLOCKING_THREADS: usize = 8;
 
 /// The best disk this machine allows: a ring, or, where ring set-up is refused (most container runtimes), threads, with one
 /// warning that says so.
+#[cfg(target_os = "linux")]
 pub fn default_disk() -> Arc<dyn Disk> {
     match uring::UringDisk::open() {
         Ok(disk) => Arc::new(disk),
@@ -249,6 +251,12 @@ pub fn default_disk() -> Arc<dyn Disk> {
             Arc::new(blocking::BlockingDisk::new(BLOCKING_THREADS))
         }
     }
+}
+
+/// Returns the thread-pool disk: only Linux has io_uring.
+#[cfg(not(target_os = "linux"))]
+pub fn default_disk() -> Arc<dyn Disk> {
+    Arc::new(blocking::BlockingDisk::new(BLOCKING_THREADS))
 }
 
 /// Whether something failed because the process, or the system, has as many files open as it may. That is no failure of the disk: nothing

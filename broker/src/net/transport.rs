@@ -13,7 +13,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+#[cfg(target_os = "linux")]
 use rustix::io::Errno;
+#[cfg(target_os = "linux")]
 use rustix::net::SendFlags;
 use rustls::ServerConfig;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
@@ -24,6 +26,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 
 /// A congestion control that every system has and anybody may choose, and which sets no timers while all goes well.
+#[cfg(target_os = "linux")]
 const UNPACED: &[u8] = b"reno";
 
 /// What is asked of the kernel for a listener and for the sockets that it accepts.
@@ -148,10 +151,14 @@ impl Transport {
 
 /// Where the system paces what it sends (BBR), a timer is set for every 64 KiB, even to a peer on this machine, where there is no
 /// path that could be congested.
+#[cfg(target_os = "linux")]
 fn do_not_pace(socket: &Socket) {
     // Where that is not allowed things stay as they are.
     let _ = socket.set_tcp_congestion(UNPACED);
 }
+
+#[cfg(not(target_os = "linux"))]
+fn do_not_pace(_socket: &Socket) {}
 
 /// Binds a TCP listener. As in Java, `0.0.0.0` and `::` both accept IPv4 and IPv6 clients where the system can.
 /// Returns the listener and `address` with the bound port.
@@ -356,7 +363,10 @@ impl WriteSide<'_> {
     /// The connection broke.
     pub async fn write_before_file(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         let Some(socket) = self.socket() else { return self.write(slices).await };
+        #[cfg(target_os = "linux")]
         let flags = i32::try_from(SendFlags::MORE.bits()).unwrap_or(0);
+        #[cfg(not(target_os = "linux"))]
+        let flags = 0;
         socket.async_io(Interest::WRITABLE, || SockRef::from(socket).send_vectored_with_flags(slices, flags)).await
     }
 
@@ -376,6 +386,7 @@ impl WriteSide<'_> {
     ///
     /// # Errors
     /// The connection broke, the file cannot be read or has ended, or this is no socket: what stands in for one sees no files.
+    #[cfg(target_os = "linux")]
     pub fn try_send_file(&self, file: BorrowedFd<'_>, position: u64, len: usize) -> io::Result<Option<usize>> {
         let socket = self.socket().ok_or(io::ErrorKind::Unsupported)?;
         let send = || {
@@ -392,6 +403,15 @@ impl WriteSide<'_> {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(None),
             result => result.map(Some),
         }
+    }
+
+    /// Needs Linux. On other systems storage reports no range as cached, so fetches are sent from memory.
+    ///
+    /// # Errors
+    /// Always `Unsupported`.
+    #[cfg(not(target_os = "linux"))]
+    pub fn try_send_file(&self, _file: BorrowedFd<'_>, _position: u64, _len: usize) -> io::Result<Option<usize>> {
+        Err(io::ErrorKind::Unsupported.into())
     }
 
     /// Says that nothing more will be written.

@@ -9,9 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use goatq_storage::group_commit::Pacing;
+#[cfg(target_os = "linux")]
 use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
 };
+#[cfg(target_os = "linux")]
 use tokio::net::unix::pipe::Receiver;
 use tokio::time::Instant;
 
@@ -29,6 +31,7 @@ pub(crate) struct TurnPace {
     /// When the last turn began, since then.
     last: Duration,
     /// A timer of the kernel, from which eight bytes can be read when it has rung: tokio's own know whole milliseconds only.
+    #[cfg(target_os = "linux")]
     timer: Receiver,
 }
 
@@ -38,11 +41,20 @@ impl TurnPace {
     /// # Errors
     /// The system gives no more descriptors.
     pub(crate) fn new(flows: Vec<Arc<Flow>>) -> io::Result<Self> {
+        #[cfg(target_os = "linux")]
         let timer = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
         let (pace, made, last) = (Pace::with(RESTS), Instant::now(), Duration::ZERO);
-        Ok(Self { flows, pace, made, last, timer: Receiver::from_owned_fd_unchecked(timer)? })
+        Ok(Self {
+            flows,
+            pace,
+            made,
+            last,
+            #[cfg(target_os = "linux")]
+            timer: Receiver::from_owned_fd_unchecked(timer)?,
+        })
     }
 
+    #[cfg(target_os = "linux")]
     async fn sleep(&self, time: Duration) -> io::Result<()> {
         let once = Itimerspec {
             it_interval: Timespec { tv_sec: 0, tv_nsec: 0 },
@@ -56,6 +68,12 @@ impl TurnPace {
                 read => return read.map(drop),
             }
         }
+    }
+
+    /// Without timerfd there is no sub-millisecond timer, so commit rounds are not delayed.
+    #[cfg(not(target_os = "linux"))]
+    async fn sleep(&self, _time: Duration) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
     }
 }
 

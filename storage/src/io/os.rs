@@ -15,10 +15,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use rustix::{
-    fs::{Advice, FallocateFlags, FlockOperation},
-    io::Errno,
-};
+#[cfg(target_os = "linux")]
+use rustix::fs::{Advice, FallocateFlags};
+use rustix::{fs::FlockOperation, io::Errno};
 
 use super::{
     AlignedBuffer, DirectFile, DirectMode, Disk, DiskFile, Entry, FileLock, IoFuture, OpenMode, Space,
@@ -270,6 +269,7 @@ pub(super) fn read_fully(file: &File, buffer: &mut [u8], offset: u64) -> io::Res
     Ok(done)
 }
 
+#[cfg(target_os = "linux")]
 pub(super) fn sync_file(file: &File, kind: SyncKind) -> io::Result<()> {
     // Not retried whatever the error: see the module of group commit.
     let synced = match kind {
@@ -277,6 +277,15 @@ pub(super) fn sync_file(file: &File, kind: SyncKind) -> io::Result<()> {
         SyncKind::All => rustix::fs::fsync(file),
     };
     Ok(synced?)
+}
+
+/// On macOS `fsync` leaves data in the drive's cache; the standard library uses `F_FULLFSYNC` there.
+#[cfg(not(target_os = "linux"))]
+pub(super) fn sync_file(file: &File, kind: SyncKind) -> io::Result<()> {
+    match kind {
+        SyncKind::Data => file.sync_data(),
+        SyncKind::All => file.sync_all(),
+    }
 }
 
 impl<D: Driver> DiskFile for OsFile<D> {
@@ -374,6 +383,7 @@ impl<D: Driver> DiskFile for OsFile<D> {
     fn no_read_ahead(&self) {
         if !self.advised.swap(true, Ordering::Relaxed) {
             // A file system that does not know the advice does what it does.
+            #[cfg(target_os = "linux")]
             let _ = rustix::fs::fadvise(self.file.as_fd(), 0, None, Advice::Random);
         }
     }
@@ -405,6 +415,7 @@ impl<D: Driver> DiskFile for OsFile<D> {
         retry(|| rustix::fs::ftruncate(self.file.as_fd(), len))
     }
 
+    #[cfg(target_os = "linux")]
     fn preallocate(&self, len: u64) -> io::Result<()> {
         if len == 0 {
             return Ok(());
@@ -413,6 +424,12 @@ impl<D: Driver> DiskFile for OsFile<D> {
             Err(error) if error.raw_os_error() == Some(Errno::OPNOTSUPP.raw_os_error()) => Ok(()),
             result => result,
         }
+    }
+
+    /// Reserves nothing: `posix_fallocate` would change the length of the file.
+    #[cfg(not(target_os = "linux"))]
+    fn preallocate(&self, _len: u64) -> io::Result<()> {
+        Ok(())
     }
 
     fn modified_ms(&self) -> io::Result<Option<i64>> {

@@ -1,18 +1,27 @@
 //! System calls that have no safe wrapper.
 
+#[cfg(target_os = "linux")]
 use std::{
     io,
     os::fd::{AsRawFd, BorrowedFd},
 };
 
 mod pages;
+#[cfg(not(target_os = "linux"))]
+mod portable;
 
 pub(super) use pages::Pages;
+#[cfg(not(target_os = "linux"))]
+pub use portable::give_huge_pages_on_request;
+#[cfg(not(target_os = "linux"))]
+pub(super) use portable::{append_cached, cachestat, write_back};
 
 /// Number of `cachestat`, the same on all architectures that Rust has with a unified table (Linux 6.5).
+#[cfg(target_os = "linux")]
 const CACHESTAT: libc::c_long = 451;
 
 /// The kernel's `struct cachestat_range`.
+#[cfg(target_os = "linux")]
 #[repr(C)]
 struct CachestatRange {
     offset: u64,
@@ -36,6 +45,7 @@ pub(super) struct Cachestat {
 /// What the page cache has of a range of a file. An error where the kernel does not say: an old one, or a container that forbids
 /// the call. `len` is at least 1.
 #[expect(unsafe_code, reason = "rustix has no cachestat")]
+#[cfg(target_os = "linux")]
 pub(super) fn cachestat(file: BorrowedFd<'_>, offset: u64, len: u64) -> io::Result<Cachestat> {
     let range = CachestatRange { offset, len };
     let mut stat = Cachestat::default();
@@ -51,6 +61,7 @@ pub(super) fn cachestat(file: BorrowedFd<'_>, offset: u64, len: u64) -> io::Resu
     unsafe_code,
     reason = "rustix reads with flags into initialised memory only, and clearing it costs as much as a copy"
 )]
+#[cfg(target_os = "linux")]
 pub(super) fn append_cached(file: BorrowedFd<'_>, buffer: &mut Vec<u8>, offset: u64, len: usize) -> io::Result<usize> {
     let offset = libc::off_t::try_from(offset).map_err(|_| io::ErrorKind::InvalidInput)?;
     buffer.reserve(len);
@@ -67,6 +78,7 @@ pub(super) fn append_cached(file: BorrowedFd<'_>, buffer: &mut Vec<u8>, offset: 
 
 /// Writes what is dirty in a part of a file, and waits for it. A failure is told here, and by no later sync of the descriptor.
 #[expect(unsafe_code, reason = "rustix has no sync_file_range")]
+#[cfg(target_os = "linux")]
 pub(super) fn write_back(file: BorrowedFd<'_>, offset: u64, len: u64) -> io::Result<()> {
     let flags = libc::SYNC_FILE_RANGE_WAIT_BEFORE | libc::SYNC_FILE_RANGE_WRITE | libc::SYNC_FILE_RANGE_WAIT_AFTER;
     let [offset, len] = [offset, len].map(libc::off64_t::try_from);
@@ -80,6 +92,7 @@ pub(super) fn write_back(file: BorrowedFd<'_>, offset: u64, len: u64) -> io::Res
 /// keep memory that is not used. For the whole process; where the system does not know the difference (Linux before 6.18) it is left as it is
 /// if it would give them to all.
 #[expect(unsafe_code, reason = "rustix has the call without its flags")]
+#[cfg(target_os = "linux")]
 pub fn give_huge_pages_on_request() {
     const EXCEPT_ADVISED: libc::c_ulong = 1 << 1;
     const SETTING: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
@@ -94,6 +107,7 @@ pub fn give_huge_pages_on_request() {
 }
 
 #[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use std::{io::Write, os::fd::AsFd};
 

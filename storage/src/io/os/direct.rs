@@ -11,6 +11,12 @@ use crate::io::{AlignedBuffer, DirectFile, DirectMode, IoFuture, OpenMode, sysca
 /// A write that takes longer than this never ends.
 const LONGEST_WRITE: Duration = Duration::from_secs(30);
 
+/// The flag for direct I/O. Other systems use buffered I/O.
+#[cfg(target_os = "linux")]
+const DIRECT: OFlags = OFlags::DIRECT;
+#[cfg(not(target_os = "linux"))]
+const DIRECT: OFlags = OFlags::empty();
+
 /// Counts the writes of a file that are under way.
 #[derive(Debug, Default)]
 struct Writes {
@@ -62,9 +68,9 @@ impl<D: Driver> OsDirect<D> {
             let flags = i32::try_from(flags.bits()).map_err(io::Error::other)?;
             options(mode).custom_flags(flags).open(path)
         };
-        let (file, direct) = match open(OFlags::DIRECT) {
+        let (file, direct) = match open(DIRECT) {
             Err(error) if error.raw_os_error() == Some(Errno::INVAL.raw_os_error()) => (open(OFlags::empty())?, false),
-            file => (file?, true),
+            file => (file?, !DIRECT.is_empty()),
         };
         if !file.metadata()?.is_file() {
             return Err(Errno::ISDIR.into());
@@ -99,7 +105,7 @@ pub(super) fn open_cold(file: &OpenFile, offset: u64, len: usize) -> io::Result<
     let stat = syscall::cachestat(file.as_fd(), offset, (len as u64).max(1));
     let pages = len / rustix::param::page_size();
     let is_cold = stat.is_ok_and(|stat| stat.dirty == 0 && stat.writeback == 0 && stat.cached <= pages as u64 / 2);
-    if is_cold { file.reopen(OFlags::DIRECT) } else { Err(io::ErrorKind::Unsupported.into()) }
+    if is_cold { file.reopen(DIRECT) } else { Err(io::ErrorKind::Unsupported.into()) }
 }
 
 /// Reads what is left, blocking.

@@ -61,6 +61,7 @@ impl Pages {
         let skipped = if huge { start.cast::<u8>().align_offset(HUGE) } else { 0 };
         // SAFETY: less than `HUGE` bytes are skipped, by which the mapping is longer than `len`.
         let start = unsafe { start.cast::<u8>().add(skipped) };
+        #[cfg(target_os = "linux")]
         if huge {
             // SAFETY: the range lies in the mapping. The advice does not change what is in it, and may come to nothing.
             let _taken = unsafe { libc::madvise(start.as_ptr().cast(), len, libc::MADV_HUGEPAGE) };
