@@ -18,10 +18,9 @@ fn blocking_disk() {
 
 #[test]
 fn uring_disk() {
-    // Where ring set-up is refused the broker runs on the other disk; `default_disk` below is then that one.
-    if let Ok(disk) = UringDisk::open() {
-        run(&disk, tempfile::tempdir().unwrap().path());
-    }
+    let disk = UringDisk::open()
+        .expect("io_uring is not available; allow it, or leave its tests out with `-- --skip uring_disk`");
+    run(&disk, tempfile::tempdir().unwrap().path());
 }
 
 #[test]

@@ -142,7 +142,9 @@ fn cooperative(walk: &mut Walk) {
 
 /// Kafka assigns a group at most once a second.
 fn let_kafka_assign() {
-    std::thread::sleep(Duration::from_millis(1_200));
+    if std::env::var_os("GOATQ_ORACLE").is_some() {
+        std::thread::sleep(Duration::from_millis(1_200));
+    }
 }
 
 /// A join whose member id the broker makes: it is called `name` from here on.
