@@ -15,7 +15,7 @@ mod serve;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, CommandFactory, Parser, Subcommand};
 
 /// A log broker that speaks the Kafka protocol.
 #[derive(Debug, Parser)]
@@ -57,6 +57,11 @@ enum Command {
         #[command(subcommand)]
         command: LogCommand,
     },
+    /// Print a shell completion script.
+    Completions {
+        /// The shell that will load the script.
+        shell: clap_complete::Shell,
+    },
     /// Print the version.
     Version,
 }
@@ -71,7 +76,11 @@ enum ConfigCommand {
         settings: SettingsArgs,
     },
     /// List every key that has an effect, with its default.
-    List,
+    List {
+        /// Print the full reference as Markdown, including ignored and unsupported keys.
+        #[arg(long)]
+        markdown: bool,
+    },
     /// Explain one key of brokers or topics; list all without one.
     Explain {
         /// Name of the key.
@@ -100,9 +109,20 @@ pub fn main() -> ExitCode {
         Some(Command::Serve(settings)) => serve::run(&settings),
         Some(Command::Config { command: ConfigCommand::Check { file, settings } }) => config::check(file, settings),
         Some(Command::Cluster { command }) => cluster::run(&command),
-        Some(Command::Config { command: ConfigCommand::List }) => config::explain(None),
+        Some(Command::Config { command: ConfigCommand::List { markdown: false } }) => config::explain(None),
+        Some(Command::Config { command: ConfigCommand::List { markdown: true } }) => {
+            config::print_markdown();
+            Ok(ExitCode::SUCCESS)
+        }
         Some(Command::Config { command: ConfigCommand::Explain { key } }) => config::explain(key.as_deref()),
         Some(Command::Log { command: LogCommand::Dump { files, records } }) => dump::run(&files, records),
+        Some(Command::Completions { shell }) => {
+            // The generator panics on a write error, so it writes to memory.
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut Cli::command(), "goatq", &mut script);
+            print!("{}", String::from_utf8_lossy(&script));
+            Ok(ExitCode::SUCCESS)
+        }
         Some(Command::Version) => {
             println!("goatq {}", env!("CARGO_PKG_VERSION"));
             Ok(ExitCode::SUCCESS)
@@ -133,7 +153,6 @@ fn told(error: &anyhow::Error) -> String {
 #[cfg(test)]
 mod tests {
     use anyhow::Context;
-    use clap::CommandFactory;
 
     use super::*;
 

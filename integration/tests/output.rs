@@ -115,7 +115,8 @@ fn a_closed_pipe_does_not_change_the_exit_status() {
     let node = Node::start(&[]).unwrap();
     produce(&node, "t", 0, 1);
     let (server, segment) = (node.bootstrap(), node.data().join("t-0/00000000000000000000.log"));
-    let commands: [&[&str]; 12] = [
+    let commands: [&[&str]; 13] = [
+        &["completions", "bash"],
         &["version"],
         &["--help"],
         &["config", "list"],
@@ -156,4 +157,13 @@ fn a_full_disk_on_standard_output_fails_the_command() {
     let output = goatq(&["config", "list"]).stdout(full).output().unwrap();
     assert_eq!(output.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&output.stderr).contains("cannot write to standard output"), "{output:?}");
+}
+
+#[test]
+fn completion_scripts_include_nested_subcommands_and_flags() {
+    for shell in ["bash", "zsh", "fish"] {
+        let script = String::from_utf8(goatq(&["completions", shell]).output().unwrap().stdout).unwrap();
+        assert!(script.contains("drain") && script.contains("dry-run"), "{shell}: {script}");
+    }
+    assert_eq!(goatq(&["completions", "cmd"]).output().unwrap().status.code(), Some(2));
 }

@@ -1,5 +1,6 @@
 //! `goatq config check` and `goatq config explain`.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -114,4 +115,66 @@ fn list() {
     println!(
         "Further keys of Kafka are known; `goatq config explain KEY` says why they have no effect or are refused."
     );
+}
+
+/// Prints the tables of `docs/reference/config.md`.
+pub(super) fn print_markdown() {
+    print_markdown_section("Broker", table::broker_keys(), "Update mode", |key| changes(key).to_owned());
+    print_markdown_section("Topic", table::topic_keys(), "Inherits from", |key| {
+        code_list(table::topic_synonyms(key.name).iter().map(|(synonym, _)| *synonym))
+    });
+    print_markdown_section("Group", table::group_keys(), "Inherits from", |key| {
+        code_list(table::group_bounds(key.name).map(|bounds| bounds.default))
+    });
+}
+
+/// Prints the keys of one resource type. `extra_cell` fills the column titled `extra_column`.
+fn print_markdown_section(
+    resource: &str,
+    keys: impl Iterator<Item = &'static Key>,
+    extra_column: &str,
+    extra_cell: impl Fn(&Key) -> String,
+) {
+    let mut keys: Vec<_> = keys.collect();
+    keys.sort_by_key(|key| key.name);
+    println!("\n## {resource} configs\n");
+    println!("| Name | Type | Default | Valid values | {extra_column} | Description |\n|---|---|---|---|---|---|");
+    let mut unused: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for key in keys {
+        let description = escape_markdown(&documentation(key));
+        if key.status != Status::Honoured {
+            unused.entry(description).or_default().push(key.name);
+            continue;
+        }
+        let default = match key.default {
+            None => "not set".to_owned(),
+            Some("") => "empty".to_owned(),
+            Some(value) => format!("`{value}`"),
+        };
+        let (kind, values) = (key.kind.name().to_ascii_lowercase(), escape_markdown(&legal(key)));
+        println!("| `{}` | {kind} | {default} | {values} | {} | {description} |", key.name, extra_cell(key));
+    }
+    if !unused.is_empty() {
+        println!("\n### {resource} configs that are ignored or unsupported\n\n| Names | Reason |\n|---|---|");
+    }
+    for (reason, names) in unused {
+        println!("| {} | {reason} |", code_list(names));
+    }
+}
+
+fn code_list<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+    names.into_iter().map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ")
+}
+
+/// Escapes text for a table cell, keeping its code spans.
+fn escape_markdown(text: &str) -> String {
+    let (mut escaped, mut in_code) = (String::new(), false);
+    for character in text.chars() {
+        in_code ^= character == '`';
+        if character == '|' || (!in_code && "*<[".contains(character)) {
+            escaped.push('\\');
+        }
+        escaped.push(character);
+    }
+    escaped
 }

@@ -1,0 +1,138 @@
+//! Checks that the pages in `docs/reference` match what the broker reports. With `REWRITE=1` the tests rewrite them.
+
+#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "starts brokers and writes files")]
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+
+use goatq_integration::client::{self, PATIENCE};
+use goatq_integration::cluster::{CLUSTER_ID, Cluster, ask, brokers_serve, create_topic, until};
+use goatq_integration::node::{Node, binary, free_port};
+use goatq_integration::peer::Peer;
+use goatq_protocol::ApiKey;
+use goatq_protocol::message::ApiVersionsRequest;
+use goatq_protocol::message::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
+use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+
+const REWRITE_COMMAND: &str = "REWRITE=1 ./scripts/test --test reference";
+
+fn check_page(file: &str, content: &str) {
+    let expected = format!("<!-- Generated from the code. To update: {REWRITE_COMMAND} -->\n\n{content}");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference");
+    if std::env::var_os("REWRITE").is_some() {
+        std::fs::create_dir_all(&directory).unwrap();
+        std::fs::write(directory.join(file), &expected).unwrap();
+    }
+    let actual = std::fs::read_to_string(directory.join(file)).unwrap_or_default();
+    let difference = actual.lines().zip(expected.lines()).find(|(actual, expected)| actual != expected);
+    assert!(actual == expected, "docs/reference/{file} is out of date; run `{REWRITE_COMMAND}`\n{difference:#?}");
+}
+
+#[test]
+fn config_page_is_current() {
+    let output = Command::new(binary().unwrap()).args(["config", "list", "--markdown"]).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let introduction = "# Configuration reference\n\n\
+        Every broker, topic and group config that goatQ recognizes. `goatq config explain KEY` prints one entry.\n";
+    check_page("config.md", &format!("{introduction}{}", String::from_utf8(output.stdout).unwrap()));
+}
+
+/// Returns the version range of each API key that a listener advertises.
+fn advertised_versions(listener: SocketAddr) -> BTreeMap<i16, String> {
+    let response = until("ApiVersions succeeds", || Peer::connect(listener)?.ask(&ApiVersionsRequest::default(), 0));
+    let range = |min: i16, max: i16| if min == max { min.to_string() } else { format!("{min}-{max}") };
+    response.unwrap().api_keys.iter().map(|api| (api.api_key, range(api.min_version, api.max_version))).collect()
+}
+
+#[test]
+fn api_page_is_current() {
+    let address = SocketAddr::from(([127, 0, 0, 1], free_port().unwrap()));
+    let (cluster_id, voters) = (format!("cluster.id={CLUSTER_ID}"), format!("controller.quorum.voters=1@{address}"));
+    let node =
+        Node::start_beside(Some(&format!("CONTROLLER://{address}")), &["node.id=1", &cluster_id, &voters]).unwrap();
+    brokers_serve(&node, 1).unwrap();
+    let listeners = [node.address(), address].map(advertised_versions);
+    let mut page = "# Kafka API reference\n\n\
+        The versions that goatQ advertises in ApiVersions. As in Kafka, Produce is advertised from version 0 for the sake\n\
+        of old librdkafka releases, but versions 0 to 2 are rejected.\n\n\
+        | Key | API | Broker listeners | Controller listeners |\n|---|---|---|---|\n"
+        .to_owned();
+    for key in ApiKey::ALL {
+        let [broker, controller] = listeners.each_ref().map(|apis| apis.get(&key.code()).map_or("no", String::as_str));
+        page += &format!("| {} | {} | {broker} | {controller} |\n", key.code(), key.name());
+    }
+    check_page("apis.md", &page);
+}
+
+#[derive(Default)]
+struct MetricFamily {
+    kind: String,
+    help: String,
+    /// `None` until a scrape contains a sample.
+    labels: Option<BTreeSet<String>>,
+}
+
+/// Merges a `/metrics` response into `families`.
+fn add_scrape(families: &mut BTreeMap<String, MetricFamily>, scrape: &str) {
+    for block in scrape.split("# HELP ").skip(1) {
+        let mut lines = block.lines();
+        let (name, help) = lines.next().unwrap().split_once(' ').unwrap();
+        let (_, kind) = lines.next().unwrap().rsplit_once(' ').unwrap();
+        let suffix = if kind == "counter" { "_total" } else { "" };
+        let family = families.entry(format!("{name}{suffix}")).or_default();
+        (family.kind, family.help) = (kind.to_owned(), help.to_owned());
+        for sample in lines.filter(|line| line.starts_with(name)) {
+            let pairs = sample.split_once('{').map_or("", |(_, pairs)| pairs).split("\",");
+            let labels = pairs.filter_map(|pair| pair.split_once('=')).map(|(label, _)| format!("`{label}`"));
+            family.labels.get_or_insert_default().extend(labels);
+        }
+    }
+}
+
+/// Replicates a record, consumes it in a group and causes an error, so that every metric has a sample.
+fn generate_traffic(node: &Node) -> BaseConsumer {
+    assert_eq!(create_topic(node, "t", 1, 2).unwrap().0, 0);
+    let producer: BaseProducer = client::config(node).set("enable.idempotence", "true").create().unwrap();
+    producer.send(BaseRecord::<str, str>::to("t").payload("value")).unwrap();
+    producer.flush(PATIENCE).unwrap();
+    let consumer: BaseConsumer =
+        client::config(node).set("group.id", "g").set("auto.offset.reset", "earliest").create().unwrap();
+    consumer.subscribe(&["t"]).unwrap();
+    consumer.commit_message(&client::next(&consumer).unwrap(), CommitMode::Sync).unwrap();
+    let partition_data = vec![PartitionProduceData::default()];
+    let topic_data = vec![TopicProduceData { name: "missing".into(), partition_data, ..Default::default() }];
+    ask(node, &ProduceRequest { acks: 1, topic_data, ..Default::default() }, 9).unwrap();
+    consumer
+}
+
+#[test]
+fn metrics_page_is_current() {
+    let settings =
+        ["offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0"];
+    let cluster = Cluster::start_with(2, &settings).unwrap();
+    cluster.nodes.iter().for_each(|node| brokers_serve(node, 2).unwrap());
+    let _group_member = generate_traffic(&cluster.nodes[0]);
+    let mut families = BTreeMap::new();
+    until("every metric has a sample", || {
+        for node in &cluster.nodes {
+            add_scrape(&mut families, &node.get("/metrics")?);
+        }
+        match families.iter().find(|(_, family)| family.labels.is_none()) {
+            Some((name, _)) => {
+                anyhow::bail!("{name} has no sample, so its labels are unknown; extend generate_traffic")
+            }
+            None => Ok(Some(())),
+        }
+    })
+    .unwrap();
+    let mut page = "# Metrics reference\n\nEvery metric that a node serves at `/metrics` on its HTTP listener.\n\n\
+        | Name | Type | Labels | Description |\n|---|---|---|---|\n"
+        .to_owned();
+    for (name, MetricFamily { kind, help, labels }) in families {
+        page += &format!("| `{name}` | {kind} | {} | {help} |\n", Vec::from_iter(labels.unwrap()).join(", "));
+    }
+    check_page("metrics.md", &page);
+}
