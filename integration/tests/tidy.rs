@@ -20,8 +20,10 @@ const TOP_LEVEL: &[&str] = &[
     "docs",
     "helm",
     "integration",
+    "packaging",
     "perf",
     "protocol",
+    "scripts",
     "storage",
 ];
 

@@ -1,0 +1,128 @@
+#!/usr/bin/env python3
+"""Runs the shell examples of Markdown pages: GOATQ=BINARY check_examples.py PAGE...
+
+All `sh` blocks of a page run in order in one shell, in an empty directory, and every command must succeed. `goatq` and
+`./scripts/run` both run BINARY. A comment before a block changes how it runs:
+
+    <!-- example: server -->        in the background, until the next server block or the end of the page
+    <!-- example: skip: REASON -->  not at all
+"""
+
+import os
+import re
+import shlex
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from markdown_it import MarkdownIt
+
+PAGE_TIMEOUT_SECONDS = 180
+DEFAULT_LISTENER = ("127.0.0.1", 9092)
+
+# A server block gets its own process group, as it would in a second terminal.
+PRELUDE = r"""
+set -Eeo pipefail
+trap 'echo "failed with status $?: $BASH_COMMAND" >&2' ERR
+server_pids() { pgrep --delimiter '|' --runstates D,R,S --pgroup "$server_group"; }
+start_server() {
+  local pids
+  if [ -n "$server_group" ] && kill -- "-$server_group" 2>/dev/null; then
+    while server_pids >/dev/null; do sleep 0.1; done
+  fi
+  set -m
+  eval "$1" &
+  server_group=$!
+  disown
+  set +m
+  while pids=$(server_pids); do
+    [[ $(ss -Hltnp) =~ pid=($pids), ]] && return
+    sleep 0.1
+  done
+  echo "the server exited before it listened on a port" >&2
+  exit 1
+}
+"""
+
+
+def examples(page: Path) -> Iterator[str]:
+    """Yields the shell code for each block that is not skipped."""
+    marker = ""
+    for token in MarkdownIt().parse(page.read_text(encoding="utf-8")):
+        if token.type == "fence" and token.info.strip() == "sh" and not re.fullmatch(r"skip: \S.*", marker):
+            location = f"{page}:{(token.map or [0])[0] + 1}"
+            if marker not in ("", "server"):
+                sys.exit(f"{location}: unknown marker '{marker}'; use 'server' or 'skip: REASON'")
+            code = f"start_server {shlex.quote(token.content)}" if marker else token.content
+            yield f"echo == {shlex.quote(location)}\n{code}\n"
+        match = re.fullmatch(r"\s*<!-- example: (.*) -->\s*", token.content)
+        marker = match[1] if match else ""
+
+
+def kill_session(shell: subprocess.Popen[bytes]) -> None:
+    """Kills the shell and everything that it started, and waits until their ports are free."""
+    command = ["pgrep", "--runstates", "D,R,S,T", "--session", str(shell.pid)]
+    while pids := subprocess.run(command, stdout=subprocess.PIPE, check=False).stdout.split():
+        for pid in pids:
+            with suppress(ProcessLookupError):
+                os.kill(int(pid), signal.SIGKILL)
+    shell.wait()
+
+
+def run_page(page: Path, goatq: Path, scratch: Path) -> bool:
+    blocks = list(examples(page))
+    if not blocks:
+        sys.exit(f"{page}: no example to run")
+    for link in (scratch / "bin/goatq", scratch / "work/scripts/run"):
+        link.parent.mkdir(parents=True)
+        link.symlink_to(goatq)
+    script, log = scratch / "examples.sh", scratch / "output"
+    script.write_text(PRELUDE + "".join(blocks), encoding="utf-8")
+    # The broker would read GOATQ_* and KAFKA_* variables as configuration.
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(("GOATQ_", "KAFKA_"))}
+    environment |= {"PATH": f"{scratch / 'bin'}:{os.environ['PATH']}", "HOME": str(scratch), "TMPDIR": str(scratch)}
+    with log.open("wb") as output:
+        shell = subprocess.Popen(
+            ["bash", script],
+            cwd=scratch / "work",
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+            start_new_session=True,
+        )
+    try:
+        result = "passed" if shell.wait(PAGE_TIMEOUT_SECONDS) == 0 else "failed"
+    except subprocess.TimeoutExpired:
+        result = f"timed out after {PAGE_TIMEOUT_SECONDS} s"
+    finally:
+        kill_session(shell)
+    if result != "passed":
+        print(log.read_text(encoding="utf-8", errors="replace"))
+    print(f"{page}: {result} ({len(blocks)} blocks)")
+    return result == "passed"
+
+
+def main() -> int:
+    if len(sys.argv) < 2 or "GOATQ" not in os.environ:
+        sys.exit(__doc__)
+    goatq = Path(os.environ["GOATQ"]).resolve(strict=True)
+    # The examples must not write to a broker that was already running.
+    try:
+        socket.create_server(DEFAULT_LISTENER).close()
+    except OSError as error:
+        sys.exit(f"the examples need the default port: {error}")
+    passed = True
+    for page in sys.argv[1:]:
+        with tempfile.TemporaryDirectory(prefix="goatq-examples-") as scratch:
+            passed &= run_page(Path(page), goatq, Path(scratch))
+    return 0 if passed else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())
