@@ -1,4 +1,4 @@
-//! The APIs: one file each in `api/`, found through one table.
+//! Kafka API handlers: one file per API in `api/`, dispatched through a single table.
 
 mod access;
 mod acls;
@@ -114,32 +114,33 @@ use crate::net::{Chunk, CloseReason, ConnectionInfo, Outcome, Reply, Service, St
 use crate::node::Node;
 use crate::quotas::Flow;
 
-/// What a handler knows about the request it answers.
+/// Per-request context passed to a handler.
 ///
-/// Handlers are `pub(crate) async fn handle(cx: &RequestContext, request: XRequest) -> XResponse` in `api/<name>.rs`;
-/// they run on the thread of the connection and must not block it.
+/// Handlers are `pub(crate) async fn handle(cx: &RequestContext, request: XRequest) -> XResponse` in `api/<name>.rs`.
+/// They run on the connection's thread and must not block it.
 pub struct RequestContext {
-    /// The node that answers.
+    /// The node handling the request.
     pub node: Arc<Node>,
-    /// The connection the request came on.
+    /// The connection the request arrived on.
     pub connection: Arc<ConnectionInfo>,
-    /// Version of the request, within the range the table gives for its key.
+    /// Request version, within the range the API table lists for its key.
     pub api_version: i16,
-    /// Correlation id the client chose.
+    /// Correlation id chosen by the client.
     pub correlation_id: i32,
-    /// What the client calls itself; any text up to 32 KB, so never a metric label as it is.
+    /// The client id. Arbitrary text of up to 32 KB, so never use it directly as a metric label.
     pub client_id: Option<ByteString>,
-    /// Bytes of the request.
+    /// Request size in bytes.
     pub size: u64,
 }
 
 impl RequestContext {
-    /// Whether the request came in on a listener of controllers.
+    /// Returns whether the request arrived on a controller listener.
     fn on_controller(&self) -> bool {
         self.node.config.current().quorum.listener_names.contains(&self.connection.listener)
     }
 
-    /// The client has caused traffic. If that was more than its quota, its connection rests after the answer: how long, ms, which the answer tells.
+    /// Records traffic against the client's quota and returns the `throttle_time_ms` for the response. If the quota is
+    /// exceeded, the connection is muted for that long after the response is sent.
     fn spend(&self, flow: Flow, bytes: impl FnOnce() -> u64) -> i32 {
         if !self.node.quotas.are_set() {
             return 0;
@@ -162,13 +163,13 @@ impl RequestContext {
         i32::try_from(bytes).unwrap_or(i32::MAX)
     }
 
-    /// The reply that carries `response`.
+    /// Encodes `response` as a reply.
     fn reply<R: Response>(&self, response: &R) -> Outcome {
         self.reply_with_files(response, Vec::new(), None)
     }
 
-    /// The reply that carries `response`, of which what is elsewhere is in these files, in order, and what it holds of the
-    /// response budget.
+    /// Encodes `response` as a reply whose zero-copy parts are sent from `files`, in order. `charge` is the reply's
+    /// share of the response memory budget.
     fn reply_with_files<R: Response>(&self, response: &R, files: Vec<FileRange>, charge: Option<Charge>) -> Outcome {
         let mut files = files.into_iter();
         let chunk = |part| match part {
@@ -186,20 +187,21 @@ impl RequestContext {
     }
 }
 
-/// Answers the frames of all connections of a node: `listeners.serve(config, workers, Arc::new(Dispatcher::new(node)), ..)`.
+/// Dispatches request frames from all of a node's connections: `listeners.serve(config, workers,
+/// Arc::new(Dispatcher::new(node)), ..)`.
 pub struct Dispatcher {
     node: Arc<Node>,
-    /// Whether it answers on listeners of controllers, where only some APIs are served.
+    /// Whether this dispatcher serves controller listeners, which support only a subset of the APIs.
     of_controller: bool,
 }
 
 impl Dispatcher {
-    /// Answers for `node`.
+    /// Creates a dispatcher for the broker listeners of `node`.
     pub fn new(node: Arc<Node>) -> Self {
         Self { node, of_controller: false }
     }
 
-    /// Answers for `node` on its listeners of controllers.
+    /// Creates a dispatcher for the controller listeners of `node`.
     pub fn of_controller(node: Arc<Node>) -> Self {
         Self { node, of_controller: true }
     }
@@ -226,7 +228,7 @@ impl Dispatcher {
             return Ok((api.handle)(cx, body));
         }
         if api_key == ApiKey::ApiVersions {
-            // Whoever asks cannot know yet which versions there are: he is told in the oldest one (KIP-511).
+            // The client cannot know the supported versions yet, so respond with version 0 (KIP-511).
             cx.api_version = 0;
             return Ok(Started::Done(cx.reply(&api_versions::unsupported())));
         }
@@ -245,17 +247,17 @@ impl Service for Dispatcher {
     }
 }
 
-/// How far a handler in two stages came with the first.
+/// The result of the first, synchronous stage of a two-stage handler.
 pub(crate) enum Stage<F> {
-    /// To the end.
+    /// The request completed without waiting.
     Answered(Outcome),
-    /// To where it has to wait.
+    /// The request has to wait.
     Waiting(F),
-    /// The same, and what comes behind it on the connection has to wait as well.
+    /// The request has to wait, and blocks later requests on the connection until it completes.
     Alone(F),
 }
 
-/// Counts what a request took: until it first waits that is work, from then on it is waiting.
+/// Times a request. Time before it first waits counts as processing time, the remainder as wait time.
 struct Stopwatch {
     node: Arc<Node>,
     key: ApiKey,
@@ -272,12 +274,12 @@ impl Stopwatch {
         self.node.clock.monotonic().saturating_sub(self.begun)
     }
 
-    /// The request was answered without waiting.
+    /// Records a request that completed without waiting.
     fn answered(&self) {
         self.node.metrics.requests.answered(self.key, self.version, self.worked(), Duration::ZERO);
     }
 
-    /// The request has worked until now; `rest` is waiting.
+    /// Records the time so far as processing time and the time spent in `remaining` as wait time.
     async fn waiting(self, rest: impl Future<Output = Outcome>) -> Outcome {
         let worked = self.worked();
         let outcome = rest.await;
@@ -286,7 +288,7 @@ impl Stopwatch {
         outcome
     }
 
-    /// Runs a handler whose work is its first poll.
+    /// Runs a handler, counting its first poll as processing time.
     async fn run(self, answer: impl Future<Output = Outcome>) -> Outcome {
         let mut answer = pin!(answer);
         let mut worked = None;

@@ -1,6 +1,6 @@
-//! A node as a whole: put together, running, and taken down again.
+//! Node startup and shutdown.
 //!
-//! [`start`] puts the parts together, [`RunningNode::shutdown`] takes them apart in reverse order.
+//! [`start`] starts the components, and [`RunningNode::shutdown`] stops them in reverse order.
 
 mod cluster;
 mod coordinators;
@@ -36,16 +36,17 @@ use listeners::Servers;
 pub use recovery::recover_quorum;
 pub use start::NodeOptions;
 
-/// How long requests under way may take when the node stops.
+/// How long shutdown waits for in-flight requests.
 const DRAIN: Duration = Duration::from_secs(10);
-/// How long followers in sync may take to have all that this node has, before others lead them: longer, and producers would wait for a slow disk.
+/// How long shutdown waits for in-sync followers to catch up before moving leadership. Any longer, and one slow disk
+/// would stall producers.
 const LEVEL: Duration = Duration::from_millis(50);
-/// How long clients may have nobody to send to because others are to lead.
+/// How long partitions may reject writes while waiting for new leaders.
 const TAKEN_OVER: Duration = Duration::from_millis(100);
-/// How long another voter may take to become the leader of the quorum in place of this one.
+/// How long shutdown waits for another voter to take over as quorum leader.
 const HAND_OVER: Duration = Duration::from_secs(1);
 
-/// A node that serves, with what it takes to stop it.
+/// A running node and the handles needed to stop it.
 pub struct RunningNode {
     node: Arc<Node>,
     servers: Servers,
@@ -61,51 +62,52 @@ pub struct RunningNode {
 }
 
 impl RunningNode {
-    /// Starts a node. Must be called within a runtime, which its tasks stay on.
+    /// Starts a node. Must be called from a Tokio runtime, on which the node's tasks then run.
     ///
     /// # Errors
-    /// See [`StartError`]. What was started until then is stopped; the directories count as not shut down cleanly.
+    /// See [`StartError`]. Components already started are stopped, and the log directories are not marked as cleanly
+    /// shut down.
     pub async fn start(options: NodeOptions) -> Result<Self, StartError> {
         start::start(options).await
     }
 
-    /// The part that requests see.
+    /// Returns the state shared with request handlers.
     pub fn node(&self) -> &Arc<Node> {
         &self.node
     }
 
-    /// Where each listener of controllers is bound, by its name.
+    /// Returns the bound address of each controller listener, by listener name.
     pub fn quorum_addresses(&self) -> &BTreeMap<String, SocketAddr> {
         &self.quorum_addresses
     }
 
-    /// Where each listener of clients is bound, by its name.
+    /// Returns the bound address of each client listener, by listener name.
     pub fn addresses(&self) -> &BTreeMap<String, SocketAddr> {
         &self.addresses
     }
 
-    /// Where metrics and health are served, if they are.
+    /// Returns the address of the metrics and health endpoints, if enabled.
     pub fn http_address(&self) -> Option<SocketAddr> {
         self.http_address
     }
 
-    /// The epoch of the broker's registration, -1 on a node that is only a controller.
+    /// Returns the broker epoch, or -1 on a controller-only node.
     fn broker_epoch(&self) -> i64 {
         self.registration.as_ref().map_or(-1, Registration::epoch)
     }
 
-    /// How the node is.
+    /// Returns the node's health state.
     pub fn health(&self) -> &Arc<Health> {
         &self.health
     }
 
-    /// Stops in order: no more connections and requests, those under way are answered, everything is made durable, and the
-    /// directories are marked as shut down cleanly.
+    /// Shuts down cleanly: stops accepting connections and requests, completes in-flight requests, flushes all data and
+    /// marks the log directories as cleanly shut down.
     pub async fn shutdown(self) {
         self.health.enter(Phase::Stopping);
         self.leave_cluster().await;
         self.node.fetch.stopping.cancel();
-        // Members that wait for a rebalance would keep their connections open.
+        // Stop the coordinators while draining, or members waiting for a rebalance would keep their connections open.
         let drained = self.servers.clients.drain(DRAIN);
         let parked = async {
             tokio::time::sleep(Duration::from_millis(50)).await;
@@ -115,10 +117,13 @@ impl RunningNode {
         };
         let (cut, ()) = tokio::join!(drained, parked);
         if cut > 0 {
-            tracing::warn!(connections = cut, "connections were cut with requests unanswered");
+            tracing::warn!(
+                connections = cut,
+                "shutdown timed out draining requests; closed connections with requests still in flight"
+            );
         }
         if let Some(nodes) = &self.servers.nodes {
-            // Other nodes find another way at once, they need not be waited for.
+            // Other nodes fail over immediately, so wait only briefly for their requests.
             nodes.drain(Duration::from_millis(200)).await;
         }
         self.node.controller.shutdown().await;
@@ -130,14 +135,15 @@ impl RunningNode {
         self.commits.wait().await;
     }
 
-    /// Hands over what this node leads: partitions to other brokers, the quorum to another voter.
+    /// Hands partition leadership to other brokers, and quorum leadership to another voter.
     async fn leave_cluster(&self) {
         let config = self.node.config.current();
         if self.node.controller.votes_alone() {
             return;
         }
         if self.dirs.iter().any(|dir| dir.health().is_poisoned()) {
-            // Its metadata may stand still: it would not learn who coordinates its groups next, and go on telling what they had.
+            // A failed disk may stall metadata updates. The node would then miss coordinator changes and keep serving
+            // stale state.
             self.node.groups.shut_down();
             self.node.txns.shut_down();
             self.node.share_states.shut_down();
@@ -147,7 +153,8 @@ impl RunningNode {
             let given_up = give_up_leadership(registration);
             tokio::pin!(given_up);
             if tokio::time::timeout(TAKEN_OVER, &mut given_up).await.is_err() {
-                // The quorum has no leader, say: producers need not wait for that.
+                // The handover is slow, perhaps because the quorum has no leader. Accept writes again so producers are
+                // not blocked.
                 self.node.partitions.all().iter().for_each(|partition| partition.lead_on_after_all());
                 given_up.await;
             }
@@ -155,19 +162,22 @@ impl RunningNode {
         self.node.controller.resign(HAND_OVER).await;
     }
 
-    /// Takes nothing more from clients, and lets those that are to lead next have everything: who lacks nothing makes nobody cut a log.
+    /// Stops accepting writes and waits for in-sync followers to catch up, so that no replica has to truncate after the
+    /// leader change.
     async fn level_followers(&self) {
         let partitions = self.node.partitions.all();
         let left: Vec<_> =
             partitions.iter().filter_map(|partition| Some((partition, partition.hand_over()?))).collect();
         let level = async {
             for (partition, LastAppend { offset, leader_epoch }) in left {
-                // Who does not lead any more has nothing to hand over.
+                // An error means leadership has already moved, so there is nothing to hand over.
                 let _ = partition.wait_committed(offset, leader_epoch).await;
             }
         };
         if tokio::time::timeout(LEVEL, level).await.is_err() {
-            tracing::debug!("followers do not have everything yet: some may have to cut what the next leader lacks");
+            tracing::debug!(
+                "followers did not catch up before leadership handover; some may truncate to the new leader's log"
+            );
         }
     }
 
@@ -180,7 +190,7 @@ impl RunningNode {
         let close = move || {
             for dir in &dirs {
                 if let Err(error) = dir.close_clean(epoch, now_ms) {
-                    tracing::error!(dir = %dir.path().display(), %error, "the directory is not marked as shut down cleanly");
+                    tracing::error!(dir = %dir.path().display(), %error, "failed to mark log directory as cleanly shut down; it will be recovered on the next start");
                 }
             }
         };

@@ -1,6 +1,7 @@
-//! What the `goatq` command can do.
+//! The `goatq` command line.
 //!
-//! Without a subcommand it serves, with defaults that need no file: `127.0.0.1:9092`, data in `./goatq-data`.
+//! With no subcommand it starts a node. The defaults need no config file: it listens on `127.0.0.1:9092` and stores
+//! data in `./goatq-data`.
 
 #[macro_use]
 mod output;
@@ -27,32 +28,32 @@ struct Cli {
     settings: SettingsArgs,
 }
 
-/// Where settings come from, beside the environment (`GOATQ_LOG_DIRS` for `log.dirs`, and so on).
+/// Configuration sources in addition to the environment (`GOATQ_LOG_DIRS` for `log.dirs`, and so on).
 #[derive(Debug, Args, Default)]
 struct SettingsArgs {
     /// Configuration file: YAML (.yaml, .yml), anything else is read as server.properties [env: GOATQ_CONFIG]
     #[arg(long, short, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// A single setting; wins over file and environment.
+    /// Set one config key, overriding the file and the environment.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     set: Vec<String>,
 }
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Serve (what happens without a command).
+    /// Start a node (the default command).
     Serve(SettingsArgs),
     /// Check or explain configuration.
     Config {
         #[command(subcommand)]
         command: ConfigCommand,
     },
-    /// Show and steer a cluster that runs.
+    /// Inspect and manage a running cluster.
     Cluster {
         #[command(subcommand)]
         command: cluster::ClusterCommand,
     },
-    /// Look into the files of a log.
+    /// Inspect log files.
     Log {
         #[command(subcommand)]
         command: LogCommand,
@@ -68,20 +69,20 @@ enum Command {
 
 #[derive(Debug, Subcommand)]
 enum ConfigCommand {
-    /// Say what is wrong with a configuration, and what it amounts to.
+    /// Validate a configuration and print the keys it sets.
     Check {
         /// Configuration file, as for --config.
         file: Option<PathBuf>,
         #[command(flatten)]
         settings: SettingsArgs,
     },
-    /// List every key that has an effect, with its default.
+    /// List every supported key with its default.
     List {
         /// Print the full reference as Markdown, including ignored and unsupported keys.
         #[arg(long)]
         markdown: bool,
     },
-    /// Explain one key of brokers or topics; list all without one.
+    /// Describe a broker, topic or group config key. With no key, list them all.
     Explain {
         /// Name of the key.
         key: Option<String>,
@@ -95,13 +96,13 @@ enum LogCommand {
         /// Files: .log, .index, .timeindex, .txnindex, .snapshot, checkpoints.
         #[arg(required = true)]
         files: Vec<PathBuf>,
-        /// Print the records of segments too, not only their batches.
+        /// Print individual records as well as batch headers.
         #[arg(long)]
         records: bool,
     },
 }
 
-/// Runs the command line of this process; what cannot be done is said on standard error.
+/// Parses and runs the command line, printing errors to standard error.
 pub fn main() -> ExitCode {
     let cli = Cli::parse();
     let result = match cli.command {
@@ -134,7 +135,7 @@ pub fn main() -> ExitCode {
     })
 }
 
-/// An error with its causes; those that it names already are not repeated.
+/// Formats an error and its causes, skipping causes the message already includes.
 fn told(error: &anyhow::Error) -> String {
     let mut text = String::new();
     for cause in error.chain().map(ToString::to_string) {
@@ -142,7 +143,7 @@ fn told(error: &anyhow::Error) -> String {
             continue;
         }
         if !text.is_empty() {
-            // Several problems in one error have lines of their own.
+            // Start a multi-line cause on its own line.
             text.push_str(if cause.contains('\n') { ":\n" } else { ": " });
         }
         text.push_str(&cause);

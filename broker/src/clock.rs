@@ -1,13 +1,13 @@
-//! The one place where the broker reads a clock.
+//! The broker's only source of time.
 //!
-//! Everything that times out, leases or limits uses [`Clock::monotonic`]; [`Clock::wall_ms`] is for timestamps of
-//! records and for retention only. Tests and the simulator pass their own clock.
+//! Timeouts, leases and rate limits use [`Clock::monotonic`]. [`Clock::wall_ms`] is only for record timestamps and
+//! retention. Tests and the simulator inject their own clock.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// A source of time, shared by all parts of a node.
 pub trait Clock: Send + Sync + 'static {
-    /// Time since an arbitrary start; never goes back, not even when the machine's time is set.
+    /// Returns the time since an arbitrary origin. Never goes backwards, even if the system time is changed.
     fn monotonic(&self) -> Duration;
 
     /// Milliseconds since 1970-01-01 UTC; may jump in both directions.
@@ -21,8 +21,8 @@ pub struct SystemClock {
 }
 
 impl SystemClock {
-    /// A clock whose monotonic time starts now.
-    #[expect(clippy::disallowed_methods, reason = "this is the seam the ban points to")]
+    /// Creates a clock whose monotonic time starts now.
+    #[expect(clippy::disallowed_methods, reason = "this is the wrapper that the lint directs other code to use")]
     pub fn new() -> Self {
         Self { start: Instant::now() }
     }
@@ -39,7 +39,7 @@ impl Clock for SystemClock {
         self.start.elapsed()
     }
 
-    #[expect(clippy::disallowed_methods, reason = "this is the seam the ban points to")]
+    #[expect(clippy::disallowed_methods, reason = "this is the wrapper that the lint directs other code to use")]
     fn wall_ms(&self) -> i64 {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         i64::try_from(since.as_millis()).unwrap_or(i64::MAX)

@@ -1,7 +1,7 @@
-//! Configuration: one table of keys, the places values come from, and typed views of the result.
+//! Configuration: the key table, the value sources and typed views of the result.
 //!
-//! Names and defaults are Kafka's. Order of truth for a broker key: per-broker dynamic, cluster-wide dynamic, the
-//! node's own settings (file, environment, `--set`), built-in default; a topic's own value wins over all.
+//! Names and defaults follow Kafka. Precedence for a broker key, highest first: per-broker dynamic, cluster-wide
+//! dynamic, static (file, environment, `--set`), built-in default. A topic override takes precedence over all of these.
 
 pub mod broker;
 mod build;

@@ -1,10 +1,10 @@
-//! Coordinators: state that lives in Kafka's internal topics.
+//! Coordinators, whose state is stored in Kafka's internal topics.
 //!
-//! - [`runtime`]: one state machine per partition of an internal topic, its log, its timers, its waiting calls.
-//! - [`group`]: groups and committed offsets in `__consumer_offsets`.
-//! - [`txn`]: transactions in `__transaction_state`.
-//! - [`share`]: what became of the records of share groups, in `__share_group_state`.
-//! - [`placement`]: which partitions of internal topics this node coordinates.
+//! - [`runtime`]: runs one state machine per internal topic partition, with its log, timers and pending calls.
+//! - [`group`]: groups and committed offsets, in `__consumer_offsets`.
+//! - [`txn`]: transactions, in `__transaction_state`.
+//! - [`share`]: share partition delivery state, in `__share_group_state`.
+//! - [`placement`]: tracks which internal topic partitions this node coordinates.
 
 pub(crate) mod group;
 pub(crate) mod own;

@@ -1,4 +1,4 @@
-//! The log directories of a node: which are in order, which get no new replicas, and where a new one goes.
+//! The node's log directories: which are online or cordoned, and where new replicas are placed.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
@@ -16,62 +16,64 @@ mod moves;
 pub(crate) use moves::MoveRefusal;
 use moves::{LogCopy, Wanted};
 
-/// Stands for all directories in `cordoned.log.dirs`.
+/// The `cordoned.log.dirs` value that selects all directories.
 const ALL: &str = "*";
 
-/// Topic and number of a partition.
+/// A topic name and partition index.
 pub(crate) type ReplicaName = (ByteString, i32);
 
-/// Where a log lies.
+/// The location of a replica's log.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Home {
-    /// The directory, of [`Directories::open`].
+    /// Index into [`Directories::open`].
     pub(crate) at: usize,
-    /// Whether it was made there in this life of the node.
+    /// Whether the log was created there during this incarnation of the node.
     pub(crate) anew: bool,
 }
 
-/// See the module.
+/// The log directories and the placement of replicas in them.
 #[derive(Debug)]
 pub(crate) struct Directories {
     open: Vec<Arc<LogDir>>,
-    /// Directories that could not be used at the start.
+    /// Directories that failed to open at startup.
     failed: Vec<PathBuf>,
     config: Arc<LiveConfig>,
-    /// Found at the start or chosen since.
+    /// Each replica's location, found at startup or assigned since.
     homes: Mutex<HashMap<ReplicaName, Home>>,
-    /// Replicas that shall be elsewhere, or shall be there when they come.
+    /// Requested directories, for replicas to be moved or not yet created.
     wanted: Wanted,
-    /// What is on its way.
+    /// The future logs of moves in progress.
     copies: Mutex<BTreeMap<ReplicaName, LogCopy>>,
 }
 
 impl Directories {
-    /// `open` are at least one; `failed` could not be opened.
+    /// Creates the set. `open` must not be empty; `failed` lists the directories that could not be opened.
     pub(crate) fn new(open: Vec<Arc<LogDir>>, failed: Vec<PathBuf>, config: Arc<LiveConfig>) -> Self {
         let (homes, wanted, copies) = (Mutex::default(), Wanted::default(), Mutex::default());
         Self { open, failed, config, homes, wanted, copies }
     }
 
-    /// Those that could be opened, in the order of `log.dirs`.
+    /// Returns the opened directories, in `log.dirs` order.
     pub(crate) fn open(&self) -> &[Arc<LogDir>] {
         &self.open
     }
 
-    /// Those that could not be opened at the start.
+    /// Returns the directories that failed to open at startup.
     pub(crate) fn failed(&self) -> &[PathBuf] {
         &self.failed
     }
 
-    /// Writes the name of this process into all that are in order, before others hear of it. One that does not take it has failed. Blocks.
+    /// Records this process's incarnation id in every healthy directory, before other nodes learn of it. A directory is
+    /// marked as failed if the write fails. Blocks.
     ///
     /// # Errors
-    /// None takes it.
+    /// Fails if no healthy directory remains.
     pub(crate) fn begin_life(&self, incarnation: Uuid) -> Result<(), LogDirError> {
         let mut last = None;
         for (_, dir) in self.healthy() {
             if let Err(error) = dir.begin_life(incarnation) {
-                tracing::error!(%error, "this log directory is left out: what is in it is offline");
+                tracing::error!(%error, "failed to write the incarnation id to a log directory; marking it as failed, so its replicas \
+                 are offline");
                 dir.health().fail(&error.to_string(), error.may_pass());
                 last = Some(error);
             }
@@ -82,17 +84,17 @@ impl Directories {
         }
     }
 
-    /// Ids of those that are in order.
+    /// Returns the ids of the healthy directories.
     pub(crate) fn online(&self) -> Vec<Uuid> {
         self.healthy().map(|(_, dir)| dir.directory_id()).collect()
     }
 
-    /// Ids of those that get no new replicas.
+    /// Returns the ids of the cordoned directories.
     pub(crate) fn cordoned(&self) -> Vec<Uuid> {
         self.healthy().filter(|(_, dir)| self.is_cordoned(dir.path())).map(|(_, dir)| dir.directory_id()).collect()
     }
 
-    /// Whether a directory gets no new replicas (KIP-1066): by its path as configured, or in full.
+    /// Returns whether a directory is cordoned (KIP-1066), by either its configured or its absolute path.
     pub(crate) fn is_cordoned(&self, path: &Path) -> bool {
         let config = self.config.current();
         config.log.cordoned_dirs.iter().any(|named| named == ALL || full(Path::new(named)) == full(path))
@@ -102,19 +104,19 @@ impl Directories {
         self.open.iter().enumerate().filter(|(_, dir)| !dir.health().is_poisoned())
     }
 
-    /// Which of [`Self::open`] has this id, if it is in order.
+    /// Returns the index in [`Self::open`] of the healthy directory with this id.
     pub(crate) fn with_id(&self, id: Uuid) -> Option<usize> {
         self.healthy().find(|(_, dir)| dir.directory_id() == id).map(|(at, _)| at)
     }
 
-    /// Where each log lies.
+    /// Locks and returns the map of replica locations.
     pub(crate) fn homes(&self) -> MutexGuard<'_, HashMap<ReplicaName, Home>> {
         self.homes.lock()
     }
 
-    /// Where a new replica goes: among the directories that are in order, and of these among those that are not cordoned, unless all are, to the
-    /// least filled one, in tenths of its disk. Of several it is the one with the fewest replicas, by `counts`: new ones are empty, and
-    /// shall not all go to the same.
+    /// Selects a healthy directory for a new replica, avoiding cordoned ones unless all are cordoned. The lowest disk
+    /// usage, in steps of 10%, wins. Ties go to the fewest replicas in `counts`, because new replicas are empty and
+    /// would otherwise all land in one directory.
     pub(crate) fn for_new(&self, counts: &[usize]) -> usize {
         let rank = |(at, dir): &(usize, &Arc<LogDir>)| {
             (self.is_cordoned(dir.path()), filled_tenths(dir), counts.get(*at).copied())
@@ -123,12 +125,12 @@ impl Directories {
     }
 }
 
-/// The absolute path, without what means nothing in it.
+/// Returns the normalized absolute path.
 pub(crate) fn full(path: &Path) -> PathBuf {
     std::path::absolute(path).map_or_else(|_| path.to_owned(), |path| path.components().collect())
 }
 
-/// How full the disk of a directory is; an unknown one counts as empty.
+/// Returns a directory's disk usage in tenths. Unknown usage counts as empty.
 fn filled_tenths(dir: &LogDir) -> u64 {
     let Ok(space) = dir.disk().space(dir.path()) else { return 0 };
     let used = u128::from(space.total.saturating_sub(space.available));

@@ -1,4 +1,4 @@
-//! What Fetch remembers between requests, how much it reads, and what it may hold. The handler is `api/fetch.rs`.
+//! Fetch state shared across requests: sessions, read limits and the memory budget. The handler is `api/fetch.rs`.
 
 pub mod planner;
 pub mod session;
@@ -19,31 +19,31 @@ use session::{
     Watches,
 };
 
-/// Places that fetches of a node may take at partitions: as many as all sessions together may have partitions, which keep
-/// theirs between requests, and as many for fetches that wait without one.
+/// Maximum number of partition watchers for all fetches on a node. Half covers the partitions of all sessions, which
+/// keep their watchers between requests; the other half covers delayed sessionless fetches.
 const MAX_PLACES: usize = 1_000_000;
 
-/// Limits of Fetch on one node.
+/// Per-node Fetch limits.
 #[derive(Debug, Clone)]
 pub struct FetchLimits {
     /// `fetch.max.bytes`.
     pub max_bytes: usize,
-    /// Memory for replies that wait for their readers, all connections together.
+    /// Memory for responses that clients have not read yet, across all connections.
     pub response_memory: usize,
-    /// Limits of sessions.
+    /// Fetch session limits.
     pub sessions: SessionConfig,
 }
 
-/// What all fetches of a node share.
+/// State shared by all fetches on a node.
 #[derive(Debug)]
 pub struct FetchState {
     /// `fetch.max.bytes`.
     pub(crate) max_bytes: usize,
-    /// Pays for records from when they are loaded until they are written to the socket.
+    /// Charged for records from when they are loaded until they are written to the socket.
     pub(crate) budget: MemoryBudget,
-    /// Where fetches wait.
+    /// The purgatory for delayed fetches.
     pub(crate) waiting: Arc<Purgatory>,
-    /// Cancelled when the node stops: fetches that wait are answered with what is there.
+    /// Cancelled at shutdown, which completes delayed fetches with the data available.
     pub(crate) stopping: CancellationToken,
     sessions: Mutex<Sessions>,
     looks: AtomicU64,
@@ -56,7 +56,7 @@ struct Sessions {
 }
 
 impl FetchState {
-    /// No sessions. `seed` makes session ids that cannot be guessed.
+    /// Creates the state with no sessions. `seed` is used to generate unguessable session ids.
     pub fn new(limits: FetchLimits, seed: [u8; 32]) -> Self {
         let sessions = Sessions { cache: SessionCache::new(limits.sessions), random: StdRng::from_seed(seed) };
         Self {
@@ -69,22 +69,22 @@ impl FetchState {
         }
     }
 
-    /// Numbers for metrics.
+    /// Returns session statistics for metrics.
     pub fn sessions(&self) -> SessionStats {
         self.sessions.lock().cache.stats()
     }
 
-    /// Fetches and sessions that wait, counted by partition.
+    /// Returns the number of partition watchers held by delayed fetches and sessions.
     pub fn places(&self) -> usize {
         self.waiting.places()
     }
 
-    /// Looks at partitions since the start, all fetches together.
+    /// Returns the number of partition polls by all fetches since startup.
     pub fn looks(&self) -> u64 {
         self.looks.load(Ordering::Relaxed)
     }
 
-    /// Counts looks at partitions.
+    /// Adds to the partition poll count.
     pub(crate) fn looked(&self, partitions: u64) {
         self.looks.fetch_add(partitions, Ordering::Relaxed);
     }

@@ -1,15 +1,14 @@
-//! Replica fetchers: keep this node's followers up with their leaders.
+//! Replica fetchers, which keep this node's follower replicas caught up with their leaders.
 //!
-//! One task and one connection for each broker that leads something this node follows, with one request under way. A request asks
-//! for all its partitions in one session; the next one goes out when everything of the answer is appended *and durable*, because
-//! with it this node vouches for that (invariant 1). The syncs of one answer are one group commit. What is held in memory is one
-//! answer for each leader, `replica.fetch.response.max.bytes` and a batch.
+//! Each leader broker has one task, one connection and one request in flight. A request covers all partitions followed
+//! from that leader in one session. The next request is sent only when the whole response is appended *and durable*,
+//! because its fetch offsets acknowledge those records (invariant 1). The syncs for one response form one group commit.
+//! Memory use per leader is one response: `replica.fetch.response.max.bytes` plus one batch.
 //!
-//! A request that waits at the leader does not know of partitions that came later. Producers wait for those, so the connection is then made
-//! anew rather than waited for.
+//! A request delayed at the leader does not include partitions assigned after it was sent. Producers are waiting on
+//! those partitions, so the fetcher reconnects instead of waiting for the response.
 //!
-//! What to ask and what to make of answers are rules of [`crate::replication::follower`]; where leaders are reached is
-//! [`peers`]'s affair.
+//! [`crate::replication::follower`] decides what to fetch and how to handle responses; [`peers`] connects to leaders.
 
 mod answer;
 pub(crate) mod lost;
@@ -42,14 +41,15 @@ use crate::threads::offload::Offload;
 use peers::{LeaderConnection, PeerError, Peers};
 use session::{Ask, FetchSession, PartitionId};
 
-/// First pause after a connection failed; it doubles up to `replica.fetch.backoff.ms`.
+/// Initial backoff after a connection failure; doubles up to `replica.fetch.backoff.ms`.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
-/// A connection lives for this long before it is given up for new partitions: many that come one by one cost few connections.
+/// Minimum age of a connection before it is dropped to pick up new partitions. Limits reconnects when many partitions
+/// are assigned one by one.
 const SHORTEST_LIFE: Duration = Duration::from_millis(100);
-/// Shortest time for which nothing is asked.
+/// Minimum sleep when there is nothing to fetch.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(5);
 
-/// How followers fetch.
+/// Replica fetcher settings.
 #[derive(Debug, Clone)]
 pub(crate) struct FetcherConfig {
     /// `node.id`.
@@ -66,7 +66,7 @@ pub(crate) struct FetcherConfig {
     pub(crate) max_pause: Duration,
 }
 
-/// What fetchers work with.
+/// Dependencies of the fetchers.
 #[derive(Clone)]
 pub(crate) struct FetcherParts {
     pub(crate) config: FetcherConfig,
@@ -74,16 +74,16 @@ pub(crate) struct FetcherParts {
     pub(crate) applied: Applied,
     pub(crate) peers: Arc<dyn Peers>,
     pub(crate) clock: Arc<dyn Clock>,
-    /// Where logs are cut.
+    /// Runs log truncation, which blocks.
     pub(crate) offload: Offload,
     pub(crate) throttles: Arc<Throttles>,
     pub(crate) counts: Arc<ReplicationCounts>,
 }
 
-/// What one fetcher follows.
+/// The partitions assigned to one fetcher.
 type Followed = BTreeMap<PartitionId, Arc<Partition>>;
 
-/// All fetchers of a node; see the module.
+/// Manages all replica fetchers of a node.
 pub(crate) struct ReplicaFetchers {
     parts: FetcherParts,
     tasks: TaskTracker,
@@ -91,12 +91,12 @@ pub(crate) struct ReplicaFetchers {
 }
 
 impl ReplicaFetchers {
-    /// No fetchers yet.
+    /// Creates the manager with no fetchers running.
     pub(crate) fn new(parts: FetcherParts) -> Self {
         Self { parts, tasks: TaskTracker::new(), by_leader: BTreeMap::new() }
     }
 
-    /// Follows the metadata that is in effect, until cancelled. Returns when all fetchers have ended.
+    /// Tracks the applied metadata until cancelled. Returns once all fetchers have stopped.
     pub(crate) async fn run(mut self, cancel: CancellationToken) {
         let mut images = self.parts.applied.watch();
         loop {
@@ -112,7 +112,7 @@ impl ReplicaFetchers {
         self.tasks.wait().await;
     }
 
-    /// One fetcher for each leader, no others.
+    /// Starts and stops fetchers so that there is exactly one per leader.
     fn follow(&mut self, cancel: &CancellationToken) {
         let mut wanted: BTreeMap<i32, Followed> = BTreeMap::new();
         for partition in self.parts.partitions.all() {
@@ -160,19 +160,20 @@ impl ReplicaFetchers {
     }
 }
 
-/// How long partitions wait for others whose records are not durable yet. After that those are late: nobody waits for them any more.
+/// How long a fetcher waits for appended records to become durable. Partitions that take longer are marked as stalled
+/// and no longer hold up the others.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// For so long after that a disk is given only [`SOON`].
+/// For this long after a stall, the fetcher waits only [`SOON`] for the disk.
 const HURRY: Duration = Duration::from_secs(30);
-/// How soon late ones are looked at again.
+/// How often stalled partitions are checked.
 const SOON: Duration = Duration::from_millis(200);
 
-/// What a request came to.
+/// The outcome of one fetch round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Round {
-    /// It was answered, or there was nothing to ask.
+    /// A response arrived, or there was nothing to fetch.
     Over,
-    /// It was given up because there are new partitions to ask for.
+    /// The request was abandoned because there are new partitions to fetch.
     GivenUp,
 }
 
@@ -182,9 +183,9 @@ struct LeaderFetcher {
     leader: i32,
     partitions: watch::Receiver<Followed>,
     session: FetchSession,
-    /// Partitions whose disk takes very long, or has no room.
+    /// Partitions whose disk is very slow or full.
     late: BTreeSet<PartitionId>,
-    /// Until then nobody waits long: somebody did in vain.
+    /// Set after a durability wait times out. Until this time, such waits use the short timeout.
     hurries_until: Option<Instant>,
 }
 
@@ -194,7 +195,7 @@ impl LeaderFetcher {
         loop {
             match self.parts.peers.connect(self.leader).await {
                 Ok(mut connection) => {
-                    // With its id, so that the leader ends the one that it still has.
+                    // Keep the session id so that the leader closes the old session.
                     self.session.on_refused();
                     let young_until = Instant::now() + SHORTEST_LIFE;
                     let error = loop {
@@ -206,18 +207,20 @@ impl LeaderFetcher {
                     };
                     match error {
                         Some(error) => {
-                            tracing::info!(leader = self.leader, %error, "the connection to the leader is lost");
+                            tracing::info!(leader = self.leader, %error, "replica fetcher lost its connection to the leader; reconnecting");
                         }
                         None => continue,
                     }
                 }
-                Err(error) => tracing::debug!(leader = self.leader, %error, "the leader is not reached"),
+                Err(error) => {
+                    tracing::debug!(leader = self.leader, %error, "replica fetcher failed to connect to the leader; retrying")
+                }
             }
             sleep(backoff.next_delay()).await;
         }
     }
 
-    /// One request and what comes of it.
+    /// Sends one request and processes the response.
     async fn round(&mut self, connection: &mut dyn LeaderConnection, young_until: Instant) -> Result<Round, PeerError> {
         let followed = self.partitions.borrow_and_update().clone();
         let mut now = self.parts.clock.monotonic();
@@ -229,14 +232,15 @@ impl LeaderFetcher {
             wanted = self.wanted(&followed, now);
         }
         if wanted.is_empty() {
-            // All pause; the next assignment may end that.
+            // All partitions are backing off; a new assignment may end that early.
             let resumes = followed.values().filter_map(|partition| partition.fetch_paused_until());
             let resumes = resumes.filter(|at| *at > now).min();
             let pause = self.soon(resumes.map_or(self.parts.config.max_pause, |at| at.saturating_sub(now)));
             let _ = tokio::time::timeout(pause.max(SHORTEST_PAUSE), changed(&mut self.partitions)).await;
             return Ok(Round::Over);
         }
-        // A request that waits at the leader keeps those waiting whose pause has ended meanwhile: none, where all are asked for.
+        // A request delayed at the leader holds up partitions whose backoff expires in the meantime. There are none if
+        // all partitions are in the request.
         let resumes = if wanted.len() == followed.len() {
             None
         } else {
@@ -256,7 +260,11 @@ impl LeaderFetcher {
                 self.take(&followed, response).await;
             }
             code => {
-                tracing::debug!(leader = self.leader, ?code, "the leader refuses the fetch session");
+                tracing::debug!(
+                    leader = self.leader,
+                    ?code,
+                    "leader rejected the fetch session; retrying with a new session"
+                );
                 self.session.on_refused();
                 sleep(FIRST_PAUSE).await;
             }
@@ -264,7 +272,7 @@ impl LeaderFetcher {
         Ok(Round::Over)
     }
 
-    /// What is to be asked for now. What is copied too fast waits.
+    /// Returns the positions to fetch now, skipping partitions that exceed the replication throttle.
     fn wanted(&self, followed: &Followed, now: Duration) -> BTreeMap<PartitionId, FetchPosition> {
         let exceeded = self.parts.throttles.follower().is_exceeded(now);
         let waits = |partition: &Partition| exceeded && self.is_throttled(partition) && partition.lag() != Some(0);
@@ -276,7 +284,7 @@ impl LeaderFetcher {
         partition.config().follower_throttled.has(partition.index(), self.parts.config.node_id)
     }
 
-    /// Records of a leader have arrived.
+    /// Records bytes received from the leader in the metrics and the throttle.
     fn count(&self, partition: &Partition, bytes: usize, now: Duration) {
         let (counts, bytes) = (&self.parts.counts, u64::try_from(bytes).unwrap_or(u64::MAX));
         counts.bytes_in.add(bytes);
@@ -288,7 +296,7 @@ impl LeaderFetcher {
         }
     }
 
-    /// Ends when there is something to ask for that the request under way does not ask for, in this epoch of the leader.
+    /// Completes when a fetchable partition, at its current leader epoch, is missing from the in-flight request.
     async fn new_partitions(&self, young_until: Instant) {
         let mut partitions = self.partitions.clone();
         loop {
@@ -307,7 +315,7 @@ impl LeaderFetcher {
         }
     }
 
-    /// `longest` is how long the leader may wait for something to send.
+    /// Builds a request. `max_wait` is how long the leader may wait for data.
     fn request(&self, ask: Ask, longest: Duration) -> FetchRequest {
         let config = &self.parts.config;
         let image = self.parts.applied.image();
@@ -345,7 +353,7 @@ impl LeaderFetcher {
         request
     }
 
-    /// Appends what came, and waits until it is durable.
+    /// Appends the records in a response and waits until they are durable.
     async fn take(&mut self, followed: &Followed, response: FetchResponse) {
         let clocks = (self.parts.clock.monotonic(), self.parts.clock.wall_ms());
         let mut appended = false;
@@ -364,8 +372,8 @@ impl LeaderFetcher {
         }
     }
 
-    /// Waits until what has been appended is durable, also by fetchers from earlier leaders: nobody is asked for what is behind it
-    /// before. What takes too long is late from then on.
+    /// Waits until all appended records are durable, including those fetched from earlier leaders; a partition cannot
+    /// fetch further until then. Marks partitions that take too long as stalled.
     async fn until_durable(&mut self, followed: &Followed) {
         let undurable = followed.iter().filter(|(key, of)| !self.late.contains(key) && of.has_undurable());
         let (keys, waits): (Vec<_>, Vec<_>) =
@@ -379,20 +387,20 @@ impl LeaderFetcher {
                 self.hurries_until = Some(Instant::now() + HURRY);
                 tracing::warn!(
                     leader = self.leader,
-                    late = self.late.len(),
-                    "replicas wait for a disk that is very slow, or full"
+                    stalled = self.late.len(),
+                    "follower replicas stalled: disk is very slow or full; other partitions keep replicating"
                 );
             }
         }
     }
 
-    /// Not long while partitions are late: they are asked for as soon as they can be.
+    /// Shortens a wait while partitions are stalled, so that they resume fetching promptly.
     fn soon(&self, time: Duration) -> Duration {
         if self.late.is_empty() { time } else { time.min(SOON) }
     }
 }
 
-/// Waits for another assignment. It never ends where there will be none: whoever starts and ends fetchers ends this one, too.
+/// Waits for a new assignment. Never completes if the sender is dropped, because the manager then cancels this fetcher.
 async fn changed(partitions: &mut watch::Receiver<Followed>) {
     if partitions.changed().await.is_err() {
         std::future::pending::<()>().await;

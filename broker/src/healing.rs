@@ -1,9 +1,10 @@
-//! Healing of damaged segments: what a disk has lost is fetched again from another replica.
+//! Repairs corrupt segments by refetching them from another replica.
 //!
-//! Whoever reads from a disk finds out (each batch that comes from there is checked against its CRC) and reports the segment, once until it
-//! has been looked after. Here its batches are fetched as a consumer would, from the leader or, on the leader, from followers in sync, and
-//! the new segment takes the place of the damaged one. Nothing is truncated, nobody else has to decide anything, and readers go on. Only
-//! committed records can be fetched so, and only sealed segments are replaced; the growing one is checked when the log is opened.
+//! Every batch read from disk is checked against its CRC. A reader that finds corruption reports the segment, once per
+//! repair attempt. This task fetches the segment's batches as a consumer would, from the leader or, on the leader, from
+//! in-sync followers, and replaces the corrupt segment. Repair needs no truncation or coordination, and reads continue.
+//! Only committed records can be fetched this way, and only sealed segments are replaced; the active segment is checked
+//! when the log is opened.
 
 use std::io;
 use std::sync::Arc;
@@ -24,29 +25,29 @@ use crate::metrics::replication::ReplicationCounts;
 use crate::partition::{Corruption, Partition, PartitionRegistry};
 use crate::threads::offload::Offload;
 
-/// Bytes that are fetched at a time.
+/// Bytes per fetch.
 const PIECE: i32 = 4 << 20;
-/// How long a peer may wait for something to answer.
+/// How long the peer may wait for data.
 const MAX_WAIT_MS: i32 = 500;
-/// How often a peer may have nothing before another is asked.
+/// Number of empty responses after which the next peer is tried.
 const PATIENCE: u32 = 10;
-/// Before a segment may be reported again that could not be healed.
+/// Delay after a failed repair before the segment can be reported again.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Why a segment was not healed.
+/// Why a segment repair failed.
 #[derive(Debug, thiserror::Error)]
 enum HealError {
-    #[error("the segment is still growing, or gone")]
+    #[error("the segment is still active or has been deleted")]
     NotSealed,
-    #[error("not all of the segment is known to be committed")]
+    #[error("the segment extends past the high watermark")]
     NotCommitted,
     #[error("no other replica is in sync")]
     NobodyElse,
     #[error(transparent)]
     Peer(#[from] PeerError),
-    #[error("the other replica answers {0}")]
+    #[error("the source replica returned {0}")]
     Refused(&'static str),
-    #[error("the other replica sends damaged batches: {0}")]
+    #[error("the source replica sent corrupt batches: {0}")]
     Damaged(String),
     #[error(transparent)]
     Log(#[from] LogError),
@@ -54,7 +55,7 @@ enum HealError {
     Io(#[from] io::Error),
 }
 
-/// See the module.
+/// The background task that repairs corrupt segments.
 pub(crate) struct Healer {
     pub(crate) partitions: Arc<PartitionRegistry>,
     pub(crate) peers: Arc<dyn Peers>,
@@ -64,7 +65,8 @@ pub(crate) struct Healer {
 }
 
 impl Healer {
-    /// Works until cancelled, on one segment at a time. A partition reports one at a time, which bounds the queue.
+    /// Repairs one segment at a time until cancelled. Each partition has at most one pending report, which bounds the
+    /// queue.
     pub(crate) async fn run(self, mut reported: UnboundedReceiver<Corruption>, cancel: CancellationToken) {
         loop {
             let damage = tokio::select! {
@@ -82,21 +84,21 @@ impl Healer {
         }
     }
 
-    /// Tries once; a failure is followed by a pause.
+    /// Attempts one repair and backs off if it fails.
     async fn look_after(&self, partition: &Arc<Partition>, segment: i64) {
         match self.heal(partition, segment).await {
             Ok(from) => {
                 self.counts.healed_logs.add(1);
-                tracing::warn!(?partition, segment, from, "a damaged segment was replaced");
+                tracing::warn!(?partition, segment, from, "repaired corrupt segment from another replica");
             }
             Err(error) => {
-                tracing::error!(?partition, segment, %error, "a damaged segment is not healed yet");
+                tracing::error!(?partition, segment, %error, "failed to repair corrupt segment; retrying when it is next read");
                 sleep(PAUSE).await;
             }
         }
     }
 
-    /// The replica it was healed from.
+    /// Repairs a segment and returns the id of the source replica.
     async fn heal(&self, partition: &Arc<Partition>, segment: i64) -> Result<i32, HealError> {
         let mut last = HealError::NobodyElse;
         for peer in partition.others_in_sync() {
@@ -137,7 +139,7 @@ fn add(mut healing: Healing, batches: &[Batch]) -> io::Result<Healing> {
     healing.add(batches).map(|()| healing)
 }
 
-/// What another replica has committed from an offset on.
+/// Fetches committed batches from another replica, starting at `fetch_offset`.
 async fn fetch(
     connection: &mut dyn LeaderConnection,
     partition: &Partition,

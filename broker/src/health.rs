@@ -1,30 +1,30 @@
-//! How a node is, as probes see it.
+//! Node health, as reported to probes.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-/// What the node does.
+/// The lifecycle phase of a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Phase {
-    /// It opens directories, metadata and logs.
+    /// Opening directories, metadata and logs.
     Starting(&'static str),
-    /// It serves.
+    /// Serving requests.
     Serving,
-    /// It drains.
+    /// Draining connections before shutdown.
     Stopping,
-    /// It cannot go on: the disk or the controller failed. The process should end and be started again.
+    /// A disk or the controller failed fatally. The process should exit and be restarted.
     Failed(String),
 }
 
-/// The phase of a node, shared by all who set it and ask for it.
+/// Shared, observable health state of a node.
 #[derive(Debug)]
 pub struct Health {
     phase: watch::Sender<Phase>,
-    /// Once failed or stopping, never serving again.
+    /// Serializes transitions, so that a failed or stopping node never returns to serving.
     gate: Mutex<()>,
-    /// Its replicas were in sync once since the start.
+    /// Whether all local replicas have been in sync at some point since startup.
     caught_up: AtomicBool,
     problems: Mutex<Vec<String>>,
 }
@@ -41,22 +41,23 @@ impl Default for Health {
 }
 
 impl Health {
-    /// The phase now.
+    /// Returns the current phase.
     pub fn phase(&self) -> Phase {
         self.phase.borrow().clone()
     }
 
-    /// Whether requests are served.
+    /// Returns whether the node is serving requests.
     pub fn is_serving(&self) -> bool {
         *self.phase.borrow() == Phase::Serving
     }
 
-    /// Whether its replicas have been in sync since it started: before that the next node should not be taken away.
+    /// Returns whether all local replicas have been in sync since startup. A rolling restart should wait for this
+    /// before stopping the next node.
     pub fn has_caught_up(&self) -> bool {
         self.caught_up.load(Ordering::Acquire)
     }
 
-    /// All replicas of the node are in sync.
+    /// Records that all local replicas are in sync.
     pub fn caught_up(&self) {
         self.caught_up.store(true, Ordering::Release);
     }
@@ -78,7 +79,7 @@ impl Health {
         *current = problems;
     }
 
-    /// Enters a phase. A failure stays, and what stops does not serve again.
+    /// Moves to a phase. Phases only advance, and the first failure is final.
     pub fn enter(&self, phase: Phase) {
         let _gate = self.gate.lock();
         let order = |phase: &Phase| match phase {
@@ -96,7 +97,7 @@ impl Health {
         });
     }
 
-    /// Waits for a failure and says what failed. Never returns for a healthy node.
+    /// Waits for a failure and returns the reason. Never completes on a healthy node.
     pub async fn failure(&self) -> String {
         let mut phases = self.phase.subscribe();
         let failed = phases.wait_for(|phase| matches!(phase, Phase::Failed(_))).await;

@@ -36,29 +36,29 @@ use crate::net::transport::{SocketConfig, listen};
 use crate::threads::offload::Offload;
 use connection::BoundedListener;
 
-/// What the handlers read.
+/// State shared by the HTTP handlers.
 #[derive(Clone)]
 pub struct HttpState {
     /// The node's phase.
     pub health: Arc<Health>,
-    /// What `/metrics` shows.
+    /// The metrics exposed at `/metrics`.
     pub metrics: Arc<Metrics>,
-    /// Ends windows of quantiles.
+    /// Used to rotate quantile windows.
     pub clock: Arc<dyn Clock>,
-    /// Where the text of `/metrics` is made: with thousands of partitions it takes milliseconds.
+    /// Runs the `/metrics` encoding, which takes milliseconds with thousands of partitions.
     offload: Offload,
-    /// Scrapes are made one after the other, so that they never take more than one thread.
+    /// Serializes scrapes so that they never occupy more than one thread.
     scrape: Arc<Semaphore>,
 }
 
 impl HttpState {
-    /// Serves what these say.
+    /// Creates the handler state.
     pub(crate) fn new(health: Arc<Health>, metrics: Arc<Metrics>, clock: Arc<dyn Clock>, offload: Offload) -> Self {
         Self { health, metrics, clock, offload, scrape: Arc::new(Semaphore::new(1)) }
     }
 }
 
-/// How long requests under way may take when the server stops.
+/// How long in-flight requests may take at shutdown.
 const GRACE: Duration = Duration::from_millis(500);
 
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -73,7 +73,7 @@ impl HttpServer {
     /// Binds `address` (`host:port`).
     ///
     /// # Errors
-    /// The address is not known or in use.
+    /// Fails if the address cannot be resolved or is in use.
     pub async fn bind(address: &str) -> io::Result<Self> {
         if let Ok(address) = address.parse() {
             let (listener, address) = listen(address, &SocketConfig::default())?;
@@ -84,12 +84,12 @@ impl HttpServer {
         Ok(Self { listener, address })
     }
 
-    /// The bound address.
+    /// Returns the bound address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Serves until cancelled; requests under way are answered, connections that send none are not waited for.
+    /// Serves until cancelled, then completes in-flight requests without waiting for idle connections.
     pub async fn serve(self, state: HttpState, cancel: CancellationToken) {
         let served = axum::serve(BoundedListener::new(self.listener), router(state));
         let served = served.with_graceful_shutdown(cancel.clone().cancelled_owned());
@@ -99,7 +99,7 @@ impl HttpServer {
         };
         tokio::select! {
             served = served.into_future() => if let Err(error) = served {
-                tracing::error!(%error, "the HTTP server ended");
+                tracing::error!(%error, "HTTP server failed; metrics and health probes are unavailable");
             },
             () = patience => {}
         }

@@ -1,7 +1,8 @@
-//! Who is in sync: takes what leaders propose to the controller and brings the answers back, and reminds leaders of the time.
+//! ISR maintenance: sends leaders' ISR proposals to the controller, delivers the results, and drives the periodic lag
+//! check.
 //!
-//! What has gathered goes in one request. A proposal without an answer is made again after a pause; what the leader makes of
-//! an answer is its affair ([`crate::replication::leader`]).
+//! Queued proposals are batched into one AlterPartition request. A proposal that gets no response is retried after a
+//! backoff. [`crate::replication::leader`] decides how to handle each result.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,14 +20,14 @@ use crate::metadata::applied::Applied;
 use crate::partition::{PartitionProposal, PartitionRegistry};
 use crate::replication::leader::{IsrAnswer, Standing, UNKNOWN_EPOCH};
 
-/// Proposals in one request.
+/// Maximum proposals per request.
 const MAX_PROPOSALS: usize = 1_000;
-/// How long the controller may take.
+/// Timeout for a controller request.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Pause before a proposal is made again.
+/// Backoff before a proposal is retried.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// See the module.
+/// The background task that maintains ISRs.
 pub(crate) struct InSync {
     pub(crate) node_id: i32,
     pub(crate) controller: Controller,
@@ -38,7 +39,7 @@ pub(crate) struct InSync {
 }
 
 impl InSync {
-    /// Works until cancelled.
+    /// Runs until cancelled.
     pub(crate) async fn run(self, proposed: UnboundedReceiver<PartitionProposal>, cancel: CancellationToken) {
         tokio::select! {
             () = cancel.cancelled() => {}
@@ -47,7 +48,7 @@ impl InSync {
         }
     }
 
-    /// Twelve times in `replica.lag.time.max.ms` leaders look for who lags, and whose disk is slow.
+    /// Has each leader check for lagging followers and slow disks, twelve times per `replica.lag.time.max.ms`.
     async fn remind(&self) {
         let mut ticks = interval((self.max_lag / 12).max(Duration::from_millis(1)));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -77,7 +78,7 @@ impl InSync {
         }
     }
 
-    /// The answers, in the order of the proposals.
+    /// Sends the proposals to the controller and returns the results in the same order.
     async fn ask(&self, batch: &[PartitionProposal]) -> Vec<IsrAnswer> {
         let unanswered = || vec![IsrAnswer::Unanswered; batch.len()];
         let Some(broker) = self.applied.image().brokers.get(self.node_id).cloned() else { return unanswered() };
@@ -99,11 +100,11 @@ impl InSync {
         match timeout(PATIENCE, self.controller.submit(command)).await {
             Ok(Ok(Ok(answers))) => answers.into_iter().map(|(_, _, result)| answer(result)).collect(),
             Ok(Ok(Err(unknown))) => {
-                tracing::warn!(%unknown, "the controller does not know this broker: its ISR changes wait");
+                tracing::warn!(%unknown, "ISR update failed: the controller does not recognize this broker's registration; retrying");
                 unanswered()
             }
             Ok(Err(error)) => {
-                tracing::debug!(%error, "ISR changes wait for a controller");
+                tracing::debug!(%error, "ISR update failed: controller unavailable; retrying");
                 unanswered()
             }
             Err(_) => unanswered(),
@@ -111,8 +112,9 @@ impl InSync {
     }
 }
 
-/// Leaves the newest proposal of each partition. What was decided meanwhile outdates an earlier one, of which nobody waits for an answer;
-/// and a request that names a partition twice is refused for the second time, which its leader would take for news that are on their way.
+/// Keeps only the newest proposal per partition. Older ones are obsolete, and no leader is waiting for their result.
+/// The controller also rejects a partition's second entry in a request, which the leader would misread as a sign that
+/// newer metadata is coming.
 fn keep_newest(batch: &mut Vec<PartitionProposal>) {
     let under = |of: &PartitionProposal| (of.proposal.leader_epoch, of.proposal.partition_epoch);
     let mut newest = BTreeMap::new();
@@ -123,7 +125,7 @@ fn keep_newest(batch: &mut Vec<PartitionProposal>) {
     batch.retain(|of| newest.get(&(of.topic_id, of.index)) == Some(&under(of)));
 }
 
-/// What the metadata says of a broker.
+/// Returns a broker's epoch and ISR eligibility from the metadata.
 pub(crate) fn standing(image: &goatq_controller::image::MetadataImage, id: i32) -> Option<Standing> {
     let broker = image.brokers.get(id)?;
     Some(Standing { epoch: broker.epoch, may_join: broker.may_lead() })
@@ -133,7 +135,7 @@ fn answer(result: Result<AlteredPartition, AlterPartitionError>) -> IsrAnswer {
     match result {
         Ok(altered) => IsrAnswer::Altered { partition_epoch: altered.partition_epoch, isr: altered.isr },
         Err(AlterPartitionError::Ineligible(_)) => IsrAnswer::Ineligible,
-        // It knows less than this node: another one is the controller.
+        // The controller's metadata is older than this node's, so it is no longer the active controller.
         Err(AlterPartitionError::NewerEpoch) => IsrAnswer::Unanswered,
         Err(
             AlterPartitionError::UnknownTopic
@@ -164,7 +166,7 @@ mod tests {
         let mut batch = vec![first.clone(), other.clone(), newest.clone()];
         keep_newest(&mut batch);
         assert_eq!(batch, [other.clone(), newest.clone()]);
-        // In whatever order they come.
+        // Arrival order does not matter.
         let mut batch = vec![newest.clone(), proposal(2, 0, (0, 0)), first, other.clone()];
         keep_newest(&mut batch);
         assert_eq!(batch, [newest, proposal(2, 0, (0, 0)), other]);

@@ -1,22 +1,22 @@
-//! The broker: network, APIs, partitions, fetch sessions and coordinators.
+//! The broker: networking, APIs, partitions, fetch sessions and coordinators.
 //!
-//! - [`net`]: listeners, connections, frames.
-//! - [`api`]: one file per API, found through one table.
-//! - [`partition`]: the partitions of this node: log and leader state.
-//! - [`replication`]: what the leader of a partition knows of its replicas.
-//! - [`purgatory`]: where requests wait for offsets.
-//! - `share`: which member of a share group has which record.
-//! - [`security`]: who clients are, and what hides what they say.
-//! - [`fetch`]: what Fetch remembers and how much it reads.
-//! - `quorum`: how the nodes of a cluster reach one another; `lifecycle`: a broker's registration and heartbeats.
-//! - [`config`]: the table of keys, where values come from, typed views of them.
-//! - [`node`]: what a request can reach.
-//! - [`assembly`]: puts a running node together from its parts, and takes it down again.
-//! - [`threads`], [`health`]: where work runs; how the node is.
-//! - [`cli`]: what the `goatq` command can do.
-//! - [`clock`]: the source of time that everything is given.
+//! - [`net`]: listeners, connections and framing.
+//! - [`api`]: one file per API, dispatched through one table.
+//! - [`partition`]: local partitions, with their log and leader state.
+//! - [`replication`]: the leader and follower state machines.
+//! - [`purgatory`]: delayed requests waiting for offsets.
+//! - `share`: record acquisition for share groups.
+//! - [`security`]: authentication, authorization and encryption.
+//! - [`fetch`]: fetch sessions and read limits.
+//! - `quorum`: the metadata quorum's transport; `lifecycle`: broker registration and heartbeats.
+//! - [`config`]: config keys, their sources and typed views.
+//! - [`node`]: the state available to request handlers.
+//! - [`assembly`]: node startup and shutdown.
+//! - [`threads`], [`health`]: thread pools and node health.
+//! - [`cli`]: the `goatq` command line.
+//! - [`clock`]: the injected time source.
 //!
-//! The crate's `README.md` draws the picture.
+//! See the crate's `README.md` for an overview.
 
 pub mod api;
 pub mod assembly;

@@ -1,4 +1,4 @@
-//! The life of a broker in its cluster: it registers, says again and again that it is alive, and gives up what it leads before it stops.
+//! The broker lifecycle: registration, heartbeats and controlled shutdown.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -21,20 +21,20 @@ use crate::health::{Health, Phase};
 use crate::metadata::applied::Applied;
 use crate::threads::offload::Offload;
 
-/// Between two attempts while the quorum is not reached.
+/// Backoff between attempts while the quorum is unreachable.
 const AGAIN: Duration = Duration::from_millis(250);
-/// Replicas whose directories are told at once.
+/// Maximum replicas reported in one request.
 const TOLD_AT_ONCE: usize = 1_000;
-/// How many attempts pass between two lines about it.
+/// Number of failed attempts per logged warning.
 const QUIET: u32 = 40;
-/// How long a heartbeat that was asked for waits for metadata that is about to be in effect.
+/// How long an on-demand heartbeat waits for pending metadata to be applied.
 const IN_EFFECT: Duration = Duration::from_millis(100);
-/// Between two heartbeats of a broker that stops.
+/// Heartbeat interval during controlled shutdown.
 const LEAVING: Duration = Duration::from_millis(20);
-/// How long a broker tries to give up what it leads.
+/// How long a broker tries to hand over its leaderships.
 const ORDERLY: Duration = Duration::from_secs(5);
 
-/// A broker's registration, shared by all who need its epoch.
+/// A broker's registration, shared by all tasks that need the broker epoch.
 #[derive(Debug, Clone)]
 pub(crate) struct Registration {
     controller: Controller,
@@ -43,42 +43,44 @@ pub(crate) struct Registration {
     interval: Duration,
     directories: Arc<Directories>,
     epoch: Arc<AtomicI64>,
-    /// Set for good when the broker begins to stop: from then on no heartbeat says anything else.
+    /// Set permanently when shutdown begins; every later heartbeat requests shutdown.
     leaving: Arc<AtomicBool>,
 }
 
-/// A replica that has less than it had acknowledged, and its log, which remembers that until the controller knows.
+/// A replica that lost acknowledged records, with its log, which keeps a loss marker until the controller has been
+/// notified.
 #[derive(Debug)]
 pub(crate) struct FoundLoss {
-    /// What the controller is told.
+    /// The report for the controller.
     pub(crate) replica: ShortReplica,
     /// The log.
     pub(crate) log: Arc<Log>,
 }
 
-/// Why a broker is not in the cluster.
+/// Why a broker could not join or stay in the cluster.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RegisterFailure {
-    /// The controller refuses it.
+    /// The controller rejected the registration.
     #[error(transparent)]
     Refused(#[from] RegisterBrokerError),
-    /// Another process uses its id.
+    /// Another process registered with the same broker id.
     #[error("another process has registered as broker {id}: its epoch is {current}, not {given}")]
     Replaced {
-        /// The id.
+        /// The broker id.
         id: i32,
         /// The epoch of this process.
         given: i64,
-        /// That of the other one.
+        /// The epoch of the other process.
         current: i64,
     },
-    /// This node's part of the quorum has stopped.
+    /// The local quorum service has stopped.
     #[error(transparent)]
     Stopped(SubmitError),
 }
 
 impl Registration {
-    /// Not registered yet. `applied` tells how far the metadata is in effect, `interval` is `broker.heartbeat.interval.ms`.
+    /// Creates the state of an unregistered broker. `applied` tracks the applied metadata; `interval` is
+    /// `broker.heartbeat.interval.ms`.
     pub(crate) fn new(
         controller: Controller,
         applied: Applied,
@@ -90,25 +92,25 @@ impl Registration {
         Self { controller, applied, command, interval, directories, epoch, leaving }
     }
 
-    /// The epoch of the registration, -1 before.
+    /// Returns the broker epoch, or -1 before registration.
     pub(crate) fn epoch(&self) -> i64 {
         self.epoch.load(Ordering::Acquire)
     }
 
-    /// Waits a little until the metadata that this node has is in effect: who asks for a heartbeat may wait for that.
+    /// Waits briefly for received metadata to be applied, since the requester of the heartbeat may be waiting for that.
     async fn until_in_effect(&self) {
         let index = self.controller.image().applied_index;
         tokio::time::timeout(IN_EFFECT, self.applied.until(index)).await.ok();
     }
 
-    /// The controller does not know the broker by its epoch: it registers again, unless another process has taken its place.
+    /// Handles an unrecognized broker epoch by registering again, unless another process has replaced this one.
     async fn renew(&self, unknown: UnknownBroker) -> Result<(), RegisterFailure> {
         match unknown {
             UnknownBroker::NotRegistered(_) => register(self).await,
             UnknownBroker::StaleEpoch { id, given, current } if current > given && given == self.epoch() => {
                 Err(RegisterFailure::Replaced { id, given, current })
             }
-            // It was asked before the last registration, or by a controller that has not heard of that.
+            // The request predates the latest registration, or the controller has not seen that registration yet.
             UnknownBroker::StaleEpoch { .. } => {
                 tokio::time::sleep(AGAIN).await;
                 Ok(())
@@ -132,10 +134,10 @@ impl Registration {
     }
 }
 
-/// Registers, however long it takes. When this returns, this node's metadata has the registration.
+/// Registers the broker, retrying indefinitely. On success, the local metadata contains the registration.
 ///
 /// # Errors
-/// It never will: see [`RegisterFailure`].
+/// Returns [`RegisterFailure`] if retrying cannot help.
 pub(crate) async fn register(registration: &Registration) -> Result<(), RegisterFailure> {
     let mut attempts: u32 = 0;
     let mut command = registration.command.clone();
@@ -147,13 +149,13 @@ pub(crate) async fn register(registration: &Registration) -> Result<(), Register
                 registration.epoch.store(epoch, Ordering::Release);
                 break;
             }
-            // The metadata of this node is older than its last life.
+            // The local metadata predates this broker's previous incarnation.
             Ok(Err(RegisterBrokerError::Duplicate { current, .. })) => command.replaces = Some(current),
             Ok(Err(refused)) => return Err(refused.into()),
             Err(SubmitError::Stopped) => return Err(RegisterFailure::Stopped(SubmitError::Stopped)),
             Err(error) => {
                 if attempts.is_multiple_of(QUIET) {
-                    tracing::warn!(%error, "the metadata quorum is not reached, this broker goes on trying");
+                    tracing::warn!(%error, "broker registration failed: metadata quorum unreachable; retrying");
                 }
                 attempts = attempts.wrapping_add(1);
                 tokio::time::sleep(AGAIN).await;
@@ -165,10 +167,10 @@ pub(crate) async fn register(registration: &Registration) -> Result<(), Register
     has.map(drop).map_err(|_| RegisterFailure::Stopped(SubmitError::Stopped))
 }
 
-/// Says that the broker is ready, until it may serve.
+/// Sends heartbeats until the controller unfences the broker.
 ///
 /// # Errors
-/// It never will: see [`RegisterFailure`].
+/// Returns [`RegisterFailure`] if retrying cannot help.
 pub(crate) async fn until_unfenced(registration: &Registration) -> Result<(), RegisterFailure> {
     loop {
         match registration.beat().await {
@@ -180,7 +182,7 @@ pub(crate) async fn until_unfenced(registration: &Registration) -> Result<(), Re
     }
 }
 
-/// Says that the broker is alive, until cancelled. Another process under its id ends it.
+/// Sends heartbeats until cancelled. Fails the node if another process registers with its id.
 pub(crate) async fn keep_alive(registration: Registration, health: Arc<Health>, cancel: CancellationToken) {
     let mut wait = registration.interval;
     let mut wanted = registration.controller.heartbeats_wanted();
@@ -196,7 +198,9 @@ pub(crate) async fn keep_alive(registration: Registration, health: Arc<Health>, 
         };
         wait = registration.interval;
         match answer {
-            Ok(Ok(answer)) if answer.fenced && !answer.may_shut_down => tracing::warn!("this broker is fenced"),
+            Ok(Ok(answer)) if answer.fenced && !answer.may_shut_down => {
+                tracing::warn!("this broker is fenced; it cannot lead partitions until the controller unfences it")
+            }
             Ok(Ok(_)) => {}
             Ok(Err(unknown)) => {
                 if let Err(error) = registration.renew(unknown).await {
@@ -205,14 +209,15 @@ pub(crate) async fn keep_alive(registration: Registration, health: Arc<Health>, 
             }
             Err(SubmitError::Stopped) => return,
             Err(error) => {
-                tracing::debug!(%error, "the active controller was not reached");
+                tracing::debug!(%error, "heartbeat to the active controller failed; retrying");
                 wait = wait.min(AGAIN);
             }
         }
     }
 }
 
-/// Waits until all replicas of the node are in sync that have a leader to follow, and says so. Those that are on their way here do not count.
+/// Waits until every local replica that has a leader is in the ISR, then marks the node as caught up. Ignores replicas
+/// being added by a reassignment.
 pub(crate) async fn catch_up(
     mut images: watch::Receiver<Arc<MetadataImage>>,
     node: i32,
@@ -230,7 +235,8 @@ pub(crate) async fn catch_up(
     }
 }
 
-/// Tells the controller in which directories the replicas are that it has elsewhere, or nowhere, until cancelled.
+/// Reports the log directory of each replica whose assignment in the metadata is wrong or missing. Runs until
+/// cancelled.
 pub(crate) async fn tell_directories(
     registration: Registration,
     mut misplaced: UnboundedReceiver<PlacedReplica>,
@@ -251,7 +257,7 @@ pub(crate) async fn tell_directories(
             match told {
                 Ok(Ok(())) => break,
                 Err(SubmitError::Stopped) => return,
-                // The controller is not reached, or the broker is about to register anew.
+                // The controller is unreachable, or the broker is about to register again.
                 Ok(Err(_)) | Err(_) => tokio::time::sleep(AGAIN).await,
             }
         }
@@ -259,15 +265,15 @@ pub(crate) async fn tell_directories(
     }
 }
 
-/// What was found so far of replicas that are short.
+/// Drains the data losses detected so far.
 pub(crate) fn found_losses(losses: &mut UnboundedReceiver<FoundLoss>) -> Vec<FoundLoss> {
     std::iter::from_fn(|| losses.try_recv().ok()).collect()
 }
 
-/// Tells the controller of replicas that are short, until it knows. They may not lead before that.
+/// Reports replicas that lost data to the controller, retrying until it succeeds. They must not lead before then.
 ///
 /// # Errors
-/// The broker is not in the cluster any more: see [`RegisterFailure`].
+/// Returns [`RegisterFailure`] if the broker is no longer in the cluster.
 pub(crate) async fn tell_losses(
     registration: &Registration,
     found: Vec<FoundLoss>,
@@ -289,19 +295,19 @@ pub(crate) async fn tell_losses(
     Ok(())
 }
 
-/// The controller knows of these: their logs need not remember them any more.
+/// Clears the loss markers of logs whose loss the controller has recorded.
 pub(crate) async fn losses_are_known(found: Vec<FoundLoss>, offload: Offload) {
     let forget = move || {
         for FoundLoss { log, .. } in found {
             if let Err(error) = log.forget_loss() {
-                tracing::warn!(log = log.name(), %error, "a note stays: the next start tells again that the log is short");
+                tracing::warn!(log = log.name(), %error, "failed to remove the data loss marker; the loss will be reported again at the next startup");
             }
         }
     };
     offload.run(forget).await;
 }
 
-/// Tells of those that are found while the node runs, until cancelled.
+/// Reports losses detected after startup, until cancelled.
 pub(crate) async fn tell_later_losses(
     registration: Registration,
     mut losses: UnboundedReceiver<FoundLoss>,
@@ -321,7 +327,7 @@ pub(crate) async fn tell_later_losses(
     }
 }
 
-/// Gives up what the broker leads, as far as others can take it over, so that nobody waits for a broker that has gone.
+/// Hands over every leadership that another replica can take, so that clients do not wait on a stopped broker.
 pub(crate) async fn give_up_leadership(registration: &Registration) {
     registration.leaving.store(true, Ordering::Release);
     let given_up = async {
@@ -330,6 +336,8 @@ pub(crate) async fn give_up_leadership(registration: &Registration) {
         }
     };
     if tokio::time::timeout(ORDERLY, given_up).await.is_err() {
-        tracing::warn!("the active controller did not take over what this broker leads: it stops all the same");
+        tracing::warn!(
+            "controlled shutdown timed out before the controller moved this broker's leaderships; stopping anyway"
+        );
     }
 }

@@ -1,14 +1,14 @@
-//! How much is logged, changeable while the node runs: what Kafka calls broker loggers.
+//! Log levels that can be changed at runtime (Kafka's broker loggers).
 
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 use tracing::level_filters::LevelFilter;
 
-/// The logger that all others follow unless they have a level of their own.
+/// The logger whose level all others inherit by default.
 pub const ROOT: &str = "root";
 
-/// Parts of the program that can have a level of their own, by the names they log under.
+/// The log targets that can have their own level.
 const NAMES: &[&str] = &[
     ROOT,
     "goatq_broker",
@@ -23,7 +23,7 @@ const NAMES: &[&str] = &[
     "openraft",
 ];
 
-/// Names of Kafka's levels; there is none above ERROR here, so FATAL is the same.
+/// Kafka's level names. `tracing` has no level above ERROR, so FATAL maps to ERROR.
 const LEVELS: &[(&str, LevelFilter)] = &[
     ("DEBUG", LevelFilter::DEBUG),
     ("ERROR", LevelFilter::ERROR),
@@ -33,16 +33,16 @@ const LEVELS: &[(&str, LevelFilter)] = &[
     ("WARN", LevelFilter::WARN),
 ];
 
-/// Puts levels into force: `root=info,goatq_broker::net=debug`.
+/// A callback that applies filter directives such as `info,goatq_broker::net=debug`.
 pub type Apply = Box<dyn Fn(&str) + Send + Sync>;
 
-/// Why a level stays as it is.
+/// Why a log level change was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LoggerError {
-    /// No part of the program logs under that name.
+    /// No logger has this name.
     #[error("Logger {0} does not exist!")]
     Unknown(String),
-    /// Not a level.
+    /// The level is invalid.
     #[error(
         "Cannot set the log level of {0} to {1} as it is not a supported log level. Valid log levels are DEBUG, ERROR, \
          FATAL, INFO, TRACE, WARN"
@@ -53,34 +53,34 @@ pub enum LoggerError {
     Root,
 }
 
-/// The levels of one node.
+/// The log levels of one node.
 pub struct Loggers {
     levels: Mutex<BTreeMap<&'static str, &'static str>>,
     apply: Apply,
 }
 
 impl Loggers {
-    /// INFO for all; changes are handed to `apply`.
+    /// Starts all loggers at INFO. Changes are passed to `apply`.
     pub fn new(apply: Apply) -> Self {
         Self { levels: Mutex::new(BTreeMap::from([(ROOT, "INFO")])), apply }
     }
 
-    /// For nodes inside of other programs, which log as those do: levels are kept but change nothing.
+    /// Creates loggers for an embedded node, whose host program controls logging. Levels are stored but have no effect.
     pub fn detached() -> Self {
         Self::new(Box::new(|_| {}))
     }
 
-    /// Every logger with its level.
+    /// Returns every logger with its effective level.
     pub fn all(&self) -> Vec<(&'static str, &'static str)> {
         let levels = self.levels.lock();
         let root = levels.get(ROOT).copied().unwrap_or("INFO");
         NAMES.iter().map(|name| (*name, inherited(&levels, name).unwrap_or(root))).collect()
     }
 
-    /// Checks changes: a name with its new level, None to follow the root again.
+    /// Validates changes. Each is a logger name with its new level, or `None` to inherit the level again.
     ///
     /// # Errors
-    /// The first change that is not possible.
+    /// Returns the error for the first invalid change.
     pub fn check(changes: &[(&str, Option<&str>)]) -> Result<(), LoggerError> {
         for (name, level) in changes {
             if !NAMES.contains(name) {
@@ -97,7 +97,7 @@ impl Loggers {
         Ok(())
     }
 
-    /// Puts changes into force, all or none. They are forgotten when the node stops.
+    /// Applies changes atomically. They do not survive a restart.
     ///
     /// # Errors
     /// See [`Self::check`].
@@ -116,13 +116,13 @@ impl Loggers {
     }
 }
 
-/// The level of the nearest part above that has one of its own.
+/// Returns the level set on the logger or on its nearest ancestor.
 fn inherited(levels: &BTreeMap<&'static str, &'static str>, name: &str) -> Option<&'static str> {
     let above = |own: &&str| name == *own || name.strip_prefix(*own).is_some_and(|rest| rest.starts_with("::"));
     levels.iter().filter(|(own, _)| above(own)).max_by_key(|(own, _)| own.len()).map(|(_, level)| *level)
 }
 
-/// Levels in the notation of tracing's filters.
+/// Formats the levels as `tracing` filter directives.
 fn directives(levels: &BTreeMap<&'static str, &'static str>) -> String {
     let filter = |level: &str| LEVELS.iter().find(|(known, _)| *known == level).map(|(_, filter)| filter.to_string());
     let directive = |(name, level): (&&str, &&str)| {

@@ -1,8 +1,8 @@
-//! Metrics: one struct of handles per subsystem, made for one node and passed to those who count.
+//! Metrics: one struct of handles per subsystem, created per node and passed to the code that updates it.
 //!
-//! Names follow Strimzi's mapping of Kafka's JMX names, so that existing dashboards work. Whatever is cheap to read is
-//! collected when `/metrics` is asked for; only what passes by is counted on the way. No label can be invented by a
-//! client beyond a bound.
+//! Names follow Strimzi's mapping of Kafka's JMX names, so that existing dashboards work. State that is cheap to read
+//! is collected at scrape time; only events are counted as they happen. Clients cannot create unbounded label
+//! cardinality.
 
 pub mod coordinator;
 pub(crate) mod encode;
@@ -41,7 +41,7 @@ pub struct Metrics {
     pub topics: Arc<TopicMetrics>,
     /// Connections.
     pub network: Arc<NetworkMetrics>,
-    /// Between brokers.
+    /// Replication between brokers.
     pub replication: Arc<ReplicationCounts>,
     /// The group coordinator.
     pub groups: Arc<GroupMetrics>,
@@ -52,7 +52,7 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// Fresh handles, registered in a registry of their own.
+    /// Creates the handles and registers them in a new registry.
     pub fn new() -> Self {
         let metrics = Self {
             registry: Mutex::new(Registry::default()),
@@ -73,15 +73,15 @@ impl Metrics {
         metrics
     }
 
-    /// Adds something that is read at every scrape.
+    /// Registers a collector that runs on every scrape.
     pub fn collect_from(&self, collector: impl Collector) {
         self.registry.lock().register_collector(Box::new(collector));
     }
 
-    /// The text of `/metrics` in OpenMetrics format. `now` is monotonic time: it ends windows of quantiles.
+    /// Encodes `/metrics` in OpenMetrics format. `now` is monotonic time, used to rotate quantile windows.
     ///
     /// # Errors
-    /// Only when a collector fails to write, which it does not.
+    /// Fails only if a collector fails to write, which does not happen in practice.
     pub fn encode(&self, now: Duration) -> Result<String, fmt::Error> {
         self.requests.rotate(now);
         let mut text = String::new();

@@ -1,9 +1,9 @@
-//! Replicas that move to another log directory of this node (KIP-113).
+//! Moves replicas between the log directories of this node (KIP-113).
 //!
-//! What is asked for is in [`Directories`]; here it is carried out. A copy of the log grows beside the others in the new directory until it has
-//! caught up, then it takes the log's place while nothing is appended. A crash leaves the one or the other, whole (see
-//! `goatq_storage::log_dir`), and a move that was under way begins again. Meanwhile the log is not compacted: a copy of which one part is from
-//! before and one from after could bring back what was deleted.
+//! [`Directories`] holds the requested moves and this module executes them. A future log in the destination directory
+//! copies the current log until it has caught up, then replaces it while appends are blocked. A crash leaves one of the
+//! two intact (see `goatq_storage::log_dir`), and an interrupted move restarts. Compaction is paused during a move,
+//! because a copy that mixes data from before and after a compaction could resurrect deleted records.
 
 mod rule;
 
@@ -32,33 +32,33 @@ use crate::replication::throttle::Throttles;
 use crate::threads::offload::Offload;
 use rule::Step;
 
-/// Bytes that are copied at a time.
+/// Bytes copied per step.
 const PIECE: usize = 1 << 20;
-/// With less than this to copy, the copy takes the place of the log.
+/// The future log replaces the current log once less than this remains to be copied.
 const NEARLY: usize = 256 << 10;
-/// Copied bytes after which they are synced: what is left to be synced at the end must not take long.
+/// Sync after copying this many bytes, to keep the final sync short.
 const SYNC_AFTER: usize = 32 << 20;
-/// Pieces that are copied at most while nothing is appended.
+/// Maximum number of chunks copied while appends are blocked.
 const LAST_PIECES: usize = 64;
-/// How long a throttled copy waits before it looks again.
+/// How long a throttled move waits before checking the throttle again.
 const THROTTLED: Duration = Duration::from_millis(50);
-/// Before a move that failed begins again.
+/// Backoff before a failed move is retried.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Why a replica did not move.
+/// Why a move failed.
 #[derive(Debug, thiserror::Error)]
 enum MoveError {
     #[error("this node no longer has the replica")]
     Gone,
-    #[error("its log directory has failed")]
+    #[error("the source or destination log directory has failed")]
     Failed,
-    #[error("the directory has too little room for it")]
+    #[error("not enough free space in the destination directory")]
     NoRoom,
-    #[error("too much is appended to catch up")]
+    #[error("the future log cannot keep up with appends")]
     Behind,
     #[error("nothing to copy from offset {0}")]
     Gap(i64),
-    #[error("a batch is damaged: {0}")]
+    #[error("corrupt batch: {0}")]
     Batch(#[from] BatchError),
     #[error(transparent)]
     Open(#[from] OpenLogError),
@@ -72,21 +72,21 @@ enum MoveError {
     Io(#[from] io::Error),
 }
 
-/// See the module.
+/// The background task that moves replicas between log directories.
 pub(crate) struct Mover {
     pub(crate) directories: Arc<Directories>,
     pub(crate) partitions: Arc<PartitionRegistry>,
     pub(crate) throttles: Arc<Throttles>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) offload: Offload,
-    /// Told where replicas have gone.
+    /// Receives the new directory of each moved replica.
     pub(crate) misplaced: UnboundedSender<PlacedReplica>,
     pub(crate) entropy: Mutex<Entropy>,
-    /// Moves at a time.
+    /// Maximum concurrent moves.
     pub(crate) at_once: usize,
 }
 
-/// A move under way.
+/// A move in progress.
 struct Move {
     name: ReplicaName,
     partition: Arc<Partition>,
@@ -96,7 +96,7 @@ struct Move {
 }
 
 impl Mover {
-    /// Works until cancelled.
+    /// Runs until cancelled.
     pub(crate) async fn run(self, cancel: CancellationToken) {
         let this = Arc::new(self);
         let mut under_way = FuturesUnordered::new();
@@ -120,21 +120,21 @@ impl Mover {
         self.directories.forget_copy(&name);
         let (topic, partition) = (&*name.0, name.1);
         match moved {
-            Ok(true) => tracing::info!(topic, partition, "the replica has moved to another log directory"),
-            Ok(false) => tracing::info!(topic, partition, "the replica stays in its log directory"),
+            Ok(true) => tracing::info!(topic, partition, "moved replica to another log directory"),
+            Ok(false) => tracing::info!(topic, partition, "replica move between log directories was cancelled"),
             Err(error @ (MoveError::Gone | MoveError::Failed | MoveError::NoRoom)) => {
-                tracing::warn!(topic, partition, %error, "the replica does not move");
+                tracing::warn!(topic, partition, %error, "replica move between log directories failed; giving up");
                 self.directories.give_up_move(&name, to);
             }
             Err(error) => {
-                tracing::warn!(topic, partition, %error, "the move of a replica begins again");
+                tracing::warn!(topic, partition, %error, "replica move between log directories failed; retrying");
                 sleep(PAUSE).await;
             }
         }
         name
     }
 
-    /// Whether it has moved; otherwise nobody wants it to any more.
+    /// Attempts a move. Returns true if it completed and false if it was cancelled.
     async fn attempt(self: Arc<Self>, name: &ReplicaName, to: usize) -> Result<bool, MoveError> {
         let partition = self.partitions.get(&name.0, name.1).ok_or(MoveError::Gone)?;
         let dir = self.directories.open().get(to).cloned().ok_or(MoveError::Failed)?;
@@ -144,7 +144,7 @@ impl Mover {
         let log = partition.log();
         let (into, bytes, of) = (dir.clone(), log.size(), name.clone());
         let has_room = move || {
-            // An attempt that a restart has cut short.
+            // Clean up after an attempt that a restart interrupted.
             into.remove_futures(&of.0, of.1)?;
             io::Result::Ok(into.health().has_room_for(bytes))
         };
@@ -161,7 +161,7 @@ impl Mover {
         if !matches!(moved, Ok(true)) {
             let discarded = self.offload.run(move || moving.dir.discard_future(&moving.future)).await;
             if let Err(error) = discarded {
-                tracing::warn!(%error, "the copy of a log could not be removed");
+                tracing::warn!(%error, "failed to remove the future log of an abandoned replica move");
             }
         }
         moved
@@ -208,7 +208,8 @@ impl Mover {
         }
     }
 
-    /// The copy takes the place of the log. Whether it has: more may have been appended than can be copied while everybody waits.
+    /// Replaces the current log with the future log. Returns false if more was appended than can be copied while
+    /// appends are blocked.
     async fn finish(self: &Arc<Self>, moving: &Arc<Move>) -> Result<bool, MoveError> {
         let (this, work) = (self.clone(), moving.clone());
         let replace = move || work.partition.replace_log(|log| this.replace(&work, log));
@@ -219,7 +220,7 @@ impl Mover {
         }
         let dir = moving.dir.clone();
         if let Err(error) = self.offload.run(move || dir.remember_arrivals()).await {
-            tracing::warn!(dir = %moving.dir.path().display(), %error, "checkpoints could not be written");
+            tracing::warn!(dir = %moving.dir.path().display(), %error, "failed to write checkpoint files after a replica move");
         }
         let placed = PlacedReplica {
             topic_id: moving.partition.topic_id(),
@@ -227,12 +228,12 @@ impl Mover {
             directory: moving.dir.directory_id(),
             anew: false,
         };
-        // Nobody listens when the node stops; the next start tells it.
+        // The receiver is gone during shutdown; the next startup reports the directory.
         self.misplaced.send(placed).ok();
         Ok(true)
     }
 
-    /// While nothing is appended: what is left is copied, then the log is where the copy was and nowhere else.
+    /// Copies the remaining records, promotes the future log and deletes the original. Appends must be blocked.
     fn replace(&self, moving: &Move, log: &Arc<Log>) -> Result<Arc<Log>, MoveError> {
         let (topic, partition) = (&*moving.name.0, moving.name.1);
         let copy = moving.future.log();
@@ -255,11 +256,11 @@ impl Mover {
         let source = self.directories.home(&moving.name).ok_or(MoveError::Gone)?;
         let moves = source.moves(topic, partition).saturating_add(1);
         let arrived = moving.dir.take_over(&moving.future, moves, request(&moving.partition), now_ms)?;
-        // What happens to the directory it was in no longer concerns the partition.
+        // Failures of the source directory no longer affect the partition.
         log.set_listener(Arc::new(NoListener));
         let mut entropy = self.entropy.lock();
         if let Err(error) = source.delete_logs(&[(topic, partition)], now_ms, || entropy.uuid()) {
-            let reason = format!("removing {topic}-{partition}, which has moved, failed: {error}");
+            let reason = format!("failed to remove {topic}-{partition} after moving it to another directory: {error}");
             source.health().fail(&reason, error.may_pass());
         }
         self.directories.moved(&moving.name, moving.to);
@@ -267,7 +268,7 @@ impl Mover {
     }
 }
 
-/// A request for the log of a partition. Whoever it belongs to listens later.
+/// Builds the request to open a partition's log. The partition attaches its listener later.
 fn request(partition: &Partition) -> LogRequest {
     LogRequest {
         topic: partition.topic().to_owned(),
@@ -284,7 +285,7 @@ fn joined(chunks: Vec<Bytes>) -> Bytes {
     all.freeze()
 }
 
-/// Carries out a step on a copy. Blocks.
+/// Applies a step to the future log. Blocks.
 fn advance(copy: &Log, step: Step, records: Option<Bytes>, now_ms: i64) -> Result<(), MoveError> {
     let from = match step {
         Step::StartOver(offset) => return Ok(copy.truncate_fully_and_start_at(offset)?),
@@ -297,7 +298,7 @@ fn advance(copy: &Log, step: Step, records: Option<Bytes>, now_ms: i64) -> Resul
     for batch in &batches {
         batch.verify_crc()?;
     }
-    // The log may begin within a batch.
+    // The log start offset may fall inside a batch.
     if first < from && copy.log_start_offset() == from {
         copy.truncate_fully_and_start_at(first)?;
     }

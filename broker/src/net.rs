@@ -1,4 +1,4 @@
-//! Listeners, connections and frames. It knows nothing of APIs: a [`Service`] answers the frames.
+//! Listeners, connections and framing. This layer is independent of the APIs: a [`Service`] handles the frames.
 
 pub mod budget;
 pub(crate) mod client;

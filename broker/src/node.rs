@@ -1,4 +1,4 @@
-//! What a request can reach: the parts of a running node. [`crate::assembly`] puts them together.
+//! The components of a running node that request handlers use. [`crate::assembly`] builds them.
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ use crate::threads::offload::DecompressionSlots;
 use crate::threads::offload::Offload;
 use crate::topics::auto_create::AutoCreate;
 
-/// What handlers work with. Shared by `Arc`.
+/// The state available to request handlers. Shared by `Arc`.
 pub struct Node {
     pub(crate) id: i32,
     pub(crate) config: Arc<LiveConfig>,
@@ -43,17 +43,17 @@ pub struct Node {
     pub(crate) directories: Arc<Directories>,
     pub(crate) partitions: Arc<PartitionRegistry>,
     pub(crate) fetch: FetchState,
-    /// Producers and coordinators that wait until what they wrote is committed.
+    /// The purgatory for producers and coordinators waiting for their writes to commit.
     pub(crate) waiting: Arc<Purgatory>,
     pub(crate) producer_ids: Arc<ProducerIds>,
     pub(crate) groups: Arc<GroupCoordinator>,
     pub(crate) txns: Arc<TxnCoordinator>,
     pub(crate) share_states: Arc<ShareCoordinator>,
-    /// What members of share groups have.
+    /// The records acquired by share group members.
     pub(crate) shares: Arc<Shares>,
-    /// Writes the ends of transactions.
+    /// Writes transaction markers.
     pub(crate) markers: Arc<Markers>,
-    /// Other brokers, to ask them about transactions.
+    /// Sends transaction requests to other brokers.
     pub(crate) colleagues: Arc<Colleagues>,
     pub(crate) auto_create: AutoCreate,
     pub(crate) applied: Applied,
@@ -62,51 +62,51 @@ pub struct Node {
     /// Bounds the large batches that are decompressed at a time.
     pub(crate) inflating: Arc<DecompressionSlots>,
     pub(crate) transport: Transport,
-    /// Leaders that may be gone, whatever the metadata says.
+    /// Leaders suspected to be down, regardless of the metadata.
     pub(crate) lost: LostBrokers,
-    /// How fast replicas may be copied.
+    /// Replication throttles.
     pub(crate) throttles: Arc<Throttles>,
-    /// How much clients may ask of this node.
+    /// Client quotas.
     pub(crate) quotas: Arc<ClientQuotas>,
-    /// What they may do; `None` for everything.
+    /// The ACL authorizer; `None` allows everything.
     pub(crate) access: Option<Arc<Access>>,
-    /// Who clients can be.
+    /// The credentials that clients can authenticate with.
     pub(crate) users: Users,
 }
 
 impl Node {
-    /// `node.id`.
+    /// Returns `node.id`.
     pub fn id(&self) -> i32 {
         self.id
     }
 
-    /// The controller of this node.
+    /// Returns this node's controller handle.
     pub fn controller(&self) -> &Controller {
         &self.controller
     }
 
-    /// The partitions that this node holds.
+    /// Returns the partitions hosted on this node.
     pub fn partitions(&self) -> &Arc<PartitionRegistry> {
         &self.partitions
     }
 
-    /// Reads the logs of the group coordinators of this node once more: partition and leader epoch of each that has nothing under way, and
-    /// whether what it knows is the replay of its log. For tests of whole clusters.
+    /// Replays the log of each idle group coordinator shard on this node. Returns the partition, the leader epoch and
+    /// whether the in-memory state matches the replay. For cluster tests.
     pub async fn audit_groups(&self) -> Vec<(i32, i32, bool)> {
         self.groups.audit().await
     }
 
-    /// The same of transaction coordinators.
+    /// Like `audit_groups`, for transaction coordinators.
     pub async fn audit_transactions(&self) -> Vec<(i32, i32, bool)> {
         self.txns.audit().await
     }
 
-    /// The same of share coordinators.
+    /// Like `audit_groups`, for share coordinators.
     pub async fn audit_shares(&self) -> Vec<(i32, i32, bool)> {
         self.share_states.audit().await
     }
 
-    /// Has the leader of the quorum carry out a command, and waits until what it changed is in effect on this node.
+    /// Submits a command to the active controller and waits until its changes are applied on this node.
     ///
     /// # Errors
     /// See [`SubmitError`].
@@ -116,8 +116,8 @@ impl Node {
         Ok(answer)
     }
 
-    /// The metadata that is in effect on this node. Requests that need several looks at it keep one image, so that they see
-    /// one state.
+    /// Returns the applied metadata image. A request that does several lookups should keep one image for a consistent
+    /// view.
     pub fn image(&self) -> Arc<MetadataImage> {
         self.applied.image()
     }

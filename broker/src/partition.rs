@@ -1,14 +1,14 @@
-//! Partitions of this node: the log plus what its leader knows about it.
+//! Local partitions: a log plus its leader or follower state.
 //!
-//! A [`Partition`] is what every API above the log works on: produce and the coordinators append to it, fetch and
-//! loading coordinators read from it, and both wait on it. [`PartitionRegistry`] finds them by topic name or id.
+//! Every API above the log works on a [`Partition`]: produce and the coordinators append to it, fetch and loading
+//! coordinators read from it, and both wait on it. [`PartitionRegistry`] looks partitions up by topic name or id.
 //!
-//! Locks: the follower's state has one, held while records of the leader are appended or the log is cut; the leader's state has one,
-//! held while an append runs, so that no append passes a change of leadership. A new assignment takes both, in this order. The
-//! log has its own below them. Readers take none: they see published offsets.
+//! Locking: the follower lock is held while appending the leader's records or truncating. The leader lock is held
+//! during an append, so that no append races with a leadership change. A new assignment takes both, in that order, and
+//! the log's own locks nest inside them. Readers take neither; they use published offsets.
 //!
-//! Whoever waits for a commit waits for it in one leader epoch. When that ends, the wait ends (invariant 3): the offset may be
-//! committed later, but with another record.
+//! A wait for a commit is tied to one leader epoch and fails when that epoch ends (invariant 3), because the offset may
+//! later be committed with a different record.
 
 mod append;
 mod error;
@@ -51,27 +51,27 @@ use crate::replication::follower::Follower;
 use crate::replication::leader::Leader;
 use transactions::Admissions;
 
-/// Leader id of a partition without leader, and epoch of a client that knows none.
+/// Sentinel for no leader or no leader epoch.
 const NONE: i32 = -1;
 
-/// What partitions of a node share.
+/// State shared by all partitions of a node.
 #[derive(Debug, Clone)]
 pub struct PartitionContext {
     /// `node.id`.
     pub node_id: i32,
-    /// Where producers and coordinators wait. Bounded by requests in flight.
+    /// The purgatory for producers and coordinators. Bounded by the number of requests in flight.
     pub commits: Arc<Purgatory>,
     /// `replica.lag.time.max.ms`.
     pub max_lag: Duration,
     /// `replica.fetch.backoff.ms`.
     pub fetch_backoff: Duration,
-    /// What leaders ask of the controller. A partition has one proposal under way at a time, which bounds the queue.
+    /// ISR proposals for the controller. Each partition has at most one in flight, which bounds the queue.
     pub proposals: mpsc::UnboundedSender<PartitionProposal>,
-    /// What partitions count together.
+    /// Node-wide replication counters.
     pub counts: Arc<ReplicationCounts>,
-    /// Damaged segments. A partition reports one at a time, which bounds the queue.
+    /// Reports of corrupt segments. Each partition has at most one pending, which bounds the queue.
     pub damages: mpsc::UnboundedSender<Corruption>,
-    /// What is wrong on purpose.
+    /// A deliberately injected bug, for testing.
     pub planted: Option<Planted>,
 }
 
@@ -86,78 +86,79 @@ pub struct Corruption {
     pub segment: i64,
 }
 
-/// Which topic's partition it is.
+/// Identifies a topic partition.
 #[derive(Debug, Clone)]
 pub struct PartitionName {
     /// Name of the topic.
     pub topic: Arc<str>,
-    /// Id of the topic.
+    /// Returns the topic id.
     pub topic_id: Uuid,
     /// Index of the partition.
     pub index: i32,
 }
 
-/// Who leads and follows, as the controller decided.
+/// A partition's leader and replicas, as decided by the controller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Assignment<'a> {
     /// Leader, -1 for none.
     pub leader: i32,
     /// Epoch of that leader.
     pub leader_epoch: i32,
-    /// Grows with each decision.
+    /// Incremented on every change to the partition.
     pub partition_epoch: i32,
     /// All replicas.
     pub replicas: &'a [i32],
-    /// Those in sync.
+    /// The in-sync replicas.
     pub isr: &'a [i32],
-    /// Replicas that are on their way to other brokers: those that come.
+    /// Replicas being added by a reassignment.
     pub adding: &'a [i32],
     /// The newest leader epoch that began with an unclean election, -1 for none.
     pub unclean_epoch: i32,
 }
 
-/// One partition that this node holds.
+/// A partition hosted on this node.
 pub struct Partition {
     name: PartitionName,
     context: PartitionContext,
-    /// Another one once the replica has moved to another directory.
+    /// Replaced when the replica moves to another log directory.
     log: RwLock<Arc<Log>>,
     config: RwLock<Arc<TopicConfig>>,
     counts: Arc<TopicCounts>,
-    /// `None` while this node leads, or nobody.
+    /// `None` if this node is the leader or there is no leader.
     follower: Mutex<Option<Follower>>,
-    /// `None` while another node leads.
+    /// `None` unless this node is the leader.
     leader: Mutex<Option<Leader>>,
     is_leader: AtomicBool,
     leader_id: AtomicI32,
     leader_epoch: AtomicI32,
     /// Producers that may begin a transaction here.
     admissions: Mutex<Admissions>,
-    /// The epoch in which this leader takes nothing from clients any more.
+    /// The leader epoch in which client appends are rejected because of a handover.
     handing_over: AtomicI32,
     failed: AtomicBool,
     closed: AtomicBool,
-    /// There are replicas on other nodes.
+    /// Whether other nodes have replicas.
     replicated: AtomicBool,
-    /// A damaged segment was reported and is being looked after.
+    /// Whether a corrupt segment has been reported and its repair is pending.
     damaged: AtomicBool,
-    /// A replica is on its way to another broker.
+    /// Whether a reassignment is adding replicas.
     moves: AtomicBool,
-    /// The one here is.
+    /// Whether the local replica is being added by a reassignment.
     arrives: AtomicBool,
-    /// What the leader told last of its high watermark, while another node leads.
+    /// On a follower, the last high watermark received from the leader.
     leaders_high_watermark: AtomicI64,
-    /// Of a leader with followers.
+    /// Advanced only on a leader that has followers.
     log_end: Arc<OffsetGate>,
     durable: Arc<OffsetGate>,
     high_watermark: Arc<OffsetGate>,
     last_stable: Arc<OffsetGate>,
-    /// Passed by nobody: who waits here is told when followers' logs begin elsewhere.
+    /// Never advanced. Its waiters are woken when a follower's log start offset changes.
     log_starts: Arc<OffsetGate>,
 }
 
 impl Partition {
-    /// A partition with an open log; nobody leads it before [`Self::assign`]. It hears of the log's durability from now on.
+    /// Creates a partition over an open log and subscribes to the log's durability events. It has no leader until
+    /// [`Self::assign`].
     pub fn new(
         name: PartitionName,
         context: PartitionContext,
@@ -196,27 +197,28 @@ impl Partition {
         partition
     }
 
-    /// Name of the topic.
+    /// Returns the topic name.
     pub fn topic(&self) -> &str {
         &self.name.topic
     }
 
-    /// Id of the topic.
+    /// Returns the topic id.
     pub fn topic_id(&self) -> Uuid {
         self.name.topic_id
     }
 
-    /// Index of the partition in its topic.
+    /// Returns the partition index.
     pub fn index(&self) -> i32 {
         self.name.index
     }
 
-    /// The log: for background work, sizes and look-ups by time. Appends and client reads go through the partition.
+    /// Returns the log, for background work, sizes and timestamp lookups. Appends and client reads go through the
+    /// partition.
     pub fn log(&self) -> Arc<Log> {
         self.log.read().clone()
     }
 
-    /// Puts another log with the same records in the place of the present one; nothing is appended or cut meanwhile. `None` when the
+    /// Swaps in another log with the same records while appends and truncation are locked out. Returns `None` if the
     /// partition is closed. Blocks.
     pub(crate) fn replace_log<E>(
         self: &Arc<Self>,
@@ -239,12 +241,12 @@ impl Partition {
         Some(replaced)
     }
 
-    /// The topic's configuration.
+    /// Returns the topic config.
     pub fn config(&self) -> Arc<TopicConfig> {
         self.config.read().clone()
     }
 
-    /// Takes a new configuration of the topic. The log's own settings are changed apart from it ([`Log::reconfigure`]).
+    /// Updates the topic config. The log's own settings are updated separately ([`Log::reconfigure`]).
     pub fn set_config(&self, config: Arc<TopicConfig>) {
         let min_insync = config.min_insync_replicas;
         *self.config.write() = config;
@@ -253,7 +255,7 @@ impl Partition {
         self.take(leader, effects);
     }
 
-    /// From now on commits take this many replicas, unless they take more already.
+    /// Raises `min.insync.replicas` to at least this value.
     pub(crate) fn raise_min_insync(&self, min_insync_replicas: usize) {
         let config = self.config();
         if config.min_insync_replicas < min_insync_replicas {
@@ -261,42 +263,43 @@ impl Partition {
         }
     }
 
-    /// Counters of the topic.
+    /// Returns the topic's counters.
     pub fn counts(&self) -> &Arc<TopicCounts> {
         &self.counts
     }
 
-    /// Whether this node leads the partition at present.
+    /// Returns whether this node is the leader.
     pub fn is_leader(&self) -> bool {
         self.is_leader.load(Ordering::Acquire)
     }
 
-    /// Who leads, -1 for nobody, and in which epoch.
+    /// Returns the leader id (-1 for none) and the leader epoch.
     pub fn leader(&self) -> (i32, i32) {
         (self.leader_id.load(Ordering::Acquire), self.leader_epoch.load(Ordering::Acquire))
     }
 
-    /// Leader epoch this node knows, -1 before the first.
+    /// Returns the latest known leader epoch, or -1 before the first assignment.
     pub fn leader_epoch(&self) -> i32 {
         self.leader_epoch.load(Ordering::Acquire)
     }
 
-    /// First offset that can be read.
+    /// Returns the first readable offset.
     pub fn log_start_offset(&self) -> i64 {
         self.log().log_start_offset()
     }
 
-    /// Offset of the next record; everything below the high watermark is committed, the rest is not yet.
+    /// Returns the offset of the next record. Records from the high watermark up to it are not committed yet.
     pub fn log_end_offset(&self) -> i64 {
         self.log().log_end_offset()
     }
 
-    /// End of the committed part: records below it are never lost or changed (invariant 2). Never below the log start.
+    /// Returns the end of the committed records, which are never lost or changed (invariant 2). Never below the log
+    /// start offset.
     pub fn high_watermark(&self) -> i64 {
         self.high_watermark.reached()
     }
 
-    /// End of what readers with `read_committed` may see.
+    /// Returns the end of the records visible to `read_committed` consumers.
     pub fn last_stable_offset(&self) -> i64 {
         let (log, high_watermark) = (self.log(), self.high_watermark());
         let mut stable = self.last_stable.reached();
@@ -307,23 +310,24 @@ impl Partition {
         stable.max(log.log_start_offset()).min(high_watermark)
     }
 
-    /// Something in a segment cannot be read: if there are other replicas, it is fetched again from them. Whether that is so.
+    /// Reports a corrupt segment for repair. Returns whether other replicas exist to repair it from.
     pub fn report_damage(&self, segment: i64) -> bool {
         let heals = self.is_replicated();
         if heals && !self.damaged.swap(true, Ordering::AcqRel) {
             let damage = Corruption { topic_id: self.name.topic_id, index: self.name.index, segment };
-            // Nobody listens when the node stops.
+            // The receiver is gone during shutdown.
             let _ = self.context.damages.send(damage);
         }
         heals
     }
 
-    /// What was reported is healed, or may be reported again.
+    /// Ends a repair attempt, so that corruption can be reported again.
     pub(crate) fn looked_after(&self) {
         self.damaged.store(false, Ordering::Release);
     }
 
-    /// Other replicas that have all that is committed, as far as this node knows: the leader, or its followers in sync.
+    /// Returns the other replicas known to have all committed records: the leader or, on the leader, its in-sync
+    /// followers.
     pub(crate) fn others_in_sync(&self) -> Vec<i32> {
         match self.leader.lock().as_ref() {
             Some(leader) => leader.isr().iter().copied().filter(|id| *id != self.context.node_id).collect(),
@@ -331,13 +335,14 @@ impl Partition {
         }
     }
 
-    /// Whether there are replicas on other nodes.
+    /// Returns whether other nodes have replicas.
     pub fn is_replicated(&self) -> bool {
         self.replicated.load(Ordering::Acquire)
     }
 
-    /// What was known to be committed when this node was stopped; before the first [`Self::assign`]. As much of it counts as the log has, and
-    /// none where a crash may have lost it here: what one replica of a `page-cache` topic lost, its leader may have lost, too.
+    /// Restores the checkpointed high watermark, capped at the durable log end. Call before the first [`Self::assign`].
+    /// Ignored for a `page-cache` topic after a crash, because the leader may have lost the same records as this
+    /// replica.
     pub fn remember_committed(&self, high_watermark: i64, after_crash: bool) {
         if !(after_crash && self.config().log.durability == Durability::PageCache) {
             let known = high_watermark.min(self.log().durable_end());
@@ -345,27 +350,28 @@ impl Partition {
         }
     }
 
-    /// Whether the log directory failed. Such a partition acknowledges nothing any more.
+    /// Returns whether the log directory failed, after which the partition acknowledges no writes.
     pub fn is_failed(&self) -> bool {
         self.failed.load(Ordering::Acquire)
     }
 
-    /// Passed by the high watermark: for fetches that wait for it.
+    /// Returns the gate on which fetches wait for the high watermark.
     pub fn high_watermark_gate(&self) -> &Arc<OffsetGate> {
         &self.high_watermark
     }
 
-    /// Passed by the last stable offset.
+    /// Returns the gate that tracks the last stable offset.
     pub fn last_stable_gate(&self) -> &Arc<OffsetGate> {
         &self.last_stable
     }
 
-    /// Passed by the end of the log while this node leads and has followers: for their fetches.
+    /// Returns the gate on which follower fetches wait for the log end offset. It advances only on a leader with
+    /// followers.
     pub fn log_end_gate(&self) -> &Arc<OffsetGate> {
         &self.log_end
     }
 
-    /// Checks that this node leads and that a client's idea of the epoch (-1 for none) is right (KIP-320).
+    /// Checks that this node is the leader and that the client's leader epoch (-1 for none) is current (KIP-320).
     ///
     /// # Errors
     /// See [`LeaderError`].
@@ -374,7 +380,7 @@ impl Partition {
         if self.is_leader() { Ok(()) } else { Err(LeaderError::NotLeader) }
     }
 
-    /// Checks a client's idea of the epoch, whether this node leads or follows (KIP-392).
+    /// Checks the client's leader epoch, on a leader or a follower (KIP-392).
     ///
     /// # Errors
     /// See [`LeaderError`].
@@ -392,7 +398,7 @@ impl Partition {
         Ok(())
     }
 
-    /// The partition goes away (topic deleted, node stops): everybody who waits is told.
+    /// Closes the partition on topic deletion or shutdown, and wakes all waiters.
     pub fn close(&self) {
         self.closed.store(true, Ordering::Release);
         self.is_leader.store(false, Ordering::Release);
@@ -414,14 +420,14 @@ impl Partition {
         }
     }
 
-    /// Something else than an offset changed that readers are told of (who leads, where the log begins): those who wait look again.
+    /// Wakes delayed fetches after a change that they must report, such as a new leader or log start offset.
     pub fn nudge_readers(&self) {
         self.log_end.nudge();
         self.high_watermark.nudge();
         self.last_stable.nudge();
     }
 
-    /// The high watermark moved: whoever waits for it, or for the last stable offset that follows it, wakes up.
+    /// Publishes a new high watermark and the resulting last stable offset, waking their waiters.
     fn publish(&self, moved: Option<i64>) {
         if let Some(high_watermark) = moved {
             self.high_watermark.advance(high_watermark);

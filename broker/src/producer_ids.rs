@@ -1,25 +1,26 @@
-//! Producer ids: taken from the controller in blocks, given out one by one.
+//! Allocates producer ids from blocks reserved with the controller.
 
 use goatq_controller::Controller;
 use goatq_controller::decide::producer_ids::{AllocateProducerIds, AllocateProducerIdsError, PRODUCER_ID_BLOCK};
 use goatq_controller::service::SubmitError;
 use tokio::sync::Mutex;
 
-/// Gives out producer ids that no other producer of the cluster gets.
+/// Allocates producer ids that are unique in the cluster.
 pub(crate) struct ProducerIds {
     controller: Controller,
     node_id: i32,
-    /// Next id and end of the block at hand. The lock is held while a new block is asked for, so that one is asked for.
+    /// The next id and the end of the current block. The lock is held while requesting a new block, so that only one is
+    /// requested.
     block: Mutex<(i64, i64)>,
 }
 
-/// Why there is no id now.
+/// Why no producer id could be allocated.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ProducerIdError {
-    /// The controller cannot act.
+    /// The controller is unavailable.
     #[error(transparent)]
     Submit(#[from] SubmitError),
-    /// The controller refuses.
+    /// The controller rejected the request.
     #[error(transparent)]
     Refused(#[from] AllocateProducerIdsError),
     /// This node is not registered (yet).
@@ -28,15 +29,15 @@ pub(crate) enum ProducerIdError {
 }
 
 impl ProducerIds {
-    /// Ids for the producers that ask node `node_id`.
+    /// Creates the allocator for node `node_id`.
     pub(crate) fn new(controller: Controller, node_id: i32) -> Self {
         Self { controller, node_id, block: Mutex::new((0, 0)) }
     }
 
-    /// An id that was never given out.
+    /// Returns an unused producer id.
     ///
     /// # Errors
-    /// See [`ProducerIdError`]; later it may work.
+    /// See [`ProducerIdError`]. The caller may retry.
     pub(crate) async fn next(&self) -> Result<i64, ProducerIdError> {
         let mut block = self.block.lock().await;
         if block.0 >= block.1 {

@@ -1,12 +1,12 @@
-//! Where requests wait for offsets: Kafka's purgatory.
+//! Delayed requests waiting for offsets: Kafka's purgatory.
 //!
-//! A [`OffsetGate`] publishes an offset that only grows (a high watermark, a last stable offset, a log end) and wakes whoever
-//! waits for it to pass a target, each once. A waiter may stand at many gates with one [`Signal`] (a fetch of many
-//! partitions) and leaves all of them when it is dropped, so nothing is left behind by a closed connection. Deadlines
-//! are the waiter's business: it drops its places when its time is over. Who keeps its places for longer marks them, and is
-//! told which of them its turn has come at ([`Watch`]).
+//! An [`OffsetGate`] publishes an increasing offset (a high watermark, last stable offset or log end offset) and wakes
+//! each waiter once, when the offset reaches its target. A waiter can register watchers at many gates with one
+//! [`Signal`], as a multi-partition fetch does. Watchers deregister on drop, so a closed connection leaks nothing.
+//! Waiters handle their own deadlines by dropping their watchers. A long-lived waiter tags its watchers to learn which
+//! ones fired ([`Watch`]).
 //!
-//! The number of places in a node is bounded by [`Purgatory`]; a request that would exceed it does not wait.
+//! [`Purgatory`] bounds the number of watchers on a node; a request that would exceed the limit does not wait.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ mod watch;
 
 pub use watch::{Watch, Watched};
 
-/// Counts the places of a node.
+/// Counts and limits watchers.
 #[derive(Debug)]
 pub struct Purgatory {
     places: AtomicUsize,
@@ -27,45 +27,45 @@ pub struct Purgatory {
     taken: AtomicU64,
 }
 
-/// What a waiter sleeps on. Keeps one wake-up that came before it slept.
+/// Wakes a waiter. Remembers one wake-up that arrives before the waiter sleeps.
 #[derive(Debug, Clone, Default)]
 pub struct Signal(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
     notify: Notify,
-    /// Marks of the places that woke it since somebody asked. At most one for each place.
+    /// Tags of the watchers that fired since the last call to `take_tags`, at most one per watcher.
     marks: Mutex<Vec<u64>>,
 }
 
-/// Who stands at a gate.
+/// A waiter registered at a gate.
 #[derive(Debug)]
 struct Waiter {
     signal: Signal,
     mark: Option<u64>,
 }
 
-/// Publishes a growing offset.
+/// Publishes an increasing offset and wakes its waiters.
 #[derive(Debug)]
 pub struct OffsetGate {
     reached: AtomicI64,
-    /// There is nothing to wait for any more.
+    /// Set once the offset will never advance again.
     closed: AtomicBool,
     waiters: Mutex<Waiters>,
 }
 
-/// All who stand at a gate.
+/// All waiters registered at a gate.
 #[derive(Debug, Default)]
 struct Waiters {
-    /// By target, then by number.
+    /// Keyed by target offset, then by sequence number.
     places: BTreeMap<(i64, u64), Waiter>,
-    /// Counted here: those who wait at a gate come from several purgatories.
+    /// Assigned per gate, because a gate's waiters can belong to several purgatories.
     next_number: u64,
 }
 
-/// A place at a gate; dropping it leaves.
+/// A registration at a gate, removed on drop.
 #[derive(Debug)]
-#[must_use = "the place is left when this is dropped"]
+#[must_use = "dropping the watcher deregisters it"]
 pub struct Place {
     gate: Arc<OffsetGate>,
     purgatory: Arc<Purgatory>,
@@ -73,17 +73,17 @@ pub struct Place {
 }
 
 impl Purgatory {
-    /// At most `limit` places.
+    /// Creates a purgatory for up to `limit` watchers.
     pub fn new(limit: usize) -> Arc<Self> {
         Arc::new(Self { places: AtomicUsize::new(0), limit, taken: AtomicU64::new(0) })
     }
 
-    /// Places taken.
+    /// Returns the current number of watchers.
     pub fn places(&self) -> usize {
         self.places.load(Ordering::Relaxed)
     }
 
-    /// Places ever taken.
+    /// Returns the total number of watchers ever registered.
     pub fn taken(&self) -> u64 {
         self.taken.load(Ordering::Relaxed)
     }
@@ -95,7 +95,7 @@ impl Signal {
         self.0.notify.notified().await;
     }
 
-    /// The marks of the places that woke it since this was last asked.
+    /// Takes the tags of the watchers that fired since the last call.
     fn take_marks(&self) -> Vec<u64> {
         std::mem::take(&mut *self.0.marks.lock())
     }
@@ -111,43 +111,43 @@ impl Waiter {
 }
 
 impl OffsetGate {
-    /// A gate that has reached `offset`.
+    /// Creates a gate at `offset`.
     pub fn new(offset: i64) -> Arc<Self> {
         Arc::new(Self { reached: AtomicI64::new(offset), closed: AtomicBool::new(false), waiters: Mutex::default() })
     }
 
-    /// The greatest offset published.
+    /// Returns the highest published offset.
     pub fn reached(&self) -> i64 {
         self.reached.load(Ordering::Acquire)
     }
 
-    /// Whether waiting makes no sense any more.
+    /// Returns whether the gate is closed.
     pub fn is_closed(&self) -> bool {
         self.closed.load(Ordering::Acquire)
     }
 
-    /// Publishes `offset` if it is greater than what was reached, and wakes those whose target it reaches.
+    /// Publishes `offset` if it is higher than the current one, and wakes the waiters whose target it reaches.
     pub fn advance(&self, offset: i64) {
         if self.reached.fetch_max(offset, Ordering::AcqRel) < offset {
             self.wake_up_to(offset);
         }
     }
 
-    /// Begins anew at `offset`, which may be lower: what was published above it is not so any more. Whoever calls this sees to it
-    /// that nobody publishes old news at the same time. Wakes everybody, to look whether they still wait for the right thing.
+    /// Resets the gate to `offset`, which may be lower. The caller must prevent a stale offset from being published
+    /// concurrently. Wakes all waiters so that they recheck their condition.
     pub fn restart(&self, offset: i64) {
         self.reached.store(offset, Ordering::Release);
         self.wake_up_to(i64::MAX);
     }
 
-    /// Wakes everybody: the partition is gone or its disk failed. Nobody waits here any more.
+    /// Closes the gate and wakes all waiters, because the partition was removed or its disk failed.
     pub fn close(&self) {
         self.closed.store(true, Ordering::Release);
         self.wake_up_to(i64::MAX);
     }
 
-    /// Wakes everybody who waits, without a reason that the offset tells: something else about the partition is not what it was.
-    /// They have left then, and look.
+    /// Wakes and deregisters all waiters without changing the offset, so that they notice some other change to the
+    /// partition.
     pub fn nudge(&self) {
         self.wake_up_to(i64::MAX);
     }
@@ -156,7 +156,7 @@ impl OffsetGate {
         let woken = {
             let mut waiters = self.waiters.lock();
             match offset.checked_add(1) {
-                // The common case: nobody, or nobody yet.
+                // The common case: no waiter's target has been reached.
                 Some(_) if waiters.places.first_key_value().is_none_or(|((target, _), _)| *target > offset) => return,
                 Some(after) => {
                     let later = waiters.places.split_off(&(after, 0));
@@ -168,8 +168,8 @@ impl OffsetGate {
         woken.values().for_each(Waiter::wake);
     }
 
-    /// Takes a place to be woken when `target` is reached or the gate is closed. `None` when that is so already, or when the
-    /// purgatory is full and the caller has to go without waiting.
+    /// Registers a watcher that fires when `target` is reached or the gate closes. Returns `None` if that has already
+    /// happened, or if the purgatory is full and the caller must proceed without waiting.
     pub fn wait_for(self: &Arc<Self>, target: i64, signal: &Signal, purgatory: &Arc<Purgatory>) -> Option<Place> {
         self.stand(target, Waiter { signal: signal.clone(), mark: None }, purgatory)
     }
@@ -190,7 +190,7 @@ impl OffsetGate {
             waiters.places.insert(key, waiter);
             Place { gate: Arc::clone(self), purgatory: Arc::clone(purgatory), key }
         };
-        // Reached before the entry was made: whoever moved the offset may not have seen it.
+        // Check again: a concurrent advance may have missed the new entry.
         (!self.is_over(target)).then_some(place)
     }
 
@@ -198,7 +198,7 @@ impl OffsetGate {
         self.reached() >= target || self.is_closed()
     }
 
-    /// Waits until `target` is reached; false when the gate was closed before, or the purgatory is full.
+    /// Waits until `target` is reached. Returns false if the gate closes first or the purgatory is full.
     pub async fn pass(self: &Arc<Self>, target: i64, purgatory: &Arc<Purgatory>) -> bool {
         let signal = Signal::default();
         while let Some(_place) = self.wait_for(target, &signal, purgatory) {

@@ -1,8 +1,9 @@
-//! The network of the metadata quorum: how the nodes of a cluster reach one another.
+//! The network layer of the metadata quorum.
 //!
-//! Requests between nodes travel in Kafka's framing (size, header, body) on the listener that `controller.listener.names` names, under
-//! keys that no client knows ([`frame`]). A connection begins with a proof of identity on both sides ([`proof`]); what comes before is
-//! not listened to. The side that asks is [`transport`] on top of [`lane`]s, the side that answers is [`service`].
+//! Requests between nodes use Kafka's framing (size, header, body) on the listener named in
+//! `controller.listener.names`, with private API keys ([`frame`]). Each connection starts with a mutual identity check
+//! ([`proof`]); requests sent before it are rejected. The client side is [`transport`], built on [`lane`]s; the server
+//! side is [`service`].
 
 pub(crate) mod backoff;
 pub(crate) mod frame;

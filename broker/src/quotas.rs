@@ -19,20 +19,20 @@ use entity::{Entity, Who};
 
 /// Clients that are measured one by one. Further clients share one meter per configured quota.
 const MAX_METERS: usize = 10_000;
-/// Clients with a longer name do as well.
+/// Clients with a longer client id also use the shared meter.
 const MAX_NAME: usize = 256;
 
-/// What is limited.
+/// The kind of traffic that a quota limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Flow {
-    /// Requests with records.
+    /// Produce request bytes.
     Produced,
-    /// Records that are sent.
+    /// Fetched record bytes.
     Consumed,
 }
 
 impl Flow {
-    /// Name of the quota.
+    /// Returns the quota's config key.
     pub(crate) fn key(self) -> &'static str {
         match self {
             Self::Produced => "producer_byte_rate",
@@ -41,7 +41,7 @@ impl Flow {
     }
 }
 
-/// See the module.
+/// Meters client traffic against the configured quotas.
 #[derive(Debug)]
 pub(crate) struct ClientQuotas {
     is_set: AtomicBool,
@@ -51,21 +51,21 @@ pub(crate) struct ClientQuotas {
 #[derive(Debug)]
 struct State {
     config: ThrottleConfig,
-    /// Bytes a second.
+    /// Bytes per second.
     limits: BTreeMap<(Flow, Entity), u64>,
     meters: BTreeMap<(Flow, Entity), Throttle>,
-    /// When those that were quiet were last forgotten.
+    /// When idle meters were last removed.
     swept: Duration,
 }
 
 impl ClientQuotas {
-    /// No quotas. `config` says how traffic is measured.
+    /// Creates the state with no quotas. `config` sets the measurement windows.
     pub(crate) fn new(config: ThrottleConfig) -> Self {
         let state = State { config, limits: BTreeMap::new(), meters: BTreeMap::new(), swept: Duration::ZERO };
         Self { is_set: AtomicBool::new(false), state: Mutex::new(state) }
     }
 
-    /// Quotas are those of the metadata from now on; what was measured stays.
+    /// Loads the quotas from the metadata, keeping existing measurements.
     pub(crate) fn learn(&self, image: &MetadataImage) {
         let mut limits = BTreeMap::new();
         let quotas = image.configs.iter().filter_map(|(resource, values)| Some((Entity::of(resource)?, values)));
@@ -81,7 +81,7 @@ impl ClientQuotas {
         state.limits = limits;
     }
 
-    /// Whether there are any.
+    /// Returns whether any quota is configured.
     pub(crate) fn are_set(&self) -> bool {
         self.is_set.load(Ordering::Relaxed)
     }
@@ -120,7 +120,7 @@ impl State {
         let user = principal.split_once(':').map_or(principal, |(_, name)| name);
         let (quota, rate) = self.quota_of(flow, user, client_id)?;
         let is_full = self.meters.len() >= MAX_METERS;
-        // Whoever comes with ever new names is not to keep others busy.
+        // Sweep at most once per window, so that a client cycling through ids cannot slow down others.
         if is_full && now.saturating_sub(self.swept) >= self.config.window {
             self.swept = now;
             self.meters.retain(|_, meter| meter.rate(now) > 0);
@@ -189,10 +189,10 @@ mod tests {
         let spend = |client: &str, bytes, ms| {
             quotas.spend(Flow::Produced, ("User:ANONYMOUS", client), bytes, Duration::from_millis(ms)).as_millis()
         };
-        // Ten windows are looked at, whoever was quiet before.
+        // The rate is averaged over ten windows, even for a client that was idle.
         assert_eq!(spend("a", 10_000, 0), 0);
         assert_eq!(spend("a", 500, 0), 500);
-        assert_eq!(spend("b", 10_000, 0), 0, "another client has its own");
+        assert_eq!(spend("b", 10_000, 0), 0, "each client has its own meter");
         assert_eq!(spend("a", 0, 500), 0, "the throttle time has passed");
         assert_eq!(spend("c", 100_000, 0), 90_000, "longer than all windows");
         assert_eq!(spend("d", u64::MAX, 0), i32::MAX.unsigned_abs().into());
@@ -210,9 +210,9 @@ mod tests {
         assert_eq!(quotas.state.lock().meters.len(), MAX_METERS + 1);
         let long = "x".repeat(MAX_NAME + 1);
         let rest = quotas.spend(Flow::Produced, ("User:ANONYMOUS", &long), 9_000, Duration::ZERO);
-        assert_eq!(rest, Duration::from_secs(17), "all of them together had 27,000");
+        assert_eq!(rest, Duration::from_secs(17), "the shared meter has recorded 27,000 bytes");
         quotas.spend(Flow::Produced, ("User:ANONYMOUS", "later"), 9_000, Duration::from_mins(1));
-        assert_eq!(quotas.state.lock().meters.len(), 1, "who was quiet is forgotten");
+        assert_eq!(quotas.state.lock().meters.len(), 1, "idle meters are removed");
     }
 
     #[test]

@@ -1,9 +1,10 @@
-//! Rules of replication: pure state machines.
+//! The replication protocol as pure state machines.
 //!
-//! [`leader`] knows how far each replica is and what follows for the high watermark and the in-sync replicas; [`follower`] knows
-//! what to fetch and what an answer does to its log; [`throttle`] how fast replicas may be copied,
-//! [`returning`] whether a log still has what its replica had acknowledged. Time, logs and the standing of brokers come in, effects go out. `model` (tests)
-//! runs both against the controller's rules through every order of events in a small cluster.
+//! [`leader`] tracks each replica's progress and derives the high watermark and the ISR. [`follower`] decides what to
+//! fetch and how a response changes the log. [`throttle`] limits the replication rate. [`returning`] checks whether a
+//! restarted replica still has all the records it acknowledged. The inputs are time, logs and broker status; the
+//! outputs are effects. In tests, `model` runs leader and follower against the controller's rules through every event
+//! order in a small cluster.
 
 pub mod follower;
 pub mod leader;

@@ -1,4 +1,4 @@
-//! Tells the active controller now and then how large partitions are and how much more this node's disks can take, for the balancer.
+//! Periodically reports partition sizes and free disk space to the active controller, for the balancer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,10 +10,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::node::Node;
 
-/// Between two reports, at most and at least; otherwise half of `balancer.interval.ms`.
+/// Bounds on the report interval, which is otherwise half of `balancer.interval.ms`.
 const LONGEST: Duration = Duration::from_secs(60);
 const SHORTEST: Duration = Duration::from_secs(1);
-/// Smaller partitions are not told of: they make no difference.
+/// Smaller partitions are too small to matter and are not reported.
 const SMALLEST: u64 = 64 << 10;
 
 /// Reports until cancelled.
@@ -31,7 +31,7 @@ pub(crate) async fn run(node: Arc<Node>, cancel: CancellationToken) {
             told = node.controller.report(report) => told,
         };
         if let Err(error) = told {
-            tracing::debug!(%error, "the active controller does not know how large partitions are");
+            tracing::debug!(%error, "failed to report partition sizes to the active controller; retrying at the next interval");
         }
     }
 }

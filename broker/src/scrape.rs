@@ -1,4 +1,4 @@
-//! What a node holds, read when it is scraped: partitions and their logs, groups and their lag, brokers, directories.
+//! Metrics read from node state at scrape time: partitions, logs, groups, consumer lag, brokers and directories.
 
 mod groups;
 pub(crate) mod leaders;
@@ -19,12 +19,12 @@ use crate::metrics::lag::{GroupSnapshot, GroupSource};
 use crate::node::Node;
 use crate::partition::Partition;
 
-/// Partitions that get series of their own; the rest is in the sums only.
+/// Maximum number of partitions with their own series; further ones count only toward the totals.
 const MAX_PARTITIONS: usize = 10_000;
 
-/// Reads a node as long as there is one; see the module.
+/// Collects metrics from a node for as long as it exists.
 pub(crate) struct StateCollector {
-    /// The node, which owns the registry that owns this.
+    /// Weak, because the node owns the registry that owns this collector.
     node: Weak<Node>,
     lag: Mutex<LagHistory>,
 }
@@ -41,7 +41,7 @@ impl fmt::Debug for StateCollector {
     }
 }
 
-/// One look at a node.
+/// A snapshot of the node for one scrape.
 struct View {
     node: Arc<Node>,
     image: Arc<MetadataImage>,
@@ -49,7 +49,7 @@ struct View {
     groups: Vec<GroupSnapshot>,
 }
 
-/// Help texts and values of gauges without labels.
+/// Names, help texts and values of unlabelled gauges.
 type Gauges<'a> = &'a [(&'a str, &'a str, i64)];
 
 fn count(number: usize) -> i64 {
@@ -63,7 +63,7 @@ fn gauges(encoder: &mut DescriptorEncoder<'_>, gauges: Gauges<'_>) -> fmt::Resul
     Ok(())
 }
 
-/// One series for each partition: (labels from it, value).
+/// Writes a gauge with one series per partition.
 fn by_partition(
     encoder: &mut DescriptorEncoder<'_>,
     name: &str,
@@ -94,27 +94,27 @@ impl View {
             &[
                 ("kafka_server_replicamanager_partitioncount", "Partitions on this node.", count(partitions.len())),
                 ("kafka_server_replicamanager_leadercount", "Partitions this node leads.", count(led.len())),
-                ("kafka_server_replicamanager_offlinereplicacount", "Replicas here that are offline.", count(offline)),
+                ("kafka_server_replicamanager_offlinereplicacount", "Offline replicas on this node.", count(offline)),
                 (
                     "kafka_server_replicamanager_underreplicatedpartitions",
-                    "Led partitions with replicas out of sync.",
+                    "Under-replicated partitions led by this node.",
                     count(under),
                 ),
                 (
                     "kafka_server_replicamanager_underminisrpartitioncount",
-                    "Led partitions with fewer replicas in sync than min.insync.replicas.",
+                    "Partitions led by this node whose ISR is smaller than min.insync.replicas.",
                     count(below(0)),
                 ),
                 (
                     "kafka_server_replicamanager_atminisrpartitioncount",
-                    "Led partitions with just min.insync.replicas in sync.",
+                    "Partitions led by this node whose ISR size equals min.insync.replicas.",
                     count(at),
                 ),
             ],
         )
     }
 
-    /// Partitions that the metadata gives to this node.
+    /// Counts the replicas that the metadata assigns to this node.
     fn assigned(&self) -> usize {
         let id = self.node.id();
         let ours = |topic: &Arc<TopicImage>| topic.partitions.iter().filter(|p| p.replicas.contains(&id)).count();
@@ -132,10 +132,14 @@ impl View {
         gauges(
             encoder,
             &[
-                ("kafka_controller_kafkacontroller_activecontrollercount", "1 on the controller.", i64::from(leads)),
+                (
+                    "kafka_controller_kafkacontroller_activecontrollercount",
+                    "1 on the active controller.",
+                    i64::from(leads),
+                ),
                 (
                     "kafka_controller_kafkacontroller_offlinepartitionscount",
-                    "Partitions without leader.",
+                    "Partitions without a leader.",
                     count(offline),
                 ),
                 (
@@ -149,34 +153,35 @@ impl View {
                     "Partitions.",
                     count(image.topics.partition_count()),
                 ),
-                ("kafka_controller_kafkacontroller_fencedbrokercount", "Brokers that are fenced.", count(fenced)),
-                ("kafka_controller_kafkacontroller_activebrokercount", "Brokers that serve.", count(active)),
+                ("kafka_controller_kafkacontroller_fencedbrokercount", "Fenced brokers.", count(fenced)),
+                ("kafka_controller_kafkacontroller_activebrokercount", "Unfenced brokers.", count(active)),
                 (
                     "kafka_server_raftmetrics_current_leader",
-                    "Node id of the leader.",
+                    "Node id of the quorum leader.",
                     status.leader.unwrap_or(-1).into(),
                 ),
                 ("kafka_server_raftmetrics_current_epoch", "Epoch of the metadata log.", status.term.into()),
                 (
                     "kafka_server_raftmetrics_high_watermark",
-                    "End of the committed part of the metadata log.",
+                    "High watermark of the metadata log.",
                     status.committed_index.saturating_add(1),
                 ),
                 (
                     "kafka_server_raftmetrics_log_end_offset",
-                    "End of the metadata log.",
+                    "End offset of the metadata log.",
                     status.last_index.saturating_add(1),
                 ),
-                ("kafka_brokers", "Brokers of the cluster.", count(image.brokers.len())),
-                ("redpanda_cluster_unavailable_partitions", "Partitions without leader.", count(offline)),
+                ("kafka_brokers", "Brokers in the cluster.", count(image.brokers.len())),
+                ("redpanda_cluster_unavailable_partitions", "Partitions without a leader.", count(offline)),
             ],
         )?;
         let state = if leads { "leader" } else { "follower" };
-        let mut metric = Metric::gauge(encoder, "kafka_server_raftmetrics_current_state", "1 for the state now.")?;
+        let mut metric =
+            Metric::gauge(encoder, "kafka_server_raftmetrics_current_state", "1 for the current Raft state.")?;
         metric.whole(&[("state", state)], 1)
     }
 
-    /// The series of kafka_exporter that describe topics.
+    /// Writes kafka_exporter's topic series.
     fn topic_gauges(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let image = &self.image;
         let mut metric = Metric::gauge(encoder, "kafka_topic_partitions", "Partitions of the topic.")?;
@@ -187,27 +192,27 @@ impl View {
         let name = "kafka_topic_partition_current_offset";
         by_partition(encoder, name, "High watermark.", &led, Partition::high_watermark)?;
         let name = "kafka_topic_partition_oldest_offset";
-        by_partition(encoder, name, "First offset.", &led, Partition::log_start_offset)?;
+        by_partition(encoder, name, "Log start offset.", &led, Partition::log_start_offset)?;
         let in_sync = |p: &Partition| count(p.in_sync_replicas());
-        by_partition(encoder, "kafka_topic_partition_in_sync_replica", "Replicas in sync.", &led, in_sync)?;
+        by_partition(encoder, "kafka_topic_partition_in_sync_replica", "In-sync replicas.", &led, in_sync)?;
         let leader = |p: &Partition| i64::from(p.leader().0);
         by_partition(encoder, "kafka_topic_partition_leader", "Node id of the leader.", &led, leader)?;
         let replicas = |p: &Partition| replicas(image, p);
         by_partition(encoder, "kafka_topic_partition_replicas", "Replicas.", &led, replicas)?;
         let under = |p: &Partition| i64::from(is_under_replicated(image, p));
         let name = "kafka_topic_partition_under_replicated_partition";
-        by_partition(encoder, name, "1 when replicas are out of sync.", &led, under)?;
+        by_partition(encoder, name, "1 if the partition is under-replicated.", &led, under)?;
         let preferred = |p: &Partition| i64::from(is_preferred(image, p));
         let name = "kafka_topic_partition_leader_is_preferred";
-        by_partition(encoder, name, "1 when the first replica leads.", &led, preferred)?;
-        // The same under the names of kafka-lag-exporter.
+        by_partition(encoder, name, "1 if the preferred replica is the leader.", &led, preferred)?;
+        // The same values under kafka-lag-exporter's names.
         let name = "kafka_partition_latest_offset";
         by_partition(encoder, name, "High watermark.", &led, Partition::high_watermark)?;
         let name = "kafka_partition_earliest_offset";
-        by_partition(encoder, name, "First offset.", &led, Partition::log_start_offset)
+        by_partition(encoder, name, "Log start offset.", &led, Partition::log_start_offset)
     }
 
-    /// Replicas in sync, under the names of Kafka's partition metrics and of Redpanda.
+    /// Writes ISR gauges under Kafka's and Redpanda's names.
     fn in_sync_gauges(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let image = &self.image;
         let led: Vec<_> = self.partitions.iter().filter(|partition| partition.is_leader()).cloned().collect();
@@ -217,11 +222,23 @@ impl View {
         let all = |p: &Partition| replicas(image, p);
         let in_sync = |p: &Partition| count(p.in_sync_replicas());
         let name = "kafka_cluster_partition_underminisr";
-        by_partition(encoder, name, "1 with fewer replicas in sync than min.insync.replicas.", &led, below)?;
-        by_partition(encoder, "kafka_cluster_partition_atminisr", "1 with just that many.", &led, at)?;
-        by_partition(encoder, "kafka_cluster_partition_underreplicated", "1 with replicas out of sync.", &led, under)?;
+        by_partition(encoder, name, "1 if the ISR is smaller than min.insync.replicas.", &led, below)?;
+        by_partition(
+            encoder,
+            "kafka_cluster_partition_atminisr",
+            "1 if the ISR size equals min.insync.replicas.",
+            &led,
+            at,
+        )?;
+        by_partition(
+            encoder,
+            "kafka_cluster_partition_underreplicated",
+            "1 if the partition is under-replicated.",
+            &led,
+            under,
+        )?;
         by_partition(encoder, "kafka_cluster_partition_replicascount", "Replicas.", &led, all)?;
-        by_partition(encoder, "kafka_cluster_partition_insyncreplicascount", "Replicas in sync.", &led, in_sync)?;
+        by_partition(encoder, "kafka_cluster_partition_insyncreplicascount", "In-sync replicas.", &led, in_sync)?;
         let name = "redpanda_kafka_under_replicated_replicas";
         let mut metric = Metric::gauge(encoder, name, "Replicas out of sync.")?;
         for partition in led.iter().take(MAX_PARTITIONS) {

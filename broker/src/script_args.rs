@@ -1,10 +1,10 @@
-//! The lines of test scripts: a directive, then `name=value` words and bare names.
+//! Parses test script lines: a directive followed by `name=value` pairs and bare flags.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
-/// What a line gives its directive.
+/// The arguments of a directive.
 #[derive(Debug)]
 pub(crate) struct Args {
     values: BTreeMap<String, String>,
@@ -12,7 +12,7 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    /// The directive of a line, and what it is given.
+    /// Splits a line into its directive and arguments.
     pub(crate) fn parse(line: &str) -> (String, Self) {
         let mut words = line.split_whitespace();
         let directive = words.next().expect("a directive").to_owned();
@@ -28,29 +28,29 @@ impl Args {
         self.values.get(name).map(String::as_str)
     }
 
-    /// A value, if it is given.
+    /// Parses an argument, if present.
     pub(crate) fn get<T: FromStr>(&self, name: &str) -> Option<T> {
         let text = self.value(name)?;
-        Some(text.parse().unwrap_or_else(|_| panic!("{name}={text} makes no sense")))
+        Some(text.parse().unwrap_or_else(|_| panic!("invalid argument {name}={text}")))
     }
 
-    /// A value, or what it is when it is not given.
+    /// Parses an argument, or returns `default` if it is absent.
     pub(crate) fn or<T: FromStr>(&self, name: &str, default: T) -> T {
         self.get(name).unwrap_or(default)
     }
 
-    /// Values with commas between them.
+    /// Parses a comma-separated list.
     pub(crate) fn list<T: FromStr>(&self, name: &str) -> Vec<T> {
         let items = self.value(name).unwrap_or_default().split(',').filter(|item| !item.is_empty());
-        items.map(|item| item.parse().unwrap_or_else(|_| panic!("{name}: {item} makes no sense"))).collect()
+        items.map(|item| item.parse().unwrap_or_else(|_| panic!("{name}: invalid item {item}"))).collect()
     }
 
-    /// Whether a name is there, with or without a value.
+    /// Returns whether an argument is present, with or without a value.
     pub(crate) fn has(&self, name: &str) -> bool {
         self.value(name).is_some()
     }
 
-    /// Names that nobody has asked for.
+    /// Returns the arguments that were never read.
     pub(crate) fn left_over(&self) -> Vec<&str> {
         self.values.keys().map(String::as_str).filter(|name| !self.asked.borrow().contains(*name)).collect()
     }

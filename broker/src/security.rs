@@ -1,7 +1,7 @@
-//! Who clients are: TLS hides what is said, SASL has them prove their name (KIP-12, KIP-84, KIP-152).
+//! Client security: TLS encryption and SASL authentication (KIP-12, KIP-84, KIP-152).
 //!
-//! A listener asks for it by its security protocol. [`login`] is what a connection knows of its peer, `users` what the node knows of all of them;
-//! `scram` is the exchange by which a password is proved and never told.
+//! A listener's security protocol selects which of them apply. [`login`] holds a connection's authentication state,
+//! `users` checks credentials, and `scram` implements the exchange that verifies a password without transmitting it.
 
 pub(crate) mod access;
 mod config;
@@ -15,7 +15,7 @@ pub use config::SecurityConfig;
 use std::fmt;
 use std::str::FromStr;
 
-/// A password. It is in no message and no log.
+/// A password, redacted from all messages and logs.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(pub String);
 
@@ -25,20 +25,20 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// How a client proves who it is.
+/// A SASL mechanism.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mechanism {
-    /// It tells the password (RFC 4616).
+    /// The client sends its password (RFC 4616).
     Plain,
-    /// It proves that it knows it (RFC 5802, RFC 7677).
+    /// The client proves that it knows the password without sending it (RFC 5802, RFC 7677).
     Scram(scram::Hash),
 }
 
 impl Mechanism {
-    /// All there are.
+    /// All supported mechanisms.
     pub const ALL: [Self; 3] = [Self::Plain, Self::Scram(scram::Hash::Sha256), Self::Scram(scram::Hash::Sha512)];
 
-    /// Its registered name.
+    /// Returns the registered mechanism name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Plain => "PLAIN",
@@ -47,9 +47,9 @@ impl Mechanism {
     }
 }
 
-/// The text is not the name of a mechanism.
+/// An unsupported mechanism name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not served: mechanisms are PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512")]
+#[error("unsupported SASL mechanism {0:?}: supported mechanisms are PLAIN, SCRAM-SHA-256 and SCRAM-SHA-512")]
 pub struct UnknownMechanism(String);
 
 impl FromStr for Mechanism {

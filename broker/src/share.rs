@@ -1,11 +1,12 @@
-//! Share groups at the leaders of partitions (KIP-932): members of a group fetch from the same partitions, and each record goes to one of them.
+//! Share groups on partition leaders (KIP-932): members fetch from the same partitions, and each record is delivered to
+//! one member at a time.
 //!
-//! - [`partition`]: who has which record, and what became of the others. Pure.
-//! - [`runs`]: ranges of offsets that have the same told of them.
-//! - [`session`]: who fetches what, from one request to the next. Pure.
-//! - [`led`]: a partition as a group has it, with its way to the share coordinator.
+//! - [`partition`]: the pure state machine for record acquisition and acknowledgement.
+//! - [`runs`]: a map from offset ranges to values.
+//! - [`session`]: share sessions, also pure.
+//! - [`led`]: a loaded share partition, persisted through the share coordinator.
 //!
-//! Membership is the business of `coordinator::group::share`, what is to survive that of `coordinator::share`.
+//! `coordinator::group::share` manages membership, and `coordinator::share` stores the durable state.
 
 pub(crate) mod led;
 pub(crate) mod partition;
@@ -34,20 +35,20 @@ use crate::partition::Partition;
 use led::Led;
 use session::{Opened, SessionError, Sessions};
 
-/// All that share groups have under way on this node.
+/// Manages the share partitions and share sessions of this node.
 pub(crate) struct Shares {
     coordinator: Arc<ShareCoordinator>,
     clock: Arc<dyn Clock>,
     tasks: TaskTracker,
     cancel: CancellationToken,
     pub(crate) metrics: Arc<ShareMetrics>,
-    /// Partitions that somebody has fetched from, also while what is known of them is being read. As many as the share coordinator knows at most.
+    /// Share partitions that are loaded or loading. Bounded by the number that the share coordinator knows.
     led: Mutex<BTreeMap<ShareKey, Arc<OnceCell<Arc<Led>>>>>,
     sessions: Mutex<Sessions>,
 }
 
 impl Shares {
-    /// Nothing under way, and `max_sessions` members at most.
+    /// Creates an empty manager that allows up to `max_sessions` sessions.
     pub(crate) fn new(
         coordinator: Arc<ShareCoordinator>,
         clock: Arc<dyn Clock>,
@@ -59,7 +60,7 @@ impl Shares {
         Self { coordinator, clock, tasks, cancel, metrics, led: Mutex::default(), sessions }
     }
 
-    /// A partition as a group has it. The first who asks waits until the share coordinator has said what it knows.
+    /// Returns a share partition, loading its state from the share coordinator on first use.
     ///
     /// # Errors
     /// See [`ShareStateError`].
@@ -83,12 +84,12 @@ impl Shares {
         }
     }
 
-    /// The same, if somebody has fetched from it.
+    /// Returns a share partition if it is already loaded.
     pub(crate) fn get(&self, key: &ShareKey) -> Option<Arc<Led>> {
         self.led.lock().get(key)?.get().cloned()
     }
 
-    /// Drops what is known of a partition, unless that was replaced meanwhile.
+    /// Evicts a share partition, unless its entry has since been replaced.
     fn forget(&self, key: &ShareKey, known: &Arc<OnceCell<Arc<Led>>>) {
         let mut all = self.led.lock();
         if all.get(key).is_some_and(|cell| Arc::ptr_eq(cell, known)) {
@@ -96,24 +97,24 @@ impl Shares {
         }
     }
 
-    /// A member fetches: what it fetches from.
+    /// Applies a ShareFetch request to its session and returns the partitions to fetch.
     pub(crate) fn open(&self, opened: Opened<'_>) -> Result<Vec<(Uuid, i32)>, SessionError> {
         self.sessions.lock().open(opened)
     }
 
-    /// A member acknowledges without fetching.
+    /// Advances the session for a ShareAcknowledge request.
     pub(crate) fn touch(&self, group: &ByteString, member: &ByteString, epoch: i32) -> Result<(), SessionError> {
         self.sessions.lock().touch(group, member, epoch)
     }
 
-    /// A member has ended its session: others may have what it still has.
+    /// Closes a member's session and releases its acquired records.
     pub(crate) fn end(self: &Arc<Self>, group: &ByteString, member: &ByteString) {
         if self.sessions.lock().end(group, member) {
             self.release(group, member);
         }
     }
 
-    /// A connection is gone, and the sessions on it.
+    /// Closes the sessions of a disconnected client and releases their records.
     fn hang_up(self: &Arc<Self>, connection: u64) {
         let ended = self.sessions.lock().hang_up(connection);
         ended.into_iter().for_each(|(group, member)| self.release(&group, &member));
@@ -141,7 +142,7 @@ impl Shares {
     }
 }
 
-/// Kept by a connection on which somebody fetches for a share group.
+/// Attached to a share consumer's connection; closes its sessions on drop.
 pub(crate) struct Line {
     pub(crate) shares: Arc<Shares>,
     pub(crate) connection: u64,

@@ -1,7 +1,7 @@
-//! Work in the background, each kind a task of its own with a timer: none of it stands in the way of requests.
+//! Periodic background tasks, each with its own timer, off the request path.
 //!
-//! All tasks end when the node's token is cancelled; work that runs then is finished first. A failure is logged and the
-//! task goes on: what is broken for good (a poisoned directory) is noticed by [`upkeep`].
+//! All tasks stop when the node's token is cancelled, after finishing their current work. A task logs failures and
+//! continues; [`upkeep`] detects permanent ones (a failed directory).
 
 mod compaction;
 pub(crate) mod high_watermarks;
@@ -26,28 +26,28 @@ use crate::health::Health;
 use crate::partition::PartitionRegistry;
 use crate::threads::offload::Offload;
 
-/// What the tasks work on.
+/// Dependencies of the background tasks.
 #[derive(Clone)]
 pub(crate) struct TaskParts {
-    /// Intervals and limits; read anew for each turn.
+    /// Intervals and limits, reread on each run.
     pub(crate) config: Arc<LiveConfig>,
     /// Wall time for logs, monotonic time for rates.
     pub(crate) clock: Arc<dyn Clock>,
-    /// All directories, that of the metadata log too.
+    /// All directories, including the metadata log directory.
     pub(crate) dirs: Vec<Arc<LogDir>>,
-    /// That of the metadata log, without which the node cannot go on.
+    /// The metadata log directory, whose failure is fatal.
     pub(crate) metadata_dir: Arc<LogDir>,
-    /// Whether that one is also for partitions.
+    /// Whether the metadata log directory also holds partitions.
     pub(crate) metadata_has_partitions: bool,
-    /// Told of directories that failed.
+    /// Notified of failed directories.
     pub(crate) controller: Controller,
-    /// Partitions whose logs are looked after.
+    /// The partitions whose logs are maintained.
     pub(crate) partitions: Arc<PartitionRegistry>,
-    /// Where work on disks runs.
+    /// Runs blocking disk work.
     pub(crate) offload: Offload,
-    /// Told when a disk failed.
+    /// Notified of fatal disk failures.
     pub(crate) health: Arc<Health>,
-    /// Ends the tasks.
+    /// Stops the tasks.
     pub(crate) cancel: CancellationToken,
 }
 
@@ -61,8 +61,8 @@ pub(crate) fn start(parts: &TaskParts, tracker: &TaskTracker) {
 }
 
 impl TaskParts {
-    /// Runs `turn` every `interval`, the first time after `delay`, until cancelled. A turn that takes longer than the
-    /// interval makes the next one later, not two at once.
+    /// Runs `task` every `interval`, starting after `delay`, until cancelled. A slow run delays the next one; runs
+    /// never overlap.
     async fn every<F: Future<Output = ()>>(&self, delay: Duration, interval: Duration, mut turn: impl FnMut() -> F) {
         let start = tokio::time::Instant::now() + delay;
         let mut ticks = tokio::time::interval_at(start, interval.max(Duration::from_millis(1)));
@@ -75,17 +75,17 @@ impl TaskParts {
         }
     }
 
-    /// Waits on a thread that may block; shorter when the node stops, not at all where nothing may block.
+    /// Sleeps on a blocking thread. Returns early at shutdown, and immediately if blocking work runs inline.
     fn pause(&self, time: Duration) {
         let Ok(runtime) = Handle::try_current() else { return };
         if self.offload == Offload::Threads {
             let cancelled = self.cancel.cancelled();
-            // Whether the time was over or the node stops makes no difference here.
+            // Timeout and shutdown are treated alike.
             let _ = runtime.block_on(tokio::time::timeout(time, cancelled));
         }
     }
 
-    /// Whether the turn should end early.
+    /// Returns whether the node is shutting down, so that the current run should end early.
     fn stopping(&self) -> bool {
         self.cancel.is_cancelled()
     }

@@ -1,11 +1,11 @@
-//! Where work runs.
+//! Threads and scheduling.
 //!
-//! - [`workers`]: the threads that serve connections.
-//! - [`balance`]: how many of them do, and which connections each has.
-//! - [`pace`]: when one of them rests so that requests come together.
-//! - `turns`: when a disk rests, for the same reason.
-//! - `idle`: whether the machine has cores to spare.
-//! - [`offload`]: work that blocks.
+//! - [`workers`]: the network threads that serve connections.
+//! - [`balance`]: how many of them are active, and which connections each one serves.
+//! - [`pace`]: adaptive delays that let a thread batch requests.
+//! - `commit_pace`: the same delays for group commit.
+//! - `idle`: the machine's idle CPU time.
+//! - [`offload`]: blocking work.
 
 pub mod balance;
 pub(crate) mod idle;

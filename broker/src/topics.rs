@@ -1,3 +1,3 @@
-//! Topics as things that are made: names and creation on demand.
+//! Topic names and automatic topic creation.
 
 pub(crate) mod auto_create;

@@ -1,4 +1,4 @@
-//! The network by itself: raw frames against a listener with a tiny service instead of the APIs.
+//! Tests the network layer in isolation, with raw frames and a stub service instead of the APIs.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -18,8 +18,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 
-/// A frame is a mode (`P` pipelined, `O` ordered), an action, a number and padding. Actions: `e` answer at once, `w` answer
-/// when the number's gate opens, `n` answer nothing, `c` close, `b` answer with so many KiB, `p` panic.
+/// A frame holds a mode (`P` pipelined, `O` ordered), an action, a number and padding. Actions: `e` respond
+/// immediately, `w` respond when the number's gate opens, `n` do not respond, `c` close, `b` respond with that many
+/// KiB, `p` panic.
 #[derive(Default)]
 struct Tiny {
     started: Mutex<Vec<u8>>,
@@ -65,8 +66,10 @@ impl Service for Tiny {
             .boxed(),
             b'n' => async { Outcome::NoReply }.boxed(),
             b'b' => async move { reply(number, usize::from(number) * 1024) }.boxed(),
-            b'p' => async { panic!("a fault in a handler") }.boxed(),
-            _ => async { Outcome::Close(CloseReason::InvalidRequest("asked to".to_owned())) }.boxed(),
+            b'p' => async { panic!("injected handler panic") }.boxed(),
+            _ => {
+                async { Outcome::Close(CloseReason::InvalidRequest("close requested by the test".to_owned())) }.boxed()
+            }
         })
     }
 }
@@ -122,10 +125,10 @@ async fn receive(stream: &mut TcpStream) -> u8 {
     body[0]
 }
 
-/// Reads until the other side closes; what came before that.
+/// Reads until the server closes the connection, and returns the bytes received.
 async fn rest(stream: &mut TcpStream) -> Vec<u8> {
     let mut bytes = Vec::new();
-    // A reset is a close as well.
+    // A reset counts as a close.
     let _ = stream.read_to_end(&mut bytes).await;
     bytes
 }
@@ -187,7 +190,7 @@ async fn a_peer_that_does_not_read_stops_the_reading_and_is_cut() {
     config.connection.deadlines.stalled = Duration::from_millis(50);
     let world = start(config);
     let mut stream = world.connect().await;
-    // Replies of 255 KiB: far more than the sockets of both sides hold together.
+    // Responses of 255 KiB each add up to far more than both socket buffers hold.
     for _ in 0..1000 {
         if stream.write_all(&frame("Pb", 255)).await.is_err() {
             break;
@@ -273,7 +276,7 @@ async fn the_budget_holds_records_back_and_nothing_else() {
         until(|| world.service.started().len() == usize::from(number.min(2))).await;
     }
     assert_eq!(budget.available(), 0);
-    // What followers ask for frees it.
+    // Follower fetches must get through, because they are what frees the budget.
     let mut follower = world.connect().await;
     send(&mut follower, &[("Oe", 9)]).await;
     assert_eq!(receive(&mut follower).await, 9);

@@ -1,19 +1,20 @@
-//! Keeping a cluster even: from what it holds to a bounded list of replicas that go elsewhere, each with its reason. Pure.
+//! The balancer's planner: a pure function from cluster state to a bounded list of reassignments, each with a reason.
 //!
-//! What is wrong is put right in this order, and nothing that comes later undoes what came before:
-//! 1. Replicas on brokers that are lost, or that shall have none, go to others.
-//! 2. Partitions are spread over as many racks as they can be.
-//! 3. Brokers have about as many replicas as one another, of each topic as of all.
-//! 4. Brokers have about as many bytes as one another: a large partition changes places with a small one.
-//! 5. Brokers are the preferred leaders of about as many partitions as one another: replicas change their order, no data moves.
+//! Goals are pursued in this order, and a later goal never undoes an earlier one:
+//! 1. Move replicas off lost and drained brokers.
+//! 2. Spread each partition over as many racks as possible.
+//! 3. Balance replica counts across brokers, per topic and overall.
+//! 4. Balance bytes across brokers by swapping a large partition with a small one.
+//! 5. Balance preferred leaders by reordering replicas, which moves no data.
 //!
-//! **It comes to an end.** Each step lowers one of these numbers and raises none before it: replicas where they must not be; racks that
-//! partitions do without; the sum of the squares of the replicas of each broker; that of the bytes, by a twentieth of the difference at
-//! least; that of the preferred leaders. What is under way counts as done. So a cluster that is left alone is changed a limited number of
-//! times, and one that changes only as far as it changes; small differences are left alone.
+//! **Termination.** Each step lowers one of these measures without raising an earlier one: misplaced replicas; racks
+//! missing from partitions; the sum of squared replica counts per broker; the same for bytes, moving at least a
+//! twentieth of the difference; the same for preferred leaders. Reassignments in progress count as complete. A stable
+//! cluster therefore sees a finite number of changes, and a changing one only as many as its changes require. Small
+//! imbalances are tolerated.
 //!
-//! **It takes nothing away.** A partition keeps its number of replicas; the ones it has stay until the new ones are in sync (KIP-455);
-//! one that nobody leads is left alone.
+//! **Safety.** A partition keeps its replication factor, and its old replicas stay until the new ones are in sync
+//! (KIP-455). Leaderless partitions are not moved.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -37,65 +38,65 @@ pub use turns::{Look, Turns};
 
 use state::State;
 
-/// What is known of a cluster.
+/// The cluster state that the planner works from.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Load {
-    /// Brokers by id. One that partitions have and that is not here will not come back.
+    /// Brokers by id. A broker that has replicas but is missing here is treated as lost.
     pub brokers: BTreeMap<i32, BrokerLoad>,
-    /// All partitions, in any order that stays the same.
+    /// All partitions, in any stable order.
     pub partitions: Vec<PartitionLoad>,
 }
 
-/// A broker.
+/// The planner's view of a broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BrokerLoad {
     /// `broker.rack`. Brokers without one count as one rack.
     pub rack: Option<ByteString>,
-    /// What may become of its replicas.
+    /// Determines whether the broker may keep or receive replicas.
     pub standing: Standing,
-    /// Bytes that its disks can take; `None` when it has not said.
+    /// Free disk space, or `None` if the broker has not reported it.
     pub free_bytes: Option<u64>,
 }
 
-/// What may become of a broker's replicas.
+/// Whether a broker may keep or receive replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Standing {
-    /// It serves: it takes part in everything.
+    /// Active, and takes full part in balancing.
     Serving,
-    /// It serves and gets nothing new; it keeps what it has.
+    /// Active; keeps its replicas but receives no new ones.
     Cordoned,
-    /// It does not serve at the moment; it keeps what it has, for now.
+    /// Temporarily unavailable; keeps its replicas for now.
     Away,
-    /// It has been away for too long: others get what it had.
+    /// Unavailable for too long; its replicas are reassigned.
     Lost,
-    /// It shall have nothing.
+    /// Being drained of all replicas.
     Drained,
 }
 
-/// A partition.
+/// The planner's view of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionLoad {
     /// Topic.
     pub topic: ByteString,
-    /// Number.
+    /// Partition index.
     pub partition: i32,
-    /// What it has, or will have when what is under way has ended, in order of preference.
+    /// The replicas in order of preference, or the target replicas during a reassignment.
     pub replicas: Vec<i32>,
-    /// Who is in sync.
+    /// The ISR.
     pub in_sync: Vec<i32>,
-    /// Who leads; negative for nobody.
+    /// The leader, or a negative value for none.
     pub leader: i32,
-    /// Who gets it, while its replicas are being moved.
+    /// The replicas being added by a reassignment.
     pub adding: Vec<i32>,
-    /// Whether its replicas are being moved.
+    /// Whether a reassignment is in progress.
     pub moving: bool,
-    /// Size of its log, 0 when it is not known.
+    /// The log size, or 0 if unknown.
     pub bytes: u64,
 }
 
 impl Load {
-    /// What an image says of the cluster. `lost` are brokers that have been away for too long, `reported` says the bytes of a partition
-    /// by topic id and number, `free` those that the disks of a broker can take.
+    /// Builds the state from a metadata image. `lost` lists the brokers that have been down too long, `reported`
+    /// returns a partition's size by topic id and index, and `free` returns a broker's free disk space.
     pub fn of(
         image: &MetadataImage,
         settings: &BalanceSettings,
@@ -129,33 +130,34 @@ impl Load {
         Load { brokers: brokers.collect(), partitions: partitions.collect() }
     }
 
-    /// Whether replicas are being moved.
+    /// Returns whether any reassignment is in progress.
     pub fn is_moving(&self) -> bool {
         self.partitions.iter().any(|partition| partition.moving)
     }
 }
 
-/// How much is put right.
+/// The goals that a plan pursues.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Goals {
-    /// Only what is lost, and who shall have nothing.
+    /// Only move replicas off lost and drained brokers.
     Repair,
-    /// That, and brokers are made even.
+    /// Also balance racks, replicas, bytes and leaders.
     Even,
 }
 
 /// Bounds of a plan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Partitions that change.
+    /// Maximum partitions changed.
     pub changes: usize,
-    /// Replicas that one broker is to get, those included that it is getting already.
+    /// Maximum incoming replicas per broker, including those already in progress.
     pub per_broker: usize,
-    /// Brokers are even while they differ by this share of the mean at most, in percent; a difference of one never counts.
+    /// Tolerated difference in counts between brokers, as a percentage of the mean. A difference of one is always
+    /// tolerated.
     pub spread_percent: usize,
-    /// As much again for bytes.
+    /// The same tolerance for bytes.
     pub bytes_percent: u64,
-    /// A difference of so many bytes never counts.
+    /// A difference of up to this many bytes is always tolerated.
     pub bytes_floor: u64,
 }
 
@@ -166,7 +168,7 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Everything at once, to be shown.
+    /// Limits for showing the full plan at once.
     pub const UNBOUNDED: Limits = Limits {
         changes: 1_000_000,
         per_broker: usize::MAX,
@@ -176,34 +178,34 @@ impl Limits {
     };
 }
 
-/// Why replicas of a partition change.
+/// Why a partition is reassigned.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reason {
-    /// A broker has been away for too long, or was unregistered.
+    /// A broker has been down too long or was unregistered.
     Lost(i32),
-    /// A broker shall have nothing.
+    /// A broker is being drained.
     Drained(i32),
     /// Replicas share a rack, and another rack has none.
     Racks,
     /// One broker has more replicas than another.
     Replicas {
-        /// Who has more, and how many.
+        /// The broker with more replicas, and its count.
         most: (i32, usize),
-        /// Who has fewer, and how many.
+        /// The broker with fewer replicas, and its count.
         least: (i32, usize),
     },
     /// One broker has more bytes than another.
     Bytes {
-        /// Who has more, and how many.
+        /// The broker with more data, and its bytes.
         most: (i32, u64),
-        /// Who has fewer, and how many.
+        /// The broker with less data, and its bytes.
         least: (i32, u64),
     },
     /// One broker is the preferred leader of more partitions than another.
     Leaders {
-        /// Who leads more, and how many.
+        /// The broker with more preferred leaderships, and its count.
         most: (i32, usize),
-        /// Who leads fewer, and how many.
+        /// The broker with fewer preferred leaderships, and its count.
         least: (i32, usize),
     },
 }
@@ -224,46 +226,51 @@ impl fmt::Display for Reason {
             }
             Reason::Leaders { most, least } => {
                 let (most, more) = most;
-                write!(f, "broker {most} is to lead {more} partitions, broker {} {}", least.0, least.1)
+                write!(
+                    f,
+                    "broker {most} is the preferred leader of {more} partitions, broker {} of {}",
+                    least.0, least.1
+                )
             }
         }
     }
 }
 
-/// A partition whose replicas change.
+/// A planned reassignment of one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicaChange {
     /// Topic.
     pub topic: ByteString,
-    /// Number.
+    /// Partition index.
     pub partition: i32,
-    /// What it has.
+    /// The current replicas.
     pub from: Vec<i32>,
-    /// What it is to have: as many, in order of preference.
+    /// The target replicas in order of preference; as many as in `from`.
     pub to: Vec<i32>,
-    /// Why.
+    /// The reason for the change.
     pub reason: Reason,
-    /// Bytes that each new replica has to get.
+    /// Bytes that each new replica must fetch.
     pub bytes: u64,
 }
 
 impl ReplicaChange {
-    /// Whether the same replicas are only in another order.
+    /// Returns whether the change only reorders the replicas.
     pub fn is_order(&self) -> bool {
         self.from.iter().all(|replica| self.to.contains(replica))
     }
 }
 
-/// What is to be done.
+/// The planner's output.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Plan {
-    /// Partitions whose replicas change, each once.
+    /// The reassignments, at most one per partition.
     pub changes: Vec<ReplicaChange>,
-    /// Topics and numbers of partitions that should change and cannot: no other broker can have them, or nobody leads them.
+    /// Partitions, by topic and index, that should move but cannot because no broker can take them or they have no
+    /// leader.
     pub stuck: Vec<(ByteString, i32, Reason)>,
 }
 
-/// What is to be done next to reach the goals. The same cluster gives the same plan.
+/// Plans the next steps toward the goals. Deterministic.
 pub fn plan(load: &Load, goals: Goals, limits: &Limits) -> Plan {
     let mut state = State::new(load, limits);
     repair::leave_brokers(&mut state);

@@ -1,19 +1,19 @@
-//! Who leads a partition, and what a broker's coming and going changes.
+//! Partition leader election, and ISR changes when brokers leave or return.
 //!
-//! Pure rules on one partition. A leader must be alive and in sync; a replica outside the ISR leads only when it is an eligible
-//! leader replica (KIP-966), or when somebody asks for an unclean election.
+//! These are pure rules on one partition. A leader must be alive and in sync. A replica outside the ISR leads only if
+//! it is an eligible leader replica (KIP-966) or an unclean election is requested.
 //!
-//! **Eligible leader replicas.** While fewer replicas than `min.insync.replicas` are in sync the leader moves no high watermark, so
-//! whoever left the ISR meanwhile, or last before, has all that was ever committed: it is in the ELR and may lead. Once enough replicas
-//! are in sync again the ELR is empty.
+//! **Eligible leader replicas.** The high watermark does not advance while the ISR is below `min.insync.replicas`. A
+//! replica that leaves the ISR in that state, or whose departure causes it, therefore has all committed records: it
+//! joins the ELR and may lead. The ELR is cleared once the ISR is large enough again.
 //!
-//! **A replica that comes back** ([`Returning`]) leaves the ISR. What becomes of it then depends on what it still has: with all of it, it may be
-//! eligible; a replica that may have lost records is in neither, and if it was the last one in sync, those that are eligible take its
-//! place. Where there are none it leads again (nobody has more), unless it came back with another disk, or an older copy of its own:
-//! then others may have more than it has, and people decide.
+//! **A restarted replica** ([`Returning`]) leaves the ISR. It may join the ELR if its log is complete, but not if it
+//! may have lost records. In that case, if it was the last ISR member, an ELR member replaces it. With an empty ELR it
+//! leads again, since no replica is known to have more. The exception is a replaced disk or an old copy of the disk:
+//! other replicas may then have more, and an operator must decide.
 //!
-//! **Reassignment** (KIP-455). While it lasts, a partition has the replicas that it shall have and behind them those that it is to lose.
-//! It ends when all that it shall have are in sync.
+//! **Reassignment** (KIP-455). During a reassignment, the replica list holds the target replicas followed by the
+//! removing ones. It completes when all target replicas are in sync.
 
 use crate::{
     image::{LOST_DIRECTORY, NO_LEADER, PartitionImage},
@@ -21,27 +21,27 @@ use crate::{
 };
 use goatq_protocol::Uuid;
 
-/// Which leader is wanted.
+/// The kind of election to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wanted {
-    /// Any: the present one stays if it can.
+    /// Any eligible replica, keeping the current leader if possible.
     Any,
-    /// The first replica, if it can; otherwise as [`Wanted::Any`].
+    /// The first replica if it is eligible; otherwise like [`Wanted::Any`].
     Preferred,
-    /// Any, and if no replica in sync is alive, one that may lack acknowledged records.
+    /// Any eligible replica or, if none is alive, one that may lack acknowledged records.
     Unclean,
 }
 
-/// What an election chose.
+/// The result of an election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Elected {
-    /// The leader; [`NO_LEADER`] when nobody can lead.
+    /// The leader, or [`NO_LEADER`] if no replica can lead.
     pub leader: i32,
-    /// Whether it may lack acknowledged records: the ISR then starts anew with it alone.
+    /// Whether the leader may lack acknowledged records. If so, the ISR is reset to just the leader.
     pub unclean: bool,
 }
 
-/// Elects a leader among the replicas of which `alive` says that they may lead.
+/// Elects a leader among the replicas for which `alive` returns true.
 pub fn elect(partition: &PartitionImage, alive: impl Fn(i32) -> bool, wanted: Wanted) -> Elected {
     let alive = |replica: i32| alive(replica) && !partition.is_lost(replica);
     let elected = |leader| Elected { leader, unclean: false };
@@ -58,7 +58,7 @@ pub fn elect(partition: &PartitionImage, alive: impl Fn(i32) -> bool, wanted: Wa
     if let Some(leader) = in_order(&partition.isr).or_else(|| in_order(&partition.elr)) {
         return elected(leader);
     }
-    // The last one known to have had everything came back without it.
+    // The last known ELR member restarted without its data, so prefer the other replicas.
     let others: Vec<i32> =
         partition.replicas.iter().copied().filter(|replica| !partition.last_known_elr.contains(replica)).collect();
     let desperate = in_order(&others).or_else(|| in_order(&partition.replicas));
@@ -68,31 +68,31 @@ pub fn elect(partition: &PartitionImage, alive: impl Fn(i32) -> bool, wanted: Wa
     }
 }
 
-/// What a replica still has whose process was started anew.
+/// How much of its data a replica has after a broker restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Returning {
-    /// All that it acknowledged: its process ended in order, or what it acknowledged was synced.
+    /// All acknowledged records: the shutdown was clean, or records were synced before being acknowledged.
     Complete,
-    /// It may lack what it acknowledged without having synced it.
+    /// Acknowledged but unsynced records may be missing.
     Torn,
-    /// Nothing that is known: its disk is not the one it had, or an older copy of that.
+    /// No guarantee: the disk was replaced or restored from an old copy.
     Unknown,
 }
 
-/// The replicas of a partition while, or after, it is reassigned.
+/// The replicas of a partition during or after a reassignment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reassigned {
-    /// All of them: those it shall have in order of preference, and behind them those it is to lose.
+    /// The target replicas in preference order, followed by the removing replicas.
     pub replicas: Vec<i32>,
-    /// Those that come, in ascending order.
+    /// The replicas being added, in ascending order.
     pub adding: Vec<i32>,
-    /// Those that go, in ascending order.
+    /// The replicas being removed, in ascending order.
     pub removing: Vec<i32>,
 }
 
 impl Reassigned {
-    /// What a partition is on its way to `target`. What an unfinished reassignment was adding and is not wanted any more goes at once:
-    /// the replicas that the partition had before stay until the end.
+    /// Returns the replicas during a reassignment to `target`. Replicas that an unfinished reassignment was adding are
+    /// dropped immediately unless they are in `target`. The original replicas stay until completion.
     pub fn to(partition: &PartitionImage, target: &[i32]) -> Self {
         let had = partition.assigned_replicas();
         let without = |these: &[i32], those: &[i32]| {
@@ -104,13 +104,13 @@ impl Reassigned {
         Reassigned { replicas: target.iter().chain(&removing).copied().collect(), adding, removing }
     }
 
-    /// What a partition is when the reassignment under way is taken back.
+    /// Returns the replicas after cancelling the reassignment in progress.
     pub fn back(partition: &PartitionImage) -> Self {
         Reassigned { replicas: partition.assigned_replicas(), adding: Vec::new(), removing: Vec::new() }
     }
 }
 
-/// The directories of `replicas`: those that they have, or what `new` says.
+/// Returns the directory of each replica, calling `new` for newly added ones.
 fn directories(before: &PartitionImage, replicas: &[i32], new: impl Fn(i32) -> Uuid) -> Vec<Uuid> {
     let known = |replica: &i32| {
         let at = before.replicas.iter().position(|other| other == replica)?;
@@ -119,13 +119,13 @@ fn directories(before: &PartitionImage, replicas: &[i32], new: impl Fn(i32) -> U
     replicas.iter().map(|replica| known(replica).unwrap_or_else(|| new(*replica))).collect()
 }
 
-/// What becomes of a partition, to be written as one record.
+/// Builds a single change record for a partition.
 #[derive(Clone, Debug)]
 pub struct Change<'a> {
     before: &'a PartitionImage,
     after: PartitionImage,
     min_insync: usize,
-    /// The leader starts over: its epoch grows even if it stays the same.
+    /// Bump the leader epoch even if the leader stays the same.
     leads_again: bool,
     /// A replica that may have lost records.
     lossy: Option<i32>,
@@ -133,14 +133,14 @@ pub struct Change<'a> {
 }
 
 impl<'a> Change<'a> {
-    /// Nothing yet. `min_insync` is the topic's `min.insync.replicas`.
+    /// Starts an empty change. `min_insync` is the topic's `min.insync.replicas`.
     pub fn of(partition: &'a PartitionImage, min_insync: usize) -> Self {
         let after = partition.clone();
         Change { before: partition, after, min_insync, leads_again: false, lossy: None, unclean: false }
     }
 
-    /// A replica is gone (fenced, about to stop or unregistered): it leaves the ISR unless it is the last one in it, and if it led,
-    /// another leads as far as `alive` allows. `alive` must say no to the replica itself.
+    /// Takes a replica offline (fenced, shutting down or unregistered). It leaves the ISR unless it is the last member.
+    /// If it was the leader, a new one is elected. `alive` must return false for this replica.
     #[must_use]
     pub fn gone(mut self, replica: i32, alive: impl Fn(i32) -> bool) -> Self {
         if self.after.isr.len() > 1 && self.after.isr.contains(&replica) {
@@ -153,7 +153,7 @@ impl<'a> Change<'a> {
         self
     }
 
-    /// A replica is [gone](Self::gone) because its process was started anew, with what `returning` says.
+    /// Takes a replica [offline](Self::gone) because its broker restarted, accounting for any data it may have lost.
     #[must_use]
     pub fn restarted(mut self, replica: i32, returning: Returning, alive: impl Fn(i32) -> bool) -> Self {
         if returning != Returning::Complete {
@@ -177,7 +177,7 @@ impl<'a> Change<'a> {
         self.gone(replica, alive)
     }
 
-    /// A replica is in this directory of its broker.
+    /// Assigns a replica to a log directory.
     #[must_use]
     pub fn in_directory(mut self, replica: i32, directory: Uuid) -> Self {
         let at = self.after.replicas.iter().position(|other| *other == replica);
@@ -187,7 +187,7 @@ impl<'a> Change<'a> {
         self
     }
 
-    /// Directories of a replica's broker have failed: if the replica is in one of them, it is lost and [gone](Self::gone).
+    /// Marks the replica as lost and takes it [offline](Self::gone) if it is in one of the failed directories.
     #[must_use]
     pub fn directories_lost(self, replica: i32, lost: &[Uuid], alive: impl Fn(i32) -> bool) -> Self {
         match self.after.directory(replica) {
@@ -198,7 +198,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// The leader's own idea of who is in sync is taken. A leader that leaves itself out gives up: another one leads.
+    /// Sets the ISR proposed by the leader. A leader that omits itself resigns, and another is elected.
     #[must_use]
     pub fn in_sync(mut self, isr: Vec<i32>, alive: impl Fn(i32) -> bool) -> Self {
         self.after.isr = isr;
@@ -208,7 +208,7 @@ impl<'a> Change<'a> {
         self
     }
 
-    /// A replica may lead again: it does so when the partition has no leader and the replica is in sync.
+    /// Runs an election if the partition has no leader. Call this when a replica becomes available.
     #[must_use]
     pub fn ready(mut self, alive: impl Fn(i32) -> bool) -> Self {
         if !self.after.has_leader() {
@@ -217,8 +217,8 @@ impl<'a> Change<'a> {
         self
     }
 
-    /// The replicas shall be others: see [`Reassigned`]. `directory_of` says where a replica that comes puts its log. Those that leave at
-    /// once leave the ISR; the caller has made sure that it does not become empty.
+    /// Sets new replicas; see [`Reassigned`]. `directory_of` returns the log directory of an added replica. Dropped
+    /// replicas leave the ISR; the caller must ensure that it does not become empty.
     #[must_use]
     pub fn reassigned(mut self, to: Reassigned, directory_of: impl Fn(i32) -> Uuid) -> Self {
         self.after.directories = directories(self.before, &to.replicas, directory_of);
@@ -228,8 +228,8 @@ impl<'a> Change<'a> {
         self
     }
 
-    /// A reassignment that has reached its end is ended, and who led without being one of the replicas any more is followed by another.
-    /// To be called last.
+    /// Completes the reassignment if all target replicas are in sync, and replaces a leader that is no longer a
+    /// replica. Call this last.
     #[must_use]
     pub fn completed(mut self, alive: impl Fn(i32) -> bool) -> Self {
         let target = self.after.target_replicas();
@@ -241,7 +241,7 @@ impl<'a> Change<'a> {
             self.after.removing_replicas.clear();
         }
         if self.before.replicas.iter().any(|replica| !self.after.replicas.contains(replica)) {
-            // Who is gone must not pass for a follower of this epoch.
+            // Bump the epoch to fence the removed replicas.
             self.leads_again = true;
             if self.after.has_leader() && !self.after.isr.contains(&self.after.leader) {
                 self.elect(alive, Wanted::Any);
@@ -259,18 +259,18 @@ impl<'a> Change<'a> {
         }
         self.unclean |= elected.unclean;
         if !self.after.isr.contains(&elected.leader) {
-            // Nobody in sync is alive, or this one would not have been chosen.
+            // A leader from outside the ISR means that no ISR member is alive.
             self.after.isr = vec![elected.leader];
         }
         self.after.last_known_elr.clear();
     }
 
-    /// The directory that a replica is in after it; the zero id while its broker has not said.
+    /// Returns a replica's directory after the change, or the zero id if its broker has not assigned one.
     pub fn directory(&self, replica: i32) -> Uuid {
         self.after.directory(replica).unwrap_or(Uuid::ZERO)
     }
 
-    /// Who leads after it.
+    /// Returns the leader after the change.
     pub fn leader(&self) -> i32 {
         self.after.leader
     }
@@ -280,17 +280,17 @@ impl<'a> Change<'a> {
         self.unclean
     }
 
-    /// Who is in sync after it.
+    /// Returns the ISR after the change.
     pub fn isr(&self) -> &[i32] {
         &self.after.isr
     }
 
-    /// Whether the leader epoch grows: there is another leader, or the same one starts over.
+    /// Whether the change bumps the leader epoch, for a new or re-elected leader.
     pub fn leads_anew(&self) -> bool {
         self.before.leader != self.after.leader || (self.leads_again && self.after.has_leader())
     }
 
-    /// Who is eligible although not in sync.
+    /// Recomputes the ELR.
     fn settle_elr(&mut self) {
         let needed = self.min_insync.min(self.after.replicas.len());
         if self.unclean || self.after.isr.len() >= needed {
@@ -302,7 +302,7 @@ impl<'a> Change<'a> {
         self.after.elr = self.after.replicas.iter().copied().filter(|id| had_all(id) && outside(id)).collect();
     }
 
-    /// The record that carries it out; `None` when nothing changes.
+    /// Builds the record, or returns `None` if nothing changed.
     pub fn record(mut self, topic_id: Uuid, partition_id: i32) -> Option<PartitionChangeRecord> {
         self.settle_elr();
         let leads_anew = self.leads_anew();

@@ -1,7 +1,7 @@
-//! Features and the levels of them that this build supports.
+//! The features and feature levels that this build supports.
 //!
-//! A finalized level is a promise of the whole cluster. Only what is served is supported: a client that sees
-//! `group.version` 1 will use the new group protocol. See the crate's README for the reasons level by level.
+//! A finalized level is a cluster-wide guarantee, so only implemented levels are advertised: a client that sees
+//! `group.version` 1 will use the new group protocol.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use bytestring::ByteString;
 
 use crate::format::{BASE_FORMAT_LEVEL, FORMAT_FEATURE, LATEST_FORMAT_LEVEL};
 
-/// The format of metadata and of what brokers say to each other.
+/// The metadata format and inter-broker protocol version.
 pub const METADATA_VERSION: &str = "metadata.version";
 /// The kind of quorum: 1 has voters with directory ids that change at run time (KIP-853).
 pub const KRAFT_VERSION: &str = "kraft.version";
@@ -47,14 +47,14 @@ pub struct SupportedFeatures {
 }
 
 impl SupportedFeatures {
-    /// Exactly these.
+    /// Creates a set with exactly these features.
     pub fn new(ranges: impl IntoIterator<Item = (&'static str, FeatureRange)>) -> Self {
         SupportedFeatures {
             ranges: ranges.into_iter().map(|(name, range)| (ByteString::from_static(name), range)).collect(),
         }
     }
 
-    /// What this build serves.
+    /// Returns the features that this build implements.
     pub fn current() -> Self {
         Self::new([
             (
@@ -74,18 +74,18 @@ impl SupportedFeatures {
         ])
     }
 
-    /// The levels of a feature; `None` when it is not supported at all.
+    /// Returns a feature's supported levels, or `None` if it is unsupported.
     pub fn get(&self, name: &str) -> Option<FeatureRange> {
         self.ranges.get(name).copied()
     }
 
-    /// All supported features in order of their names.
+    /// Iterates over the supported features in name order.
     pub fn iter(&self) -> impl Iterator<Item = (&ByteString, FeatureRange)> + '_ {
         self.ranges.iter().map(|(name, range)| (name, *range))
     }
 }
 
-/// The release and step that a metadata version is known by, e.g. "4.4-IV2"; `None` outside the supported range.
+/// Returns the name of a metadata version, such as "4.4-IV2", or `None` outside the supported range.
 pub fn metadata_version_name(level: i16) -> Option<&'static str> {
     const NAMES: [&str; 27] = [
         "3.3-IV3", "3.4-IV0", "3.5-IV0", "3.5-IV1", "3.5-IV2", "3.6-IV0", "3.6-IV1", "3.6-IV2", "3.7-IV0", "3.7-IV1",

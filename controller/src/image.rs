@@ -1,8 +1,8 @@
-//! The metadata image: what the cluster is, as of one index of the metadata log.
+//! The metadata image: the cluster state at one index of the metadata log.
 //!
-//! An image never changes once it is published. Copies are cheap (everything large is shared), so the state machine changes its own
-//! copy with [`crate::replay::replay`] and publishes it whole. What differs between two images is found by
-//! [`MetadataDelta::between`], whatever was published in between.
+//! A published image is immutable. Clones are cheap because all large parts are shared, so the state machine updates
+//! its own copy with [`crate::replay::replay`] and publishes it whole. [`MetadataDelta::between`] compares any two
+//! images, consecutive or not.
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
@@ -31,26 +31,26 @@ pub use topics::{LOST_DIRECTORY, NO_LEADER, PartitionImage, TopicImage, TopicsIm
 /// The metadata of a cluster at one index of its log. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MetadataImage {
-    /// The cluster's id, 22 characters as Kafka writes them; empty before the cluster was formed.
+    /// The cluster id in Kafka's 22-character format; empty before bootstrap.
     pub cluster_id: ByteString,
-    /// Index of the last entry of the metadata log that is in here, of whatever kind; -1 before the first.
+    /// Index of the last applied log entry of any kind; -1 before the first.
     pub applied_index: i64,
-    /// Index of the last entry that carried records; -1 before the first. Decisions are made against an image and hold only
-    /// while this is still the same when they are applied.
+    /// Index of the last entry that carried records; -1 before the first. A decision is applied only if this has not
+    /// changed since the decision was made.
     pub changed_index: i64,
     /// Topics and partitions.
     pub topics: TopicsImage,
-    /// Brokers, registered ones only.
+    /// Registered brokers.
     pub brokers: BrokersImage,
-    /// What was configured at run time.
+    /// Dynamic configs.
     pub configs: ConfigsImage,
     /// Finalized feature levels.
     pub features: FeaturesImage,
-    /// Who may do what.
+    /// ACLs.
     pub acls: AclsImage,
-    /// The first producer id that was never given out.
+    /// The first unallocated producer id.
     pub next_producer_id: i64,
-    /// The epoch that the next registration of a broker gets.
+    /// The epoch for the next broker registration.
     pub next_broker_epoch: i64,
 }
 
@@ -72,12 +72,12 @@ impl Default for MetadataImage {
 }
 
 impl MetadataImage {
-    /// The run-time configuration of a resource; `None` when nothing was ever set.
+    /// Returns a resource's dynamic config, or `None` if it has none.
     pub fn config(&self, resource: &ConfigResource) -> Option<&BTreeMap<String, String>> {
         self.configs.get(resource)
     }
 
-    /// Whether both have the same content, whatever index they have.
+    /// Whether both images have the same content, ignoring their indexes.
     pub fn same_content(&self, other: &MetadataImage) -> bool {
         let mut left = self.clone();
         left.applied_index = other.applied_index;
@@ -86,7 +86,7 @@ impl MetadataImage {
     }
 }
 
-/// A short line for logs: sizes, never content.
+/// A one-line summary for logs. Shows counts, never content.
 impl fmt::Display for MetadataImage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(

@@ -1,11 +1,12 @@
-//! Which brokers are alive, as the leader of the quorum sees it: they say so, again and again, or they are fenced.
+//! Broker liveness as tracked by the active controller: a broker that stops sending heartbeats is fenced.
 //!
-//! A process that ends takes its connections with it, which is noticed at once: [`LostNodes`] gives it a short lease from then on, in which it
-//! is asked to say that it is alive. Where somebody listened, and nobody does a quarter of that lease later, there is nobody to wait for. A node
-//! whose connections are silent but whole (stopped, or behind a broken network) has its whole session.
+//! When a process exits, its connections close, which is detected immediately. [`LostNodes`] then gives the node a
+//! short lease, during which it is probed. If it refuses connections after a quarter of that lease, it is declared dead
+//! without further waiting. A node whose connections stay open but silent (paused or partitioned) gets the full session
+//! timeout.
 //!
-//! Pure: time is an argument (monotonic, since any fixed moment). A leader begins with a full session for every broker, because it does
-//! not know when they were last heard; the broker of its own process is alive as long as it can ask.
+//! Pure: time is an argument (monotonic, from any fixed origin). A new leader grants every broker a full session,
+//! because it does not know their last heartbeat times. The broker in the leader's own process never expires.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -18,29 +19,29 @@ use crate::{
     raft::network::Loss,
 };
 
-/// What a broker says of itself every `broker.heartbeat.interval.ms`.
+/// The heartbeat that a broker sends every `broker.heartbeat.interval.ms`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerHeartbeat {
     /// `node.id`.
     pub id: i32,
-    /// The epoch of its registration.
+    /// The broker epoch.
     pub epoch: i64,
-    /// Its partitions are open: it can serve.
+    /// The broker has opened its partitions and can serve requests.
     pub ready: bool,
-    /// It wants to stop, and gives up what it leads first.
+    /// The broker requests a controlled shutdown.
     pub want_shut_down: bool,
-    /// How far the metadata is in effect on it, as an index of the metadata log.
+    /// The metadata log index that the broker has applied.
     pub applied: i64,
-    /// Its log directories that are in order; `None` says nothing about directories.
+    /// The online log directories; `None` if not reported.
     #[serde(default)]
     pub directories: Option<Vec<Uuid>>,
-    /// Those of them that get no new replicas.
+    /// The online directories that accept no new replicas.
     #[serde(default)]
     pub cordoned: Vec<Uuid>,
 }
 
 impl BrokerHeartbeat {
-    /// What it says of directories, if that is news.
+    /// Returns the directory report if it differs from the broker's registration.
     pub fn directories_news(&self, broker: &BrokerImage) -> Option<ReportDirectories> {
         let online = self.directories.clone()?;
         let report = ReportDirectories { id: self.id, epoch: self.epoch, online, cordoned: self.cordoned.clone() };
@@ -48,34 +49,34 @@ impl BrokerHeartbeat {
     }
 }
 
-/// What the leader answers.
+/// The controller's response to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeartbeatAnswer {
-    /// Whether it is fenced.
+    /// Whether the broker is fenced.
     pub fenced: bool,
-    /// Whether it leads nothing any more and may stop.
+    /// Whether the broker has handed over all leaderships and may shut down.
     pub may_shut_down: bool,
 }
 
-/// What a heartbeat changes about a broker that is needed still (it leads partitions, or others do not know yet that it does not), or
-/// is not. A change may call for another one.
+/// Returns the state transition that a heartbeat triggers. `needed` means that the broker still leads partitions, or
+/// that other brokers have not yet seen the handover. One transition may enable another.
 pub fn change(broker: &BrokerImage, needed: bool, beat: &BrokerHeartbeat) -> Option<BrokerChange> {
     match (beat.want_shut_down, broker.in_controlled_shutdown) {
         (true, false) => Some(BrokerChange::ControlledShutdown),
-        // From now on clients are not sent to it.
+        // Fencing stops clients from being routed to the broker.
         (true, true) => (!needed && !broker.fenced).then_some(BrokerChange::Fence),
         (false, stops) => (broker.fenced && beat.ready && !stops).then_some(BrokerChange::Unfence),
     }
 }
 
-/// Nothing of the metadata is in effect.
+/// The applied index before any metadata is applied.
 const NOTHING: i64 = -1;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Session {
     epoch: i64,
     heard: Duration,
-    /// How far the metadata was in effect when it was heard last.
+    /// The applied metadata index from the last heartbeat.
     applied: i64,
 }
 
@@ -83,26 +84,26 @@ struct Session {
 #[derive(Debug)]
 pub struct BrokerSessions {
     timeout: Duration,
-    /// The broker of the leader's own process.
+    /// The broker in the controller's own process.
     own: i32,
     sessions: BTreeMap<i32, Session>,
-    /// Brokers that lead nothing any more and are about to stop: their epochs, and the metadata that says so.
+    /// Brokers in controlled shutdown that lead no partitions, with their epoch and the metadata index of the handover.
     leaving: BTreeMap<i32, (i64, i64)>,
 }
 
 impl BrokerSessions {
-    /// Nobody is known yet. `timeout` is `broker.session.timeout.ms`, `own` the id of this node.
+    /// Creates an empty tracker for the given local node. `timeout` is `broker.session.timeout.ms`.
     pub fn new(timeout: Duration, own: i32) -> Self {
         Self { timeout, own, sessions: BTreeMap::new(), leaving: BTreeMap::new() }
     }
 
-    /// Leadership was lost: what was heard counts no more.
+    /// Drops all sessions after losing quorum leadership.
     pub fn forget(&mut self) {
         self.sessions.clear();
         self.leaving.clear();
     }
 
-    /// Takes note of who is registered and not fenced, by id and epoch. Who is new has a session from now on.
+    /// Syncs the sessions with the ids and epochs of the unfenced brokers. A new broker's session starts now.
     pub fn follow(&mut self, unfenced: impl Iterator<Item = (i32, i64)>, now: Duration) {
         let before = std::mem::take(&mut self.sessions);
         for (id, epoch) in unfenced.filter(|(id, _)| *id != self.own) {
@@ -112,7 +113,7 @@ impl BrokerSessions {
         }
     }
 
-    /// A broker was heard, on which the metadata is in effect up to `applied`.
+    /// Records a heartbeat from a broker that has applied metadata up to `applied`.
     pub fn heard(&mut self, id: i32, epoch: i64, applied: i64, now: Duration) {
         if let Some(session) = self.sessions.get_mut(&id).filter(|session| session.epoch == epoch) {
             session.heard = session.heard.max(now);
@@ -120,8 +121,9 @@ impl BrokerSessions {
         }
     }
 
-    /// A broker that stops leads nothing any more, as the metadata up to `index` says. Whether all other brokers know; those that do not
-    /// are to be asked. The broker of the leader's own process has `own_applied`.
+    /// Checks that all other brokers have applied `index`, at which a shutting-down broker no longer leads any
+    /// partition. Otherwise returns the lagging brokers, to be probed. `local_applied` is the local broker's applied
+    /// index.
     pub fn gave_up(&mut self, (id, epoch): (i32, i64), index: i64, own_applied: i64) -> Result<(), Vec<i32>> {
         let known = self.leaving.entry(id).or_insert((epoch, index));
         if known.0 != epoch {
@@ -134,24 +136,24 @@ impl BrokerSessions {
         if behind.is_empty() { Ok(()) } else { Err(behind) }
     }
 
-    /// The epoch of a broker that has a session.
+    /// Returns the epoch of a broker that has a session.
     pub fn epoch(&self, id: i32) -> Option<i64> {
         self.sessions.get(&id).map(|session| session.epoch)
     }
 
-    /// Brokers that were not heard for the length of a session, by id and epoch: they are to be fenced.
+    /// Returns the id and epoch of each broker whose session has expired and that must be fenced.
     pub fn expired(&self, now: Duration) -> Vec<(i32, i64)> {
         let silent = |session: &Session| now.saturating_sub(session.heard) >= self.timeout;
         self.sessions.iter().filter(|(_, session)| silent(session)).map(|(id, session)| (*id, session.epoch)).collect()
     }
 
-    /// When the next session ends, if nobody is heard until then.
+    /// Returns when the next session expires if no heartbeat arrives.
     pub fn next_end(&self) -> Option<Duration> {
         self.sessions.values().map(|session| session.heard.saturating_add(self.timeout)).min()
     }
 }
 
-/// Nodes whose connections have broken off, and that were not heard since: their processes may have ended.
+/// Nodes that disconnected and have made no contact since. Their processes may have exited.
 #[derive(Debug)]
 pub struct LostNodes {
     lease: Duration,
@@ -161,20 +163,20 @@ pub struct LostNodes {
 #[derive(Debug, Clone, Copy)]
 struct Absence {
     since: Duration,
-    /// When it is taken for gone.
+    /// When the node is declared dead.
     end: Duration,
 }
 
-/// This part of the lease after a node's connections have ended, nobody takes new ones: it is not there.
+/// A connection refused at least lease / this value after the disconnect confirms that the node is down.
 const PROOF: u32 = 4;
 
 impl LostNodes {
-    /// None is lost. A lost node has `lease` to be heard again.
+    /// Creates an empty tracker. A disconnected node has `lease` to make contact again.
     pub fn new(lease: Duration) -> Self {
         Self { lease, lost: BTreeMap::new() }
     }
 
-    /// A connection to a node broke off, or was not taken. Whether that is news.
+    /// Records a broken or refused connection. Returns whether the node's deadline changed.
     pub fn lost(&mut self, id: i32, loss: Loss, now: Duration) -> bool {
         let Some(absence) = self.lost.get_mut(&id) else {
             self.lost.insert(id, Absence { since: now, end: now.saturating_add(self.lease) });
@@ -188,28 +190,28 @@ impl LostNodes {
         news
     }
 
-    /// A node was heard: it is not lost.
+    /// Records contact from a node, which clears the suspicion.
     pub fn heard(&mut self, id: i32) {
         self.lost.remove(&id);
     }
 
-    /// This node comes to lead the quorum: of what it noticed before only the end of the leader before it counts, whom it did hear then.
-    /// What else is lost shows again at once.
+    /// Resets the tracker when this node becomes quorum leader. Only the previous leader's entry is kept, since that is
+    /// the only node a follower hears from. Other failures are detected again immediately.
     pub fn lead_after(&mut self, leader: Option<i32>) {
         self.lost.retain(|id, _| Some(*id) == leader);
     }
 
-    /// Nodes that are to be asked whether they are alive.
+    /// Iterates over the nodes to probe.
     pub fn unheard(&self) -> impl Iterator<Item = i32> + '_ {
         self.lost.keys().copied()
     }
 
-    /// Whether a node was not heard for its lease, and `more` time, after its connections broke off.
+    /// Whether a disconnected node has been silent for its lease plus `grace`.
     pub fn is_gone(&self, id: i32, more: Duration, now: Duration) -> bool {
         self.end(id).is_some_and(|end| now >= end.saturating_add(more))
     }
 
-    /// When the lease of a node ends; `None` for one that is not lost.
+    /// Returns when a node's lease expires, or `None` if it is not disconnected.
     pub fn end(&self, id: i32) -> Option<Duration> {
         self.lost.get(&id).map(|absence| absence.end)
     }

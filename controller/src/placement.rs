@@ -1,13 +1,13 @@
-//! Where the replicas of new partitions go, and whether a placement made by hand is legal.
+//! Replica placement for new partitions, and validation of manual assignments.
 //!
-//! Every partition is spread over as many racks as it can be; brokers without a rack count as one rack. Of what that leaves open, each
-//! replica goes to the broker that has fewest in this placement, so that brokers lead and hold as many as one another; and
-//! followers to those that follow the leader least, so that the load of a failed broker falls on many. Where nothing makes a difference,
-//! chance does.
+//! Each partition is spread over as many racks as possible; brokers without a rack count as one rack. Within that
+//! constraint, each replica goes to the broker with the fewest in this placement, which balances leaders and replicas.
+//! Followers go to the brokers that follow that leader least often, so a failed broker's load is spread widely. Ties
+//! are broken randomly.
 //!
-//! Fenced brokers are used only where a rack has no other left, and never lead. Brokers whose log directories are all cordoned (KIP-1066),
-//! and those that are to be emptied, get nothing. Kafka's placement has the same rules and walks over the brokers in stripes instead: of
-//! racks of different sizes, those in small ones lead more there.
+//! Fenced brokers are used only when a rack has no others left, and never as leaders. Fully cordoned brokers (KIP-1066)
+//! and draining brokers get no replicas. Kafka has the same rules but uses striped placement, which gives brokers in
+//! small racks more leaders.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,45 +29,45 @@ pub enum PlacementError {
     /// More replicas than brokers.
     #[error("A replication factor of {wanted} needs {wanted} brokers, but only {registered} are registered.")]
     TooFewBrokers {
-        /// Replicas wanted.
+        /// The requested replication factor.
         wanted: usize,
-        /// Brokers that there are.
+        /// The number of registered brokers.
         registered: usize,
     },
-    /// More replicas than brokers that may get some.
+    /// More replicas than usable brokers.
     #[error(
-        "A replication factor of {wanted} needs {wanted} brokers, but of the {registered} that are registered only {usable} may get \
-         replicas: the others are cordoned or to be emptied."
+        "A replication factor of {wanted} needs {wanted} brokers, but only {usable} of the {registered} \
+         registered brokers accept replicas: the others are cordoned or draining."
     )]
     TooFewUsable {
-        /// Replicas wanted.
+        /// The requested replication factor.
         wanted: usize,
-        /// Brokers that may get some.
+        /// The number of brokers that accept new replicas.
         usable: usize,
-        /// Brokers that there are.
+        /// The number of registered brokers.
         registered: usize,
     },
-    /// No broker that could lead.
+    /// No broker can lead.
     #[error("A partition with {0} replica(s) cannot be placed: all brokers are fenced.")]
     AllFenced(usize),
 }
 
-/// Why replicas chosen by hand are refused.
+/// Why a manual assignment was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum AssignmentError {
-    /// No replica.
+    /// The replica list is empty.
     #[error("A partition of the assignment has no replica.")]
     Empty,
-    /// One broker twice.
+    /// A broker is listed twice.
     #[error("The assignment has broker {0} more than once in a partition.")]
     Repeated(i32),
     /// A broker that is not registered.
     #[error("The assignment has broker {0}, which is not registered.")]
     Unknown(i32),
-    /// A broker that gets nothing new.
+    /// A broker is cordoned.
     #[error("The assignment has broker {0}, whose log directories are all cordoned.")]
     Cordoned(i32),
-    /// Another number of replicas than the partitions before.
+    /// The replication factor differs from that of earlier partitions.
     #[error("A partition of the assignment has {found} replica(s), the others have {expected}.")]
     DifferentFactor {
         /// Replicas of this partition.
@@ -78,10 +78,10 @@ pub enum AssignmentError {
     /// None of the brokers could lead.
     #[error("No broker assigned to partition {0} is alive: all are fenced or shutting down.")]
     NoneAlive(i32),
-    /// Partition numbers with gaps.
+    /// The partition indexes have gaps.
     #[error("Partitions of a manual assignment must be numbered 0, 1, 2 and so on.")]
     NotConsecutive,
-    /// Another number of assignments than partitions to add.
+    /// The number of assignments differs from the number of new partitions.
     #[error("{added} partition(s) are to be added, but {given} assignment(s) are given.")]
     WrongCount {
         /// Partitions to add.
@@ -91,10 +91,10 @@ pub enum AssignmentError {
     },
 }
 
-/// A broker that can get replicas, and what it has got so far.
+/// A usable broker and its load in this placement.
 struct Place {
     id: i32,
-    /// Which of the racks it is in.
+    /// The rack index.
     rack: usize,
     may_lead: bool,
     led: usize,
@@ -129,14 +129,14 @@ pub fn place(
     Ok((0..partitions).map(|_| placing.one(replication_factor)).collect())
 }
 
-/// A placement under way.
+/// The state of a placement in progress.
 struct Placing {
-    /// In random order, which decides where nothing else does.
+    /// In random order, which breaks ties.
     places: Vec<Place>,
     racks: usize,
-    /// Partitions that each rack leads.
+    /// The number of leaders in each rack.
     led: Vec<usize>,
-    /// How often one place follows another.
+    /// The number of partitions for each (leader, follower) pair of candidates.
     follows: BTreeMap<(usize, usize), usize>,
 }
 
@@ -155,7 +155,7 @@ impl Placing {
         Placing { places, racks: names.len(), led: vec![0; names.len()], follows: BTreeMap::new() }
     }
 
-    /// The replicas of the next partition.
+    /// Chooses the replicas of the next partition.
     fn one(&mut self, replication_factor: usize) -> Vec<i32> {
         let leading = self.places.iter().enumerate().filter(|(_, place)| place.may_lead);
         let leader = leading.min_by_key(|(at, place)| (place.led, self.led[place.rack], place.held, *at));
@@ -183,7 +183,8 @@ impl Placing {
     }
 }
 
-/// Checks replicas chosen by hand for one partition that has `present`. `expected` is the number of replicas of the partitions before it.
+/// Validates a manual assignment for a partition whose replicas are now `current`. `expected` is the replication factor
+/// of earlier partitions.
 pub fn check_assignment(
     brokers: &BrokersImage,
     present: &[i32],
@@ -214,8 +215,8 @@ pub fn check_assignment(
     }
 }
 
-/// The log directory in which a new replica of a broker goes: the only one, or the only one that is not cordoned; else the zero id, and the
-/// broker chooses.
+/// Returns the log directory for a new replica: the broker's only directory, or its only uncordoned one. Otherwise
+/// returns the zero id, and the broker chooses.
 pub fn directory_of(broker: Option<&BrokerImage>) -> Uuid {
     let Some(broker) = broker else { return Uuid::ZERO };
     let mut open = broker.log_dirs.iter().filter(|directory| !broker.cordoned_dirs.contains(directory));

@@ -1,19 +1,19 @@
-//! Defects that are planted on purpose, to see whether simulated worlds find them. Without the feature `planted` there are none: no value
-//! of [`Planted`] can be made, and what asks for one is compiled to nothing.
+//! Deliberate defects, used to verify that the simulation detects them. Without the `planted` feature, [`Planted`] has
+//! no variants and all checks for it compile away.
 
 /// A defect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Planted {
-    /// A leader takes for committed what is durable on its own disk.
+    /// The leader treats records as committed once they are durable locally.
     #[cfg(feature = "planted")]
     HighWatermarkBeforeIsr,
-    /// A follower cuts its log to the high watermark that it knows when a leader begins (what KIP-101 ended).
+    /// A follower truncates to its high watermark on a leader change (the bug fixed by KIP-101).
     #[cfg(feature = "planted")]
     TruncationToHighWatermark,
-    /// A leader does not say which process of a broker it saw catch up (what KIP-903 ended).
+    /// The leader omits broker epochs from ISR changes (the bug fixed by KIP-903).
     #[cfg(feature = "planted")]
     IsrWithoutEpoch,
-    /// What a controller decided takes effect although another one has been elected since.
+    /// A controller's decision takes effect even though a new controller has been elected.
     #[cfg(feature = "planted")]
     StaleController,
     /// A broker deletes every log that the metadata does not assign to it.
@@ -33,7 +33,7 @@ impl Planted {
         match self {}
     }
 
-    /// Whether a follower cuts to its high watermark.
+    /// Whether a follower truncates to its high watermark.
     pub fn cuts_to_high_watermark(self) -> bool {
         #[cfg(feature = "planted")]
         return self == Self::TruncationToHighWatermark;
@@ -41,7 +41,7 @@ impl Planted {
         match self {}
     }
 
-    /// Whether reports of who is in sync leave out broker epochs.
+    /// Whether ISR changes omit broker epochs.
     pub fn leaves_out_broker_epochs(self) -> bool {
         #[cfg(feature = "planted")]
         return self == Self::IsrWithoutEpoch;
@@ -49,7 +49,7 @@ impl Planted {
         match self {}
     }
 
-    /// Whether a deposed controller is obeyed.
+    /// Whether a stale controller's decisions are applied.
     pub fn obeys_the_deposed(self) -> bool {
         #[cfg(feature = "planted")]
         return self == Self::StaleController;

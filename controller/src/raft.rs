@@ -29,8 +29,8 @@ pub mod wire;
 pub use membership::QuorumNode;
 
 openraft::declare_raft_types!(
-    /// Openraft with the types of the metadata quorum. Node ids are `node.id`, terms are the leader epochs of the log; one
-    /// leader per term at most, as in Raft's paper.
+    /// The openraft type config of the metadata quorum. Node ids are `node.id` and terms are the log's leader epochs.
+    /// As in the Raft paper, there is at most one leader per term.
     pub MetadataRaft:
         D = EntryData,
         R = Applied,
@@ -42,29 +42,29 @@ openraft::declare_raft_types!(
 
 /// Term and index of an entry.
 pub type LogId = openraft::LogId<CommittedLeaderId<u64>>;
-/// A vote for, or the establishment of, a leader.
+/// A vote for a candidate, or a committed vote for an elected leader.
 pub type Vote = openraft::Vote<LeaderId<u64, u64>>;
 /// One entry of the log.
 pub type Entry = openraft::type_config::alias::EntryOf<MetadataRaft>;
-/// What an entry carries.
+/// The payload of an entry.
 pub type Payload = openraft::type_config::alias::PayloadOf<MetadataRaft>;
 /// Voters and learners.
 pub type Membership = openraft::Membership<u64, QuorumNode>;
-/// Voters and learners, and the entry that says so.
+/// Voters and learners, with the id of the entry that set them.
 pub type StoredMembership = openraft::type_config::alias::StoredMembershipOf<MetadataRaft>;
-/// What a snapshot holds.
+/// Snapshot metadata.
 pub type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<MetadataRaft>;
 
-/// The log id of a term and an index.
+/// Builds a log id from a term and an index.
 pub fn log_id(term: u64, index: u64) -> LogId {
     LogId::new_term_index(term, index)
 }
 
-/// A change of metadata, as an entry carries it.
+/// The metadata change in a log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EntryData {
-    /// The image's `changed_index` that the change was decided against. It is applied only if that is still so: between the
-    /// decision and now another leader may have changed something.
+    /// The `changed_index` of the image that the change was decided against. The change is applied only if it still
+    /// matches, because another leader may have changed the image since.
     pub based_on: i64,
     /// Encoded [`crate::record::MetadataRecord`]s.
     pub records: Bytes,
@@ -72,15 +72,15 @@ pub struct EntryData {
 
 impl fmt::Display for EntryData {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} bytes of records on {}", self.records.len(), self.based_on)
+        write!(f, "{} bytes of records based on index {}", self.records.len(), self.based_on)
     }
 }
 
-/// What applying an entry came to.
+/// The result of applying an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Applied {
-    /// Its records are in the image.
+    /// The records were applied to the image.
     Done,
-    /// It was decided against an image that had changed since: nothing was done, it has to be decided again.
+    /// The image changed after the decision. Nothing was applied, and the command must be decided again.
     Stale,
 }

@@ -1,8 +1,8 @@
-//! Metadata records: the only way in which metadata changes.
+//! Metadata records, the only way that metadata changes.
 //!
-//! Each is a struct in the protocol's own codec, so it has versions and tagged fields and can evolve. In the log a record is
-//! framed by its type, its version and its length; an entry of the log carries a list of them. A type or version that is not known
-//! is an error: metadata that cannot be understood must not be skipped.
+//! Each record uses the Kafka protocol codec, so it can evolve through versions and tagged fields. In the log, a record
+//! is framed by its type, version and length, and an entry carries a list of records. An unknown type or version is an
+//! error, because metadata must never be skipped.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use goatq_protocol::wire::{DecodeError, EncodeError, Versioned};
@@ -24,25 +24,25 @@ pub use topic::{
 /// Bytes before the body of a record: type (u16), version (i16), length of the body (u32), big-endian.
 const FRAME: usize = 8;
 
-/// Why bytes are not metadata records.
+/// Why metadata records could not be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
-    /// The bytes end within a record.
-    #[error("the bytes end within a metadata record")]
+    /// The input ends inside a record.
+    #[error("truncated metadata record")]
     Truncated,
     /// A type this build does not know.
     #[error(
         "metadata record type {0} is not known: start this node with a release that supports the cluster's format level"
     )]
     UnknownType(u16),
-    /// The body is not a record of its type and version.
+    /// The body is malformed for its type and version.
     #[error("metadata record of type {kind} version {version}: {source}")]
     Body {
         /// Its type.
         kind: u16,
         /// Its version.
         version: i16,
-        /// What is wrong with it.
+        /// The cause.
         source: DecodeError,
     },
 }
@@ -56,7 +56,7 @@ macro_rules! metadata_records {
         }
 
         impl MetadataRecord {
-            /// The number of its type in the log.
+            /// Returns the record's type id.
             pub fn kind(&self) -> u16 {
                 match self { $(MetadataRecord::$variant(_) => $id),+ }
             }
@@ -66,10 +66,10 @@ macro_rules! metadata_records {
                 match self { $(MetadataRecord::$variant(_) => $level),+ }
             }
 
-            /// Appends the record with its frame.
+            /// Appends the framed record to `out`.
             ///
             /// # Errors
-            /// When a value does not fit the codec: a string over 32 KiB.
+            /// Fails if a value exceeds a codec limit, such as a string over 32 KiB.
             pub fn encode(&self, out: &mut BytesMut) -> Result<(), EncodeError> {
                 match self { $(MetadataRecord::$variant(body) => put(out, $id, $version, body)),+ }
             }
@@ -94,15 +94,15 @@ macro_rules! metadata_records {
 
 // Type, version, format level. A new type takes a level that no published release supports yet.
 metadata_records! {
-    /// Names the cluster.
+    /// Sets the cluster id.
     1 v 0 level 1 => Cluster(ClusterRecord),
     /// Finalizes a feature level.
     2 v 0 level 1 => FeatureLevel(FeatureLevelRecord),
-    /// Registers a broker, or registers it anew.
+    /// Registers or re-registers a broker.
     3 v 0 level 1 => RegisterBroker(RegisterBrokerRecord),
-    /// Fences a broker, lets it serve, or changes what it said of itself.
+    /// Fences or unfences a broker, or updates its registration.
     4 v 0 level 1 => BrokerChange(BrokerChangeRecord),
-    /// Forgets a broker.
+    /// Unregisters a broker.
     5 v 0 level 1 => UnregisterBroker(UnregisterBrokerRecord),
     /// Creates a topic, without partitions.
     6 v 0 level 1 => Topic(TopicRecord),
@@ -114,11 +114,11 @@ metadata_records! {
     9 v 0 level 1 => RemoveTopic(RemoveTopicRecord),
     /// Sets or removes one configuration value.
     10 v 0 level 1 => Config(ConfigRecord),
-    /// Hands out producer ids.
+    /// Allocates producer ids.
     11 v 0 level 1 => ProducerIds(ProducerIdsRecord),
-    /// Says which broker epoch comes next; in snapshots only.
+    /// Sets the next broker epoch. Used only in snapshots.
     12 v 0 level 1 => BrokerEpoch(BrokerEpochRecord),
-    /// Makes or deletes an access rule.
+    /// Creates or deletes an ACL.
     13 v 0 level 1 => Acl(AclRecord),
     /// Raises the format level. It is the step that leaves level 1, and stops any node that supports only that.
     14 v 0 level 1 => FormatLevel(FormatLevelRecord),
@@ -127,10 +127,10 @@ metadata_records! {
 }
 
 impl MetadataRecord {
-    /// Takes one framed record off the front.
+    /// Decodes one framed record from the front of `bytes`.
     ///
     /// # Errors
-    /// When the bytes are no record that this build knows.
+    /// Fails if the record is malformed or unknown to this build.
     pub fn decode(bytes: &mut Bytes) -> Result<MetadataRecord, RecordError> {
         if bytes.len() < FRAME {
             return Err(RecordError::Truncated);
@@ -143,10 +143,10 @@ impl MetadataRecord {
         MetadataRecord::decode_body(kind, version, bytes.split_to(length))
     }
 
-    /// All records that the bytes hold. Memory follows the length of the bytes: a record takes at least its frame.
+    /// Decodes all records. Memory use is proportional to the input, since each record has at least a frame header.
     ///
     /// # Errors
-    /// When some of the bytes are no record that this build knows.
+    /// Fails if any record is malformed or unknown to this build.
     pub fn decode_all(mut bytes: Bytes) -> Result<Vec<MetadataRecord>, RecordError> {
         let mut records = Vec::new();
         while !bytes.is_empty() {

@@ -1,7 +1,8 @@
-//! Replay: what each record does to an image.
+//! Applies metadata records to an image.
 //!
-//! The one place where an image changes. Deterministic and total on what this crate decides; a record that does not fit the image
-//! (a partition of a topic that is not there) means that the log is not the one the image came from, and stops the node.
+//! This is the only place where an image changes. Replay is deterministic and succeeds for every record that this crate
+//! produces. An inconsistent record, such as a partition of an unknown topic, means that the log does not match the
+//! image, and stops the node.
 
 use std::collections::BTreeMap;
 
@@ -20,28 +21,28 @@ use crate::{
     },
 };
 
-/// Why a record does not fit the image that it is replayed on.
+/// Why a record is inconsistent with the image.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReplayError {
-    /// A topic of that id or name is already there.
-    #[error("topic {name} with id {id} is already there")]
+    /// A topic with that id or name already exists.
+    #[error("topic {name} with id {id} already exists")]
     TopicExists {
         /// Its name.
         name: ByteString,
         /// Its id.
         id: Uuid,
     },
-    /// The topic is not there.
+    /// The topic does not exist.
     #[error("there is no topic with id {0}")]
     NoTopic(Uuid),
-    /// The partition is not there, or, when it is to be added, not the next one.
-    #[error("partition {partition} does not fit topic {topic}, which has {count}")]
+    /// The partition does not exist, or a new partition does not have the next index.
+    #[error("invalid partition {partition} for topic {topic}, which has {count} partitions")]
     NoPartition {
         /// Id of the topic.
         topic: Uuid,
-        /// Number of the partition.
+        /// The partition index.
         partition: i32,
-        /// Partitions that the topic has.
+        /// The topic's partition count.
         count: usize,
     },
     /// The broker is not registered with that epoch.
@@ -52,22 +53,22 @@ pub enum ReplayError {
         /// The epoch that the record names.
         epoch: i64,
     },
-    /// A number that stands for nothing known.
-    #[error("{what} {number} is not known")]
+    /// An unknown enum value.
+    #[error("unknown {what} {number}")]
     Unknown {
-        /// What the number should stand for.
+        /// The name of the enum.
         what: &'static str,
         /// The number.
         number: i16,
     },
-    /// A counter would go back or overflow.
+    /// A counter would decrease or overflow.
     #[error("{what} cannot go from {from} to {to}")]
     Counter {
         /// The counter.
         what: &'static str,
         /// Its value.
         from: i64,
-        /// The value it should get.
+        /// The new value.
         to: i64,
     },
     /// The record type needs a format level that the cluster has not reached.
@@ -151,7 +152,7 @@ fn change_acl(image: &mut MetadataImage, record: &AclRecord) -> Result<(), Repla
     Ok(())
 }
 
-/// A text that does not keep the frame alive that it came in.
+/// Copies a string so that it does not keep its source buffer alive.
 fn own(text: &ByteString) -> ByteString {
     ByteString::from(&**text)
 }
@@ -290,7 +291,7 @@ fn set<T: Clone>(field: &mut Vec<T>, value: Option<&Vec<T>>) {
 
 fn change_config(image: &mut MetadataImage, record: &ConfigRecord) -> Result<(), ReplayError> {
     let kind = ConfigKind::from_id(record.resource_type)
-        .ok_or(ReplayError::Unknown { what: "kind of resource", number: i16::from(record.resource_type) })?;
+        .ok_or(ReplayError::Unknown { what: "config resource type", number: i16::from(record.resource_type) })?;
     let resource = ConfigResource { kind, name: record.resource_name.to_string() };
     image.configs.set(&resource, &record.key, record.value.as_deref());
     Ok(())

@@ -1,4 +1,4 @@
-//! The controller as the rest of the node sees it.
+//! The controller's interface to the rest of the node.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -65,44 +65,44 @@ use calls::LeaderRequest;
 pub(crate) use start::open_storage;
 use writer::{Job, Submission};
 
-/// Who this node is and with whom it forms a quorum.
+/// This node's identity and quorum settings.
 #[derive(Clone, Debug)]
 pub struct ClusterConfig {
     /// `node.id`.
     pub node_id: i32,
     /// Id of the log directory that holds the metadata log.
     pub directory_id: Uuid,
-    /// The cluster's id, if it is known: from `meta.properties` or configured. Otherwise the log's, or a new one.
+    /// The cluster id from `meta.properties` or the config. If `None`, it is read from the log or generated.
     pub cluster_id: Option<ByteString>,
-    /// The voters of a new quorum by node id, with the zero id for directories, so that all of them begin with the same; without any,
-    /// and without `servers`, a quorum of this node alone. An existing quorum knows its own.
+    /// The initial voters by node id. Directory ids are zero so that all nodes bootstrap the same membership. If this
+    /// and `servers` are empty, the node forms a single-node quorum. An existing quorum uses the voters in its log.
     pub voters: BTreeMap<i32, QuorumNode>,
-    /// Where a node that has no vote finds the quorum: `controller.quorum.bootstrap.servers`, whose ids are not known.
+    /// `controller.quorum.bootstrap.servers`, through which an observer finds the quorum. Their node ids are unknown.
     pub servers: Vec<Endpoint>,
-    /// Where other nodes of the quorum reach this one.
+    /// The endpoints advertised to other quorum nodes.
     pub endpoints: Vec<Endpoint>,
-    /// Whether a node that has no vote gets itself one (`controller.quorum.auto.join.enable`, KIP-1186).
+    /// Whether an observer adds itself as a voter (`controller.quorum.auto.join.enable`, KIP-1186).
     pub auto_join: bool,
-    /// How long a request waits for a leader.
+    /// The request timeout, including the wait for a quorum leader.
     pub patience: Duration,
-    /// `broker.session.timeout.ms`: a broker that is not heard for this long is fenced.
+    /// `broker.session.timeout.ms`: a broker that sends no heartbeat for this long is fenced.
     pub session_timeout: Duration,
-    /// Counts for topics that leave them open.
+    /// Defaults for unspecified topic settings.
     pub topic_defaults: TopicDefaults,
     /// Feature levels that can be finalized.
     pub features: SupportedFeatures,
-    /// Times of the quorum.
+    /// Quorum timeouts and intervals.
     pub timing: QuorumTiming,
-    /// What keeps brokers even, where the cluster has no values set at run time.
+    /// Static balancer settings, which dynamic configs override.
     pub balance: BalanceSettings,
-    /// From the operating system: ids that are made here must not meet others'.
+    /// A seed from the operating system, so that generated ids are unique.
     pub seed: [u8; 32],
-    /// What is wrong on purpose: nothing, outside simulations.
+    /// A deliberate defect. Always `None` outside simulations.
     pub planted: Option<Planted>,
 }
 
 impl ClusterConfig {
-    /// A quorum of one, with defaults.
+    /// Returns the default config of a single-node quorum.
     pub fn single(node_id: i32, directory_id: Uuid, seed: [u8; 32]) -> Self {
         ClusterConfig {
             node_id,
@@ -133,21 +133,24 @@ pub struct LocalNode {
     pub has_partitions: bool,
 }
 
-/// Times of the quorum. They matter to quorums of several voters only: one voter elects itself at once.
+/// Quorum timeouts and intervals. The timeouts matter only with several voters; a single voter elects itself
+/// immediately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QuorumTiming {
-    /// How often a leader shows that it is alive.
+    /// The leader's heartbeat interval.
     pub heartbeat: Duration,
-    /// A follower that hears nothing for this long, and up to twice as long, calls an election (`controller.quorum.election.timeout.ms`).
+    /// A follower starts an election after one to two times this long without leader contact
+    /// (`controller.quorum.election.timeout.ms`).
     pub election_timeout: Duration,
-    /// A node whose connections break off is taken for gone when it is not heard for this long; longer than a heartbeat.
+    /// A disconnected node is declared dead after this long without contact. Must exceed the heartbeat interval.
     pub lost_after: Duration,
     /// Entries between two snapshots.
     pub snapshot_every: u64,
 }
 
 impl QuorumTiming {
-    /// For a quorum of one: nobody waits for its heartbeats, so the timers may sleep (a tick is a fifth of a heartbeat).
+    /// Timing for a single-node quorum. No follower needs heartbeats, so timers fire rarely (a tick is a fifth of a
+    /// heartbeat).
     pub const ALONE: QuorumTiming = QuorumTiming {
         heartbeat: Duration::from_secs(20),
         election_timeout: Duration::from_secs(60),
@@ -167,19 +170,19 @@ impl Default for QuorumTiming {
     }
 }
 
-/// Where the metadata log lives: `<log_dir>/__cluster_metadata-0`, with its snapshots and the state of the quorum.
+/// The location of the metadata log, snapshots and quorum state: `<log_dir>/__cluster_metadata-0`.
 #[derive(Clone, Debug)]
 pub struct MetadataStorage {
     /// The disk.
     pub disk: Arc<dyn Disk>,
     /// The log directory; its lock is held by the caller.
     pub log_dir: PathBuf,
-    /// What the logs of that directory share.
+    /// Resources shared by the logs in that directory.
     pub resources: Arc<LogResources>,
     /// The directory's group commit, which the caller runs.
     pub commit: GroupCommit,
-    /// Whether calls that block on the disk (start-up, snapshots, cutting the log) are moved to tokio's threads for blocking
-    /// calls. Simulations say no, to be repeatable.
+    /// Whether blocking disk calls (startup, snapshots, truncation) run on tokio's blocking pool. Simulations disable
+    /// this to stay deterministic.
     pub offload: bool,
 }
 
@@ -192,7 +195,7 @@ pub enum StartError {
     /// The log belongs to another cluster.
     #[error(transparent)]
     WrongCluster(#[from] crate::decide::cluster::WrongCluster),
-    /// The configuration contradicts itself.
+    /// The config is inconsistent.
     #[error("quorum configuration: {0}")]
     Config(String),
     /// Raft stopped.
@@ -200,41 +203,41 @@ pub enum StartError {
     Raft(String),
 }
 
-/// Why a command was not carried out.
+/// Why a command failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum SubmitError {
-    /// Another node leads the quorum, or none at the moment. Nothing was changed.
-    #[error("this node does not lead the quorum")]
+    /// This node is not the quorum leader. Nothing was changed.
+    #[error("this node is not the active controller")]
     NotLeader {
-        /// Who does, if that is known.
+        /// The current leader, if known.
         leader: Option<i32>,
     },
-    /// Leadership was lost while the change was under way: it may or may not happen.
-    #[error("leadership of the quorum was lost, the change may or may not happen")]
+    /// Leadership was lost with the change in flight, so the outcome is unknown.
+    #[error("quorum leadership was lost; the change may or may not have been applied")]
     Unknown,
     /// The change cannot be written.
-    #[error("the change does not fit the metadata log: {0}")]
+    #[error("the change is too large for the metadata log: {0}")]
     TooLarge(String),
-    /// The decision contradicts the image it was made against: a defect of this program. Nothing was changed.
-    #[error("the decision contradicts the metadata: {0}")]
+    /// A bug, such as a decision that is inconsistent with its image. Nothing was changed.
+    #[error("internal controller error: {0}")]
     Defect(String),
     /// The controller has stopped, by request or because its disk failed.
     #[error("the controller has stopped")]
     Stopped,
 }
 
-/// How the quorum is, for DescribeQuorum, health checks and metrics.
+/// The quorum state, for DescribeQuorum, health checks and metrics.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QuorumStatus {
     /// This node.
     pub node_id: i32,
-    /// Who leads, if anyone.
+    /// The current leader, if any.
     pub leader: Option<i32>,
     /// The term, which is the leader epoch of the metadata log.
     pub term: i32,
-    /// Voters with what is known of them.
+    /// The voters.
     pub voters: BTreeMap<i32, QuorumNode>,
-    /// Nodes that follow without a vote.
+    /// The observers, which replicate the log without voting.
     pub learners: BTreeMap<i32, QuorumNode>,
     /// Index of the last entry in this node's log, -1 for none.
     pub last_index: i64,
@@ -246,7 +249,7 @@ pub struct QuorumStatus {
     pub snapshot_index: i64,
     /// On the leader: the last index that each node is known to have.
     pub replicated: BTreeMap<i32, i64>,
-    /// On the leader: milliseconds since each node was heard; nodes that never were are not in it.
+    /// On the leader: milliseconds since the last contact with each node. Nodes that never responded are omitted.
     pub heard_ms: BTreeMap<i32, u64>,
     /// Why the controller has stopped, if it has.
     pub failure: Option<String>,
@@ -261,7 +264,7 @@ pub struct Controller {
 /// How long a shutdown waits for the entry that is being written.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// What the handles share.
+/// State shared by the handles.
 struct Running {
     raft: MetadataQuorum,
     queue: mpsc::Sender<Box<dyn Job>>,
@@ -272,27 +275,27 @@ struct Running {
     offload: bool,
     transport: Arc<dyn QuorumTransport>,
     members: Members,
-    /// Nodes to ask when the leader is not known.
+    /// Bootstrap nodes to contact when the leader is unknown.
     servers: Vec<(u64, QuorumNode)>,
     next_server: AtomicUsize,
     patience: Duration,
     started: Instant,
     sessions: Mutex<BrokerSessions>,
-    /// Taken after `sessions` where both are.
+    /// Lock order: after `sessions`.
     lost: Mutex<LostNodes>,
-    /// Counts what changes about `lost`.
+    /// Incremented when `lost` changes.
     losses: watch::Sender<u64>,
-    /// When a leader sent something last, or this node made itself known.
+    /// Time of the last leader message, or of this node's last announcement.
     heard: Mutex<Instant>,
-    /// Who led last, as far as this node knows.
+    /// The last known leader.
     last_leader: Mutex<Option<i32>>,
-    /// Counts how often this node was asked for a heartbeat.
+    /// Incremented when an immediate heartbeat is requested from this node.
     beats_wanted: watch::Sender<u64>,
-    /// How far the metadata is in effect on this node, as its broker said last.
+    /// The applied index from the local broker's last heartbeat.
     own_applied: AtomicI64,
     election_timeout: Duration,
     refused: watch::Sender<Option<Refusal>>,
-    /// On the leader: what brokers said of their disks and partitions.
+    /// On the leader: the brokers' disk usage reports.
     reports: Mutex<balance::Reports>,
     /// Held while the membership changes.
     admitting: tokio::sync::Mutex<()>,
@@ -305,11 +308,11 @@ struct Running {
     quorum_contact: Mutex<Instant>,
 }
 
-/// Nodes whose ids are not known yet are asked under numbers from here on.
+/// First placeholder id for bootstrap servers, whose node ids are unknown.
 pub const UNKNOWN_NODE: u64 = 1 << 40;
 
 impl Running {
-    /// Whether there are, or could be, other nodes to ask.
+    /// Whether other quorum nodes exist or may exist.
     fn in_quorum(&self) -> bool {
         let others = || {
             let now = self.server();
@@ -326,8 +329,8 @@ impl Running {
         self.raft.server_metrics().borrow_watched().state.is_leader()
     }
 
-    /// What Raft says of itself, copied: while somebody looks at a watch, and a writer waits for that, nobody else may look. Who looks again
-    /// waits for the writer, and the writer for the first look: for ever.
+    /// Returns a copy of Raft's server metrics. Holding the watch borrow can deadlock: a waiting writer blocks new
+    /// readers, so a second borrow would wait for the writer while the writer waits for the first.
     fn server(&self) -> RaftServerMetrics<MetadataRaft> {
         self.raft.server_metrics().borrow_watched().clone()
     }
@@ -348,8 +351,9 @@ impl fmt::Debug for Controller {
 }
 
 impl Controller {
-    /// Opens the metadata log, forms the quorum if it is new, and when it returns on a quorum of one, leads it with everything
-    /// applied. `storage.commit` must be running. Call it within a tokio runtime; its tasks live there.
+    /// Opens the metadata log and bootstraps the quorum if it is new. In a single-node quorum, returns once this node
+    /// leads and has applied the whole log. `storage.commit` must be running. Spawns its tasks on the current tokio
+    /// runtime.
     pub async fn start(
         config: ClusterConfig,
         storage: MetadataStorage,
@@ -358,7 +362,8 @@ impl Controller {
         Controller::start_in_quorum(config, storage, validator, Arc::new(NoTransport)).await
     }
 
-    /// As [`Controller::start`], with a way to reach the other voters. In a quorum of several it returns before a leader is known.
+    /// Like [`Controller::start`], with a transport to the other voters. In a multi-node quorum, returns before a
+    /// leader is known.
     pub async fn start_in_quorum(
         config: ClusterConfig,
         storage: MetadataStorage,
@@ -380,29 +385,30 @@ impl Controller {
         start::start(config, local, storage, validator, transport).await
     }
 
-    /// The newest image: everything that is applied.
+    /// Returns the latest applied image.
     pub fn image(&self) -> Arc<MetadataImage> {
         self.running.images.borrow().clone()
     }
 
-    /// Tells of every new image. Who is slow sees only the newest; [`crate::image::MetadataDelta::between`] finds what changed
-    /// since the one he saw last.
+    /// Subscribes to new images. A slow subscriber sees only the latest; use [`crate::image::MetadataDelta::between`]
+    /// to find what changed.
     pub fn watch(&self) -> watch::Receiver<Arc<MetadataImage>> {
         self.running.images.clone()
     }
 
-    /// Decides a command against the newest state, writes what it changes, and answers when the change is in the image.
+    /// Decides a command against the latest state, writes its records and returns once they are applied.
     ///
-    /// Waits while the queue is full. Dropping the future does not take the command back.
-    /// On a node that does not lead, the leader is asked; the change is in this node's image as well when the answer is there.
+    /// Waits while the queue is full. Dropping the future does not cancel the command. A non-leader forwards the
+    /// command and waits until its own image includes the change.
     ///
     /// # Errors
-    /// [`SubmitError::NotLeader`] when no leader was found in time, [`SubmitError::Unknown`] when it was lost meanwhile.
+    /// Returns [`SubmitError::NotLeader`] if no leader was found in time, or [`SubmitError::Unknown`] if the leader was
+    /// lost during the call.
     pub async fn submit<C: LeaderRequest>(&self, command: C) -> Result<C::Answer, SubmitError> {
         self.call(command).await
     }
 
-    /// As [`Controller::submit`], but only if this node leads.
+    /// Like [`Controller::submit`], but fails instead of forwarding if this node is not the leader.
     pub async fn submit_here<C: Command>(&self, command: C) -> Result<C::Response, SubmitError> {
         let (reply, answer) = oneshot::channel();
         let job = Submission::new(command, reply);
@@ -410,7 +416,7 @@ impl Controller {
         answer.await.unwrap_or(Err(SubmitError::Stopped))
     }
 
-    /// Handles a request of another node of the quorum. Who sent it has been made sure of by the caller.
+    /// Handles a request from another quorum node. The caller must have authenticated the sender.
     pub async fn handle(&self, request: QuorumRequest) -> Result<QuorumResponse, SubmitError> {
         let raft = &self.running.raft;
         let stopped = |_| SubmitError::Stopped;
@@ -447,7 +453,7 @@ impl Controller {
         })
     }
 
-    /// What the quorum knows of a node: its disk, and where it is. And whether it has a vote.
+    /// Returns a member's directory id and endpoints, and whether it is a voter.
     pub fn member(&self, id: i32) -> Option<(QuorumNode, bool)> {
         let id = u64::try_from(id).ok()?;
         let node = self.running.members.get(id)?;
@@ -455,7 +461,7 @@ impl Controller {
         Some((node, voter))
     }
 
-    /// Ends when the quorum refuses this node, with the reason.
+    /// Waits until the quorum rejects this node, and returns the reason.
     pub async fn refused(&self) -> Refusal {
         let mut refused = self.running.refused.subscribe();
         loop {
@@ -468,7 +474,7 @@ impl Controller {
         }
     }
 
-    /// How the quorum is, as this node sees it.
+    /// Returns this node's view of the quorum.
     pub fn status(&self) -> QuorumStatus {
         let applied = self.running.images.borrow().applied_index;
         let status = status::status(&self.running.raft.metrics().borrow_watched(), applied);
@@ -480,11 +486,13 @@ impl Controller {
         self.running.log.size()
     }
 
-    /// Stops: what is queued is answered with [`SubmitError::Stopped`]; everything acknowledged is durable. Idempotent.
+    /// Stops the controller. Queued commands fail with [`SubmitError::Stopped`]; all acknowledged ones are durable.
+    /// Idempotent.
     pub async fn shutdown(&self) {
         self.running.stop.send_replace(true);
         if let Some(mut writer) = self.running.writer.lock().await.take() {
-            // Without a quorum nothing is ever written: then Raft is stopped under the writer. One that panicked has stopped too.
+            // Without a majority the write never completes, so stop Raft to unblock the writer. A panicked writer
+            // counts as stopped.
             let stopped = tokio::time::timeout(GRACE, &mut writer).await.is_ok();
             self.running.raft.shutdown().await.ok();
             if !stopped {
@@ -496,7 +504,7 @@ impl Controller {
                 false => Ok(log.close(0)),
             };
             if let Err(error) = closed.and_then(|closed| closed.map_err(|error| error.to_string())) {
-                tracing::warn!(%error, "the metadata log was not closed cleanly");
+                tracing::warn!(%error, "failed to close the metadata log cleanly; it will be recovered at the next start");
             }
         }
     }

@@ -1,44 +1,44 @@
-//! Which names topics may have.
+//! Topic name validation.
 //!
-//! Kafka's rules: 1 to 249 characters, ASCII letters, digits, `.`, `_` and `-` only, not `.` and not `..`; and no two names that
-//! differ only in `.` against `_`, because metrics could not tell them apart. A name is also part of a directory's name, so
-//! these rules keep a client from reaching outside the log directory.
+//! The rules are Kafka's: 1 to 249 characters; only ASCII letters, digits, `.`, `_` and `-`; and not `.` or `..`. Two
+//! names must not differ only in `.` versus `_`, because they would collide in metrics. Names are used in paths, so
+//! these rules also prevent escaping the log directory.
 
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
 
-/// Longest name in bytes: with a partition number behind it, it still fits a directory entry of 255 bytes.
+/// Maximum name length in bytes. With a partition suffix, it still fits a 255-byte file name.
 pub const MAX_TOPIC_NAME: usize = 249;
 
 /// The topic that holds the metadata log. No client may create it.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// Why a name cannot be a topic's.
+/// Why a topic name is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum TopicNameError {
-    /// No character.
+    /// The name is empty.
     #[error("Topic name is invalid: it is empty.")]
     Empty,
     /// `.` or `..`.
-    #[error("Topic name is invalid: '{0}' names a directory.")]
+    #[error("Topic name is invalid: '{0}' is not allowed.")]
     Dots(String),
     /// Too long.
-    #[error("Topic name is invalid: it has {0} characters, {MAX_TOPIC_NAME} are allowed.")]
+    #[error("Topic name is invalid: it has {0} characters; the limit is {MAX_TOPIC_NAME}.")]
     TooLong(usize),
     /// A character that is not allowed.
     #[error("Topic name is invalid: {0:?} has characters other than ASCII letters, digits, '.', '_' and '-'.")]
     Characters(String),
-    /// Differs from an existing name only in dots against underscores.
+    /// Differs from an existing name only in dots versus underscores.
     #[error("Topic '{name}' collides with existing topic '{existing}': they differ only in '.' and '_'.")]
     Collision {
-        /// The name asked for.
+        /// The requested name.
         name: String,
-        /// The name that is there.
+        /// The existing name.
         existing: ByteString,
     },
 }
 
-/// Checks a name by itself.
+/// Validates a name, without checking for collisions.
 pub fn check(name: &str) -> Result<(), TopicNameError> {
     let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     if name.is_empty() {
@@ -54,7 +54,7 @@ pub fn check(name: &str) -> Result<(), TopicNameError> {
     }
 }
 
-/// What metrics make of a name with dots or underscores: dots become underscores. `None` for other names, which stay as they are.
+/// Normalizes a name as metrics do, replacing dots with underscores. Returns `None` if it has neither character.
 pub fn fold(name: &str) -> Option<ByteString> {
     name.contains(['.', '_']).then(|| name.replace('.', "_").into())
 }

@@ -1,9 +1,9 @@
-//! Decisions and their replay: by the scripts in `testdata/decide`, and by random commands.
+//! Tests decisions and replay with the scripts in `testdata/decide` and with random commands.
 //!
-//! Each step of a script decides a request against the image, prints the answer and the records, replays them, and checks that the
-//! image can be rebuilt from a snapshot of itself. `REWRITE=1 cargo test -p goatq-controller --test decide` writes the outputs anew.
+//! Each script step decides a request, prints the response and records, replays them, and checks that the image
+//! survives a snapshot round trip. Set `REWRITE=1` to regenerate the expected output.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 #[path = "decide/print.rs"]
 mod print;

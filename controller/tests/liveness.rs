@@ -1,6 +1,7 @@
-//! Who is alive, by the scripts in `testdata/liveness`; `REWRITE=1` writes the outputs anew. Times are seconds.
+//! Tests broker liveness with the scripts in `testdata/liveness`. `REWRITE=1` regenerates the expected output. Times
+//! are in seconds.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::{fmt::Write as _, time::Duration};
 
@@ -37,7 +38,7 @@ fn step(sessions: &mut BrokerSessions, lost: &mut LostNodes, case: &TestCase) ->
         "forget" => sessions.forget(),
         "expired" => writeln!(out, "expired: {:?}", sessions.expired(now)).unwrap(),
         "beat" => return beat(case),
-        other => panic!("{other} is no directive"),
+        other => panic!("unknown directive: {other}"),
     }
     writeln!(out, "next end: {:?}", sessions.next_end()).unwrap();
     out

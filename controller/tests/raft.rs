@@ -1,6 +1,6 @@
 //! The log store, the running controller and a quorum of three, on simulated and real disks.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
 
 #[path = "raft/calls.rs"]
 mod calls;

@@ -1,4 +1,4 @@
-//! librdkafka as the tests use it: with patience.
+//! librdkafka helpers for tests, with generous timeouts.
 
 use std::time::{Duration, Instant};
 
@@ -10,21 +10,21 @@ use rdkafka::message::BorrowedMessage;
 
 use crate::node::Node;
 
-/// Longer than any answer takes, shorter than a person waits for a test.
+/// Longer than any response should take, but short enough to fail a hung test promptly.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 
-/// A client of `node` that comes back quickly when the node does.
+/// Returns a client config for `node` that reconnects quickly after a restart.
 pub fn config(node: &Node) -> ClientConfig {
     config_of(std::slice::from_ref(node))
 }
 
-/// A client of several nodes of one cluster.
+/// Returns a client config for several nodes of one cluster.
 pub fn config_of(nodes: &[Node]) -> ClientConfig {
     let addresses: Vec<_> = nodes.iter().map(Node::bootstrap).collect();
     config_at(&addresses.join(","))
 }
 
-/// A client of the cluster at these addresses.
+/// Returns a client config for these bootstrap addresses.
 pub fn config_at(bootstrap: &str) -> ClientConfig {
     let mut config = ClientConfig::new();
     config
@@ -35,10 +35,10 @@ pub fn config_at(bootstrap: &str) -> ClientConfig {
     config
 }
 
-/// The next record. What librdkafka reports besides (rebalances, a connection that the node ended) is passed over.
+/// Polls the next record, ignoring rebalances and disconnects.
 ///
 /// # Errors
-/// No record came within [`PATIENCE`], or the broker refused something.
+/// Fails if no record arrives within [`PATIENCE`] or the broker returns an error.
 pub fn next(consumer: &BaseConsumer) -> anyhow::Result<BorrowedMessage<'_>> {
     let deadline = Instant::now() + PATIENCE;
     while Instant::now() < deadline {

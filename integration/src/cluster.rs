@@ -16,9 +16,9 @@ use goatq_protocol::wire::Request;
 use crate::node::{Node, free_port, free_ports};
 use crate::peer::Peer;
 
-/// The id of the clusters that are made here.
+/// The cluster id of all test clusters.
 pub const CLUSTER_ID: &str = "goats-goats-goats-goaw";
-/// Longer than anything takes that has to happen some time.
+/// Timeout for conditions that must eventually hold.
 const PATIENCE: Duration = Duration::from_secs(60);
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
@@ -33,15 +33,15 @@ impl Cluster {
     /// Starts `count` nodes that form a quorum.
     ///
     /// # Errors
-    /// A node does not start.
+    /// Fails if a node does not start.
     pub fn start(count: usize) -> anyhow::Result<Self> {
         Self::start_with(count, &[])
     }
 
-    /// Starts `count` nodes that form a quorum, each with these settings (`key=value`) besides, with its id in place of `{id}`.
+    /// Starts a quorum of `count` nodes with extra `key=value` settings, in which `{id}` expands to the node id.
     ///
     /// # Errors
-    /// A node does not start.
+    /// Fails if a node does not start.
     pub fn start_with(count: usize, more: &[&str]) -> anyhow::Result<Self> {
         let ports = free_ports(count)?;
         let voters: Vec<_> = (1..).zip(&ports).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
@@ -55,18 +55,18 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// The node with this id.
+    /// Returns the node with this id.
     pub fn node(&mut self, id: i32) -> &mut Node {
         let at = usize::try_from(id - 1).unwrap_or(usize::MAX);
         &mut self.nodes[at]
     }
 
-    /// A node that runs.
+    /// Returns any running node.
     ///
     /// # Errors
-    /// None does.
+    /// Fails if no node is running.
     pub fn any(&self) -> anyhow::Result<&Node> {
-        self.nodes.iter().find(|node| node.pid().is_some()).context("no node runs")
+        self.nodes.iter().find(|node| node.pid().is_some()).context("no node is running")
     }
 
     fn settings(&self, id: i32, cluster_id: &str) -> Vec<String> {
@@ -77,27 +77,27 @@ impl Cluster {
         ]
     }
 
-    /// Starts one more node, which is only a broker and believes to be of the cluster `cluster_id`.
+    /// Starts an additional broker-only node configured with `cluster_id`.
     ///
     /// # Errors
-    /// It does not start.
+    /// Fails if the node does not start.
     pub fn start_broker(&self, id: i32, cluster_id: &str) -> anyhow::Result<Node> {
         let settings = self.joining(id, cluster_id);
         let settings: Vec<_> = settings.iter().map(String::as_str).chain(["process.roles=broker"]).collect();
         Node::start_beside(None, &settings)
     }
 
-    /// Starts one more node, which is broker and controller and finds the quorum without being one of its voters.
+    /// Starts an additional combined broker and controller that joins the quorum as an observer.
     ///
     /// # Errors
-    /// It does not start.
+    /// Fails if the node does not start.
     pub fn start_controller(&self, id: i32, more: &[&str]) -> anyhow::Result<Node> {
         let settings = self.joining(id, CLUSTER_ID);
         let settings: Vec<_> = settings.iter().map(String::as_str).chain(more.iter().copied()).collect();
         Node::start_beside(Some(&format!("CONTROLLER://127.0.0.1:{}", free_port()?)), &settings)
     }
 
-    /// The settings of a node that knows where the controllers are, and not who they are.
+    /// Returns the settings of a node that knows the controllers' addresses but not their ids.
     fn joining(&self, id: i32, cluster_id: &str) -> Vec<String> {
         let servers: Vec<_> = self.voters.split(',').filter_map(|voter| voter.split_once('@')).collect();
         let servers: Vec<_> = servers.into_iter().map(|(_, address)| address).collect();
@@ -109,10 +109,10 @@ impl Cluster {
     }
 }
 
-/// Asks until the answer is as wanted.
+/// Polls until the closure returns a value.
 ///
 /// # Errors
-/// It never is.
+/// Fails on timeout.
 pub fn until<T>(what: &str, mut ask: impl FnMut() -> anyhow::Result<Option<T>>) -> anyhow::Result<T> {
     let begun = Instant::now();
     loop {
@@ -120,24 +120,24 @@ pub fn until<T>(what: &str, mut ask: impl FnMut() -> anyhow::Result<Option<T>>) 
         match answer {
             Ok(Some(found)) => return Ok(found),
             Ok(None) | Err(_) if begun.elapsed() < PATIENCE => std::thread::sleep(LOOK_AGAIN),
-            Ok(None) => anyhow::bail!("in {PATIENCE:?} it never came to this: {what}"),
+            Ok(None) => anyhow::bail!("timed out after {PATIENCE:?} waiting for: {what}"),
             Err(error) => return Err(error.context(what.to_owned())),
         }
     }
 }
 
-/// One request on a connection of its own.
+/// Sends one request on a new connection.
 ///
 /// # Errors
-/// The node does not answer.
+/// Fails if the node does not respond.
 pub fn ask<R: Request>(node: &Node, request: &R, version: i16) -> anyhow::Result<R::Response> {
     Peer::connect(node.address())?.ask(request, version)?.context("the node closed the connection")
 }
 
-/// Asks a node to create a topic: error code and message.
+/// Creates a topic and returns the error code and message.
 ///
 /// # Errors
-/// The node does not answer.
+/// Fails if the node does not respond.
 pub fn create_topic(
     node: &Node,
     name: &str,
@@ -152,32 +152,32 @@ pub fn create_topic(
     };
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 15_000, ..CreateTopicsRequest::default() };
     let response = ask(node, &request, 7)?;
-    let result = response.topics.into_iter().next().context("no answer about the topic")?;
+    let result = response.topics.into_iter().next().context("the response has no topic result")?;
     Ok((result.error_code, result.error_message.map(|message| message.to_string())))
 }
 
-/// Everything a node tells clients of the cluster.
+/// Fetches the full cluster metadata from a node.
 ///
 /// # Errors
-/// The node does not answer.
+/// Fails if the node does not respond.
 pub fn metadata(node: &Node) -> anyhow::Result<MetadataResponse> {
     ask(node, &MetadataRequest { topics: None, ..MetadataRequest::default() }, 12)
 }
 
-/// Waits until a node knows that many brokers that serve: those that only registered so far can lead nothing, while clients are told of
-/// them as long as nobody serves.
+/// Waits until a node reports `count` unfenced brokers. Uses DescribeCluster, because Metadata lists fenced brokers
+/// while none is unfenced.
 ///
 /// # Errors
-/// It never comes to that.
+/// Fails on timeout.
 pub fn brokers_serve(node: &Node, count: usize) -> anyhow::Result<()> {
     let request = DescribeClusterRequest { endpoint_type: 1, ..DescribeClusterRequest::default() };
-    until(&format!("{count} brokers serve"), || Ok((ask(node, &request, 2)?.brokers.len() == count).then_some(())))
+    until(&format!("{count} unfenced brokers"), || Ok((ask(node, &request, 2)?.brokers.len() == count).then_some(())))
 }
 
-/// A partition as a node tells it; `None` while the node does not know it.
+/// Fetches a partition's metadata, or `None` if the node does not know it yet.
 ///
 /// # Errors
-/// The node does not answer.
+/// Fails if the node does not respond.
 pub fn partition(node: &Node, topic: &str, index: i32) -> anyhow::Result<Option<MetadataResponsePartition>> {
     let topics = metadata(node)?.topics;
     let found = topics.into_iter().find(|found| found.name.as_deref() == Some(topic));
@@ -185,10 +185,10 @@ pub fn partition(node: &Node, topic: &str, index: i32) -> anyhow::Result<Option<
     Ok(partitions.find(|partition| partition.partition_index == index))
 }
 
-/// The quorum, as a node tells it.
+/// Describes the quorum through a node.
 ///
 /// # Errors
-/// The node does not know, or does not answer.
+/// Fails if the node returns an error or does not respond.
 pub fn quorum(node: &Node) -> anyhow::Result<DescribeQuorumPartition> {
     let partitions = vec![DescribeQuorumRequestPartition { partition_index: 0 }];
     let topics = vec![DescribeQuorumRequestTopic { topic_name: "__cluster_metadata".into(), partitions }];

@@ -1,21 +1,22 @@
-//! Power cuts that really happened to a file system: copies of its image, made at random moments while a node works on it.
+//! Power-loss tests on real file systems, using copies of a disk image taken at random moments under load.
 //!
 //! ```text
 //!  a file (loop device)
-//!  └─ XFS with reflinks: the shelf
+//!  └─ XFS with reflinks: the image store
 //!     ├─ image (loop device, direct I/O) ── ext4 or XFS ── data of the node under load
-//!     └─ copy of that image, made at once by reflink ──── ext4 or XFS, its journal replayed ── a node that recovers
+//!     └─ atomic reflink copy of that image ── ext4 or XFS, journal replayed ── a recovering node
 //! ```
 //!
-//! What the node's process, its page cache and the inner file system's memory held is not in a copy; what a sync has put onto the
-//! device is. Unlike a simulated disk this shows what ext4 and XFS do with names, lengths and journals.
+//! A copy contains what was synced to the device, but nothing held only in the process, the page cache or the inner
+//! file system's memory. Unlike a simulated disk, this shows how ext4 and XFS really treat file names, lengths and
+//! journals.
 //!
-//! - [`disk`]: shelf, images, copies, mounts; gone when they are dropped.
-//! - [`record`]: records of which each tells who it is, so that whatever is found can be judged.
-//! - [`book`]: what the node has promised so far, and when.
-//! - [`load`]: producers and others that make it promise; [`producer`] is one of the producers.
-//! - [`reading`]: everything a node holds, as a client reads it. [`check`]: that against the book.
-//! - [`campaign`]: one node, one image, many copies.
+//! - [`disk`]: the image store, images and mounts, all removed on drop.
+//! - [`record`]: self-identifying records, so that anything read back can be verified.
+//! - [`book`]: the history of what the node acknowledged, and when.
+//! - [`load`]: the workload. [`producer`]: its producers.
+//! - [`reading`]: reads a node's contents as a client. [`check`]: compares them with the history.
+//! - [`campaign`]: runs one node on one image and checks many copies.
 
 pub mod book;
 pub mod campaign;

@@ -1,5 +1,5 @@
-//! What librdkafka says of itself: the last of it, for who wants to know why a client stands still. All of it goes to files in the folder
-//! that `GOATQ_DIARIES` names, where the fault matrix leaves the logs of its nodes, too.
+//! Captures librdkafka's log, keeping the latest lines for diagnosing a stalled client. If `GOATQ_DIARIES` names a
+//! directory, the full log is written there, along with the fault matrix's node logs.
 
 use std::collections::VecDeque;
 use std::fs::{File, OpenOptions};
@@ -14,19 +14,19 @@ use rdkafka::consumer::ConsumerContext;
 use rdkafka::error::KafkaError;
 use rdkafka::{ClientConfig, ClientContext};
 
-/// Lines that are kept.
+/// Number of lines kept in memory.
 const LINES: usize = 1_000;
-/// Whose heartbeats and queries are told every few seconds.
+/// Tag of librdkafka's main thread, which logs heartbeats and queries every few seconds.
 const MAIN: &str = "[thrd:main]";
-/// What is said of every record and request.
+/// Facilities that log every record or request, and are dropped.
 const NOISE: [&str; 2] = ["CONSUME", "FETCH"];
 
-/// Where everything is kept, if it is to be.
+/// Returns the directory for full logs, if configured.
 pub fn shelf() -> Option<PathBuf> {
     std::env::var_os("GOATQ_DIARIES").map(PathBuf::from)
 }
 
-/// The last lines of a client. Clones are the same.
+/// A client's latest log lines. Clones share the buffer.
 #[derive(Clone, Debug)]
 pub struct Diary {
     whose: &'static str,
@@ -37,7 +37,7 @@ pub struct Diary {
 }
 
 impl Diary {
-    /// For a client of this configuration, about these subjects (`debug`), or none.
+    /// Creates a log and enables the given `debug` contexts, if any, in `config`.
     pub fn of(whose: &'static str, config: &mut ClientConfig, subjects: &str) -> Self {
         if !subjects.is_empty() {
             config.set("debug", subjects).set_log_level(RDKafkaLogLevel::Debug);
@@ -48,7 +48,7 @@ impl Diary {
         Self { whose, begun, lines: Arc::default(), last: Arc::new(Mutex::new(begun)), file: file.map(Arc::new) }
     }
 
-    /// Writes down something else.
+    /// Appends a line.
     pub fn note(&self, text: &str) {
         if text.contains(MAIN) {
             *self.last.lock() = Instant::now();
@@ -59,18 +59,18 @@ impl Diary {
         }
         let line = format!("{:.3} {text}", self.begun.elapsed().as_secs_f64());
         if let Some(file) = &self.file {
-            // A line that cannot be written is kept all the same.
+            // The line is still kept in memory if the write fails.
             let _ = writeln!(&**file, "{line}");
         }
         lines.push_back(line);
     }
 
-    /// For how long the thread said nothing on which all else depends.
+    /// Returns the time since librdkafka's main thread last logged.
     pub fn main_is_silent_for(&self) -> Duration {
         self.last.lock().elapsed()
     }
 
-    /// Prints it, and begins anew.
+    /// Prints and clears the buffer.
     pub fn print(&self) {
         self.lines.lock().drain(..).for_each(|line| println!("{}: {line}", self.whose));
     }

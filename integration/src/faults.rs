@@ -1,15 +1,16 @@
-//! Faults on real processes: the rows of a fault matrix, each under load in a small cluster of its own.
+//! Fault injection on real processes. Each row of the fault matrix runs under load in its own small cluster.
 //!
-//! A row runs in a process of its own, in namespaces (mounts, processes, network) that end with it, however it ends. Three nodes
-//! serve the clients of [`crate::traffic`] and of librdkafka; a fault strikes, lasts, and is healed; within ten seconds every
-//! partition has to acknowledge again; then the cluster has to become whole; and so on until the time of the row is over. At
-//! the end every client has to come to its end, and what they were told is held against the files of all replicas.
+//! A row runs in its own process, in mount, PID and network namespaces that disappear however it exits. Three nodes
+//! serve the [`crate::traffic`] clients and librdkafka. A fault is injected, held and healed. Every partition must then
+//! acknowledge writes within ten seconds, and all replicas must return to the ISR. This repeats until the row's time is
+//! up. Finally, every client must finish, and the clients' history is checked against the files of all replicas.
 //!
-//! - [`rows`]: the table. [`row`]: the faults, one file for each family.
-//! - [`campaign`]: one row from begin to end. [`field`]: what a fault can strike.
-//! - [`ground`]: the network. [`volume`]: disks. [`site`]: a node. [`system`]: which program it is: goatq, or Kafka as a control.
-//! - [`gaps`]: how long clients miss a leader.
-//! - [`watch`], [`second`]: clients. [`replicas`]: what nodes have in their files.
+//! - [`rows`]: the matrix. [`row`]: the faults, one file per family.
+//! - [`campaign`]: runs one row. [`field`]: the cluster that faults act on.
+//! - [`ground`]: the network. [`volume`]: disks. [`site`]: one node. [`system`]: the program under test, goatq or Kafka
+//!   as a control.
+//! - [`gaps`]: failover time as seen by clients.
+//! - [`watch`], [`second`]: clients. [`replicas`]: reads the nodes' log files.
 
 pub mod campaign;
 pub mod field;

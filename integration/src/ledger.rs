@@ -1,36 +1,36 @@
-//! What a client was told, against what the log says afterwards.
+//! Checks a client's acknowledgements against the log's later contents.
 
 use std::collections::BTreeMap;
 
 use thiserror::Error;
 
-/// Where a record is: partition and offset.
+/// A record's partition and offset.
 pub type Place = (i32, i64);
 
-/// A broken promise.
+/// A violated guarantee.
 #[derive(Debug, Error, PartialEq, Eq)]
 pub enum Broken {
-    /// An acknowledged value is not at the place its acknowledgement named.
-    #[error("value {value} was acknowledged at {place:?} and is not there: {found:?}")]
+    /// An acknowledged value is not at its acknowledged offset.
+    #[error("value {value} was acknowledged at {place:?}, but the log has {found:?}")]
     Lost {
         /// The value.
         value: u64,
-        /// Where it should be.
+        /// The expected position.
         place: Place,
-        /// What is there.
+        /// The value found there.
         found: Option<u64>,
     },
-    /// One value stands at two places although its producer is idempotent.
+    /// A value from an idempotent producer appears twice.
     #[error("value {value} is at {first:?} and again at {second:?}")]
     Twice {
         /// The value.
         value: u64,
-        /// Its first place.
+        /// The first position.
         first: Place,
-        /// Its second place.
+        /// The second position.
         second: Place,
     },
-    /// An offset between two others holds nothing.
+    /// The offsets have a gap.
     #[error("partition {partition}: offset {offset} is missing")]
     Gap {
         /// The partition.
@@ -38,19 +38,19 @@ pub enum Broken {
         /// The missing offset.
         offset: i64,
     },
-    /// A record that was read once reads differently now.
-    #[error("{place:?} was {before} and is {now}")]
+    /// A record changed after it was read.
+    #[error("{place:?} changed from {before} to {now}")]
     Changed {
-        /// Where.
+        /// The position.
         place: Place,
-        /// What it was.
+        /// The earlier value.
         before: u64,
-        /// What it is.
+        /// The current value.
         now: u64,
     },
 }
 
-/// Acknowledgements and readings of unique values.
+/// Tracks the acknowledgements and reads of unique values.
 #[derive(Debug, Default)]
 pub struct Ledger {
     acknowledged: BTreeMap<Place, u64>,
@@ -58,7 +58,7 @@ pub struct Ledger {
 }
 
 impl Ledger {
-    /// The broker said: `value` is at `place`.
+    /// Records that the broker acknowledged `value` at this position.
     pub fn acknowledge(&mut self, value: u64, place: Place) {
         self.acknowledged.insert(place, value);
     }
@@ -68,7 +68,7 @@ impl Ledger {
         self.acknowledged.len()
     }
 
-    /// A full reading of all partitions, first to last offset. Every promise is checked against it.
+    /// Checks a full read of all partitions against the acknowledgements and the previous read.
     pub fn read_all(&mut self, records: impl IntoIterator<Item = (Place, u64)>) -> Result<(), Broken> {
         let now: BTreeMap<Place, u64> = records.into_iter().collect();
         let mut places = BTreeMap::new();

@@ -1,18 +1,18 @@
-//! Everything together: real nodes as processes, real clients against them.
+//! The integration test harness: real node processes, real clients and a simulator.
 //!
-//! - [`node`]: starts, kills and restarts a `goatq` of its own, with its own port and its own folder.
-//! - [`cluster`]: several of them that form a cluster.
-//! - [`client`]: librdkafka as the tests use it.
-//! - [`diary`]: what librdkafka says of itself.
-//! - [`workload`]: load on a topic, and what was acknowledged of it.
-//! - [`peer`]: one raw connection.
-//! - [`ledger`]: what a client was told, against what the log says afterwards.
-//! - [`crash_image`]: power cuts, on real file systems.
-//! - [`traffic`]: clients with a history, and what must be true of it: for simulated worlds and real processes.
+//! - [`node`]: starts, kills and restarts a `goatq` process with its own port and directory.
+//! - [`cluster`]: a cluster of such nodes.
+//! - [`client`]: librdkafka helpers.
+//! - [`diary`]: captures librdkafka's log.
+//! - [`workload`]: produces to a topic and tracks acknowledgements.
+//! - [`peer`]: a raw protocol connection.
+//! - [`ledger`]: checks acknowledgements against the log.
+//! - [`crash_image`]: power-loss tests on real file systems.
+//! - [`traffic`]: history-recording clients and their checks, for both simulations and real processes.
 //! - [`faults`]: the fault matrix on real processes.
-//! - [`sim`]: the whole node in a simulated world.
+//! - [`sim`]: deterministic simulation of whole nodes.
 //!
-//! `tests/` uses them; `clients/` holds the programs of the foreign-client matrix.
+//! `tests/` uses these modules; `clients/` holds the programs of the third-party client matrix.
 
 #![allow(clippy::disallowed_methods, reason = "a harness of real processes reads files and waits in real time")]
 

@@ -1,4 +1,4 @@
-//! A real `goatq` process of a test's own: own port, own folder, gone when it is dropped.
+//! A real `goatq` process with its own port and directory, cleaned up on drop.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
@@ -10,47 +10,47 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use rustix::process::{Pid, Signal, kill_process};
 
-/// How long a node may take to open its port or to end.
+/// Time allowed for a node to open its port or exit.
 const PATIENCE: Duration = Duration::from_secs(30);
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
-/// The broker's program, see the manifest.
+/// The name of the broker binary; see `Cargo.toml`.
 const PROGRAM: &str = "goatq-node";
 /// How many ports are tried.
 const PORTS: usize = 5;
 
-/// A node that runs, or that was killed and can be started again on the same data and port.
+/// A node process that can be stopped and restarted with the same data and port.
 pub struct Node {
     folder: tempfile::TempDir,
     data: PathBuf,
     port: u16,
     http_port: u16,
     settings: Vec<String>,
-    /// One more listener, with its address.
+    /// An additional listener, as `NAME://host:port`.
     beside: Option<String>,
     process: Option<Child>,
 }
 
 impl Node {
-    /// Starts a node with `settings` (`key=value`, as for `--set`) and waits until its port answers.
+    /// Starts a node with `settings` (`key=value`, as for `--set`) and waits until it is listening.
     pub fn start(settings: &[&str]) -> anyhow::Result<Self> {
         let folder = tempfile::Builder::new().prefix("goatq-test-").tempdir()?;
         Self::start_in(folder, settings)
     }
 
-    /// As [`Node::start`], on a folder that may hold data already (in its `data`).
+    /// Like [`Node::start`], in a directory whose `data` subdirectory may already exist.
     pub fn start_in(folder: tempfile::TempDir, settings: &[&str]) -> anyhow::Result<Self> {
         let data = folder.path().join("data");
         Self::start_with(folder, data, None, settings)
     }
 
-    /// As [`Node::start`], with one more listener (`NAME://host:port`) beside the one for clients.
+    /// Like [`Node::start`], with an additional listener (`NAME://host:port`).
     pub fn start_beside(listener: Option<&str>, settings: &[&str]) -> anyhow::Result<Self> {
         let folder = tempfile::Builder::new().prefix("goatq-test-").tempdir()?;
         let data = folder.path().join("data");
         Self::start_with(folder, data, listener, settings)
     }
 
-    /// As [`Node::start`], with its data in the folder `data`, which outlives the node.
+    /// Like [`Node::start`], with a data directory that outlives the node.
     pub fn start_on(data: &Path, settings: &[&str]) -> anyhow::Result<Self> {
         let folder = tempfile::Builder::new().prefix("goatq-test-").tempdir()?;
         Self::start_with(folder, data.to_owned(), None, settings)
@@ -65,7 +65,7 @@ impl Node {
         let settings = settings.iter().map(|s| s.to_string()).collect();
         let (ports, beside) = (free_ports(2)?, beside.map(str::to_owned));
         let mut node = Self { folder, data, port: ports[0], http_port: ports[1], settings, beside, process: None };
-        // Between finding a port and using it somebody else may have got it.
+        // Another process may take a port before the node binds it.
         for _ in 0..PORTS {
             match node.restart() {
                 Err(_) if node.log().contains("in use") => {
@@ -76,7 +76,7 @@ impl Node {
             }
             std::fs::remove_file(node.log_path())?;
         }
-        bail!("no port is free for long enough")
+        bail!("failed to bind a free port")
     }
 
     /// Builds a `goatq` command that is given this node's configuration.
@@ -86,7 +86,7 @@ impl Node {
         command.args(subcommand).arg("--set").arg(format!("listeners=PLAINTEXT://{}{beside}", self.bootstrap()));
         command.arg("--set").arg(format!("log.dirs={}", self.data().display()));
         command.arg("--set").arg(format!("http.listener=127.0.0.1:{}", self.http_port));
-        // What steers the tests is no configuration of the node.
+        // Do not let the test's GOATQ_ variables configure the node.
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("GOATQ_")) {
             command.env_remove(name);
         }
@@ -101,19 +101,19 @@ impl Node {
         let log = std::fs::OpenOptions::new().create(true).append(true).open(self.log_path())?;
         let mut command = self.command(&["serve"])?;
         command.current_dir(self.folder.path()).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        self.process = Some(command.spawn().context("goatq does not start")?);
+        self.process = Some(command.spawn().context("failed to spawn goatq")?);
         let started = std::time::Instant::now();
         while !self.listens()? {
             let ended = self.process.as_mut().context("no process")?.try_wait()?;
             if ended.is_some() || started.elapsed() > PATIENCE {
-                bail!("goatq does not serve ({ended:?}):\n{}", self.log());
+                bail!("goatq is not listening (exit status {ended:?}):\n{}", self.log());
             }
             std::thread::sleep(LOOK_AGAIN);
         }
         Ok(())
     }
 
-    /// Whether the port is open, and the process the one who has it: if it was taken meanwhile, somebody else answers.
+    /// Whether this process owns the listening socket. A connect alone could reach another process that took the port.
     fn listens(&self) -> anyhow::Result<bool> {
         let pid = self.pid().context("no process")?;
         let port = format!(":{:04X}", self.port);
@@ -121,22 +121,22 @@ impl Node {
         let listener = sockets.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
         let listener = listener.filter(|fields| fields.len() > 9 && fields[1].ends_with(&port) && fields[3] == "0A");
         let names: Vec<_> = listener.map(|fields| PathBuf::from(format!("socket:[{}]", fields[9]))).collect();
-        // Who has ended has no files.
+        // An exited process has no open files.
         let files = std::fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
         Ok(files.filter_map(|file| std::fs::read_link(file.path()).ok()).any(|name| names.contains(&name)))
     }
 
-    /// kill -9, and waits until the process is gone.
+    /// Sends SIGKILL and waits for the process to exit.
     pub fn kill(&mut self) -> anyhow::Result<()> {
-        let mut process = self.process.take().context("the node does not run")?;
+        let mut process = self.process.take().context("the node is not running")?;
         process.kill()?;
         process.wait()?;
         Ok(())
     }
 
-    /// SIGTERM; waits until the process has drained and ended, and gives its exit status.
+    /// Sends SIGTERM, waits for the process to exit and returns its status.
     pub fn terminate(&mut self) -> anyhow::Result<std::process::ExitStatus> {
-        let mut process = self.process.take().context("the node does not run")?;
+        let mut process = self.process.take().context("the node is not running")?;
         let pid = Pid::from_child(&process);
         kill_process(pid, Signal::TERM)?;
         let asked = std::time::Instant::now();
@@ -146,7 +146,7 @@ impl Node {
             }
             if asked.elapsed() > PATIENCE {
                 process.kill()?;
-                bail!("goatq does not end on SIGTERM:\n{}", self.log());
+                bail!("goatq did not exit on SIGTERM:\n{}", self.log());
             }
             std::thread::sleep(LOOK_AGAIN);
         }
@@ -167,7 +167,7 @@ impl Node {
         (Ipv4Addr::LOCALHOST, self.http_port).into()
     }
 
-    /// What the HTTP listener answers to a GET of `path`, with its headers.
+    /// Sends an HTTP GET for `path` and returns the response, including headers.
     pub fn get(&self, path: &str) -> anyhow::Result<String> {
         let mut stream = TcpStream::connect(self.http())?;
         write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
@@ -188,10 +188,10 @@ impl Node {
 
     /// Resident memory in bytes, as the kernel counts it.
     pub fn resident_bytes(&self) -> anyhow::Result<u64> {
-        let pid = self.pid().context("the node does not run")?;
+        let pid = self.pid().context("the node is not running")?;
         let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
         let line = status.lines().find(|line| line.starts_with("VmRSS:")).context("no VmRSS")?;
-        let kib: u64 = line.split_whitespace().nth(1).context("no figure")?.parse()?;
+        let kib: u64 = line.split_whitespace().nth(1).context("VmRSS has no value")?.parse()?;
         Ok(kib * 1024)
     }
 
@@ -217,24 +217,24 @@ impl Drop for Node {
     }
 }
 
-/// Ports that nobody listened on a moment ago, each another one: all are held until the last is found.
+/// Returns distinct ports that were free a moment ago. All stay bound until the last is found.
 ///
 /// # Errors
-/// There are not as many.
+/// Fails if too few ports are free.
 pub fn free_ports(count: usize) -> anyhow::Result<Vec<u16>> {
     let held = (0..count).map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).collect::<Result<Vec<_>, _>>()?;
     held.iter().map(|listener| Ok(listener.local_addr()?.port())).collect()
 }
 
-/// One such port.
+/// Returns one free port.
 ///
 /// # Errors
-/// There is none.
+/// Fails if no port is free.
 pub fn free_port() -> anyhow::Result<u16> {
     Ok(free_ports(1)?[0])
 }
 
-/// The program named by `GOATQ`; without it that of the broker as it is in this build.
+/// Returns the binary named by `GOATQ`, or else this build's broker.
 pub fn binary() -> anyhow::Result<&'static Path> {
     static BINARY: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     let built = BINARY.get_or_init(|| build().map_err(|error| format!("{error:#}")));
@@ -246,19 +246,19 @@ fn build() -> anyhow::Result<PathBuf> {
         return Ok(std::path::absolute(given)?);
     }
     let program = std::env::current_exe()?;
-    let folder = program.parent().context("a program lives somewhere")?;
+    let folder = program.parent().context("the executable has no parent directory")?;
     if folder.ends_with("deps") {
-        // A test: cargo builds the programs of its package before it.
-        return Ok(folder.parent().context("deps is in a profile")?.join(PROGRAM));
+        // Running as a test: cargo has already built the package's binaries.
+        return Ok(folder.parent().context("deps has no parent directory")?.join(PROGRAM));
     }
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.args(["build", "--quiet", "--workspace", "--bin", PROGRAM]);
     if folder.ends_with("release") {
         command.arg("--release");
     }
-    let status = command.current_dir(env!("CARGO_MANIFEST_DIR")).status().context("cargo does not run")?;
+    let status = command.current_dir(env!("CARGO_MANIFEST_DIR")).status().context("failed to run cargo")?;
     if !status.success() {
-        bail!("goatq does not build");
+        bail!("failed to build goatq");
     }
     Ok(folder.join(PROGRAM))
 }

@@ -1,4 +1,4 @@
-//! A raw connection that speaks the protocol as the tests want it spoken.
+//! A raw Kafka protocol connection that gives tests full control over the bytes.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -10,9 +10,9 @@ use goatq_protocol::client::{decode_correlated, response_length};
 use goatq_protocol::frame::encode_request;
 use goatq_protocol::wire::{Request, Response};
 
-/// Longer than any answer takes, shorter than a person waits for a test.
+/// Longer than any response should take, but short enough to fail a hung test promptly.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// What [`Peer::ask`] numbers its requests with.
+/// The correlation id used by [`Peer::ask`].
 const CORRELATION: i32 = 7;
 const MAX_RESPONSE_BYTES: usize = 1 << 30;
 
@@ -23,10 +23,10 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// A new connection.
+    /// Opens a connection.
     ///
     /// # Errors
-    /// Nobody listens.
+    /// Fails if it cannot connect.
     pub fn connect(address: SocketAddr) -> std::io::Result<Self> {
         let stream = TcpStream::connect(address)?;
         stream.set_read_timeout(Some(PATIENCE))?;
@@ -35,10 +35,10 @@ impl Peer {
         Ok(Self { stream })
     }
 
-    /// A new connection to somebody who may not be reachable: that and every answer take this long at most.
+    /// Opens a connection with a timeout on connecting, reads and writes.
     ///
     /// # Errors
-    /// Nobody listens.
+    /// Fails if it cannot connect in time.
     pub fn connect_within(address: SocketAddr, limit: Duration) -> std::io::Result<Self> {
         let stream = TcpStream::connect_timeout(&address, limit)?;
         stream.set_read_timeout(Some(limit))?;
@@ -52,10 +52,10 @@ impl Peer {
         &self.stream
     }
 
-    /// Writes everything; a connection that the other side has closed takes what it can.
+    /// Writes all bytes, ignoring a close by the other side.
     ///
     /// # Errors
-    /// The socket fails otherwise.
+    /// Fails on any other socket error.
     pub fn write(&mut self, bytes: &[u8]) -> anyhow::Result<()> {
         match self.stream.write_all(bytes) {
             Err(error) if !matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe) => {
@@ -65,18 +65,18 @@ impl Peer {
         }
     }
 
-    /// Writes no more.
+    /// Shuts down the write side.
     ///
     /// # Errors
-    /// The socket fails.
+    /// Fails on a socket error.
     pub fn finish(&mut self) -> anyhow::Result<()> {
         Ok(self.stream.shutdown(Shutdown::Write)?)
     }
 
-    /// Whether the other side has closed by now.
+    /// Whether the other side has closed the connection.
     ///
     /// # Errors
-    /// The socket fails.
+    /// Fails on a socket error.
     pub fn is_closed(&mut self) -> anyhow::Result<bool> {
         self.stream.set_nonblocking(true)?;
         let looked = self.stream.peek(&mut [0]);
@@ -88,15 +88,15 @@ impl Peer {
         }
     }
 
-    /// The next frame without its length; `None` when the other side closes.
+    /// Reads the next frame without its length prefix. Returns `None` if the connection closes.
     ///
     /// # Errors
-    /// It neither answers nor closes, or closes within a frame.
+    /// Fails on timeout or if the connection closes mid-frame.
     pub fn receive(&mut self) -> anyhow::Result<Option<Bytes>> {
         let mut size = [0; 4];
         let Some(()) = self.fill(&mut size)? else { return Ok(None) };
         let mut frame = vec![0; response_length(size, MAX_RESPONSE_BYTES)?];
-        self.fill(&mut frame)?.context("closed within a frame")?;
+        self.fill(&mut frame)?.context("connection closed mid-frame")?;
         Ok(Some(frame.into()))
     }
 
@@ -105,34 +105,34 @@ impl Peer {
             Ok(()) => Ok(Some(())),
             Err(error) => match error.kind() {
                 ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe => Ok(None),
-                ErrorKind::WouldBlock | ErrorKind::TimedOut => bail!("neither answered nor closed"),
+                ErrorKind::WouldBlock | ErrorKind::TimedOut => bail!("timed out waiting for a response or close"),
                 _ => Err(error.into()),
             },
         }
     }
 
-    /// Sends a request without waiting for its answer.
+    /// Sends a request without waiting for the response.
     ///
     /// # Errors
-    /// The socket fails, or the request has no such version.
+    /// Fails on a socket error or an unsupported version.
     pub fn send<R: Request>(&mut self, correlation_id: i32, request: &R, version: i16) -> anyhow::Result<()> {
         let frame = encode_request(correlation_id, Some(&"goatq-test".into()), request, version)?;
         self.write(&frame.concat())
     }
 
-    /// The answer to the request that was sent with this number; `None` when the other side closes.
+    /// Reads the response with this correlation id. Returns `None` if the connection closes.
     ///
     /// # Errors
-    /// It neither answers nor closes, or answers something else.
+    /// Fails on timeout or an unexpected response.
     pub fn answer<R: Response>(&mut self, correlation_id: i32, version: i16) -> anyhow::Result<Option<R>> {
         let Some(frame) = self.receive()? else { return Ok(None) };
         Ok(Some(decode_correlated(frame, correlation_id, version)?))
     }
 
-    /// Sends a request; its answer, or `None` when the other side closes.
+    /// Sends a request and returns its response, or `None` if the connection closes.
     ///
     /// # Errors
-    /// As [`Peer::send`] and [`Peer::answer`].
+    /// See [`Peer::send`] and [`Peer::answer`].
     pub fn ask<R: Request>(&mut self, request: &R, version: i16) -> anyhow::Result<Option<R::Response>> {
         self.send(CORRELATION, request, version)?;
         self.answer(CORRELATION, version)

@@ -1,12 +1,12 @@
-//! What clients do with a cluster, what they are told and see of it, and whether that was right: the same for simulated worlds and real
-//! processes.
+//! Test clients that record a history, and the checks on that history. Shared by simulations and real-process tests.
 //!
-//! Clients make topics, produce, consume and commit offsets. They go on while faults strike ([`Stage::Load`]). When those are over,
-//! everybody finishes: what was begun has to succeed, one more of everything has to, and readers have to get to the end
-//! ([`Stage::Drain`]). That they all come to an end is the liveness of the cluster.
+//! Clients create topics, produce, consume and commit offsets while faults are injected ([`Stage::Load`]). Afterwards
+//! they finish: pending operations and one more of each kind must succeed, and consumers must reach the end
+//! ([`Stage::Drain`]). That all clients finish is the cluster's liveness check.
 //!
-//! - [`client`]: how they reach nodes, through a [`reach`]. [`history`]: what they were told and saw; [`trace`]: all that happened.
-//! - [`verdict`]: what must be true of all of that and of the replicas' logs at the end, one file each.
+//! - [`client`]: connections to nodes, over a [`reach`]. [`history`]: acknowledgements and reads. [`trace`]: the event
+//!   log.
+//! - [`verdict`]: the final checks of the history and replica logs, one per file.
 
 mod careless;
 pub mod client;
@@ -39,73 +39,73 @@ use reach::Reach;
 
 /// The topic that producers and consumers work on.
 pub const LOAD: &str = "load";
-/// The topic of producers that do not care.
+/// The topic for non-idempotent `acks=0` and `acks=1` producers.
 pub const CARELESS: &str = "careless";
-/// The topic of transactions, with as many partitions as that of the load.
+/// The topic for transactions, with the same partition count as the load topic.
 pub const ATOMIC: &str = "atomic";
-/// Its partitions.
+/// Partition count of the load and transaction topics.
 pub const PARTITIONS: i32 = 3;
 /// Producers, each with a task for each partition.
 const PRODUCERS: u32 = 2;
 
-/// Producers of transactions: one with an epoch for each, one without.
+/// Transactional producers: one bumps its epoch with every transaction and one does not.
 const TRANSACTORS: u32 = 2;
-/// Members of a group, and of a share group.
+/// Members in each of the consumer group and the share group.
 const MEMBERS: u32 = 2;
 
-/// What clients are to do.
+/// The phase of the workload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
-    /// Go on.
+    /// Keep running.
     Load,
-    /// Come to an end.
+    /// Finish up.
     Drain,
 }
 
-/// How clients work.
+/// Workload settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Manner {
-    /// The nodes that they know, by id.
+    /// Ids of the bootstrap nodes.
     pub nodes: Vec<i32>,
     /// A node that joins later.
     pub newcomer: Option<i32>,
-    /// Replicas of the topics that they make.
+    /// Replication factor of created topics.
     pub replication: i16,
-    /// The longest rest of a producer between two batches, ms.
+    /// Maximum pause between a producer's batches, in milliseconds.
     pub rest_ms: u64,
-    /// Most bytes that a producer adds to a value.
+    /// Maximum padding added to a value, in bytes.
     pub padding: usize,
-    /// There are also elections and reassignments, topics that grow and go, records that are deleted, members of
-    /// groups, transactions, and producers that do not care.
+    /// Whether to also run elections, reassignments, topic expansion and deletion, DeleteRecords, group members,
+    /// transactions and best-effort producers.
     pub pastimes: bool,
-    /// Configuration of the topic of the load.
+    /// Configs of the load topic.
     pub load: Vec<(&'static str, String)>,
 }
 
-/// What clients share, with one another and with whoever watches them.
+/// State shared by the clients and their driver.
 pub struct Shared {
-    /// How they work.
+    /// The workload settings.
     pub manner: Manner,
-    /// How they reach nodes.
+    /// The network and clocks.
     pub reach: Rc<dyn Reach>,
-    /// What happened.
+    /// The recorded history.
     pub history: RefCell<History>,
-    /// What is to be done.
+    /// The current phase.
     pub stage: Cell<Stage>,
     /// The newcomer has joined.
     pub joined: Cell<bool>,
-    /// The topic of the load is there.
+    /// Whether the load topic exists.
     pub ready: Cell<bool>,
-    /// Producers that have not come to an end.
+    /// Number of unfinished producers.
     pub producing: Cell<u32>,
-    /// Clients that have not.
+    /// Number of unfinished clients.
     pub working: Cell<u32>,
-    /// The begin of a client's chances.
+    /// The base seed for the clients' randomness.
     pub seed: u64,
 }
 
 impl Shared {
-    /// For clients that have not begun.
+    /// Creates the initial state.
     pub fn new(manner: Manner, reach: Rc<dyn Reach>, seed: u64) -> Rc<Self> {
         Rc::new(Self {
             manner,
@@ -120,7 +120,7 @@ impl Shared {
         })
     }
 
-    /// Time since the begin.
+    /// Returns the time since the start.
     pub fn now(&self) -> Duration {
         self.reach.now()
     }
@@ -130,27 +130,27 @@ impl Shared {
     }
 }
 
-/// Rests for a while that chance decides.
+/// Sleeps for a random time.
 async fn rest(rng: &mut StdRng, at_most_ms: u64) {
     tokio::time::sleep(Duration::from_millis(rng.random_range(1..=at_most_ms))).await;
 }
 
-/// The partitions of the load.
+/// Returns the partitions of the load topic.
 pub fn places() -> Vec<Place> {
     places_of(LOAD)
 }
 
-/// The partitions of the topic of the load, or that of transactions.
+/// Returns the partitions of the load or transaction topic.
 pub fn places_of(topic: &str) -> Vec<Place> {
     (0..PARTITIONS).map(|partition| (topic.to_owned(), partition)).collect()
 }
 
-/// What a client does until it comes to its end.
+/// A future that runs a client to completion.
 pub type Life = Pin<Box<dyn Future<Output = ()>>>;
-/// What a client does.
+/// A client's entry point.
 type Client = fn(Rc<Shared>, Task) -> Life;
 
-/// Every client: its name, what it does, its number and its partition.
+/// Lists each client's name, entry point, number and partition.
 fn clients() -> Vec<(String, Client, u32, Place)> {
     let first: Place = (LOAD.to_owned(), 0);
     let mut clients: Vec<(String, Client, u32, Place)> = vec![
@@ -193,7 +193,7 @@ fn clients() -> Vec<(String, Client, u32, Place)> {
     clients
 }
 
-/// What is done only where there are pastimes.
+/// Runs a client only if `extra_clients` is set.
 fn pastime<F: Future<Output = ()> + 'static>(run: fn(Rc<Shared>, Task) -> F, shared: Rc<Shared>, task: Task) -> Life {
     if shared.manner.pastimes { Box::pin(run(shared, task)) } else { Box::pin(std::future::ready(())) }
 }
@@ -203,7 +203,7 @@ pub fn names() -> impl Iterator<Item = String> {
     clients().into_iter().map(|(name, ..)| name)
 }
 
-/// All clients: names, and lives that somebody has to drive.
+/// Returns each client's name and future. The caller must drive the futures.
 pub fn begin(shared: &Rc<Shared>) -> Vec<(String, Life)> {
     shared.producing.set(PRODUCERS * PARTITIONS.unsigned_abs());
     let mut lives: Vec<(String, Life)> = Vec::new();
@@ -220,7 +220,7 @@ pub fn begin(shared: &Rc<Shared>) -> Vec<(String, Life)> {
     lives
 }
 
-/// Who a client is.
+/// The parameters of one client.
 struct Task {
     number: u32,
     place: Place,

@@ -1,4 +1,4 @@
-//! Load on a topic: a producer that writes down what was acknowledged and when, and a full reading of the topic.
+//! A producer that records its acknowledgements and their timing, and a reader for a whole topic.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,10 +16,10 @@ use crate::client::{self, PATIENCE};
 use crate::diary::Diary;
 use crate::ledger::Place;
 
-/// Records under way at most.
+/// Maximum records in flight.
 const IN_FLIGHT: i32 = 500;
 
-/// What was acknowledged, and when the last one was.
+/// Delivery results and their timing.
 #[derive(Debug, Default)]
 struct Told {
     acknowledged: Vec<(u64, Place)>,
@@ -68,16 +68,17 @@ impl ProducerContext for Acknowledgements {
     }
 }
 
-/// The number that a record of a [`Writer`] begins with.
+/// Parses the number at the start of a [`Writer`]'s record.
 ///
 /// # Errors
-/// It is no such record.
+/// Fails if the record has another format.
 pub fn value(message: &impl Message) -> anyhow::Result<u64> {
     let text = std::str::from_utf8(message.payload().context("no payload")?)?;
     Ok(text.split(' ').next().unwrap_or_default().parse()?)
 }
 
-/// An idempotent producer with `acks=all` that sends one record a millisecond, round the partitions, until it is stopped.
+/// An idempotent `acks=all` producer that sends one record per millisecond, round-robin over the partitions, until
+/// stopped.
 pub struct Writer {
     told: Acknowledgements,
     producer: Arc<ThreadedProducer<Acknowledgements>>,
@@ -87,18 +88,18 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Begins to send; `partitions` are those of the topic.
+    /// Starts producing. `partitions` is the topic's partition count.
     ///
     /// # Errors
-    /// The client does not start.
+    /// Fails if the client cannot be created.
     pub fn start(config: ClientConfig, topic: &str, partitions: i32) -> anyhow::Result<Self> {
         Self::start_with(config, topic, partitions, None)
     }
 
-    /// The same, with a diary that is printed if the producer gives up.
+    /// Like `start`, with a client log that is printed if delivery fails.
     ///
     /// # Errors
-    /// As above.
+    /// Fails if the client cannot be created.
     pub fn start_with(
         mut config: ClientConfig,
         topic: &str,
@@ -121,33 +122,37 @@ impl Writer {
         self.told.with(|told| told.acknowledged.len())
     }
 
-    /// Waits until as many more records were acknowledged.
+    /// Waits for `records` more acknowledgements.
     ///
     /// # Errors
-    /// They never are.
+    /// Fails on timeout.
     pub fn until_more(&self, records: usize) -> anyhow::Result<()> {
         let (begun, goal) = (Instant::now(), self.acknowledged() + records);
         while self.acknowledged() < goal {
-            anyhow::ensure!(begun.elapsed() < PATIENCE, "nothing is acknowledged: {:?}", self.failures());
+            anyhow::ensure!(
+                begun.elapsed() < PATIENCE,
+                "timed out waiting for acknowledgements: {:?}",
+                self.failures()
+            );
             std::thread::sleep(Duration::from_millis(2));
         }
         Ok(())
     }
 
-    /// The longest time from one acknowledgement to the next since this was asked last.
+    /// Returns the longest interval between acknowledgements since the previous call.
     pub fn longest_gap(&self) -> Duration {
         self.told.with(|told| std::mem::take(&mut told.longest))
     }
 
-    /// What clients were told that had to give up.
+    /// Returns the errors of failed deliveries.
     pub fn failures(&self) -> Vec<String> {
         self.told.with(|told| told.failed.clone())
     }
 
-    /// Sends no more, and waits for what is under way: everything that was acknowledged.
+    /// Stops producing, flushes and returns all acknowledged records.
     ///
     /// # Errors
-    /// Something was not acknowledged in time.
+    /// Fails if any record was not acknowledged in time.
     pub fn finish(mut self) -> anyhow::Result<Vec<(u64, Place)>> {
         self.halt();
         let flushed = self.producer.flush(PATIENCE);
@@ -157,7 +162,7 @@ impl Writer {
         }
         flushed?;
         let first = failed.first();
-        anyhow::ensure!(first.is_none(), "the producer gave up {} records: {first:?}", failed.len());
+        anyhow::ensure!(first.is_none(), "the producer failed to deliver {} records: {first:?}", failed.len());
         let acknowledged = self.told.with(|told| std::mem::take(&mut told.acknowledged));
         let sent = self.sent.load(Ordering::Relaxed);
         anyhow::ensure!(acknowledged.len() as u64 == sent, "{} of {sent} acknowledged", acknowledged.len());
@@ -167,7 +172,7 @@ impl Writer {
     fn halt(&mut self) {
         self.stop.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
-            // What it panicked about is on standard error; `finish` finds what is missing.
+            // A panic was already printed to standard error, and `finish` detects missing records.
             let _ = thread.join();
         }
     }
@@ -196,16 +201,16 @@ fn send(
         }
         let payload = format!("{value} {padding}");
         let record = BaseRecord::<(), str>::to(topic).payload(&payload).partition(partition);
-        producer.send(record).unwrap_or_else(|(error, _)| panic!("not taken: {error}"));
+        producer.send(record).unwrap_or_else(|(error, _)| panic!("failed to enqueue record: {error}"));
         sent.fetch_add(1, Ordering::Relaxed);
         std::thread::sleep(Duration::from_millis(1));
     }
 }
 
-/// Every record of a topic: from where it begins to the end that it had when asked.
+/// Reads a topic from its start up to its current end offsets.
 ///
 /// # Errors
-/// It cannot be read.
+/// Fails if the topic cannot be read.
 pub fn read_all(config: &ClientConfig, topic: &str, partitions: i32) -> anyhow::Result<Vec<(Place, u64)>> {
     let mut config = config.clone();
     let consumer: BaseConsumer = config.set("group.id", "reader").set("enable.auto.commit", "false").create()?;

@@ -1,5 +1,4 @@
-//! Administration of a cluster over the wire: elections, replicas that move, brokers and voters that come and go, against real
-//! processes.
+//! Tests the admin APIs against real processes: elections, reassignments, and broker and voter changes.
 
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real processes waits in real time")]
 
@@ -35,7 +34,7 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::message::Message;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
-/// Creates a topic with its replicas chosen by hand.
+/// Creates a topic with a manual assignment.
 fn create(node: &Node, name: &str, replicas: &[&[i32]]) {
     let assignments = (0..).zip(replicas).map(|(partition_index, replicas)| CreatableReplicaAssignment {
         partition_index,
@@ -54,10 +53,10 @@ fn create(node: &Node, name: &str, replicas: &[&[i32]]) {
 }
 
 fn partition(node: &Node, topic: &str) -> anyhow::Result<MetadataResponsePartition> {
-    cluster::partition(node, topic, 0)?.with_context(|| format!("no {topic}"))
+    cluster::partition(node, topic, 0)?.with_context(|| format!("topic {topic} not found"))
 }
 
-/// Asks for other replicas of partition 0 of a topic: error codes of the request and of the partition.
+/// Reassigns partition 0 and returns the top-level and partition error codes.
 fn reassign(node: &Node, topic: &str, replicas: Option<&[i32]>, version: i16, change_factor: bool) -> (i16, i16) {
     let partitions = vec![ReassignablePartition { partition_index: 0, replicas: replicas.map(<[i32]>::to_vec) }];
     let request = AlterPartitionReassignmentsRequest {
@@ -70,7 +69,7 @@ fn reassign(node: &Node, topic: &str, replicas: Option<&[i32]>, version: i16, ch
     (answer.error_code, partition.map_or(0, |partition| partition.error_code))
 }
 
-/// What is being moved.
+/// Lists the reassignments in progress.
 fn moving(node: &Node, topics: Option<&[&str]>) -> Vec<(String, OngoingPartitionReassignment)> {
     let wanted = topics.map(|topics| {
         let named =
@@ -83,7 +82,7 @@ fn moving(node: &Node, topics: Option<&[&str]>) -> Vec<(String, OngoingPartition
     each.flat_map(|topic| topic.partitions.into_iter().map(move |one| (topic.name.to_string(), one))).collect()
 }
 
-/// Asks for an election of partition 0: error codes of the request and of the partition, and the message.
+/// Runs an election for partition 0 and returns the top-level error code, partition error code and message.
 fn elect(node: &Node, topic: &str, election_type: i8) -> (i16, i16, Option<String>) {
     let partitions = vec![TopicPartitions { topic: topic.into(), partitions: vec![0] }];
     let request = ElectLeadersRequest { election_type, topic_partitions: Some(partitions), timeout_ms: 15_000 };
@@ -114,7 +113,7 @@ fn read(node: &Node, topic: &str, count: i32) -> BTreeSet<i32> {
     (0..count).map(value).collect()
 }
 
-/// Waits until partition 0 of a topic has these replicas, all in sync and the first of them leading or not, and nothing moves any more.
+/// Waits until partition 0 has a leader and exactly these replicas, all in sync, and no reassignment is in progress.
 fn settles(node: &Node, topic: &str, replicas: &[i32]) {
     until("the replicas have moved", || {
         let now = partition(node, topic)?;
@@ -134,7 +133,7 @@ fn replicas_move_to_other_brokers() {
     write(node, "moved", 0..100);
     assert_eq!(moving(node, None), []);
 
-    // What Kafka refuses, with its codes.
+    // Invalid requests get the same error codes as in Kafka.
     let code = |error: ErrorCode| (0, error.code());
     assert_eq!(reassign(node, "moved", None, 0, true), code(ErrorCode::NoReassignmentInProgress));
     assert_eq!(reassign(node, "moved", Some(&[]), 0, true), code(ErrorCode::InvalidReplicaAssignment));
@@ -144,14 +143,14 @@ fn replicas_move_to_other_brokers() {
     assert_eq!(reassign(node, "moved", Some(&[2, 3]), 1, false), code(ErrorCode::InvalidReplicationFactor));
     assert_eq!(partition(node, "moved").unwrap().replica_nodes, [1]);
 
-    // To another broker, asked of a node that is neither the old nor the new one.
+    // Move to another broker, sending the request to a third node.
     assert_eq!(reassign(&cluster.nodes[2], "moved", Some(&[2]), 1, false), (0, 0));
     settles(node, "moved", &[2]);
     assert_eq!(partition(node, "moved").unwrap().leader_id, 2);
     write(node, "moved", 100..200);
     assert_eq!(read(&cluster.nodes[2], "moved", 200), (0..200).collect());
 
-    // More replicas, and another order of them: who leads stays until somebody asks.
+    // Add and reorder replicas. The leader stays until an election is requested.
     assert_eq!(reassign(node, "moved", Some(&[3, 1, 2]), 1, true), (0, 0));
     settles(node, "moved", &[3, 1, 2]);
     assert_eq!(partition(node, "moved").unwrap().leader_id, 2);
@@ -193,7 +192,7 @@ fn what_waits_for_a_dead_broker_can_be_taken_back_and_led_by_who_is_left() {
     assert_eq!(elect(node, "torn", 0).1, ErrorCode::PreferredLeaderNotAvailable.code());
 }
 
-/// Asks for a vote for a node; the error code.
+/// Sends AddRaftVoter and returns the error code.
 fn add_voter(node: &Node, id: i32, directory: Uuid, cluster: &str) -> i16 {
     let listener = Listener { name: "CONTROLLER".into(), host: "localhost".into(), port: 1 };
     let request = AddRaftVoterRequest {
@@ -216,10 +215,10 @@ fn unregister(node: &Node, broker_id: i32) -> i16 {
     ask(node, &UnregisterBrokerRequest { broker_id }, 0).unwrap().error_code
 }
 
-/// Node ids with the directories of their logs.
+/// Node ids with their directory ids.
 type Members = Vec<(i32, Uuid)>;
 
-/// Voters and observers with their directories, once all of them have said which those are.
+/// Returns the voters and observers, once all voters' directory ids are known.
 fn members(node: &Node) -> (Members, Members) {
     until("all directories are known", || {
         let seen = quorum(node)?;
@@ -242,7 +241,7 @@ fn voters_and_brokers_come_and_go() {
     brokers_serve(&cluster.nodes[0], 3).unwrap();
     create(&cluster.nodes[0], "kept", &[&[2]]);
 
-    // One that joins by hand, one by itself.
+    // One node is added manually and one auto-joins.
     let by_hand = cluster.start_controller(4, &[]).unwrap();
     brokers_serve(&by_hand, 4).unwrap();
     let (voters, observers) = members(&by_hand);
@@ -254,9 +253,9 @@ fn voters_and_brokers_come_and_go() {
     assert_eq!(add_voter(&by_hand, 1, voters[0].1, CLUSTER_ID), ErrorCode::DuplicateVoter.code());
     assert_eq!(add_voter(&by_hand, 4, fourth, CLUSTER_ID), 0);
     let by_itself = cluster.start_controller(5, &["controller.quorum.auto.join.enable=true"]).unwrap();
-    until("it votes", || Ok((ids(&members(&by_itself).0) == [1, 2, 3, 4, 5]).then_some(()))).unwrap();
+    until("node 5 is a voter", || Ok((ids(&members(&by_itself).0) == [1, 2, 3, 4, 5]).then_some(()))).unwrap();
 
-    // The active controller loses its vote and follows from then on.
+    // The active controller is removed and becomes an observer.
     let leader = until("a leader", || quorum(&by_hand).map(Some)).unwrap().leader_id;
     let other = if leader == 1 { 2 } else { 1 };
     let directory = |id: i32| members(&by_hand).0.into_iter().find(|(voter, _)| *voter == id).unwrap().1;
@@ -268,7 +267,7 @@ fn voters_and_brokers_come_and_go() {
     let (voters, observers) = members(&by_hand);
     assert_eq!((voters.len(), ids(&observers)), (4, vec![leader]));
 
-    // Also when it comes back configured as before.
+    // It stays an observer after restarting with its original config.
     cluster.node(leader).kill().unwrap();
     create(&by_hand, "without", &[&[4]]);
     assert_eq!(unregister(&by_hand, 9), ErrorCode::BrokerIdNotRegistered.code());
@@ -276,7 +275,7 @@ fn voters_and_brokers_come_and_go() {
     brokers_serve(cluster.node(leader), 5).unwrap();
     assert_eq!(members(&by_hand).0.len(), 4);
 
-    // Another one dies for good.
+    // Another voter fails permanently.
     cluster.node(other).kill().unwrap();
     brokers_serve(&by_hand, 4).unwrap();
     assert_eq!(remove_voter(&by_hand, other, of_other), 0);
@@ -285,7 +284,7 @@ fn voters_and_brokers_come_and_go() {
     let controller = |controller_id| -> anyhow::Result<i16> {
         Ok(ask(&by_hand, &UnregisterControllerRequest { controller_id }, 0)?.error_code)
     };
-    until("it is forgotten once it was silent for a while", || {
+    until("the dead controller is unregistered", || {
         Ok((controller(other)? == ErrorCode::ControllerIdNotRegistered.code()).then_some(()))
     })
     .unwrap();
@@ -293,7 +292,7 @@ fn voters_and_brokers_come_and_go() {
     assert_eq!(controller(4).unwrap(), ErrorCode::InvalidRequest.code());
 }
 
-/// What `goatq cluster` says.
+/// Runs `goatq cluster` and returns whether it succeeded, and its output.
 fn goatq_cluster(node: &Node, args: &[&str]) -> (bool, String) {
     let mut command = Command::new(node::binary().unwrap());
     let output = command.arg("cluster").args(args).args(["-b", &node.bootstrap()]).output().unwrap();
@@ -326,7 +325,7 @@ fn the_command_line_shows_a_cluster_and_empties_a_broker() {
     assert_eq!(read(node, "full", 10), (0..10).collect());
 }
 
-/// A node that was alone becomes one of several: those that join get votes, and it may stop and come back.
+/// A single node grows into a quorum: new nodes become voters, and the original can then stop and return.
 #[test]
 fn a_node_alone_grows_into_a_cluster() {
     let mut cluster = Cluster::start(1).unwrap();
@@ -335,7 +334,7 @@ fn a_node_alone_grows_into_a_cluster() {
     write(&cluster.nodes[0], "first", 0..10);
     let join = ["controller.quorum.auto.join.enable=true"];
     let joined: Vec<_> = [2, 3].into_iter().map(|id| cluster.start_controller(id, &join).unwrap()).collect();
-    until("all vote", || Ok((ids(&members(&joined[0]).0) == [1, 2, 3]).then_some(()))).unwrap();
+    until("all nodes are voters", || Ok((ids(&members(&joined[0]).0) == [1, 2, 3]).then_some(()))).unwrap();
     assert_eq!(reassign(&joined[1], "first", Some(&[1, 2, 3]), 1, true), (0, 0));
     settles(&joined[0], "first", &[1, 2, 3]);
     cluster.nodes[0].kill().unwrap();
@@ -347,7 +346,7 @@ fn a_node_alone_grows_into_a_cluster() {
     assert_eq!(read(&cluster.nodes[0], "first", 20), (0..20).collect());
 }
 
-/// 150,000 bytes, produced by whoever is at the other end: for how long the answer says to rest, ms.
+/// Produces 150,000 bytes and returns `throttle_time_ms`.
 fn produce_much(peer: &mut Peer) -> i32 {
     let mut batch = BatchBuilder::new(BatchOptions::default());
     batch.push(NewRecord { value: Some(&[7; 150_000]), ..NewRecord::default() }).unwrap();
@@ -364,24 +363,27 @@ fn who_exceeds_a_quota_is_told_to_rest_and_left_alone() {
     let node = Node::start(&["quota.window.num=2"]).unwrap();
     create(&node, "limited", &[&[1]]);
     let mut peer = Peer::connect(node.address()).unwrap();
-    assert_eq!(produce_much(&mut peer), 0, "nobody has a quota");
+    assert_eq!(produce_much(&mut peer), 0, "no quota is set yet");
     let op = |key: &str| QuotaChange { key: key.into(), value: 100_000.0, remove: false };
     let entity = vec![QuotaEntity { entity_type: "user".into(), entity_name: None }];
     let ops = vec![op("producer_byte_rate"), op("consumer_byte_rate")];
     let request = AlterClientQuotasRequest { entries: vec![QuotaChanges { entity, ops }], validate_only: false };
     assert_eq!(ask(&node, &request, 1).unwrap().entries[0].error_code, 0);
 
-    // One of two windows is free: 100,000 bytes. The others take half a second.
+    // One of the two windows, 100,000 bytes, is within quota. The remainder costs half a second.
     let rest = produce_much(&mut peer);
     assert!((1..=2_000).contains(&rest), "{rest} ms");
     let begun = Instant::now();
     peer.ask(&FetchRequest { replica_id: -1, ..FetchRequest::default() }, 11).unwrap().unwrap();
     let waited = begun.elapsed().as_millis();
-    assert!(waited >= u128::try_from(rest / 2).unwrap(), "it was served after {waited} of {rest} ms");
+    assert!(
+        waited >= u128::try_from(rest / 2).unwrap(),
+        "the next request was served after {waited} ms of a {rest} ms throttle"
+    );
 
     let partition = FetchPartition { partition: 0, partition_max_bytes: 1 << 20, ..FetchPartition::default() };
     let topic = FetchTopic { topic: "limited".into(), partitions: vec![partition], ..FetchTopic::default() };
     let request = FetchRequest { replica_id: -1, max_bytes: 1 << 20, topics: vec![topic], ..FetchRequest::default() };
     let told = ask(&node, &request, 11).unwrap().throttle_time_ms;
-    assert!(told > 0, "who reads has a quota, too");
+    assert!(told > 0, "fetches must be throttled too");
 }

@@ -1,6 +1,6 @@
-//! kill -9 under load: nothing acknowledged is lost, nothing stands twice, offsets stay dense.
+//! kill -9 under load: no acknowledged record is lost or duplicated, and offsets have no gaps.
 //!
-//! GOATQ_ROUNDS sets how often the node is killed (5).
+//! GOATQ_ROUNDS sets how often the node is killed (default 5).
 
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real processes waits in real time")]
 
@@ -22,10 +22,10 @@ use rdkafka::{ClientContext, Offset, TopicPartitionList};
 
 const TOPIC: &str = "promises";
 const PARTITIONS: i32 = 3;
-/// Records that are sent from one kill to the next; bounds what is read in each round.
+/// Records sent between kills. This bounds how much each round has to read.
 const PER_ROUND: u64 = 3_000;
 
-/// Writes down what the broker acknowledged.
+/// Collects the records that the broker acknowledged.
 #[derive(Clone, Default)]
 struct Acknowledgements(Arc<Mutex<Vec<(u64, Place)>>>);
 
@@ -35,7 +35,7 @@ impl ProducerContext for Acknowledgements {
     type DeliveryOpaque = ();
 
     fn delivery(&self, result: &DeliveryResult<'_>, (): ()) {
-        // A failed delivery promises nothing: the value may be there or not.
+        // A failed delivery guarantees nothing: the record may or may not be in the log.
         if let Ok(message) = result {
             self.0.lock().unwrap().push((value(message), (message.partition(), message.offset())));
         }
@@ -51,7 +51,7 @@ fn consumer(node: &Node) -> BaseConsumer {
     client::config(node).set("group.id", "reader").set("enable.auto.commit", "false").create().unwrap()
 }
 
-/// Every record of the topic: from the log's start to the end it had when asked.
+/// Reads every partition from the log start offset to the current high watermark.
 fn read_all(node: &Node) -> Vec<(Place, u64)> {
     let consumer = consumer(node);
     let mut places = Vec::new();
@@ -71,7 +71,7 @@ fn read_all(node: &Node) -> Vec<(Place, u64)> {
     places
 }
 
-/// Seeks straight to some acknowledged records: the index must lead to them.
+/// Seeks directly to a sample of acknowledged records, to check the offset index.
 fn seek_some(node: &Node, acknowledged: &[(u64, Place)]) {
     let consumer = consumer(node);
     for &(wanted, (partition, offset)) in acknowledged.iter().step_by(acknowledged.len() / 5 + 1) {
@@ -91,7 +91,7 @@ fn create_topic(node: &Node) {
     created[0].as_ref().unwrap();
 }
 
-/// Ends the producing thread also when a check fails.
+/// Stops the producer thread even if an assertion fails.
 struct StopAtEnd<'a>(&'a AtomicBool);
 
 impl Drop for StopAtEnd<'_> {
@@ -127,12 +127,12 @@ fn nothing_acknowledged_is_lost_by_kill_9() {
                 while producer.in_flight_count() > 2_000 && !stop.load(Ordering::Relaxed) {
                     std::thread::sleep(Duration::from_millis(1));
                 }
-                producer.send(record).unwrap_or_else(|(error, _)| panic!("not taken: {error}"));
+                producer.send(record).unwrap_or_else(|(error, _)| panic!("could not enqueue the record: {error}"));
             }
         });
         let _stop = StopAtEnd(&stop);
         for round in 0..rounds {
-            // The kill falls into the midst of a round's records, each time elsewhere.
+            // Kill the node at a random point within the round.
             let killed_after = sent.load(Ordering::Relaxed) + rng.random_range(1..PER_ROUND);
             allowed.fetch_add(PER_ROUND, Ordering::Relaxed);
             let acknowledged = |ledger: &Ledger| ledger.acknowledged() + told.0.lock().unwrap().len();
@@ -149,6 +149,6 @@ fn nothing_acknowledged_is_lost_by_kill_9() {
     });
     producer.flush(PATIENCE).unwrap();
     told.0.lock().unwrap().iter().for_each(|&(value, place)| ledger.acknowledge(value, place));
-    assert_eq!(ledger.acknowledged() as u64, sent.load(Ordering::Relaxed), "every value is acknowledged in the end");
+    assert_eq!(ledger.acknowledged() as u64, sent.load(Ordering::Relaxed), "every record is eventually acknowledged");
     ledger.read_all(read_all(&node)).unwrap();
 }

@@ -1,8 +1,13 @@
-//! Power cuts on real file systems: what was acknowledged is in every crash image, and page-cache logs show that it could be missing.
+//! Power loss on real file systems: every crash image must contain all acknowledged records. A control run with
+//! page-cache durability shows that the test can detect a loss.
 //!
-//! GOATQ_IMAGES sets how many images are taken (6; half of them ext4, half XFS). Needs root, loop devices and xfsprogs: without them
-//! the test says that it is skipped, and fails if GOATQ_IMAGES asks for it. GOATQ_CRASH_DIR is a folder for the file that holds
-//! everything (/dev/shm, or the temporary one); GOATQ_KEEP is one where images are left that broke a promise; GOATQ_SEED starts the seeds.
+//! Needs root, loop devices and xfsprogs. Without them the test reports that it was skipped, or fails if GOATQ_IMAGES
+//! is set.
+//!
+//! - GOATQ_IMAGES: number of images (default 6; half ext4, half XFS).
+//! - GOATQ_CRASH_DIR: directory for the backing file (default /dev/shm, or the temporary directory).
+//! - GOATQ_KEEP: directory in which to keep images that violate a guarantee.
+//! - GOATQ_SEED: the first seed.
 
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
@@ -15,17 +20,17 @@ use goatq_integration::crash_image::campaign::{self, Outcome, Plan};
 use goatq_integration::crash_image::disk::{Kind, Shelf};
 use goatq_integration::node;
 
-/// Set for the process that works in mounts and processes of its own.
+/// Set in the child process that runs in its own mount and PID namespaces.
 const INSIDE: &str = "GOATQ_CRASH_INSIDE";
-/// Images of one node.
+/// Images taken per node.
 const PER_NODE: usize = 50;
-/// What must be free in memory for all of it.
+/// Free space needed to run in /dev/shm.
 const ROOM: u64 = 4 << 30;
-/// Images without any that shows a loss, after which page-cache durability counts as durable.
+/// The control run fails if this many images with page-cache durability show no loss.
 const CONTROLS: usize = 10;
 
 fn main() -> ExitCode {
-    // What test runners ask before they run anything.
+    // Test runners list the tests before running them.
     if std::env::args().any(|argument| argument == "--list") {
         println!("crash_images: test");
         return ExitCode::SUCCESS;
@@ -40,7 +45,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Starts this program once more, in namespaces in which whatever it mounts and starts ends with it, however it ends.
+/// Re-executes this program in new namespaces, so that its mounts and child processes are cleaned up however it exits.
 fn enter() -> anyhow::Result<()> {
     let asked = std::env::var_os("GOATQ_IMAGES").is_some();
     if let Err(error) = try_out() {
@@ -58,9 +63,9 @@ fn enter() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Whether everything is there that is needed.
+/// Checks that the machine has everything the test needs.
 fn try_out() -> anyhow::Result<()> {
-    ensure!(rustix::process::geteuid().is_root(), "this is not root");
+    ensure!(rustix::process::geteuid().is_root(), "not running as root");
     let entered =
         Command::new("unshare").args(["--mount", "--pid", "--fork", "--mount-proc", "--", "true"]).output()?;
     ensure!(entered.status.success(), "{}", String::from_utf8_lossy(&entered.stderr).trim());
@@ -73,7 +78,7 @@ fn try_out() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A crash image is what a device would hold; the device may as well be memory.
+/// Picks the working directory. A crash image captures the contents of a block device, which can be backed by memory.
 fn folder() -> PathBuf {
     let asked = std::env::var_os("GOATQ_CRASH_DIR").map(PathBuf::from);
     let memory = PathBuf::from("/dev/shm");
@@ -114,12 +119,17 @@ fn work() -> anyhow::Result<()> {
         }
     }
     println!("test crash_images ... {} in {:.0?}", in_words(&all), begun.elapsed());
-    ensure!(all.broken.is_empty(), "promises were broken in {} images:\n{}", all.broken.len(), all.broken.join("\n"));
-    ensure!(all.images == images && all.demanded > 0, "an empty proof");
+    ensure!(
+        all.broken.is_empty(),
+        "guarantees were violated in {} images:\n{}",
+        all.broken.len(),
+        all.broken.join("\n")
+    );
+    ensure!(all.images == images && all.demanded > 0, "the run took too few images or checked no records");
     Ok(())
 }
 
-/// The bug that crash images are there to find: an acknowledgement before the sync. They have to find it.
+/// Checks that crash images detect the bug they are meant for: acknowledging before the sync.
 fn control(plan: &Plan) -> anyhow::Result<()> {
     let (mut found, mut seen) = (None, 0);
     while found.is_none() && seen < CONTROLS {
@@ -132,7 +142,7 @@ fn control(plan: &Plan) -> anyhow::Result<()> {
     }
     let found = found.with_context(|| format!("{seen} images on {} show no loss without syncs", plan.kind.name()))?;
     let (name, lost, demanded) = (plan.kind.name(), found.lost, found.demanded);
-    println!("control, {name}: acknowledged before it is synced: {lost} of {demanded} records lost in image {seen}");
+    println!("control, {name}: acknowledging before the sync lost {lost} of {demanded} records in image {seen}");
     Ok(())
 }
 
@@ -152,8 +162,9 @@ fn in_words(outcome: &Outcome) -> String {
     let each = |spent: &Duration| spent.as_millis() / (*images).max(1) as u128;
     let [copied, started, judged] = spent.each_ref().map(each);
     format!(
-        "{images} images ({twice} crashed twice), {restarts} restarts, {batches} batches, {lost} of {demanded} records lost, {} images \
-         with a broken promise; {copied} ms to copy, {started} to start, {judged} to judge each",
+        "{images} images ({twice} crashed twice), {restarts} restarts, {batches} batches, {lost} of {demanded} \
+         records lost, {} images with a violation; per image {copied} ms to copy, {started} to start, {judged} \
+         to verify",
         broken.len()
     )
 }

@@ -1,4 +1,4 @@
-//! A process that may open no more files goes on, and does all it could not do when it may again.
+//! A node that runs out of file descriptors keeps running, and catches up on the failed work once the limit is raised.
 
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real processes waits in real time")]
 
@@ -14,7 +14,7 @@ use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
 const TOPIC: &str = "narrow";
 const PARTITIONS: i32 = 3;
-/// Far fewer than a node has open.
+/// Far fewer files than a node has open.
 const FEW: u64 = 24;
 const MANY: u64 = 4_096;
 
@@ -38,7 +38,7 @@ fn a_limit_on_open_files_that_is_lowered_while_a_node_runs_ends_nothing() {
     let writer = Writer::start(client::config(&node), TOPIC, PARTITIONS).unwrap();
     writer.until_more(300).unwrap();
     limit(&node, FEW);
-    // Many segments are to be rolled, and checkpoints written.
+    // Wait long enough for many segment rolls and checkpoints to become due.
     std::thread::sleep(Duration::from_secs(4));
     limit(&node, MANY);
     writer.until_more(300).unwrap();

@@ -1,7 +1,7 @@
-//! A cluster grows and shrinks while clients work: a broker joins, another is drained, a third one is killed for good. The balancer makes
-//! those that are left even, and every partition whole.
+//! A cluster grows and shrinks under load: one broker joins, another is drained and a third is killed permanently. The
+//! balancer rebalances the remaining brokers and restores every partition's replication factor.
 
-#![expect(clippy::disallowed_methods, reason = "a reader beside the test")]
+#![expect(clippy::disallowed_methods, reason = "the consumer runs on its own thread")]
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -23,7 +23,7 @@ use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 
 const PARTITIONS: i32 = 9;
 const REPLICAS: usize = 3;
-/// The balancer looks often, and does not wait long for who is gone.
+/// Makes the balancer run often and replace the replicas of a lost broker quickly.
 const QUICK: &[&str] = &[
     "balancer.interval.ms=500",
     "balancer.repair.delay.ms=2000",
@@ -31,7 +31,7 @@ const QUICK: &[&str] = &[
     "offsets.topic.num.partitions=1",
 ];
 
-/// Reads everything as it comes, until it is stopped.
+/// Consumes all partitions until stopped.
 struct Reader {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<anyhow::Result<usize>>,
@@ -50,7 +50,7 @@ impl Reader {
         Ok(Self { stop, thread: std::thread::spawn(move || read(&consumer, &stopped)) })
     }
 
-    /// How many records came. Each did so in order, without a gap.
+    /// Stops the consumer and returns its record count. Fails if it saw a gap or records out of order.
     fn finish(self) -> anyhow::Result<usize> {
         self.stop.store(true, Ordering::Relaxed);
         self.thread.join().ok().context("the reader panicked")?
@@ -67,14 +67,14 @@ fn read(consumer: &BaseConsumer, stop: &AtomicBool) -> anyhow::Result<usize> {
             Some(Ok(message)) => {
                 value(&message)?;
                 let expected = next.insert(message.partition(), message.offset() + 1).unwrap_or(0);
-                anyhow::ensure!(message.offset() == expected, "{} instead of {expected}", message.offset());
+                anyhow::ensure!(message.offset() == expected, "got offset {}, expected {expected}", message.offset());
                 count += 1;
             }
-            // That a connection broke is told, and the client goes on by itself.
+            // The client reports broken connections and reconnects by itself.
             Some(Err(error)) => {
                 let code = error.rdkafka_error_code();
                 let passing = [RDKafkaErrorCode::BrokerTransportFailure, RDKafkaErrorCode::AllBrokersDown];
-                anyhow::ensure!(code.is_some_and(|code| passing.contains(&code)), "the consumer was refused: {error}");
+                anyhow::ensure!(code.is_some_and(|code| passing.contains(&code)), "the consumer failed: {error}");
             }
         }
     }
@@ -85,7 +85,8 @@ fn metadata(node: &Node) -> anyhow::Result<MetadataResponse> {
     ask(node, &MetadataRequest { topics: None, ..MetadataRequest::default() }, 12)
 }
 
-/// Whether exactly these brokers have replicas, about as many as one another, all in sync, and lead about as many partitions.
+/// Returns whether exactly these brokers host replicas, all replicas are in sync, and both replicas and leaders are
+/// balanced.
 fn is_even(node: &Node, members: &[i32]) -> anyhow::Result<bool> {
     let moving = ListPartitionReassignmentsRequest { timeout_ms: 5_000, topics: None };
     if !ask(node, &moving, 0)?.topics.is_empty() {
@@ -106,7 +107,7 @@ fn is_even(node: &Node, members: &[i32]) -> anyhow::Result<bool> {
     }
     let even = |counts: &BTreeMap<i32, usize>| {
         let least = counts.values().min().copied().unwrap_or(0);
-        // The balancer leaves a twentieth of the mean alone.
+        // The balancer tolerates a difference of 5% of the mean.
         let slack = (counts.values().sum::<usize>() / members.len() / 20).max(1);
         counts.len() == members.len() && counts.values().all(|count| *count <= least + slack)
     };
@@ -114,19 +115,19 @@ fn is_even(node: &Node, members: &[i32]) -> anyhow::Result<bool> {
 }
 
 fn becomes_even(node: &Node, members: &[i32]) {
-    let what = format!("brokers {members:?} are even and whole");
+    let what = format!("brokers {members:?} are balanced and fully replicated");
     if let Err(error) = until(&what, || Ok(is_even(node, members)?.then_some(()))) {
         panic!("{error}: {:#?}", metadata(node).map(|metadata| metadata.topics));
     }
 }
 
 fn goatq_cluster(node: &Node, args: &[&str]) -> (bool, String) {
-    let output = Command::new(binary().expect("a goatq to run"))
+    let output = Command::new(binary().expect("the goatq binary exists"))
         .arg("cluster")
         .args(args)
         .args(["-b", &node.bootstrap()])
         .output();
-    let output = output.expect("it runs");
+    let output = output.expect("goatq runs");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     (output.status.success(), text(&output.stdout) + &text(&output.stderr))
 }
@@ -168,11 +169,11 @@ fn a_broker_joins_one_is_drained_and_one_dies_under_load() {
     let read = read_all(&client::config_of(&[fourth, fifth]), "t", PARTITIONS).unwrap();
     let values: std::collections::BTreeSet<u64> = read.iter().map(|(_, value)| *value).collect();
     for (value, place) in acknowledged {
-        // A batch that was sent again and had been written is acknowledged without saying where.
+        // A retried batch that was already written is acknowledged without an offset.
         if place.1 >= 0 {
             ledger.acknowledge(value, place);
         }
-        assert!(values.contains(&value), "{value} was acknowledged and is gone");
+        assert!(values.contains(&value), "acknowledged value {value} was lost");
     }
     ledger.read_all(read).unwrap();
 }

@@ -1,7 +1,8 @@
-//! Faults on real processes: a few rows of the matrix, a few seconds each.
+//! Fault injection on real processes: a few rows of the fault matrix, for a few seconds each.
 //!
-//! All of them, two minutes each: `goatq-faults run`. GOATQ_ROWS names rows (1,3,4,7), GOATQ_FAULTS seconds of each (6). Needs root, network
-//! namespaces and iptables: without them the test says that it is skipped, and fails if GOATQ_FAULTS asks for it.
+//! `goatq-faults run` runs all rows for two minutes each. GOATQ_ROWS selects the rows (default 1,3,4,7) and
+//! GOATQ_FAULTS sets the seconds per row (default 6). Needs root, network namespaces and iptables. Without them the
+//! test reports that it was skipped, or fails if GOATQ_FAULTS is set.
 
 #![allow(clippy::disallowed_methods, reason = "starts the program")]
 
@@ -11,7 +12,7 @@ use goatq_integration::faults::ground;
 use goatq_integration::node;
 
 fn main() -> ExitCode {
-    // What test runners ask before they run anything.
+    // Test runners list the tests before running them.
     if std::env::args().any(|argument| argument == "--list") {
         println!("faults: test");
         return ExitCode::SUCCESS;

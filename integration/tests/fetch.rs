@@ -1,4 +1,4 @@
-//! Consumers read from files while these roll, are deleted, and are cut from the front: what they get is what was produced.
+//! Consumers get exactly what was produced while segments are rolled and deleted and the log start offset advances.
 
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real processes waits in real time")]
 
@@ -16,12 +16,12 @@ use rdkafka::{Offset, TopicPartitionList};
 
 const TOPIC: &str = "files";
 const PARTITIONS: i32 = 2;
-/// Records of each partition that lie in files only when the consumers begin.
+/// Records per partition that are only in segment files when the consumers start.
 const STORED: i64 = 3_000;
-/// Records that come while they read.
+/// Records per partition produced while the consumers read.
 const MORE: i64 = 600;
 
-/// The value at an offset of a partition: some kilobytes that are nowhere else.
+/// Generates the value for a partition and offset: a few kilobytes of unique data.
 fn value(partition: i32, offset: i64) -> Vec<u8> {
     let seed = (partition as u64) << 32 | offset as u64;
     let len = 500 + (seed.wrapping_mul(0x9E37_79B9) >> 7) % 5_000;
@@ -52,8 +52,8 @@ fn produce(node: &Node, offsets: std::ops::Range<i64>) {
     producer.flush(PATIENCE).unwrap();
 }
 
-/// Reads from the first offset to `end`, checking every value. Where the log was cut in front of the reader it goes on at the new
-/// start. How many records came.
+/// Reads from the log start offset to `end`, checks every value and returns the record count. If the log start offset
+/// overtakes the consumer, it resumes there.
 fn read_through(node: &Node, fetch_bytes: &str, end: i64) -> i64 {
     let mut config = client::config(node);
     config.set("group.id", "reader").set("enable.auto.commit", "false").set("auto.offset.reset", "earliest");
@@ -69,9 +69,9 @@ fn read_through(node: &Node, fetch_bytes: &str, end: i64) -> i64 {
     while next.values().any(|next| *next < end) {
         let message = client::next(&consumer).unwrap();
         let due = next.get_mut(&message.partition()).unwrap();
-        assert!(message.offset() >= *due, "{} came after {due}", message.offset());
+        assert!(message.offset() >= *due, "got offset {}, expected at least {due}", message.offset());
         *due = message.offset() + 1;
-        assert!(message.payload() == Some(&value(message.partition(), message.offset())), "another value");
+        assert!(message.payload() == Some(&value(message.partition(), message.offset())), "wrong record value");
         count += 1;
     }
     count
@@ -89,7 +89,7 @@ fn create_topic(node: &Node) {
     created.unwrap()[0].as_ref().unwrap();
 }
 
-/// Cuts the log from the front in steps, then leaves the rest to retention.
+/// Advances the log start offset in steps with DeleteRecords, then lets retention delete more.
 fn shorten(node: &Node) {
     for step in 1..=10 {
         let mut offsets = TopicPartitionList::new();
@@ -110,12 +110,12 @@ fn start_of(node: &Node, partition: i32) -> i64 {
     consumer.fetch_watermarks(TOPIC, partition, PATIENCE).unwrap().0
 }
 
-/// What a counter of reads says, by where the records were found.
+/// Returns the bytes-read metric for one source of records.
 fn read_bytes(node: &Node, from: &str) -> u64 {
     let metrics = node.get("/metrics").unwrap();
     let name = format!("goatq_log_read_bytes_total{{from=\"{from}\"}} ");
     let line = metrics.lines().find_map(|line| line.strip_prefix(&name));
-    line.unwrap_or_else(|| panic!("no {name}")).parse().unwrap()
+    line.unwrap_or_else(|| panic!("missing metric {name}")).parse().unwrap()
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn files_roll_and_go_under_their_readers() {
     let undisturbed = read_through(&node, "1048576", STORED);
     assert_eq!(undisturbed, STORED * i64::from(PARTITIONS));
     assert!(read_bytes(&node, "memory") > 0);
-    // What is in memory for consumers at the end is gone with the process.
+    // Restart to empty the tail cache.
     node.terminate().unwrap();
     node.restart().unwrap();
     std::thread::scope(|scope| {
@@ -139,10 +139,10 @@ fn files_roll_and_go_under_their_readers() {
             assert!(reader.join().unwrap() > 0);
         }
     });
-    assert!(read_bytes(&node, "page_cache") > 0, "parts of files were sent");
+    assert!(read_bytes(&node, "page_cache") > 0, "some fetches were served from the page cache");
     let deadline = Instant::now() + PATIENCE;
     while (0..PARTITIONS).any(|partition| start_of(&node, partition) <= 1_000) {
-        assert!(Instant::now() < deadline, "retention does nothing");
+        assert!(Instant::now() < deadline, "retention deleted nothing");
         std::thread::sleep(Duration::from_millis(50));
     }
     let left: i64 = (0..PARTITIONS).map(|partition| STORED + MORE - start_of(&node, partition)).sum();

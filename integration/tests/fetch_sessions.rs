@@ -1,4 +1,4 @@
-//! A fetch session of many partitions costs what those cost that moved, and misses nothing of the others.
+//! A fetch session with many partitions does work only for those that changed, yet misses no change.
 
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real processes waits in real time")]
 
@@ -17,10 +17,10 @@ use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
 const TOPIC: &str = "wide";
 const PARTITIONS: i32 = 300;
 const ROUNDS: i32 = 25;
-/// The fetches wait for so long; whatever happens ends them much sooner.
+/// The fetches' maximum wait. Every event in the test should complete them much sooner.
 const WAIT: i32 = 15_000;
 
-/// A consumer with a session of all partitions, all of them at their begin.
+/// A consumer whose fetch session covers all partitions, starting at offset 0.
 struct Consumer {
     peer: Peer,
     session: (i32, i32),
@@ -31,7 +31,7 @@ impl Consumer {
         let mut consumer = Self { peer: Peer::connect(node.address()).unwrap(), session: (0, 0) };
         let all: Vec<_> = (0..PARTITIONS).map(|partition| (partition, 0)).collect();
         consumer.send(&all, 0);
-        assert_eq!(consumer.receive().len(), all.len(), "a full answer");
+        assert_eq!(consumer.receive().len(), all.len(), "the first response lists every partition");
         consumer
     }
 
@@ -102,7 +102,7 @@ fn a_session_of_many_partitions() {
     let mut consumer = Consumer::open(&node);
     let begun = Instant::now();
 
-    // One partition after the other gets a record, some while the fetch waits, some before it comes.
+    // Produce to one partition per round, alternately while the fetch is waiting and before it is sent.
     let before = looks(&node);
     let mut moved: Vec<(i32, i64)> = Vec::new();
     for round in 0..ROUNDS {
@@ -122,9 +122,9 @@ fn a_session_of_many_partitions() {
         moved = vec![(partition, 1)];
     }
     let looked = looks(&node) - before;
-    assert!(looked <= 5 * ROUNDS as u64, "{looked} looks at {PARTITIONS} partitions for {ROUNDS} records");
+    assert!(looked <= 5 * ROUNDS as u64, "{looked} lookups across {PARTITIONS} partitions for {ROUNDS} records");
 
-    // The start of one that is quiet moves: told with the next answer.
+    // The next response reports the new log start offset of an idle partition.
     let partition = DeleteRecordsPartition { partition_index: 22, offset: 1 };
     let topic = DeleteRecordsTopic { name: TOPIC.into(), partitions: vec![partition] };
     let request = DeleteRecordsRequest { topics: vec![topic], timeout_ms: WAIT };
@@ -133,12 +133,12 @@ fn a_session_of_many_partitions() {
     let told = consumer.receive();
     assert_eq!(told.iter().map(|told| (told.partition_index, told.log_start_offset)).collect::<Vec<_>>(), [(22, 1)]);
 
-    // All are deleted while the fetch waits: it hears of it at once.
+    // Deleting the topic completes a waiting fetch immediately.
     consumer.send(&[], WAIT);
     std::thread::sleep(Duration::from_millis(50));
     let request =
         DeleteTopicsRequest { topic_names: vec![TOPIC.into()], timeout_ms: WAIT, ..DeleteTopicsRequest::default() };
     assert_eq!(other.ask(&request, 5).unwrap().unwrap().responses[0].error_code, 0);
     assert!(consumer.receive().iter().any(|told| told.error_code != 0));
-    assert!(begun.elapsed() < Duration::from_millis(WAIT as u64), "no fetch waited for its time to be over");
+    assert!(begun.elapsed() < Duration::from_millis(WAIT as u64), "no fetch waited until its timeout");
 }

@@ -1,4 +1,5 @@
-//! Every defect that is planted is found in a few worlds. `cargo test -p goatq-integration --features planted --test planted`.
+//! The simulator finds every planted defect within a few runs. Run with `cargo test -p goatq-integration --features
+//! planted --test planted`.
 
 #![allow(clippy::disallowed_methods, reason = "starts the simulator")]
 
@@ -8,7 +9,7 @@ use goatq_integration::sim::defect::Defect;
 
 #[test]
 fn every_defect_is_found() {
-    // Side by side: some take ten worlds, and a world is one thread.
+    // Search in parallel: some defects take ten simulation runs, and each run is single-threaded.
     std::thread::scope(|scope| {
         for (name, _) in Defect::ALL {
             scope.spawn(move || is_found(name));
@@ -18,7 +19,7 @@ fn every_defect_is_found() {
 
 fn is_found(defect: &str) {
     let mut hunt = Command::new(env!("CARGO_BIN_EXE_goatq-sim"));
-    let output = hunt.args(["hunt", defect]).output().expect("it starts");
+    let output = hunt.args(["hunt", defect]).output().expect("goatq-sim starts");
     let text = String::from_utf8_lossy(&output.stdout);
     println!("{text}");
     assert!(output.status.success(), "{text}");

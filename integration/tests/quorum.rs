@@ -1,4 +1,5 @@
-//! Real nodes that form one cluster: any of them takes any request, the loss of the active controller is survived, strangers stay out.
+//! A cluster of real processes: any node serves any request, the cluster survives the loss of the active controller,
+//! and foreign nodes are rejected.
 
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real processes waits in real time")]
 
@@ -14,7 +15,7 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::message::Message;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
-/// Creates a topic, also where the answer to an earlier attempt was lost.
+/// Creates a topic, tolerating a lost response to an earlier attempt.
 fn create(node: &Node, name: &str) {
     until("a topic is created", || {
         let (code, message) = create_topic(node, name, 6, 1)?;
@@ -30,9 +31,9 @@ fn has_topic(node: &Node, name: &str) -> anyhow::Result<Option<()>> {
     Ok(topics.iter().any(|topic| topic.name.as_deref() == Some(name)).then_some(()))
 }
 
-/// Waits until the quorum knows the disks of all its voters.
+/// Waits until the quorum knows the directory id of every voter.
 fn knows_disks(node: &Node) -> DescribeQuorumPartition {
-    until("the disks of all voters are known", || {
+    until("the directory ids of all voters are known", || {
         let seen = quorum(node)?;
         let known = seen.current_voters.iter().all(|voter| !voter.replica_directory_id.is_zero());
         Ok((known && seen.current_voters.len() == 3).then_some(seen))
@@ -48,9 +49,9 @@ fn three_nodes_are_one_cluster() {
     }
     for (node, name) in cluster.nodes.iter().zip(["one", "two", "three"]) {
         assert_eq!(create_topic(node, name, 6, 1).unwrap(), (0, None));
-        // It is there where it was made, when it was made.
+        // The topic is visible immediately on the node that handled the request.
         has_topic(node, name).unwrap().unwrap();
-        until("all nodes know it", || {
+        until("all nodes know the topic", || {
             cluster.nodes.iter().map(|node| has_topic(node, name)).collect::<anyhow::Result<Option<Vec<_>>>>()
         })
         .unwrap();
@@ -70,7 +71,7 @@ fn three_nodes_are_one_cluster() {
         assert_eq!(voters, [1, 2, 3]);
         let majority = seen.current_voters.iter().filter(|voter| voter.log_end_offset >= seen.high_watermark).count();
         assert!(majority >= 2, "{seen:?}");
-        until("clients are told who the active controller is", || {
+        until("Metadata reports the active controller", || {
             Ok((metadata(node)?.controller_id == quorum(node)?.leader_id).then_some(()))
         })
         .unwrap();
@@ -78,7 +79,7 @@ fn three_nodes_are_one_cluster() {
     reads_what_it_wrote(&cluster.nodes[0]);
 }
 
-/// Clients are directed to all brokers from one of them.
+/// Checks that clients bootstrapped from one broker can produce to and consume from all of them.
 fn reads_what_it_wrote(node: &Node) {
     let producer: BaseProducer = client::config(node).set("enable.idempotence", "true").create().unwrap();
     let values: BTreeSet<_> = (0..60).map(|n| format!("value {n}")).collect();
@@ -108,7 +109,7 @@ fn the_active_controller_may_die() {
     for at in &alive {
         create(&cluster.nodes[*at], &format!("after-{at}"));
     }
-    // What fell silent is no longer shown to clients.
+    // The dead broker disappears from Metadata responses.
     brokers_serve(&cluster.nodes[alive[0]], 2).unwrap();
     let now = until("a new leader", || quorum(&cluster.nodes[alive[0]]).map(Some)).unwrap();
     assert_ne!(now.leader_id, leader);
@@ -116,9 +117,10 @@ fn the_active_controller_may_die() {
     cluster.nodes[victim].restart().unwrap();
     brokers_serve(&cluster.nodes[alive[0]], 3).unwrap();
     for at in &alive {
-        until("it has caught up", || has_topic(&cluster.nodes[victim], &format!("after-{at}"))).unwrap();
+        until("the restarted node has caught up", || has_topic(&cluster.nodes[victim], &format!("after-{at}")))
+            .unwrap();
     }
-    until("all logs end alike", || {
+    until("all voters have the same log end offset", || {
         let seen = quorum(&cluster.nodes[victim])?;
         let ends: BTreeSet<_> = seen.current_voters.iter().map(|voter| voter.log_end_offset).collect();
         Ok((ends == BTreeSet::from([seen.high_watermark])).then_some(()))
@@ -126,7 +128,8 @@ fn the_active_controller_may_die() {
     .unwrap();
     create(&cluster.nodes[victim], "again");
 
-    // In order it goes without a session to wait for: the leaders have moved, or are known to be gone, when the process ends.
+    // A controlled shutdown does not wait for the session to expire: when the process exits, its partitions have new
+    // leaders or are known to be offline.
     let status = cluster.nodes[victim].terminate().unwrap();
     assert!(status.success(), "{status}");
     create(&cluster.nodes[alive[1]], "in-order");
@@ -139,7 +142,7 @@ fn brokers_join_and_strangers_do_not() {
     let broker = cluster.start_broker(4, CLUSTER_ID).unwrap();
     brokers_serve(&cluster.nodes[0], 4).unwrap();
     create(&broker, "by-a-broker");
-    let seen = until("it is an observer that has everything", || {
+    let seen = until("the broker is a caught-up observer", || {
         let seen = quorum(&broker)?;
         let has_all = seen.observers.iter().any(|seen_as| seen_as.log_end_offset >= seen.high_watermark);
         Ok(has_all.then_some(seen))
@@ -148,9 +151,12 @@ fn brokers_join_and_strangers_do_not() {
     assert_eq!(seen.observers.iter().map(|observer| observer.replica_id).collect::<Vec<_>>(), [4]);
 
     let stranger = cluster.start_broker(5, "sheep-sheep-sheep-sheg").unwrap();
-    until("it is told why", || Ok(stranger.log().contains("INCONSISTENT_CLUSTER_ID").then_some(()))).unwrap();
-    until("the cluster says so", || {
-        Ok(cluster.nodes.iter().any(|node| node.log().contains("a node is refused")).then_some(()))
+    until("the foreign node logs why it was rejected", || {
+        Ok(stranger.log().contains("INCONSISTENT_CLUSTER_ID").then_some(()))
+    })
+    .unwrap();
+    until("the cluster logs the rejection", || {
+        Ok(cluster.nodes.iter().any(|node| node.log().contains("quorum handshake rejected")).then_some(()))
     })
     .unwrap();
 
@@ -159,7 +165,7 @@ fn brokers_join_and_strangers_do_not() {
     assert!(!brokers.contains(&5), "{brokers:?}");
 }
 
-/// A frame between nodes, as anybody could send it.
+/// Builds an inter-node frame, as an unauthenticated peer could send it.
 fn between_nodes(key: i16, version: i16, body: &[u8]) -> Vec<u8> {
     let size = i32::try_from(10 + body.len()).unwrap();
     let head = [&size.to_be_bytes()[..], &key.to_be_bytes(), &version.to_be_bytes(), &[0, 0, 0, 1, 0xff, 0xff]];
@@ -172,16 +178,16 @@ fn a_listener_of_controllers_takes_nothing_from_strangers() {
     let node = Node::start_beside(Some(&format!("CONTROLLER://127.0.0.1:{port}")), &[]).unwrap();
     brokers_serve(&node, 1).unwrap();
     let frames = [
-        // An append, a vote, a piece of a snapshot and a command, before any proof.
+        // An append, a vote, a snapshot chunk and a command, each before the handshake.
         between_nodes(30_001, 0, &[1; 40]),
         between_nodes(30_002, 0, &[0; 40]),
         between_nodes(30_004, 0, &[0xff; 40]),
         between_nodes(30_006, 0, b"CreateTopics"),
-        // A proof that is none, and keys and versions that are none.
+        // An invalid handshake, an unknown version and an unknown API key.
         between_nodes(30_000, 0, &[0xff; 60]),
         between_nodes(30_000, 1, &[0; 60]),
         between_nodes(32_767, 0, &[]),
-        // Produce, which controllers do not take; a client id that is longer than its frame; a frame without end.
+        // Produce, which controllers do not serve; a client id longer than its frame; an oversized frame.
         between_nodes(0, 9, &[0; 20]),
         [&[0, 0, 0, 10, 0x75, 0x30, 0, 0, 0, 0, 0, 1, 0x7f, 0xff][..]].concat(),
         [&i32::MAX.to_be_bytes()[..], &[0; 64]].concat(),
@@ -191,7 +197,7 @@ fn a_listener_of_controllers_takes_nothing_from_strangers() {
         peer.write(&frame).unwrap();
         assert_eq!(peer.receive().unwrap(), None, "{frame:?}");
     }
-    // The keys of nodes mean nothing where clients are.
+    // Client listeners reject inter-node API keys.
     let mut peer = Peer::connect(node.address()).unwrap();
     peer.write(&between_nodes(30_000, 0, &[0; 60])).unwrap();
     assert_eq!(peer.receive().unwrap(), None);

@@ -1,4 +1,5 @@
-//! One real node and librdkafka: what was written is there after a restart, groups remember, HTTP tells, misuse is refused.
+//! One real node with librdkafka: records and committed offsets survive restarts, the HTTP endpoints work, and invalid
+//! setups are rejected.
 
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real processes waits in real time")]
 
@@ -30,7 +31,7 @@ fn member(node: &Node, group: &str, topic: &str) -> BaseConsumer {
     member_by(node, "classic", group, topic)
 }
 
-/// A member of a group of that protocol.
+/// Creates a consumer that joins `group` with the given group protocol.
 fn member_by(node: &Node, protocol: &str, group: &str, topic: &str) -> BaseConsumer {
     let mut config = client::config(node);
     config
@@ -63,7 +64,7 @@ fn every_codec_survives_a_restart() {
         produce(&node, codec, codec, &values(0, 300));
     }
     let status = node.terminate().unwrap();
-    assert!(status.success(), "SIGTERM ends a node well: {status}");
+    assert!(status.success(), "SIGTERM shuts the node down cleanly: {status}");
     node.restart().unwrap();
     for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
         assert_eq!(read(&member(&node, "after", codec), 300), values(0, 300), "{codec}");
@@ -83,7 +84,7 @@ fn a_group_goes_on_where_it_committed_after_a_crash() {
     assert_eq!(read(&member(&node, "workers", "work"), 40), values(60, 100));
 }
 
-/// Families that dashboards and alerts made for Kafka, Strimzi, kafka_exporter, kafka-lag-exporter and Redpanda ask for.
+/// Metric families used by dashboards and alerts for Kafka, Strimzi, kafka_exporter, kafka-lag-exporter and Redpanda.
 const FAMILIES: &[&str] = &[
     "kafka_brokers",
     "kafka_cluster_partition_atminisr",
@@ -191,7 +192,7 @@ fn http_tells_health_and_what_clients_did() {
         metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()).collect();
     let missing: Vec<_> = FAMILIES.iter().filter(|family| !told.contains(**family)).collect();
     assert!(missing.is_empty(), "{missing:?} are missing in:\n{metrics}");
-    // From the second watermark that was seen on, lag is known in seconds, too.
+    // Lag in seconds is available once two high watermarks have been sampled.
     produce(&node, "counted", "none", &values(100, 120));
     let metrics = http(&node, "/metrics");
     let series = "kafka_consumergroup_group_lag_seconds{group=\"counters\",topic=\"counted\",partition=\"0\"} ";
@@ -199,7 +200,7 @@ fn http_tells_health_and_what_clients_did() {
     assert!(seconds.parse::<f64>().unwrap() > 0.0, "{seconds}");
 }
 
-/// Fetch v4 of partition 0 of topic `t` from offset 1, which waits half a minute for a megabyte.
+/// Encodes a Fetch v4 request for `t-0` at offset 1 that waits 30 seconds for 1 MiB.
 fn long_poll() -> Vec<u8> {
     let mut body = vec![0, 1, 0, 4, 0, 0, 0, 7, 0xff, 0xff];
     for field in [-1, 30_000, 1 << 20, 1 << 20] {
@@ -227,13 +228,13 @@ fn a_node_stops_well_though_connections_wait() {
     let waits = "kafka_server_delayedoperationpurgatory_purgatorysize{delayedOperation=\"Fetch\"} 1";
     let deadline = std::time::Instant::now() + PATIENCE;
     while !node.get("/metrics").unwrap().contains(waits) {
-        assert!(std::time::Instant::now() < deadline, "the fetch does not wait");
+        assert!(std::time::Instant::now() < deadline, "the fetch never entered the purgatory");
     }
     let status = node.terminate().unwrap();
-    assert!(status.success(), "SIGTERM ends a node well: {status}");
+    assert!(status.success(), "SIGTERM shuts the node down cleanly: {status}");
     let mut answer = Vec::new();
     polling.read_to_end(&mut answer).unwrap();
-    assert_eq!(answer.get(4..8), Some(&[0, 0, 0, 7][..]), "who waited was answered: {answer:?}");
+    assert_eq!(answer.get(4..8), Some(&[0, 0, 0, 7][..]), "the waiting fetch gets a response: {answer:?}");
     drop((idle, half_a_frame, half_a_line));
 }
 
@@ -245,7 +246,7 @@ fn two_members_share_the_partitions() {
     share(["consumer"; 2].map(|protocol| member_by(&node, protocol, "new-pair", "shared")));
 }
 
-/// Two members come to hold two partitions each.
+/// Waits until each of the two members owns two partitions.
 fn share(members: [BaseConsumer; 2]) {
     let owned = |member: &BaseConsumer| -> BTreeSet<i32> {
         member.poll(Duration::from_millis(50));
@@ -262,7 +263,7 @@ fn share(members: [BaseConsumer; 2]) {
     }
 }
 
-/// The group protocol of KIP-848: offsets are committed in it, and found again by the next member.
+/// With the KIP-848 protocol, a new member resumes from the committed offsets.
 #[test]
 fn a_consumer_group_goes_on_where_it_was() {
     let node = Node::start(&[]).unwrap();

@@ -1,6 +1,6 @@
-//! Simulated worlds: some of them each time, and that a world is the same each time.
+//! Runs the simulator on a few seeds and checks that it is deterministic.
 //!
-//! More of them: `cargo run -p goatq-integration --bin goatq-sim -- run --seeds 1000`.
+//! For more seeds: `cargo run -p goatq-integration --bin goatq-sim -- run --seeds 1000`.
 
 #![allow(clippy::disallowed_methods, reason = "starts the simulator")]
 

@@ -1,13 +1,13 @@
-//! The shape of the tree, checked like any other behaviour: sizes, arrows, purity, words, dead files.
+//! Checks the structure of the repository: file sizes, dependency order, purity, naming and unused files.
 //!
-//! Each test names the rule it holds the tree to; CONTRIBUTING.md says why the rules are there.
+//! Each test is named after the rule it enforces. CONTRIBUTING.md explains the rules.
 
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "reads the tree it checks")]
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// What stands at the top of the repository, dotfiles apart.
+/// The top-level entries of the repository, except dotfiles.
 const TOP_LEVEL: &[&str] = &[
     "CHANGELOG.md",
     "CONTRIBUTING.md",
@@ -27,10 +27,10 @@ const TOP_LEVEL: &[&str] = &[
     "storage",
 ];
 
-/// Made by building or running, ignored by git.
+/// Generated directories that git ignores.
 const MADE: &[&str] = &["target", "goatq-data", "node_modules", "corpus", "artifacts", "__pycache__"];
 
-/// Each crate and the crates of this repository it may use: protocol <- storage <- controller <- broker <- integration.
+/// The workspace crates that each crate may depend on: protocol <- storage <- controller <- broker <- integration.
 const ARROWS: &[(&str, &[&str])] = &[
     ("protocol", &["goatq-protocol-derive"]),
     ("protocol/derive", &[]),
@@ -42,7 +42,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("perf", &["goatq-protocol"]),
 ];
 
-/// Rules live here: synchronous, without clock, randomness, files, sockets or tasks.
+/// Modules of pure logic: synchronous, with no clock, randomness, files, sockets or tasks.
 const PURE: &[&str] = &[
     "protocol/src",
     "storage/src/index",
@@ -67,7 +67,7 @@ const PURE: &[&str] = &[
 const IMPURE: &[&str] =
     &["tokio::", "std::fs::", "std::net::", "Instant::now", "SystemTime", "rand::", "std::thread", "std::env"];
 
-/// Words that say nothing of the thing they name, or that promise work instead of doing it.
+/// Vague words that type names must not contain.
 const NAMES: &[&str] = &["Manager", "Helper", "Util"];
 const UNFINISHED: &[&str] = &["TODO", "FIXME", "XXX", "todo!(", "unimplemented!(", "#[ignore"];
 
@@ -89,7 +89,7 @@ fn walk(folder: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
-/// Every Rust source of the repository but this one: path below the root, text.
+/// Returns the text of every Rust file except this one, keyed by its path from the repository root.
 fn sources() -> BTreeMap<String, String> {
     let (root, mut files) = (root(), Vec::new());
     walk(&root, &mut files);
@@ -105,7 +105,7 @@ fn none(problems: Vec<String>, rule: &str) {
     assert!(problems.is_empty(), "{rule}\n{}", problems.join("\n"));
 }
 
-/// Every line of every source that `wrong` objects to, as `file:line: text`.
+/// Returns every source line that matches the predicate, as `file:line: text`.
 fn lines_that(wrong: impl Fn(&str, &str) -> bool) -> Vec<String> {
     let mut problems = Vec::new();
     for (name, text) in sources() {
@@ -124,7 +124,10 @@ fn the_top_level_is_what_the_readme_draws() {
     let found =
         std::fs::read_dir(root()).unwrap().map(|entry| entry.unwrap().file_name().to_string_lossy().into_owned());
     let found: Vec<_> = found.filter(|name| !name.starts_with('.') && !MADE.contains(&name.as_str())).collect();
-    none(found.into_iter().filter(|name| !TOP_LEVEL.contains(&name.as_str())).collect(), "not part of the top level:");
+    none(
+        found.into_iter().filter(|name| !TOP_LEVEL.contains(&name.as_str())).collect(),
+        "unexpected top-level entries:",
+    );
     let missing = TOP_LEVEL.iter().filter(|name| !root().join(name).exists());
     none(missing.map(|name| name.to_string()).collect(), "missing at the top level:");
 }
@@ -149,7 +152,7 @@ fn arrows_point_one_way() {
         let used = used.map(|line| line.split(['.', ' ', '=']).next().unwrap_or_default());
         problems.extend(used.filter(|name| !allowed.contains(name)).map(|name| format!("{folder} uses {name}")));
     }
-    none(problems, "dependencies against the arrows:");
+    none(problems, "dependencies that violate the crate order:");
 }
 
 #[test]
@@ -157,7 +160,7 @@ fn rules_are_pure() {
     let gone = PURE.iter().filter(|room| !root().join(room).exists());
     none(
         gone.map(|room| room.to_string()).collect(),
-        "rooms of rules that no longer exist (mend the list in tidy.rs):",
+        "pure modules that no longer exist (update the list in tidy.rs):",
     );
     let mut problems = Vec::new();
     for (name, text) in sources() {
@@ -172,7 +175,7 @@ fn rules_are_pure() {
             problems.extend(found.map(|word| format!("{name}:{}: {word}", number + 1)));
         }
     }
-    none(problems, "rule files that reach for the outside world:");
+    none(problems, "pure modules that use I/O, time or randomness:");
 }
 
 #[test]
@@ -182,13 +185,13 @@ fn names_say_what_things_are() {
         let stem = Path::new(name).file_stem().unwrap().to_string_lossy().to_lowercase();
         stem.split('_').any(vague)
     });
-    none(files.collect(), "file names that say nothing:");
+    none(files.collect(), "vague file names:");
     let types = lines_that(|_, line| {
         let mut words = line.split_whitespace().skip_while(|word| word.starts_with("pub"));
         matches!(words.next(), Some("struct" | "enum" | "trait" | "type"))
             && words.next().is_some_and(|defined| NAMES.iter().any(|word| defined.contains(word)))
     });
-    none(types, "type names that say nothing:");
+    none(types, "vague type names:");
 }
 
 #[test]
@@ -196,7 +199,7 @@ fn nothing_is_left_for_later() {
     none(lines_that(|_, line| UNFINISHED.iter().any(|word| line.contains(word))), "unfinished work:");
 }
 
-/// Who looks at a watch keeps its writer out; who looks again while a writer waits keeps everybody out, for ever.
+/// Borrowing a watch channel blocks its writer, and borrowing again while a writer waits deadlocks.
 #[test]
 fn nobody_keeps_looking_at_a_watch() {
     const LOOKS: [&str; 3] = [".borrow()", ".borrow_watched()", ".borrow_and_update()"];
@@ -207,10 +210,10 @@ fn nobody_keeps_looking_at_a_watch() {
     };
     let of_a_node = |name: &str| ["storage/", "controller/", "broker/"].iter().any(|part| name.starts_with(part));
     let kept = lines_that(|name, line| of_a_node(name) && !is_test(name) && keeps(line));
-    none(kept, "what a watch shows is copied, or used in one expression:");
+    none(kept, "watch borrows held beyond one expression (copy the value instead):");
 }
 
-/// A file that no `mod` names is not compiled: it looks alive and is not.
+/// A file without a `mod` declaration is silently left out of the build.
 #[test]
 fn every_file_is_part_of_its_crate() {
     let sources = sources();
@@ -224,7 +227,7 @@ fn every_file_is_part_of_its_crate() {
         }
         let parents = [format!("{folder}.rs"), format!("{folder}/lib.rs"), format!("{folder}/main.rs")];
         let declared = parents.iter().filter_map(|parent| sources.get(parent)).any(|text| {
-            // A room may also list its files in one macro call.
+            // A module may also declare its submodules through a macro.
             let words = text.split(|c: char| !c.is_alphanumeric() && c != '_').collect::<Vec<_>>();
             text.contains(&format!("mod {stem};")) || (text.contains('!') && words.contains(&stem.as_ref()))
         });
@@ -235,7 +238,8 @@ fn every_file_is_part_of_its_crate() {
     none(problems, "files that no module declares:");
 }
 
-/// Only the ring driver and the system calls without a safe form may be unsafe, and every block says why it is sound.
+/// Unsafe code is allowed only in the io_uring driver and for system calls without a safe wrapper. Every block must
+/// explain why it is sound.
 #[test]
 fn unsafe_code_is_confined_and_explained() {
     let mut problems = Vec::new();
@@ -254,5 +258,5 @@ fn unsafe_code_is_confined_and_explained() {
             }
         }
     }
-    none(problems, "unsafe outside storage/src/io/{uring, syscall}, or without its SAFETY reason:");
+    none(problems, "unsafe outside storage/src/io/{uring, syscall}, or without a SAFETY comment:");
 }

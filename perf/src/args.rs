@@ -18,28 +18,28 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
-/// What to do.
+/// The subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Sends records: as fast as the broker answers, or at a rate
+    /// Produces records, as fast as the broker acknowledges them or at a fixed rate
     Produce(ProduceArgs),
-    /// Reads topics from their start, over and over
+    /// Consumes topics from the beginning, repeatedly
     Consume(ConsumeArgs),
-    /// Sends records at a rate and reads them at the same time: time from the intended sending to the receipt
+    /// Produces at a fixed rate while consuming, and measures latency from the scheduled send time to receipt
     EndToEnd(EndToEndArgs),
-    /// Starts a broker and takes the time to its first acknowledgement; kills it (kill -9) at the end
+    /// Starts a broker, measures the time to its first acknowledgement, then kills it (kill -9)
     Start(StartArgs),
-    /// Measures what this machine can do at best, without a broker
+    /// Measures the disk and network limits of this machine, without a broker
     Limit(LimitArgs),
-    /// Runs workloads against several brokers in turn, and reports
+    /// Runs workloads against several brokers and compares the results
     Compare(CompareArgs),
     /// Creates or deletes topics
     Topic(TopicArgs),
-    /// Prints reports as a table in Markdown
+    /// Prints reports as a Markdown table
     Table(TableArgs),
 }
 
-/// Options of every measurement.
+/// Options shared by all measurements.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct RunArgs {
     /// Address of a broker
@@ -54,70 +54,70 @@ pub(crate) struct RunArgs {
     /// Seconds to measure, after the warm-up
     #[arg(long, default_value = "10", value_parser = parse_seconds)]
     pub(crate) duration: Duration,
-    /// Ends after this many records, warm-up included, instead of after the duration
+    /// Stops after this many records, including the warm-up, instead of after --duration
     #[arg(long)]
     pub(crate) records: Option<u64>,
-    /// Seconds before measuring starts
+    /// Seconds of warm-up before measuring starts
     #[arg(long, default_value = "2", value_parser = parse_seconds)]
     pub(crate) warm_up: Duration,
-    /// Process id of the broker, whose CPU time and memory are to be reported; may be repeated
+    /// Process id of a broker whose CPU time and memory to report; may be repeated
     #[arg(long)]
     pub(crate) broker_pid: Vec<u32>,
-    /// Writes the report as JSON to this file, or to the standard output if it is -
+    /// Writes the report as JSON to this file (- for standard output)
     #[arg(long)]
     pub(crate) json: Option<PathBuf>,
-    /// What was measured, as a name for tables
+    /// Name of the scenario in tables
     #[arg(long, default_value = "")]
     pub(crate) scenario: String,
-    /// Who was measured, as a name for tables
+    /// Name of the broker in tables
     #[arg(long, default_value = "")]
     pub(crate) label: String,
-    /// No progress on standard error
+    /// Suppresses progress output on standard error
     #[arg(long)]
     pub(crate) quiet: bool,
-    /// Counts errors in answers and goes on, instead of stopping at the first one
+    /// Counts error responses and continues, instead of stopping at the first one
     #[arg(long)]
     pub(crate) keep_going: bool,
 }
 
-/// Options of what is sent.
+/// Producer options.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct LoadArgs {
-    /// Bytes of each record's value; 1k is 1024
+    /// Size of each record value in bytes; 1k is 1024
     #[arg(long, default_value = "1k", value_parser = parse_bytes)]
     pub(crate) record_size: usize,
-    /// Bytes of values that fill a batch
+    /// Batch size, in bytes of record values
     #[arg(long, default_value = "16k", value_parser = parse_bytes)]
     pub(crate) batch_bytes: usize,
-    /// Records that fill a batch, in place of --batch-bytes
+    /// Batch size in records; overrides --batch-bytes
     #[arg(long)]
     pub(crate) batch_records: Option<usize>,
-    /// none, gzip, snappy, lz4 or zstd
+    /// Compression codec: none, gzip, snappy, lz4 or zstd
     #[arg(long, default_value = "none", value_parser = parse_codec)]
     pub(crate) codec: Compression,
-    /// Level of the codec
+    /// Compression level
     #[arg(long, allow_negative_numbers = true)]
     pub(crate) level: Option<i32>,
     /// all (or -1), 1 or 0
     #[arg(long, default_value = "all", value_parser = parse_acks, allow_negative_numbers = true)]
     pub(crate) acks: i16,
-    /// Requests per connection that wait for their answer at most
+    /// Maximum in-flight requests per connection
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) in_flight: u16,
-    /// Distinct keys; 0 sends none
+    /// Number of distinct keys; 0 sends records without keys
     #[arg(long, default_value_t = 0)]
     pub(crate) keys: u32,
-    /// Part of each value that is random, the rest being zeros
+    /// Fraction of each value that is random; the rest is zeros
     #[arg(long, default_value_t = 1.0)]
     pub(crate) random_share: f64,
-    /// Seed of keys and values
+    /// Random seed for keys and values
     #[arg(long, default_value_t = 1)]
     pub(crate) seed: u64,
-    /// Each record goes to any partition, as with keys, and a request has a batch for each of them; without it requests go to
-    /// the partitions in turn
+    /// Sends each record to a random partition, as keyed records would be, with one batch per partition in each
+    /// request. By default, requests go to the partitions round-robin
     #[arg(long)]
     pub(crate) scatter: bool,
-    /// Milliseconds that records that are due wait for more, with a rate
+    /// Milliseconds to wait for a batch to fill when producing at a fixed rate
     #[arg(long, default_value = "0", value_parser = parse_millis)]
     pub(crate) linger: Duration,
     /// Creates missing topics with this many partitions
@@ -126,7 +126,7 @@ pub(crate) struct LoadArgs {
 }
 
 impl LoadArgs {
-    /// Records that fill a batch, at least one.
+    /// Returns the number of records in a full batch, at least one.
     pub(crate) fn records_per_batch(&self) -> usize {
         self.batch_records.unwrap_or(self.batch_bytes / self.record_size.max(1)).max(1)
     }
@@ -139,7 +139,7 @@ pub(crate) struct ProduceArgs {
     pub(crate) run: RunArgs,
     #[command(flatten)]
     pub(crate) load: LoadArgs,
-    /// Records per second over all connections; without it the next batch is sent as soon as an answer makes room
+    /// Records per second across all connections. By default, the next batch is sent as soon as --in-flight allows
     #[arg(long, value_parser = parse_rate)]
     pub(crate) rate: Option<f64>,
 }
@@ -171,7 +171,7 @@ pub(crate) struct ConsumeArgs {
     pub(crate) run: RunArgs,
     #[command(flatten)]
     pub(crate) fetch: FetchArgs,
-    /// Bytes of each record's value, if known: throughput is then that of the values, else of whole batches
+    /// Size of each record value in bytes. If given, throughput counts values instead of whole batches
     #[arg(long, value_parser = parse_bytes)]
     pub(crate) record_size: Option<usize>,
     /// Verifies the CRC of every batch
@@ -205,13 +205,13 @@ pub(crate) struct TopicArgs {
     /// Topics, separated by commas
     #[arg(long, value_delimiter = ',', default_value = "goatq-perf")]
     pub(crate) topic: Vec<String>,
-    /// Partitions of each topic
+    /// Partitions per topic
     #[arg(long, default_value_t = 1)]
     pub(crate) partitions: i32,
-    /// Replicas of each partition, -1 for the broker's default
+    /// Replication factor; -1 for the broker's default
     #[arg(long, default_value_t = -1, allow_negative_numbers = true)]
     pub(crate) replication_factor: i16,
-    /// Config of the topics as name=value; may be repeated
+    /// Topic config as name=value; may be repeated
     #[arg(long, value_parser = parse_config)]
     pub(crate) config: Vec<(String, String)>,
 }
@@ -219,16 +219,16 @@ pub(crate) struct TopicArgs {
 /// Options of `start`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct StartArgs {
-    /// Where the broker will be
+    /// Address on which the broker will listen
     #[arg(long, default_value = "127.0.0.1:9092")]
     pub(crate) bootstrap: String,
-    /// Topic of the record; made if it is not there
+    /// Topic to produce to; created if missing
     #[arg(long, default_value = "goatq-perf-start")]
     pub(crate) topic: String,
-    /// Seconds of rest before memory is looked at
+    /// Seconds to leave the broker idle before measuring its memory
     #[arg(long, default_value = "2", value_parser = parse_seconds)]
     pub(crate) settle: Duration,
-    /// The broker and its arguments
+    /// The broker command and its arguments
     #[arg(last = true, required = true)]
     pub(crate) command: Vec<String>,
 }
@@ -236,22 +236,22 @@ pub(crate) struct StartArgs {
 /// Options of `limit`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct LimitArgs {
-    /// Folder on the file system that is to be measured
+    /// Directory on the file system to measure
     #[arg(long, default_value = ".")]
     pub(crate) dir: PathBuf,
-    /// Seconds to measure each line
+    /// Seconds to run each probe
     #[arg(long, default_value = "2", value_parser = parse_seconds)]
     pub(crate) seconds: Duration,
-    /// What the sustained lines write, however long that takes, and the others at most
+    /// Bytes that each sustained probe writes, however long that takes; also caps the file data of the other probes
     #[arg(long, default_value = "4g", value_parser = parse_amount)]
     pub(crate) bytes: u64,
-    /// Bytes of a frame that is received
+    /// Size of each received frame in bytes
     #[arg(long, default_value = "64k", value_parser = parse_bytes)]
     pub(crate) frame: usize,
-    /// Only lines whose name this regular expression matches
+    /// Runs only the probes whose name matches this regular expression
     #[arg(long)]
     pub(crate) only: Option<String>,
-    /// Writes the result as JSON to this file, or to the standard output (and nothing else there) if it is -
+    /// Writes the result as JSON to this file; with -, prints only the JSON to standard output
     #[arg(long)]
     pub(crate) json: Option<PathBuf>,
 }
@@ -265,7 +265,7 @@ pub(crate) struct TableArgs {
 }
 
 fn parse_codec(name: &str) -> Result<Compression, String> {
-    Compression::from_name(name).ok_or_else(|| "none, gzip, snappy, lz4 or zstd".to_owned())
+    Compression::from_name(name).ok_or_else(|| "expected none, gzip, snappy, lz4 or zstd".to_owned())
 }
 
 fn parse_acks(acks: &str) -> Result<i16, String> {
@@ -273,26 +273,26 @@ fn parse_acks(acks: &str) -> Result<i16, String> {
         "all" | "-1" => Ok(-1),
         "1" => Ok(1),
         "0" => Ok(0),
-        _ => Err("all, 1 or 0".to_owned()),
+        _ => Err("expected all, 1 or 0".to_owned()),
     }
 }
 
 fn parse_seconds(seconds: &str) -> Result<Duration, String> {
-    let seconds: f64 = seconds.trim_end_matches('s').parse().map_err(|_| "a number of seconds")?;
+    let seconds: f64 = seconds.trim_end_matches('s').parse().map_err(|_| "expected a number of seconds")?;
     Duration::try_from_secs_f64(seconds).map_err(|error| error.to_string())
 }
 
 fn parse_millis(millis: &str) -> Result<Duration, String> {
-    let millis: f64 = millis.trim_end_matches("ms").parse().map_err(|_| "a number of milliseconds")?;
+    let millis: f64 = millis.trim_end_matches("ms").parse().map_err(|_| "expected a number of milliseconds")?;
     Duration::try_from_secs_f64(millis / 1e3).map_err(|error| error.to_string())
 }
 
 fn parse_rate(rate: &str) -> Result<f64, String> {
-    let rate: f64 = rate.parse().map_err(|_| "a number of records per second")?;
+    let rate: f64 = rate.parse().map_err(|_| "expected a number of records per second")?;
     if rate.is_finite() && rate > 0.0 { Ok(rate) } else { Err("must be above 0".to_owned()) }
 }
 
-/// Bytes that fit a message.
+/// Parses a byte size that fits the protocol's 32-bit length fields.
 fn parse_bytes(text: &str) -> Result<usize, String> {
     let bytes = parse_amount(text)?;
     if bytes <= i32::MAX as u64 { Ok(bytes as usize) } else { Err("must be below 2g".to_owned()) }
@@ -306,12 +306,12 @@ fn parse_amount(text: &str) -> Result<u64, String> {
         Some(digits) => (digits, 30),
         None => (&lower[..], 0),
     };
-    let number: u32 = digits.parse().map_err(|_| "a number of bytes, or one followed by k, m or g")?;
+    let number: u32 = digits.parse().map_err(|_| "expected a number of bytes, optionally followed by k, m or g")?;
     Ok(u64::from(number) << shift)
 }
 
 fn parse_config(config: &str) -> Result<(String, String), String> {
-    let (name, value) = config.split_once('=').ok_or("name=value")?;
+    let (name, value) = config.split_once('=').ok_or("expected name=value")?;
     Ok((name.to_owned(), value.to_owned()))
 }
 

@@ -1,4 +1,4 @@
-//! The only place that looks at a clock.
+//! Clocks and timers.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -9,7 +9,7 @@ use rustix::time::{
 };
 use tokio::io::unix::AsyncFd;
 
-/// Time since the program began.
+/// A monotonic clock that counts from its creation.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Clock {
     origin: Instant,
@@ -26,14 +26,14 @@ impl Clock {
     }
 }
 
-/// Milliseconds since 1970, for the time stamps of records.
+/// Returns milliseconds since the Unix epoch, for record timestamps.
 #[expect(clippy::disallowed_methods, reason = "this is the clock")]
 pub(crate) fn wall_ms() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// Wakes one task within some ten microseconds of a time, where tokio's timer counts whole milliseconds.
+/// A timer for one task, precise to tens of microseconds. Tokio's timer has only millisecond resolution.
 #[derive(Debug)]
 pub(crate) struct Alarm {
     timer: AsyncFd<OwnedFd>,
@@ -46,7 +46,7 @@ impl Alarm {
         Ok(Self { timer: AsyncFd::new(timerfd_create(TimerfdClockId::Monotonic, flags)?)? })
     }
 
-    /// Returns at `time` of `clock`, at once if that has passed.
+    /// Sleeps until `clock` reaches `time`. Returns immediately if it already has.
     pub(crate) async fn sleep_until(&mut self, clock: &Clock, time: Duration) -> io::Result<()> {
         let Some(rest) = time.checked_sub(clock.now()).filter(|rest| !rest.is_zero()) else { return Ok(()) };
         let zero = Timespec { tv_sec: 0, tv_nsec: 0 };

@@ -1,4 +1,4 @@
-//! Topics and who leads their partitions.
+//! Topic administration and leader discovery.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,13 +17,13 @@ use goatq_protocol::{ErrorCode, Uuid};
 use crate::clock::Clock;
 use crate::wire::{Connection, check, error_name};
 
-/// How long a cluster that has just been started may take to have as many brokers as there are to be replicas.
+/// How long a new cluster may take to register enough brokers for the replication factor.
 const BROKERS_WITHIN: Duration = Duration::from_secs(60);
-/// How long a new topic may take to have leaders.
+/// How long a new topic may take to get leaders.
 const LEADERS_WITHIN: Duration = Duration::from_secs(120);
 const LEADERS_POLL: Duration = Duration::from_millis(50);
 
-/// A partition and where to reach its leader.
+/// A partition and its leader's address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Partition {
     pub(crate) topic: ByteString,
@@ -32,7 +32,7 @@ pub(crate) struct Partition {
     pub(crate) leader: String,
 }
 
-/// What a new topic is to be like.
+/// The settings of a new topic.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct TopicSpec {
     pub(crate) partitions: i32,
@@ -40,7 +40,7 @@ pub(crate) struct TopicSpec {
     pub(crate) configs: Vec<(String, String)>,
 }
 
-/// Creates topics, and waits until all their partitions have leaders. Topics that exist stay as they are.
+/// Creates topics and waits until all their partitions have leaders. Existing topics are left unchanged.
 pub(crate) async fn create(bootstrap: &str, topics: &[String], spec: &TopicSpec) -> Result<()> {
     let mut connection = Connection::open(bootstrap).await?;
     let configs: Vec<CreatableTopicConfig> = spec
@@ -73,16 +73,18 @@ pub(crate) async fn create(bootstrap: &str, topics: &[String], spec: &TopicSpec)
     }
     wait_for_leaders(&mut connection, topics).await?;
     let serve = serve_all(bootstrap, topics);
-    tokio::time::timeout(LEADERS_WITHIN, serve).await.context("topics are not served")?
+    tokio::time::timeout(LEADERS_WITHIN, serve)
+        .await
+        .context("timed out waiting for the leaders to serve the new topics")?
 }
 
-/// Waits until leaders answer for all partitions: brokers may tell of a leader before it knows that it is one.
+/// Waits until the leaders serve all partitions. Metadata can name a leader before that broker has taken over.
 async fn serve_all(bootstrap: &str, topics: &[String]) -> Result<()> {
     for group in by_leader(&partitions(bootstrap, topics).await?) {
         let leader = &group.first().context("a leader without partitions")?.leader;
         let mut connection = Connection::open(leader).await?;
         while let Err(error) = offsets(&mut connection, &group, LATEST_TIMESTAMP).await {
-            // Any other error than one in the answer means that the connection is lost.
+            // An I/O error means that the connection is lost. Retry any other error.
             ensure!(error.downcast_ref::<std::io::Error>().is_none(), "{error:#}");
             tokio::time::sleep(LEADERS_POLL).await;
         }
@@ -90,7 +92,7 @@ async fn serve_all(bootstrap: &str, topics: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Deletes topics, and waits until they are gone. Topics that do not exist are fine.
+/// Deletes topics and waits until they leave the metadata. Ignores topics that do not exist.
 pub(crate) async fn delete(bootstrap: &str, topics: &[String]) -> Result<()> {
     let mut connection = Connection::open(bootstrap).await?;
     let names: Vec<ByteString> = topics.iter().map(|name| name.as_str().into()).collect();
@@ -102,10 +104,13 @@ pub(crate) async fn delete(bootstrap: &str, topics: &[String]) -> Result<()> {
         }
     }
     let gone = |topic: &MetadataResponseTopic| topic.error_code == ErrorCode::UnknownTopicOrPartition.code();
-    poll(&mut connection, topics, |answer| answer.topics.iter().all(gone)).await.context("topics stay").map(drop)
+    poll(&mut connection, topics, |answer| answer.topics.iter().all(gone))
+        .await
+        .context("waiting for the topics to be deleted")
+        .map(drop)
 }
 
-/// The partitions of topics, which must exist, in order.
+/// Returns the partitions of existing topics, sorted by topic and index.
 pub(crate) async fn partitions(bootstrap: &str, topics: &[String]) -> Result<Vec<Partition>> {
     let mut connection = Connection::open(bootstrap).await?;
     let answer = metadata(&mut connection, topics).await?;
@@ -114,7 +119,7 @@ pub(crate) async fn partitions(bootstrap: &str, topics: &[String]) -> Result<Vec
     let mut partitions = Vec::new();
     for topic in &answer.topics {
         let name = topic.name.clone().unwrap_or_default();
-        check(topic.error_code).with_context(|| format!("topic {name} (make it with --create or `topic create`)"))?;
+        check(topic.error_code).with_context(|| format!("topic {name} (create it with --create or `topic create`)"))?;
         for partition in &topic.partitions {
             let index = partition.partition_index;
             let Some(leader) = addresses.get(&partition.leader_id) else {
@@ -129,7 +134,7 @@ pub(crate) async fn partitions(bootstrap: &str, topics: &[String]) -> Result<Vec
     Ok(partitions)
 }
 
-/// For each partition, all led by this connection's broker, the offset that stands for `timestamp`.
+/// Looks up each partition's offset for `timestamp`. The connected broker must lead all the partitions.
 pub(crate) async fn offsets(connection: &mut Connection, partitions: &[Partition], timestamp: i64) -> Result<Vec<i64>> {
     let mut topics: BTreeMap<&ByteString, Vec<ListOffsetsPartition>> = BTreeMap::new();
     for partition in partitions {
@@ -143,13 +148,18 @@ pub(crate) async fn offsets(connection: &mut Connection, partitions: &[Partition
     let mut found = BTreeMap::new();
     for topic in connection.call(&request).await?.topics {
         for partition in topic.partitions {
-            check(partition.error_code).with_context(|| format!("offsets of {}", topic.name))?;
+            check(partition.error_code).with_context(|| format!("listing offsets of {}", topic.name))?;
             found.insert((topic.name.clone(), partition.partition_index), partition.offset);
         }
     }
     partitions
         .iter()
-        .map(|partition| found.get(&(partition.topic.clone(), partition.index)).copied().context("offset not given"))
+        .map(|partition| {
+            found
+                .get(&(partition.topic.clone(), partition.index))
+                .copied()
+                .context("the ListOffsets response is missing a partition")
+        })
         .collect()
 }
 
@@ -159,7 +169,10 @@ async fn wait_for_leaders(connection: &mut Connection, topics: &[String]) -> Res
             && !topic.partitions.is_empty()
             && topic.partitions.iter().all(|partition| partition.leader_id >= 0 && partition.error_code == 0)
     };
-    poll(connection, topics, |answer| answer.topics.iter().all(led)).await.context("topics get no leaders").map(drop)
+    poll(connection, topics, |answer| answer.topics.iter().all(led))
+        .await
+        .context("waiting for partition leaders")
+        .map(drop)
 }
 
 async fn poll(
@@ -200,7 +213,7 @@ pub(crate) fn by_leader(partitions: &[Partition]) -> Vec<Vec<Partition>> {
     groups.into_values().collect()
 }
 
-/// Deals partitions out to at most `connections` connections per leader, none of which is left without.
+/// Distributes partitions over at most `connections` connections per leader. Each connection gets at least one.
 pub(crate) fn deal(partitions: &[Partition], connections: usize) -> Vec<Vec<Partition>> {
     let mut dealt = Vec::new();
     for group in by_leader(partitions) {

@@ -1,4 +1,4 @@
-//! The `compare` command: the same workloads against several brokers in turn, several rounds, and one report of it all.
+//! The `compare` command: runs the same workloads against several brokers for several rounds, and writes one report.
 
 mod goals;
 mod html;
@@ -27,19 +27,19 @@ use crate::limit::{self, Limits, Line};
 use crate::report::{Machine, Report, write_json, write_text};
 use crate::workload::{self, Durability, Rate, Task, Workload, execute};
 
-/// The longest that a system warms up without its files being removed.
+/// The longest that a warm-up run lasts before its topics are deleted.
 const PRIMED_AT_ONCE: Duration = Duration::from_secs(20);
 
-/// Everything that was measured; the tables and plots are made of this.
+/// All results, from which the tables and plots are generated.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Comparison {
     pub(crate) machine: Machine,
     pub(crate) file_system: String,
-    /// Milliseconds since 1970 at the end.
+    /// The end time, in milliseconds since the Unix epoch.
     pub(crate) finished_ms: i64,
-    /// The system that the others are held against.
+    /// The system that the others are compared with.
     pub(crate) reference: String,
-    /// In the order of the command line.
+    /// System names, in command-line order.
     pub(crate) systems: Vec<String>,
     pub(crate) workloads: Vec<Measured>,
 }
@@ -49,9 +49,9 @@ pub(crate) struct Comparison {
 pub(crate) struct Measured {
     pub(crate) workload: Workload,
     pub(crate) runs: Vec<Round>,
-    /// The workload's lines of `limit`, each once a round.
+    /// The results of the workload's `limit` probes, one per probe and round.
     pub(crate) floor: Vec<Line>,
-    /// Runs that came to nothing, and why.
+    /// The error messages of failed runs.
     pub(crate) failures: Vec<String>,
 }
 
@@ -80,7 +80,7 @@ pub(crate) fn run(args: &CompareArgs) -> Result<()> {
         for workload in workloads {
             bench.measure(workload, &mut comparison)?;
             comparison.finished_ms = wall_ms();
-            // What is measured stays, even if the rest is not reached.
+            // Save after each workload, so that results survive an interruption.
             write(args, &comparison)?;
         }
     }
@@ -105,7 +105,7 @@ fn write(args: &CompareArgs, comparison: &Comparison) -> Result<()> {
     Ok(())
 }
 
-/// An empty comparison, or what earlier ones found.
+/// Creates a comparison that holds the earlier results given with `--from`, if any.
 fn start(args: &CompareArgs) -> Result<Comparison> {
     let dir = args.dir.canonicalize().context("--dir")?;
     let mut comparison = Comparison {
@@ -131,7 +131,7 @@ fn start(args: &CompareArgs) -> Result<Comparison> {
 }
 
 impl Comparison {
-    /// The runs of a workload that is known already come to those that are there.
+    /// Adds results, merging them with earlier runs of the same workload.
     fn add(&mut self, measured: Measured) {
         match self.workloads.iter_mut().find(|known| known.workload.name == measured.workload.name) {
             Some(known) => {
@@ -150,7 +150,7 @@ fn distinct(names: Vec<String>) -> Vec<String> {
     names.into_iter().filter(|name| seen.insert(name.clone())).collect()
 }
 
-/// The workloads of the command line, with those before them whose results they need.
+/// Returns the requested workloads, each preceded by any workload whose result it needs.
 fn chosen(args: &CompareArgs) -> Result<Vec<Workload>> {
     let mut chosen: Vec<Workload> = Vec::new();
     let overrides = args.overrides();
@@ -174,20 +174,20 @@ fn chosen(args: &CompareArgs) -> Result<Vec<Workload>> {
     Ok(chosen)
 }
 
-/// The order of a round: everyone is first once before anyone is first twice.
+/// Returns the run order of a round. It rotates, so that each contender gets to go first.
 fn order(contenders: usize, round: usize) -> impl Iterator<Item = usize> {
     (0..contenders).map(move |index| (index + round) % contenders)
 }
 
-/// Thousands of connections need thousands of descriptors.
+/// Raises the open file limit, for workloads with thousands of connections.
 fn raise_file_limit() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let limit = getrlimit(Resource::Nofile);
-    // Where it cannot be raised, the workloads that need it will say so.
+    // If this fails, the workloads that need more descriptors report their own errors.
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).ok();
 }
 
-/// The systems, running.
+/// The running systems under test.
 struct Bench<'a> {
     args: &'a CompareArgs,
     runtime: Runtime,
@@ -206,16 +206,16 @@ impl<'a> Bench<'a> {
         for (index, start) in args.start.iter().enumerate() {
             let port = args.port_base + 10 * u16::try_from(index)?;
             let system = bench.interruptible(System::start(start, port, &args.dir))?;
-            eprintln!("{} serves at {} (process {:?})", system.name, system.bootstrap, system.pids);
+            eprintln!("{} is listening on {} (pids {:?})", system.name, system.bootstrap, system.pids);
             bench.systems.push(system);
         }
         if bench.systems.is_empty() {
-            bail!("nobody to measure: --start or --system");
+            bail!("no broker to measure: pass --start or --system");
         }
         Ok(bench)
     }
 
-    /// Does the work unless the program is told to end: then the brokers that it has started must end, too.
+    /// Runs `work`, but returns an error on SIGTERM or SIGINT so that the started brokers are stopped too.
     fn interruptible<T>(&mut self, work: impl Future<Output = Result<T>>) -> Result<T> {
         let terminated = &mut self.terminated;
         self.runtime.block_on(async {
@@ -227,8 +227,8 @@ impl<'a> Bench<'a> {
         })
     }
 
-    /// Runs the first workload against everyone without counting it: compilers at run time, caches and files warm up. Again and
-    /// again, each time in topics of its own: minutes at full speed would fill a disk.
+    /// Runs the first workload against every system, unmeasured, to warm up JIT compilers, caches and files. Uses
+    /// several short runs with fresh topics, because minutes at full speed would fill the disk.
     fn prime(&mut self, workloads: &[Workload]) -> Result<()> {
         let Some(first) = workloads.first().filter(|_| !self.args.prime.is_zero()) else { return Ok(()) };
         let times = self.args.prime.div_duration_f64(PRIMED_AT_ONCE).ceil();
@@ -272,7 +272,7 @@ impl<'a> Bench<'a> {
         Ok(())
     }
 
-    /// One run. What goes wrong with it becomes part of the report.
+    /// Executes one run. A failed run is recorded in the report.
     fn run_one(
         &mut self,
         workload: &Workload,
@@ -294,7 +294,7 @@ impl<'a> Bench<'a> {
             let limit = Duration::from_secs_f64(workload.duration_s + workload.warm_up_s) + self.args.patience;
             Ok(match tokio::time::timeout(limit, execute(workload, &site)).await {
                 Ok(done) => done,
-                Err(_) => Err(anyhow::anyhow!("not done after {} s", limit.as_secs())),
+                Err(_) => Err(anyhow::anyhow!("timed out after {} s", limit.as_secs())),
             })
         })?;
         match done {
@@ -316,7 +316,7 @@ fn empty(workload: &Workload) -> Measured {
 }
 
 impl CompareArgs {
-    /// The floor is measured for as long as the brokers: what memory and disk do at first and what they do later differ.
+    /// Measures the floor for as long as the brokers, because burst and sustained rates of memory and disk differ.
     fn limit_scope(&self, workload: &Workload) -> limit::Scope {
         let dir: PathBuf = self.dir.clone();
         let time = self.floor_seconds.unwrap_or(Duration::from_secs_f64(workload.duration_s.clamp(0.1, 10.0)));

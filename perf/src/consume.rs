@@ -36,7 +36,7 @@ pub(crate) async fn run(args: &ConsumeArgs) -> Result<Report> {
     Ok(report)
 }
 
-/// Reads to the ends and starts again, until the run is over.
+/// Reads each partition to its end and starts over, until the run ends.
 async fn read(mut reader: Reader, run: &Run, args: &ConsumeArgs) -> Result<()> {
     run.begun().await;
     while run.clock.now() < run.window().end {

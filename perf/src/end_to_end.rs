@@ -13,8 +13,8 @@ use crate::workload::{Progress, tail};
 
 /// Runs the command.
 pub(crate) async fn run(args: &EndToEndArgs) -> Result<Report> {
-    ensure!(args.load.record_size >= 8, "records of at least 8 bytes carry the time of their sending");
-    ensure!(args.load.acks != 0, "records without acknowledgement cannot be missed: --acks 1 or all");
+    ensure!(args.load.record_size >= 8, "--record-size must be at least 8 bytes, to hold the send time");
+    ensure!(args.load.acks != 0, "lost records cannot be detected with --acks 0; use --acks 1 or all");
     let partitions = produce::prepare(&args.run, &args.load).await?;
     let mut readers = Vec::new();
     for hand in cluster::deal(&partitions, usize::from(args.run.connections)) {

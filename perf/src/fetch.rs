@@ -17,26 +17,26 @@ use crate::cluster::{self, Partition};
 use crate::run::Run;
 use crate::wire::Connection;
 
-/// From this version on topics are named by id.
+/// The first Fetch version that identifies topics by id.
 const TOPIC_IDS_FROM: i16 = 13;
-/// From this version on there are fetch sessions.
+/// The first Fetch version with fetch sessions.
 const SESSIONS_FROM: i16 = 7;
 
-/// Where reading one partition has got to.
+/// The read position in one partition.
 #[derive(Debug)]
 pub(crate) struct Position {
     partition: Partition,
     pub(crate) first: i64,
     pub(crate) end: i64,
     pub(crate) next: i64,
-    /// The offset that the broker's session has for it.
+    /// The fetch offset cached in the broker's fetch session.
     asked: Option<i64>,
 }
 
-/// A partition as answers name it.
+/// Identifies a partition in a Fetch response.
 type Place = (Uuid, ByteString, i32);
 
-/// One connection that reads.
+/// A consumer on one connection.
 pub(crate) struct Reader {
     connection: Connection,
     version: i16,
@@ -48,7 +48,7 @@ pub(crate) struct Reader {
 }
 
 impl Reader {
-    /// Connects to the leader of `partitions` and looks up where they begin and end.
+    /// Connects to the leader of `partitions` and looks up their start and end offsets.
     pub(crate) async fn open(partitions: Vec<Partition>, args: &FetchArgs) -> Result<Self> {
         let leader = &partitions.first().context("no partitions to read")?.leader;
         let mut connection = Connection::open(leader).await?;
@@ -74,20 +74,20 @@ impl Reader {
         Ok(reader)
     }
 
-    /// Leaves out the partitions that hold nothing.
+    /// Removes the empty partitions.
     pub(crate) fn drop_empty(&mut self) {
         self.positions.retain(|position| position.first < position.end);
         self.index();
     }
 
-    /// Starts behind what the partitions hold now.
+    /// Skips the records that existed when the reader was opened.
     pub(crate) fn seek_to_end(&mut self) {
         for position in &mut self.positions {
             position.next = position.end;
         }
     }
 
-    /// Whether everything has been read that was there at the start.
+    /// Returns whether the reader has consumed all records that existed when it was opened.
     pub(crate) fn caught_up(&self) -> bool {
         self.positions.iter().all(|position| position.next >= position.end)
     }
@@ -101,7 +101,7 @@ impl Reader {
         self.places = places.map(place).collect();
     }
 
-    /// What to ask for: everything, or within a session what the broker does not know.
+    /// Lists the partitions to fetch: all of them, or in a session only those whose offset changed.
     fn topics(&mut self) -> Vec<FetchTopic> {
         let mut topics: Vec<FetchTopic> = Vec::new();
         for position in &mut self.positions {
@@ -124,11 +124,11 @@ impl Reader {
         topics
     }
 
-    /// Fetches once from all positions and moves them; each whole batch goes to `on_batch`, with whether it was there when the
-    /// reader was opened.
+    /// Sends one fetch and advances the positions. Calls `on_batch` with each complete batch and whether it existed
+    /// when the reader was opened.
     ///
     /// # Errors
-    /// On an error code (unless those are only counted) and on malformed batches.
+    /// Fails on a malformed batch, and on an error code unless `--keep-going` is set.
     pub(crate) async fn fetch(
         &mut self,
         run: &Run,
@@ -147,7 +147,7 @@ impl Reader {
                 }
                 let place = place(self.version, topic.topic_id, &topic.topic, data.partition_index);
                 let position = self.places.get(&place).and_then(|index| self.positions.get_mut(*index));
-                let position = position.context("an answer for a partition that was not asked for")?;
+                let position = position.context("the response contains a partition that was not requested")?;
                 let records = data.records.unwrap_or_default().into_bytes();
                 position.read(&records, &mut on_batch)?;
             }
@@ -155,7 +155,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Goes on with the session, or starts a new one if the broker has dropped it.
+    /// Advances the session epoch. If the broker has dropped the session, resets it and returns false.
     fn continues(&mut self, answer: &FetchResponse) -> bool {
         let gone = [ErrorCode::FetchSessionIdNotFound.code(), ErrorCode::InvalidFetchSessionEpoch.code()];
         let lost = gone.contains(&answer.error_code);
@@ -186,7 +186,7 @@ impl Position {
     ) -> Result<()> {
         for batch in split(records) {
             let batch = match batch {
-                // Brokers may cut the last batch off at the size limit.
+                // The broker may truncate the last batch at the size limit.
                 Err(BatchError::Truncated { .. }) => break,
                 batch => batch?,
             };

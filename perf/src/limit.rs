@@ -1,5 +1,5 @@
-//! The `limit` command: what this machine can do at best, measured without a broker. Each line is a small piece of what any
-//! broker must do; the sum of the pieces is the floor that a broker's figures are held against.
+//! The `limit` command: measures this machine's limits without a broker. Each probe performs one piece of the work that
+//! any broker must do. Together they form the floor, the minimum cost that a broker's results are compared with.
 
 mod files;
 mod line;
@@ -27,20 +27,20 @@ use crate::report::{Machine, write_json};
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
 
-/// How much is done, and where.
+/// The settings shared by all probes.
 #[derive(Debug, Clone)]
 pub(crate) struct Scope {
-    /// A folder on the file system in question. Each line has a folder of its own below it, gone when the line is done.
+    /// A directory on the file system under test. Each probe uses a temporary subdirectory.
     pub(crate) dir: PathBuf,
-    /// How long each line is measured.
+    /// How long each probe runs.
     pub(crate) time: Duration,
-    /// What the sustained lines write, and the others at most.
+    /// Bytes that each sustained probe writes. Also caps the file data of the other probes.
     pub(crate) bytes: u64,
-    /// Bytes of a frame that is received.
+    /// The size of a received frame in bytes.
     pub(crate) frame: usize,
 }
 
-/// One thing that is measured.
+/// One microbenchmark.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Probe {
     Receive { crc: bool, target: Option<Target> },
@@ -61,7 +61,7 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    /// The type of the file system of a folder.
+    /// Returns the file system type of a directory.
     pub(crate) fn file_system(dir: &Path) -> String {
         files::file_system(dir)
     }
@@ -94,13 +94,13 @@ pub(crate) fn run(args: &LimitArgs) -> Result<()> {
     }
 }
 
-/// The names of all lines for frames of the usual size.
+/// Returns the names of all probes for the default frame size.
 #[cfg(test)]
 pub(crate) fn names() -> Vec<String> {
     probes(64 * KIB).into_iter().map(|(name, _)| name).collect()
 }
 
-/// The lines of these names, measured one after the other.
+/// Runs the named probes in sequence.
 pub(crate) fn lines(scope: &Scope, names: &BTreeSet<&str>) -> Result<Vec<Line>> {
     let chosen = probes(scope.frame).into_iter().filter(|(name, _)| names.contains(&name.as_str()));
     let measured = chosen.map(|(name, probe)| {
@@ -110,7 +110,7 @@ pub(crate) fn lines(scope: &Scope, names: &BTreeSet<&str>) -> Result<Vec<Line>> 
     measured.collect()
 }
 
-/// Everything there is, by name, in the order of the table.
+/// Lists all probes with their names, in table order.
 fn probes(frame: usize) -> Vec<(String, Probe)> {
     let mut probes = Vec::new();
     let received = format!("receive {} frames", size_name(frame));
@@ -155,7 +155,7 @@ fn probes(frame: usize) -> Vec<(String, Probe)> {
     probes
 }
 
-/// What cannot be done here (say, direct writes on a file system without them) becomes a line that says so.
+/// Runs one probe. If it fails, for example because the file system lacks direct I/O, the result holds the reason.
 fn measure(name: &str, probe: Probe, scope: &Scope) -> Line {
     let line = (|| {
         let folder = TempDir::with_prefix_in("goatq-perf-limit-", &scope.dir).context("--dir")?;

@@ -54,7 +54,7 @@ fn run(command: &Command) -> Result<()> {
     }
 }
 
-/// One thread: the load generator shares the machine with the broker that it measures.
+/// Runs `work` on a single thread, because the load generator shares the machine with the broker.
 fn block_on<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
     tokio::runtime::Builder::new_current_thread().enable_all().build().context("runtime")?.block_on(work)
 }

@@ -1,10 +1,10 @@
-//! When records are due. Sending by a schedule that the broker cannot delay is what keeps slow moments in the figures:
-//! latency counts from the time at which a record was to be sent, not from when the sender got round to it.
+//! The open-loop send schedule. Latency is measured from a record's scheduled send time, which the broker cannot delay,
+//! so stalls show up in the results (no coordinated omission).
 
 use std::time::Duration;
 
-/// One sender's share of a schedule: of the records of the whole run, numbered from 0 and due at even intervals, those whose
-/// number leaves the sender's index when divided by the count of senders.
+/// One sender's share of the schedule. The run's records are numbered from 0 and due at fixed intervals; this sender
+/// takes those where `number % senders == index`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Pacer {
     start: Duration,
@@ -15,23 +15,23 @@ pub(crate) struct Pacer {
 }
 
 impl Pacer {
-    /// `rate` is that of all senders together in records per second, above 0.
+    /// Creates a pacer. `rate` is the total of all senders in records per second and must be positive.
     pub(crate) fn new(rate: f64, start: Duration, index: usize, senders: usize) -> Self {
         Self { start, interval: 1e9 / rate, senders: senders.max(1) as u64, index: index as u64 }
     }
 
-    /// When this sender's record `number` (from 0) is due.
+    /// Returns when this sender's record `number` (from 0) is due.
     pub(crate) fn due_at(&self, number: u64) -> Duration {
         let slot = number.saturating_mul(self.senders).saturating_add(self.index);
         self.start + Duration::from_nanos((slot as f64 * self.interval) as u64)
     }
 
-    /// How many of this sender's records are due at `now`.
+    /// Returns how many of this sender's records are due at `now`.
     pub(crate) fn due(&self, now: Duration) -> u64 {
         let Some(elapsed) = now.checked_sub(self.start) else { return 0 };
         let slots = (elapsed.as_nanos() as f64 / self.interval) as u64;
         let mut count = slots.saturating_sub(self.index) / self.senders;
-        // The division above is rounded; the schedule itself decides.
+        // Correct the rounding of the division above against the actual schedule.
         while count > 0 && self.due_at(count - 1) > now {
             count -= 1;
         }

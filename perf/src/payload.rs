@@ -1,4 +1,4 @@
-//! Keys, values and batches, made beforehand where they can be.
+//! Generates keys, values and batches, in advance where possible.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -13,15 +13,15 @@ use rand::{Rng, RngExt, SeedableRng};
 
 use crate::args::LoadArgs;
 
-/// Random bytes that values are cut from.
+/// The size of the pool of random bytes from which values are sliced.
 const POOL: usize = 4 << 20;
-/// Bytes of batches of one size that are kept ready, and how many batches at most.
+/// The maximum total size and number of cached batches per batch size.
 const READY_BYTES: usize = 32 << 20;
 const READY_BATCHES: usize = 16;
-/// Where the CRC starts to count.
+/// The position of the first byte that the CRC covers.
 const CRC_START: usize = 21;
 
-/// Random bytes that several sources of values share.
+/// Random bytes shared by several payload generators.
 #[derive(Debug)]
 pub(crate) struct Pool(Vec<u8>);
 
@@ -33,7 +33,7 @@ impl Pool {
     }
 }
 
-/// How many bytes of each value are random.
+/// Returns how many bytes of each value are random.
 fn random_bytes(load: &LoadArgs) -> usize {
     (load.record_size as f64 * load.random_share.clamp(0.0, 1.0)) as usize
 }
@@ -52,7 +52,7 @@ pub(crate) struct Payloads {
 }
 
 impl Payloads {
-    /// `salt` makes the payloads of one connection differ from those of another.
+    /// Creates a generator. `salt` gives each connection different payloads.
     pub(crate) fn new(load: &LoadArgs, pool: Rc<Pool>, salt: u64) -> Self {
         let rng = StdRng::seed_from_u64(load.seed.wrapping_add(salt));
         let random = random_bytes(load);
@@ -74,7 +74,7 @@ impl Payloads {
         }
     }
 
-    /// A batch whose values start with the time that `stamp` gives for each record's position.
+    /// Builds a batch. Each value starts with the time, if any, that `stamp` returns for the record's index.
     pub(crate) fn batch(
         &mut self,
         count: usize,
@@ -95,19 +95,19 @@ impl Payloads {
     }
 }
 
-/// The time at the start of a value made by [`Payloads::batch`].
+/// Reads the time at the start of a value built by [`Payloads::batch`].
 pub(crate) fn stamp_of(value: &[u8]) -> Option<Duration> {
     value.first_chunk().map(|nanos| Duration::from_nanos(u64::from_be_bytes(*nanos)))
 }
 
-/// A batch that is sent over and over, with nothing but its time stamps changed.
+/// A reusable batch in which only the timestamps change.
 #[derive(Debug)]
 struct Template {
     header: BatchHeader,
     body: Bytes,
     body_crc: u32,
-    /// What each bit of the CRC of a header becomes behind the body. The sum over the bits that are set is what
-    /// `crc32c_combine` finds, which takes 12 µs to set up for each batch what is here once.
+    /// The contribution of each bit of the header's CRC to the CRC of header and body. XORing the entries of the set
+    /// bits gives the same result as `crc32c_combine`, without its 12 µs of setup per batch.
     moved: [u32; 32],
 }
 
@@ -118,7 +118,7 @@ impl Template {
         Self { header: *batch.header(), body_crc: crc32c::crc32c(&body), body, moved }
     }
 
-    /// The batch with this time stamp in all records. The CRC is put together from those of header and records.
+    /// Returns the batch with this timestamp on all records. Combines the CRCs of the header and the body.
     fn stamped(&self, now_ms: i64) -> Records {
         let mut header = BatchHeader { base_timestamp: now_ms, max_timestamp: now_ms, ..self.header };
         let head_crc = crc32c::crc32c(&header.to_bytes()[CRC_START..]);
@@ -128,7 +128,7 @@ impl Template {
     }
 }
 
-/// Batches by their count of records, made when first needed.
+/// Batch templates by record count, built on first use.
 #[derive(Debug)]
 pub(crate) struct Templates {
     payloads: Payloads,
@@ -140,7 +140,7 @@ impl Templates {
         Self { payloads, by_count: BTreeMap::new() }
     }
 
-    /// The next batch of `count` records.
+    /// Returns the next batch of `count` records.
     pub(crate) fn batch(&mut self, count: usize, now_ms: i64) -> Result<Records> {
         let ready = READY_BYTES / (count.saturating_mul(self.payloads.size) + BATCH_HEADER_LEN);
         let (next, templates) = self.by_count.entry(count).or_default();
@@ -152,8 +152,8 @@ impl Templates {
     }
 }
 
-/// How many of the records that are due go into the next batch. A batch that is not full has a power of two of them, so that
-/// few sizes have to be kept ready.
+/// Returns how many of the due records go into the next batch. A partial batch is rounded down to a power of two, to
+/// limit the number of templates.
 pub(crate) fn batch_size(due: u64, full: usize) -> usize {
     match usize::try_from(due) {
         Ok(0) => 0,

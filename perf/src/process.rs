@@ -9,20 +9,20 @@ use serde::{Deserialize, Serialize};
 /// Ticks per second of the times in `/proc/<pid>/stat`: the same on every Linux.
 const TICKS_PER_SECOND: u64 = 100;
 
-/// A reading of one or more processes at one time.
+/// A resource usage sample of one or more processes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Sample {
     /// User and system time since the start of the process.
     pub(crate) cpu: Duration,
     /// Resident memory in bytes.
     pub(crate) rss: u64,
-    /// Most resident memory since the start of the process, in bytes.
+    /// Peak resident memory since the process started, in bytes.
     pub(crate) peak_rss: u64,
-    /// Bytes written to storage; 0 where the kernel does not tell.
+    /// Bytes written to storage, or 0 if the kernel does not report them.
     pub(crate) written: u64,
 }
 
-/// What processes used between two readings.
+/// Resource usage between two samples.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Usage {
     pub(crate) seconds: f64,
@@ -33,7 +33,7 @@ pub(crate) struct Usage {
 }
 
 impl Sample {
-    /// Reads all of `pids` and adds up.
+    /// Samples all `pids` and sums the results.
     pub(crate) fn take(pids: &[u32]) -> Result<Self> {
         let mut sum = Self::default();
         for pid in pids {
@@ -49,7 +49,7 @@ impl Sample {
         Ok(sum)
     }
 
-    /// What was used from this reading to `later`, taken `seconds` later.
+    /// Returns the usage between this sample and `later`, which are `seconds` apart.
     pub(crate) fn until(&self, later: &Self, seconds: f64) -> Usage {
         Usage {
             seconds,
@@ -61,7 +61,7 @@ impl Sample {
     }
 }
 
-/// User and system ticks. The process name, second in the line, may hold anything, even blanks and parentheses.
+/// Parses the sum of user and system ticks. The second field, the process name, may contain spaces and parentheses.
 fn cpu_ticks(stat: &str) -> Option<u64> {
     let mut fields = stat.get(stat.rfind(')')? + 1..)?.split_ascii_whitespace().skip(11);
     let user: u64 = fields.next()?.parse().ok()?;

@@ -1,4 +1,4 @@
-//! The `produce` command, and the sending half of everything that produces.
+//! The `produce` command, and the producers that other commands use.
 
 mod sending;
 
@@ -38,7 +38,7 @@ pub(crate) async fn run(args: &ProduceArgs) -> Result<Report> {
     Ok(report)
 }
 
-/// Creates topics if that is wanted, and finds their partitions.
+/// Creates the topics if requested and returns their partitions.
 pub(crate) async fn prepare(run: &RunArgs, load: &LoadArgs) -> Result<Vec<Partition>> {
     if let Some(partitions) = load.create {
         let spec = TopicSpec { partitions, replication_factor: -1, configs: Vec::new() };
@@ -47,7 +47,7 @@ pub(crate) async fn prepare(run: &RunArgs, load: &LoadArgs) -> Result<Vec<Partit
     cluster::partitions(&run.bootstrap, &run.topic).await
 }
 
-/// Sends over all lanes until the run is over; `sent` counts the records that the broker took.
+/// Runs all producers until the run ends. `sent` counts the records that the broker accepted.
 pub(crate) async fn all(mut lanes: Vec<Lane>, run: &Run, sent: &Cell<u64>) -> Result<()> {
     for lane in &mut lanes {
         lane.start_at(run.begin);
@@ -55,15 +55,15 @@ pub(crate) async fn all(mut lanes: Vec<Lane>, run: &Run, sent: &Cell<u64>) -> Re
     try_join_all(lanes.into_iter().map(|lane| lane.run(run, sent))).await.map(drop)
 }
 
-/// The partitions that one connection sends to, and the one that it starts with.
+/// The partitions that one connection produces to, and the index of the first one it uses.
 #[derive(Debug, Clone)]
 pub(crate) struct Hand {
     partitions: Rc<[Partition]>,
     first: usize,
 }
 
-/// `connections` connections to every leader, each of which sends to all partitions of that leader. They start at different
-/// partitions.
+/// Plans `connections` connections per leader. Each produces to all of that leader's partitions, starting at a
+/// different one.
 pub(crate) fn hands(partitions: &[Partition], connections: usize) -> Vec<Hand> {
     let groups = cluster::by_leader(partitions);
     let hands = groups.into_iter().flat_map(|group| {
@@ -73,15 +73,15 @@ pub(crate) fn hands(partitions: &[Partition], connections: usize) -> Vec<Hand> {
     hands.collect()
 }
 
-/// One connection that sends.
+/// A producer on one connection.
 pub(crate) struct Lane {
     receiver: Receiver,
     sending: Sending,
     in_flight: usize,
 }
 
-/// Opens the connections. With a rate, all of them share one schedule; stamped values start with the time at which they are to
-/// be sent.
+/// Connects the producers. With a `rate`, they share one schedule. With `stamped`, each value starts with its scheduled
+/// send time.
 pub(crate) async fn lanes(hands: &[Hand], load: &LoadArgs, rate: Option<f64>, stamped: bool) -> Result<Vec<Lane>> {
     let pool = Rc::new(Pool::new(load));
     let mut lanes = Vec::with_capacity(hands.len());
@@ -96,7 +96,7 @@ pub(crate) async fn lanes(hands: &[Hand], load: &LoadArgs, rate: Option<f64>, st
                 Some(Schedule { rate, index, senders: hands.len(), pacer, alarm: Alarm::new()?, sent: 0 })
             }
         };
-        // Batches of any size are not kept: there would be too many.
+        // Arbitrary batch sizes would need too many templates.
         let any_size = load.scatter || !load.linger.is_zero();
         let sending = Sending {
             sender,
@@ -126,7 +126,7 @@ impl Lane {
         }
     }
 
-    /// Sends until the run is over and all answers are there; `sent` counts the records that the broker took.
+    /// Produces until the run ends and all responses have arrived. `sent` counts the records that the broker accepted.
     async fn run(self, run: &Run, sent: &Cell<u64>) -> Result<()> {
         let slots = Semaphore::new(self.in_flight);
         let (pending, mut answers) = mpsc::channel::<Pending>(self.in_flight);
@@ -155,7 +155,7 @@ impl Lane {
     }
 }
 
-/// Notes an accepted request. In an open loop each record counts from the time at which it was due.
+/// Records an accepted request. In an open loop, each record's latency starts at its scheduled send time.
 fn record(run: &Run, pacer: Option<&Pacer>, request: &Pending) {
     let done = run.clock.now();
     let mut stats = run.stats.borrow_mut();

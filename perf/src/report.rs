@@ -1,4 +1,4 @@
-//! The result of a run, for people and for programs.
+//! The result of a run, as text and JSON.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
@@ -23,7 +23,7 @@ pub(crate) struct Report {
     pub(crate) label: String,
     /// The options that shape the load.
     pub(crate) options: BTreeMap<String, String>,
-    /// Milliseconds since 1970 at the end.
+    /// The end time, in milliseconds since the Unix epoch.
     pub(crate) finished_ms: i64,
     pub(crate) elapsed_s: f64,
     pub(crate) records: u64,
@@ -34,34 +34,35 @@ pub(crate) struct Report {
     pub(crate) payload_bytes: Option<u64>,
     pub(crate) records_per_s: f64,
     pub(crate) requests_per_s: f64,
-    /// Of values, or of batches when the size of values is not known.
+    /// Throughput of values, or of whole batches if the value size is unknown.
     pub(crate) mb_per_s: f64,
-    /// Answers with an error code.
+    /// Error counts by error name.
     pub(crate) errors: BTreeMap<String, u64>,
     /// Records due but not sent in time, or acknowledged but not received.
     pub(crate) missing: u64,
-    /// Sending (in an open loop: intended sending) to acknowledgement, or fetch request to answer.
+    /// Latency from sending (in an open loop, the scheduled send time) to acknowledgement, or from fetch request to
+    /// response.
     pub(crate) latency: Option<Quantiles>,
-    /// Intended sending to receipt.
+    /// Latency from the scheduled send time to receipt.
     pub(crate) end_to_end: Option<Quantiles>,
     pub(crate) broker: Option<Cost>,
     pub(crate) client: Cost,
     pub(crate) machine: Machine,
-    /// Records that consumers received in the measured time, where there are consumers beside producers.
+    /// Records consumed during the measurement, in runs with both producers and consumers.
     #[serde(default)]
     pub(crate) received_records: u64,
     /// Other results, by name.
     #[serde(default)]
     pub(crate) figures: BTreeMap<String, f64>,
-    /// Latency in microseconds by quantile: end to end where there is that, else of acknowledgements.
+    /// Latency in microseconds by quantile: end-to-end if measured, otherwise to the acknowledgement.
     #[serde(default)]
     pub(crate) curve: Vec<(f64, u64)>,
-    /// The same of acknowledgements.
+    /// Acknowledgement latency in microseconds by quantile.
     #[serde(default)]
     pub(crate) acknowledged_curve: Vec<(f64, u64)>,
 }
 
-/// What a side spent.
+/// The resource cost of the broker or the client.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Cost {
     #[serde(flatten)]
@@ -72,7 +73,7 @@ pub(crate) struct Cost {
     pub(crate) cpu_s_per_million_requests: f64,
 }
 
-/// Where it ran.
+/// The machine on which the run took place.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Machine {
     pub(crate) kernel: String,
@@ -127,7 +128,7 @@ impl Report {
         report
     }
 
-    /// Makes throughput and cost count bytes of values.
+    /// Recomputes throughput and cost from value bytes instead of batch bytes.
     pub(crate) fn payload(&mut self, record_size: usize) {
         self.payload_bytes = Some(self.records * record_size as u64);
         self.option("record_size", record_size);
@@ -163,7 +164,7 @@ impl Report {
         let bytes = self.payload_bytes.unwrap_or(self.batch_bytes) as f64;
         self.mb_per_s = bytes / 1e6 / self.elapsed_s;
         for cost in self.broker.iter_mut().chain([&mut self.client]) {
-            // The samples lie at the ends of the window, amounts may take a little longer.
+            // CPU is sampled at the window's edges, but the counted work may take slightly longer.
             let share = cost.usage.seconds / self.elapsed_s;
             let per = |amount: f64| if amount > 0.0 { cost.usage.cpu_s / (amount * share.min(1.0)) } else { 0.0 };
             (cost.cpu_s_per_gb, cost.cpu_s_per_million_records, cost.cpu_s_per_million_requests) =
@@ -212,7 +213,7 @@ impl fmt::Display for Report {
             writeln!(f, "  {} records were not sent in time or not received", self.missing)?;
         }
         for (error, count) in &self.errors {
-            writeln!(f, "  {count} answers with {error}")?;
+            writeln!(f, "  {count} responses with {error}")?;
         }
         for (name, cost) in self.broker.iter().map(|cost| ("broker", cost)).chain([("client", &self.client)]) {
             writeln!(
@@ -230,7 +231,7 @@ impl fmt::Display for Report {
     }
 }
 
-/// Prints the report, and writes it as JSON where that is wanted. With `--json -` nothing but JSON goes to standard output.
+/// Prints the report and writes it as JSON if requested. With `--json -`, only JSON goes to standard output.
 pub(crate) fn emit(report: &Report, args: &RunArgs) -> Result<()> {
     if let Some(path) = &args.json {
         write_json(path, report)?;

@@ -1,4 +1,4 @@
-//! What all measurements have in common: the clock, the window, progress while it goes on, and samples at its ends.
+//! State shared by all measurements: the clock, the measurement window, progress output and resource samples.
 
 use std::cell::{Cell, RefCell};
 use std::pin::pin;
@@ -11,12 +11,12 @@ use crate::clock::Clock;
 use crate::process::{Sample, Usage};
 use crate::stats::{Stats, Window};
 
-/// Time between the opening of the connections and the first record.
+/// The delay between opening the connections and sending the first record.
 const LEAD: Duration = Duration::from_millis(100);
-/// Time between two lines of progress.
+/// The interval between progress lines.
 const PROGRESS: Duration = Duration::from_secs(1);
 
-/// A measurement that is going on. Everything runs on one thread.
+/// A measurement in progress. Everything runs on one thread.
 #[derive(Debug)]
 pub(crate) struct Run {
     pub(crate) clock: Clock,
@@ -28,17 +28,17 @@ pub(crate) struct Run {
     budget: Cell<u64>,
 }
 
-/// What was measured besides the statistics.
+/// The elapsed time and resource usage of a run.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Measured {
-    /// How long the amounts of the window took.
+    /// How long the work counted in the window took.
     pub(crate) elapsed: Duration,
     pub(crate) broker: Option<Usage>,
     pub(crate) client: Usage,
 }
 
 impl Run {
-    /// A run that begins now; connections should be open.
+    /// Starts a run. Open the connections first.
     pub(crate) fn new(args: &RunArgs) -> Self {
         let clock = Clock::start();
         let begin = clock.now() + LEAD;
@@ -49,12 +49,12 @@ impl Run {
         Self { clock, begin, window: Cell::new(window), stats, budget: Cell::new(args.records.unwrap_or(u64::MAX)) }
     }
 
-    /// The measured part of the run.
+    /// Returns the measurement window.
     pub(crate) fn window(&self) -> Window {
         self.window.get()
     }
 
-    /// Ends the run before its time, if it has begun to measure.
+    /// Ends the run early. Does nothing outside the measurement window.
     pub(crate) fn end_now(&self) {
         let (now, window) = (self.clock.now(), self.window.get());
         if (window.start..window.end).contains(&now) {
@@ -63,7 +63,7 @@ impl Run {
         }
     }
 
-    /// Takes up to `count` records from what is left to do.
+    /// Takes up to `count` records from the remaining budget.
     pub(crate) fn take(&self, count: usize) -> usize {
         let left = self.budget.get();
         let taken = left.min(count as u64);
@@ -71,15 +71,15 @@ impl Run {
         taken as usize
     }
 
-    /// Returns when the run begins.
+    /// Waits until the run starts.
     pub(crate) async fn begun(&self) {
         tokio::time::sleep(self.begin.saturating_sub(self.clock.now())).await;
     }
 
-    /// Does the work while watching it.
+    /// Runs `work` while sampling resource usage and printing progress.
     ///
     /// # Errors
-    /// Those of the work, and when it ends before anything was measured.
+    /// Fails if `work` fails, or finishes before anything was measured.
     pub(crate) async fn measure(&self, args: &RunArgs, work: impl Future<Output = Result<()>>) -> Result<Measured> {
         let mut work = pin!(work);
         let mut watch = Watch { run: self, args, first: None, last: None };
@@ -150,7 +150,7 @@ impl Watch<'_> {
         let Some(first) = self.first.filter(|first| first.at < finish) else {
             anyhow::bail!("the run ended within its warm-up of {:?}", self.args.warm_up);
         };
-        // A schedule that could not be kept ends with its last record, not when it should have.
+        // If the run fell behind schedule, it ends with its last record rather than at the planned time.
         let overrun = last > self.run.window().end;
         let end = if overrun { last } else { finish.min(self.run.window().end) };
         let last = match self.last {

@@ -14,25 +14,25 @@ use crate::cluster::{self, TopicSpec};
 use crate::process::Sample;
 use crate::wire::{Connection, check};
 
-/// How often a connection is tried.
+/// The interval between connection attempts.
 const RETRY: Duration = Duration::from_millis(1);
-/// How long a broker may take.
+/// How long the broker may take to start.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// What the broker may take for the record.
+/// The Produce request timeout.
 const TIMEOUT_MS: i32 = 30_000;
 
-/// A broker that is killed (kill -9) when this goes.
+/// A broker process that is killed (kill -9) on drop.
 struct Broker(Child);
 
 impl Drop for Broker {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may already have exited.
         self.0.kill().ok();
         self.0.wait().ok();
     }
 }
 
-/// Starts the broker, writes one record, waits until the broker is at rest, prints what was seen, and kills it.
+/// Starts the broker, produces one record, lets the broker idle, prints the measurements and kills it.
 pub(crate) async fn run(args: &StartArgs) -> Result<()> {
     let (program, arguments) = args.command.split_first().context("no command")?;
     let clock = Clock::start();
@@ -43,19 +43,21 @@ pub(crate) async fn run(args: &StartArgs) -> Result<()> {
             match Connection::open(&args.bootstrap).await {
                 Ok(_) => return Ok(clock.now()),
                 Err(error) => match broker.0.try_wait()? {
-                    Some(status) => bail!("{program} ended ({status}) before it served: {error:#}"),
+                    Some(status) => bail!("{program} exited ({status}) before accepting requests: {error:#}"),
                     None => tokio::time::sleep(RETRY).await,
                 },
             }
         }
     };
-    let connected = tokio::time::timeout(PATIENCE, connected).await.context("the broker does not serve")??;
+    let connected =
+        tokio::time::timeout(PATIENCE, connected).await.context("timed out waiting for the broker to start")??;
     write_one(args).await?;
     let acknowledged = clock.now();
     tokio::time::sleep(args.settle).await;
     let sample = Sample::take(&[broker.0.id()])?;
     println!(
-        "first answer after {:.0} ms, first record acknowledged after {:.0} ms; at rest: RSS {:.1} MiB, CPU so far {:.2} s",
+        "first response after {:.0} ms, first record acknowledged after {:.0} ms; idle: RSS {:.1} MiB, CPU so \
+         far {:.2} s",
         connected.as_secs_f64() * 1e3,
         acknowledged.as_secs_f64() * 1e3,
         sample.rss as f64 / f64::from(1 << 20),
@@ -64,7 +66,7 @@ pub(crate) async fn run(args: &StartArgs) -> Result<()> {
     Ok(())
 }
 
-/// Makes the topic if it is not there, and writes one record to its first partition, acks=all.
+/// Creates the topic if needed and produces one record to its first partition with acks=all.
 async fn write_one(args: &StartArgs) -> Result<()> {
     let topics = [args.topic.clone()];
     let spec = TopicSpec { partitions: 1, replication_factor: -1, configs: Vec::new() };

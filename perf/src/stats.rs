@@ -1,4 +1,4 @@
-//! What is counted while a run goes on.
+//! The counters and latency histograms of a run.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::wire::error_name;
 
-/// Longest latency that is told apart: one hour.
+/// The highest latency that the histogram tracks: one hour.
 const MAX_MICROS: u64 = 3_600_000_000;
 
-/// The measured part of a run: from the end of the warm-up on.
+/// The measured part of a run, which starts after the warm-up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Window {
     pub(crate) start: Duration,
@@ -25,7 +25,7 @@ impl Window {
     }
 }
 
-/// Amounts.
+/// Record, request and byte counts.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Counts {
     pub(crate) records: u64,
@@ -42,7 +42,7 @@ impl Counts {
     }
 }
 
-/// Latencies in microseconds, to three digits.
+/// A latency histogram in microseconds, with three significant digits.
 #[derive(Debug, Clone)]
 pub(crate) struct Latencies(Histogram<u64>);
 
@@ -65,7 +65,7 @@ pub(crate) struct Quantiles {
 
 impl Latencies {
     pub(crate) fn new() -> Self {
-        // Bounds in range and three digits are what the histogram accepts.
+        // These constant bounds and this precision are always valid.
         Self(Histogram::new_with_bounds(1, MAX_MICROS, 3).expect("valid bounds"))
     }
 
@@ -82,13 +82,13 @@ impl Latencies {
         self.0.reset();
     }
 
-    /// Quantiles and their latencies in microseconds, ascending; empty when nothing was recorded.
+    /// Returns ascending pairs of quantile and latency in microseconds. Empty if nothing was recorded.
     pub(crate) fn curve(&self) -> Vec<(f64, u64)> {
         let at = |quantile: f64| (quantile, self.0.value_at_quantile(quantile));
         if self.0.is_empty() { Vec::new() } else { CURVE.map(at).to_vec() }
     }
 
-    /// `None` when nothing was recorded.
+    /// Returns the quantiles, or `None` if nothing was recorded.
     pub(crate) fn quantiles(&self) -> Option<Quantiles> {
         (!self.0.is_empty()).then(|| Quantiles {
             count: self.0.len(),
@@ -103,26 +103,26 @@ impl Latencies {
     }
 }
 
-/// Everything that is counted. Amounts and latencies outside the window only feed the progress display.
+/// The statistics of a run. Counts and latencies outside the window only feed the progress output.
 #[derive(Debug)]
 pub(crate) struct Stats {
     window: Window,
     keep_going: bool,
     pub(crate) measured: Counts,
-    /// What consumers received while something else was measured.
+    /// Counts for consumers that run alongside the measured producers.
     pub(crate) arrived: Counts,
     pub(crate) latency: Latencies,
     pub(crate) end_to_end: Latencies,
     pub(crate) errors: BTreeMap<String, u64>,
     /// Records that were due but not sent when time ran out, or sent and not received.
     pub(crate) missing: u64,
-    /// When the last measured thing completed.
+    /// When the last measured operation completed.
     pub(crate) last: Duration,
     recent: Counts,
     recent_latency: Latencies,
 }
 
-/// What happened since the last line of progress.
+/// Statistics since the last progress line.
 pub(crate) struct Recent {
     pub(crate) counts: Counts,
     pub(crate) latency: Option<Quantiles>,
@@ -146,7 +146,7 @@ impl Stats {
         }
     }
 
-    /// Something completed at `done`; `moment` decides whether it is measured.
+    /// Counts an operation that completed at `done`. It is measured if `moment` is within the window.
     pub(crate) fn completed(&mut self, moment: Duration, done: Duration, counts: Counts) {
         self.recent.add(counts);
         if self.window.contains(moment) {
@@ -155,7 +155,7 @@ impl Stats {
         }
     }
 
-    /// The time from `began` to the acknowledgement (or to the answer of a fetch).
+    /// Records the latency from `sent_at` to the acknowledgement or fetch response.
     pub(crate) fn latency(&mut self, moment: Duration, began: Duration, done: Duration) {
         let latency = done.saturating_sub(began);
         self.recent_latency.record(latency);
@@ -164,7 +164,7 @@ impl Stats {
         }
     }
 
-    /// The time from the intended sending to the receipt.
+    /// Records the latency from the scheduled send time to receipt.
     pub(crate) fn received(&mut self, intended: Duration, done: Duration) {
         let latency = done.saturating_sub(intended);
         self.recent_latency.record(latency);
@@ -174,29 +174,29 @@ impl Stats {
         }
     }
 
-    /// Batches were received at `done`.
+    /// Counts batches received at `done`.
     pub(crate) fn arrived(&mut self, done: Duration, counts: Counts) {
         if self.window.contains(done) {
             self.arrived.add(counts);
         }
     }
 
-    /// Ends the window before its time.
+    /// Ends the window early.
     pub(crate) fn end_at(&mut self, end: Duration) {
         self.window.end = end;
     }
 
-    /// Notes an error code; 0 is none.
+    /// Counts an error code, and returns whether it is 0 (success).
     ///
     /// # Errors
-    /// With its name, unless errors are only to be counted.
+    /// Fails with the error's name unless `--keep-going` is set.
     pub(crate) fn check(&mut self, code: i16) -> Result<bool> {
         if code == 0 {
             return Ok(true);
         }
         let name = error_name(code);
         if !self.keep_going {
-            bail!("the broker answered {name} (--keep-going counts errors instead)");
+            bail!("the broker returned {name} (use --keep-going to count errors instead)");
         }
         *self.errors.entry(name).or_default() += 1;
         Ok(false)
@@ -249,7 +249,7 @@ mod tests {
             (quantiles.p99_us, 99_000),
             (quantiles.p99_9_us, 99_900),
         ] {
-            assert!(found.abs_diff(expected) * 1000 <= expected, "{found} for {expected}");
+            assert!(found.abs_diff(expected) * 1000 <= expected, "got {found}, expected {expected}");
         }
         assert!(quantiles.max_us >= MAX_MICROS);
     }

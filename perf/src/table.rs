@@ -22,8 +22,8 @@ pub(crate) fn run(args: &TableArgs) -> Result<()> {
     Ok(())
 }
 
-/// One row per scenario and label, in the order in which they first appear. Cells give the median of all runs of the row and,
-/// if there are several, the smallest and the largest value.
+/// Renders one row per scenario and label, in order of first appearance. Each cell has the median of the row's runs,
+/// plus the minimum and maximum if there are several.
 pub(crate) fn table(reports: &[Report]) -> String {
     let mut rows: Vec<(&str, &str, Vec<&Report>)> = Vec::new();
     for report in reports {
@@ -62,7 +62,7 @@ fn cell(mut values: Vec<f64>) -> String {
     if values.len() == 1 { median } else { format!("{median} ({}–{})", number(*least), number(*most)) }
 }
 
-/// Three digits are all that a measurement has.
+/// Formats a measurement to about three significant digits.
 pub(crate) fn number(value: f64) -> String {
     match value.abs() {
         100.0.. => format!("{value:.0}"),

@@ -1,4 +1,4 @@
-//! A minimal client: one connection, typed requests, several of them under way.
+//! A minimal client: one connection with typed, pipelined requests.
 
 use std::collections::BTreeMap;
 use std::io::IoSlice;
@@ -13,19 +13,19 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
-/// Longest answer that is read; far above any fetch.max.bytes.
+/// The maximum response size, far above any fetch.max.bytes.
 const MAX_FRAME: usize = 1 << 30;
-/// Bytes that a read makes room for when it is not known how many come.
+/// The buffer space reserved for a read of unknown size.
 const READ_SIZE: usize = 64 * 1024;
 
-/// A connection whose broker has told its versions.
+/// A connection that has completed the ApiVersions exchange.
 pub(crate) struct Connection {
     pub(crate) versions: Versions,
     pub(crate) sender: Sender,
     pub(crate) receiver: Receiver,
 }
 
-/// The versions that the broker has.
+/// The API versions that the broker supports.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Versions(BTreeMap<i16, VersionRange>);
 
@@ -33,12 +33,12 @@ pub(crate) struct Versions(BTreeMap<i16, VersionRange>);
 pub(crate) struct Sender {
     stream: OwnedWriteHalf,
     codec: ClientCodec,
-    /// Of requests that are to go with the next ones.
+    /// Encoded requests waiting for the next flush.
     unsent: Vec<Bytes>,
     unsent_bytes: usize,
 }
 
-/// The half that reads answers.
+/// The half that reads responses.
 pub(crate) struct Receiver {
     stream: OwnedReadHalf,
     buffer: BytesMut,
@@ -62,7 +62,7 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Sends one request and waits for its answer. Only while no other request is under way.
+    /// Sends one request and waits for its response. No other request may be in flight.
     pub(crate) async fn call<R: Request>(&mut self, request: &R) -> Result<R::Response> {
         let version = self.versions.of::<R>()?;
         let correlation_id = self.sender.send(request, version).await?;
@@ -71,9 +71,10 @@ impl Connection {
 }
 
 impl Versions {
-    /// The newest version of a request that both sides have.
+    /// Returns the highest version of a request that both sides support.
     pub(crate) fn of<R: Request>(&self) -> Result<i16> {
-        let theirs = self.0.get(&R::KEY.code()).with_context(|| format!("the broker has no {}", R::KEY.name()))?;
+        let theirs =
+            self.0.get(&R::KEY.code()).with_context(|| format!("the broker does not support {}", R::KEY.name()))?;
         let ours = <R as Versioned>::VERSIONS;
         let newest = ours.max.min(theirs.max);
         ensure!(newest >= ours.min.max(theirs.min), "no common version of {}", R::KEY.name());
@@ -89,7 +90,7 @@ impl Sender {
         Ok(correlation_id)
     }
 
-    /// Leaves a request to the next [`Sender::flush`], and returns its correlation id.
+    /// Queues a request for the next [`Sender::flush`] and returns its correlation id.
     pub(crate) fn queue<R: Request>(&mut self, request: &R, version: i16) -> Result<i32> {
         let chunks = self.codec.encode(request, version)?;
         self.unsent_bytes += chunks.iter().map(Bytes::len).sum::<usize>();
@@ -97,18 +98,18 @@ impl Sender {
         Ok(self.codec.correlation_id())
     }
 
-    /// Bytes that wait for a flush.
+    /// Returns the number of queued bytes.
     pub(crate) fn unsent_bytes(&self) -> usize {
         self.unsent_bytes
     }
 
-    /// Writes what waits.
+    /// Writes the queued requests.
     pub(crate) async fn flush(&mut self) -> Result<()> {
         let mut slices: Vec<IoSlice<'_>> = self.unsent.iter().map(|chunk| IoSlice::new(chunk)).collect();
         let mut rest = &mut slices[..];
         while !rest.is_empty() {
             let written = self.stream.write_vectored(rest).await.context("sending")?;
-            ensure!(written > 0, "sending: the connection takes nothing");
+            ensure!(written > 0, "sending: the socket accepted no bytes");
             IoSlice::advance_slices(&mut rest, written);
         }
         self.unsent.clear();
@@ -118,9 +119,9 @@ impl Sender {
 }
 
 impl Receiver {
-    /// Reads the answer to this request, which must be the next one.
+    /// Reads the next response, which must have this correlation id.
     pub(crate) async fn receive<R: Request>(&mut self, correlation_id: i32, version: i16) -> Result<R::Response> {
-        let frame = self.next_frame().await.with_context(|| format!("waiting for the answer to {}", R::KEY.name()))?;
+        let frame = self.next_frame().await.with_context(|| format!("waiting for the {} response", R::KEY.name()))?;
         Ok(decode_correlated(frame, correlation_id, version)?)
     }
 
@@ -134,7 +135,7 @@ impl Receiver {
         let length = response_length(prefix, MAX_FRAME)?;
         let end = frame::PREFIX_LEN + length;
         while self.buffer.len() < end {
-            // All of a large answer in one buffer, and no more than is known to come once it is large.
+            // Read a large response into one buffer, reserving only its remaining size.
             let missing = end - self.buffer.len();
             self.fill(missing.max(READ_SIZE.saturating_sub(self.buffer.len()))).await?;
         }
@@ -151,7 +152,7 @@ impl Receiver {
     }
 }
 
-/// An error for an error code, named as in Kafka.
+/// Converts a non-zero error code into an error with Kafka's name for it.
 pub(crate) fn check(code: i16) -> Result<()> {
     match ErrorCode::from_code(code) {
         Some(code) if code.is_none() => Ok(()),
@@ -159,7 +160,7 @@ pub(crate) fn check(code: i16) -> Result<()> {
     }
 }
 
-/// Kafka's name of an error code.
+/// Returns Kafka's name for an error code.
 pub(crate) fn error_name(code: i16) -> String {
     ErrorCode::from_code(code).map_or_else(|| format!("error {code}"), |code| code.name().to_owned())
 }

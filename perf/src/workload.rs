@@ -1,4 +1,4 @@
-//! Named workloads: what is sent and read, how fast, and for how long, without saying to whom.
+//! Named workloads: the load, rate and duration of a benchmark, independent of the broker.
 
 mod catalogue;
 mod consumers;
@@ -17,13 +17,13 @@ use serde::{Deserialize, Serialize};
 pub(crate) use crate::workload::consumers::{Progress, tail};
 pub(crate) use crate::workload::execute::{Site, execute};
 
-/// What makes a record count as acknowledged.
+/// When the broker acknowledges a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Durability {
-    /// It is in the page cache.
+    /// Acknowledge once the record is in the page cache.
     PageCache,
-    /// It is on the disk.
+    /// Acknowledge once the record is synced to disk.
     Synced,
 }
 
@@ -40,15 +40,16 @@ impl fmt::Display for Durability {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Rate {
-    /// As fast as answers come (closed loop).
+    /// As fast as responses arrive (closed loop).
     Full,
-    /// So many records per second over all producers (open loop).
+    /// A fixed number of records per second across all producers (open loop).
     PerSecond(f64),
-    /// A share of what the same broker reached in page-cache mode in another workload of the same comparison (open loop).
+    /// A fraction of the rate that the same broker reached in page-cache mode in another workload of this comparison
+    /// (open loop).
     ShareOf { workload: String, share: f64 },
 }
 
-/// What is going on besides producing.
+/// The kind of client activity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Task {
@@ -60,7 +61,7 @@ pub(crate) enum Task {
     Drain,
     /// Producers and consumers at the tail, while others read the backlog, which is not in memory.
     ColdRead,
-    /// Connections are opened, each of which sends one record; all of them stay open.
+    /// A connection storm: each new connection sends one record and stays open.
     Storm,
 }
 
@@ -71,46 +72,46 @@ pub(crate) struct Workload {
     pub(crate) about: String,
     pub(crate) task: Task,
     pub(crate) topics: usize,
-    /// Of each topic.
+    /// Partitions per topic.
     pub(crate) partitions: i32,
-    /// Of each partition; the broker's default (-1) in reports that are older than this field.
+    /// The replication factor. Reports that predate this field use -1, the broker's default.
     #[serde(default = "brokers_default")]
     pub(crate) replicas: i16,
-    /// Configs of the topics, besides those of the durability.
+    /// Topic configs, in addition to those that set durability.
     pub(crate) configs: BTreeMap<String, String>,
     pub(crate) value_size: usize,
-    /// Distinct keys; 0 sends none.
+    /// The number of distinct keys; 0 sends records without keys.
     pub(crate) keys: u32,
-    /// Each record goes to a partition of its own chance.
+    /// Whether each record goes to a random partition.
     pub(crate) scatter: bool,
     pub(crate) random_share: f64,
-    /// Connections that send, for each topic.
+    /// Producer connections per topic.
     pub(crate) producers: usize,
     pub(crate) subscriptions: usize,
-    /// Connections that read, for each subscription and topic.
+    /// Consumer connections per subscription and topic.
     pub(crate) consumers: usize,
     pub(crate) rate: Rate,
-    /// Records of a request at most.
+    /// Maximum records per request.
     pub(crate) batch_records: usize,
     pub(crate) linger_ms: f64,
-    /// Requests under way on a connection at most.
+    /// Maximum in-flight requests per connection.
     pub(crate) in_flight: u16,
-    /// Bytes of values that are there before the run.
+    /// Value bytes produced before the run.
     pub(crate) backlog_bytes: u64,
-    /// In which of these modes each broker is measured.
+    /// The durability modes in which each broker is measured.
     pub(crate) durabilities: Vec<Durability>,
     pub(crate) duration_s: f64,
     pub(crate) warm_up_s: f64,
-    /// Lines of `limit` that are the floor of this workload: what the broker must do, done without one.
+    /// The `limit` probes that form this workload's floor: the unavoidable work, measured without a broker.
     pub(crate) floor: Vec<String>,
 }
 
-/// The replication factor that leaves it to the broker.
+/// Returns the replication factor that selects the broker's default.
 const fn brokers_default() -> i16 {
     -1
 }
 
-/// What the command line puts in place of a workload's own values.
+/// Command-line overrides of a workload's settings.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Overrides {
     pub(crate) duration: Option<Duration>,
@@ -148,7 +149,7 @@ impl Overrides {
         set(&mut workload.linger_ms, &self.linger.map(|time| time.as_secs_f64() * 1e3));
         set(&mut workload.in_flight, &self.in_flight);
         set(&mut workload.keys, &self.keys);
-        // Workloads without a backlog get none.
+        // Do not add a backlog to a workload that has none.
         if workload.backlog_bytes > 0 {
             set(&mut workload.backlog_bytes, &self.backlog_bytes);
         }
@@ -158,11 +159,11 @@ impl Overrides {
     }
 }
 
-/// The workloads that `name` stands for: one of ours, one of OpenMessaging Benchmark's names, a file of its yaml, or `goals`
-/// for all that one node has goals for, `cluster-goals` for those of three nodes.
+/// Resolves `name` to workloads. Accepts a built-in name, an OpenMessaging Benchmark name or YAML file, `goals` for all
+/// single-node workloads with goals, or `cluster-goals` for the three-node ones.
 ///
 /// # Errors
-/// If it stands for none, or the file is not one.
+/// Fails if the name is unknown or the file is not a valid workload.
 pub(crate) fn named(name: &str) -> Result<Vec<Workload>> {
     let ours = catalogue::ours();
     if name == "goals" {
@@ -181,11 +182,11 @@ pub(crate) fn named(name: &str) -> Result<Vec<Workload>> {
     }
     match omb::from_name(name) {
         Some(workload) => Ok(vec![workload]),
-        None => bail!("no workload {name}; --list names them"),
+        None => bail!("unknown workload {name}; see --list"),
     }
 }
 
-/// Names and descriptions of all of ours, and how those of OpenMessaging Benchmark are put together.
+/// Lists the built-in workloads with descriptions, followed by example OpenMessaging Benchmark names.
 pub(crate) fn list() -> String {
     let ours = catalogue::ours();
     let width = ours.iter().map(|workload| workload.name.len()).max().unwrap_or(0);
@@ -204,7 +205,7 @@ mod tests {
         assert!(named("goals").unwrap().iter().all(|workload| workload.replicas == -1));
         assert!(named("cluster-goals").unwrap().iter().all(|workload| workload.replicas == 3));
         assert_eq!(named("simple-workload").unwrap()[0].partitions, 10);
-        assert!(named("nonsense").unwrap_err().to_string().contains("no workload nonsense"));
+        assert!(named("nonsense").unwrap_err().to_string().contains("unknown workload nonsense"));
         assert!(named("/nowhere/x.yaml").unwrap_err().to_string().contains("x.yaml"));
         assert!(list().contains("backlog-drain"));
     }

@@ -1,27 +1,27 @@
-//! The APIs of Kafka 4.4: keys, version ranges and on which listeners they are answered.
+//! The APIs of Kafka 4.4: keys, version ranges and the listeners that serve them.
 
 use std::fmt;
 
 use crate::wire::VersionRange;
 
-/// On which listeners an API is answered.
+/// The listeners that serve an API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ListenerScope {
     /// Brokers only.
     Broker,
     /// Controllers only.
     Controller,
-    /// Both.
+    /// Brokers and controllers.
     Both,
 }
 
 impl ListenerScope {
-    /// Whether a broker's listener answers it.
+    /// Returns whether broker listeners serve the API.
     pub const fn on_broker(self) -> bool {
         matches!(self, Self::Broker | Self::Both)
     }
 
-    /// Whether a controller's listener answers it.
+    /// Returns whether controller listeners serve the API.
     pub const fn on_controller(self) -> bool {
         matches!(self, Self::Controller | Self::Both)
     }
@@ -38,7 +38,7 @@ struct Spec {
 
 macro_rules! api_keys {
     ($($key:ident = $id:literal, $min:literal - $max:literal, stable $stable:literal, flexible $flexible:expr, $scope:ident;)*) => {
-        /// The key of an API, the first field of every request. Keys 4 to 7 are gone since Kafka 4.0.
+        /// An API key, the first field of every request. Keys 4 to 7 were removed in Kafka 4.0.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[repr(i16)]
         #[expect(missing_docs, reason = "the names are Kafka's")]
@@ -50,7 +50,7 @@ macro_rules! api_keys {
             /// Every key, in order.
             pub const ALL: &'static [Self] = &[$(Self::$key,)*];
 
-            /// The API with this key.
+            /// Looks up an API by its numeric key.
             pub const fn from_code(code: i16) -> Option<Self> {
                 match code {
                     $($id => Some(Self::$key),)*
@@ -74,38 +74,38 @@ macro_rules! api_keys {
 }
 
 impl ApiKey {
-    /// The number on the wire.
+    /// Returns the numeric key.
     pub const fn code(self) -> i16 {
         self as i16
     }
 
-    /// Kafka's name, e.g. `OffsetForLeaderEpoch`.
+    /// Returns Kafka's name, e.g. `OffsetForLeaderEpoch`.
     pub const fn name(self) -> &'static str {
         self.spec().name
     }
 
-    /// The versions of Kafka 4.4, unstable ones included.
+    /// Returns the versions in Kafka 4.4, including unstable ones.
     pub const fn versions(self) -> VersionRange {
         self.spec().versions
     }
 
-    /// The versions of Kafka 4.4 that it offers unless `unstable.api.versions.enable` is set.
+    /// Returns the versions that Kafka 4.4 offers without `unstable.api.versions.enable`.
     pub const fn stable_versions(self) -> VersionRange {
         let Spec { versions, latest_stable, .. } = self.spec();
         VersionRange::new(versions.min, latest_stable)
     }
 
-    /// The first version with compact lengths and tagged fields (KIP-482), if any.
+    /// Returns the first version with compact lengths and tagged fields (KIP-482), if any.
     pub const fn flexible_from(self) -> Option<i16> {
         self.spec().flexible_from
     }
 
-    /// Whether `version` of the request has compact lengths and tagged fields.
+    /// Returns whether `version` has compact lengths and tagged fields.
     pub const fn is_flexible(self, version: i16) -> bool {
         matches!(self.spec().flexible_from, Some(from) if version >= from)
     }
 
-    /// Where Kafka answers it.
+    /// Returns the listeners on which Kafka serves this API.
     pub const fn scope(self) -> ListenerScope {
         self.spec().scope
     }

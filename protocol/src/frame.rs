@@ -7,40 +7,40 @@ use thiserror::Error;
 use crate::header::{RequestHeader, decode_response_header, encode_response_header};
 use crate::wire::{DecodeError, EncodeError, Part, Request, Response, Versioned, Writer};
 
-/// Bytes of the length prefix.
+/// The size of the length prefix in bytes.
 pub const PREFIX_LEN: usize = 4;
-/// Bytes of the shortest request header: key, version, correlation id and client id.
+/// The minimum size of a request header: key, version, correlation id and client id.
 const SHORTEST: usize = 10;
 
-/// Why a length prefix is not acceptable. Nothing has been allocated; the connection cannot go on.
+/// An invalid length prefix. Nothing has been allocated, and the connection must be closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum FrameError {
-    /// Negative.
+    /// The length is negative.
     #[error("negative frame length {0}")]
     Negative(i32),
     /// Shorter than any request.
     #[error("a frame of {0} bytes is shorter than a request header")]
     TooShort(usize),
     /// Longer than the limit (`socket.request.max.bytes`).
-    #[error("a frame of {length} bytes exceeds {max}")]
+    #[error("a frame of {length} bytes exceeds the limit of {max}")]
     TooLong {
-        /// What the peer announced.
+        /// The length that the peer sent.
         length: usize,
-        /// What is allowed.
+        /// The maximum length.
         max: usize,
     },
-    /// The peer speaks HTTP.
+    /// The peer sent an HTTP request.
     #[error("an HTTP request where a Kafka request was expected")]
     Http,
-    /// The peer opens a TLS session.
+    /// The peer started a TLS handshake.
     #[error("a TLS handshake on a listener without TLS")]
     Tls,
 }
 
-/// The length of a request frame of at most `max` bytes, prefix not counted.
+/// Parses the length prefix of a request frame. The length excludes the prefix and must not exceed `max`.
 ///
 /// # Errors
-/// When no request can have that length, with a guess at what the peer speaks instead.
+/// Fails if the length is invalid. The error identifies HTTP and TLS traffic.
 pub fn request_length(prefix: [u8; PREFIX_LEN], max: usize) -> Result<usize, FrameError> {
     let announced = i32::from_be_bytes(prefix);
     let length = usize::try_from(announced).map_err(|_| FrameError::Negative(announced))?;
@@ -58,10 +58,10 @@ pub fn request_length(prefix: [u8; PREFIX_LEN], max: usize) -> Result<usize, Fra
 const HTTP_METHODS: [&[u8; PREFIX_LEN]; 9] =
     [b"GET ", b"POST", b"PUT ", b"HEAD", b"DELE", b"OPTI", b"PATC", b"CONN", b"TRAC"];
 
-/// A response frame with its length prefix, in pieces for one vectored write. Payloads are not copied.
+/// Encodes a response frame with its length prefix, as chunks for one vectored write. Payloads are not copied.
 ///
 /// # Errors
-/// When the response has no such version or cannot be written.
+/// Fails if the version is unsupported or the response cannot be encoded.
 pub fn encode_response<R: Response>(
     correlation_id: i32,
     response: &R,
@@ -70,10 +70,10 @@ pub fn encode_response<R: Response>(
     written_response(correlation_id, response, api_version)?.finish()
 }
 
-/// The same for a response whose records may be elsewhere.
+/// Like `encode_response`, for a response whose records may be stored outside memory, such as in a file.
 ///
 /// # Errors
-/// When the response has no such version or cannot be written.
+/// Fails if the version is unsupported or the response cannot be encoded.
 pub fn encode_response_parts<R: Response>(
     correlation_id: i32,
     response: &R,
@@ -89,10 +89,10 @@ fn written_response<R: Response>(correlation_id: i32, response: &R, version: i16
     framed(writer, response, version)
 }
 
-/// A request frame with its length prefix, in pieces for one vectored write. Payloads are not copied.
+/// Encodes a request frame with its length prefix, as chunks for one vectored write. Payloads are not copied.
 ///
 /// # Errors
-/// When the request has no such version or cannot be written.
+/// Fails if the version is unsupported or the request cannot be encoded.
 pub fn encode_request<R: Request>(
     correlation_id: i32,
     client_id: Option<&ByteString>,
@@ -106,10 +106,10 @@ pub fn encode_request<R: Request>(
     framed(writer, request, api_version)?.finish()
 }
 
-/// Takes a response frame (without its length prefix) apart: the correlation id and the body.
+/// Decodes a response frame, without its length prefix, into the correlation id and the response.
 ///
 /// # Errors
-/// When it is not a response of this kind and version.
+/// Fails if the frame is not a valid response of this API and version.
 pub fn decode_response<R: Response>(frame: Bytes, api_version: i16) -> Result<(i32, R), DecodeError> {
     let (correlation_id, body) = decode_response_header(frame, R::KEY, api_version)?;
     Ok((correlation_id, R::from_bytes(body, api_version)?))

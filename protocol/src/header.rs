@@ -1,4 +1,4 @@
-//! What precedes the body of a request and of a response.
+//! Request and response headers.
 
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -7,38 +7,38 @@ use thiserror::Error;
 use crate::ApiKey;
 use crate::wire::{DecodeError, EncodeError, Reader, Writer};
 
-/// The header of a request.
+/// A request header.
 ///
-/// It always decodes when the key is known, also for versions that no one supports: whether it is flexible follows from the
-/// version number alone. So a broker can answer an ApiVersions request of the future, as KIP-511 demands.
+/// The header of a known API decodes even if the version is unsupported, because the version number alone determines
+/// whether it is flexible. This lets a broker respond to a newer ApiVersions request, as KIP-511 requires.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestHeader {
-    /// The API that is asked.
+    /// The requested API.
     pub api_key: ApiKey,
     /// The version of the body. Not checked: compare it with what the listener offers before decoding the body.
     pub api_version: i16,
-    /// Chosen by the client; the response carries it back.
+    /// Chosen by the client and echoed in the response.
     pub correlation_id: i32,
-    /// What the client calls itself. Any length up to 32,767 bytes; bytes that are not UTF-8 have been replaced.
+    /// The client id, up to 32,767 bytes. Invalid UTF-8 is replaced.
     pub client_id: Option<ByteString>,
 }
 
-/// Why a frame does not start with the header of a known API. The connection cannot go on.
+/// An invalid request header. The connection must be closed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum HeaderError {
     /// A key that Kafka 4.4 does not have.
     #[error("unknown API key {0}")]
     UnknownApiKey(i16),
-    /// Too short, or otherwise no header.
+    /// The header is truncated or malformed.
     #[error(transparent)]
     Malformed(#[from] DecodeError),
 }
 
 impl RequestHeader {
-    /// Takes the header off a request frame (without its length prefix); the rest is the body.
+    /// Splits a request frame, without its length prefix, into the decoded header and the body.
     ///
     /// # Errors
-    /// When the key is unknown or the frame is shorter than its header.
+    /// Fails if the API key is unknown or the header is truncated.
     pub fn decode(frame: Bytes) -> Result<(Self, Bytes), HeaderError> {
         let mut reader = Reader::new(frame, false);
         let code = reader.i16()?;
@@ -54,7 +54,7 @@ impl RequestHeader {
     /// Appends the header.
     ///
     /// # Errors
-    /// When the client id is too long.
+    /// Fails if the client id is too long.
     pub fn encode(&self, w: &mut Writer) -> Result<(), EncodeError> {
         w.i16(self.api_key.code());
         w.i16(self.api_version);
@@ -66,8 +66,8 @@ impl RequestHeader {
     }
 }
 
-/// Whether the header of a response ends with tagged fields. ApiVersions has none in any version: its client may not know
-/// yet which versions the broker speaks (KIP-511).
+/// Returns whether a response header ends with tagged fields. That of ApiVersions never does, because the client may
+/// not yet know which versions the broker supports (KIP-511).
 pub const fn response_header_is_flexible(api_key: ApiKey, api_version: i16) -> bool {
     !matches!(api_key, ApiKey::ApiVersions) && api_key.is_flexible(api_version)
 }
@@ -79,10 +79,10 @@ pub fn encode_response_header(w: &mut Writer, api_key: ApiKey, api_version: i16,
     w.no_tags();
 }
 
-/// Takes the header off a response frame (without its length prefix): its correlation id, and the body.
+/// Splits a response frame, without its length prefix, into the correlation id and the body.
 ///
 /// # Errors
-/// When the frame is shorter than its header.
+/// Fails if the header is truncated.
 pub fn decode_response_header(frame: Bytes, api_key: ApiKey, api_version: i16) -> Result<(i32, Bytes), DecodeError> {
     let mut reader = Reader::new(frame, response_header_is_flexible(api_key, api_version));
     let correlation_id = reader.i32()?;

@@ -1,8 +1,8 @@
 //! The Kafka wire protocol: messages, record batches, errors and framing, without any I/O.
 //!
-//! Start with [`wire`] for the rules of the encoding, [`message`] for what is said, [`frame`] for how it travels.
+//! See [`wire`] for the encoding rules, [`message`] for the message schemas and [`frame`] for framing.
 
-// The derive macro names this crate, also inside of it.
+// The derive macro refers to this crate by name, even when used inside it.
 extern crate self as goatq_protocol;
 
 mod api_key;

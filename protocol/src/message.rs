@@ -1,9 +1,9 @@
-//! The messages of the protocol, one file per API.
+//! The protocol's messages, one file per API.
 //!
-//! A struct with its attributes *is* the schema: field names are Kafka's in snake case, the order is that of the wire, and
-//! the attributes say which versions have the field (see `goatq_protocol_derive`). A handler fills in one current struct
-//! for all versions; what a version lacks is left out on the wire and read as its default. Structs within messages have
-//! Kafka's names and are found in the module of their API.
+//! Each struct and its attributes define the schema. Fields have Kafka's names in snake case and appear in wire order,
+//! and the attributes list the versions that carry them (see `goatq_protocol_derive`). Handlers use one struct for all
+//! versions: a field that a version lacks is skipped when encoding and gets its default when decoding. Nested structs
+//! have Kafka's names and are in their API's module.
 
 pub mod internal;
 
@@ -12,7 +12,7 @@ use bytes::Bytes;
 use crate::ApiKey;
 use crate::wire::{DecodeError, EncodeError, Field, Message, Request, VersionRange, Versioned};
 
-/// An API whose messages this crate knows, for tools and tests that treat all of them alike.
+/// A type-erased codec for one API, for tools and tests that handle all APIs generically.
 #[derive(Debug, Clone, Copy)]
 pub struct Codec {
     /// The API.
@@ -44,7 +44,7 @@ impl Codec {
         }
     }
 
-    /// The codec of an API, if its messages are known.
+    /// Returns the codec for an API, if this crate implements its messages.
     pub fn find(key: ApiKey) -> Option<&'static Self> {
         CODECS.binary_search_by_key(&key, |codec| codec.key).ok().and_then(|index| CODECS.get(index))
     }

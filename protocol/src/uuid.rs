@@ -9,15 +9,15 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use thiserror::Error;
 
-/// A 128-bit id, written as Kafka writes it: 22 characters of URL-safe base64 without padding.
+/// A 128-bit id, displayed in Kafka's format: 22 characters of URL-safe base64 without padding.
 ///
-/// [`ZERO`](Self::ZERO) stands for "none"; the ids below 100 are reserved, see [`is_reserved`](Self::is_reserved).
+/// [`ZERO`](Self::ZERO) means "none". Ids below 100 are reserved; see [`is_reserved`](Self::is_reserved).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Uuid(pub [u8; 16]);
 
-/// A text that is not an id.
+/// The string is not a valid id.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("an id is 22 characters of URL-safe base64")]
+#[error("an id must be 22 characters of URL-safe base64")]
 pub struct ParseUuidError;
 
 impl Uuid {
@@ -26,18 +26,18 @@ impl Uuid {
     /// The id of the metadata topic, `__cluster_metadata`.
     pub const METADATA_TOPIC: Self = Self::from_u128(1);
 
-    /// From a number, most significant byte first.
+    /// Creates an id from a number, in big-endian order.
     pub const fn from_u128(value: u128) -> Self {
         Self(value.to_be_bytes())
     }
 
-    /// As a number, most significant byte first.
+    /// Returns the id as a number, in big-endian order.
     pub const fn to_u128(self) -> u128 {
         u128::from_be_bytes(self.0)
     }
 
-    /// Makes 16 random bytes a random (version 4) id, as Kafka's are. Its text does not begin with a dash, so that it can be
-    /// an argument of a command.
+    /// Creates a version 4 UUID from 16 random bytes. As in Kafka, its text never starts with a dash, so it is safe as
+    /// a command-line argument.
     pub const fn from_random(mut bytes: [u8; 16]) -> Self {
         if bytes[0] >> 2 == 0b11_1110 {
             bytes[0] ^= 0x80;
@@ -47,12 +47,12 @@ impl Uuid {
         Self(bytes)
     }
 
-    /// Whether it stands for "none".
+    /// Returns whether this is the zero id, which means "none".
     pub const fn is_zero(self) -> bool {
         self.to_u128() == 0
     }
 
-    /// Whether Kafka keeps the id for itself (0 to 99): no topic and no directory may have it.
+    /// Returns whether Kafka reserves the id (0 to 99). Such ids must not be assigned to topics or directories.
     pub const fn is_reserved(self) -> bool {
         self.to_u128() < 100
     }

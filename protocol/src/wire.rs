@@ -1,13 +1,16 @@
-//! The primitive layer: [`Reader`] and [`Writer`] know how Kafka lays out numbers, strings, arrays and tagged fields;
-//! `#[derive(Message)]` turns a struct into calls of them.
+//! Wire primitives. [`Reader`] and [`Writer`] implement Kafka's encoding of numbers, strings, arrays and tagged fields,
+//! and `#[derive(Message)]` generates calls to them.
 //!
-//! Everything a [`Reader`] sees is hostile until checked. Its limits hold before anything is allocated:
-//! at most [`MAX_ELEMENTS`] elements in one array and never more than bytes are left, at most [`MAX_TAGS`] tagged fields in
-//! one struct, room for [`INITIAL_CAPACITY`] elements before the first is read, and for all arrays of a message together
-//! [`DECODED_FLOOR`] bytes plus [`DECODED_FACTOR`] times the length of the frame.
+//! A [`Reader`] treats its input as untrusted and enforces these limits before allocating:
 //!
-//! A decoded message shares its memory with the frame that it came from: strings, byte fields and record sets are slices.
-//! Whoever keeps one of them longer than the request copies it, or the whole frame stays alive.
+//! - An array has at most [`MAX_ELEMENTS`] elements, and no more than there are bytes left.
+//! - A struct has at most [`MAX_TAGS`] tagged fields.
+//! - At most [`INITIAL_CAPACITY`] elements are preallocated.
+//! - All arrays of a message together use at most [`DECODED_FLOOR`] bytes plus [`DECODED_FACTOR`] times the frame
+//!   length.
+//!
+//! The strings, byte fields and record sets of a decoded message are slices of its frame. Copy any that must outlive
+//! the request, or they keep the whole frame in memory.
 
 mod error;
 mod reader;
@@ -30,57 +33,57 @@ use bytes::Bytes;
 
 use crate::ApiKey;
 
-/// Elements that one array may have (Kafka 4.4 refuses more, too).
+/// The maximum number of elements in an array, as in Kafka 4.4.
 pub const MAX_ELEMENTS: usize = 1_000_000;
-/// Tagged fields that one struct may have (Kafka 4.4 refuses more, too).
+/// The maximum number of tagged fields in a struct, as in Kafka 4.4.
 pub const MAX_TAGS: u32 = 10_000;
-/// Elements for which room is made before the first one has been read.
+/// The maximum number of array elements to preallocate.
 pub const INITIAL_CAPACITY: usize = 1_000;
-/// Longest string in bytes. Kafka holds compact strings to the limit of the older form as well.
+/// The maximum string length in bytes. Kafka applies it to compact strings too.
 pub const MAX_STRING: usize = i16::MAX as usize;
-/// Bytes that the arrays of any message may occupy once decoded, however short its frame.
+/// The base memory budget for a message's decoded arrays, regardless of frame size.
 pub const DECODED_FLOOR: usize = 4 << 20;
-/// Further bytes that the arrays of a message may occupy once decoded, per byte of its frame.
+/// The additional memory budget for decoded arrays, per byte of the frame.
 pub const DECODED_FACTOR: usize = 8;
 
-/// A struct of Kafka's protocol: a whole message or a part of one. Derived, see [`goatq_protocol_derive`].
+/// A Kafka protocol struct: a top-level message or a nested structure. Derive it with [`goatq_protocol_derive`].
 ///
-/// `Default` gives the values that Kafka's definitions name as defaults.
+/// `Default` gives the defaults from Kafka's schemas.
 pub trait Message: Sized + Default {
-    /// What the struct consists of, in wire order (tagged fields last).
+    /// The struct's fields in wire order, with tagged fields last.
     const FIELDS: &'static [Field];
 
-    /// Reads the struct as it is in `version` of its message; fields that the version lacks get their defaults.
-    /// Unknown tagged fields are skipped.
+    /// Decodes the struct for `version`. Fields that the version lacks get their defaults, and unknown tagged fields
+    /// are skipped.
     ///
     /// # Errors
-    /// Whenever the bytes are not a `version` of this struct, or a limit of [`wire`](self) is exceeded.
+    /// Fails if the bytes are malformed or exceed a limit of [`wire`](self).
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError>;
 
-    /// Appends the struct as it is in `version` of its message; fields that the version lacks are left out.
-    /// Null is written as empty where the version knows no null.
+    /// Encodes the struct for `version`, omitting fields that the version lacks. Null is written as empty if the field
+    /// is not nullable in that version.
     ///
     /// # Errors
-    /// When a value does not fit its field on the wire.
+    /// Fails if a value is too large for its wire type.
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError>;
 }
 
-/// A whole message: it has versions of its own.
+/// A top-level message, with its own version range.
 pub trait Versioned: Message {
     /// Every version that can be read and written.
     const VERSIONS: VersionRange;
-    /// The first version with compact lengths and tagged fields (KIP-482), if any.
+    /// Returns the first version with compact lengths and tagged fields (KIP-482), if any.
     const FLEXIBLE_FROM: Option<i16>;
 
-    /// Whether `version` has compact lengths and tagged fields.
+    /// Returns whether `version` has compact lengths and tagged fields.
     fn is_flexible(version: i16) -> bool {
         Self::FLEXIBLE_FROM.is_some_and(|from| version >= from)
     }
 
-    /// Decodes a message that starts at the beginning of `bytes`. Trailing bytes are ignored, as Kafka does.
+    /// Decodes a message from the start of `bytes`. Ignores trailing bytes, as Kafka does.
     ///
     /// # Errors
-    /// As [`Message::decode`], and when the version is not one of [`Self::VERSIONS`].
+    /// See [`Message::decode`]. Also fails if the version is not in [`Self::VERSIONS`].
     fn from_bytes(bytes: Bytes, version: i16) -> Result<Self, DecodeError> {
         if !Self::VERSIONS.contains(version) {
             return Err(DecodeError::UnsupportedVersion(version));
@@ -88,10 +91,10 @@ pub trait Versioned: Message {
         Self::decode(&mut Reader::new(bytes, Self::is_flexible(version)), version)
     }
 
-    /// Encodes the message alone, without any header.
+    /// Encodes the message without a header.
     ///
     /// # Errors
-    /// As [`Message::encode`], and when the version is not one of [`Self::VERSIONS`].
+    /// See [`Message::encode`]. Also fails if the version is not in [`Self::VERSIONS`].
     fn to_bytes(&self, version: i16) -> Result<Bytes, EncodeError> {
         let mut writer = Writer::new();
         writer.message(self, version)?;
@@ -101,14 +104,14 @@ pub trait Versioned: Message {
 
 /// The request half of an API.
 pub trait Request: Versioned {
-    /// What answers it.
+    /// The matching response type.
     type Response: Response;
-    /// The API that it belongs to.
+    /// The request's API key.
     const KEY: ApiKey;
 }
 
 /// The response half of an API.
 pub trait Response: Versioned {
-    /// The API that it belongs to.
+    /// The response's API key.
     const KEY: ApiKey;
 }

@@ -1,6 +1,6 @@
-//! A small batch that inflates to 32 MiB is walked through, and refused at its limit, in next to no memory.
+//! A small batch that decompresses to 32 MiB is validated, or rejected at the size limit, using very little memory.
 //!
-//! Alone in its process, so that resident memory is what this test uses.
+//! This test runs in its own process so that other tests do not affect its resident memory.
 
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
@@ -11,7 +11,7 @@ use goatq_protocol::record::{
 const INFLATED: usize = 32 << 20;
 const MIB: usize = 1 << 20;
 
-/// Resident memory of this process in bytes.
+/// Returns this process's resident memory in bytes.
 fn resident() -> usize {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
@@ -29,7 +29,7 @@ fn bomb(compression: Compression) -> Batch {
     builder.build_batch().unwrap()
 }
 
-/// Inflates in parts and returns the most memory that was in use besides the batch.
+/// Decompresses the batch in chunks and returns the peak growth of resident memory.
 fn peak_while_inflating(batch: &Batch) -> usize {
     let before = resident();
     let mut peak = before;
@@ -58,13 +58,13 @@ fn inflating_needs_no_more_memory_than_the_codec() {
         (Compression::Gzip, MIB),
         (Compression::Snappy, MIB),
         (Compression::Lz4, MIB),
-        // Its window at the usual level is 2 MiB.
+        // The zstd window is 2 MiB at the default level.
         (Compression::Zstd, 4 * MIB),
     ] {
         let batch = bomb(codec);
         assert!(batch.size() < INFLATED / 20, "{codec}: {}", batch.size());
         let used = peak_while_inflating(&batch);
-        assert!(used <= bound, "{codec} took {used} bytes");
+        assert!(used <= bound, "{codec} used {used} bytes");
 
         let before = resident();
         let stats = batch.validate_records(Validation::default()).unwrap();

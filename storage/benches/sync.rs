@@ -1,9 +1,10 @@
-//! What it costs to make a turn's appends durable: a sync of each of so many growing files, or one direct write into a file that
-//! was written before. The constants of the journal's choice come from here.
+//! Compares two ways to make a commit round durable: syncing each appended file, or one direct write to a prewritten
+//! file. The thresholds for using the journal come from this benchmark.
 //!
-//! `cargo bench -p goatq-storage --bench sync -- /path/on/the/disk` (a temporary folder there; the present directory otherwise).
+//! Run `cargo bench -p goatq-storage --bench sync -- /path/on/the/disk`. It works in a temporary directory under that
+//! path, or under the current directory by default.
 
-#![expect(clippy::unwrap_used, clippy::disallowed_methods, reason = "a bench may panic, and its business is time")]
+#![expect(clippy::unwrap_used, clippy::disallowed_methods, reason = "a benchmark may panic and must read the clock")]
 
 use std::{
     io::IoSlice,

@@ -1,4 +1,4 @@
-//! Waits for a future on a thread that may block: start-up and background work run the same asynchronous readers as requests.
+//! A minimal blocking executor, so that startup and background threads can use the same async readers as requests.
 
 use std::{
     future::Future,
@@ -16,7 +16,7 @@ impl Wake for Unpark {
     }
 }
 
-/// Runs a future to its end. Must not be called where requests are served.
+/// Runs a future to completion. Must not be called on a thread that serves requests.
 pub(crate) fn block_on<F: Future>(future: F) -> F::Output {
     let mut future = pin!(future);
     let waker = Waker::from(Arc::new(Unpark(thread::current())));

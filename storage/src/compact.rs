@@ -1,13 +1,13 @@
-//! Compaction: of all records with one key only the newest stays (`cleanup.policy=compact`).
+//! Log compaction: retains only the latest record of each key (`cleanup.policy=compact`).
 //!
-//! A run has two passes. The first fills a bounded [`map`] with the newest offset of every key in the dirty part of the log. The
-//! second ([`cleaner`]) writes the segments anew without the records that the map shows to be superseded. [`transactions`] tells
-//! both which batches were aborted and which markers are still needed. How the result takes the place of the segments is in
-//! `log/compaction`.
+//! A run has two passes. The first fills a bounded [`map`] with the latest offset of every key in the dirty part of the
+//! log. The second ([`cleaner`]) rewrites the segments without the superseded records. Both use [`transactions`] to
+//! find aborted batches and the markers that are still needed. The log's `compaction` module swaps the result in.
 //!
-//! What stays keeps its offset. Records without a key go. Tombstones and markers get a delete horizon the first time they are met,
-//! and go when it has passed (KIP-534). The last batch of every live producer stays, without its records if need be, and so does
-//! the last batch of each segment written, so that no offset is ever given out twice and segments touch each other.
+//! Retained records keep their offsets. Records without a key are dropped. Tombstones and transaction markers get a
+//! delete horizon when they are first cleaned, and are dropped once it has passed (KIP-534). The last batch of every
+//! active producer is retained, empty if necessary. So is the last batch of each output segment, so that offsets are
+//! never reused and segments stay contiguous.
 
 pub(crate) mod cleaner;
 pub(crate) mod map;

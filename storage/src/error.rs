@@ -2,39 +2,42 @@
 
 use std::io;
 
-/// Why an append was refused. Nothing was appended.
+/// The reason an append was rejected. Nothing was appended.
 #[derive(Debug, thiserror::Error)]
 pub enum AppendError {
-    /// The first sequence of the batch does not follow the last one of its producer.
-    #[error("producer {producer_id} sent sequence {got} at epoch {epoch}, expected {expected}")]
+    /// The batch's base sequence does not follow the producer's last sequence.
+    #[error("out-of-order sequence: producer {producer_id} sent sequence {got} at epoch {epoch}, expected {expected}")]
     OutOfOrderSequence {
         /// Producer id of the batch.
         producer_id: i64,
         /// Producer epoch of the batch.
         epoch: i16,
-        /// Its first sequence.
+        /// Base sequence of the batch.
         got: i32,
-        /// The sequence that would have followed; 0 for a new epoch.
+        /// The expected sequence; 0 for a new epoch.
         expected: i32,
     },
     /// The producer was fenced by one with a newer epoch.
-    #[error("producer {producer_id} sent epoch {got}, the newest is {current}")]
+    #[error("producer {producer_id} is fenced: it sent epoch {got}, but the current epoch is {current}")]
     InvalidProducerEpoch {
         /// Producer id of the batch.
         producer_id: i64,
-        /// Its epoch.
+        /// Producer epoch of the batch.
         got: i16,
-        /// The newest epoch in this log.
+        /// The producer's latest epoch in this log.
         current: i16,
     },
-    /// A plain batch inside the producer's own open transaction.
+    /// The producer sent a non-transactional batch while it has an open transaction.
     #[error("producer {producer_id} sent a non-transactional batch inside its transaction")]
     InvalidTxnState {
         /// Producer id of the batch.
         producer_id: i64,
     },
-    /// A transaction marker from a coordinator that was replaced.
-    #[error("marker of producer {producer_id} from coordinator epoch {got}, the newest is {current}")]
+    /// The transaction marker comes from a fenced coordinator.
+    #[error(
+        "transaction marker for producer {producer_id} has coordinator epoch {got}, but the current epoch is \
+     {current}"
+    )]
     CoordinatorFenced {
         /// Producer id of the marker.
         producer_id: i64,
@@ -44,32 +47,33 @@ pub enum AppendError {
         current: i32,
     },
     /// The batches of one append do not fit in a segment.
-    #[error("{size} bytes in one append, segments hold {limit}")]
+    #[error("append of {size} bytes exceeds the maximum segment size of {limit} bytes")]
     TooLarge {
-        /// Bytes of the append.
+        /// Size of the append in bytes.
         size: u64,
         /// `segment.bytes`.
         limit: u64,
     },
-    /// A batch has fields that cannot be stored: a negative record span, an offset or timestamp out of range, no records.
+    /// A batch cannot be stored: it has a negative offset delta, an offset or timestamp out of range, or no records.
     #[error("malformed batch: {0}")]
     Malformed(&'static str),
-    /// A replicated batch begins below the end of the log, or its offsets go back.
-    #[error("replicated batch begins at {got}, the log ends at {end}")]
+    /// A replicated batch starts below the log end offset, or its offsets are not increasing.
+    #[error("replicated batch starts at offset {got}, below the log end offset {end}")]
     UnexpectedOffset {
         /// Base offset of the batch.
         got: i64,
-        /// End of the log, or of the batch before.
+        /// The log end offset, or the end offset of the previous batch.
         end: i64,
     },
-    /// The disk reserve is reached (clients), or the disk is full: nothing is appended until there is room again.
-    #[error("there is no room on the disk")]
+    /// The disk is full or, for client appends, free space is below the reserve. Appends are rejected until space is
+    /// freed.
+    #[error("disk full")]
     OutOfSpace,
-    /// Too much waits in memory for a write that takes very long.
-    #[error("the disk does not keep up")]
+    /// Too much data is buffered in memory, waiting for a slow write.
+    #[error("disk is too slow: too much data is waiting to be written")]
     Behind,
-    /// A write or sync failed in this log directory before; nothing is appended any more.
-    #[error("the log directory failed earlier")]
+    /// An earlier write or sync failed in this log directory, so it accepts no more appends.
+    #[error("log directory is offline after an earlier failure")]
     Poisoned,
     /// The log was closed or deleted.
     #[error("the log is closed")]
@@ -79,86 +83,87 @@ pub enum AppendError {
     Io(#[from] io::Error),
 }
 
-/// Why a read failed.
+/// The reason a read failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     /// The offset is below the start or beyond the end of the log.
     #[error("offset {offset} is outside {start}..={end}")]
     OutOfRange {
-        /// The offset asked for.
+        /// The requested offset.
         offset: i64,
         /// The log start offset.
         start: i64,
         /// The log end offset.
         end: i64,
     },
-    /// The bytes at the offset are damaged.
-    #[error("damaged data at offset {offset}, segment {segment}, position {position}: {reason}")]
+    /// The data at the offset is corrupt.
+    #[error("corrupt data at offset {offset}, segment {segment}, position {position}: {reason}")]
     Corrupt {
-        /// The offset asked for.
+        /// The requested offset.
         offset: i64,
         /// Base offset of the segment.
         segment: i64,
-        /// Byte position of the damage.
+        /// Byte position of the corruption.
         position: u64,
-        /// What is wrong.
+        /// A description of the corruption.
         reason: String,
     },
-    /// The disk failed.
+    /// An I/O error occurred.
     #[error("read failed: {0}")]
     Io(#[from] io::Error),
 }
 
-/// Why a log could not be opened.
+/// The reason a log could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// The directory belongs to another incarnation of the topic.
-    #[error("partition.metadata names topic id {found}, expected {expected}")]
+    #[error("partition.metadata has topic ID {found}, expected {expected}")]
     TopicIdMismatch {
         /// The id in the file.
         found: String,
-        /// The id asked for.
+        /// The requested topic ID.
         expected: String,
     },
-    /// `partition.metadata` cannot be understood.
+    /// `partition.metadata` cannot be parsed.
     #[error("partition.metadata: {0}")]
     Metadata(String),
-    /// A file name or size that no log of Kafka has.
-    #[error("unusable file {name}: {reason}")]
+    /// A file's name or size is not valid in a Kafka log.
+    #[error("invalid file {name}: {reason}")]
     UnusableFile {
         /// Name of the file.
         name: String,
-        /// What is wrong.
+        /// A description of the problem.
         reason: String,
     },
-    /// The disk failed.
-    #[error("opening the log failed: {0}")]
+    /// An I/O error occurred.
+    #[error("failed to open log: {0}")]
     Io(#[from] io::Error),
 }
 
-/// Why a change of a log (truncation, retention, compaction, checkpoint) failed.
+/// The reason a truncation, retention run, compaction or checkpoint failed.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
-    /// The new start is beyond the limit that the caller gave (the high watermark).
+    /// The new log start offset exceeds the caller's limit (the high watermark).
     #[error("offset {offset} is outside {start}..={end}")]
     OutOfRange {
-        /// The offset asked for.
+        /// The requested offset.
         offset: i64,
         /// The log start offset.
         start: i64,
         /// The greatest offset allowed.
         end: i64,
     },
-    /// Data that the operation needs is damaged; nothing was changed.
+    /// Data that the operation needs is corrupt. Nothing was changed.
     #[error(transparent)]
     Damaged(ReadError),
-    /// A write or sync failed in this log directory before.
-    #[error("the log directory failed earlier")]
+    /// An earlier write or sync failed in this log directory.
+    #[error("log directory is offline after an earlier failure")]
     Poisoned,
     /// The log was closed or deleted.
     #[error("the log is closed")]
     Closed,
-    /// The disk failed. A failed write, sync or rename has poisoned the directory, but for want of room.
+    /// An I/O error occurred. A failed write, sync or rename has poisoned the directory, unless the cause was a full
+    /// disk.
     #[error("log operation failed: {0}")]
     Io(#[from] io::Error),
 }

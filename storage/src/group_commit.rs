@@ -1,20 +1,22 @@
 //! Group commit: one loop per log directory makes the appends of all its logs durable, many at a time.
 //!
-//! A log that was appended to marks itself ([`DirtyMark::mark`]). The loop takes all marked logs as one turn and asks each what
-//! to make durable ([`Syncable::begin_sync`]): files to sync, and what it has staged, which goes into the turn's frame of the
-//! [`Journal`], a single write for all logs. When all of that has succeeded for a log it is told ([`Syncable::complete_sync`]); what
-//! is appended meanwhile makes the next turn. What is not for the journal is written to the files, beside the turns: each such log for itself
-//! (`filing`), so that neither the others nor the next turn wait for it.
+//! After an append, a log marks itself dirty ([`DirtyMark::mark`]). Each *commit round* takes all dirty logs and
+//! collects their work ([`Syncable::begin_sync`]): files to sync, and *staged* data, which so far is only in memory.
+//! The staged data of all logs goes into one frame of the [`Journal`], a single write. When a log's work has succeeded,
+//! the loop notifies it ([`Syncable::complete_sync`]). Appends that arrive meanwhile form the next round. Data that the
+//! journal does not accept is written to the segment files concurrently with the rounds, separately for each log
+//! (`file_commit`), so that it delays neither other logs nor the next round.
 //!
-//! What is in the journal is written to the segments beside the turns, past the page cache, when there is enough of it in one log, and
-//! when slots of the journal are to be freed ([`GroupCommit::write_late`], [`GroupCommit::free_journal`]).
+//! Journaled data is written to the segments in the background, with direct I/O, when a log has accumulated enough of
+//! it or when journal slots must be freed ([`GroupCommit::write_late`], [`GroupCommit::free_journal`]).
 //!
-//! The first failed sync (or a write that a log reports through [`DirHealth::poison`]) poisons the directory: a failed fdatasync
-//! loses data and the next one reports success, so no log of the directory is ever told of durability again. Each is told of
-//! the end ([`Syncable::poisoned`]) so that its waiters get an error, and a marker is left for the next start.
+//! The first failed sync, or a failed write that a log reports through [`DirHealth::poison`], poisons the directory. A
+//! failed fdatasync loses data while the next one reports success, so nothing in the directory is ever reported durable
+//! again. Every log is notified ([`Syncable::poisoned`]) so that its waiters get an error, and a marker file is left
+//! for the next startup.
 //!
-//! The queue of marked logs is bounded by the number of logs: a log is in it at most once. Nothing here needs a particular
-//! executor: who calls [`GroupCommit::run`] polls it.
+//! A log is in the dirty queue at most once, which bounds the queue. This module needs no particular executor: the
+//! caller of [`GroupCommit::run`] polls it.
 
 use std::{
     collections::BTreeMap,
@@ -49,94 +51,100 @@ pub use blocks::BlockWrite;
 use blocks::Buffers;
 use filing::Filing;
 
-/// What has to be done so that a log is durable up to `end`.
+/// The work that makes a log durable up to `end`.
 #[derive(Clone, Debug)]
 pub struct SyncBatch {
     /// Files (and directories, see [`crate::io::Disk::open_dir`]) with unsynced changes.
     pub files: Vec<Arc<dyn DiskFile>>,
-    /// Whether these are all. If not, nobody waits for the others: what they have counts, but is not durable.
+    /// Whether `files` holds all of the log's unsynced files. If not, no append waits for the others: their data may be
+    /// acknowledged although it is not synced.
     pub whole: bool,
-    /// The first offset that is not covered: the durable end once all of it is done.
+    /// The first offset not covered. It becomes the durable end when the work completes.
     pub end: i64,
-    /// The log's own mark of the state this was taken in, given back with the batch; a log that was truncated meanwhile
-    /// recognises by it that the batch no longer applies.
+    /// The log's change counter when this batch was taken. A log that has since been truncated uses it to recognise the
+    /// batch as stale.
     pub generation: u64,
-    /// What is in no file yet, for the journal.
+    /// Staged data to write to the journal. It is not in any file yet.
     pub staged: Vec<Recent>,
 }
 
-/// What is to be written of what a log has staged.
+/// Selects the part of a log's staged data to write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum What {
-    /// Everything.
+    /// All staged data.
     All,
-    /// What is in the journal.
+    /// Only data that is already in the journal.
     Journaled,
 }
 
-/// A log as group commit sees it. Calls come from one task, one at a time.
+/// The interface of a log to group commit. Calls come from one task, one at a time.
 pub trait Syncable: Send + Sync {
-    /// What has to be made durable now; `None` when all is, or as durable as it is to be. Everything below `end` is written
-    /// or staged before this returns.
+    /// Returns the work needed to make the log durable, or `None` if it is already as durable as required. Everything
+    /// below the batch's `end` is written or staged before this returns.
     fn begin_sync(&self) -> Option<SyncBatch>;
 
-    /// The same of what is written, or in the journal, alone: the journal does not take what is staged.
+    /// Like `begin_sync`, but covers only data that is already written or journaled. Used when the journal does not
+    /// accept the staged data.
     fn begin_files(&self) -> Option<SyncBatch> {
         self.begin_sync()
     }
 
-    /// Begins to write what is staged to the segments, as far as it is not whole blocks; `None` when there is nothing. On an error
-    /// it is staged as before.
+    /// Starts writing staged data to the segments, and returns the whole blocks that the caller must write. Returns
+    /// `None` if there is nothing to write. On error, the data stays staged.
     fn begin_write(&self, what: What) -> io::Result<Option<Vec<BlockWrite>>> {
         let _all = what;
         Ok(None)
     }
 
-    /// The blocks were written, or not: then any part of them may have been, and all is staged as before, as after an error in
-    /// what is left to be done. `Interrupted` when nobody waited for it.
+    /// Completes the write with the result of the block writes. After an error, in `result` or in this call, any part
+    /// may have been written and all the data stays staged. The error is `Interrupted` if the write was cancelled.
     fn complete_write(&self, result: io::Result<DirectMode>) -> io::Result<()> {
         result.map(|_| ())
     }
 
-    /// Bytes that are in the journal and not written yet.
+    /// Returns the number of bytes that are in the journal but not yet in the segments.
     fn journaled_bytes(&self) -> u64 {
         0
     }
 
-    /// What a log has to do about once a second. Whether some that is staged was so the last time.
+    /// Runs periodic maintenance, about once a second. Returns whether some data has stayed staged since the previous
+    /// call.
     fn upkeep(&self) -> bool {
         false
     }
 
-    /// All files of the batch were synced, and what it has staged is in the journal.
+    /// Reports that all files of the batch are synced and its staged data is in the journal.
     fn complete_sync(&self, batch: &SyncBatch);
 
-    /// The directory is poisoned: the durable end never moves again. Called once, also for logs that were not dirty.
+    /// Reports that the directory is poisoned, so the durable end will never advance again. Called once for every log,
+    /// dirty or not.
     fn poisoned(&self, reason: &str);
 }
 
-/// Who wants to know how far a log is durable: the partition.
+/// Receives a log's durability notifications. The broker's partition implements it.
 pub trait DurableListener: Send + Sync + fmt::Debug {
-    /// Everything below `durable_end` is durable. Calls of one log come in order, the value only grows (a truncation may
-    /// lower it; the one who truncates knows).
+    /// Reports that everything below `durable_end` is durable. Calls for one log arrive in order, and the value never
+    /// decreases except after a truncation, which the truncating caller knows about.
     fn on_durable(&self, durable_end: i64);
 
-    /// The log directory failed: nothing more becomes durable, waiters are to be failed.
+    /// Reports that the log directory has failed. Nothing more will become durable, so waiters must be failed.
     fn on_poisoned(&self, reason: &str);
 }
 
-/// How soon one turn may follow the other. Each costs the disk a write and a flush, whatever it takes along.
+/// Controls the batching delay between commit rounds. Each round costs one disk write and one flush, however much it
+/// commits.
 pub trait Pacing: Send {
-    /// There is something to make durable: ends when the turn may begin. What comes meanwhile is in it.
+    /// Waits until the next round may start. Called when there is work to commit; appends that arrive during the wait
+    /// join the round.
     fn rest(&mut self) -> impl Future<Output = ()> + Send;
 }
 
-/// Turns follow each other at once.
+/// Runs commit rounds back to back.
 impl Pacing for () {
     async fn rest(&mut self) {}
 }
 
-/// A listener for logs nobody waits on.
+/// A no-op listener, for logs without waiters.
 #[derive(Debug, Default)]
 pub struct NoListener;
 
@@ -145,43 +153,44 @@ impl DurableListener for NoListener {
     fn on_poisoned(&self, _reason: &str) {}
 }
 
-/// Bytes that logs may always have in memory while their disk is busy.
+/// Lower bound of the limit on bytes that logs may buffer while their disk is busy.
 const STALLED_BYTES: u64 = 64 << 20;
 
-/// The place of one log in its directory's group commit. Dropping it takes the log out.
+/// A log's registration with its directory's group commit. Dropping it unregisters the log.
 pub struct DirtyMark {
     slot: Arc<Slot>,
     shared: Arc<Shared>,
 }
 
 impl DirtyMark {
-    /// Asks for a sync: the log has unsynced changes, all of them written before this call. Cheap, and cheaper when it is
-    /// already asked for.
+    /// Requests a sync of all changes made before this call. Cheap, especially if a request is already pending.
     pub fn mark(&self) {
         self.shared.mark(&self.slot);
     }
 
-    /// A number for the history of the log that begins now: greater than all before it in this directory.
+    /// Allocates the number of a new log history (see the `journal` module). It is greater than all earlier ones in
+    /// this directory.
     pub(crate) fn begin_history(&self) -> u64 {
         self.shared.begin_history()
     }
 
-    /// Whether an append of so many bytes that waits for a sync is to be staged, in a log that has nothing staged.
+    /// Returns whether to stage an append of this size that needs a sync, for a log with nothing staged yet.
     pub(crate) fn stages(&self, bytes: u64) -> bool {
         self.shared.journal.as_ref().is_some_and(|journal| journal.stages(bytes))
     }
 
-    /// Bytes that the logs of the directory have staged: each adds and takes away its own.
+    /// Returns the directory-wide counter of staged bytes. Each log adds and subtracts its own.
     pub(crate) fn staged(&self) -> &Arc<AtomicU64> {
         &self.shared.staged
     }
 
-    /// Whether these are as many as may be.
+    /// Returns whether the directory's staged bytes have reached the soft limit.
     pub(crate) fn has_staged_enough(&self) -> bool {
         self.shared.staged.load(Ordering::Relaxed) >= self.most_staged()
     }
 
-    /// Whether there are so many more than [`DirtyMark::has_staged_enough`] allows that no log may add to them while its disk is busy.
+    /// Returns whether staged bytes are so far above the limit of [`DirtyMark::has_staged_enough`] that no log may add
+    /// more while its disk is busy.
     pub(crate) fn has_staged_too_much(&self) -> bool {
         self.shared.staged.load(Ordering::Relaxed) >= self.most_staged().saturating_mul(4).max(STALLED_BYTES)
     }
@@ -190,29 +199,30 @@ impl DirtyMark {
         self.shared.journal.as_ref().map_or(0, |journal| journal.most_staged())
     }
 
-    /// Bytes from which a write past the page cache is worth it.
+    /// Returns the minimum write size for which direct I/O pays off.
     pub(crate) fn direct_from(&self) -> u64 {
         self.shared.journal.as_ref().map_or(u64::MAX, |journal| journal.limits().direct_bytes)
     }
 
-    /// The log goes with something that only the journal has: that stays there for the next start.
+    /// Preserves the journal for the next startup, because this log is being dropped with data that only the journal
+    /// holds.
     pub(crate) fn keep_journal(&self) {
         self.shared.orphaned.store(true, Ordering::Release);
     }
 
-    /// The log is deleted: nobody waits any more for its files to be synced.
+    /// Releases the journal's handles on the files of a deleted log, which no longer need to be synced.
     pub(crate) fn let_go_of_files(&self) {
         if let Some(journal) = self.journal() {
             journal.let_go(self.slot.id);
         }
     }
 
-    /// The journal of the directory, if it has one.
+    /// Returns the directory's journal, if it has one.
     pub(crate) fn journal(&self) -> Option<&Arc<Journal>> {
         self.shared.journal.as_ref()
     }
 
-    /// The health of the directory: for reporting failed writes, and for room.
+    /// Returns the directory's health state, used to report failed writes and to check free space.
     pub fn health(&self) -> &Arc<DirHealth> {
         &self.shared.health
     }
@@ -234,13 +244,13 @@ struct Slot {
     id: u64,
     log: Weak<dyn Syncable>,
     queued: AtomicBool,
-    /// It is among those to be written late.
+    /// The log is queued for a deferred write.
     ripe: AtomicBool,
-    /// It is being written to its files, and in no turn until that has ended.
+    /// The log is being committed to its own files, and joins no round until that completes.
     filing: AtomicBool,
-    /// A turn has passed it over for that, and it is still marked.
+    /// A round skipped the log because of a file commit, so it is still marked dirty.
     passed: AtomicBool,
-    /// Held by who writes what it has staged.
+    /// Held while the log's staged data is being written.
     writing: tokio::sync::Mutex<()>,
 }
 
@@ -248,11 +258,11 @@ struct Slot {
 struct Queue {
     dirty: Vec<Arc<Slot>>,
     logs: BTreeMap<u64, Arc<Slot>>,
-    /// Logs with enough to be written late.
+    /// Logs that are due for a deferred write.
     ripe: Vec<Arc<Slot>>,
     next_id: u64,
     closed: bool,
-    /// The logs have been told of the poison.
+    /// The logs have been notified that the directory is poisoned.
     told: bool,
 }
 
@@ -260,13 +270,13 @@ struct Shared {
     queue: Mutex<Queue>,
     health: Arc<DirHealth>,
     journal: Option<Arc<Journal>>,
-    /// Wakes who frees the journal, whenever that was offered something.
+    /// Wakes the loop that frees journal slots, whenever data is offered to the journal.
     filled: Notify,
-    /// Wakes who writes late.
+    /// Wakes the deferred-write loop.
     ripened: Notify,
     filing: Filing,
     staged: Arc<AtomicU64>,
-    /// A log is gone that has something in the journal only.
+    /// A log was dropped with data that only the journal holds.
     orphaned: AtomicBool,
     histories: AtomicU64,
     turns: AtomicU64,
@@ -290,20 +300,20 @@ impl Shared {
     }
 }
 
-/// What a group commit did so far; see [`GroupCommit::stats`].
+/// Cumulative group commit counters; see [`GroupCommit::stats`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CommitStats {
-    /// Turns that made something durable.
+    /// Commit rounds that made data durable.
     pub turns: u64,
     /// Files and directories synced.
     pub syncs: u64,
-    /// Times a log became durable further: `commits / turns` logs shared a turn.
+    /// Times that a log's durable end advanced. `commits / turns` is the average number of logs per round.
     pub commits: u64,
-    /// How many of these were by the journal.
+    /// Commits that went through the journal.
     pub journaled: u64,
-    /// Times that blocks of a log were written past the page cache.
+    /// Times that blocks of a log were written with direct I/O.
     pub blocks_written: u64,
-    /// What the journal did.
+    /// The journal's counters.
     pub journal: JournalStats,
 }
 
@@ -321,12 +331,12 @@ impl fmt::Debug for GroupCommit {
 }
 
 impl GroupCommit {
-    /// For a directory of that health, without a journal.
+    /// Creates the group commit of a directory without a journal.
     pub fn new(health: Arc<DirHealth>) -> GroupCommit {
         GroupCommit::with(health, None)
     }
 
-    /// For a directory of that health with its journal.
+    /// Creates the group commit of a directory with a journal.
     pub fn with_journal(health: Arc<DirHealth>, journal: Arc<Journal>) -> GroupCommit {
         GroupCommit::with(health, Some(journal))
     }
@@ -353,9 +363,9 @@ impl GroupCommit {
         }
     }
 
-    /// Takes a log in. Made for `Arc::new_cyclic`, so that the log owns its mark:
-    /// `Arc::new_cyclic(|me: &Weak<Log>| Log { mark: commit.register(me.clone()), .. })`. A log that is taken in after the
-    /// directory was poisoned is not told of it; it asks [`DirHealth::is_poisoned`].
+    /// Registers a log. Designed for `Arc::new_cyclic`, so that the log owns its mark: `Arc::new_cyclic(|me:
+    /// &Weak<Log>| Log { mark: commit.register(me.clone()), .. })`. A log registered after the directory was poisoned
+    /// gets no notification and must check [`DirHealth::is_poisoned`].
     pub fn register(&self, log: Weak<dyn Syncable>) -> DirtyMark {
         let mut queue = self.shared.queue.lock();
         let id = queue.next_id;
@@ -366,24 +376,24 @@ impl GroupCommit {
         DirtyMark { slot, shared: self.shared.clone() }
     }
 
-    /// The health of the directory.
+    /// Returns the directory's health state.
     pub fn health(&self) -> &Arc<DirHealth> {
         &self.shared.health
     }
 
-    /// The journal, if there is one.
+    /// Returns the journal, if there is one.
     pub fn journal(&self) -> Option<&Arc<Journal>> {
         self.shared.journal.as_ref()
     }
 
-    /// New logs are about to be made under these names: what the journal holds of their predecessors does not count. Durable when it
-    /// returns. Blocks.
+    /// Invalidates the journal entries of earlier logs with these names, before new logs reuse them. Durable on return.
+    /// Blocks.
     pub(crate) fn void_journal<'a>(&self, names: impl IntoIterator<Item = &'a str>) -> io::Result<()> {
         let Some(journal) = &self.shared.journal else { return Ok(()) };
         journal.void(names, self.shared.begin_history())
     }
 
-    /// What it did so far.
+    /// Returns the cumulative counters.
     pub fn stats(&self) -> CommitStats {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let shared = &self.shared;
@@ -397,8 +407,8 @@ impl GroupCommit {
         }
     }
 
-    /// Runs turns until [`GroupCommit::close`], then the last one. One such loop per directory. A loop that is dropped in the
-    /// middle of a turn leaves its logs not durable, which is what a crash does.
+    /// Runs commit rounds until [`GroupCommit::close`], then a final one. Run one such loop per directory. Dropping the
+    /// future in mid-round leaves that round's logs not durable, as a crash would.
     pub async fn run(&self, pacing: impl Pacing) {
         let beside = join3(self.keep_filing(), self.keep_writing(), self.keep_journal_free());
         let turns = self.run_turns(pacing);
@@ -426,7 +436,7 @@ impl GroupCommit {
         }
     }
 
-    /// Lets [`GroupCommit::run`] end once nothing is dirty.
+    /// Makes [`GroupCommit::run`] return once no log is dirty.
     pub fn close(&self) {
         self.shared.queue.lock().closed = true;
         self.shared.health.wake();

@@ -1,31 +1,31 @@
-//! The sparse indexes beside a segment, in Kafka's formats.
+//! The sparse indexes of a segment, in Kafka's formats.
 //!
-//! | file | entry | orders by | says |
+//! | File | Entry | Order | Meaning |
 //! |---|---|---|---|
-//! | `.index` ([`offset`]) | relative offset i32, position i32 | both grow | a batch that ends at the offset begins at the position |
-//! | `.timeindex` ([`time`]) | timestamp i64, relative offset i32 | both grow | no record up to the offset is newer than the timestamp |
-//! | `.txnindex` ([`txn`]) | 34 bytes | last offset | a transaction that was aborted |
+//! | `.index` ([`offset`]) | relative offset i32, position i32 | both ascending | the batch that ends at the offset starts at the position |
+//! | `.timeindex` ([`time`]) | timestamp i64, relative offset i32 | both ascending | no record up to the offset is newer than the timestamp |
+//! | `.txnindex` ([`txn`]) | 34 bytes | by last offset | an aborted transaction |
 //!
-//! All are big-endian. Kafka reserves the whole file at first, so the rest of a file that was copied from a running or killed broker
-//! is zeros; [`sparse`] finds where the entries end. Indexes are never trusted: what an entry points to is checked against the
-//! segment, and an index that lies is built again.
+//! All are big-endian. Kafka preallocates index files, so one copied from a running or killed broker ends in zeros;
+//! [`sparse`] finds where the entries end. Indexes are never trusted: each entry used is checked against the segment,
+//! and a corrupt index is rebuilt.
 
 pub(crate) mod offset;
 pub(crate) mod sparse;
 pub(crate) mod time;
 pub(crate) mod txn;
 
-/// An entry of the two sparse indexes.
+/// An entry of the offset index or the time index.
 pub(crate) trait Entry: Copy + std::fmt::Debug + PartialEq {
-    /// Bytes of an entry.
+    /// Size of an entry in bytes.
     const SIZE: usize;
-    /// From exactly [`Self::SIZE`] bytes.
+    /// Decodes an entry from exactly [`Self::SIZE`] bytes.
     fn decode(bytes: &[u8]) -> Option<Self>;
-    /// Appends the bytes.
+    /// Appends the encoded entry to `to`.
     fn encode(&self, to: &mut Vec<u8>);
-    /// Whether this may stand right after `before`.
+    /// Returns whether this entry may directly follow `before`.
     fn follows(&self, before: &Self) -> bool;
-    /// Whether this may stand first.
+    /// Returns whether this entry is valid as the first of an index.
     fn may_be_first(&self) -> bool;
 }
 

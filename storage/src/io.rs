@@ -1,22 +1,22 @@
-//! Files as this crate sees them: the [`Disk`] seam and its three twins.
+//! The file system abstraction: the [`Disk`] trait and its three implementations.
 //!
-//! | twin | asynchronous calls run | used |
+//! | Implementation | Asynchronous calls run | Used |
 //! |---|---|---|
-//! | [`uring::UringDisk`] | in an io_uring, completed by one thread | when the kernel allows a ring |
-//! | [`blocking::BlockingDisk`] | on a few threads of its own | when it does not (most containers) |
-//! | [`sim::SimDisk`] | on poll, in memory, by seed | tests and simulation |
+//! | [`uring::UringDisk`] | in an io_uring, driven by one thread | when the kernel allows io_uring |
+//! | [`blocking::BlockingDisk`] | on a small thread pool | when it does not (most containers) |
+//! | [`sim::SimDisk`] | in memory when polled, driven by a seed | in tests and simulation |
 //!
-//! One suite, [`conformance`], runs on all three. [`default_disk`] chooses between the first two.
+//! The [`conformance`] suite runs on all three. [`default_disk`] chooses between the first two.
 //!
-//! What every twin promises:
-//! - Writes go to the page cache and are readable at once by every handle; nothing is durable before [`DiskFile::sync`]
-//!   returned `Ok` for a call that began after the write returned.
-//! - A write of a [`DirectFile`] is readable when it ended with success. With [`DirectMode::Durable`] it is durable as well, which says nothing
-//!   about other writes; with [`DirectMode::Plain`] it is like any other write.
-//! - A new, renamed or removed name is durable only after its directory was synced ([`Disk::sync_dir`], or a handle from
-//!   [`Disk::open_dir`] and [`DiskFile::sync`]).
-//! - After a failed write or sync the content of the file is unknown and no later sync says anything about it.
-//! - Names are changed within one directory only; a rename is atomic and replaces its target.
+//! Every implementation follows this contract:
+//! - Writes go to the page cache and are immediately visible through every handle. A write is durable only once a
+//!   [`DiskFile::sync`] that started after the write returned has returned `Ok`.
+//! - A [`DirectFile`] write is visible once it has completed successfully. With [`DirectMode::Durable`] it is also
+//!   durable, which implies nothing about other writes. With [`DirectMode::Plain`] it is like any other write.
+//! - Creating, renaming or removing a directory entry is durable only after the directory is synced
+//!   ([`Disk::sync_dir`], or [`DiskFile::sync`] on a handle from [`Disk::open_dir`]).
+//! - After a failed write or sync the file's content is unknown, and later syncs guarantee nothing about it.
+//! - A rename stays within one directory, is atomic and replaces its target.
 
 use std::{
     fmt,
@@ -43,28 +43,28 @@ mod syscall;
 #[cfg(target_os = "linux")]
 pub mod uring;
 
-/// A disk operation under way. It starts when it is first polled; from then on it runs to its end even if the future is
-/// dropped, and it owns every buffer it needs.
+/// An asynchronous disk operation. It starts on the first poll, then runs to completion even if the future is dropped.
+/// It owns all its buffers.
 pub type IoFuture<T> = Pin<Box<dyn Future<Output = io::Result<T>> + Send + 'static>>;
 
 pub(crate) use buffers::BufferPool;
 pub use direct::{AlignedBuffer, DirectFile, DirectMode};
 pub use syscall::give_huge_pages_on_request;
 
-/// How [`Disk::open`] treats a file that exists or does not.
+/// The access and creation mode for [`Disk::open`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
-    /// For reading; it must exist.
+    /// Read-only. The file must exist.
     Read,
-    /// For reading and writing; it must exist.
+    /// Read-write. The file must exist.
     Write,
-    /// For reading and writing; made empty when it does not exist, left as it is when it does.
+    /// Read-write. Creates the file if it is missing; does not truncate an existing one.
     Create,
-    /// For reading and writing; `AlreadyExists` when it does.
+    /// Read-write. Creates the file, or fails with `AlreadyExists`.
     CreateNew,
 }
 
-/// One name in a directory.
+/// A directory entry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Entry {
     /// The last component of the path. Names that are not UTF-8 are left out of listings.
@@ -75,42 +75,43 @@ pub struct Entry {
     pub len: u64,
 }
 
-/// The room of a file system, in bytes.
+/// The capacity and free space of a file system, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
     /// Size of the file system.
     pub total: u64,
-    /// What this process may still allocate.
+    /// Free space available to this process.
     pub available: u64,
 }
 
-/// An exclusive lock on a file, given up when it is dropped and when the process ends.
+/// An exclusive file lock, released on drop or process exit.
 pub trait FileLock: Send + Sync + fmt::Debug {}
 
-/// A place for files. Its calls are synchronous: they run at start-up, on rolls and in background work.
+/// A file system. Its calls are synchronous: they run at startup, on segment rolls and in background work.
 ///
-/// Paths are used as given. No call follows a name out of its directory on purpose; callers build names from checked parts.
+/// Paths are used as given. No call deliberately resolves a name outside its directory; callers build paths from
+/// validated components.
 pub trait Disk: Send + Sync + fmt::Debug {
     /// Opens a regular file.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Opens a regular file for writes past the page cache. `Unsupported` on disks without them.
+    /// Opens a regular file for direct writes. Returns `Unsupported` if the disk has no direct I/O.
     fn open_direct(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DirectFile>> {
         let _ = mode;
-        let text = format!("{}: this disk has no direct writes", path.display());
+        let text = format!("{}: this disk does not support direct I/O", path.display());
         Err(io::Error::new(io::ErrorKind::Unsupported, text))
     }
 
-    /// Opens a directory so that its names can be made durable with [`DiskFile::sync`] beside the files of a group
-    /// commit. Every other call on the handle fails.
+    /// Opens a directory so that [`DiskFile::sync`] can sync its entries along with the files of a group commit. Every
+    /// other call on the handle fails.
     fn open_dir(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Renames a file or directory inside its directory, replacing a file of the new name. Another directory as target is
-    /// `InvalidInput`. Open handles follow the file. Not durable before the directory is synced.
+    /// Renames a file or directory within its parent, replacing any file with the new name. Returns `InvalidInput` if
+    /// the target is in another directory. Open handles stay valid. Not durable until the directory is synced.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
 
-    /// Moves a file into another directory of the same file system, replacing a file of the new name. Open handles follow it. Not durable
-    /// before both directories are synced: until then a crash may leave it under either name, both or none.
+    /// Moves a file to another directory on the same file system, replacing any file with the new name. Open handles
+    /// stay valid. Until both directories are synced, a crash may leave the file under either name, both or neither.
     fn move_file(&self, from: &Path, to: &Path) -> io::Result<()>;
 
     /// Returns whether a file may be open elsewhere. Real disks cannot rule that out. Kept for existing callers.
@@ -122,95 +123,99 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// Removes a file; open handles keep working. Not durable before the directory is synced.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
 
-    /// Makes a directory and its parents where they are missing. Not durable before the parents are synced.
+    /// Creates a directory and any missing parents. Not durable until the parents are synced.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
 
-    /// Removes a directory with all that is in it. Not atomic, and not durable before the parent is synced.
+    /// Removes a directory recursively. Not atomic, and not durable until the parent is synced.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
 
-    /// The names in a directory, ordered.
+    /// Lists a directory, sorted by name.
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>>;
 
-    /// Whether a file or directory of that name is there.
+    /// Returns whether a file or directory exists at `path`.
     fn exists(&self, path: &Path) -> io::Result<bool>;
 
-    /// Makes the names in a directory durable.
+    /// Makes the entries of a directory durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
 
-    /// The room of the file system that holds `path`.
+    /// Returns the capacity and free space of the file system that holds `path`.
     fn space(&self, path: &Path) -> io::Result<Space>;
 
-    /// Takes the exclusive lock on a file, which is made when missing; `WouldBlock` when another process, or another lock of
-    /// this one, has it.
+    /// Locks a file exclusively, creating it if it is missing. Returns `WouldBlock` if this or another process already
+    /// holds the lock.
     fn lock_file(&self, path: &Path) -> io::Result<Box<dyn FileLock>>;
 }
 
-/// Tells open files apart, as long as they are held: two handles of one file differ.
+/// Returns an ID that is unique to this handle while it is alive. Two handles on the same file have different IDs.
 pub(crate) fn identity(file: &Arc<dyn DiskFile>) -> usize {
     Arc::as_ptr(file).cast::<()>().addr()
 }
 
 /// An open file. All calls take positions; there is no cursor, and handles are used from many threads at once.
 pub trait DiskFile: Send + Sync + fmt::Debug {
-    /// The present length in bytes.
+    /// Returns the current length in bytes.
     fn len(&self) -> io::Result<u64>;
 
-    /// Writes all slices one after another from `offset` into the page cache, or fails. After an error any part may have been
-    /// written: the caller cuts the file back to a length it knows before it trusts it again.
+    /// Writes all slices consecutively at `offset`, into the page cache. After an error any part may have been written,
+    /// so the caller must truncate the file to a known length before using it again.
     fn write_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()>;
 
-    /// Reads into the buffer until it is full or the file ends; the number of bytes read. It may block on the disk: for
-    /// recovery and background work.
+    /// Reads until the buffer is full or the file ends, and returns the number of bytes read. May block on the disk, so
+    /// it is meant for recovery and background work.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
 
-    /// Reads up to `len` bytes without ever blocking the caller: at once when they are in memory, otherwise by the driver.
-    /// Shorter than `len` only at the end of the file; no more is allocated than the file holds.
+    /// Reads up to `len` bytes without blocking the caller: immediately if they are cached, otherwise through the
+    /// driver. The result is short only at the end of the file, and the allocation never exceeds the file's size.
     fn read(&self, offset: u64, len: usize) -> IoFuture<Bytes>;
 
-    /// Appends up to `len` bytes to `buffer`, as many as there are in memory without a gap; how many. Never waits for the device:
-    /// what is missing may be on it, or behind the end of the file.
+    /// Appends up to `len` contiguous bytes from the page cache to `buffer` and returns their number. Never waits for
+    /// the device. The remaining bytes may be uncached or past the end of the file.
     fn read_cached(&self, buffer: &mut Vec<u8>, offset: u64, len: usize) -> io::Result<usize> {
         let _ = (buffer, offset, len);
         Ok(0)
     }
 
-    /// Whether a range, all of it within the file, is in memory, so that reading or sending it waits for nothing. False
-    /// also where that cannot be found out. What is there now can be gone a moment later when memory is short.
+    /// Returns whether a range is entirely within the file and in the page cache, so that reading or sending it does
+    /// not block. Returns false if that cannot be determined. Under memory pressure the pages may be evicted at any
+    /// moment.
     fn is_cached(&self, offset: u64, len: u64) -> bool {
         let _ = (offset, len);
         false
     }
 
-    /// Reads up to `len` bytes past the page cache, without ever blocking the caller: by far the cheapest way to bytes that nobody else will ask
-    /// for. They come in the buffer that `room` gives, which has room for them; it is asked for one only when this can be done. `offset` and `len` are
-    /// multiples of [`direct::ALIGNMENT`]; shorter only at the end of the file. `Unsupported` where that is not possible, where most of it is in
-    /// memory already, or where some of it is not written yet: others would wait until that is done. Then, and after any other error, it can be
-    /// read through the page cache.
+    /// Reads up to `len` bytes with direct I/O, without blocking the caller. This is by far the cheapest way to read
+    /// data that no other reader will need. `allocate` supplies a large enough buffer, and is called only if the read
+    /// is possible. `offset` and `len` must be multiples of [`direct::ALIGNMENT`]. The result is short only at the end
+    /// of the file.
+    ///
+    /// Returns `Unsupported` if direct I/O is unavailable, if most of the range is cached, or if part of it is dirty,
+    /// since writers would have to wait for the writeback. After any error the caller can fall back to a buffered read.
     fn read_past_cache(&self, room: &dyn Fn() -> AlignedBuffer, offset: u64, len: usize) -> IoFuture<AlignedBuffer> {
         let _ = (room, offset, len);
         Box::pin(std::future::ready(Err(io::ErrorKind::Unsupported.into())))
     }
 
-    /// Whoever reads says himself what is read ahead; the system shall not do it. For good, and only a wish.
+    /// Disables kernel read-ahead on this handle for good, because the caller does its own. This is only a hint.
     fn no_read_ahead(&self) {}
 
-    /// Has the system write what is dirty in a part of the file, little by little, and waits for it. Nothing is durable by that, but a sync that
-    /// follows has less to do. An error counts as one of a sync. Blocks.
+    /// Writes back the dirty pages of a range in small steps and waits for them. This makes nothing durable, but
+    /// shortens the next sync. Treat an error like a failed sync. Blocks.
     fn write_back(&self, part: Range<u64>) -> io::Result<()> {
         let _ = part;
         Ok(())
     }
 
-    /// Makes what was written before the first poll, and the length, durable (`fdatasync`; `fsync` for a directory).
+    /// Makes the file length and all data written before the first poll durable (`fdatasync`; `fsync` for a directory).
     fn sync(&self) -> IoFuture<()>;
 
-    /// [`DiskFile::sync`], blocking.
+    /// Performs a blocking [`DiskFile::sync`].
     fn sync_now(&self) -> io::Result<()>;
 
-    /// Sets the length: what lies behind it is dropped, what is missing reads as zeros.
+    /// Sets the length, discarding data past it or extending the file with zeros.
     fn truncate(&self, len: u64) -> io::Result<()>;
 
-    /// Reserves room for the first `len` bytes without changing the length. File systems that cannot do it ignore it.
+    /// Allocates space for the first `len` bytes without changing the length. Does nothing if the file system lacks
+    /// support.
     fn preallocate(&self, len: u64) -> io::Result<()>;
 
     /// Returns the modification time in milliseconds since 1970, or `None` if the disk keeps none.
@@ -224,20 +229,21 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
         Ok(())
     }
 
-    /// The descriptor, for calls such as sendfile; `None` where there is none.
+    /// Returns the file descriptor, if there is one, for calls such as sendfile.
     fn as_fd(&self) -> Option<BorrowedFd<'_>>;
 
-    /// Whether the length is 0.
+    /// Returns whether the length is 0.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
 }
 
-/// Threads of a [`blocking::BlockingDisk`] chosen by [`default_disk`]: enough to keep one device busy with syncs and cold reads.
+/// Thread count of the [`blocking::BlockingDisk`] that [`default_disk`] creates: enough to keep one device busy with
+/// syncs and cold reads.
 const BLOCKING_THREADS: usize = 8;
 
-/// The best disk this machine allows: a ring, or, where ring set-up is refused (most container runtimes), threads, with one
-/// warning that says so.
+/// Returns the best disk available: io_uring or, if that is denied (as in most container runtimes), a thread pool. Logs
+/// a warning when it falls back.
 #[cfg(target_os = "linux")]
 pub fn default_disk() -> Arc<dyn Disk> {
     match uring::UringDisk::open() {
@@ -259,25 +265,26 @@ pub fn default_disk() -> Arc<dyn Disk> {
     Arc::new(blocking::BlockingDisk::new(BLOCKING_THREADS))
 }
 
-/// Whether something failed because the process, or the system, has as many files open as it may. That is no failure of the disk: nothing
-/// was opened, and nothing that was there before is lost.
+/// Returns whether an error was caused by the process's or the system's open file limit. That is not a disk failure:
+/// nothing was opened and no data is lost.
 pub fn is_out_of_descriptors(error: &io::Error) -> bool {
     [Errno::MFILE, Errno::NFILE].iter().any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
 }
 
-/// Whether something was refused for want of room or of descriptors: it can be tried again, and nothing that was there before is lost.
+/// Returns whether an error was caused by a lack of disk space or file descriptors. The operation can be retried, and
+/// no existing data is lost.
 pub fn is_refusal(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) || is_out_of_descriptors(error)
 }
 
-/// Reads a whole small file; `FileTooLarge` when it is longer than `limit` bytes.
+/// Reads a small file whole. Returns `FileTooLarge` if it exceeds `limit` bytes.
 pub fn read_small_file(disk: &dyn Disk, path: &Path, limit: usize) -> io::Result<Vec<u8>> {
     let file = disk.open(path, OpenMode::Read)?;
     let len = file.len()?;
     let len = usize::try_from(len).ok().filter(|len| *len <= limit).ok_or_else(|| {
         io::Error::new(
             io::ErrorKind::FileTooLarge,
-            format!("{} is {len} bytes long, more than {limit}", path.display()),
+            format!("{} is {len} bytes long; the limit is {limit}", path.display()),
         )
     })?;
     let mut content = vec![0; len];
@@ -286,8 +293,8 @@ pub fn read_small_file(disk: &dyn Disk, path: &Path, limit: usize) -> io::Result
     Ok(content)
 }
 
-/// Replaces a small file so that after a crash either the old or the new content is there, whole: the content is written
-/// beside it (`<name>.tmp`, as Kafka does), synced, renamed over it, and the directory is synced. Blocks on the disk.
+/// Replaces a small file atomically, so that a crash leaves either the old or the new content. Writes and syncs
+/// `<name>.tmp` (as Kafka does), renames it over the file and syncs the directory. Blocks.
 pub fn replace_file(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<()> {
     let (dir, temporary) = beside(path)?;
     let file = disk.open(&temporary, OpenMode::Create)?;
@@ -298,23 +305,23 @@ pub fn replace_file(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<
     disk.sync_dir(dir)
 }
 
-/// What an operation gets that is started after its disk was dropped.
+/// Returns the error for an operation started after its disk was dropped.
 fn closed() -> io::Error {
-    io::Error::new(io::ErrorKind::NotConnected, "the disk of this file is closed")
+    io::Error::new(io::ErrorKind::NotConnected, "disk I/O driver has shut down")
 }
 
-/// Refuses names in two directories: a rename between them would need both synced, and none is needed.
+/// Rejects a rename across directories. It would require syncing both, and no caller needs one.
 fn same_directory(from: &Path, to: &Path) -> io::Result<()> {
     if from.parent() == to.parent() {
         return Ok(());
     }
-    let text = format!("{} and {} are not in one directory", from.display(), to.display());
+    let text = format!("{} and {} are not in the same directory", from.display(), to.display());
     Err(io::Error::new(io::ErrorKind::InvalidInput, text))
 }
 
-/// The directory of a path and the name under which its next content is prepared.
+/// Returns the parent directory of `path` and the temporary path used to replace it.
 fn beside(path: &Path) -> io::Result<(&Path, std::path::PathBuf)> {
-    let invalid = || io::Error::new(io::ErrorKind::InvalidInput, format!("{} names no file", path.display()));
+    let invalid = || io::Error::new(io::ErrorKind::InvalidInput, format!("{} is not a file path", path.display()));
     let dir = path.parent().ok_or_else(invalid)?;
     let mut name = path.file_name().ok_or_else(invalid)?.to_owned();
     name.push(".tmp");

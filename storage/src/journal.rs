@@ -1,24 +1,26 @@
-//! The journal of a log directory: what makes the appends of many logs durable with one write.
+//! The write-ahead journal of a log directory. It makes the appends of many logs durable with a single write.
 //!
 //! ```text
-//! <dir>/.goatq-journal        the head: which frames count
-//! <dir>/.goatq-journal-0      a slot: written before, used again and again
+//! <dir>/.goatq-journal        the head file: records which frames are valid
+//! <dir>/.goatq-journal-0      a slot: a pre-zeroed file of frames, reused repeatedly
 //! <dir>/.goatq-journal-1 ..
 //! ```
 //!
-//! A turn of group commit puts what its logs have staged since the last turn into one frame and writes that past the page
-//! cache, durably, behind the frame before. The segments get these bytes later. A slot that is full waits until `Journal::due`
-//! says that it is time to write what its frames speak of into the segments and to sync them; then it is free again. What a crash
-//! took, or a process did not get round to, is written into the segments from the frames before any log is opened
+//! Each commit round puts the data that its logs have staged since the last round into one *frame*, and appends it to
+//! the active slot with a durable direct write. The data reaches the segments later. A full slot is sealed until
+//! `Journal::due` selects it; its data is then written to the segments and synced, which frees the slot. At startup,
+//! before any log is opened, data that never reached the segments or was lost in a crash is replayed from the frames
 //! ([`Journal::open`]).
 //!
-//! A frame never outlives its truth: histories of logs end (`Journal::void`) before their segments are changed by anything
-//! but an append, and a start that has written everything again begins another incarnation. `storage/README.md` has the argument.
+//! Stale frames are never replayed. Each entry carries its log's *history* number, which identifies a period in which
+//! the log was only appended to. A log invalidates its history (`Journal::invalidate`) before it changes its segments
+//! in any other way, and a completed replay starts a new journal incarnation. The storage documentation has the full
+//! crash-safety argument.
 //!
-//! | calls | where they may run |
+//! | Calls | Where they may run |
 //! |---|---|
-//! | `Journal::admit`, `Journal::written`, `Journal::due`, `Journal::release` | in group commit |
-//! | [`Journal::open`], [`Journal::prepare`], `Journal::void`, [`Journal::close`] | on a thread that may block |
+//! | `Journal::admit`, `Journal::complete_frame`, `Journal::due`, `Journal::release` | in group commit |
+//! | [`Journal::open`], [`Journal::prepare`], `Journal::invalidate`, [`Journal::close`] | on a thread that may block |
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -49,28 +51,29 @@ use frame::{FrameBuilder, HEADER_LEN, Place, Stamp};
 use head::Head;
 pub use replay::Replayed;
 
-/// Bounds of a journal.
+/// Size limits and thresholds of a journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JournalLimits {
-    /// Bytes of a slot, a multiple of 4,096 and at most 64 MiB.
+    /// Size of a slot: a multiple of 4,096, up to 64 MiB.
     pub slot_bytes: u32,
-    /// Most slots; 0 for no journal.
+    /// Maximum number of slots; 0 disables the journal.
     pub slots: usize,
-    /// Bytes of a log that go to the journal also when hardly any slot is free.
+    /// A log's staged data up to this size is journaled even when the journal is nearly full.
     pub small_bytes: usize,
-    /// Bytes up to which an append that waits for a sync is left to the turn that comes, which has the journal.
+    /// Maximum size of an append that is staged for the next commit round, if it needs a sync.
     pub large_bytes: usize,
-    /// Bytes of a log that only the journal has from which they are written to its segment.
+    /// A log's journaled data is written to its segment once it reaches this size.
     pub late_bytes: u64,
-    /// Bytes from which they are written past the page cache.
+    /// Segment writes of at least this size use direct I/O.
     pub direct_bytes: u64,
-    /// Bytes that a log has for a turn from which they are written to its segment at once, without a frame.
+    /// If a log has at least this many bytes for one round, they bypass the journal and go straight to its segment.
     pub file_bytes: usize,
-    /// Bytes of the longest frame.
+    /// Maximum size of a frame.
     pub frame_bytes: usize,
-    /// Segment files that may wait for a sync behind the journal; they are held open.
+    /// Maximum number of segment files with journaled, unsynced data. The journal holds them open.
     pub files: usize,
-    /// Turns that would have used the journal before it is made: a directory with little to do gets none.
+    /// The journal is created only after this many commit rounds could have used it, so a mostly idle directory gets
+    /// none.
     pub patience: u64,
 }
 
@@ -92,7 +95,7 @@ impl Default for JournalLimits {
 }
 
 impl JournalLimits {
-    /// No journal: every turn syncs files.
+    /// Disables the journal: every commit round syncs segment files.
     pub const NONE: JournalLimits = JournalLimits {
         slot_bytes: 0,
         slots: 0,
@@ -107,18 +110,18 @@ impl JournalLimits {
     };
 }
 
-/// What a log was given and has in no file: whole batches, one behind the other in one segment.
+/// Appended data that is not in any file yet: whole, contiguous batches of one segment.
 #[derive(Clone, Debug)]
 pub struct Recent {
     /// Name of the log's directory.
     pub name: Arc<str>,
-    /// The log's history, see `Journal::void`.
+    /// The log's history number; see `Journal::invalidate`.
     pub history: u64,
     /// Base offset of the segment.
     pub segment: i64,
-    /// Where the bytes are in it.
+    /// Position of the data in the segment.
     pub position: u64,
-    /// The bytes.
+    /// The encoded batches.
     pub data: Vec<Bytes>,
     /// The segment's file.
     pub file: Arc<dyn DiskFile>,
@@ -129,71 +132,72 @@ impl Recent {
         Place { name: &self.name, history: self.history, segment: self.segment, position: self.position }
     }
 
-    /// Bytes that it takes in a frame.
+    /// Returns the size of this write's entry in a frame.
     fn len(&self) -> usize {
         self.place().len() + self.data.iter().map(Bytes::len).sum::<usize>()
     }
 }
 
-/// What a log of a turn has for the journal.
+/// The data that one log offers to the journal in a commit round.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Offer<'a> {
-    /// The log, by its number in group commit.
+    /// The log's ID in group commit.
     pub(crate) owner: u64,
-    /// All that it has staged and is not in a frame.
+    /// All of its staged data that is not journaled yet.
     pub(crate) staged: &'a [Recent],
 }
 
-/// A frame that is to be written.
+/// A frame that is ready to be written.
 #[derive(Debug)]
 pub(crate) struct Frame {
-    /// Where it goes.
+    /// The slot file to write to.
     file: Arc<dyn DirectFile>,
     buffer: AlignedBuffer,
     position: u64,
 }
 
 impl Frame {
-    /// The write.
+    /// Writes the frame durably.
     pub(crate) fn write(self) -> IoFuture<AlignedBuffer> {
         self.file.write(self.buffer, self.position, DirectMode::Durable)
     }
 }
 
-/// Slots that are to be freed.
+/// Slots that are due to be freed, and the work needed to free them.
 #[derive(Debug)]
 pub(crate) struct Due {
     slots: Vec<usize>,
-    /// Logs of which all that is in the journal is to be written for that, by their numbers.
+    /// IDs of the logs whose journaled data must be written to their segments first.
     pub(crate) owners: BTreeSet<u64>,
-    /// Files to be synced then.
+    /// The files to sync after those writes.
     pub(crate) files: Vec<Arc<dyn DiskFile>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// What it holds is in the segments, durably.
+    /// All of the slot's data is durable in the segments.
     Free,
-    /// Frames are added to it.
+    /// New frames are appended to this slot.
     Active,
-    /// Full; waits for the sync of its files.
+    /// The slot is full and waits for its segment files to be synced.
     Sealed,
 }
 
 struct Slot {
     file: Arc<dyn DirectFile>,
     phase: Phase,
-    /// Sequence of its first frame in this lap, once it is durable; of the lap before until then.
+    /// Sequence number of the slot's first durable frame. After reuse it keeps the old value until the new first frame
+    /// is durable.
     first: Option<u64>,
-    /// Segment files with bytes that only the frames of this slot keep, by identity of the handle, and whose they are.
+    /// Segment files with data that is durable only in this slot, keyed by handle ID, with the ID of the owning log.
     covered: HashMap<usize, (u64, Arc<dyn DiskFile>)>,
 }
 
 #[derive(Default)]
 struct State {
-    /// The head of this life is durable: there may be frames of it.
+    /// This incarnation's head file is durable, so valid frames may exist.
     begun: bool,
-    /// No frames any more.
+    /// The journal accepts no more frames.
     closed: bool,
     incarnation: u64,
     next_sequence: u64,
@@ -202,27 +206,27 @@ struct State {
     /// End of the last frame in the active slot.
     position: u64,
     buffer: Option<AlignedBuffer>,
-    /// A frame is being written; it is still true for the next one if a turn was dropped.
+    /// A frame is being written. If its round is cancelled, the next round finds this still set.
     in_flight: bool,
 }
 
-/// What the head file says, with the sequence of the next frame when each history was ended.
+/// The content of the head file, plus the next frame sequence number at the time each history was invalidated.
 #[derive(Default)]
 struct Voids {
     head: Head,
     ended_at: BTreeMap<String, u64>,
 }
 
-/// What a journal did so far.
+/// Cumulative journal counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct JournalStats {
     /// Frames written.
     pub frames: u64,
-    /// Bytes of them.
+    /// Total size of those frames.
     pub bytes: u64,
     /// Times that slots were freed.
     pub checkpoints: u64,
-    /// Files synced for that.
+    /// Segment files synced to free slots.
     pub files: u64,
 }
 
@@ -234,21 +238,21 @@ struct Counters {
     files: AtomicU64,
 }
 
-/// The journal of one directory; see the module.
+/// The journal of one log directory; see the module documentation.
 pub struct Journal {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     limits: JournalLimits,
     state: Mutex<State>,
-    /// Held while the head file is written. Taken before the state.
+    /// Held while the head file is written. Lock it before `state`.
     voids: Mutex<Voids>,
-    /// Turns that would have used it before there was one.
+    /// Commit rounds that could have used the journal before it existed.
     missed: AtomicU64,
-    /// Another slot is wanted.
+    /// More slots should be created.
     wanted: AtomicBool,
-    /// Slots, for [`Journal::is_ready`] without a lock.
+    /// The number of usable slots, so that [`Journal::is_ready`] needs no lock.
     ready: AtomicUsize,
-    /// Segment files that were synced at the start, by log and base offset.
+    /// Segment files synced during replay, by log name and base offset.
     synced: Mutex<BTreeMap<String, BTreeSet<i64>>>,
     counters: Counters,
 }
@@ -265,8 +269,9 @@ impl fmt::Debug for Journal {
 }
 
 impl Journal {
-    /// The journal of a directory, after what the last life left in it was written into the segments again. `ended_in_order`: a
-    /// program closed the logs, so that nothing in the journal counts. No log may be open. Blocks.
+    /// Opens the journal of a directory and replays the previous incarnation's frames into the segments.
+    /// `clean_shutdown` means that the last process closed its logs, so the frames are ignored. No log may be open yet.
+    /// Blocks.
     pub fn open(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -291,23 +296,24 @@ impl Journal {
         Ok((Arc::new(journal), replayed))
     }
 
-    /// Base offsets of the segments of a log whose `.log` file was synced when the journal was opened; told once.
+    /// Takes the base offsets of the log's segments whose `.log` file was synced during replay. A second call returns
+    /// none.
     pub(crate) fn take_synced(&self, log: &str) -> BTreeSet<i64> {
         self.synced.lock().remove(log).unwrap_or_default()
     }
 
-    /// Whether an append of so many bytes that waits for a sync is left to the journal, in a log that has nothing there.
+    /// Returns whether to stage an append of this size that needs a sync, for a log with nothing staged yet.
     pub(crate) fn stages(&self, bytes: u64) -> bool {
         let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
         self.is_ready() && bytes <= self.limits.large_bytes
     }
 
-    /// Bytes that logs may have staged together.
+    /// Returns the limit on staged bytes across all logs.
     pub(crate) fn most_staged(&self) -> u64 {
         u64::from(self.limits.slot_bytes) * (self.limits.slots as u64) / 2
     }
 
-    /// Its bounds.
+    /// Returns the configured limits.
     pub(crate) fn limits(&self) -> &JournalLimits {
         &self.limits
     }
@@ -316,39 +322,39 @@ impl Journal {
         Rule { small: self.limits.small_bytes, long: self.limits.file_bytes }
     }
 
-    /// Whether frames can be written. To be asked before the logs of a turn are: a history that ends later is then known to be
-    /// ended when their bytes are in a frame.
+    /// Returns whether frames can be written. Call it before collecting a round's data from the logs. Any history that
+    /// ends after that is then recorded as invalid, even if its data still reaches a frame.
     pub(crate) fn is_ready(&self) -> bool {
         self.ready.load(Ordering::Acquire) > 0
     }
 
-    /// What it did so far.
+    /// Returns the cumulative counters.
     pub fn stats(&self) -> JournalStats {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let Counters { frames, bytes, checkpoints, files } = &self.counters;
         JournalStats { frames: read(frames), bytes: read(bytes), checkpoints: read(checkpoints), files: read(files) }
     }
 
-    /// Whether there may be frames that count.
+    /// Returns whether valid frames may exist.
     pub(crate) fn has_begun(&self) -> bool {
         self.state.lock().begun
     }
 
-    /// A turn had to sync files for want of a journal.
+    /// Records that a commit round had to sync files because there is no journal.
     pub(crate) fn missed(&self) {
         if self.missed.fetch_add(1, Ordering::Relaxed) + 1 >= self.limits.patience && self.limits.slots > 0 {
             self.wanted.store(true, Ordering::Relaxed);
         }
     }
 
-    /// Decides what becomes of each offer, none of which is empty, and puts what goes that way into a frame.
+    /// Chooses a route for each offer and builds a frame from those routed to the journal. No offer may be empty.
     pub(crate) fn admit(&self, offers: &[Offer<'_>]) -> (Vec<Way>, Option<Frame>) {
         let mut state = self.state.lock();
         let none = vec![Way::Files; offers.len()];
         let sizes = || offers.iter().map(|offer| offer.staged.iter().map(Recent::len).sum::<usize>());
         let (Some(smallest), false) = (sizes().min(), state.closed) else { return (none, None) };
         if state.in_flight {
-            // A turn was dropped: its frame may end up in its place at any time.
+            // A round was cancelled, and its frame may still reach the slot at any time.
             state.seal();
         }
         if smallest > self.longest() {
@@ -367,7 +373,7 @@ impl Journal {
         let chosen = offers.iter().zip(&ways).filter(|(_, way)| **way == Way::Frame);
         for (offer, recent) in chosen.flat_map(|(offer, _)| offer.staged.iter().map(move |recent| (offer, recent))) {
             if !builder.push(&recent.place(), &recent.data) {
-                // A name that no log has.
+                // The name is too long to belong to a valid log.
                 return (none, None);
             }
             let identity = identity(&recent.file);
@@ -387,13 +393,13 @@ impl Journal {
         (ways, Some(Frame { file, buffer, position }))
     }
 
-    /// Bytes of entries in the longest frame.
+    /// Returns the maximum total size of a frame's entries.
     fn longest(&self) -> usize {
         let slot = usize::try_from(self.limits.slot_bytes).unwrap_or(usize::MAX);
         slot.min(self.limits.frame_bytes).saturating_sub(HEADER_LEN)
     }
 
-    /// The slot for a frame of at least so many bytes; another one is begun when the present one is full.
+    /// Returns the slot for a frame of at least `bytes`, switching to a free slot if the active one is full.
     fn find_room(&self, state: &mut State, bytes: usize) -> Option<usize> {
         let left = u64::from(self.limits.slot_bytes).saturating_sub(state.position);
         let crowded = state.covered_files() >= self.limits.files;
@@ -408,7 +414,7 @@ impl Journal {
                 state.slots[slot].phase = Phase::Active;
             }
         }
-        // Before this one is full, so that no turn is without.
+        // Request more slots before the last one fills up, so that no round goes without.
         let last = !state.slots.iter().any(|slot| slot.phase == Phase::Free);
         if last && state.slots.len() < self.limits.slots {
             self.wanted.store(true, Ordering::Relaxed);
@@ -416,7 +422,8 @@ impl Journal {
         state.active
     }
 
-    /// Segment files after which it is time to sync them: the turns meanwhile fill the other half.
+    /// Returns the number of covered segment files at which a sync is due. It is half the limit, leaving the other half
+    /// for the rounds that run meanwhile.
     fn files_of_a_lap(&self) -> usize {
         (self.limits.files / 2).max(1)
     }
@@ -427,14 +434,14 @@ impl Journal {
         Room { frame: left.min(self.longest()), longest: self.longest(), scarce: self.is_scarce(state) }
     }
 
-    /// Whether it fills faster than what it has is written and synced: no slot is free but the one in use. Slots that are not
-    /// made yet are free.
+    /// Returns whether the journal fills faster than it is freed, so that only the active slot is left. Slots not yet
+    /// created count as free.
     fn is_scarce(&self, state: &State) -> bool {
         let sealed = state.slots.iter().filter(|slot| slot.phase == Phase::Sealed).count();
         self.limits.slots > 2 && sealed + 1 >= self.limits.slots
     }
 
-    /// The frame is durable.
+    /// Records that the in-flight frame is durable.
     pub(crate) fn written(&self, buffer: AlignedBuffer) {
         self.counters.frames.fetch_add(1, Ordering::Relaxed);
         self.counters.bytes.fetch_add(buffer.len() as u64, Ordering::Relaxed);
@@ -448,14 +455,15 @@ impl Journal {
         state.buffer = Some(buffer);
     }
 
-    /// No frames any more: the disk has no room for what it had room for before.
+    /// Stops accepting frames, for example because overwriting a preallocated slot failed with a full disk.
     pub(crate) fn give_up(&self) {
         self.ready.store(0, Ordering::Release);
         self.state.lock().closed = true;
     }
 
-    /// The slots to be freed, and what is to be written and synced for that, if it is time: half of the slots are full, or all that are made
-    /// so far, or too many files are held open. `hurried`: whatever there is, since files that were deleted take room until they are let go of.
+    /// Returns the slots to free and the writes and syncs that this requires, if it is due. That is when half of the
+    /// slot limit is sealed, all existing slots are sealed, or too many files are held open. `urgent` frees everything
+    /// possible, because deleted files occupy disk space until the journal closes them.
     pub(crate) fn due(&self, hurried: bool) -> Option<Due> {
         let mut state = self.state.lock();
         if hurried && !state.in_flight && state.active.is_some_and(|slot| !state.slots[slot].covered.is_empty()) {
@@ -476,8 +484,9 @@ impl Journal {
         Some(Due { slots: sealed, owners, files: files.into_values().collect() })
     }
 
-    /// Whether more than so many of the files that are due may be synced already: twice as many as the frames since speak of, so that
-    /// all are before as many wait again; or all at once, where slots run out.
+    /// Returns whether more than `synced` of the due files may be synced yet. The allowance is twice the number of
+    /// files that newer frames cover, so the backlog clears before an equal one builds up. It is unlimited when slots
+    /// are running out.
     pub(crate) fn in_step(&self, due: &Due, synced: usize) -> bool {
         let state = self.state.lock();
         let others = || state.slots.iter().enumerate().filter(|(slot, _)| !due.slots.contains(slot));
@@ -487,7 +496,8 @@ impl Journal {
         synced <= since.saturating_mul(2) || used * 2 >= self.limits.slots || !free
     }
 
-    /// What `Journal::due` gave was written, then synced. How many slots are free now.
+    /// Frees the slots from `Journal::due` after their data has been written and synced. Returns the number of slots
+    /// freed.
     pub(crate) fn release(&self, due: &Due) -> usize {
         self.counters.checkpoints.fetch_add(1, Ordering::Relaxed);
         self.counters.files.fetch_add(due.files.len() as u64, Ordering::Relaxed);
@@ -501,15 +511,15 @@ impl Journal {
         due.slots.len()
     }
 
-    /// A log is deleted: what the journal has of it need not get into its files, which it holds open for that.
+    /// Releases the open files of a deleted log, whose journaled data no longer needs to reach them.
     pub(crate) fn let_go(&self, owner: u64) {
         for slot in &mut self.state.lock().slots {
             slot.covered.retain(|_, (other, _)| *other != owner);
         }
     }
 
-    /// Ends the histories before `history` of logs: what frames hold of them, written or on its way, does not count. Durable when it
-    /// returns. Everything that was acknowledged of these logs and is to stay must be synced before. Blocks.
+    /// Invalidates the entries of the named logs from histories before `history`, in both written and in-flight frames.
+    /// The caller must first sync all acknowledged data that these logs keep. Durable on return. Blocks.
     pub(crate) fn void<'a>(&self, names: impl IntoIterator<Item = &'a str>, history: u64) -> io::Result<()> {
         let mut voids = self.voids.lock();
         let (next, oldest) = {
@@ -520,7 +530,7 @@ impl Journal {
             (state.next_sequence, state.slots.iter().filter_map(|slot| slot.first).min())
         };
         let Voids { head, ended_at } = &mut *voids;
-        // A turn under way may still write what it was given before: at most one frame.
+        // A round in progress may still write data that it collected earlier, but only one frame.
         let needed =
             |name: &String, _: &mut u64| ended_at.get(name).is_none_or(|at| oldest.is_none_or(|first| first <= *at));
         head.voids.retain(needed);
@@ -532,7 +542,7 @@ impl Journal {
         head.write(&*self.disk, &self.dir)
     }
 
-    /// The end: syncs what only the journal keeps, and empties it. Blocks.
+    /// Closes the journal: syncs the segment files that depend on it, then empties it. Blocks.
     pub fn close(&self) -> io::Result<()> {
         let mut voids = self.voids.lock();
         self.ready.store(0, Ordering::Release);

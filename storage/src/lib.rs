@@ -1,12 +1,13 @@
-//! The partition log in Kafka's on-disk format, its indexes and its disks.
+//! The partition log in Kafka's on-disk format, with its indexes and disk I/O.
 //!
-//! - [`log`]: one partition's log: append, read, truncate, retention, compaction, recovery; its [`config`] and [`error`]s.
-//! - [`io`]: the seam to the operating system: [`io::Disk`] and its twins.
-//! - [`group_commit`]: what turns appended bytes into durable ones, many logs at a time.
-//! - [`journal`]: one write that makes the small appends of many logs durable.
-//! - [`log_dir`]: one directory of partition logs: its lock, identity, health, checkpoints.
+//! - [`log`]: the log of one partition: append, read, truncation, retention, compaction and recovery. See also
+//!   [`config`] and [`error`].
+//! - [`io`]: the file system abstraction, [`io::Disk`], and its implementations.
+//! - [`group_commit`]: makes appended data durable, for many logs at a time.
+//! - [`journal`]: makes the small appends of many logs durable with one write.
+//! - [`log_dir`]: a directory of partition logs, with its lock, identity, health and checkpoints.
 //!
-//! The crate's `README.md` describes the byte formats, the crash model and the invariants.
+//! See the crate's `README.md` for the byte formats, the crash model and the invariants.
 
 mod block_on;
 mod cache;

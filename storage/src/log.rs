@@ -1,12 +1,12 @@
-//! The log of one partition: segments in Kafka's format, what is known about them, and every operation on them.
+//! The log of one partition: segments in Kafka's format, their in-memory state, and all operations on them.
 //!
-//! A [`Log`] is shared (`Arc<Log>`) and has one short lock of its own. Nothing in it waits for a disk while it holds that lock
-//! except the write into the page cache of an append, the making of files when a segment is rolled, and truncation.
+//! A [`Log`] is shared (`Arc<Log>`) and guards its state with one briefly held lock. The only disk I/O under that lock
+//! is an append's write to the page cache, file creation during a segment roll, and truncation.
 //!
-//! | calls | where they may run |
+//! | Calls | Where they may run |
 //! |---|---|
-//! | [`Log::append`], [`Log::read`], everything that returns plain numbers | anywhere, they do not wait for a disk |
-//! | `async` ones | anywhere |
+//! | [`Log::append`], [`Log::read`], simple getters | anywhere; they do not wait for the disk |
+//! | `async` methods | anywhere |
 //! | [`Log::open`], [`Log::truncate_to`], [`Log::retain`], [`Log::purge`], [`Log::cleanable`], [`Log::compact`], [`Log::abandon`], [`Log::checkpoint`], [`Log::close`] | on a thread that may block |
 
 mod append;
@@ -72,29 +72,29 @@ use state::State;
 pub struct Log {
     name: Arc<str>,
     dir: PathBuf,
-    /// Of the name: spreads what must not happen to all logs at once.
+    /// Hash of the name, used to stagger work across logs.
     hash: u64,
     topic_id: Option<Uuid>,
     resources: Arc<LogResources>,
     checkpoints: Arc<dyn Checkpoints>,
     mark: DirtyMark,
     listener: Mutex<Arc<dyn DurableListener>>,
-    /// Taken for calls to the listener, so that they come in order.
+    /// Held during listener calls to keep them in order.
     telling: Mutex<()>,
-    /// Taken by what removes, replaces or truncates segments, before [`Self::state`].
+    /// Held while segments are removed, replaced or truncated. Lock it before [`Self::state`].
     structure: Mutex<()>,
-    /// Taken by a compaction for its whole run, before [`Self::structure`].
+    /// Held for a whole compaction run. Lock it before [`Self::structure`].
     compaction: Mutex<()>,
-    /// Set while a segment is healed: no compaction begins.
+    /// Set while a segment is being repaired, which prevents compaction from starting.
     healing: heal::HealingMark,
-    /// Those who want no compaction to begin.
+    /// The number of guards that currently pause compaction.
     holds: AtomicUsize,
-    /// What recovery could not keep, until somebody was told.
+    /// Data loss that recovery detected, until it has been reported.
     loss: Mutex<Option<Loss>>,
     state: Mutex<State>,
-    /// A write of group commit ended: for who waits with the lock on the state.
+    /// Signalled when a group commit write ends, for threads that wait with the state lock.
     flown: Condvar,
-    /// The same, for tasks.
+    /// The same signal, for async tasks.
     landings: Notify,
     start: AtomicI64,
     end: AtomicI64,
@@ -114,9 +114,9 @@ impl fmt::Debug for Log {
 }
 
 impl Log {
-    /// Opens the log in a directory, makes it when there is none, and repairs what a crash left. Blocks.
+    /// Opens the log in a directory, creating it if necessary, and runs crash recovery. Blocks.
     ///
-    /// After it returned, everything in the log is durable: [`Self::durable_end`] is the end.
+    /// On return the whole log is durable: [`Self::durable_end`] equals the log end offset.
     pub fn open(
         resources: &Arc<LogResources>,
         commit: &GroupCommit,
@@ -131,8 +131,8 @@ impl Log {
         Ok(log)
     }
 
-    /// [`Self::open`], with the syncs left to the caller: nobody may hear of the log before these files are synced. When that fails,
-    /// the directory has failed.
+    /// Like [`Self::open`], but leaves the syncs to the caller, which must sync the returned files before exposing the
+    /// log. A failed sync fails the directory.
     pub(crate) fn open_unsynced(
         resources: &Arc<LogResources>,
         commit: &GroupCommit,
@@ -148,7 +148,7 @@ impl Log {
         let remembered = options.recovery_point;
         let (state, unsynced, loss) = open::load(resources, options, known, now_ms)?;
         if remembered.is_some_and(|point| point > state.end) {
-            // What will be appended below that point is not proven by it.
+            // The old recovery point must not cover records that will be appended below it.
             checkpoints.lower_recovery_point(&name, state.end)?;
         }
         let log = Arc::new_cyclic(|me: &std::sync::Weak<Log>| Log {
@@ -179,62 +179,63 @@ impl Log {
         Ok((log, unsynced))
     }
 
-    /// Name of the directory: `<topic>-<partition>`.
+    /// Returns the directory name, `<topic>-<partition>`.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The directory.
+    /// Returns the path of the log's directory.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// The topic's id, if the log was opened with one.
+    /// Returns the topic ID, if the log was opened with one.
     pub fn topic_id(&self) -> Option<Uuid> {
         self.topic_id
     }
 
-    /// The settings.
+    /// Returns the current configuration.
     pub fn config(&self) -> Arc<LogConfig> {
         self.state.lock().config.clone()
     }
 
-    /// Replaces the settings. They count from the next append, retention and so on.
+    /// Replaces the configuration. It applies from the next operation on.
     pub fn reconfigure(&self, config: LogConfig) {
         self.state.lock().config = Arc::new(config);
     }
 
-    /// Who is told of durability from now on, in place of the one given to [`Self::open`]. Not to be called by a listener.
+    /// Replaces the durability listener passed to [`Self::open`]. Must not be called from a listener.
     pub fn set_listener(&self, listener: Arc<dyn DurableListener>) {
         *self.listener.lock() = listener;
     }
 
-    /// Appends batches, all or none (replicated ones may be cut off between batches by an error). The bytes are in the page
-    /// cache when it returns, or taken on for the journal and written late; they count (may be acknowledged, shown to
-    /// consumers) once [`Self::durable_end`] covers them. The
-    /// listener is told when that moves, but not by this call: with page-cache durability it may have moved already when this
-    /// returns.
+    /// Appends batches atomically, except that an error may stop a replicated append between batches. On return the
+    /// data is either in the page cache or staged for the journal. It may be acknowledged and served to consumers once
+    /// [`Self::durable_end`] covers it.
+    ///
+    /// The listener is notified when the durable end advances, but never from this call. With page-cache durability the
+    /// durable end may already have advanced on return.
     pub fn append(&self, batches: Vec<Batch>, options: AppendOptions) -> Result<Appended, AppendError> {
         self.append_batches(batches, options)
     }
 
-    /// First offset that may be read.
+    /// Returns the first readable offset.
     pub fn log_start_offset(&self) -> i64 {
         self.start.load(Ordering::Acquire)
     }
 
-    /// Offset of the next record.
+    /// Returns the offset of the next record to be appended.
     pub fn log_end_offset(&self) -> i64 {
         self.end.load(Ordering::Acquire)
     }
 
-    /// Everything below may be acknowledged.
+    /// Returns the offset below which records may be acknowledged.
     pub fn durable_end(&self) -> i64 {
         self.durable.load(Ordering::Acquire)
     }
 
-    /// Everything below is decided: neither above the high watermark nor in or behind an open transaction. Not before the log begins, also where the
-    /// begin of such a transaction was deleted.
+    /// Returns the last stable offset: the high watermark or the first offset of the earliest open transaction,
+    /// whichever is lower. If the start of that transaction was deleted, the log start offset is used instead.
     pub fn last_stable_offset(&self, high_watermark: i64) -> i64 {
         let mut state = self.state.lock();
         if state.producers.all_stable() {
@@ -247,9 +248,10 @@ impl Log {
             .map_or(high_watermark, |first| first.max(start).min(high_watermark))
     }
 
-    /// Finds whole batches from the one that holds `offset` on, all below `upper_bound`: as many as fit in `max_bytes`, but the
-    /// first one anyway if `min_one_batch`. Does not wait for the disk; what is not in memory comes with [`LogSlice::load`]. Empty
-    /// at the end of the log. A slice ends at the end of a segment at the latest.
+    /// Finds whole batches below `upper_bound`, starting with the one that contains `offset`. They total at most
+    /// `max_bytes`, except that `min_one_batch` admits a larger first batch. Does not wait for the disk:
+    /// [`LogSlice::load`] fetches data that is not in memory. The slice is empty at the log end, and never extends past
+    /// the end of a segment.
     pub fn read(
         self: &Arc<Self>,
         offset: i64,
@@ -260,74 +262,75 @@ impl Log {
         self.plan_read(offset, max_bytes, upper_bound, min_one_batch)
     }
 
-    /// The leader epoch of the last record.
+    /// Returns the leader epoch of the last record.
     pub fn latest_epoch(&self) -> Option<i32> {
         self.state.lock().epochs.latest()
     }
 
-    /// Where the newest epoch that is not above `epoch` ends, as OffsetForLeaderEpoch answers it (KIP-320); `None` for an epoch
-    /// above all.
+    /// Returns the latest epoch at or below `epoch` and its end offset, as in an OffsetForLeaderEpoch response
+    /// (KIP-320). Returns `None` if `epoch` is above all known epochs.
     pub fn end_offset_for_epoch(&self, epoch: i32) -> Option<(i32, i64)> {
         let state = self.state.lock();
         state.readable_epochs().end_offset(epoch, state.end)
     }
 
-    /// All epochs of what may be read, with their first offsets.
+    /// Returns the leader epochs from the log start offset on, with their start offsets.
     pub fn epochs(&self) -> Vec<(i32, i64)> {
         self.state.lock().readable_epochs().entries().to_vec()
     }
 
-    /// First offset that was not compacted yet: for the directory's `cleaner-offset-checkpoint`.
+    /// Returns the first offset not yet compacted, for the directory's `cleaner-offset-checkpoint`.
     pub fn first_dirty_offset(&self) -> i64 {
         self.state.lock().first_dirty
     }
 
-    /// The producers known, by id.
+    /// Returns the state of all known producers, ordered by ID.
     pub fn producers(&self) -> Vec<ProducerInfo> {
         self.state.lock().producers.describe()
     }
 
-    /// A producer, if it is known.
+    /// Returns the state of a producer, if it is known.
     pub fn producer(&self, id: i64) -> Option<ProducerInfo> {
         self.state.lock().producers.describe_one(id)
     }
 
-    /// Forgets producers that were idle for `producer.id.expiration.ms`. How many.
+    /// Expires producers that have been idle for `producer.id.expiration.ms`, and returns their number.
     pub fn expire_producers(&self, now_ms: i64) -> usize {
         let mut state = self.state.lock();
         let expiration_ms = state.config.producer_id_expiration_ms;
         state.producers.expire(now_ms, expiration_ms)
     }
 
-    /// Bytes of all segments.
+    /// Returns the total size of all segments in bytes.
     pub fn size(&self) -> u64 {
         self.state.lock().size()
     }
 
-    /// Bytes that were appended and are not in a file of the log yet: those below [`Self::durable_end`] are in the journal.
+    /// Returns the number of appended bytes that are not in a segment file yet. Those below [`Self::durable_end`] are
+    /// in the journal.
     pub fn staged_bytes(&self) -> u64 {
         self.state.lock().staging.bytes()
     }
 
-    /// Whether group commit is writing what is staged. Truncation, checkpoints and the end of the log wait for that, and
-    /// so must not be called by what polls group commit.
+    /// Returns whether group commit is writing staged data. Truncation, checkpointing and closing wait for that write,
+    /// so the task that polls group commit must not call them.
     pub fn is_written_late(&self) -> bool {
         self.state.lock().staging.in_flight()
     }
 
-    /// Number of segments.
+    /// Returns the number of segments.
     pub fn segment_count(&self) -> usize {
         self.state.lock().sealed.len() + 1
     }
 
-    /// The offset below which everything is proven.
+    /// Returns the offset below which everything is checkpointed.
     pub fn recovery_point(&self) -> i64 {
         self.state.lock().recovery_point
     }
 
-    /// Ends appends and lets go of files and caches: the directory is about to be renamed and removed. Waits for a compaction
-    /// under way to notice and for a checkpoint, truncation or retention to end, so that none of them misses its files; those
-    /// that come later are refused. Blocks.
+    /// Stops appends and releases files and caches, before the directory is renamed and removed. Waits for a running
+    /// compaction to abort and for a checkpoint, truncation or retention run to finish, so that their files do not
+    /// disappear under them. Later ones are rejected. Blocks.
     pub fn abandon(&self) {
         self.state.lock().closed = true;
         let _compacted = self.compaction.lock();
@@ -341,7 +344,7 @@ impl Log {
         self.landings.notify_waiters();
     }
 
-    /// Drops from the tail in memory what the shared budget no longer covers, unless the log is busy.
+    /// Evicts tail cache batches that exceed the shared budget, unless the log is locked.
     pub(crate) fn trim_tail(&self) {
         if let Some(mut state) = self.state.try_lock() {
             let pinned = state.pinned();
@@ -353,14 +356,14 @@ impl Log {
         self.mark.health()
     }
 
-    /// A write, sync or change of names failed: nothing in the directory may be acknowledged any more.
+    /// Takes the directory offline after a failed write, sync or rename. Nothing in it may be acknowledged any more.
     fn poison(&self, what: &str, error: io::Error) -> io::Error {
-        tracing::error!(log = %self.name, %error, "{what} failed, the log directory is taken out of use");
+        tracing::error!(log = %self.name, %error, "{what} failed; taking the log directory offline");
         self.health().poison(&format!("{}: {what}: {error}", self.name));
         error
     }
 
-    /// Refuses what changes the log when that is over.
+    /// Returns an error if the log is closed or its directory is poisoned.
     fn writable(&self, state: &State) -> Result<(), LogError> {
         if self.health().is_poisoned() {
             Err(LogError::Poisoned)
@@ -371,7 +374,7 @@ impl Log {
         }
     }
 
-    /// Makes the offsets visible to those who read them without the lock.
+    /// Publishes the offsets for lock-free readers.
     fn publish(&self, state: &State) {
         self.start.store(state.start, Ordering::Release);
         self.end.store(state.end, Ordering::Release);

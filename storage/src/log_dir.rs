@@ -1,22 +1,22 @@
-//! One log directory: a folder on one disk that holds partition logs, with its lock, identity, health and checkpoints.
+//! A log directory: the partition logs on one disk, with their lock, identity, health and checkpoints.
 //!
 //! ```text
 //! <dir>/.lock                               held while a process uses the directory
 //! <dir>/meta.properties                     cluster, node and directory id
-//! <dir>/.kafka_cleanshutdown                the last process ended in order
-//! <dir>/.goatq-poisoned                     a write or sync failed: not to be used
-//! <dir>/.goatq-lives                        names of the processes that used it
-//! <dir>/.goatq-journal, .goatq-journal-<n>  what only the journal keeps of the last appends
-//! <dir>/recovery-point-offset-checkpoint    what need not be scanned after a crash
+//! <dir>/.kafka_cleanshutdown                the last process shut down cleanly
+//! <dir>/.goatq-poisoned                     a write or sync failed; the directory must not be used
+//! <dir>/.goatq-lives                        incarnation IDs of the processes that used it
+//! <dir>/.goatq-journal, .goatq-journal-<n>  the journal of recent appends
+//! <dir>/recovery-point-offset-checkpoint    where crash recovery starts
 //! <dir>/log-start-offset-checkpoint, cleaner-offset-checkpoint
-//! <dir>/replication-offset-checkpoint       what is known to be committed
+//! <dir>/replication-offset-checkpoint       high watermarks
 //! <dir>/<topic>-<partition>/                a log
-//! <dir>/<topic>-<partition>.<id>-delete/    a deleted log whose files wait for their removal
-//! <dir>/<topic>-<partition>.<id>-future/    a copy of a log that is on its way here
+//! <dir>/<topic>-<partition>.<id>-delete/    a deleted log, pending removal
+//! <dir>/<topic>-<partition>.<id>-future/    a copy of a log that is being moved here
 //! <dir>/<topic>-<partition>.<id>-stray/     a quarantined log
 //! ```
 //!
-//! All but the marker of failure, the names and the journal are Kafka's files in Kafka's formats. The metadata log is not.
+//! All files have Kafka's names and formats, except `.goatq-*` and the metadata log.
 //!
 //! | calls | where they may run |
 //! |---|---|
@@ -66,54 +66,54 @@ pub use names::{parse_partition_dir, partition_dir};
 use offset_checkpoint::OffsetCheckpoints;
 pub use quarantine::LogFolder;
 
-/// Directory of the metadata log, which is not a partition for the broker.
+/// Directory of the metadata log, which the broker does not treat as a partition.
 pub const CLUSTER_METADATA_DIR: &str = "__cluster_metadata-0";
 
 const LOCK_FILE: &str = ".lock";
 
-/// What a log directory is opened with.
+/// The configuration of a log directory.
 #[derive(Clone, Debug)]
 pub struct LogDirConfig {
-    /// Cluster the node belongs to; written to a new directory, checked against an old one.
+    /// The node's cluster ID. It is written to a new directory and checked against an existing one.
     pub cluster_id: String,
-    /// `node.id`, likewise.
+    /// `node.id`, written and checked in the same way.
     pub node_id: i32,
-    /// Id for a directory that has none yet: random, not reserved.
+    /// The ID to assign if the directory has none yet. Must be random and not reserved.
     pub fresh_directory_id: Uuid,
-    /// What is kept free of client data.
+    /// Disk space that client data may not use.
     pub reserve: Reserve,
-    /// Bounds of what its logs share.
+    /// Limits of the caches that the logs share.
     pub caches: CacheLimits,
     /// Threads that recover logs at start-up (`num.recovery.threads.per.data.dir`).
     pub recovery_threads: usize,
-    /// Bounds of its journal.
+    /// Limits of the journal.
     pub journal: JournalLimits,
 }
 
-/// A partition's directory as found at the start.
+/// A partition directory found at startup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundPartition {
     /// Topic.
     pub topic: String,
     /// Partition.
     pub partition: i32,
-    /// Incarnation of the topic; `None` when the directory does not say (readably).
+    /// The topic ID, or `None` if `partition.metadata` is missing or unreadable.
     pub topic_id: Option<Uuid>,
 }
 
-/// How the last process that used a directory ended.
+/// How the last process that used a directory shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LastShutdown {
-    /// In order, with the broker epoch it left (KIP-966), if any.
+    /// A clean shutdown, with the broker epoch it recorded (KIP-966), if any.
     Clean {
-        /// Epoch of the broker then.
+        /// The broker epoch at shutdown.
         broker_epoch: Option<i64>,
     },
-    /// Not in order, or the directory is new.
+    /// An unclean shutdown, or the directory is new.
     Unclean,
 }
 
-/// An open log directory; see the module. Dropping it gives the lock up, which is what a crash does.
+/// An open log directory; see the module documentation. Dropping it only releases the lock, as a crash would.
 #[derive(Debug)]
 pub struct LogDir {
     disk: Arc<dyn Disk>,
@@ -131,19 +131,19 @@ pub struct LogDir {
     resources: Arc<LogResources>,
     checkpoints: Arc<OffsetCheckpoints>,
     recovery_threads: usize,
-    /// [`UNPROVEN_BYTES`], less in tests.
+    /// [`UNPROVEN_BYTES`]; tests lower it.
     unproven_bytes: u64,
     logs: Mutex<BTreeMap<String, Arc<Log>>>,
-    /// Logs that were there at the start and were neither opened nor deleted since.
+    /// Logs found at startup that have been neither opened nor deleted since.
     unopened: Mutex<BTreeSet<String>>,
     doomed: Mutex<VecDeque<deletion::Doomed>>,
-    /// Names in the directory may have changed without having been synced, for want of a descriptor or of room.
+    /// The directory may have unsynced entries, because file descriptors or disk space ran out.
     unsynced_names: AtomicBool,
     /// Held by one maintenance run at a time.
     maintenance: Mutex<()>,
 }
 
-/// Gives errors of the disk their place.
+/// Adds the directory and the failed operation to I/O errors.
 struct Step<'a>(&'a Path);
 
 impl Step<'_> {
@@ -153,7 +153,8 @@ impl Step<'_> {
 }
 
 impl LogDir {
-    /// The identity of a directory without opening it; `None` when it has none yet. For choosing the cluster id.
+    /// Reads a directory's `meta.properties` without opening the directory, to choose the cluster ID. Returns `None` if
+    /// the file does not exist yet.
     pub fn identity(disk: &dyn Disk, path: &Path) -> Result<Option<MetaProperties>, LogDirError> {
         match read_small_file(disk, &path.join(meta_properties::FILE_NAME), meta_properties::MAX_LEN) {
             Ok(content) => MetaProperties::parse(&content)
@@ -178,35 +179,35 @@ impl LogDir {
         check_identity(disk, path, (cluster_id, node_id), is_empty)
     }
 
-    /// Opens a directory, makes it when it is missing: takes its lock, refuses it when it is marked as failed or belongs to
-    /// someone else, and looks at what is there. Logs are opened by [`LogDir::open_logs`].
+    /// Opens a log directory, creating it if it is missing. Takes its lock, rejects it if it is marked as failed or
+    /// belongs to another cluster or node, and lists its partitions. [`LogDir::open_logs`] opens the logs.
     pub fn open(disk: Arc<dyn Disk>, path: &Path, config: LogDirConfig) -> Result<Arc<LogDir>, LogDirError> {
         let step = Step(path);
-        step.run("making it", make_dir(&*disk, path))?;
+        step.run("creating the directory", make_dir(&*disk, path))?;
         let lock = lock(&*disk, path)?;
         refuse_poisoned(&*disk, path)?;
         let entries = step.run("listing", disk.list(path))?;
         let (directories, files): (Vec<Entry>, Vec<Entry>) = entries.into_iter().partition(|entry| entry.is_dir);
         let spares = remove_leftovers(&*disk, path, files.into_iter().map(|entry| entry.name));
-        step.run("removing its spare files", spares)?;
+        step.run("removing spare segment files", spares)?;
         let directories: BTreeSet<String> = directories.into_iter().map(|entry| entry.name).collect();
         let logs: BTreeSet<String> =
             directories.iter().filter(|name| parse_partition_dir(name).is_some()).cloned().collect();
         let is_new = Self::identity(&*disk, path)?.is_none();
         let directory_id = settle_identity(&*disk, path, &config, logs.is_empty())?;
-        let lives = step.run("reading the names of its processes", lives::read(&*disk, path))?;
+        let lives = step.run("reading the incarnation history", lives::read(&*disk, path))?;
         let in_order =
-            step.run("looking for the marker of a clean end", disk.exists(&path.join(clean_shutdown::FILE_NAME)))?;
+            step.run("checking for the clean shutdown marker", disk.exists(&path.join(clean_shutdown::FILE_NAME)))?;
         let journal = Journal::open(disk.clone(), path, config.journal, in_order, config.recovery_threads);
-        let (journal, _) = step.run("playing its journal back", journal)?;
+        let (journal, _) = step.run("replaying the journal", journal)?;
         let last_shutdown = take_clean_marker(&*disk, path)?;
         let found = find_partitions(&*disk, path, &directories, config.recovery_threads);
         let futures = directories.iter().filter_map(|name| names::parse_future_dir(name));
         let found_futures = futures.map(|(topic, partition)| (topic.to_owned(), partition)).collect();
         let health = DirHealth::new(disk.clone(), path, config.reserve);
-        step.run("looking up its free space", health.check_space())?;
+        step.run("checking free disk space", health.check_space())?;
         let checkpoints = OffsetCheckpoints::load(disk.clone(), path, health.clone(), &logs);
-        let checkpoints = Arc::new(step.run("reading its checkpoints", checkpoints)?);
+        let checkpoints = Arc::new(step.run("reading the checkpoint files", checkpoints)?);
         let unopened = logs.into_iter().filter(|name| is_partition(name)).collect();
         let doomed = deletion::doomed_at_start(path, &directories);
         Ok(Arc::new(LogDir {
@@ -234,32 +235,32 @@ impl LogDir {
         }))
     }
 
-    /// The folder.
+    /// Returns the directory's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// `directory.id`.
+    /// Returns `directory.id`.
     pub fn directory_id(&self) -> Uuid {
         self.directory_id
     }
 
-    /// Whether it was empty when it was opened.
+    /// Returns whether the directory was empty when it was opened.
     pub fn is_new(&self) -> bool {
         self.is_new
     }
 
-    /// Names of the last processes that used it before this one, the newest last.
+    /// Returns the incarnation IDs of the most recent earlier processes that used the directory, oldest first.
     pub fn lives(&self) -> &[Uuid] {
         &self.lives
     }
 
-    /// Adds the name of this process, durably: before anybody else hears of it. Blocks.
+    /// Durably records this process's incarnation ID. Call it before sending the ID to any other node. Blocks.
     pub fn begin_life(&self, name: Uuid) -> Result<(), LogDirError> {
-        Step(&self.path).run("naming its process", lives::add(&*self.disk, &self.path, &self.lives, name))
+        Step(&self.path).run("recording the incarnation ID", lives::add(&*self.disk, &self.path, &self.lives, name))
     }
 
-    /// How the last process left it.
+    /// Returns how the previous process shut down.
     pub fn last_shutdown(&self) -> LastShutdown {
         self.last_shutdown
     }
@@ -269,38 +270,40 @@ impl LogDir {
         &self.found
     }
 
-    /// Whether it may be written to.
+    /// Returns the health state, which determines whether the directory accepts writes.
     pub fn health(&self) -> &Arc<DirHealth> {
         &self.health
     }
 
-    /// The disk it is on.
+    /// Returns the underlying disk.
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.disk
     }
 
-    /// What its logs share, for logs that are opened by other means than [`LogDir::open_logs`].
+    /// Returns the resources that the logs share, for logs not opened through [`LogDir::open_logs`].
     pub fn resources(&self) -> &Arc<LogResources> {
         &self.resources
     }
 
-    /// Its group commit.
+    /// Returns the directory's group commit.
     pub fn commit(&self) -> &GroupCommit {
         &self.commit
     }
 
-    /// The group-commit loop: to be polled as one task until [`LogDir::close_clean`]. `()` has turns follow each other at once.
+    /// Runs the group commit loop. Poll it as one task until [`LogDir::close_clean`]. Pass `()` to run commit rounds
+    /// back to back.
     pub async fn run(&self, pacing: impl Pacing) {
         self.commit.run(pacing).await;
     }
 }
 
-/// Whether a directory is a partition's. The metadata log's is the controller's, who may keep it open by other means.
+/// Returns whether a directory holds a partition. The metadata log is excluded: it belongs to the controller, which may
+/// open it separately.
 fn is_partition(name: &str) -> bool {
     name != CLUSTER_METADATA_DIR && parse_partition_dir(name).is_some()
 }
 
-/// Makes a directory and makes all new names on the way to it durable.
+/// Creates a directory and any missing parents, durably.
 fn make_dir(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     let mut missing = Vec::new();
     let mut next = Some(path);
@@ -324,7 +327,7 @@ fn refuse_poisoned(disk: &dyn Disk, path: &Path) -> Result<(), LogDirError> {
     match read_small_file(disk, &path.join(POISON_MARKER), 64 << 10) {
         Ok(content) => Err(poisoned(String::from_utf8_lossy(&content).trim().to_owned())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        // There is a marker; that it cannot be read does not make the disk better.
+        // An unreadable marker still means that the directory has failed.
         Err(error) => Err(poisoned(error.to_string())),
     }
 }
@@ -357,7 +360,7 @@ fn check_identity(
     }
 }
 
-/// Checks whose directory it is, or makes it this node's. The directory id.
+/// Verifies that the directory belongs to this cluster and node, or claims it if it is new. Returns the directory ID.
 fn settle_identity(disk: &dyn Disk, path: &Path, config: &LogDirConfig, is_empty: bool) -> Result<Uuid, LogDirError> {
     if let Some(id) = check_identity(disk, path, (&config.cluster_id, config.node_id), is_empty)? {
         return Ok(id);
@@ -372,15 +375,15 @@ fn settle_identity(disk: &dyn Disk, path: &Path, config: &LogDirConfig, is_empty
     Ok(config.fresh_directory_id)
 }
 
-/// Reads the marker of a clean end and takes it away, durably, before anything is appended.
+/// Reads the clean shutdown marker and removes it durably, before anything is appended.
 fn take_clean_marker(disk: &dyn Disk, path: &Path) -> Result<LastShutdown, LogDirError> {
     let marker = path.join(clean_shutdown::FILE_NAME);
     let content = match read_small_file(disk, &marker, clean_shutdown::MAX_LEN) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(LastShutdown::Unclean),
-        content => Step(path).run("reading the marker of a clean end", content)?,
+        content => Step(path).run("reading the clean shutdown marker", content)?,
     };
     let taken = disk.remove_file(&marker).and_then(|()| disk.sync_dir(path));
-    Step(path).run("removing the marker of a clean end", taken)?;
+    Step(path).run("removing the clean shutdown marker", taken)?;
     Ok(LastShutdown::Clean { broker_epoch: clean_shutdown::broker_epoch(&content) })
 }
 
@@ -396,7 +399,7 @@ fn find_partitions(
                 || names::parse_future_dir(name).is_some()
                 || names::parse_stray_dir(name).is_some();
             if !known && name != "lost+found" {
-                tracing::warn!(dir = %path.display(), name, "unknown directory: left alone");
+                tracing::warn!(dir = %path.display(), name, "ignoring unrecognized subdirectory in log directory");
             }
             return None;
         };
@@ -406,11 +409,11 @@ fn find_partitions(
         let metadata = path.join(name).join(partition_metadata::FILE_NAME);
         let topic_id = match read_small_file(disk, &metadata, partition_metadata::MAX_LEN) {
             Ok(content) => partition_metadata::parse(&content),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Err("there is none".to_owned()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Err("file not found".to_owned()),
             Err(error) => Err(error.to_string()),
         };
         if let Err(reason) = &topic_id {
-            tracing::warn!(dir = %path.display(), name, reason, "partition without a readable partition.metadata");
+            tracing::warn!(dir = %path.display(), name, reason, "cannot read partition.metadata; treating the partition's topic ID as unknown");
         }
         Some(FoundPartition { topic: topic.to_owned(), partition, topic_id: topic_id.ok() })
     };

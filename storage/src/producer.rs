@@ -1,7 +1,7 @@
-//! What a log knows of its producers: sequences for idempotence, open transactions for the last stable offset.
+//! A log's producer state: sequence numbers for idempotence, and open transactions for the last stable offset.
 //!
-//! The state is a function of the log: [`state`] is pure and is driven the same way by appends, by recovery and by truncation.
-//! [`snapshot`] is its shortcut on disk, in Kafka's format.
+//! The state is a function of the log. [`state`] is pure, and appends, recovery and truncation all drive it the same
+//! way. [`snapshot`] saves it in Kafka's format to shorten the replay.
 
 pub(crate) mod snapshot;
 pub(crate) mod state;

@@ -39,7 +39,7 @@ pub fn parse(text: &str) -> Vec<Property> {
     properties
 }
 
-/// Position of the separator: the first `=`, `:` or white space that is not escaped.
+/// Finds the separator: the first unescaped `=`, `:` or whitespace.
 fn separator(line: &str) -> usize {
     let mut escaped = false;
     for (at, c) in line.char_indices() {

@@ -1,12 +1,12 @@
 //! One segment of a log: a `.log` file of record batches and the indexes beside it.
 //!
 //! - [`format`]: the names of files;
-//! - [`cursor`]: walks over batches with every check on the way, the one reader of segment bytes;
-//! - [`writer`]: appends and keeps the indexes in step;
-//! - [`locate`]: finds the part of the file to send, without looking at each batch;
+//! - [`cursor`]: iterates over batches and validates them;
+//! - [`writer`]: appends batches and maintains the indexes;
+//! - [`locate`]: finds the file range to send without reading every batch;
 //! - [`exposed`]: keeps bytes that were handed out for `sendfile` from changing;
 //! - [`unindexed`]: finds the record timestamps that batch headers omit;
-//! - [`reader`]: finds offsets and times through the indexes, and repairs an index that lies.
+//! - [`reader`]: looks up offsets and timestamps, and rebuilds corrupt indexes.
 
 pub(crate) mod cursor;
 pub(crate) mod exposed;
@@ -38,20 +38,21 @@ use exposed::Exposed;
 use format::{FileKind, FileName, Suffix};
 use unindexed::UnindexedTimes;
 
-/// What is known of the indexes of a segment once they were checked, or written by this process.
+/// A summary of a segment's indexes, available once this process has verified or written them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct IndexFacts {
-    /// Entries of the offset index.
+    /// Number of offset index entries.
     pub(crate) offset_entries: u64,
-    /// Entries of the time index.
+    /// Number of time index entries.
     pub(crate) time_entries: u64,
-    /// Greatest timestamp of the segment; -1 when no record has one.
+    /// The segment's maximum timestamp, or -1 if no record has one.
     pub(crate) max_timestamp: i64,
-    /// Last offset of the first batch that has it.
+    /// Last offset of the first batch with that timestamp.
     pub(crate) max_timestamp_offset: i64,
 }
 
-/// A segment. The last one of a log grows; what is known of the others does not change but for their names.
+/// A log segment. Only the last one, the active segment, grows. The others are sealed, and only their file names
+/// change.
 #[derive(Debug)]
 pub(crate) struct Segment {
     pub(crate) base_offset: i64,
@@ -59,13 +60,13 @@ pub(crate) struct Segment {
     pub(crate) offset_index: Arc<FileSlot>,
     pub(crate) time_index: Arc<FileSlot>,
     pub(crate) txn_index: Arc<FileSlot>,
-    /// Bytes of whole batches in the `.log` file; its writer may have taken on more.
+    /// Bytes of whole batches in the `.log` file. The writer may have staged more.
     size: AtomicU64,
-    /// Known for sealed segments only.
+    /// Set only for sealed segments.
     facts: Mutex<Option<IndexFacts>>,
-    /// Whether there may be a transaction index.
+    /// Returns whether the segment may have a transaction index.
     has_txns: AtomicBool,
-    /// Up to here readers had it from the disk past the page cache.
+    /// The position up to which readers have read the segment with direct I/O.
     pub(crate) passed: AtomicU64,
     exposed: Mutex<Exposed>,
     pub(crate) unindexed: Mutex<UnindexedTimes>,
@@ -74,7 +75,7 @@ pub(crate) struct Segment {
 }
 
 impl Segment {
-    /// The segment of that base offset in a directory; nothing is opened.
+    /// Creates the handle for the segment at `base_offset` in `dir`, without opening any file.
     pub(crate) fn new(files: &Arc<FileCache>, dir: &Path, base_offset: i64, size: u64, suffix: Suffix) -> Segment {
         let slot = |kind| files.slot(dir.join(FileName { base_offset, kind, suffix }.to_string()));
         Segment {
@@ -93,7 +94,7 @@ impl Segment {
         }
     }
 
-    /// Bytes of whole batches.
+    /// Returns the size of the whole batches in the file.
     pub(crate) fn size(&self) -> u64 {
         self.size.load(Ordering::Acquire)
     }
@@ -134,7 +135,7 @@ impl Segment {
         *self.facts.lock() = facts;
     }
 
-    /// Whether there may be a transaction index.
+    /// Returns whether the segment may have a transaction index.
     pub(crate) fn has_txns(&self) -> bool {
         self.has_txns.load(Ordering::Acquire)
     }
@@ -143,12 +144,13 @@ impl Segment {
         self.has_txns.store(true, Ordering::Release);
     }
 
-    /// Notes aborted transactions whose markers are in this segment, or about to be. Where that was noted.
+    /// Appends aborted transactions to the transaction index. Their markers are in this segment or about to be written
+    /// to it. Returns the position of the first new entry.
     pub(crate) fn add_aborted(&self, aborted: &[AbortedTxn]) -> io::Result<u64> {
         let mut bytes = Vec::with_capacity(aborted.len() * txn::ENTRY_SIZE);
         aborted.iter().for_each(|aborted| txn::encode(aborted, &mut bytes));
         let file = self.txn_index.get_or_create()?;
-        // An entry that a crash cut short is overwritten.
+        // Overwrite any partial entry left by a crash.
         let end = file.len()? / txn::ENTRY_SIZE as u64 * txn::ENTRY_SIZE as u64;
         file.write_at(&[IoSlice::new(&bytes)], end)?;
         self.set_has_txns();
@@ -164,7 +166,7 @@ impl Segment {
         ]
     }
 
-    /// Renames the files of a segment that goes: the `.log` file first, so that it is never found without its indexes.
+    /// Renames the files to `.deleted`. The `.log` file goes first, so that it never appears without its indexes.
     pub(crate) fn rename_deleted(&self, dir: &Path) -> io::Result<()> {
         for (kind, slot) in self.slots() {
             let name = FileName { base_offset: self.base_offset, kind, suffix: Suffix::Deleted };
@@ -173,8 +175,8 @@ impl Segment {
         Ok(())
     }
 
-    /// Renames the files of a segment that comes: the indexes first, and each step is durable before the next, so that the
-    /// `.log` file is never found without them.
+    /// Renames the files of a new segment. The indexes go first and each step is durable before the next, so that the
+    /// `.log` file never appears without them.
     pub(crate) fn rename_durably(&self, disk: &dyn Disk, dir: &Path, suffix: Suffix) -> io::Result<()> {
         let rename = |(kind, slot): (FileKind, &Arc<FileSlot>)| {
             let name = FileName { base_offset: self.base_offset, kind, suffix };
@@ -187,26 +189,27 @@ impl Segment {
         disk.sync_dir(dir)
     }
 
-    /// Takes the room for all that the segment may grow to, where the log is to have it in advance. If there is not so much, appends
-    /// take what they need and are refused when that is not there: a log can always begin, roll and be cut.
+    /// Preallocates the full segment size, if configured. Running out of space is not an error, so that a log can
+    /// always be created, rolled and truncated. Appends then allocate as they go, and are rejected when the disk is
+    /// full.
     pub(crate) fn reserve(&self, config: &LogConfig) -> io::Result<()> {
         if !config.preallocate {
             return Ok(());
         }
         let file = self.log.get_or_create()?;
         match file.preallocate(config.segment_limit()) {
-            // What it got of it would be missing elsewhere.
+            // Release the partial allocation, since other logs need the space.
             Err(error) if is_refusal(&error) => file.truncate(file.len()?),
             result => result,
         }
     }
 
-    /// Syncs all files that are there.
+    /// Syncs all of the segment's files.
     pub(crate) fn sync_now(&self) -> io::Result<()> {
         self.files()?.iter().try_for_each(|file| file.sync_now())
     }
 
-    /// All files that are there.
+    /// Returns all of the segment's files.
     pub(crate) fn files(&self) -> io::Result<Vec<Arc<dyn DiskFile>>> {
         let mut files = vec![self.log.get()?, self.offset_index.get()?, self.time_index.get()?];
         if self.has_txns() {
@@ -215,7 +218,7 @@ impl Segment {
         Ok(files)
     }
 
-    /// Removes all files. How many there were.
+    /// Removes the segment's files and returns their number.
     pub(crate) fn remove(&self) -> io::Result<usize> {
         let mut removed = 0;
         for (_, slot) in self.slots() {
@@ -224,7 +227,7 @@ impl Segment {
         Ok(removed)
     }
 
-    /// Lets go of open files.
+    /// Closes the cached file handles.
     pub(crate) fn close(&self) {
         for (_, slot) in self.slots() {
             slot.close();
@@ -232,7 +235,7 @@ impl Segment {
     }
 }
 
-/// `offset` relative to `base`, when it fits in an index.
+/// Returns `offset` relative to `base`, if it fits in an index entry.
 pub(crate) fn relative(base: i64, offset: i64) -> Option<i32> {
     offset.checked_sub(base).and_then(|relative| i32::try_from(relative).ok()).filter(|relative| *relative >= 0)
 }

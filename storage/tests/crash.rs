@@ -1,16 +1,17 @@
-//! Power cuts, kills and failing disks under a random workload, by seed.
+//! Seeded tests of power losses, process kills and disk faults under a random workload.
 //!
-//! Each seed gives a log a life of several starts on a simulated disk that loses, tears and reorders what was not synced. After
-//! every start, whatever was acknowledged must be there, once, at its offset; offsets must be dense (or as compaction left them);
-//! indexes, epochs, aborted transactions and producers must equal what a full scan of the batches gives.
+//! Each seed takes a log through several restarts on a simulated disk that loses, tears and reorders unsynced writes.
+//! After every restart, each acknowledged record must be present exactly once at its offset. Offsets must be
+//! contiguous, except for compaction gaps. Indexes, epochs, aborted transactions and producer state must match a full
+//! scan of the batches.
 //!
-//! `GOATQ_SEEDS=10000` runs so many seeds instead of the usual ones; `GOATQ_SEED=n` replays one and, with
-//! `--nocapture`, prints its events.
+//! `GOATQ_SEEDS=10000` sets the number of seeds. `GOATQ_SEED=n` replays one seed and, with `--nocapture`, prints its
+//! events.
 
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 #[path = "log/bench.rs"]
-#[allow(dead_code, reason = "the scripts use what these lives do not")]
+#[allow(dead_code, reason = "some helpers are only used by the log scripts")]
 mod bench;
 #[path = "crash/check.rs"]
 mod check;
@@ -25,19 +26,19 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 const SEEDS: u64 = 300;
 
-/// Lives beyond the usual ones that found something once:
-/// - a truncation into a batch, or behind a gap, at the log start; one that failed when all of the log was to go;
-/// - a failed sync that a dropped turn of group commit had met;
-/// - epochs and producers whose batches compaction or retention took before a crash took the recovery point;
+/// Regression seeds outside the default range. They cover:
+/// - truncation at the log start, into a batch or after a gap, and a failed truncation of the whole log;
+/// - a sync failure in a cancelled commit round;
+/// - epochs and producers whose batches were compacted or deleted before a crash lost the recovery point;
 /// - a time index full of garbage.
 const FINDERS: [u64; 12] = [1281, 1508, 10_164, 3817, 4682, 6989, 2664, 2912, 8148, 14_016, 6521, 8192];
 
-/// Three lives of four; those above met what they met without one.
+/// Enables the journal for three seeds in four. The regression seeds need it disabled.
 fn has_journal(seed: u64) -> bool {
     !FINDERS.contains(&seed) && !seed.is_multiple_of(4)
 }
 
-/// Half of the lives have batches that are worth a write past the page cache.
+/// Enables batches large enough for direct writes for half of the seeds.
 fn has_big(seed: u64) -> bool {
     !FINDERS.contains(&seed) && seed % 8 >= 4
 }
@@ -63,7 +64,8 @@ fn whatever_was_acknowledged_survives() {
     }
 }
 
-/// The tests can fail: an acknowledgement before the sync, of a segment or of the journal, is found by the usual seeds.
+/// Verifies the test itself: the default seeds must detect an acknowledgement that precedes the segment or journal
+/// sync.
 #[test]
 fn an_acknowledgement_before_the_sync_is_caught() {
     // Without a journal, and with one.
@@ -75,6 +77,6 @@ fn an_acknowledgement_before_the_sync_is_caught() {
             .is_err()
         };
         let caught = (0..SEEDS).filter(caught).take(3).count();
-        assert_eq!(caught, 3, "{path_part}: hardly any of {SEEDS} seeds notices");
+        assert_eq!(caught, 3, "{path_part}: too few of {SEEDS} seeds detect the bug");
     }
 }

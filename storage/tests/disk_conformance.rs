@@ -1,4 +1,4 @@
-//! One suite, three disks: what holds for the simulated disk holds for the real ones, and the other way round.
+//! Runs the conformance suite on all three disks, so that the simulated disk and the real ones behave alike.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ use goatq_storage::io::{Disk, blocking::BlockingDisk, conformance, default_disk,
 
 fn run(disk: &dyn Disk, dir: &Path) {
     let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime without drivers");
-    runtime.block_on(conformance::all(disk, dir)).expect("the suite meets no error");
+    runtime.block_on(conformance::all(disk, dir)).expect("the suite runs without I/O errors");
 }
 
 #[test]

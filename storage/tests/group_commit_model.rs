@@ -1,10 +1,11 @@
-//! Group commit under every order of events.
+//! Model tests of group commit under all interleavings.
 //!
-//! The exhaustive part runs a few writers, the loop and a disk whose syncs end when the scheduler says so, through *all* orders of
-//! their steps: at every step one of the things that could happen next happens, and each run takes another path through the
-//! tree of choices. The loop is polled only after it was woken, so a lost wake-up shows as a run that never ends its work.
+//! The exhaustive part runs a few writers, the commit loop and a disk with scheduler-controlled syncs through *every*
+//! order of their steps. Each step picks one of the enabled events, and each run takes a different path through the
+//! tree of choices. The loop is polled only after it has been woken, so a lost wake-up shows as a run with unfinished
+//! work.
 //!
-//! The seeded part does the same with more logs on the simulated disk, pulls the plug at a random step and looks at what is left.
+//! The seeded part uses more logs on the simulated disk, cuts the power at a random step and checks what survives.
 
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
@@ -51,7 +52,7 @@ impl Explorer {
         taken
     }
 
-    /// The next path; false after the last.
+    /// Moves to the next path. Returns false after the last one.
     fn advance(&mut self) -> bool {
         self.depth = 0;
         while let Some((taken, options)) = self.path.pop() {
@@ -64,7 +65,7 @@ impl Explorer {
     }
 }
 
-/// What the model knows of one file: bytes written, bytes that a sync made durable.
+/// The model of one file: the bytes written and the bytes made durable by a sync.
 #[derive(Debug, Default)]
 struct FileState {
     written: u64,
@@ -79,7 +80,7 @@ struct SyncUnderWay {
     waker: Option<Waker>,
 }
 
-/// All files, and all syncs in the order they began.
+/// All files, and all syncs in start order.
 #[derive(Debug, Default)]
 struct Model {
     files: Vec<FileState>,
@@ -184,7 +185,7 @@ impl Syncable for ModelLog {
         assert!(!model.failed, "acknowledged after a failed sync");
         assert!(durable as i64 >= batch.end, "acknowledged up to {} with {durable} durable", batch.end);
         let mut state = self.state.lock().unwrap();
-        assert!(batch.end > state.acknowledged, "acknowledgements only grow");
+        assert!(batch.end > state.acknowledged, "the acknowledged offset only increases");
         state.acknowledged = batch.end;
     }
 
@@ -204,10 +205,10 @@ impl Wake for Woken {
 struct World {
     model: SharedModel,
     logs: Vec<Arc<ModelLog>>,
-    /// Steps that writers still have to do, by log: even ones append, odd ones mark.
+    /// Remaining writer steps per log. Even steps append, and odd steps mark the log dirty.
     steps: Vec<usize>,
     commit: GroupCommit,
-    /// The sync, in order of their beginnings, that fails.
+    /// The index, in start order, of the sync that fails.
     failing: Option<usize>,
 }
 
@@ -235,7 +236,7 @@ impl World {
         World { model, logs, steps: appends.iter().map(|count| count * 2).collect(), commit, failing }
     }
 
-    /// Ends the n-th of the syncs under way.
+    /// Completes the `nth` in-flight sync.
     fn end_sync(&self, nth: usize) {
         let mut model = self.model.lock().unwrap();
         let (index, file, covers) = {
@@ -247,7 +248,7 @@ impl World {
             model.failed = true;
             Err(())
         } else {
-            // After a failure the disk says that all is well; what it says is worth nothing.
+            // After a failure, syncs report success but make nothing durable.
             if !model.failed {
                 model.files[file].durable = model.files[file].durable.max(covers);
             }
@@ -261,7 +262,7 @@ impl World {
         }
     }
 
-    /// Runs until nothing can happen any more, in the order the explorer says.
+    /// Runs until no event is enabled, in the order that the explorer chooses.
     fn run(&mut self, explorer: &mut Explorer) {
         let commit = self.commit.clone();
         let mut committing: Pin<Box<dyn Future<Output = ()>>> = Box::pin(async move { commit.run(()).await });
@@ -281,7 +282,7 @@ impl World {
                 _ => {
                     woken.0.store(false, Ordering::SeqCst);
                     let polled = committing.as_mut().poll(&mut Context::from_waker(&waker));
-                    assert!(polled.is_pending(), "nobody closed it");
+                    assert!(polled.is_pending(), "the loop was not closed");
                 }
             }
         }
@@ -300,13 +301,13 @@ impl World {
         let failed = self.model.lock().unwrap().failed;
         for log in &self.logs {
             let state = log.state.lock().unwrap();
-            assert_eq!(state.poisoned, usize::from(failed), "told of a failure once");
-            assert!(failed || state.acknowledged == state.end, "all that was appended is acknowledged in the end");
+            assert_eq!(state.poisoned, usize::from(failed), "a failure is reported exactly once");
+            assert!(failed || state.acknowledged == state.end, "every append is eventually acknowledged");
         }
     }
 }
 
-/// Every order; how many there are, and in how many the failure struck.
+/// Explores every interleaving. Returns their number, and the number in which the sync failed.
 fn explore(appends: &[usize], failing: Option<usize>) -> (usize, usize) {
     let (mut explorer, mut orders, mut failures) = (Explorer::default(), 0, 0);
     loop {
@@ -348,7 +349,7 @@ struct SimLog {
     state: Mutex<SimLogState>,
 }
 
-/// `acknowledged <= secured <= end`, `written <= end`.
+/// Invariants: `acknowledged <= stored <= end` and `written <= end`.
 #[derive(Default)]
 struct SimLogState {
     end: i64,
@@ -356,7 +357,7 @@ struct SimLogState {
     written: i64,
     /// Everything below is in the file or in the journal.
     secured: i64,
-    /// The file has something unsynced below this that is in no frame.
+    /// The file has unsynced, unjournaled data below this offset.
     unsynced: i64,
     acknowledged: i64,
 }
@@ -459,7 +460,7 @@ fn sim_logs(disk: &SimDisk, commit: &GroupCommit, count: usize) -> Vec<Arc<SimLo
     logs.collect()
 }
 
-/// A journal that begins anew after every few turns.
+/// A journal that wraps around every few commit rounds.
 const JOURNAL: JournalLimits = JournalLimits {
     slot_bytes: 8192,
     slots: 3,
@@ -473,7 +474,7 @@ const JOURNAL: JournalLimits = JournalLimits {
     patience: 0,
 };
 
-/// Some turns rest before they begin.
+/// Adds a random batching delay to some commit rounds.
 struct Naps(StdRng);
 
 impl Pacing for Naps {
@@ -491,8 +492,8 @@ impl Pacing for Naps {
     }
 }
 
-/// One life: random appends and polls, perhaps a failing sync or journal write, then the plug is pulled. Acknowledged records
-/// and written frames in all.
+/// Runs random appends and polls, possibly with a failed sync or journal write, then cuts the power. Returns the
+/// numbers of acknowledged records and written frames.
 fn live_and_die(seed: u64) -> (i64, u64) {
     let mut rng = StdRng::seed_from_u64(seed);
     let disk = SimDisk::new(seed);
@@ -517,7 +518,7 @@ fn live_and_die(seed: u64) -> (i64, u64) {
             disk.inject(if rng.random_bool(0.5) { Fault::FailSync(part) } else { Fault::FailWrite(part) });
         }
         if rng.random_ratio(1, 10) {
-            // A fault only means that there is none yet.
+            // An injected fault only delays the creation of the journal.
             let _ = journal.prepare();
         }
         if rng.random_bool(0.5) {
@@ -546,6 +547,6 @@ fn what_was_acknowledged_survives_any_power_cut() {
     let lives: Vec<(i64, u64)> = (0..4_000).map(live_and_die).collect();
     let (acknowledged, frames): (Vec<i64>, Vec<u64>) = lives.into_iter().unzip();
     let (acknowledged, frames): (i64, u64) = (acknowledged.iter().sum(), frames.iter().sum());
-    assert!(acknowledged > 40_000, "{acknowledged} records were acknowledged at all");
-    assert!(frames > 10_000, "{frames} frames were written at all");
+    assert!(acknowledged > 40_000, "only {acknowledged} records were acknowledged");
+    assert!(frames > 10_000, "only {frames} frames were written");
 }

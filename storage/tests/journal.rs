@@ -1,5 +1,6 @@
-//! The journal under a directory of several logs: what it keeps is found again after any end, and never what was truncated, deleted
-//! or made anew under the same name. `GOATQ_SEEDS=10000` runs so many lives; `GOATQ_SEED=n` one.
+//! Tests the journal in a directory with several logs. Journaled data must survive any kind of shutdown, and data of
+//! truncated, deleted or recreated logs must never reappear. `GOATQ_SEEDS=10000` sets the number of seeds;
+//! `GOATQ_SEED=n` replays one.
 
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
@@ -52,7 +53,7 @@ struct Topic {
     end: i64,
     acked: i64,
     compacts: bool,
-    /// Acknowledged from the page cache: a power cut may take it.
+    /// The topic uses page-cache durability, so a power loss may drop acknowledged records.
     cached: bool,
 }
 
@@ -201,7 +202,7 @@ impl World {
         }
     }
 
-    /// A turn, or the freeing of the journal, that never ends, with something done to its logs meanwhile.
+    /// Starts a commit round or a background write, modifies the logs meanwhile, and cancels it if it is unfinished.
     fn abandoned_turn(&mut self) {
         let commit = self.dir.commit().clone();
         let what = self.rng.random_range(0..4);
@@ -235,13 +236,13 @@ impl World {
         }
         let offset = self.rng.random_range(log.log_start_offset()..=topic.end);
         if log.is_written_late() {
-            // It would wait for the turn that waits for this.
+            // This would deadlock: truncation waits for the write that this thread has to poll.
             return;
         }
         log.truncate_to(offset).unwrap();
         topic.end = log.log_end_offset();
         topic.values.retain(|at, _| *at < topic.end);
-        // A cut at the end changes nothing, and so makes nothing durable.
+        // Truncating at the log end is a no-op, so it makes nothing durable.
         topic.acked = log.durable_end();
     }
 
@@ -253,7 +254,7 @@ impl World {
         }
     }
 
-    /// Compacts a log, which goes on meanwhile if `appends`.
+    /// Compacts a log, with concurrent appends if `appends` is set.
     fn compact_log(&mut self, name: &'static str, log: &Arc<Log>, appends: bool) {
         let (now_ms, high_watermark) = (self.now_ms, log.durable_end());
         let mut throttle = |_| {
@@ -296,7 +297,7 @@ impl World {
         self.restart_after(end);
     }
 
-    /// What ends this life: 0 a clean end, 1 a kill, more a power cut.
+    /// Restarts after a clean shutdown (`end` is 0), a kill (1) or a power loss (higher).
     fn restart_after(&mut self, end: u32) {
         let JournalStats { frames, checkpoints, .. } = self.dir.commit().stats().journal;
         self.total.frames += frames;
@@ -316,14 +317,14 @@ impl World {
         assert_eq!(
             found,
             self.topics.keys().copied().collect::<Vec<_>>(),
-            "what was made is there, what was deleted is not"
+            "created logs exist and deleted logs do not"
         );
         for (name, topic) in &mut self.topics {
             let log = self.dir.open_log(request(name, topic), self.now_ms).unwrap();
             let log_end = log.log_end_offset();
             let least = if topic.cached && end > 1 { 0 } else { topic.acked };
             assert!((least..=topic.end).contains(&log_end), "{name} ends at {log_end}: {topic:?}");
-            assert!(end > 0 || log_end == topic.end, "a clean end takes nothing");
+            assert!(end > 0 || log_end == topic.end, "a clean shutdown loses nothing");
             topic.values.retain(|at, _| *at < log_end);
             (topic.end, topic.acked) = (log_end, log_end);
             let found = values(&log);
@@ -331,9 +332,9 @@ impl World {
             assert!(found.iter().all(same), "{name}: {found:?} instead of {:?}", topic.values);
             assert!(topic.compacts || found.len() == topic.values.len(), "{name}: {found:?} of {:?}", topic.values);
             let newest = topic.values.last_key_value();
-            assert!(newest.is_none_or(|(at, _)| found.contains_key(at)), "{name} without its end");
+            assert!(newest.is_none_or(|(at, _)| found.contains_key(at)), "{name} is missing its last record");
         }
-        // A turn that misses the journal, and the upkeep that makes it.
+        // A commit round without a journal requests one, and maintenance creates it.
         self.append();
         self.turn();
         self.dir.maintain(self.now_ms).unwrap();

@@ -1,11 +1,11 @@
-//! The partition log from outside: scripts, a model, files of a real Kafka.
+//! Black-box tests of the partition log: scripts, a reference model, and files written by Kafka.
 
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 #[path = "log/aborted.rs"]
 mod aborted;
 #[path = "log/bench.rs"]
-#[allow(dead_code, reason = "lives under power cuts use what the scripts do not")]
+#[allow(dead_code, reason = "some helpers are only used by the crash tests")]
 mod bench;
 #[path = "log/compaction.rs"]
 mod compaction;

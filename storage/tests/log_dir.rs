@@ -1,4 +1,4 @@
-//! The logs of a directory: what is remembered of them, what is not, and what a crash at any moment leaves.
+//! Tests of the logs in a directory: which state is persisted, and what survives a crash at any point.
 
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
@@ -110,11 +110,11 @@ fn logs_are_made_found_and_opened_once() {
     assert_eq!(dir.log("b", 3).unwrap().name(), "b-3");
     let dir = open(&disk.crash());
     let found: Vec<_> = dir.found().iter().map(|found| (found.topic.as_str(), found.partition)).collect();
-    assert_eq!(found, [("a", 0), ("b", 3)], "a log that was made is there after any crash");
+    assert_eq!(found, [("a", 0), ("b", 3)], "a created log survives any crash");
 }
 
-/// Appends to so many logs in turn, ten times, each append made durable before the next, with a journal that may hold so many files;
-/// what group commit did, and the most files that were synced around one append.
+/// Appends to `partitions` logs round-robin for ten rounds, committing each append before the next. The journal may
+/// hold `files` files open. Returns the commit statistics and the maximum number of syncs around one append.
 fn in_turn(partitions: i32, files: usize) -> (CommitStats, u64) {
     let disk = SimDisk::new(1);
     let journal = JournalLimits { slot_bytes: 512 << 10, files, patience: 1, ..JournalLimits::default() };
@@ -134,7 +134,7 @@ fn in_turn(partitions: i32, files: usize) -> (CommitStats, u64) {
                 while log.durable_end() < log.log_end_offset() {
                     tokio::task::yield_now().await;
                 }
-                // Time in which the disk could sync many more.
+                // Give the disk time for many more syncs.
                 for _ in 0..100 {
                     tokio::task::yield_now().await;
                 }
@@ -150,10 +150,10 @@ fn in_turn(partitions: i32, files: usize) -> (CommitStats, u64) {
 #[test]
 fn a_journal_of_more_files_than_may_be_open_is_freed_and_goes_on() {
     let (stats, _) = in_turn(20, 8);
-    // All but those of the first round, before there is a journal, and of the second, before there is another slot than the one that
-    // is being freed.
+    // All commits are journaled except those of the first round (no journal yet) and the second (the only slot is being
+    // freed).
     assert!(stats.journaled >= 160, "{stats:?}");
-    // Four files more, and those that were used before are synced.
+    // After every four new files, the earlier ones are synced.
     assert!(stats.journal.checkpoints >= 35 && stats.journal.files <= 5 * stats.journal.checkpoints, "{stats:?}");
 }
 
@@ -177,7 +177,7 @@ fn checkpoints_that_are_due_at_once_are_spread_over_rounds() {
         dir.maintain(60_000).unwrap();
         assert_eq!(proven(), expected);
     }
-    // All are due again in each round: the ones that have waited longest go first.
+    // All logs are due again in every round, and the longest-waiting ones go first.
     for round in 2..5 {
         logs.iter().for_each(|log| append_many(log, 1, b"x"));
         commit(&dir);
@@ -249,7 +249,7 @@ fn high_watermarks_are_remembered_and_go_with_their_logs() {
     let dir = open(&disk);
     let known = |dir: &LogDir, partition| dir.high_watermark("t", partition);
     assert_eq!((known(&dir, 0), known(&dir, 1), dir.high_watermark("never", 0)), (Some(4), Some(5), None));
-    // A successor of the same name has committed nothing, whatever is on the disk by then.
+    // A recreated log has no high watermark, regardless of what is still on disk.
     dir.open_logs(vec![request("t", 0), request("t", 1)], 0);
     dir.delete_logs(&[("t", 1)], 0, || Uuid([1; 16])).unwrap();
     dir.set_high_watermarks([("t-1", 5)].into_iter());
@@ -312,7 +312,7 @@ fn a_log_that_was_never_opened_can_be_deleted() {
     assert_eq!(names(&disk), ["t-0"]);
 }
 
-/// The successor's records must not count as proven because its predecessor's were.
+/// A recreated log must not inherit the recovery point of its predecessor.
 #[test]
 fn a_successor_of_the_same_name_starts_from_nothing_whenever_the_power_goes() {
     for seed in 0..300 {
@@ -349,7 +349,7 @@ fn logs_that_nobody_recovered_are_not_declared_clean() {
     dir.open_logs(vec![request("t", 0), request("t", 1)], 0);
     dir.close_clean(-1, 0).unwrap();
     drop(dir);
-    // After a clean end a log that nobody opens stays clean.
+    // After a clean shutdown, a log that is never opened stays clean.
     let dir = open(&disk);
     assert!(matches!(dir.last_shutdown(), LastShutdown::Clean { .. }));
     dir.close_clean(-1, 0).unwrap();
@@ -388,7 +388,8 @@ fn maintenance_goes_on_where_one_log_fails() {
     );
 }
 
-/// The real disk, several threads, logs that were left by a kill: every record is there, and proven afterwards.
+/// Recovers logs after a kill, on the real disk with several threads. Every record must be present, and covered by the
+/// next checkpoint.
 #[test]
 fn many_logs_are_recovered_and_proven_side_by_side_on_the_real_disk() {
     let place = tempfile::tempdir().unwrap();
@@ -420,8 +421,8 @@ fn many_logs_are_recovered_and_proven_side_by_side_on_the_real_disk() {
     assert!(dir.disk().open(&path.join(".kafka_cleanshutdown"), OpenMode::Read).is_ok());
 }
 
-/// Other programs look at the files of a broker that runs, and take zeros behind the last batch for damage. After a clean end they do not come back,
-/// whatever happens to the machine.
+/// External tools read the files of a running broker and treat zeros after the last batch as corruption. After a clean
+/// shutdown, not even a power loss may bring the padding back.
 #[test]
 fn a_log_at_rest_ends_with_its_last_batch() {
     for seed in 0..20 {
@@ -442,7 +443,7 @@ fn a_log_at_rest_ends_with_its_last_batch() {
             assert_ne!(len(&disk), Some(log.size()), "whole blocks are written");
             dir.checkpoint(0).unwrap();
             dir.maintain(0).unwrap();
-            assert_ne!(len(&disk), Some(log.size()), "more may come at once");
+            assert_ne!(len(&disk), Some(log.size()), "the log is not idle yet");
             dir.maintain(0).unwrap();
             assert_eq!(len(&disk), Some(log.size()));
         }
@@ -469,5 +470,5 @@ fn who_wrote_old_records_a_moment_ago_is_known_after_a_crash() {
     commit(&dir);
     let dir = open(&disk.crash());
     let log = dir.open_log(request("t", 0), TEN_DAYS_MS).unwrap();
-    assert_eq!(log.producers().len(), 1, "it may send the batch again");
+    assert_eq!(log.producers().len(), 1, "the producer may retry the batch");
 }

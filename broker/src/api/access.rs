@@ -1,4 +1,4 @@
-//! What clients may do, as handlers ask it: the error of what they may not.
+//! Authorization checks for handlers, each returning the matching Kafka error code.
 
 use goatq_controller::image::{AclOperation, ResourceType};
 use goatq_protocol::ErrorCode;
@@ -6,7 +6,7 @@ use goatq_protocol::ErrorCode;
 use super::RequestContext;
 use crate::security::access::Asker;
 
-/// Name of the cluster as a resource.
+/// The cluster's ACL resource name.
 pub(super) const CLUSTER: &str = "kafka-cluster";
 
 impl RequestContext {
@@ -15,49 +15,49 @@ impl RequestContext {
         Asker { principal: connection.login.principal(), address: connection.peer.ip().to_canonical() }
     }
 
-    /// Whether the client may do this with a resource.
+    /// Returns whether the client is authorized for `operation` on the resource.
     pub(super) fn may(&self, operation: AclOperation, kind: ResourceType, name: &str) -> bool {
         let access = self.node.access.as_ref();
         access.is_none_or(|access| access.allows(self.asker(), operation, kind, name))
     }
 
-    /// Whether there is any resource of this type with which the client may do this.
+    /// Returns whether the client is authorized for `operation` on at least one resource of this type.
     pub(super) fn may_with_any(&self, operation: AclOperation, kind: ResourceType) -> bool {
         let access = self.node.access.as_ref();
         access.is_none_or(|access| access.allows_any(self.asker(), operation, kind))
     }
 
-    /// The client may do this with a topic.
+    /// Authorizes `operation` on a topic.
     ///
     /// # Errors
-    /// It may not.
+    /// Returns `TOPIC_AUTHORIZATION_FAILED` if denied.
     pub(super) fn check_topic(&self, operation: AclOperation, name: &str) -> Result<(), ErrorCode> {
         let may = self.may(operation, ResourceType::Topic, name);
         may.then_some(()).ok_or(ErrorCode::TopicAuthorizationFailed)
     }
 
-    /// The same with a group.
+    /// Authorizes `operation` on a group.
     ///
     /// # Errors
-    /// It may not.
+    /// Returns `GROUP_AUTHORIZATION_FAILED` if denied.
     pub(super) fn check_group(&self, operation: AclOperation, id: &str) -> Result<(), ErrorCode> {
         let may = self.may(operation, ResourceType::Group, id);
         may.then_some(()).ok_or(ErrorCode::GroupAuthorizationFailed)
     }
 
-    /// The same with a transactional id.
+    /// Authorizes `operation` on a transactional id.
     ///
     /// # Errors
-    /// It may not.
+    /// Returns `TRANSACTIONAL_ID_AUTHORIZATION_FAILED` if denied.
     pub(super) fn check_transaction(&self, operation: AclOperation, id: &str) -> Result<(), ErrorCode> {
         let may = self.may(operation, ResourceType::TransactionalId, id);
         may.then_some(()).ok_or(ErrorCode::TransactionalIdAuthorizationFailed)
     }
 
-    /// The same with the cluster.
+    /// Authorizes `operation` on the cluster.
     ///
     /// # Errors
-    /// It may not.
+    /// Returns `CLUSTER_AUTHORIZATION_FAILED` if denied.
     pub(super) fn check_cluster(&self, operation: AclOperation) -> Result<(), ErrorCode> {
         let may = self.may(operation, ResourceType::Cluster, CLUSTER);
         may.then_some(()).ok_or(ErrorCode::ClusterAuthorizationFailed)

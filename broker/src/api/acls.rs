@@ -1,4 +1,4 @@
-//! Access rules as the three APIs about them write them.
+//! Wire representation of ACLs, shared by CreateAcls, DeleteAcls and DescribeAcls.
 
 use bytestring::ByteString;
 use goatq_controller::decide::acls::{AclFilter, NamePattern, TooManyAcls};
@@ -11,34 +11,34 @@ use super::RequestContext;
 use super::access::CLUSTER;
 use super::submit::{WireError, refusal, submit};
 
-/// Leaves a part of a filter open.
+/// Wildcard value for a filter field.
 const ANY: i8 = 1;
-/// All rules that hold for a name.
+/// Pattern type that selects every ACL applying to a resource name.
 const MATCH: i8 = 2;
 const DENY: i8 = 2;
 const ALLOW: i8 = 3;
 
-/// Kafka's number of what a rule says.
+/// Returns Kafka's permission type code for an ACL.
 pub(super) fn permission(acl: &Acl) -> i8 {
     if acl.allows { ALLOW } else { DENY }
 }
 
-/// There are access rules, and the client may ask for this with them.
+/// Checks that an authorizer is configured and that the client is authorized for `operation` on the cluster.
 ///
 /// # Errors
-/// There are none, or it may not.
+/// Returns `SECURITY_DISABLED` or `CLUSTER_AUTHORIZATION_FAILED`.
 pub(super) fn check(cx: &RequestContext, operation: AclOperation) -> Result<(), WireError> {
     if cx.node.access.is_none() {
-        let what_to_do = "No Authorizer is configured: authorizer.class.name says which.";
+        let what_to_do = "No Authorizer is configured. Set authorizer.class.name to enable ACLs.";
         return Err((ErrorCode::SecurityDisabled, what_to_do.into()));
     }
     cx.check_cluster(operation).map_err(refusal)
 }
 
-/// Has the leader change access rules, unless the client was refused already.
+/// Submits an ACL change to the active controller, unless authorization has already failed.
 ///
 /// # Errors
-/// It was, or the rules stay as they are.
+/// Returns the error in `allowed`, or the reason the change failed.
 pub(super) async fn change<C, T>(
     cx: &RequestContext,
     allowed: Result<(), WireError>,
@@ -57,7 +57,7 @@ fn invalid<T>(why: impl Into<ByteString>) -> Result<T, WireError> {
     Err((ErrorCode::InvalidRequest, why.into()))
 }
 
-/// The rules that are meant: type, name and pattern of the resource, whom they are for and from where, operation and permission.
+/// Parses an ACL filter from its resource (type, name, pattern type), principal, host, operation and permission type.
 pub(super) fn filter(
     (resource_type, resource_name, pattern): (i8, Option<ByteString>, i8),
     (principal, host): (Option<ByteString>, Option<ByteString>),
@@ -93,7 +93,7 @@ fn allows(permission: i8) -> Option<bool> {
     }
 }
 
-/// The rule that is to be made.
+/// Validates an ACL creation entry and converts it to an ACL.
 pub(super) fn rule(new: &AclCreation) -> Result<Acl, WireError> {
     let Some(resource_type) = ResourceType::from_id(new.resource_type) else { return invalid("Invalid resourceType") };
     let Some(pattern_type) = PatternType::from_id(new.resource_pattern_type) else {

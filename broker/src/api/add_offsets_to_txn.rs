@@ -1,4 +1,4 @@
-//! AddOffsetsToTxn (25), versions 0-4: taking the offsets of a group into a transaction, before TxnOffsetCommit commits them.
+//! AddOffsetsToTxn (25), versions 0-4: adds a group's offsets partition to a transaction ahead of TxnOffsetCommit.
 
 use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;

@@ -1,7 +1,7 @@
-//! AddPartitionsToTxn (24), versions 0-5: taking partitions into a transaction before anything is written to them.
+//! AddPartitionsToTxn (24), versions 0-5: adds partitions to a transaction before the producer writes to them.
 //!
-//! Versions 0 to 3 come from clients, 4 and 5 from brokers, which may also only ask whether the partitions are in it (KIP-890). If one
-//! partition does not exist, none is added.
+//! Clients send versions 0-3. Brokers send versions 4-5 and can also use them just to verify that the partitions are in
+//! the transaction (KIP-890). If any partition does not exist, none is added.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ use crate::coordinator::txn::request::AddRequest;
 use crate::coordinator::txn::state::TopicPartition;
 use crate::partition::ProducerEpoch;
 
-/// The version from which it is about many transactions, and comes from brokers.
+/// First version that is sent by brokers and batches multiple transactions.
 const OF_BROKERS: i16 = 4;
 
 pub(crate) async fn handle(cx: &RequestContext, request: AddPartitionsToTxnRequest) -> AddPartitionsToTxnResponse {

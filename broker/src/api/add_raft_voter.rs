@@ -1,7 +1,7 @@
-//! AddRaftVoter (key 80, versions 0-1): a controller that follows the metadata gets a vote (KIP-853).
+//! AddRaftVoter (key 80, versions 0-1): promotes an observer controller to a voter (KIP-853).
 //!
-//! Always answered when the change is committed, also where version 1 would be content with less (KIP-1186): controllers of this
-//! program that join by themselves do not ask by this API. Where the controller is reached it has said itself.
+//! The response always waits for the change to commit, even where version 1 allows responding earlier (KIP-1186),
+//! because auto-joining goatQ controllers do not use this API. The voter's endpoints are the ones it reported itself.
 
 use goatq_controller::image::AclOperation;
 use goatq_controller::service::voters::AddVoter;
@@ -21,7 +21,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: AddRaftVoterRequest) ->
     let config = cx.node.config.current();
     let names = config.quorum.listener_names.first().filter(|_| is_this_cluster);
     if let Some(name) = names.filter(|name| !request.listeners.iter().any(|listener| *listener.name == ***name)) {
-        let message = format!("The request does not say where the voter is reached by listener {name}.");
+        let message = format!("The request does not include the voter's endpoint for listener {name}.");
         return answer((ErrorCode::InvalidRequest.code(), Some(message.into())));
     }
     let add =

@@ -1,4 +1,4 @@
-//! AlterClientQuotas (key 49, versions 0-1): sets quotas of users and clients (KIP-546).
+//! AlterClientQuotas (key 49, versions 0-1): sets user and client-id quotas (KIP-546).
 
 use std::collections::BTreeSet;
 
@@ -85,12 +85,12 @@ fn entity(parts: &[QuotaEntity]) -> Result<Entity, WireError> {
         let part =
             part.ok_or_else(|| invalid(format!("Unsupported entity type {entity_type:.100}: use user or client-id.")))?;
         if part.is_some() || entity_name.as_ref().is_some_and(|name| name.is_empty()) {
-            return Err(invalid(format!("{entity_type} is there twice, or has an empty name.")));
+            return Err(invalid(format!("Quota entity type {entity_type} is duplicated or has an empty name.")));
         }
         *part = Some(entity_name.clone().map_or(Who::Default, Who::Named));
     }
     if entity == Entity::default() {
-        return Err(invalid("A quota is for somebody: the entity is empty.".to_owned()));
+        return Err(invalid("The quota entity is empty; specify a user, a client-id or both.".to_owned()));
     }
     Ok(entity)
 }

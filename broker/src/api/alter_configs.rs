@@ -1,6 +1,6 @@
-//! AlterConfigs (key 33, versions 0-2): replaces everything that is set for a resource.
+//! AlterConfigs (key 33, versions 0-2): replaces all of a resource's dynamic configs.
 //!
-//! KIP-133. Clients since 2.3 use IncrementalAlterConfigs instead. Loggers cannot be replaced as a whole.
+//! KIP-133. Clients since 2.3 use IncrementalAlterConfigs instead. Broker loggers cannot be changed with this API.
 
 use goatq_controller::decide::configs::{AlterConfigs, ConfigOperation};
 use goatq_controller::image::{AclOperation, ConfigResource};

@@ -1,4 +1,4 @@
-//! AlterPartitionReassignments (key 45, versions 0-1): other replicas for partitions (KIP-455), or what is under way taken back.
+//! AlterPartitionReassignments (key 45, versions 0-1): starts or cancels partition reassignments (KIP-455).
 
 use goatq_controller::decide::reassign::{AlterPartitionReassignments, ReassignError};
 use goatq_controller::image::AclOperation;

@@ -1,7 +1,8 @@
-//! AlterReplicaLogDirs (key 34, versions 1-2): replicas of this broker move to other log directories (KIP-113).
+//! AlterReplicaLogDirs (key 34, versions 1-2): moves replicas between this broker's log directories (KIP-113).
 //!
-//! The answer says that a move has begun; DescribeLogDirs shows how far it is. For a replica that is not here the directory is remembered, for
-//! when it comes, and the answer is REPLICA_NOT_AVAILABLE, as Kafka's: that is how its tool places replicas that are being reassigned.
+//! Success means the move has started; DescribeLogDirs shows its progress. If the broker does not host the replica yet,
+//! it records the preferred directory and returns REPLICA_NOT_AVAILABLE, as Kafka does. Kafka's reassignment tool
+//! relies on this to place new replicas.
 
 use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;

@@ -1,4 +1,5 @@
-//! AlterShareGroupOffsets (91), version 0: a share group without members, or one that is not there yet, begins elsewhere (KIP-932).
+//! AlterShareGroupOffsets (91), version 0: sets the start offsets of a share group that is empty or does not exist yet
+//! (KIP-932).
 
 use std::collections::BTreeMap;
 
@@ -77,7 +78,7 @@ fn start_offset(partition: &AlterSharePartition) -> i64 {
     if partition.start_offset < NOT_BEGUN { 0 } else { partition.start_offset }
 }
 
-/// What became of each partition.
+/// Resets the start offsets and returns the result for each partition.
 async fn restart(
     cx: &RequestContext,
     group: &ByteString,

@@ -1,4 +1,4 @@
-//! AlterUserScramCredentials (key 51, version 0; KIP-554): gives users passwords, and takes them back.
+//! AlterUserScramCredentials (key 51, version 0; KIP-554): creates, updates and deletes SCRAM credentials.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,7 +31,9 @@ pub(crate) async fn handle(
     for (user, mechanism, change) in deletions.chain(upsertions) {
         let change = match seen.insert((user, mechanism)) {
             true => cx.check_cluster(AclOperation::Alter).map_err(refusal).and(change),
-            false => refuse(ErrorCode::DuplicateResource, "A credential can be changed once in a request."),
+            false => {
+                refuse(ErrorCode::DuplicateResource, "A user credential cannot be altered twice in the same request.")
+            }
         };
         let changes = users.entry(user.clone()).or_insert(Ok(Vec::new()));
         match (changes.as_mut(), change) {
@@ -64,9 +66,9 @@ fn refuse(code: ErrorCode, why: impl Into<ByteString>) -> Change {
 
 fn hash(user: &str, mechanism: i8) -> Result<Hash, WireError> {
     if user.is_empty() {
-        return Err((ErrorCode::UnacceptableCredential, "A user needs a name.".into()));
+        return Err((ErrorCode::UnacceptableCredential, "Username must not be empty.".into()));
     }
-    let unknown = || (ErrorCode::UnsupportedSaslMechanism, "There is no such mechanism of SCRAM.".into());
+    let unknown = || (ErrorCode::UnsupportedSaslMechanism, "Unknown SCRAM mechanism.".into());
     Hash::from_id(mechanism).ok_or_else(unknown)
 }
 
@@ -82,7 +84,7 @@ fn set(new: &ScramCredentialUpsertion) -> Change {
     let hash = hash(&new.name, new.mechanism)?;
     if !ITERATIONS.contains(&new.iterations) {
         let (fewest, most) = ITERATIONS.into_inner();
-        return refuse(ErrorCode::UnacceptableCredential, format!("Iterations have to be {fewest} to {most}."));
+        return refuse(ErrorCode::UnacceptableCredential, format!("Iterations must be between {fewest} and {most}."));
     }
     // Any client could compute the proof for an empty key.
     if new.salted_password.is_empty() {

@@ -1,7 +1,7 @@
-//! ApiVersions (key 18, versions 0-5): which APIs are served in which versions, and the features of the cluster.
+//! ApiVersions (key 18, versions 0-5): reports the supported API versions and the cluster's features.
 //!
-//! KIP-511 (names of clients, an answer for unknown versions), KIP-584 (features), KIP-1242 (a client that reached another
-//! cluster or node than it meant). The answer comes from the table of APIs alone.
+//! KIP-511 (client software names, response to unknown versions), KIP-584 (features), KIP-1242 (detecting a client that
+//! reached the wrong cluster or node). The version list is derived entirely from the API table.
 
 use goatq_controller::feature::SupportedFeatures;
 use goatq_controller::format::FORMAT_FEATURE;
@@ -12,7 +12,7 @@ use goatq_protocol::{ApiKey, ErrorCode};
 
 use super::{RequestContext, table};
 
-/// The answer, in version 0, to a version that is not known: the versions of this API only.
+/// Builds the version 0 response to an unsupported request version. It lists only the versions of ApiVersions itself.
 pub(super) fn unsupported() -> ApiVersionsResponse {
     let own = table::all().iter().filter(|api| api.key == ApiKey::ApiVersions).map(version).collect();
     ApiVersionsResponse {
@@ -33,7 +33,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: ApiVersionsRequest) -> 
         error => return ApiVersionsResponse { error_code: error.code(), ..ApiVersionsResponse::default() },
     }
     let (image, on_controller) = (cx.node.image(), cx.on_controller());
-    // Clients of versions below 4 do not understand that a feature starts at 0 (KAFKA-17011).
+    // Before version 4, clients cannot handle a feature whose minimum version is 0 (KAFKA-17011).
     let lowest = if cx.api_version < 4 { 1 } else { 0 };
     let supported = SupportedFeatures::current();
     let supported_features = supported
@@ -74,7 +74,7 @@ fn check(cx: &RequestContext, request: &ApiVersionsRequest) -> ErrorCode {
     }
 }
 
-/// Letters, digits, dots and dashes, the latter two neither first nor last.
+/// Accepts letters, digits, dots and dashes. The first and last characters must be alphanumeric.
 fn is_valid_name(name: &str) -> bool {
     let inside = |c: char| c.is_ascii_alphanumeric() || c == '.' || c == '-';
     let at_edge = |c: Option<char>| c.is_some_and(|c| c.is_ascii_alphanumeric());

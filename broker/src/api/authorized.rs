@@ -1,4 +1,5 @@
-//! The "authorized operations" fields (KIP-430): bit sets of what the client may do, of all that the kind of resource knows.
+//! The "authorized operations" fields (KIP-430): a bit set of the resource type's operations that the client may
+//! perform.
 
 use goatq_controller::image::AclOperation::{
     self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read, Write,
@@ -8,7 +9,7 @@ use goatq_controller::image::ResourceType;
 use super::RequestContext;
 use super::access::CLUSTER;
 
-/// The client did not ask.
+/// The client did not request authorized operations.
 pub(super) const NOT_ASKED: i32 = i32::MIN;
 
 const TOPIC: &[AclOperation] = &[Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs];
@@ -21,12 +22,12 @@ fn bits(cx: &RequestContext, known: &[AclOperation], kind: ResourceType, name: &
     allowed.fold(0, |bits, operation| bits | 1 << operation.id())
 }
 
-/// What may be done with a topic.
+/// Returns the client's authorized operations on a topic.
 pub(super) fn on_topic(cx: &RequestContext, asked: bool, name: &str) -> i32 {
     if asked { bits(cx, TOPIC, ResourceType::Topic, name) } else { NOT_ASKED }
 }
 
-/// What may be done with a group.
+/// Returns the client's authorized operations on a group.
 pub(super) fn on_group(cx: &RequestContext, asked: bool, id: &str) -> i32 {
     if asked { bits(cx, GROUP, ResourceType::Group, id) } else { NOT_ASKED }
 }

@@ -1,4 +1,4 @@
-//! Resources that have a configuration, as the APIs name them: a type and a name.
+//! Config resources, which the APIs identify by type and name.
 
 use bytestring::ByteString;
 use goatq_controller::decide::configs::{AlterConfigError, AlterConfigsResponse};
@@ -10,13 +10,13 @@ use super::RequestContext;
 use super::distinct::duplicates;
 use super::submit::{WireError, refusal};
 
-/// The type of broker loggers, which are no part of the metadata.
+/// Resource type of broker loggers, which are not stored in the cluster metadata.
 pub(super) const BROKER_LOGGER: i8 = 8;
 
-/// What a request names.
+/// The resource a request refers to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Resource {
-    /// Something with a configuration in the metadata.
+    /// A resource whose config is stored in the cluster metadata.
     Stored(ConfigResource),
     /// The loggers of this node.
     Loggers,
@@ -26,7 +26,7 @@ fn invalid(message: impl Into<ByteString>) -> WireError {
     (ErrorCode::InvalidRequest, message.into())
 }
 
-/// Reads type and name, which must fit each other.
+/// Parses a resource, checking that the name is valid for the type.
 fn parse(kind: i8, name: &str, node_id: i32) -> Result<Resource, WireError> {
     if kind == BROKER_LOGGER {
         return match name.parse::<i32>() {
@@ -90,13 +90,13 @@ pub(super) fn check_form<'a>(
     Err(invalid(error.to_string()))
 }
 
-/// The code of a configuration that stays as it is.
+/// Maps a rejected config change to its error code and message.
 fn alter_error(kind: ConfigKind, error: &AlterConfigError) -> WireError {
     let code = match error {
         AlterConfigError::UnknownTopic(_) => ErrorCode::UnknownTopicOrPartition,
         AlterConfigError::UnknownBroker(_) => ErrorCode::BrokerIdNotRegistered,
         AlterConfigError::NotAList { .. } => ErrorCode::InvalidConfig,
-        // Kafka answers for topics and groups and for the rest with different codes.
+        // Kafka returns INVALID_CONFIG for topics and groups, but INVALID_REQUEST for other resources.
         AlterConfigError::Config(_) if matches!(kind, ConfigKind::Topic | ConfigKind::Group) => {
             ErrorCode::InvalidConfig
         }
@@ -111,7 +111,7 @@ fn alter_error(kind: ConfigKind, error: &AlterConfigError) -> WireError {
     (code, error.to_string().into())
 }
 
-/// What became of one resource of a request.
+/// Returns the error, if any, for one resource in a request.
 pub(super) fn outcome(decided: &Result<AlterConfigsResponse, WireError>, target: &ConfigResource) -> Option<WireError> {
     match decided {
         Ok(response) => {

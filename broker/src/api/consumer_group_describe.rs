@@ -14,7 +14,7 @@ use super::group_error::error_code;
 use super::{RequestContext, authorized};
 use crate::coordinator::group::request;
 
-/// Which protocol a member uses.
+/// Member types: the group protocol a member uses.
 const CLASSIC: i8 = 0;
 const CONSUMER: i8 = 1;
 
@@ -59,7 +59,7 @@ fn describe(image: &MetadataImage, group_id: ByteString, found: request::Describ
         client_id: member.about.client_id.clone(),
         client_host: member.about.client_host.clone(),
         subscribed_topic_names: member.about.topics.iter().cloned().collect(),
-        // Kafka has it so for members without one.
+        // Kafka returns an empty string for members with no regex.
         subscribed_topic_regex: Some(member.about.pattern.clone().unwrap_or_default()),
         assignment: describe_assignment(image, &member.holding.partitions()),
         target_assignment: describe_assignment(image, &member.target),

@@ -21,9 +21,9 @@ use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::request::{ConsumerHeartbeat, ConsumerLeave, Heard, TopicFilter};
 use crate::security::access::Asker;
 
-/// Epoch with which a static member leaves for a while; with -1 members leave for good.
+/// Member epoch a static member sends to leave temporarily. Epoch -1 leaves permanently.
 const LEAVES_FOR_A_WHILE: i32 = -2;
-/// The version from which members name themselves.
+/// First version in which members generate their own ids.
 const OWN_NAMES: i16 = 1;
 
 pub(crate) async fn handle(
@@ -31,7 +31,10 @@ pub(crate) async fn handle(
     mut request: ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupHeartbeatResponse {
     if cx.node.image().features.level(GROUP_VERSION) < 1 {
-        return refused(ErrorCode::UnsupportedVersion, "group.version is 0: it can be raised with kafka-features.sh");
+        return refused(
+            ErrorCode::UnsupportedVersion,
+            "group.version is 0; raise it with kafka-features.sh to enable the consumer protocol",
+        );
     }
     let names = request.subscribed_topic_names.iter().flatten();
     let may_read = cx.check_group(AclOperation::Read, &request.group_id);
@@ -108,7 +111,7 @@ fn describable_topics(cx: &RequestContext) -> TopicFilter {
     })
 }
 
-/// What can be wrong with a request by itself, in the order in which Kafka looks.
+/// Runs the stateless request checks, in the same order as Kafka.
 fn check(request: &ConsumerGroupHeartbeatRequest, version: i16) -> Result<(), &'static str> {
     let is_empty = |text: &Option<ByteString>| text.as_ref().is_some_and(|text| text.trim().is_empty());
     let joins = request.member_epoch == 0;

@@ -1,4 +1,4 @@
-//! CreateAcls (key 30, versions 1-3): lets somebody do something, or forbids it (KIP-140, KIP-290).
+//! CreateAcls (key 30, versions 1-3): creates allow and deny ACLs (KIP-140, KIP-290).
 
 use goatq_controller::decide::acls::CreateAcls;
 use goatq_controller::image::AclOperation;

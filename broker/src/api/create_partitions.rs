@@ -1,6 +1,6 @@
 //! CreatePartitions (key 37, versions 0-3).
 //!
-//! KIP-195. Partitions are only ever added: keys of old records stay where they are.
+//! KIP-195. The partition count can only grow, and existing records are not redistributed.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! CreateTopics (key 19, versions 2-7).
 //!
-//! KIP-464 (defaults for counts), KIP-525 (configuration in the reply), KIP-516 (topic ids). As with Kafka each topic
-//! succeeds or fails by itself, and `validate_only` answers with an id that will not be used.
+//! KIP-464 (default partition count and replication factor), KIP-525 (configs in the response), KIP-516 (topic ids). As
+//! in Kafka, each topic succeeds or fails independently, and `validate_only` returns a topic id that is never used.
 
 use bytestring::ByteString;
 use goatq_controller::decide::topics::{CreateTopicError, CreateTopics, CreatedTopic, ManualAssignment, NewTopic};

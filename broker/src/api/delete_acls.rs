@@ -1,4 +1,4 @@
-//! DeleteAcls (key 31, versions 1-3): takes access rules back (KIP-140, KIP-290).
+//! DeleteAcls (key 31, versions 1-3): deletes the ACLs that match the given filters (KIP-140, KIP-290).
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
-//! DeleteGroups (42), versions 0-3: deleting groups without members, with their offsets.
+//! DeleteGroups (42), versions 0-3: deletes empty groups and their offsets.
 //!
-//! A group that is named twice is answered once, as in Kafka. Of a share group the share coordinator forgets what it knows first: nobody would have it
-//! forgotten afterwards.
+//! As in Kafka, a group listed twice gets one result. A share group's state is deleted from the share coordinator
+//! first, because nothing would clean it up once the group is gone.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: DeleteGroupsRequest) ->
     let (groups, denied): (Vec<_>, Vec<_>) = distinct(request.groups_names, ByteString::clone).partition(may_delete);
     let mut kept = BTreeSet::new();
     for group in &groups {
-        // Why a group is not given up is said below.
+        // Group-level errors are ignored here; `delete_groups` below reports them.
         if give_up(cx, group, None).await.is_ok_and(|failed| !failed.is_empty()) {
             kept.insert(group.clone());
         }

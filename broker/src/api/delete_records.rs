@@ -1,5 +1,5 @@
-//! DeleteRecords (key 21, versions 0-2): moves the start of partitions (KIP-107), and waits until the logs of all replicas on brokers that live begin
-//! there: then the records are gone.
+//! DeleteRecords (key 21, versions 0-2): advances the log start offset (KIP-107). The records count as deleted, and the
+//! broker responds, once every replica on a live broker has advanced too.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,10 +21,10 @@ use crate::purgatory::Signal;
 
 /// Offset that stands for the high watermark.
 const HIGH_WATERMARK: i64 = -1;
-/// A broker that dies is waited for no longer than this.
+/// How often to recheck replica liveness, which bounds the wait for a broker that has died.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// A partition of which this node has deleted what lies before an offset.
+/// A partition whose local log start offset has been advanced to `offset`.
 struct Deleted {
     partition: Arc<Partition>,
     offset: i64,
@@ -32,7 +32,7 @@ struct Deleted {
 
 pub(crate) async fn handle(cx: &RequestContext, request: DeleteRecordsRequest) -> DeleteRecordsResponse {
     let deadline = Instant::now() + Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
-    // All of them here before any is waited for.
+    // Delete locally from every partition before waiting for any followers.
     let begun: Vec<_> = request
         .topics
         .into_iter()
@@ -78,7 +78,7 @@ fn delete(cx: &RequestContext, topic: &str, wanted: &DeleteRecordsPartition) -> 
     partition.log().advance_start_offset(offset, high_watermark).map_err(|error| match error {
         LogError::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
         error => {
-            tracing::error!(?partition, %error, "moving the start of the log failed");
+            tracing::error!(?partition, %error, "DeleteRecords failed to advance the log start offset; returning KAFKA_STORAGE_ERROR");
             ErrorCode::KafkaStorageError
         }
     })?;
@@ -87,11 +87,11 @@ fn delete(cx: &RequestContext, topic: &str, wanted: &DeleteRecordsPartition) -> 
     Ok(Deleted { partition, offset })
 }
 
-/// The first offset that any replica still has, once that is the one asked for or time is over.
+/// Waits until the low watermark reaches the requested offset or the deadline passes, then returns the low watermark.
 async fn wait_for_all(cx: &RequestContext, deleted: &Deleted, deadline: Instant) -> (i64, ErrorCode) {
     let Deleted { partition, offset } = deleted;
     loop {
-        // Taken before the look: what is said in between wakes it.
+        // Register before checking, so that an update in between is not missed.
         let signal = Signal::default();
         let _place = partition.watch_log_starts(&signal);
         let image = cx.node.image();
@@ -107,7 +107,7 @@ async fn wait_for_all(cx: &RequestContext, deleted: &Deleted, deadline: Instant)
             return (low_watermark, ErrorCode::RequestTimedOut);
         }
         if cx.connection.timer.limit(deadline.min(now + LOOK), signal.woken()).await.is_none() {
-            // A fetch that was on its way when the log was cut may have told a follower nothing of it.
+            // A fetch that was in flight during the deletion may have given the follower the old log start offset.
             partition.nudge_readers();
         }
     }

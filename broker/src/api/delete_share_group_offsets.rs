@@ -1,4 +1,4 @@
-//! DeleteShareGroupOffsets (92), version 0: a share group without members forgets where it is with topics (KIP-932).
+//! DeleteShareGroupOffsets (92), version 0: deletes an empty share group's offsets for the given topics (KIP-932).
 
 use goatq_controller::image::AclOperation;
 use goatq_protocol::message::delete_share_group_offsets::{
@@ -67,7 +67,7 @@ async fn delete(
     Ok(DeleteShareGroupOffsetsResponse { responses: responses.collect(), ..DeleteShareGroupOffsetsResponse::default() })
 }
 
-/// The topics that a group is somewhere with, or that were not forgotten the last time.
+/// Returns the topics the group has share state for, including those whose earlier deletion did not finish.
 async fn known(cx: &RequestContext, group: &bytestring::ByteString) -> Result<Vec<Uuid>, GroupError> {
     let states = describe_share_group(cx, group).await?.states;
     Ok(states.begun.keys().chain(states.forgetting.keys()).copied().collect())

@@ -1,4 +1,5 @@
-//! DeleteShareGroupState (86), version 0: a group coordinator has a partition forgotten (KIP-932). Between brokers.
+//! DeleteShareGroupState (86), version 0: inter-broker request from the group coordinator to delete share partition
+//! state (KIP-932).
 
 use goatq_protocol::message::delete_share_group_state::{DeleteShareGroupStateRequest, DeleteShareGroupStateResponse};
 use goatq_protocol::message::write_share_group_state::StateResult;

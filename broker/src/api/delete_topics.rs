@@ -1,6 +1,7 @@
 //! DeleteTopics (key 20, versions 1-6).
 //!
-//! KIP-516: from version 6 on by name or by id. With `delete.topic.enable=false` nothing is deleted (KIP-322).
+//! From version 6, topics can be given by name or by id (KIP-516). With `delete.topic.enable=false` nothing is deleted
+//! (KIP-322).
 
 use std::collections::BTreeSet;
 

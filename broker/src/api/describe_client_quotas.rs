@@ -1,4 +1,4 @@
-//! DescribeClientQuotas (key 48, versions 0-1): what was set for users and clients (KIP-546).
+//! DescribeClientQuotas (key 48, versions 0-1): lists user and client-id quotas (KIP-546).
 
 use bytestring::ByteString;
 use goatq_controller::image::AclOperation;
@@ -14,7 +14,7 @@ use crate::quotas::entity::{CLIENT_ID, Entity, USER, Who};
 /// Entity type of connection quotas. A filter can name it, but matches nothing: such quotas cannot be set.
 const IP: &str = "ip";
 
-/// What a part of an entity has to be.
+/// A filter on one component of a quota entity.
 enum Wanted {
     Exactly(Who),
     Any,

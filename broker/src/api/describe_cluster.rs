@@ -1,4 +1,5 @@
-//! DescribeCluster (key 60, versions 0-2): id, controller and brokers (KIP-700), fenced ones on demand (KIP-1073).
+//! DescribeCluster (key 60, versions 0-2): cluster id, controller and brokers (KIP-700), optionally including fenced
+//! brokers (KIP-1073).
 
 use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;
@@ -9,12 +10,13 @@ use goatq_protocol::message::describe_cluster::{
 use super::cluster_view::advertised_controller;
 use super::{RequestContext, authorized};
 
-/// The client asks about brokers.
+/// Endpoint type for describing brokers.
 const BROKERS: i8 = 1;
-/// The client asks about controllers (KIP-919), which only a controller's listener answers, and nothing else.
+/// Endpoint type for describing controllers (KIP-919). Only controller listeners accept it, and they accept no other
+/// type.
 const CONTROLLERS: i8 = 2;
 
-/// The voters, where they are reached by the listener that the request came in on.
+/// Describes the voters, using their endpoints for the listener the request arrived on.
 fn controllers(cx: &RequestContext, request: &DescribeClusterRequest) -> DescribeClusterResponse {
     let status = cx.node.controller.status();
     let voters = status.voters.iter().filter_map(|(id, voter)| {

@@ -1,8 +1,8 @@
 //! DescribeConfigs (key 32, versions 1-4).
 //!
-//! KIP-226 (sources and synonyms), KIP-569 (types and documentation), KIP-1142. Topics, this broker, the defaults of all
-//! brokers (empty name), groups and this node's loggers; client metrics have no configuration here, so nothing is
-//! shown for them. Secrets are never shown.
+//! KIP-226 (sources and synonyms), KIP-569 (types and documentation), KIP-1142. Covers topics, this broker, the
+//! cluster-wide broker defaults (empty name), groups and this node's loggers. goatQ has no client metrics configs, so
+//! those results are empty. Sensitive values are never returned.
 
 use std::collections::BTreeMap;
 
@@ -21,10 +21,10 @@ use super::submit::WireError;
 use crate::config::describe::{self, Described};
 use crate::config::key::Kind;
 
-/// The source of loggers' levels (DYNAMIC_BROKER_LOGGER_CONFIG).
+/// Config source reported for logger levels (DYNAMIC_BROKER_LOGGER_CONFIG).
 const LOGGER_SOURCE: i8 = 6;
 
-/// Kafka's number of a type.
+/// Returns Kafka's code for a config type.
 fn type_id(kind: Kind) -> i8 {
     match kind {
         Kind::Boolean => 1,
@@ -39,7 +39,7 @@ fn type_id(kind: Kind) -> i8 {
     }
 }
 
-/// What the client wants to see.
+/// The keys and details the client requested.
 struct Wish<'a> {
     keys: Option<&'a [ByteString]>,
     synonyms: bool,
@@ -48,7 +48,7 @@ struct Wish<'a> {
 
 impl Wish<'_> {
     fn wants(&self, name: &str) -> bool {
-        // No keys and an empty list of keys both mean all.
+        // A null or empty key list selects all keys.
         self.keys.is_none_or(|keys| keys.is_empty() || keys.iter().any(|key| &**key == name))
     }
 
@@ -144,7 +144,8 @@ fn describe(
     Ok(entries.into_iter().map(|entry| wish.show(entry)).collect())
 }
 
-/// What a resource is told by: the ids of brokers can be written in many ways.
+/// Returns the key used to deduplicate resources. Broker ids are compared numerically because one id has many
+/// spellings.
 fn identity(resource: &DescribeConfigsResource) -> (i8, Result<i32, ByteString>) {
     let name = &resource.resource_name;
     let names_broker = [ConfigKind::Broker.id(), BROKER_LOGGER].contains(&resource.resource_type);

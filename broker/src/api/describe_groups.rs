@@ -1,6 +1,6 @@
 //! DescribeGroups (15), versions 0-6: state and members of classic groups.
 //!
-//! A group that does not exist is "Dead"; from version 6 on that is an error (KIP-1043).
+//! An unknown group is reported as "Dead". From version 6 it is also an error (KIP-1043).
 
 use std::collections::BTreeSet;
 
@@ -17,8 +17,8 @@ use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::request;
 use crate::coordinator::group::state::GroupState;
 
-/// Bytes of answers to names that came before in the request. Kafka answers each time, so that a few bytes for each are answered with a
-/// large group.
+/// Limit on response bytes spent on duplicate group ids. Kafka describes every occurrence, so a few request bytes can
+/// each cost a large group description.
 const REPEATED: usize = 1 << 20;
 
 pub(crate) async fn handle(cx: &RequestContext, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
@@ -49,7 +49,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: DescribeGroupsRequest) 
     DescribeGroupsResponse { groups, ..DescribeGroupsResponse::default() }
 }
 
-/// About what it takes in memory and on the wire.
+/// Estimates the description's size in memory and on the wire.
 fn size(group: &DescribedGroup) -> usize {
     let of = |member: &DescribedGroupMember| {
         let texts = member.member_id.len() + member.client_id.len() + member.client_host.len();

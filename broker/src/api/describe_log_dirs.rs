@@ -1,7 +1,7 @@
 //! DescribeLogDirs (key 35, versions 1-5).
 //!
-//! KIP-113, KIP-827 (bytes of the volume, version 4), KIP-1066 (cordoned directories, version 5).
-//! The metadata log is not shown, as with Kafka.
+//! KIP-113, KIP-827 (volume size, version 4), KIP-1066 (cordoned directories, version 5). As in Kafka, the metadata log
+//! is not listed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -21,7 +21,7 @@ use super::RequestContext;
 use crate::directories::{Directories, full};
 use crate::partition::PartitionRegistry;
 
-/// The partitions that are asked for; None means all.
+/// The requested partitions; `None` selects all.
 struct Wanted(Option<BTreeSet<(ByteString, i32)>>);
 
 impl Wanted {
@@ -38,7 +38,8 @@ impl Wanted {
     }
 }
 
-/// What a directory has: logs, which may lag behind the high watermark, and copies on their way here, which lag behind their logs.
+/// Lists a directory's replicas. Lag is measured against the high watermark for current logs, and against the current
+/// log's end offset for future logs.
 fn topics(cx: &Described, at: usize, dir: &LogDir) -> Vec<DescribeLogDirsTopic> {
     let mut topics: BTreeMap<ByteString, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     let mut add = |topic: ByteString, index: i32, log: &Log, end: i64, is_future_key: bool| {
@@ -67,7 +68,7 @@ fn topics(cx: &Described, at: usize, dir: &LogDir) -> Vec<DescribeLogDirsTopic> 
     topics.into_iter().map(|(name, partitions)| DescribeLogDirsTopic { name, partitions }).collect()
 }
 
-/// What an answer is made from.
+/// The inputs needed to build the response.
 struct Described {
     directories: Arc<Directories>,
     partitions: Arc<PartitionRegistry>,
@@ -88,12 +89,12 @@ fn describe(cx: &Described, at: usize, dir: &LogDir) -> DescribeLogDirsResult {
     }
 }
 
-/// The path as Kafka tells it, absolute: tools compare it with what people gave them.
+/// Returns the absolute path, as Kafka does, because tools compare it with user input.
 fn told(path: &Path) -> ByteString {
     full(path).to_string_lossy().into_owned().into()
 }
 
-/// A directory that could not be opened.
+/// Describes a directory that could not be opened.
 fn offline(path: &Path) -> DescribeLogDirsResult {
     DescribeLogDirsResult {
         error_code: ErrorCode::KafkaStorageError.code(),

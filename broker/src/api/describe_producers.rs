@@ -1,4 +1,5 @@
-//! DescribeProducers (key 61, version 0): the producers that a partition remembers (KIP-664). Any of its replicas answers.
+//! DescribeProducers (key 61, version 0): lists a partition's active producers (KIP-664). Any replica can serve the
+//! request.
 
 use goatq_controller::image::AclOperation;
 use goatq_controller::topic_name;

@@ -1,7 +1,7 @@
-//! DescribeQuorum (key 55, versions 0-2): who votes, who follows and how far each of them is (KIP-595, KIP-836, KIP-853).
+//! DescribeQuorum (key 55, versions 0-2): voters, observers and their replication progress (KIP-595, KIP-836, KIP-853).
 //!
-//! Only the leader of the quorum knows, so it is asked, whichever node the client reached. Where Kafka counts a follower's fetches, here
-//! the leader pushes: the time of the last fetch is when it last heard an acknowledgement.
+//! Only the quorum leader has this information, so every node forwards the query to it. Kafka's followers fetch,
+//! whereas goatQ's leader pushes, so the last fetch timestamp is the time of the follower's latest acknowledgement.
 
 use goatq_controller::image::AclOperation;
 use goatq_controller::service::{QuorumNode, QuorumStatus};
@@ -29,7 +29,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: DescribeQuorumRequest) 
         Ok(Ok(status)) => status,
         Ok(Err(error)) => return failed(submit_code(&error), error.to_string()),
         Err(_) => {
-            return failed(ErrorCode::RequestTimedOut, "The active controller did not answer in time.".to_owned());
+            return failed(ErrorCode::RequestTimedOut, "Timed out waiting for the active controller.".to_owned());
         }
     };
     let now_ms = cx.node.clock.wall_ms();
@@ -81,7 +81,7 @@ fn partition(status: &QuorumStatus, now_ms: i64) -> DescribeQuorumPartition {
     }
 }
 
-/// The end of a log is the offset behind its last entry.
+/// Describes one quorum replica. Its log end offset is one past its last entry.
 fn replica(status: &QuorumStatus, id: i32, node: &QuorumNode, now_ms: i64) -> DescribeQuorumReplica {
     let leads = status.leader == Some(id);
     let last = if leads { Some(status.last_index) } else { status.replicated.get(&id).copied() };

@@ -1,4 +1,4 @@
-//! DescribeShareGroupOffsets (90), versions 0-1: how far share groups are (KIP-932), and how much is left for them (KIP-1226).
+//! DescribeShareGroupOffsets (90), versions 0-1: share group start offsets (KIP-932) and lag (KIP-1226).
 
 use std::collections::BTreeMap;
 
@@ -24,9 +24,9 @@ use crate::coordinator::group::error::GroupError;
 use crate::coordinator::share::error::ShareStateError;
 use crate::coordinator::share::state::{NOT_BEGUN, ShareKey};
 
-/// The version of ListOffsets that brokers speak with each other.
+/// ListOffsets version used between brokers.
 const LIST_OFFSETS: i16 = 10;
-/// What is not known.
+/// Marks an unknown offset or lag.
 const UNKNOWN: i64 = -1;
 
 pub(crate) async fn handle(
@@ -69,7 +69,7 @@ async fn describe(cx: &RequestContext, group: ShareOffsetsGroup) -> Result<Vec<D
     Ok(join_all(topics).await)
 }
 
-/// The topics and partitions that a group is somewhere with.
+/// Returns the partitions the group has share state for.
 async fn known(cx: &RequestContext, group: &ByteString) -> Result<Vec<ShareOffsetsTopic>, GroupError> {
     let found = match describe_share_group(cx, group).await {
         Err(GroupError::GroupNotFound | GroupError::InvalidGroupId) => return Ok(Vec::new()),
@@ -116,7 +116,7 @@ async fn describe_one(
     }
 }
 
-/// Where what is committed ends; its leader knows.
+/// Gets the partition's high watermark from its leader.
 async fn end_of(cx: &RequestContext, topic: &ByteString, partition: i32) -> Option<i64> {
     let image = cx.node.image();
     let leader = image.topics.by_name(topic)?.partition(partition)?.leader;

@@ -1,4 +1,5 @@
-//! DescribeTopicPartitions (key 75, version 0): partitions page by page, with eligible leader replicas (KIP-966).
+//! DescribeTopicPartitions (key 75, version 0): paginated partition metadata, including eligible leader replicas
+//! (KIP-966).
 
 use std::sync::Arc;
 
@@ -77,7 +78,7 @@ struct Page<'a> {
 }
 
 impl Page<'_> {
-    /// Adds a topic from `start` on, as far as there is room. False when the page is full.
+    /// Adds as many of the topic's partitions as fit, beginning at `start`. Returns false when the page is full.
     fn add(&mut self, name: &ByteString, topic: Option<&TopicImage>, start: i32) -> bool {
         if self.left == 0 {
             self.response.next_cursor = Some(Cursor { topic_name: name.clone(), partition_index: start });

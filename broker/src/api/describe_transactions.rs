@@ -1,4 +1,5 @@
-//! DescribeTransactions (65), version 0: the last transaction of transactional ids that this broker coordinates (KIP-664).
+//! DescribeTransactions (65), version 0: describes the latest transaction of transactional ids this broker coordinates
+//! (KIP-664).
 
 use bytestring::ByteString;
 use goatq_controller::image::AclOperation;

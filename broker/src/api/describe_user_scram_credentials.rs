@@ -1,4 +1,5 @@
-//! DescribeUserScramCredentials (key 50, version 0; KIP-554): who has a password, never what is kept of it.
+//! DescribeUserScramCredentials (key 50, version 0; KIP-554): lists users' SCRAM mechanisms and iterations, never their
+//! salts or keys.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,8 @@
-//! What a request names several times is answered once. Else a few bytes for each time would be answered with kilobytes.
+//! Deduplicates request entries, so that repeating a few request bytes cannot add kilobytes to the response each time.
 
 use std::collections::BTreeSet;
 
-/// The items in their order, without those whose key was there before.
+/// Yields the first item with each key, preserving order.
 pub(super) fn distinct<T, K: Ord>(items: Vec<T>, key: impl Fn(&T) -> K) -> impl Iterator<Item = T> {
     let mut seen = BTreeSet::new();
     items.into_iter().filter(move |item| seen.insert(key(item)))

@@ -1,5 +1,6 @@
-//! ElectLeaders (key 43, versions 0-2): the preferred replica leads again, or, where nobody that has everything is alive, one that has
-//! not (KIP-460). What an unclean election puts at risk is in the log, and in the message beside code 0.
+//! ElectLeaders (key 43, versions 0-2): preferred and unclean leader election (KIP-460). An unclean election picks an
+//! out-of-sync replica when no complete one is alive. The possible data loss is logged, and returned in the error
+//! message alongside error code 0.
 
 use bytestring::ByteString;
 use goatq_controller::decide::elect_leaders::{
@@ -77,12 +78,18 @@ fn result(election: Election, number: i32, elected: Result<ElectedLeader, ElectL
 
 fn at_risk(elected: &ElectedLeader) -> String {
     match &elected.at_risk[..] {
-        [] if !elected.is_unclean => format!("Replica {} leads; it has all that was acknowledged.", elected.leader),
+        [] if !elected.is_unclean => {
+            format!("Replica {} was elected leader and has all acknowledged records.", elected.leader)
+        }
         [] => {
-            format!("Replica {} leads, elected unclean: what was acknowledged and it has not is lost.", elected.leader)
+            format!(
+                "Replica {} became leader by unclean election: any acknowledged records it lacks are lost.",
+                elected.leader
+            )
         }
         complete => format!(
-            "Replica {} leads, elected unclean: what was acknowledged and is only on replicas {complete:?} is lost.",
+            "Replica {} became leader by unclean election: acknowledged records held only on replicas \
+             {complete:?} are lost.",
             elected.leader
         ),
     }
@@ -99,7 +106,7 @@ fn warn(election: Election, elected: &ElectedLeaders) {
     }
 }
 
-/// What belongs to one topic in one place; results of a topic follow one another.
+/// Groups results by topic. Each topic's results must be consecutive.
 fn group(results: impl Iterator<Item = (ByteString, PartitionResult)>) -> Vec<ReplicaElectionResult> {
     let mut topics: Vec<ReplicaElectionResult> = Vec::new();
     for (topic, result) in results {

@@ -1,7 +1,8 @@
-//! EndTxn (26), versions 0-5: committing or aborting a transaction.
+//! EndTxn (26), versions 0-5: commits or aborts a transaction.
 //!
-//! It has ended once the coordinator's log says so; readers with `read_committed` see it when its partitions have their markers, which is
-//! soon after. From version 5 on each transaction has an epoch of its own (KIP-890): the answer has the next one.
+//! The outcome is final once it is in the coordinator's log. `read_committed` consumers see it shortly afterwards, when
+//! the markers reach the partitions. From version 5, every transaction bumps the producer epoch (KIP-890) and the
+//! response carries the new one.
 
 use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;
@@ -12,7 +13,7 @@ use super::txn_error::code_for;
 use crate::coordinator::txn::state::EndRequest;
 use crate::partition::ProducerEpoch;
 
-/// The version from which each transaction has an epoch of its own.
+/// First version that bumps the producer epoch on every transaction.
 const BUMPS: i16 = 5;
 
 pub(crate) async fn handle(cx: &RequestContext, request: EndTxnRequest) -> EndTxnResponse {

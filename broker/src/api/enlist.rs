@@ -1,5 +1,5 @@
-//! Partitions and the transaction that is about to write to them: its coordinator, here or on another broker, is asked to take them in, or
-//! whether they are in it (KIP-890).
+//! Adds partitions to a transaction, or verifies that they are in it, before a transactional write (KIP-890). The
+//! coordinator may be local or on another broker.
 
 use std::collections::BTreeMap;
 
@@ -14,11 +14,12 @@ use crate::coordinator::txn::error::TxnError;
 use crate::coordinator::txn::request::AddRequest;
 use crate::coordinator::txn::state::{TopicPartition, by_topic};
 
-/// The version of AddPartitionsToTxn that brokers speak with each other.
+/// AddPartitionsToTxn version used between brokers.
 const VERSION: i16 = 5;
 
-/// Asks the coordinator of a transaction. A producer with an epoch for each transaction does not add its partitions itself: it is done here.
-/// What is wrong with each partition, in their order.
+/// Sends the request to the transaction coordinator and returns each partition's error, in request order. Producers
+/// that bump their epoch per transaction do not add partitions themselves, so the broker adds them; for older producers
+/// it only verifies.
 pub(super) async fn enlist(cx: &RequestContext, request: AddRequest) -> Result<Vec<Option<TxnError>>, TxnError> {
     let coordinator = cx.node.txns.coordinator_of(&request.id).ok_or(TxnError::NotAvailable)?;
     if coordinator != cx.node.id {
@@ -46,7 +47,7 @@ async fn ask(cx: &RequestContext, coordinator: i32, request: AddRequest) -> Resu
     };
     let request = AddPartitionsToTxnRequest { transactions: vec![transaction], ..AddPartitionsToTxnRequest::default() };
     let response = cx.node.colleagues.ask(coordinator, &request, VERSION).await.map_err(|error| {
-        tracing::debug!(coordinator, %error, "the coordinator of a transaction is not reached");
+        tracing::debug!(coordinator, %error, "AddPartitionsToTxn failed to reach the transaction coordinator");
         TxnError::NotAvailable
     })?;
     if response.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
@@ -58,7 +59,7 @@ async fn ask(cx: &RequestContext, coordinator: i32, request: AddRequest) -> Resu
     }
     let codes = codes(response);
     let outcome = |partition| match codes.get(partition) {
-        // Another partition was refused; this one may be tried again.
+        // A different partition was rejected, so this one can be retried.
         Some(code) if *code == ErrorCode::OperationNotAttempted.code() => Some(TxnError::NotAvailable),
         Some(code) => refusal(*code),
         None => Some(TxnError::Unexpected),

@@ -1,12 +1,12 @@
 //! Fetch (key 1, versions 4-18): reads record batches.
 //!
-//! KIP-74 (limits), KIP-98 (isolation), KIP-227 (sessions, version 7), KIP-320 (epochs, 9), KIP-595 (divergence, 12), KIP-516
-//! (topic ids, 13), KIP-903 (broker epochs of followers, 15), KIP-951 (leader hints, 16). Partitions are read here; waiting is
-//! capped at [`MAX_WAIT`].
+//! KIP-74 (size limits), KIP-98 (isolation), KIP-227 (sessions, version 7), KIP-320 (leader epochs, 9), KIP-595
+//! (divergence, 12), KIP-516 (topic ids, 13), KIP-903 (follower broker epochs, 15), KIP-951 (leader hints, 16). The
+//! wait for data is capped at [`MAX_WAIT`].
 //!
-//! Brokers fetch as followers: they read to the end of the log, and with the offset they ask for they vouch for everything below
-//! it. Whoever claims to be one and is no replica is told so. Consumers may read from followers, up to what these know to be committed;
-//! with `replica.selector.class` leaders send them to one in their rack (KIP-392).
+//! Followers read up to the log end offset, and their fetch offset acknowledges everything below it. A follower fetch
+//! from a broker that is not a replica is rejected. Consumers may read from a follower, up to the follower's high
+//! watermark. With `replica.selector.class`, the leader redirects them to a replica in their rack (KIP-392).
 
 mod answer;
 pub(super) mod batches;
@@ -27,15 +27,15 @@ use crate::net::{Outcome, Reply};
 use crate::quotas::Flow;
 use read::{Follower, Reading, Wanted};
 
-/// Version from which sessions exist.
+/// First version with fetch sessions.
 const SESSIONS: i16 = 7;
-/// Version from which consumers say where they are, and may read from followers (KIP-392).
+/// First version in which consumers send their rack and may fetch from followers (KIP-392).
 const RACKS: i16 = 11;
-/// Version from which topics are named by id.
+/// First version that identifies topics by id.
 const TOPIC_IDS: i16 = 13;
-/// Version from which the replica is told in `replica_state`.
+/// First version that carries the replica id in `replica_state`.
 const REPLICA_STATE: i16 = 15;
-/// Longest wait for data; a client that wants to wait longer asks again.
+/// Upper bound on `max_wait_ms`. A client that wants to wait longer fetches again.
 const MAX_WAIT: Duration = Duration::from_secs(300);
 
 pub(crate) async fn handle(cx: &RequestContext, request: FetchRequest) -> Outcome {
@@ -71,7 +71,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: FetchRequest) -> Outcom
     let finished = cx.node.fetch.finish(kind, &answer::told(&answers), watch, cx.node.clock.monotonic());
     match finished {
         Ok(finished) => {
-            // A replica that is behind is in a hurry.
+            // Follower fetches are never marked cold, because a lagging replica must catch up quickly.
             let cold = wanted.follower.is_none() && answers.iter().any(|(_, answer)| answer.records.is_from_disk());
             let throttle_time_ms = match wanted.follower {
                 Some(_) => 0,
@@ -88,7 +88,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: FetchRequest) -> Outcom
     }
 }
 
-/// The rack that a consumer is to be served in, if leaders look at that.
+/// Returns the consumer's rack if rack-aware replica selection applies to this request.
 fn near(cx: &RequestContext, wanted: Wanted, request: &FetchRequest) -> Option<ByteString> {
     let looks = wanted.any_replica && !request.rack_id.is_empty() && cx.node.config.current().replication.rack_aware;
     looks.then(|| request.rack_id.clone())

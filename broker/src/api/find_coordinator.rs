@@ -1,7 +1,8 @@
-//! FindCoordinator (10), versions 0-6: which broker coordinates a group, a transactional id, or a partition of a share group.
+//! FindCoordinator (10), versions 0-6: finds the coordinator of a group, transactional id or share partition.
 //!
-//! Version 4 asks for many keys (KIP-699), 6 brings share groups. `__consumer_offsets`, `__transaction_state` and `__share_group_state` are created by the first
-//! request for one of theirs; where Kafka answers COORDINATOR_NOT_AVAILABLE meanwhile, this waits for it.
+//! Version 4 batches keys (KIP-699) and version 6 adds share groups. `__consumer_offsets`, `__transaction_state` and
+//! `__share_group_state` are each created by the first request that needs them. Kafka returns COORDINATOR_NOT_AVAILABLE
+//! during creation; goatQ waits for it to finish.
 
 use bytestring::ByteString;
 use goatq_controller::image::{AclOperation, Endpoint, MetadataImage};
@@ -15,7 +16,7 @@ use crate::topics::auto_create::InternalTopic;
 const GROUP: i8 = 0;
 /// Key type of transactions.
 const TRANSACTION: i8 = 1;
-/// Key type of partitions of share groups: `group:topicId:partition`.
+/// Key type of share partitions: `group:topicId:partition`.
 const SHARE: i8 = 2;
 
 pub(crate) async fn handle(cx: &RequestContext, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
@@ -74,7 +75,7 @@ fn is_share_key(key: &str) -> bool {
     partition.is_some() && topic.is_some() && parts.next().is_some_and(|group| !group.trim().is_empty())
 }
 
-/// The leader of a partition and where it is reached by the listener that the client came in on.
+/// Returns the partition's leader and its endpoint on the client's listener.
 fn leader(image: &MetadataImage, topic: &str, partition: i32, listener: &str) -> Option<(i32, Endpoint)> {
     let leader = image.topics.by_name(topic)?.partition(partition)?.leader;
     let broker = image.brokers.get(leader).filter(|broker| !broker.fenced)?;

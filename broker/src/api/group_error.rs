@@ -1,15 +1,15 @@
-//! What the group coordinator objects to, as error codes.
+//! Maps group coordinator errors to Kafka error codes.
 
 use goatq_protocol::ErrorCode;
 
 use crate::coordinator::group::error::GroupError;
 
-/// The code of an outcome; 0 when nothing went wrong.
+/// Returns the wire code for an optional error, or 0 for success.
 pub(super) fn code(error: Option<GroupError>) -> i16 {
     error.map_or(ErrorCode::None, error_code).code()
 }
 
-/// The error code of a refusal.
+/// Maps a group coordinator error to its error code.
 pub(super) fn error_code(error: GroupError) -> ErrorCode {
     match error {
         GroupError::InvalidGroupId => ErrorCode::InvalidGroupId,

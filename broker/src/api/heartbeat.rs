@@ -1,4 +1,4 @@
-//! Heartbeat (12), versions 0-4: a member of a classic group is alive, and hears of rebalances.
+//! Heartbeat (12), versions 0-4: keeps a classic group member's session alive and notifies it of rebalances.
 
 use goatq_controller::image::AclOperation;
 use goatq_protocol::message::heartbeat::{HeartbeatRequest, HeartbeatResponse};

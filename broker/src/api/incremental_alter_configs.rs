@@ -1,6 +1,6 @@
-//! IncrementalAlterConfigs (key 44, versions 0-1): changes single values of a resource.
+//! IncrementalAlterConfigs (key 44, versions 0-1): changes individual configs of a resource.
 //!
-//! KIP-339, and KIP-412 for this node's loggers, whose levels are forgotten when it stops.
+//! KIP-339, and KIP-412 for this node's loggers. Logger levels do not survive a restart.
 
 use bytestring::ByteString;
 use goatq_controller::decide::configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs};

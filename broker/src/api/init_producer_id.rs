@@ -1,8 +1,9 @@
-//! InitProducerId (key 22, versions 0-5): ids for idempotent producers (KIP-98), and the begin of transactional ones.
+//! InitProducerId (key 22, versions 0-5): allocates ids for idempotent producers and initializes transactional ones
+//! (KIP-98).
 //!
-//! A producer without transactional id gets a fresh id and epoch 0, whatever it had before. One with it gets its id with another epoch, which
-//! fences whoever had it before, and what that left is aborted first. From version 3 on it says what it was when it goes on after an
-//! error (KIP-360).
+//! A producer with no transactional id always gets a new producer id and epoch 0. A transactional producer keeps its id
+//! and gets a bumped epoch, which fences the previous instance; any transaction that instance left open is aborted
+//! first. From version 3, a producer recovering from an error sends its current id and epoch (KIP-360).
 
 use goatq_controller::image::{AclOperation, ResourceType};
 use goatq_protocol::ErrorCode;
@@ -12,7 +13,7 @@ use super::RequestContext;
 use super::txn_error::code_for;
 use crate::partition::ProducerEpoch;
 
-/// The version that knows that there is a newer producer.
+/// First version that supports PRODUCER_FENCED.
 const FENCED: i16 = 4;
 
 pub(crate) async fn handle(cx: &RequestContext, request: InitProducerIdRequest) -> InitProducerIdResponse {
@@ -52,7 +53,7 @@ async fn init(cx: &RequestContext, request: &InitProducerIdRequest) -> Result<Pr
         };
     }
     let id = cx.node.producer_ids.next().await.map_err(|error| {
-        tracing::warn!(%error, "no producer id to give out");
+        tracing::warn!(%error, "failed to allocate a producer id; returning COORDINATOR_LOAD_IN_PROGRESS so the client retries");
         ErrorCode::CoordinatorLoadInProgress
     })?;
     Ok(ProducerEpoch { id, epoch: 0 })

@@ -1,4 +1,5 @@
-//! InitializeShareGroupState (83), version 0: a group coordinator has a partition begun with (KIP-932). Between brokers.
+//! InitializeShareGroupState (83), version 0: inter-broker request from the group coordinator to initialize share
+//! partition state (KIP-932).
 
 use goatq_protocol::message::initialize_share_group_state::{
     InitializeShareGroupStateRequest, InitializeShareGroupStateResponse,

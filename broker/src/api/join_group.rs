@@ -1,7 +1,8 @@
-//! JoinGroup (11), versions 0-9: becoming a member of a classic group.
+//! JoinGroup (11), versions 0-9: joins a classic group.
 //!
-//! Version 4 makes new members join twice (KIP-394), 5 brings static members (KIP-345), 9 `skip_assignment` (KIP-814).
-//! Kafka answers a join that a newer one of the same member replaces never; here it gets REBALANCE_IN_PROGRESS.
+//! Version 4 makes new members rejoin with an assigned id (KIP-394), 5 adds static members (KIP-345), and 9 adds
+//! `skip_assignment` (KIP-814). Kafka never responds to a join superseded by a newer one from the same member; goatQ
+//! returns REBALANCE_IN_PROGRESS.
 
 use std::collections::BTreeSet;
 
@@ -22,8 +23,8 @@ pub(crate) async fn handle(cx: &RequestContext, request: JoinGroupRequest) -> Jo
     }
     let version = cx.api_version;
     let reason = request.reason.as_deref().unwrap_or_default();
-    tracing::debug!(group = %request.group_id, member = %request.member_id, reason, "a member joins");
-    // Version 0 knows one timeout for both.
+    tracing::debug!(group = %request.group_id, member = %request.member_id, reason, "received JoinGroup request");
+    // Version 0 uses the session timeout as the rebalance timeout.
     let rebalance_timeout_ms = if version == 0 { request.session_timeout_ms } else { request.rebalance_timeout_ms };
     let joined = cx.node.groups.join(JoinRequest {
         group: request.group_id,
@@ -67,7 +68,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: JoinGroupRequest) -> Jo
     }
 }
 
-/// Each protocol once, at its first place.
+/// Deduplicates protocols by name, keeping the first occurrence.
 fn distinct(protocols: Vec<JoinGroupRequestProtocol>) -> Vec<Protocol> {
     let mut seen = BTreeSet::new();
     let offers = protocols.into_iter().filter(|offer| seen.insert(offer.name.clone()));

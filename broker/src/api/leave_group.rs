@@ -1,6 +1,6 @@
 //! LeaveGroup (13), versions 0-5: members leave a classic group, or are removed from it.
 //!
-//! From version 3 on several at once, static ones by their instance (KIP-345).
+//! From version 3, a request can list several members and identify static ones by instance id (KIP-345).
 
 use goatq_controller::image::AclOperation;
 use goatq_protocol::message::leave_group::{LeaveGroupRequest, LeaveGroupResponse, MemberIdentity, MemberResponse};

@@ -13,7 +13,7 @@ use goatq_protocol::message::list_config_resources::{
 use super::RequestContext;
 use super::config_resource::BROKER_LOGGER;
 
-/// Every type that can be asked for; an empty question means all.
+/// Returns every supported resource type. An empty request selects all of them.
 fn all_types() -> [i8; 5] {
     [
         ConfigKind::Topic.id(),
@@ -28,7 +28,7 @@ fn resources(image: &MetadataImage, kind: i8) -> Vec<ConfigResource> {
     let resource = |name: &str| ConfigResource { resource_name: name.into(), resource_type: kind };
     match ConfigKind::from_id(kind) {
         Some(ConfigKind::Topic) => image.topics.iter().map(|topic| resource(&topic.name)).collect(),
-        // Every broker has a configuration and loggers, whether something was set or not.
+        // Every broker has a config and loggers, even with no overrides.
         Some(ConfigKind::Broker) | None => {
             image.brokers.iter().map(|broker| resource(&broker.id.to_string())).collect()
         }

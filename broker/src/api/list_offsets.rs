@@ -1,8 +1,9 @@
-//! ListOffsets (key 2, versions 1-11): offsets by time and the ends of partitions.
+//! ListOffsets (key 2, versions 1-11): looks up the earliest and latest offsets, and offsets by timestamp.
 //!
-//! Version 2 isolation levels, 4 leader epochs (KIP-320), 5 OFFSET_NOT_AVAILABLE (KIP-207), 7 the largest time stamp (KIP-734), 8
-//! and 9 local and tiered ends (KIP-405, KIP-1005), 10 a time-out, 11 records that wait to be tiered (KIP-1023). Without tiered
-//! storage the local log is all there is: it starts where the log starts, and nothing is tiered.
+//! Version 2 adds isolation levels, 4 leader epochs (KIP-320), 5 OFFSET_NOT_AVAILABLE (KIP-207), 7 the max timestamp
+//! (KIP-734), 8 and 9 the earliest local and latest tiered offsets (KIP-405, KIP-1005), 10 a timeout, and 11 the
+//! earliest offset pending upload (KIP-1023). goatQ has no tiered storage, so the earliest local offset is the log
+//! start offset and the tiered offsets are unknown.
 
 use std::collections::BTreeSet;
 
@@ -22,12 +23,12 @@ use crate::partition::{Partition, PartitionReadError};
 
 /// Replica id of consumers.
 const CONSUMER: i32 = -1;
-/// Replica id of tools that ask a replica for what it has, whether it leads or not.
+/// Replica id that debugging tools use to query any replica, not just the leader.
 const DEBUGGING: i32 = -2;
-/// No time stamp, offset or epoch.
+/// Marks an unknown timestamp, offset or epoch.
 const UNKNOWN: i64 = -1;
 
-/// Version from which clients know OFFSET_NOT_AVAILABLE.
+/// First version whose clients understand OFFSET_NOT_AVAILABLE.
 const OFFSET_NOT_AVAILABLE: i16 = 5;
 
 pub(crate) async fn handle(cx: &RequestContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
@@ -76,7 +77,7 @@ fn response(partition_index: i32, found: Result<Option<TimestampOffset>, ErrorCo
     }
 }
 
-/// The version of the request that brought a special time stamp; `None` when there is no such one.
+/// Returns the first request version that supports `timestamp`, or `None` for an unknown sentinel.
 fn known_since(timestamp: i64) -> Option<i16> {
     match timestamp {
         LATEST_TIMESTAMP | EARLIEST_TIMESTAMP => Some(1),
@@ -103,14 +104,15 @@ async fn find(
     };
     let asks_for_the_begin = matches!(wanted.timestamp, EARLIEST_TIMESTAMP | EARLIEST_LOCAL_TIMESTAMP);
     if isolation != Isolation::LogEnd && !asks_for_the_begin && !partition.knows_what_is_committed() {
-        // Where the end was before, the client might not find it again (KIP-207).
+        // A new leader's high watermark may trail the old leader's, so the offset could appear to go backwards
+        // (KIP-207).
         return Err(match cx.api_version {
             OFFSET_NOT_AVAILABLE.. => ErrorCode::OffsetNotAvailable,
             _ => ErrorCode::LeaderNotAvailable,
         });
     }
     look_up(&partition, wanted.timestamp, isolation).await.map_err(|error| {
-        tracing::warn!(?partition, %error, "looking up an offset failed");
+        tracing::warn!(?partition, %error, "ListOffsets lookup failed; returning an error for the partition");
         read_code(&error)
     })
 }
@@ -137,6 +139,6 @@ async fn look_up(
         MAX_TIMESTAMP => partition.log().max_timestamp_offset().await?,
         timestamp => partition.log().offset_for_timestamp(timestamp).await?,
     };
-    // What is not committed (or not decided) does not exist for this reader.
+    // Offsets at or above the high watermark (or last stable offset) are not visible to this client.
     Ok(found.filter(|found| found.offset < end))
 }

@@ -1,5 +1,5 @@
-//! ListPartitionReassignments (key 46, version 0): which partitions are getting other replicas (KIP-455). Only those: tools take what
-//! is listed for a move that runs.
+//! ListPartitionReassignments (key 46, version 0): lists ongoing reassignments (KIP-455). Other partitions are omitted,
+//! because tools treat every listed partition as being reassigned.
 
 use goatq_controller::image::{AclOperation, TopicImage};
 use goatq_protocol::message::list_partition_reassignments::{

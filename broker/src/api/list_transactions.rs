@@ -20,7 +20,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: ListTransactionsRequest
     let refused =
         |error: ErrorCode| ListTransactionsResponse { error_code: error.code(), ..ListTransactionsResponse::default() };
     let pattern = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty());
-    // As a whole: Kafka's tools write `.*` where they mean anything.
+    // The pattern must match the whole id, as Kafka's tools expect.
     let Ok(pattern) = pattern.map(|pattern| Pattern::new(&pattern, Alphabet::Unicode)).transpose() else {
         return refused(ErrorCode::InvalidRegularExpression);
     };

@@ -1,8 +1,9 @@
 //! Metadata (key 3, versions 0-13): brokers, topics, partitions and their leaders.
 //!
-//! KIP-4 (empty list: no topics, null: all, from version 1), KIP-204 and KIP-361 (clients may forbid auto-creation, 4),
-//! KIP-430 (authorized operations, 8), KIP-516 (topic ids, 10; lookup by id, 12). Where Kafka creates a topic it answers
-//! LEADER_NOT_AVAILABLE and lets the client ask again; here the answer waits until the topic is open.
+//! KIP-4 (from version 1, an empty list means no topics and null means all), KIP-204 and KIP-361 (clients may disable
+//! auto-creation, 4), KIP-430 (authorized operations, 8), KIP-516 (topic ids, 10; lookup by id, 12). When Kafka
+//! auto-creates a topic it returns LEADER_NOT_AVAILABLE and the client retries; goatQ delays the response until the
+//! topic is ready.
 
 use std::time::Duration;
 
@@ -22,12 +23,12 @@ use super::topic_error::auto_create_code;
 use super::{RequestContext, authorized};
 use crate::topics::auto_create::InternalTopic;
 
-/// How long an answer waits for topics that are made for it, all together: what comes behind it on the connection waits as well.
+/// Total time a request waits for topic auto-creation. Later requests on the connection are blocked meanwhile.
 const CREATION: Duration = Duration::from_secs(2);
 
 pub(crate) async fn handle(cx: &RequestContext, request: MetadataRequest) -> MetadataResponse {
     let wanted = match request.topics {
-        // Version 0 knows no null.
+        // Version 0 has no null, so an empty list means all topics.
         Some(topics) if topics.is_empty() && cx.api_version == 0 => None,
         wanted => wanted,
     };
@@ -59,7 +60,8 @@ pub(crate) async fn handle(cx: &RequestContext, request: MetadataRequest) -> Met
     response
 }
 
-/// Ids are for versions from 12 on; earlier ones have them in replies only.
+/// Returns whether the entry needs lookup by id, which requires version 12. Earlier versions have topic ids only in
+/// responses.
 fn names_no_topic(topic: &MetadataRequestTopic) -> bool {
     topic.name.is_none() || !topic.topic_id.is_zero()
 }
@@ -87,8 +89,9 @@ fn brokers(cx: &RequestContext, image: &MetadataImage) -> Vec<MetadataResponseBr
     reachable.collect()
 }
 
-/// Those that serve, and those that did so a moment ago; all of them where that is nobody, as when all start at once. librdkafka
-/// takes down whoever is not told: told of nobody, it has nobody left to ask, and stands still for good.
+/// Returns the brokers to advertise: those that are unfenced or were until very recently. If there are none, as when
+/// the whole cluster is starting, returns all of them. librdkafka drops brokers missing from the response, so an empty
+/// list would stall it permanently.
 fn told<'a>(all: &[&'a BrokerImage], is_left: impl Fn(i32) -> bool) -> Vec<&'a BrokerImage> {
     let serving: Vec<_> = all.iter().copied().filter(|broker| !broker.fenced || is_left(broker.id)).collect();
     if serving.is_empty() { all.to_vec() } else { serving }
@@ -100,7 +103,7 @@ async fn named(
     client_allows_creation: bool,
 ) -> Vec<MetadataResponseTopic> {
     let may_create = client_allows_creation && cx.node.config.current().topics.auto_create;
-    // As in Kafka, one id makes the whole request one by ids.
+    // As in Kafka, a single topic id makes the whole request a lookup by id.
     let by_id = wanted.iter().any(|topic| !topic.topic_id.is_zero());
     let mut topics = Vec::with_capacity(wanted.len());
     let mut seen = std::collections::BTreeSet::new();
@@ -148,7 +151,7 @@ async fn find_by_name(cx: &RequestContext, name: ByteString, create_by: Option<I
     }
     let may_create = || cx.check_cluster(AclOperation::Create).or_else(|_| cx.check_topic(AclOperation::Create, &name));
     let error = if let Err(error) = allowed.and_then(|()| create_by.map_or(Ok(()), |_| may_create())) {
-        // Whether it is there is not told either.
+        // Do not reveal whether the topic exists.
         error
     } else if topic_name::check(&name).is_err() {
         ErrorCode::InvalidTopicException
@@ -160,7 +163,7 @@ async fn find_by_name(cx: &RequestContext, name: ByteString, create_by: Option<I
             }
         };
         match tokio::time::timeout_at(deadline, create).await {
-            // It may come yet.
+            // Creation may still complete.
             Err(_) => ErrorCode::UnknownTopicOrPartition,
             Ok(Ok(id)) => {
                 let image = cx.node.image();
@@ -204,7 +207,7 @@ fn partition_of(
     let leader = image.brokers.get(partition.leader).filter(|broker| !broker.fenced);
     let (error, leader_id) = match leader {
         None => (ErrorCode::LeaderNotAvailable, -1),
-        // The controller is about to say so.
+        // The controller is about to fence this broker.
         Some(broker) if cx.node.lost.is_lost(broker.id) => (ErrorCode::LeaderNotAvailable, -1),
         Some(broker) if broker.endpoint(listener).is_some() => (ErrorCode::None, broker.id),
         Some(_) if cx.api_version >= 6 => (ErrorCode::ListenerNotFound, -1),
@@ -252,7 +255,7 @@ mod tests {
         assert_eq!(ids([false, true, false], &[]), [1, 3]);
         assert_eq!(ids([false, true, false], &[2]), [1, 2, 3]);
         assert_eq!(ids([true, true, true], &[2]), [2]);
-        // A cluster that starts.
+        // The whole cluster is starting.
         assert_eq!(ids([true, true, true], &[]), [1, 2, 3]);
     }
 }

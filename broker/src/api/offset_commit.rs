@@ -1,7 +1,7 @@
-//! OffsetCommit (8), versions 2-10: committing offsets of a group, as a member or from outside.
+//! OffsetCommit (8), versions 2-10: commits a group's offsets, from a member or a standalone client.
 //!
-//! Version 9 tells that a group does not exist, 10 names topics by id (KIP-848). Offsets of topics and partitions that
-//! do not exist are refused one by one.
+//! Version 9 adds GROUP_ID_NOT_FOUND, and 10 identifies topics by id (KIP-848). Offsets for unknown topics or
+//! partitions are rejected individually.
 
 use goatq_protocol::message::offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
 
@@ -10,7 +10,7 @@ use super::commit_offsets::commit_existing;
 use super::group_error::error_code;
 use crate::coordinator::group::request::CommitRequest;
 
-/// The version that names topics by id.
+/// First version that identifies topics by id.
 const BY_ID: i16 = 10;
 
 pub(crate) async fn handle(cx: &RequestContext, request: OffsetCommitRequest) -> OffsetCommitResponse {

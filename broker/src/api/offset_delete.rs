@@ -1,4 +1,4 @@
-//! OffsetDelete (47), version 0: deleting offsets of a group that does not use them (KIP-496).
+//! OffsetDelete (47), version 0: deletes a group's offsets for topics it is not subscribed to (KIP-496).
 
 use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;

@@ -1,7 +1,7 @@
-//! OffsetFetch (9), versions 1-10: the committed offsets of groups.
+//! OffsetFetch (9), versions 1-10: returns groups' committed offsets.
 //!
-//! Version 7 can demand stable offsets (KIP-447), 8 asks for many groups (KIP-709), 10 names topics by id (KIP-848).
-//! Member ids and epochs (version 9) are those of consumer groups and mean nothing to classic ones.
+//! Version 7 can require stable offsets (KIP-447), 8 batches groups (KIP-709), and 10 identifies topics by id
+//! (KIP-848). The member id and epoch (version 9) apply to consumer groups and are ignored for classic groups.
 
 use bytestring::ByteString;
 use futures_util::future::join_all;
@@ -18,9 +18,9 @@ use super::distinct::distinct;
 use super::group_error::{code, error_code};
 use crate::coordinator::group::request::{FetchRequest, FetchedOffset, FetchedTopic};
 
-/// The version that asks for many groups.
+/// First version that batches multiple groups.
 const MANY_GROUPS: i16 = 8;
-/// The version that names topics by id.
+/// First version that identifies topics by id.
 const BY_ID: i16 = 10;
 
 pub(crate) async fn handle(cx: &RequestContext, request: OffsetFetchRequest) -> OffsetFetchResponse {
@@ -43,7 +43,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: OffsetFetchRequest) -> 
     let per_partition = (cx.api_version < 2).then(|| asked.topics.clone()).flatten();
     let group = fetch(cx, asked, stable).await;
     match per_partition {
-        // Version 1 has no other place for an error.
+        // Version 1 has no top-level error code.
         Some(topics) if group.error_code != 0 => OffsetFetchResponse {
             topics: topics.into_iter().map(|topic| failed(topic, group.error_code)).map(old_topic).collect(),
             ..OffsetFetchResponse::default()
@@ -83,7 +83,7 @@ async fn fetch(cx: &RequestContext, asked: OffsetFetchRequestGroup, require_stab
     let request = FetchRequest { group: asked.group_id.clone(), topics, require_stable, member };
     match cx.node.groups.fetch(request).await {
         Ok(fetched) => {
-            // An offset of a topic that is gone has no id to be told by.
+            // When responding by id, offsets of deleted topics are omitted because they no longer have one.
             let visible = fetched.into_iter().filter(|topic| !all || may_see(&topic.topic).is_ok());
             let told = visible.filter_map(|topic| tell(&image, by_id && all, topic));
             let topics = told.chain(unknown).collect();
@@ -96,7 +96,7 @@ async fn fetch(cx: &RequestContext, asked: OffsetFetchRequestGroup, require_stab
     }
 }
 
-/// Name and id of a topic that is asked for; without an id, its name is enough.
+/// Resolves a requested topic to its name and id. A topic requested by name does not need to exist.
 fn name(image: &MetadataImage, by_id: bool, topic: &OffsetFetchRequestTopics) -> Option<(ByteString, Uuid)> {
     if by_id {
         return image.topics.by_id(&topic.topic_id).map(|known| (known.name.clone(), known.id));
@@ -131,7 +131,7 @@ fn failed(topic: OffsetFetchRequestTopics, error_code: i16) -> OffsetFetchRespon
     OffsetFetchResponseTopics { topic_id: topic.topic_id, name: topic.name, partitions: partitions.collect() }
 }
 
-/// As versions before [`MANY_GROUPS`] have it.
+/// Converts a topic to the response format used before [`MANY_GROUPS`].
 fn old_topic(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
     let partitions = topic.partitions.into_iter().map(|partition| OffsetFetchResponsePartition {
         partition_index: partition.partition_index,

@@ -1,5 +1,5 @@
-//! OffsetForLeaderEpoch (key 23, versions 2-4): where an epoch ends, so that a client notices a truncated log (KIP-101,
-//! KIP-320).
+//! OffsetForLeaderEpoch (key 23, versions 2-4): returns a leader epoch's end offset, so clients can detect log
+//! truncation (KIP-101, KIP-320).
 
 use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;

@@ -1,4 +1,4 @@
-//! Finding partitions, and what they object to, as error codes.
+//! Partition lookup, and the mapping from partition errors to Kafka error codes.
 
 use std::sync::Arc;
 
@@ -12,15 +12,15 @@ use super::RequestContext;
 use crate::partition::validate::RefusalKind;
 use crate::partition::{AppendError, CommitError, LeaderError, Partition, PartitionReadError};
 
-/// Names of topics that brokers keep their own records in.
+/// Names of the brokers' internal topics.
 const INTERNAL_TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 
-/// Whether clients may neither write to the topic nor delete from it.
+/// Returns whether the topic is internal. Clients can neither produce to these nor delete records from them.
 pub(super) fn is_internal(topic: &str) -> bool {
     INTERNAL_TOPICS.contains(&topic)
 }
 
-/// The code of a partition that metadata knows or not, when this node does not hold it.
+/// Returns the error code for a partition this broker does not host, depending on whether it exists in the metadata.
 pub(super) fn missing(image: &MetadataImage, topic: &str, index: i32) -> ErrorCode {
     match image.topics.by_name(topic).and_then(|topic| topic.partition(index)) {
         Some(_) => ErrorCode::NotLeaderOrFollower,
@@ -28,7 +28,7 @@ pub(super) fn missing(image: &MetadataImage, topic: &str, index: i32) -> ErrorCo
     }
 }
 
-/// The partition of this name and index, if this node leads it and the client's idea of the epoch (-1 for none) is right.
+/// Returns the partition if this broker is its leader and the client's leader epoch (-1 for none) is current.
 pub(super) fn find_led(
     cx: &RequestContext,
     topic: &str,
@@ -40,7 +40,7 @@ pub(super) fn find_led(
     Ok(partition)
 }
 
-/// The partition of this name and index, if this node has a replica of it and the client's idea of the epoch (-1 for none) is right.
+/// Returns the partition if this broker hosts a replica and the client's leader epoch (-1 for none) is current.
 pub(super) fn find_replica(
     cx: &RequestContext,
     topic: &str,
@@ -54,7 +54,7 @@ pub(super) fn find_replica(
     Ok(partition)
 }
 
-/// The code of [`LeaderError`].
+/// Maps a [`LeaderError`] to its error code.
 pub(super) fn leader_code(error: LeaderError) -> ErrorCode {
     match error {
         LeaderError::NotLeader => ErrorCode::NotLeaderOrFollower,
@@ -64,7 +64,7 @@ pub(super) fn leader_code(error: LeaderError) -> ErrorCode {
     }
 }
 
-/// The code of [`PartitionReadError`].
+/// Maps a [`PartitionReadError`] to its error code.
 pub(super) fn read_code(error: &PartitionReadError) -> ErrorCode {
     match error {
         PartitionReadError::OutOfRange { .. } => ErrorCode::OffsetOutOfRange,
@@ -73,7 +73,8 @@ pub(super) fn read_code(error: &PartitionReadError) -> ErrorCode {
     }
 }
 
-/// The code of an error of reading records. What is damaged here and can be had from another replica is only away for a while.
+/// Maps a read error to its error code and reports any corruption. Corruption that can be repaired from another replica
+/// gets a retriable code.
 pub(super) fn damage_code(partition: &Partition, error: &PartitionReadError) -> ErrorCode {
     match error {
         PartitionReadError::Corrupt { segment, .. } if partition.report_damage(*segment) => {
@@ -83,7 +84,7 @@ pub(super) fn damage_code(partition: &Partition, error: &PartitionReadError) -> 
     }
 }
 
-/// The code of [`CommitError`].
+/// Maps a [`CommitError`] to its error code.
 pub(super) fn commit_code(error: CommitError) -> ErrorCode {
     match error {
         CommitError::NotLeader => ErrorCode::NotLeaderOrFollower,
@@ -91,7 +92,7 @@ pub(super) fn commit_code(error: CommitError) -> ErrorCode {
     }
 }
 
-/// The code of [`AppendError`].
+/// Maps an [`AppendError`] to its error code.
 pub(super) fn append_code(error: &AppendError) -> ErrorCode {
     match error {
         AppendError::NotLeader | AppendError::HandsOver { .. } => ErrorCode::NotLeaderOrFollower,
@@ -112,7 +113,7 @@ pub(super) fn append_code(error: &AppendError) -> ErrorCode {
             LogAppendError::TooLarge { .. } => ErrorCode::RecordListTooLarge,
             LogAppendError::Malformed(_) => ErrorCode::InvalidRecord,
             LogAppendError::Closed => ErrorCode::NotLeaderOrFollower,
-            // Retriable, in Java too: the disk may have room again, or another replica may lead.
+            // Retriable, including in the Java client: disk space may be freed, or leadership may move.
             LogAppendError::OutOfSpace | LogAppendError::Behind | LogAppendError::Poisoned | LogAppendError::Io(_) => {
                 ErrorCode::KafkaStorageError
             }
@@ -121,7 +122,7 @@ pub(super) fn append_code(error: &AppendError) -> ErrorCode {
     }
 }
 
-/// Where a client finds the leader of a partition by the listener it came in on: id, epoch and address (KIP-951).
+/// Returns the partition leader's id, epoch and endpoint on the client's listener (KIP-951).
 pub(super) fn leader_hint(cx: &RequestContext, topic: &str, index: i32) -> Option<LeaderHint> {
     let image = cx.node.image();
     let partition = image.topics.by_name(topic)?.partition(index)?;
@@ -146,7 +147,7 @@ pub(super) struct LeaderHint {
 }
 
 impl LeaderHint {
-    /// As it is told in answers to fetches: each broker's address once.
+    /// Converts the hint for a fetch response, adding the leader to `endpoints` unless it is already listed.
     pub(super) fn told_with(self, endpoints: &mut Vec<NodeEndpoint>) -> LeaderIdAndEpoch {
         if endpoints.iter().all(|endpoint| endpoint.node_id != self.leader_id) {
             endpoints.push(NodeEndpoint { node_id: self.leader_id, host: self.host, port: self.port, rack: self.rack });

@@ -1,12 +1,13 @@
 //! Produce (key 0, versions 3-13): appends record batches.
 //!
-//! KIP-98 (batches v2), KIP-467 (which records were at fault, version 8), KIP-951 (leader hints, 10), KIP-516 (topic ids, 13).
-//! Versions 0 to 2 are advertised and refused, as Kafka does (KAFKA-18659). Internal topics are closed to every client; Kafka
-//! lets those through that call themselves `__admin_client`.
+//! KIP-98 (v2 batches), KIP-467 (per-record errors, version 8), KIP-951 (leader hints, 10), KIP-516 (topic ids, 13).
+//! Versions 0-2 are advertised but rejected, as in Kafka (KAFKA-18659). No client can produce to internal topics,
+//! whereas Kafka allows the client id `__admin_client`.
 //!
-//! Two stages: everything is appended before this first waits, in the order in which the requests of a connection were
-//! read (records that begin a transaction once its coordinator has agreed, see `transaction`); then it waits until the records are durable here (`acks=1`) or on all replicas in sync (`acks=all`). With `acks=1`
-//! Kafka answers without any disk; here the one replica that acknowledges has them on its disk.
+//! The handler has two stages. The first appends without waiting, in the order the connection's requests were read. (A
+//! transaction's first batch in a partition is appended only after the coordinator confirms it; see `transaction`.) The
+//! second waits until the records are durable locally (`acks=1`) or on all in-sync replicas (`acks=all`). Unlike in
+//! Kafka, `acks=1` means the records are on the leader's disk.
 
 mod apart;
 mod transaction;
@@ -33,16 +34,16 @@ use crate::partition::validate::{Pace, RefusalKind};
 use crate::partition::{AppendError, Appended, ClientAppend, Partition, ProducerEpoch, TopicPartitions};
 use crate::quotas::Flow;
 
-/// How long a request waits at most for the next leader of what this node is about to leave.
+/// Maximum time a request waits for a leadership handover to complete.
 const LEAVING: Duration = Duration::from_millis(200);
-/// Version from which replies say where the leader is.
+/// First version whose responses include the current leader's endpoint.
 const LEADER_HINTS: i16 = 10;
-/// Version from which topics are named by id.
+/// First version that identifies topics by id.
 const TOPIC_IDS: i16 = 13;
 /// Most invalid records that a response names. Its partitions get equal shares, but at least one each.
 const MAX_RECORD_ERRORS: usize = 100_000;
 
-/// How many replicas have to have the records before the reply.
+/// Which replicas must have the records before the broker responds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Acks {
     None,
@@ -66,7 +67,7 @@ impl Acks {
     }
 }
 
-/// Records that were appended and not acknowledged yet: where their answer is, and up to which offset.
+/// An append awaiting acknowledgement: its position in the response and its last offset.
 struct Pending {
     topic: usize,
     partition: usize,
@@ -81,7 +82,7 @@ impl Pending {
         Self { topic, partition, log, last_offset, leader_epoch }
     }
 
-    /// Whether there is nothing to wait for.
+    /// Returns whether the append already satisfies `acks`.
     fn is_over(&self, acks: Acks) -> bool {
         match acks {
             Acks::AllInSync => self.log.is_committed(self.last_offset, self.leader_epoch),
@@ -90,15 +91,16 @@ impl Pending {
     }
 }
 
-/// A leader that takes no more and is about to be followed by another one: clients are told when they can find that.
+/// A partition that rejects appends while it hands over leadership. The response is delayed until clients can find the
+/// new leader.
 struct Leaving {
     log: Arc<Partition>,
     leader_epoch: i32,
 }
 
-/// Records that begin a transaction in their partition: its coordinator has to agree.
+/// A transaction's first batch in a partition, which the coordinator must confirm before it is appended.
 struct Beginning {
-    /// Where their answer is: topic and partition.
+    /// Topic and partition position in the response.
     place: (usize, usize),
     log: Arc<Partition>,
     records: Option<Records>,
@@ -107,9 +109,9 @@ struct Beginning {
     now_ms: i64,
 }
 
-/// Records that take longer than others on this thread can wait.
+/// Records too expensive to validate on the network thread.
 struct Long {
-    /// Where their answer is: topic and partition.
+    /// Topic and partition position in the response.
     place: (usize, usize),
     log: Arc<Partition>,
     records: Option<Records>,
@@ -187,7 +189,7 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
     if acks == Acks::None && long.is_empty() && beginning.is_empty() {
         return Stage::Answered(unacknowledged(&cx, &responses));
     }
-    // What need not be synced counts by now.
+    // Appends that need no fsync may already be complete.
     pending.retain(|pending| !pending.is_over(acks));
     if pending.is_empty() && leaving.is_empty() && beginning.is_empty() && long.is_empty() {
         return Stage::Answered(answer(&cx, throttle_time_ms, responses));
@@ -217,7 +219,7 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
         }
         answer(&cx, throttle_time_ms, responses)
     };
-    // What follows on the connection may be more of the same producer.
+    // Later requests on the connection may come from the same producer, and must not overtake a deferred append.
     if holds_up { Stage::Alone(rest) } else { Stage::Waiting(rest) }
 }
 
@@ -231,7 +233,7 @@ fn answer(cx: &RequestContext, throttle_time_ms: i32, mut responses: Vec<TopicPr
     cx.reply(&ProduceResponse { responses, throttle_time_ms, node_endpoints })
 }
 
-/// The first stage.
+/// State of the first stage, which appends the records.
 struct Append<'a> {
     cx: &'a RequestContext,
     acks: Acks,
@@ -306,7 +308,7 @@ impl Append<'_> {
             return Err(ErrorCode::RequestTimedOut.into());
         }
         self.cost += cost;
-        // They may be needed a second time.
+        // Keep the records in case the append is deferred.
         let kept = data.records.clone();
         match append(partition, data.records, self.acks.how(self.cx), self.now_ms) {
             Ok(appended) => Ok((Arc::clone(partition), appended)),
@@ -334,7 +336,7 @@ impl Append<'_> {
     }
 }
 
-/// Appends what was sent for a partition.
+/// Appends one partition's records and counts failures in the metrics.
 fn append(
     partition: &Partition,
     records: Option<Records>,
@@ -350,7 +352,7 @@ fn takes_long(error: &AppendError) -> bool {
     matches!(error, AppendError::Refused(refusal) if refusal.kind == RefusalKind::TakesLong)
 }
 
-/// Puts the answer for records that were appended later into its place. What is to be waited for.
+/// Stores a deferred append's result in the response. Returns the acknowledgement to wait for, if any.
 fn settle(
     responses: &mut [TopicProduceResponse],
     place: (usize, usize),
@@ -374,7 +376,7 @@ fn settle(
 
 fn count_failure(counts: &TopicCounts, error: &AppendError, size: usize) {
     match error {
-        // It is tried once more.
+        // Not a failure: the append is retried on an offload thread.
         error if takes_long(error) => {}
         AppendError::Refused(refusal) => {
             counts.bytes_rejected.add(size as u64);
@@ -385,13 +387,13 @@ fn count_failure(counts: &TopicCounts, error: &AppendError, size: usize) {
                 RefusalKind::Compression | RefusalKind::TooLarge | RefusalKind::Timestamp | RefusalKind::TakesLong => {}
             }
         }
-        // Its coordinator is asked first.
+        // Not a failure: the append is retried once the coordinator confirms it.
         AppendError::NotInTransaction { .. } => {}
         _ => counts.failed_produce_requests.add(1),
     }
 }
 
-/// The second stage: waits for every partition, at most until the request's time is over.
+/// Runs the second stage: waits for every partition to satisfy `acks`, or for the request to time out.
 async fn wait(
     cx: &RequestContext,
     acks: Acks,
@@ -421,7 +423,7 @@ async fn wait(
     }
 }
 
-/// Without acknowledgement there is no reply; the only way to tell of an error is to close the connection.
+/// Completes an `acks=0` request. There is no response, so the only way to signal an error is to close the connection.
 fn unacknowledged(cx: &RequestContext, responses: &[TopicProduceResponse]) -> Outcome {
     let mut partitions =
         responses.iter().flat_map(|topic| topic.partition_responses.iter().map(move |partition| (topic, partition)));
@@ -484,7 +486,7 @@ fn failed(index: i32, failure: Failure) -> PartitionProduceResponse {
     }
 }
 
-/// Messages are for people; some quote what the client sent.
+/// Truncates an error message, since some quote client input of arbitrary length.
 fn shorten(mut message: String) -> String {
     const LIMIT: usize = 1000;
     if message.len() > LIMIT {

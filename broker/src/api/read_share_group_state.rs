@@ -1,4 +1,5 @@
-//! ReadShareGroupState (84), version 0: a new leader of a partition asks what became of its records (KIP-932). Between brokers.
+//! ReadShareGroupState (84), version 0: inter-broker request from a new partition leader to load share partition state
+//! (KIP-932).
 
 use goatq_protocol::message::read_share_group_state::{
     PartitionState, ReadShareGroupStateRequest, ReadShareGroupStateResponse, ReadStateResult,

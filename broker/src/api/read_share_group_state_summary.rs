@@ -1,4 +1,5 @@
-//! ReadShareGroupStateSummary (87), versions 0-1: how far a group is with a partition (KIP-932, KIP-1226). Between brokers.
+//! ReadShareGroupStateSummary (87), versions 0-1: inter-broker request for a share group's progress on a partition
+//! (KIP-932, KIP-1226).
 
 use goatq_protocol::message::read_share_group_state_summary::{
     PartitionStateSummary, ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse, StateSummaryResult,

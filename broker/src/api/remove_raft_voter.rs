@@ -1,4 +1,5 @@
-//! RemoveRaftVoter (key 81, version 0): a controller loses its vote (KIP-853). If it runs, it goes on following the metadata.
+//! RemoveRaftVoter (key 81, version 0): removes a controller from the voter set (KIP-853). If still running, it
+//! continues as an observer.
 
 use goatq_controller::service::voters::RemoveVoter;
 use goatq_protocol::message::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};

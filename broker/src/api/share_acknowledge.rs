@@ -1,4 +1,4 @@
-//! ShareAcknowledge (79), versions 1-2: what became of records that a member of a share group was given (KIP-932, KIP-1222).
+//! ShareAcknowledge (79), versions 1-2: acknowledges records acquired by a share group member (KIP-932, KIP-1222).
 
 use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;

@@ -1,6 +1,7 @@
-//! ShareFetch (78), versions 1-2: records for a member of a share group, and what became of those that it had (KIP-932, KIP-1206, KIP-1222).
+//! ShareFetch (78), versions 1-2: acquires records for a share group member and acknowledges earlier ones (KIP-932,
+//! KIP-1206, KIP-1222).
 //!
-//! Only leaders serve it. What a member says of records is remembered while the records that it asks for are read.
+//! Only partition leaders serve this API. Acknowledgements are persisted concurrently with reading the new records.
 
 mod reading;
 
@@ -29,7 +30,7 @@ use crate::share::Line;
 use crate::share::session::{FINAL, FIRST, Opened, SessionError};
 use reading::{Found, Reader, Wanted};
 
-/// Longest wait for records; a client that wants to wait longer asks again.
+/// Upper bound on `max_wait_ms`. A client that wants to wait longer fetches again.
 const MAX_WAIT: Duration = Duration::from_secs(300);
 
 pub(crate) async fn handle(cx: &RequestContext, request: ShareFetchRequest) -> Outcome {
@@ -71,7 +72,7 @@ async fn answer(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<A
         Ok(partitions) => partitions,
         Err(error) => {
             if error == SessionError::TooMany {
-                // It would ask again at once.
+                // Delay the error, or the client would retry in a tight loop.
                 tokio::time::sleep(max_wait).await;
             }
             return Err(session_error(error));
@@ -91,7 +92,7 @@ async fn answer(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<A
     };
     let said = said(&mut request);
     let speaker = Speaker { group: &group, member: &member, renews: request.is_renew_ack, rules };
-    // Who asks for more time is told at once that it has it.
+    // Lock renewals get an immediate response and fetch nothing.
     let reads = !request.is_renew_ack && request.share_session_epoch != FINAL;
     let reader = Reader { cx, wanted };
     let fetching = reader.run(if reads { partitions } else { Vec::new() });
@@ -102,7 +103,7 @@ async fn answer(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<A
     Ok((response(cx, found, heard, lock_timeout_ms(&rules)), charge))
 }
 
-/// What can be wrong with a request by itself.
+/// Authorizes the request and runs the stateless checks.
 fn check(cx: &RequestContext, request: &ShareFetchRequest) -> Result<(), WireError> {
     let invalid = |why: &'static str| Err((ErrorCode::InvalidRequest, ByteString::from_static(why)));
     if !share_groups_enabled(cx) {
@@ -123,7 +124,7 @@ fn check(cx: &RequestContext, request: &ShareFetchRequest) -> Result<(), WireErr
     Ok(())
 }
 
-/// What the member says of records that it had.
+/// Takes the acknowledgements out of the request.
 fn said(request: &mut ShareFetchRequest) -> Vec<Said> {
     let mut said = Vec::new();
     for topic in &mut request.topics {

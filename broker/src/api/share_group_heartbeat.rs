@@ -1,7 +1,7 @@
-//! ShareGroupHeartbeat (76), version 1: being a member of a share group (KIP-932).
+//! ShareGroupHeartbeat (76), version 1: share group membership (KIP-932).
 //!
-//! Kafka tells a new member of its partitions with its second heartbeat, five seconds later, as the share coordinator has to begin with them first. Here
-//! the first one waits for that.
+//! The share coordinator must initialize partitions before they are assigned. Kafka therefore returns a new member's
+//! assignment on its second heartbeat, five seconds later. In goatQ the first heartbeat waits for initialization.
 
 use bytestring::ByteString;
 use goatq_controller::image::AclOperation;
@@ -21,12 +21,15 @@ use crate::coordinator::group::share::request::{
     Missing, ShareGroupRequest, ShareGroupResponse, ShareHeard, ShareHeartbeat,
 };
 
-/// Epoch with which members leave.
+/// Member epoch sent to leave the group.
 const LEAVES: i32 = -1;
 
 pub(crate) async fn handle(cx: &RequestContext, request: ShareGroupHeartbeatRequest) -> ShareGroupHeartbeatResponse {
     if !share_groups_enabled(cx) {
-        return refused(ErrorCode::UnsupportedVersion, "share.version is 0: it can be raised with kafka-features.sh");
+        return refused(
+            ErrorCode::UnsupportedVersion,
+            "share.version is 0; raise it with kafka-features.sh to enable share groups",
+        );
     }
     if let Err(error) = cx.check_group(AclOperation::Read, &request.group_id) {
         return refused(error, error.name());
@@ -80,7 +83,7 @@ async fn stay(cx: &RequestContext, request: ShareGroupHeartbeatRequest) -> Resul
     if missing.partitions.is_empty() || !complete(cx, &group, missing).await {
         return Ok(heard);
     }
-    // Now there is more to be told. It is a member since the first time.
+    // Heartbeat again to pick up the newly initialized partitions. The first heartbeat already joined the group.
     let again = ShareHeartbeat { epoch: heard.epoch, image: cx.node.image(), ..heartbeat };
     let tells = heard.assignment.is_some();
     let ShareHeard { heard, .. } =
@@ -96,7 +99,8 @@ async fn beat(cx: &RequestContext, heartbeat: ShareHeartbeat) -> Result<ShareHea
     }
 }
 
-/// Has the share coordinator begin with what is missing. Whether it has with any; the rest is tried again with the next heartbeat.
+/// Initializes the missing partitions on the share coordinator and returns whether any succeeded. The others are
+/// retried on the next heartbeat.
 async fn complete(cx: &RequestContext, group: &ByteString, missing: Missing) -> bool {
     let stale = missing.partitions.iter().filter(|(topic, _)| missing.stale.contains(*topic));
     let stale = stale.map(|(topic, all)| (*topic, all.clone())).collect();
@@ -107,13 +111,13 @@ async fn complete(cx: &RequestContext, group: &ByteString, missing: Missing) -> 
     match begin(cx, Beginning { group, epoch: missing.epoch, partitions: all.collect() }).await {
         Ok(outcomes) => outcomes.iter().any(|(.., outcome)| outcome.is_ok()),
         Err(error) => {
-            tracing::warn!(%group, %error, "a share group cannot begin with partitions yet");
+            tracing::warn!(%group, %error, "failed to initialize share group partitions; retrying on the next heartbeat");
             false
         }
     }
 }
 
-/// What can be wrong with a request by itself, in the order in which Kafka looks.
+/// Runs the stateless request checks, in the same order as Kafka.
 fn check(request: &ShareGroupHeartbeatRequest) -> Result<(), &'static str> {
     if request.member_id.trim().is_empty() {
         return Err("MemberId can't be empty.");

@@ -1,11 +1,12 @@
-//! What goes wrong between leaders of partitions, group coordinators and share coordinators, as members of share groups are told.
+//! Maps errors between partition leaders, group coordinators and share coordinators to the codes share group members
+//! see.
 
 use goatq_protocol::ErrorCode;
 
 use super::submit::WireError;
 use crate::coordinator::share::error::ShareStateError;
 
-/// Kafka tells members less than brokers tell each other.
+/// Converts an error for a client. As in Kafka, clients get less specific codes than brokers do.
 pub(super) fn told(error: ShareStateError) -> WireError {
     let code = match error {
         ShareStateError::FencedLeader | ShareStateError::FencedState => ErrorCode::NotLeaderOrFollower,

@@ -1,4 +1,4 @@
-//! What groups need of the share coordinator: to begin with partitions, and to forget them.
+//! Initializes and deletes a group's share partition state on the share coordinator.
 
 use std::collections::BTreeMap;
 
@@ -15,18 +15,18 @@ use crate::coordinator::share::error::ShareStateError;
 use crate::coordinator::share::state::ShareKey;
 use crate::topics::auto_create::InternalTopic;
 
-/// Partitions asked about at a time.
+/// Maximum number of concurrent per-partition requests.
 const AT_A_TIME: usize = 64;
 
-/// A partition, and what became of it.
+/// A topic id, a partition index and the result for that partition.
 pub(super) type Outcome = (Uuid, i32, Result<(), ShareStateError>);
 
-/// Partitions that a group begins with.
+/// The partitions to initialize for a group.
 pub(super) struct Beginning<'a> {
     pub(super) group: &'a ByteString,
     /// The group's epoch.
     pub(super) epoch: i32,
-    /// Each with the offset to begin at, or -1 for where the group's configuration says.
+    /// Topic id, partition and start offset. Offset -1 uses the group's offset reset config.
     pub(super) partitions: Vec<(Uuid, i32, i64)>,
 }
 
@@ -35,7 +35,7 @@ pub(super) fn has_state_topic(cx: &RequestContext) -> bool {
     cx.node.image().topics.by_name(InternalTopic::ShareGroupState.name()).is_some()
 }
 
-/// Has the share coordinator begin with partitions, and the group know of it.
+/// Initializes partitions on the share coordinator, then records the successful ones in the group.
 pub(super) async fn begin(cx: &RequestContext, beginning: Beginning<'_>) -> Result<Vec<Outcome>, GroupError> {
     let Beginning { group, epoch, partitions } = beginning;
     let topic = InternalTopic::ShareGroupState;
@@ -58,7 +58,8 @@ pub(super) async fn begin(cx: &RequestContext, beginning: Beginning<'_>) -> Resu
     Ok(outcomes)
 }
 
-/// Has the share coordinator forget partitions. What is wrong with each topic of which it has not forgotten all.
+/// Deletes the partitions' state from the share coordinator. Returns an error for each topic that was not fully
+/// deleted.
 pub(super) async fn forget(
     cx: &RequestContext,
     group: &ByteString,
@@ -74,14 +75,15 @@ pub(super) async fn forget(
     let outcomes = stream::iter(places(partitions).collect::<Vec<_>>()).map(forget).buffer_unordered(AT_A_TIME);
     let outcomes: Vec<_> = outcomes.collect().await;
     let failed = outcomes.into_iter().filter_map(|(topic, outcome)| Some((topic, outcome.err()?)));
-    // What is not there need not be forgotten.
+    // An unknown partition has no state to delete.
     failed.filter(|(_, error)| *error != ShareStateError::UnknownPartition).collect()
 }
 
-/// Has a group without members give up topics, or all of them.
+/// Deletes an empty group's share state for `topics`, or for all topics if `None`. Returns the topics that failed,
+/// which can be retried.
 ///
 /// # Errors
-/// When there is no such group, or it has members, or something is not forgotten: then it can be tried again.
+/// Fails if the group does not exist, has members, or cannot be updated.
 pub(super) async fn give_up(
     cx: &RequestContext,
     group: &ByteString,

@@ -1,4 +1,4 @@
-//! Handing a request to the controller, for the APIs that change metadata.
+//! Forwards metadata changes to the active controller.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use goatq_protocol::ErrorCode;
 
 use super::RequestContext;
 
-/// An error as it goes on the wire: code and text.
+/// An error code and message, as sent in a response.
 pub(super) type WireError = (ErrorCode, ByteString);
 
-/// The code of an error that is not about what was asked for, but about who was asked.
+/// Maps a failure to submit a command, as opposed to the command's own result, to its error code.
 pub(super) fn submit_code(error: &SubmitError) -> ErrorCode {
     match error {
         SubmitError::NotLeader { .. } | SubmitError::Stopped => ErrorCode::NotController,
@@ -23,15 +23,15 @@ pub(super) fn submit_code(error: &SubmitError) -> ErrorCode {
     }
 }
 
-/// What a client is told that may not do something.
+/// Builds an error whose message is the code's name, as used for authorization failures.
 pub(super) fn refusal(code: ErrorCode) -> WireError {
     (code, ByteString::from_static(code.name()))
 }
 
-/// [`submit`] for what changes the cluster as a whole, to which the client needs the right.
+/// Authorizes an operation on the cluster, then calls [`submit`].
 ///
 /// # Errors
-/// The client does not have it, or as there.
+/// Returns `CLUSTER_AUTHORIZATION_FAILED` or any error from `submit`.
 pub(super) async fn submit_with<C: LeaderRequest>(
     cx: &RequestContext,
     right: AclOperation,
@@ -42,11 +42,11 @@ pub(super) async fn submit_with<C: LeaderRequest>(
     submit(cx, command, timeout_ms).await
 }
 
-/// Submits a command and waits until it is in the image and in effect on this node, so that the client's next request finds
-/// it done. `timeout_ms` comes from the client; 0 and less leave it to the broker.
+/// Submits a command and waits until this node has applied it, so the client's next request sees the change.
+/// `timeout_ms` comes from the client; 0 or less selects the broker's default.
 ///
 /// # Errors
-/// The command was not carried out, or not in time: then it may still be.
+/// Returns an error if the command failed or timed out. After a timeout it may still take effect.
 pub(super) async fn submit<C: LeaderRequest>(
     cx: &RequestContext,
     command: C,

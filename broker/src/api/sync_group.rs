@@ -1,6 +1,6 @@
-//! SyncGroup (14), versions 0-5: handing out and getting assignments in a classic group.
+//! SyncGroup (14), versions 0-5: distributes the leader's assignments to the members of a classic group.
 //!
-//! From version 5 on the member has to say which protocol it believes the group to use (KIP-559).
+//! From version 5, the member must send the protocol type and name it expects the group to use (KIP-559).
 
 use goatq_controller::image::AclOperation;
 use goatq_protocol::message::sync_group::{SyncGroupRequest, SyncGroupResponse};

@@ -1,4 +1,4 @@
-//! The table of APIs: which keys and versions this broker serves, and by which handler.
+//! The API table: the keys and versions this broker supports, and their handlers.
 
 use bytes::Bytes;
 use futures_util::FutureExt;
@@ -10,17 +10,17 @@ use crate::net::{CloseReason, Outcome, Started};
 
 /// One API.
 pub(crate) struct Api {
-    /// Its key.
+    /// The API key.
     pub(crate) key: ApiKey,
-    /// Versions that are served.
+    /// Supported versions.
     pub(crate) versions: VersionRange,
-    /// Requests may be started while earlier ones are unanswered.
+    /// Whether a request may start while earlier ones on the connection are still in flight.
     pub(crate) pipelined: bool,
-    /// Decodes a body and starts to answer it.
+    /// Decodes a request body and starts handling it.
     pub(crate) handle: fn(RequestContext, Bytes) -> Started,
 }
 
-/// What Kafka's tools ask a controller (`--bootstrap-controller`).
+/// APIs that Kafka's tools send directly to a controller (`--bootstrap-controller`).
 const ON_CONTROLLERS: [ApiKey; 17] = [
     ApiKey::ApiVersions,
     ApiKey::DescribeAcls,
@@ -42,7 +42,7 @@ const ON_CONTROLLERS: [ApiKey; 17] = [
 ];
 
 impl Api {
-    /// Whether it is also served on listeners of controllers.
+    /// Returns whether controller listeners also serve this API.
     pub(crate) fn is_on_controllers(&self) -> bool {
         ON_CONTROLLERS.contains(&self.key)
     }
@@ -55,14 +55,17 @@ impl Api {
     }
 }
 
-/// Decodes a body; a body that cannot be decoded ends the connection.
+/// Decodes a request body. A malformed body closes the connection.
 fn decode<M: Versioned>(body: Bytes, version: i16) -> Result<M, Outcome> {
     M::from_bytes(body, version).map_err(|error| Outcome::Close(CloseReason::InvalidRequest(error.to_string())))
 }
 
-/// Makes the table from handler files. A file exports `handle(&RequestContext, XRequest) -> XResponse`; where the line says
-/// `whole`, `handle` makes the [`Outcome`] itself, because there may be memory to account for; where it says `staged`, the file
-/// exports `start(RequestContext, XRequest) -> Stage`, whose future is only made when there is something to wait for.
+/// Builds the table from the handler modules. Each entry has one of three kinds:
+///
+/// - `plain`: the module exports `handle(&RequestContext, XRequest) -> XResponse`.
+/// - `whole`: `handle` builds the [`Outcome`] itself, because it may have memory to account for.
+/// - `staged`: the module exports `start(RequestContext, XRequest) -> Stage`, which creates a future only if the
+///   request has to wait.
 macro_rules! apis {
     (@reply plain $cx:ident, $response:expr) => { $cx.reply(&$response) };
     (@reply whole $cx:ident, $response:expr) => { $response };
@@ -179,12 +182,12 @@ apis! {
     UnregisterController => unregister_controller plain;
 }
 
-/// All APIs in order of their keys.
+/// Returns all APIs, sorted by key.
 pub(crate) fn all() -> &'static [Api] {
     APIS
 }
 
-/// The API with this key, if it is served.
+/// Returns the API with this key, if supported.
 pub(crate) fn find(key: i16) -> Option<&'static Api> {
     let at = APIS.binary_search_by_key(&key, |api| api.key.code()).ok()?;
     APIS.get(at)

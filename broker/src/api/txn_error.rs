@@ -1,4 +1,4 @@
-//! What the transaction coordinator objects to, as error codes, and back: brokers ask each other.
+//! Maps transaction coordinator errors to Kafka error codes, and back for inter-broker responses.
 
 use goatq_protocol::ErrorCode;
 
@@ -19,12 +19,12 @@ const CODES: [(TxnError, ErrorCode); 12] = [
     (TxnError::Unexpected, ErrorCode::UnknownServerError),
 ];
 
-/// The error code of a refusal.
+/// Maps a transaction coordinator error to its error code.
 pub(super) fn code(error: TxnError) -> ErrorCode {
     CODES.iter().find(|(known, _)| *known == error).map_or(ErrorCode::UnknownServerError, |(_, code)| *code)
 }
 
-/// The same for clients of old versions, which do not know that there is a newer producer.
+/// Like `code`, but returns INVALID_PRODUCER_EPOCH to older clients that do not support PRODUCER_FENCED.
 pub(super) fn code_for(error: TxnError, knows_fenced: bool) -> ErrorCode {
     match error {
         TxnError::Fenced if !knows_fenced => ErrorCode::InvalidProducerEpoch,
@@ -32,7 +32,7 @@ pub(super) fn code_for(error: TxnError, knows_fenced: bool) -> ErrorCode {
     }
 }
 
-/// What another coordinator means by a code; `None` when nothing is wrong.
+/// Decodes a remote coordinator's error code. Returns `None` for success.
 pub(super) fn refusal(code: i16) -> Option<TxnError> {
     let code = ErrorCode::from_code(code);
     if code == Some(ErrorCode::None) {

@@ -1,7 +1,7 @@
-//! TxnOffsetCommit (28), versions 0-6: offsets of a group that count once a transaction is committed (KIP-447).
+//! TxnOffsetCommit (28), versions 0-6: commits group offsets that take effect when the transaction commits (KIP-447).
 //!
-//! Up to version 4 AddOffsetsToTxn has taken them into the transaction before; from 5 on that is done here (KIP-890). Version 6 names topics by
-//! id (KIP-1319).
+//! Up to version 4, the client first adds the offsets partition with AddOffsetsToTxn. From version 5, the broker adds
+//! it implicitly (KIP-890). Version 6 identifies topics by id (KIP-1319).
 
 use bytestring::ByteString;
 use goatq_controller::image::AclOperation;
@@ -25,9 +25,9 @@ use crate::coordinator::txn::request::AddRequest;
 use crate::partition::{ProducerEpoch, TxnWriter};
 use crate::topics::auto_create::InternalTopic;
 
-/// The version from which the offsets are taken into the transaction here.
+/// First version for which the broker adds the offsets partition to the transaction implicitly.
 const ADDS: i16 = 5;
-/// The version that names topics by id.
+/// First version that identifies topics by id.
 const BY_ID: i16 = 6;
 
 pub(crate) async fn handle(cx: &RequestContext, request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
@@ -91,7 +91,8 @@ fn retry_code(version: i16) -> ErrorCode {
     if version < 2 { ErrorCode::CoordinatorNotAvailable } else { ErrorCode::CoordinatorLoadInProgress }
 }
 
-/// Clients look for the coordinator of the *group* after most errors, which is not the one that refuses.
+/// Translates a transaction coordinator error. Passed through as is, most would make the client rediscover the *group*
+/// coordinator, which is not the one that failed.
 fn refusal_code(error: TxnError, version: i16) -> ErrorCode {
     match error {
         TxnError::Concurrent if version >= ADDS => ErrorCode::ConcurrentTransactions,

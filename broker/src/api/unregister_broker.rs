@@ -1,5 +1,6 @@
-//! UnregisterBroker (key 64, version 0): a broker that will not come back is forgotten (KIP-631). Its replicas stay assigned to it until
-//! they are reassigned; one that runs registers again. A node that has no vote and is silent gets no metadata any more either.
+//! UnregisterBroker (key 64, version 0): unregisters a decommissioned broker (KIP-631). Its replicas stay assigned to
+//! it until they are reassigned, and a broker that is still running registers again. If the node is an inactive
+//! observer, it is also removed from metadata replication.
 
 use goatq_controller::decide::brokers::UnregisterBroker;
 use goatq_controller::image::AclOperation;
@@ -15,9 +16,9 @@ pub(crate) async fn handle(cx: &RequestContext, request: UnregisterBrokerRequest
     let (code, message) = match submit_with(cx, AclOperation::Alter, UnregisterBroker { id }, 0).await {
         Ok(Ok(())) => {
             cx.log_change("unregistered broker", id, "");
-            // What becomes of the broker does not depend on it.
+            // Best effort: the broker is unregistered either way.
             if let Ok(Err(kept)) = submit(cx, ForgetNode { id }, 0).await {
-                tracing::debug!(broker = id, %kept, "the node of a forgotten broker stays in the quorum");
+                tracing::debug!(broker = id, %kept, "broker unregistered, but its node remains in the metadata quorum");
             }
             (ErrorCode::None, None)
         }

@@ -1,4 +1,5 @@
-//! UnregisterController (key 94, version 0): a controller that is gone for good is forgotten. One that votes or runs is not.
+//! UnregisterController (key 94, version 0): unregisters a decommissioned controller. Fails if it is still a voter or
+//! still running.
 
 use goatq_controller::service::voters::ForgetNode;
 use goatq_protocol::message::{UnregisterControllerRequest, UnregisterControllerResponse};

@@ -1,7 +1,7 @@
 //! UpdateFeatures (key 57, versions 0-2).
 //!
-//! KIP-584, KIP-1022: all levels change or none does. Version 0 knows no upgrade types, only whether a level may go
-//! down; from version 2 on there is one error for all.
+//! KIP-584, KIP-1022: the updates are applied atomically. Version 0 has an allow-downgrade flag instead of upgrade
+//! types. From version 2, the response has only a top-level error.
 
 use goatq_controller::decide::features::{
     FeatureRefusal, FeatureUpdate, UpdateFeatures, UpdateFeaturesError, UpgradeType,

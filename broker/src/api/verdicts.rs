@@ -1,4 +1,4 @@
-//! What members of share groups say of records, alone (ShareAcknowledge) or with a request for more (ShareFetch).
+//! Share group acknowledgements, sent on their own (ShareAcknowledge) or piggybacked on a fetch (ShareFetch).
 
 use bytestring::ByteString;
 use futures_util::future::join_all;
@@ -17,28 +17,28 @@ use crate::share::led::SettleError;
 use crate::share::partition::{Verdict, VerdictError};
 use crate::share::runs::Run;
 
-/// Version from which members may ask for more time.
+/// First version in which members can renew acquisition locks.
 const RENEWALS: i16 = 2;
 
-/// The number with which a member asks for more time.
+/// Acknowledge type that renews the acquisition lock.
 const RENEW: i8 = 4;
 
-/// Who speaks, and of which group.
+/// The acknowledging member and its group.
 pub(super) struct Speaker<'a> {
     pub(super) group: &'a ByteString,
     pub(super) member: &'a ByteString,
-    /// The request says that it asks for more time.
+    /// Whether the request sets `is_renew_ack`.
     pub(super) renews: bool,
     pub(super) rules: ShareRules,
 }
 
-/// What is said of a partition.
+/// A topic id, a partition index and that partition's acknowledgement batches.
 pub(super) type Said = (Uuid, i32, Vec<AcknowledgementBatch>);
 
-/// What became of it.
+/// The acknowledgement result for one partition.
 pub(super) type Heard = (Uuid, i32, Option<WireError>);
 
-/// Has all that a member says remembered.
+/// Applies and persists all of a member's acknowledgements.
 pub(super) async fn hear(cx: &RequestContext, speaker: &Speaker<'_>, said: Vec<Said>) -> Vec<Heard> {
     let heard = said.into_iter().map(async |(topic, partition, batches)| {
         let outcome = hear_one(cx, speaker, (topic, partition), &batches).await;
@@ -66,7 +66,7 @@ async fn hear_one(
     let here = cx.node.partitions.get_by_id(topic, partition).filter(|partition| partition.is_leader());
     let Some(led) = here.and_then(|_| cx.node.shares.get(&key)) else {
         let leads = known.partition(partition).is_some_and(|known| known.leader == cx.node.id);
-        // Nobody has fetched from it here.
+        // The share partition is not loaded: no member has fetched it from this broker.
         return Err(wire(if leads {
             ErrorCode::UnknownTopicOrPartition
         } else {
@@ -94,7 +94,8 @@ fn verdict(id: i8) -> Option<Verdict> {
     })
 }
 
-/// `None` when the batches do not follow one another, or say something that there is not.
+/// Parses acknowledgement batches into offset ranges. Returns `None` if they are malformed, overlapping or out of
+/// order, or use an invalid acknowledge type.
 fn read(batches: &[AcknowledgementBatch], renews: bool) -> Option<Vec<Run<Verdict>>> {
     let mut verdicts: Vec<Run<Verdict>> = Vec::new();
     let mut last = -1;

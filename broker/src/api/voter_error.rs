@@ -1,4 +1,4 @@
-//! What is answered when the voters of the quorum stay as they are.
+//! Submits quorum membership changes and maps their errors to Kafka error codes.
 
 use bytestring::ByteString;
 use goatq_controller::image::AclOperation;
@@ -9,7 +9,7 @@ use goatq_protocol::ErrorCode;
 use super::RequestContext;
 use super::submit::submit_with;
 
-/// The code of an error about voters.
+/// Maps a voter change error to its error code.
 fn error_code(error: &VoterError) -> ErrorCode {
     match error {
         VoterError::Cluster { .. } => ErrorCode::InconsistentClusterId,
@@ -22,7 +22,7 @@ fn error_code(error: &VoterError) -> ErrorCode {
     }
 }
 
-/// Has the leader change the membership of the quorum: code and text for the client.
+/// Submits a membership change to the quorum leader. Returns the error code and message for the client.
 pub(super) async fn change_members<C>(cx: &RequestContext, change: C, timeout_ms: i32) -> (i16, Option<ByteString>)
 where
     C: LeaderRequest<Answer = Result<(), VoterError>>,

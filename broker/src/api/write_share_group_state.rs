@@ -1,4 +1,5 @@
-//! WriteShareGroupState (85), versions 0-1: a partition's leader has remembered what became of records (KIP-932, KIP-1226). Between brokers.
+//! WriteShareGroupState (85), versions 0-1: inter-broker request from a partition leader to persist record delivery
+//! states (KIP-932, KIP-1226).
 
 use goatq_protocol::message::write_share_group_state::{
     StateResult, WriteShareGroupStateRequest, WriteShareGroupStateResponse, WriteStatePartition,

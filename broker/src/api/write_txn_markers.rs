@@ -1,7 +1,8 @@
-//! WriteTxnMarkers (27), versions 1-2: the ends of transactions, for partitions that this broker leads.
+//! WriteTxnMarkers (27), versions 1-2: writes commit and abort markers to partitions this broker leads.
 //!
-//! It comes from the coordinators of transactions, and from `kafka-transactions.sh abort`, which ends what no coordinator knows of. A marker of
-//! version 2 transactions has a later epoch than their records; one that has not comes late, and is refused (KIP-1228).
+//! Sent by transaction coordinators, and by `kafka-transactions.sh abort` to end hanging transactions. With transaction
+//! version 2, a marker's epoch is higher than that of the transaction's records; otherwise the marker is stale and is
+//! rejected (KIP-1228).
 
 use futures_util::future::join_all;
 use goatq_controller::image::AclOperation;
@@ -16,7 +17,7 @@ use super::partition_error::missing;
 use crate::coordinator::txn::markers::MarkerError;
 use crate::partition::{ProducerEpoch, TxnEnd};
 
-/// The version of transactions from which each has an epoch of its own.
+/// First transaction version that bumps the producer epoch on every transaction.
 const BUMPS: i8 = 2;
 
 pub(crate) async fn handle(cx: &RequestContext, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
@@ -31,7 +32,7 @@ async fn write(cx: &RequestContext, marker: WritableTxnMarker) -> WritableTxnMar
         coordinator_epoch: marker.coordinator_epoch,
         has_later_epoch: marker.transaction_version >= BUMPS,
     };
-    // All at once: whoever asks does not wait for one after the other, and would ask again.
+    // Write concurrently. With sequential writes, the sender could time out and retry.
     let topics = marker.topics.into_iter().map(async |topic| {
         let partitions = topic.partition_indexes.iter().map(|index| write_one(cx, &topic.name, *index, &end));
         let partitions = join_all(partitions).await;

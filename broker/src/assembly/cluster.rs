@@ -1,4 +1,5 @@
-//! The node as a part of its cluster: the controller with its way to other nodes, what answers them, and the broker's registration.
+//! Cluster membership setup: the controller and its peer transport, the servers for quorum traffic, and broker
+//! registration.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -42,19 +43,19 @@ use crate::quorum::transport::Peers;
 use crate::threads::offload::Offload;
 use crate::threads::workers::Workers;
 
-/// Bytes that requests of other nodes may hold together, beside what clients may hold. The longest fits.
+/// Memory budget for requests from other nodes, separate from the client budget. Always fits the largest request.
 const PEER_MEMORY: usize = MAX_REQUEST + (64 << 20);
-/// What a follower of the quorum waits for before it calls an election is this many heartbeats of the leader.
+/// Number of leader heartbeat intervals in one election timeout.
 const HEARTBEATS: u32 = 4;
-/// How much later than usual a heartbeat may come of a node whose other connection has broken off.
+/// Grace period for a late heartbeat from a node whose other connection has dropped.
 const HEARTBEAT_IS_LATE: Duration = Duration::from_millis(50);
 /// How often the health output is refreshed.
 const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Makes the service of clients known to the service of nodes, once there is one.
+/// Publishes the Kafka request dispatcher to the peer service once it exists.
 pub(super) type Doors = watch::Sender<Option<Arc<dyn Service>>>;
 
-/// Who this node is among the nodes of its cluster.
+/// Returns this node's identity within the cluster.
 pub(super) fn identity(config: &BrokerConfig, dirs: &OpenDirs) -> Identity {
     Identity {
         cluster_id: dirs.cluster_id.clone(),
@@ -73,7 +74,7 @@ fn at(listener: &str, address: &QuorumAddress) -> Endpoint {
     }
 }
 
-/// What others are told of a listener: the advertised host and port, or what is bound.
+/// Returns a listener's advertised endpoint, falling back to its bound address.
 pub(super) fn endpoint(
     listener: &Listener,
     advertised: &BTreeMap<String, Listener>,
@@ -89,8 +90,8 @@ pub(super) fn endpoint(
     }
 }
 
-/// Where other nodes of the quorum reach this one: a voter where all are told that it is, another controller at its own listeners, a
-/// broker at its listener for brokers.
+/// Returns the endpoints at which quorum peers reach this node: a static voter's configured address, any other
+/// controller's controller listeners, or a broker's inter-broker listener.
 fn own_endpoints(config: &BrokerConfig, addresses: &BTreeMap<String, SocketAddr>) -> Vec<Endpoint> {
     let quorum = &config.quorum;
     if let Some(address) = quorum.voters.get(&config.identity.node_id) {
@@ -108,7 +109,7 @@ fn first_name(config: &BrokerConfig) -> &str {
     config.quorum.listener_names.first().map_or("", String::as_str)
 }
 
-/// What the controller is started with.
+/// Builds the controller's configuration.
 pub(super) fn cluster_config(
     config: &BrokerConfig,
     own: &Identity,
@@ -116,7 +117,7 @@ pub(super) fn cluster_config(
     (seed, planted): ([u8; 32], Option<Planted>),
 ) -> ClusterConfig {
     let quorum = &config.quorum;
-    // Without directory ids, which the others do not know: all voters begin with the same.
+    // Omit directory ids: voters do not know each other's, and all must bootstrap with the same voter set.
     let voter = |(id, address): (&i32, &QuorumAddress)| {
         (*id, QuorumNode { directory_id: Uuid::ZERO, endpoints: vec![at(first_name(config), address)] })
     };
@@ -150,7 +151,7 @@ pub(super) fn cluster_config(
     }
 }
 
-/// Starts the controller. On a node whose vote decides alone it leads when this returns.
+/// Starts the controller. A sole voter is already the leader when this returns.
 pub(super) async fn start_controller(
     starting: &mut Starting,
     config: &BrokerConfig,
@@ -197,17 +198,17 @@ async fn report_problems(controller: Controller, disks: Vec<Arc<DirHealth>>, hea
     }
 }
 
-/// Servers of a node that has listeners for other nodes.
+/// The servers that accept connections from other nodes.
 pub(super) struct PeerServers {
-    /// Of controller listeners.
+    /// The server for the controller listeners.
     pub(super) nodes: Option<Arc<Server>>,
-    /// Of clients, where nodes are answered as well.
+    /// The server for the client listeners, if it also carries quorum traffic.
     pub(super) clients: Option<Arc<Server>>,
-    /// Where clients have to wait until there is somebody to answer them.
+    /// Client requests wait until a dispatcher is published here.
     pub(super) doors: Doors,
 }
 
-/// Begins to answer other nodes: on the listeners of controllers, or on a node that is none on the listener of brokers.
+/// Starts serving other nodes on the controller listeners or, on a broker-only node, on the inter-broker listener.
 pub(super) fn serve_peers(
     starting: &Starting,
     config: &BrokerConfig,
@@ -243,7 +244,7 @@ pub(super) fn serve_peers(
     PeerServers { nodes: Some(Arc::new(server)), clients: None, doors }
 }
 
-/// What a broker registers with.
+/// Builds the broker registration request.
 pub(super) fn registration(
     starting: &mut Starting,
     config: &BrokerConfig,
@@ -258,7 +259,7 @@ pub(super) fn registration(
         id: config.identity.node_id,
         cluster_id: Some(dirs.cluster_id.as_str().into()),
         incarnation: starting.entropy.uuid(),
-        // What this node's metadata says when it registers.
+        // Filled in from this node's metadata at registration time.
         replaces: None,
         endpoints: endpoints.collect(),
         rack: config.identity.rack.as_deref().map(Into::into),
@@ -270,8 +271,8 @@ pub(super) fn registration(
     }
 }
 
-/// Registers with the leader of the quorum, whoever that is and however long it takes; the metadata that this node has is then as new as
-/// its registration. The quorum may refuse the node, which ends the wait.
+/// Registers with the active controller, retrying until it succeeds or the quorum rejects the node. On success, the
+/// local metadata includes the registration.
 pub(super) async fn join(
     controller: &Controller,
     applied: &Applied,

@@ -1,4 +1,4 @@
-//! The coordinators of a node: groups, transactions and the states of share groups.
+//! Starts the node's group, transaction and share coordinators.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,10 +21,10 @@ use crate::partition::PartitionRegistry;
 use crate::producer_ids::ProducerIds;
 use crate::share::Shares;
 
-/// How long a marker may take to be committed before whoever sent it is told that it was not.
+/// How long a transaction marker may take to commit before the sender gets a timeout.
 const MARKER: Duration = Duration::from_secs(5);
 
-/// What requests see of them.
+/// The coordinator handles used by request handlers.
 pub(super) struct Coordinators {
     pub(super) groups: Arc<GroupCoordinator>,
     pub(super) txns: Arc<TxnCoordinator>,
@@ -35,7 +35,7 @@ pub(super) struct Coordinators {
     pub(super) producer_ids: Arc<ProducerIds>,
 }
 
-/// Starts them; they load what the metadata gives them.
+/// Starts the coordinators. Each loads the partitions the metadata assigns to this broker.
 pub(super) fn start(
     starting: &mut Starting,
     controller: &Controller,
@@ -63,7 +63,8 @@ pub(super) fn start(
     });
     let ways = (starting.transport.clone(), applied.clone(), lost.clone());
     let reach = |purpose| Arc::new(Colleagues::new(replication::peers(&config, ways.clone(), purpose)));
-    // Who begins a transaction is not kept waiting by a broker that is gone; who ends one waits for as long as that may take.
+    // Adding partitions uses a short timeout so that a dead broker does not stall producers. Markers get the full
+    // marker timeout.
     let colleagues = reach(("transactions", config.replication.fetch_max_wait));
     let producer_ids = Arc::new(ProducerIds::new(controller.clone(), node_id));
     let txns = Arc::new(TxnCoordinator::new(TxnParts {

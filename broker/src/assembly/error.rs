@@ -1,4 +1,4 @@
-//! Why a node did not start.
+//! Node startup errors.
 
 use std::io;
 
@@ -13,10 +13,10 @@ use crate::lifecycle::RegisterFailure;
 use crate::net::server::BindError;
 use crate::security::tls::TlsError;
 
-/// Why a node did not start.
+/// The reason a node failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The configuration is wrong.
+    /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigErrors),
     /// A directory cannot be used.
@@ -25,14 +25,14 @@ pub enum StartError {
     /// The controller did not start.
     #[error(transparent)]
     Controller(#[from] goatq_controller::service::StartError),
-    /// The host of a listener has no address.
-    #[error("listener {listener}: the host {host:?} has no address: {source}")]
+    /// A listener's host name could not be resolved.
+    #[error("listener {listener}: cannot resolve host {host:?}: {source}")]
     Resolve {
         /// Name of the listener.
         listener: String,
         /// The host.
         host: String,
-        /// What the resolver said.
+        /// The resolver error.
         source: io::Error,
     },
     /// A listener could not be bound.
@@ -40,20 +40,20 @@ pub enum StartError {
     Bind(#[from] BindError),
     /// The HTTP listener could not be bound.
     #[error(
-        "http.listener cannot bind {address}: {source}. Another node may run here: stop it, or choose another address with \
-         http.listener (empty for none)"
+        "http.listener cannot bind {address}: {source}. Another node may be running here: stop it, or set \
+         http.listener to a different address (empty to disable)"
     )]
     Http {
         /// The address.
         address: String,
-        /// What the system said.
+        /// The OS error.
         source: io::Error,
     },
-    /// The controller refused the broker.
+    /// The controller rejected the broker's registration.
     #[error(transparent)]
     Register(#[from] RegisterBrokerError),
-    /// Another process has taken the broker's place.
-    #[error("another process has registered as broker {id}. Two nodes have the same node.id: give each its own")]
+    /// Another process has registered with this broker's id.
+    #[error("another process has registered as broker {id}. Two nodes have the same node.id: assign each a unique one")]
     Replaced {
         /// The id.
         id: i32,
@@ -61,20 +61,20 @@ pub enum StartError {
     /// The quorum refused the node.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// A cluster of several nodes without a name.
+    /// A multi-node cluster has no `cluster.id`.
     #[error(
-        "cluster.id must be set, to the same 22 characters of URL-safe base64 on all nodes: nodes of a cluster know one another by it. \
-         One that is free: {0}"
+        "cluster.id must be set in a multi-node cluster, to the same 22 characters of URL-safe base64 on every \
+         node. For a new cluster you can use: {0}"
     )]
     NoClusterId(Uuid),
-    /// The controller could not be asked.
+    /// A request to the controller failed.
     #[error(transparent)]
     Submit(#[from] SubmitError),
-    /// There are no certificates to show.
+    /// The TLS certificates could not be loaded.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// The first user could not be made.
-    #[error("the user {0:?} of sasl.jaas.config was not made: {1}")]
+    /// The initial SCRAM user could not be created.
+    #[error("failed to create user {0:?} from sasl.jaas.config: {1}")]
     FirstUser(String, String),
 }
 

@@ -1,4 +1,4 @@
-//! What accepts connections: HTTP first, then listeners that are bound and wait, in the end servers that answer.
+//! Listener setup. HTTP starts first; the Kafka listeners are bound next, and served once the node is ready.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,7 +22,7 @@ use crate::node::Node;
 use crate::scrape::leaders::LeaderWatermarks;
 use crate::threads::workers::Workers;
 
-/// The HTTP server comes first, so that probes see how far the start is.
+/// Starts the HTTP server. It comes up first so that probes can see startup progress.
 pub(super) async fn start_http(starting: &Starting, config: &BrokerConfig) -> Result<Option<SocketAddr>, StartError> {
     let Some(address) = &config.network.http_listener else { return Ok(None) };
     let failed = |source| StartError::Http { address: address.clone(), source };
@@ -41,18 +41,18 @@ fn resolve(listener: &Listener) -> Result<SocketAddr, StartError> {
     addresses.next().ok_or_else(|| failed(io::Error::from(io::ErrorKind::NotFound)))
 }
 
-/// Listeners that nobody answers yet.
+/// Listeners that are bound but not yet served.
 #[derive(Default)]
 pub(super) struct Bound {
-    /// Those of clients.
+    /// Client listeners.
     pub(super) clients: BoundListeners,
-    /// Those of controllers.
+    /// Controller listeners.
     pub(super) nodes: BoundListeners,
 }
 
 pub(super) type Addresses = BTreeMap<String, SocketAddr>;
 
-/// Binds all listeners: what is bound, the addresses of those of clients, and of those of controllers.
+/// Binds all listeners. Returns them with the client addresses and the controller addresses.
 pub(super) async fn bind(
     starting: &Starting,
     config: &BrokerConfig,
@@ -75,7 +75,7 @@ fn bind_all(
         let tls = tls.filter(|_| listener.security.has_tls()).cloned();
         let entrance = Entrance { tls, login: listener.security.has_sasl() };
         let address = match bound.bind(&listener.name, resolve(listener)?, &sockets, &entrance) {
-            // A machine without IPv6.
+            // Fall back to IPv4 on hosts without IPv6.
             Err(_) if listener.host.is_empty() => {
                 bound.bind(&listener.name, SocketAddr::from(([0, 0, 0, 0], listener.port)), &sockets, &entrance)?
             }
@@ -86,15 +86,15 @@ fn bind_all(
     Ok((bound, addresses))
 }
 
-/// Everything that accepts connections.
+/// The node's Kafka-protocol servers.
 pub(super) struct Servers {
-    /// Of clients.
+    /// The server for the client listeners.
     pub(super) clients: Arc<Server>,
-    /// Of other nodes, where they have listeners of their own.
+    /// The server for the controller listeners, if any.
     pub(super) nodes: Option<Arc<Server>>,
 }
 
-/// Lets clients and nodes in.
+/// Starts serving requests from clients and other nodes.
 pub(super) fn serve(
     starting: &Starting,
     node: &Arc<Node>,

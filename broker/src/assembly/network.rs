@@ -1,4 +1,4 @@
-//! The network's settings, from the configuration.
+//! Derives the network layer's settings from the broker configuration.
 
 use crate::config::broker::NetworkConfig;
 use crate::net::budget::MemoryBudget;
@@ -8,7 +8,7 @@ use crate::net::limits::LimitConfig;
 use crate::net::server::NetConfig;
 use crate::net::transport::SocketConfig;
 
-/// Limits on connections: all of them can change while the node runs.
+/// Returns the connection limits, all of which can be updated dynamically.
 pub(super) fn limits(config: &NetworkConfig) -> LimitConfig {
     LimitConfig {
         max_connections: config.max_connections,
@@ -19,12 +19,12 @@ pub(super) fn limits(config: &NetworkConfig) -> LimitConfig {
     }
 }
 
-/// What is asked of the kernel.
+/// Returns the socket options.
 pub(super) fn sockets(config: &NetworkConfig) -> SocketConfig {
     SocketConfig { backlog: config.backlog, send_buffer: config.send_buffer, receive_buffer: config.receive_buffer }
 }
 
-/// All settings of the network.
+/// Returns the complete network settings.
 pub(super) fn net_config(config: &NetworkConfig) -> NetConfig {
     let deadlines = DeadlineConfig {
         idle: config.idle_timeout,

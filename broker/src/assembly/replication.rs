@@ -1,4 +1,4 @@
-//! What keeps replicas together: who is in sync, and fetching from leaders on other brokers.
+//! Starts replication: ISR management and the replica fetchers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,11 +23,11 @@ use crate::node::Node;
 use crate::partition::{Corruption, PartitionContext, PartitionProposal};
 use crate::replication::throttle::Throttles;
 
-/// How long a leader may be silent beyond the time that it was asked to wait. After a network that lost everything for a while, a connection
-/// sends again only after as long a while; a new one does at once.
+/// How long a leader may stay silent beyond the requested wait before the connection is replaced. After an outage, TCP
+/// backoff can stall an old connection for as long again, whereas a new one sends immediately.
 const OVERDUE: Duration = Duration::from_secs(3);
 
-/// What partitions share.
+/// Builds the context shared by all partitions.
 pub(super) fn context(
     starting: &Starting,
     config: &BrokerConfig,
@@ -45,7 +45,7 @@ pub(super) fn context(
     }
 }
 
-/// Starts the tasks of replication.
+/// Starts the replication tasks.
 pub(super) fn start(
     starting: &Starting,
     node: &Arc<Node>,
@@ -77,7 +77,7 @@ pub(super) fn start(
     tracker.spawn(throttle(node.config.clone(), node.throttles.clone(), cancel.clone()));
 }
 
-/// Starts what moves replicas between log directories. `misplaced` is told where they have gone.
+/// Starts the task that moves replicas between log directories. It reports their new locations on `misplaced`.
 pub(super) fn start_moves(starting: &mut Starting, node: &Node, misplaced: UnboundedSender<PlacedReplica>) {
     let mover = Mover {
         directories: node.directories.clone(),
@@ -92,7 +92,7 @@ pub(super) fn start_moves(starting: &mut Starting, node: &Node, misplaced: Unbou
     starting.tracker.spawn(mover.run(starting.cancel.clone()));
 }
 
-/// Follows changes of the rates.
+/// Applies dynamic changes to the replication throttle rates.
 async fn throttle(config: Arc<LiveConfig>, throttles: Arc<Throttles>, cancel: CancellationToken) {
     let mut changes = config.changes();
     loop {
@@ -107,7 +107,8 @@ async fn throttle(config: Arc<LiveConfig>, throttles: Arc<Throttles>, cancel: Ca
     }
 }
 
-/// Connections to other brokers, for `purpose`; they may take `patience` to answer.
+/// Builds a connector to other brokers. `purpose` goes into the client id, and `max_wait` is how long a broker may hold
+/// a request.
 pub(super) fn peers(
     config: &BrokerConfig,
     (transport, applied, lost): (Transport, Applied, LostBrokers),

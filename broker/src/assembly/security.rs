@@ -1,4 +1,4 @@
-//! What listeners show, and the user who is there from the beginning.
+//! Loads the TLS certificates and creates the initial SCRAM user.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::security::scram::Credential;
 use crate::security::tls::Shown;
 use crate::security::users::{keep, resource};
 
-/// What listeners with TLS are served with, if there is a key store. It follows the file from then on.
+/// Builds the TLS server config if a keystore is configured, and starts watching the file for changes.
 pub(super) async fn certificates(
     starting: &Starting,
     config: &BrokerConfig,

@@ -59,34 +59,35 @@ use crate::threads::offload::Offload;
 use crate::threads::workers::Workers;
 use crate::topics::auto_create::AutoCreate;
 
-/// Producers and coordinators that may wait for commits at a time.
+/// Maximum number of producer and coordinator writes waiting for commit at once.
 const MAX_COMMIT_WAITERS: usize = 1_000_000;
 
-/// What a node is started with.
+/// Options for starting a node.
 pub struct NodeOptions {
-    /// What was configured.
+    /// The static configuration.
     pub settings: Settings,
-    /// What defaults depend on.
+    /// Host properties that some defaults depend on.
     pub machine: Machine,
     /// Source of time.
     pub clock: Arc<dyn Clock>,
-    /// Where logs lie.
+    /// The disk that stores the logs.
     pub disk: Arc<dyn Disk>,
-    /// Where connections come from and go to.
+    /// The transport for inbound and outbound connections.
     pub transport: Transport,
-    /// Where connections are served.
+    /// The network threads.
     pub workers: Workers,
     /// Where blocking work runs.
     pub offload: Offload,
-    /// Levels of logging.
+    /// Handle for changing log levels.
     pub loggers: Loggers,
-    /// From the operating system: ids that are made here must not meet those of other nodes. Fixed in simulations.
+    /// Random seed. Take it from the OS so that generated ids do not collide with other nodes'; simulations use a fixed
+    /// one.
     pub seed: [u8; 32],
-    /// What is wrong on purpose: nothing, outside simulations.
+    /// A deliberately injected bug. Always `None` outside simulations.
     pub planted: Option<Planted>,
 }
 
-/// What all steps share.
+/// State shared by the startup steps.
 pub(super) struct Starting {
     pub(super) config: Arc<LiveConfig>,
     pub(super) clock: Arc<dyn Clock>,
@@ -96,7 +97,7 @@ pub(super) struct Starting {
     pub(super) health: Arc<Health>,
     pub(super) entropy: Entropy,
     seeds: StdRng,
-    /// Where producers and coordinators wait for commits.
+    /// Purgatory for producer and coordinator writes awaiting commit.
     pub(super) waiting: Arc<Purgatory>,
     pub(super) quotas: Arc<ClientQuotas>,
     pub(super) access: Option<Arc<Access>>,
@@ -123,10 +124,11 @@ fn next_seed(seeds: &mut StdRng) -> [u8; 32] {
     seed
 }
 
-/// Starts a node; see the module. Must be called within a runtime, which its tasks stay on.
+/// Runs the startup sequence. Must be called from a Tokio runtime, on which the node's tasks then run.
 ///
 /// # Errors
-/// See [`StartError`]. What was started until then is stopped; the directories count as not shut down cleanly.
+/// See [`StartError`]. Components already started are stopped, and the log directories are not marked as cleanly shut
+/// down.
 pub(super) async fn start(options: NodeOptions) -> Result<RunningNode, StartError> {
     let cancel = CancellationToken::new();
     let guard = cancel.clone().drop_guard();
@@ -207,8 +209,8 @@ async fn start_all(options: NodeOptions, cancel: CancellationToken) -> Result<Ru
     })
 }
 
-/// Tells the controller what it wants to know of this broker, and waits until it may serve. A node that forms its cluster alone serves at
-/// once.
+/// Starts the tasks that report to the controller, and waits until the broker is unfenced. A standalone node serves
+/// immediately.
 async fn take_part(
     starting: &Starting,
     node: &Arc<Node>,
@@ -228,11 +230,12 @@ async fn take_part(
     Ok(())
 }
 
-/// Opens the partitions of this node and registers its broker, if it is one.
+/// Opens this node's partitions and, if it has the broker role, registers it.
 ///
-/// Logs are opened before the broker may serve, and only by metadata that is as new as what the node knew when it stopped. A node whose
-/// vote decides alone has that metadata when it starts, and may serve at once; another one gets it with its registration, fenced.
-/// Either way the controller knows of replicas that have less than they had acknowledged before they may lead.
+/// Logs are opened before the broker may serve, and only with metadata at least as recent as the node had when it
+/// stopped. A sole voter has that metadata at startup and can serve immediately. Any other node receives it by
+/// registering as fenced. Either way, the controller learns of replicas that lost acknowledged records before they can
+/// become leader.
 async fn enter_cluster(
     starting: &mut Starting,
     (config, dirs, addresses): (&BrokerConfig, &OpenDirs, &Addresses),
@@ -269,23 +272,23 @@ async fn enter_cluster(
     Ok(registration)
 }
 
-/// Where partitions, and what opens them, report what the controller has to decide or know.
+/// Channels on which partitions and the metadata applier report events that the controller must know of or decide on.
 struct Reports {
     proposals: mpsc::UnboundedSender<PartitionProposal>,
-    /// Damaged segments.
+    /// Corrupt segments.
     damages: mpsc::UnboundedSender<Corruption>,
-    /// Replicas that are in another directory than the metadata says.
+    /// Replicas found in a different log directory than the metadata records.
     misplaced: mpsc::UnboundedSender<PlacedReplica>,
-    /// Replicas that have less than they had acknowledged.
+    /// Replicas that lost acknowledged records.
     losses: mpsc::UnboundedSender<FoundLoss>,
 }
 
-/// Who hears of it.
+/// The receiving ends of the report channels.
 struct Reported {
     proposals: mpsc::UnboundedReceiver<PartitionProposal>,
     damages: mpsc::UnboundedReceiver<Corruption>,
     misplaced: mpsc::UnboundedReceiver<PlacedReplica>,
-    /// Who moves replicas reports them as misplaced, too.
+    /// Lets the log directory mover report moved replicas on the `misplaced` channel.
     homes: mpsc::UnboundedSender<PlacedReplica>,
     losses: mpsc::UnboundedReceiver<FoundLoss>,
 }
@@ -301,7 +304,7 @@ impl Reports {
     }
 }
 
-/// What follows the metadata.
+/// Builds the applier of metadata changes.
 fn applier(
     starting: &mut Starting,
     config: &BrokerConfig,
@@ -326,7 +329,7 @@ fn applier(
     })
 }
 
-/// What requests see, from parts that are ready.
+/// Assembles the state shared with request handlers from the started components.
 fn node(
     starting: &mut Starting,
     directories: Arc<Directories>,
@@ -412,7 +415,7 @@ fn fetch_limits(config: &BrokerConfig) -> FetchLimits {
     }
 }
 
-/// Background work, and what is read when metrics are scraped.
+/// Starts the background tasks and registers the metrics collector.
 fn observe(starting: &Starting, node: &Arc<Node>, dirs: &OpenDirs) {
     let (images, health) = (node.applied.watch(), starting.health.clone());
     starting.tracker.spawn(catch_up(images, node.id, health, starting.cancel.clone()));
@@ -434,7 +437,7 @@ fn observe(starting: &Starting, node: &Arc<Node>, dirs: &OpenDirs) {
     starting.tracker.spawn(watch_controller(node.controller.clone(), starting.health.clone(), starting.cancel.clone()));
 }
 
-/// Tells when the controller cannot go on.
+/// Marks the node as failed if the controller hits a fatal error or the quorum rejects it.
 async fn watch_controller(controller: Controller, health: Arc<Health>, cancel: CancellationToken) {
     let mut ticks = tokio::time::interval(Duration::from_secs(1));
     loop {

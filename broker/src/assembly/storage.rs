@@ -1,4 +1,4 @@
-//! Opening the log directories: identity, lock, group commit.
+//! Opens the log directories: checks their identity, locks them and starts group commit.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -16,21 +16,21 @@ use crate::config::BrokerConfig;
 use crate::threads::offload::Offload;
 use crate::threads::workers::Workers;
 
-/// The directories of a node, open.
+/// The node's open log directories.
 #[derive(Clone)]
 pub(super) struct OpenDirs {
-    /// Those of partitions, in the order of `log.dirs`.
+    /// Data directories, in `log.dirs` order.
     pub(super) data: Vec<Arc<LogDir>>,
-    /// Those of partitions that cannot be used.
+    /// Data directories that failed to open.
     pub(super) failed: Vec<PathBuf>,
-    /// That of the metadata log: one of them, or one of its own.
+    /// The metadata log directory, which may also be a data directory.
     pub(super) metadata: Arc<LogDir>,
     /// The cluster that all of them belong to.
     pub(super) cluster_id: String,
 }
 
 impl OpenDirs {
-    /// Every directory once.
+    /// Returns all directories, without duplicates.
     pub(super) fn all(&self) -> Vec<Arc<LogDir>> {
         let mut all = self.data.clone();
         if !all.iter().any(|dir| Arc::ptr_eq(dir, &self.metadata)) {
@@ -39,7 +39,7 @@ impl OpenDirs {
         all
     }
 
-    /// What the directories of partitions say of the processes before this one. A new directory says nothing.
+    /// Returns the incarnation history of each data directory. New directories have none.
     pub(super) fn earlier_lives(&self) -> Vec<EarlierLives> {
         let lives = |dir: &Arc<LogDir>| EarlierLives {
             directory: dir.directory_id(),
@@ -50,8 +50,7 @@ impl OpenDirs {
     }
 }
 
-/// The cluster a directory says it belongs to; the first one that says so decides, and the others are checked against it
-/// when they are opened.
+/// Returns the cluster id of the first directory that has one. The others are checked against it when they are opened.
 fn known_cluster(disk: &dyn Disk, paths: &[PathBuf]) -> Result<Option<String>, LogDirError> {
     for path in paths {
         if let Some(identity) = LogDir::identity(disk, path)? {
@@ -61,7 +60,7 @@ fn known_cluster(disk: &dyn Disk, paths: &[PathBuf]) -> Result<Option<String>, L
     Ok(None)
 }
 
-/// The directories of the configuration, that of the metadata log among them.
+/// Returns the configured directories, including the metadata log directory.
 pub(super) fn paths(config: &BrokerConfig) -> Vec<PathBuf> {
     let mut paths = config.log.dirs.clone();
     if !paths.contains(&config.log.metadata_dir) {
@@ -70,7 +69,7 @@ pub(super) fn paths(config: &BrokerConfig) -> Vec<PathBuf> {
     paths
 }
 
-/// The cluster that the node belongs to, by its configuration or its directories. Blocks.
+/// Returns the cluster id from the configuration, or else from the log directories. Blocks.
 pub(super) fn configured_or_known_cluster(
     disk: &dyn Disk,
     config: &BrokerConfig,
@@ -81,7 +80,7 @@ pub(super) fn configured_or_known_cluster(
     }
 }
 
-/// Opens all directories of the configuration. A new cluster gets the configured id or a new one. Blocks.
+/// Opens all configured directories. A new cluster gets the configured id or a generated one. Blocks.
 pub(super) fn open_dirs(
     disk: &Arc<dyn Disk>,
     config: &BrokerConfig,
@@ -89,7 +88,7 @@ pub(super) fn open_dirs(
     entropy: &mut Entropy,
 ) -> Result<OpenDirs, LogDirError> {
     let paths = paths(config);
-    // A configured id that differs from that of the directories is refused when they are opened.
+    // Opening a directory fails if its cluster id differs from the configured one.
     let cluster_id = configured_or_known_cluster(&**disk, config)?.unwrap_or_else(|| entropy.uuid().to_string());
     let (mut data, mut failed, mut metadata) = (Vec::with_capacity(paths.len()), Vec::new(), None);
     let mut last = None;
@@ -99,7 +98,7 @@ pub(super) fn open_dirs(
         let dir = match opened {
             Ok(dir) => dir,
             Err(error) if !is_metadata && is_of_the_disk(&error) => {
-                tracing::error!(%error, "this log directory is left out: what is in it is offline");
+                tracing::error!(%error, "failed to open log directory; continuing without it, so its replicas are offline");
                 failed.push(path.clone());
                 last = Some(error);
                 continue;
@@ -120,18 +119,19 @@ pub(super) fn open_dirs(
     }
 }
 
-/// Whether a directory cannot be used because of its disk, so that a node with others can go on without it. Whatever else is wrong, an operator
-/// has to look at.
+/// Returns whether the error is a disk failure, which a node with other directories can tolerate. Any other error needs
+/// an operator.
 pub(super) fn is_of_the_disk(error: &LogDirError) -> bool {
     matches!(error, LogDirError::Poisoned { .. } | LogDirError::Io { .. })
 }
 
-/// Threads that open logs for each that `num.recovery.threads.per.data.dir` names: most of their time they wait for the disk.
+/// Multiplier for `num.recovery.threads.per.data.dir`, since recovery threads mostly wait for I/O.
 const OPENERS: usize = 8;
-/// Most threads that open logs of a directory at start.
+/// Maximum recovery threads per directory.
 const MAX_OPENERS: usize = 512;
 
-/// Threads that open logs of a directory at start. Where nothing runs beside the caller, it opens them itself, one after the other.
+/// Returns the number of threads that open a directory's logs at startup. With inline offload, the caller opens them
+/// sequentially.
 pub(super) fn openers(config: &BrokerConfig, offload: Offload) -> usize {
     match offload {
         Offload::Threads => config.log.recovery_threads.clamp(1, MAX_OPENERS / OPENERS) * OPENERS,
@@ -141,7 +141,7 @@ pub(super) fn openers(config: &BrokerConfig, offload: Offload) -> usize {
 
 fn dir_config(config: &BrokerConfig, cluster_id: &str, openers: usize, entropy: &mut Entropy) -> LogDirConfig {
     let caches = CacheLimits::default();
-    // Most files a process may open are for connections; each directory gets a share of the rest.
+    // Most file descriptors are reserved for connections. The directories split the remainder.
     let open_files = caches.open_files.min(config.log.open_files / config.log.dirs.len().max(1));
     let journal = JournalLimits::default();
     LogDirConfig {
@@ -155,7 +155,8 @@ fn dir_config(config: &BrokerConfig, cluster_id: &str, openers: usize, entropy: 
     }
 }
 
-/// Starts the group commit of each directory, for requests that come on the threads of `workers`. The loops end when the directories are closed.
+/// Starts each directory's group commit loop, paced for requests from `workers`. A loop ends when its directory is
+/// closed.
 pub(super) fn run_commits(dirs: &[Arc<LogDir>], workers: &Workers, tracker: &TaskTracker) {
     for dir in dirs {
         let (dir, pace) = (dir.clone(), workers.turn_pace());

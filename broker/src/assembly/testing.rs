@@ -1,4 +1,4 @@
-//! A whole node in a test of this crate: real threads and clock, the test's own settings and disk.
+//! Starts a complete node for this crate's tests, with real threads and clock and the test's own settings and disk.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::net::Transport;
 use crate::threads::offload::Offload;
 use crate::threads::workers::Workers;
 
-/// Starts a node with these settings, without HTTP, and waits until it serves.
+/// Starts a node with these settings and HTTP disabled, and waits until it is serving.
 pub(crate) async fn started(settings: &[(&str, &str)], disk: Arc<dyn Disk>) -> RunningNode {
     let entry = |(name, value): &(&str, &str)| Entry {
         name: (*name).to_owned(),

@@ -1,4 +1,5 @@
-//! `goatq cluster`: how a cluster is, made even, a broker emptied, and leaders elected at a price, asked over the wire like any client.
+//! `goatq cluster`: status, balancing, broker draining and unclean elections. Uses the Kafka protocol like any other
+//! client.
 
 mod balance;
 mod connection;
@@ -24,21 +25,21 @@ use goatq_protocol::message::{
 
 use connection::Connection;
 
-/// How long a broker may take, ms.
+/// Timeout sent in admin requests, in milliseconds.
 const TIMEOUT_MS: i32 = 30_000;
 
-/// Which cluster.
+/// The cluster to connect to.
 #[derive(Debug, Args)]
 pub(super) struct Server {
-    /// Brokers as host:port, separated by commas; the first that answers is asked.
+    /// Comma-separated brokers as host:port. The first reachable one is used.
     #[arg(long, short, value_name = "HOST:PORT", default_value = "127.0.0.1:9092")]
     bootstrap_server: String,
 }
 
-/// What is wanted of a cluster.
+/// Cluster administration commands.
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
-    /// Show nodes, leaders, the quorum, and partitions that are not as they should be.
+    /// Show nodes, leaders, the quorum, and partitions that are offline, under-replicated or being reassigned.
     Status {
         #[command(flatten)]
         server: Server,
@@ -48,38 +49,38 @@ pub(super) enum ClusterCommand {
     },
     /// Rebuild a lost metadata quorum from this stopped node. Takes the node's own configuration.
     Recover(recover::Recover),
-    /// Show what is at risk in partitions that nobody can lead without loss, and elect leaders all the same.
+    /// List partitions with no eligible leader. With --elect, run an unclean election (may lose data).
     Unclean {
-        /// Only this topic.
+        /// Limit to this topic.
         #[arg(long)]
         topic: Option<String>,
-        /// Elect a leader of each partition that is shown. What the others have beyond its log is lost.
+        /// Run an unclean election for each listed partition. Records beyond the new leader's log end offset are lost.
         #[arg(long)]
         elect: bool,
         #[command(flatten)]
         server: Server,
     },
-    /// Make brokers even in replicas, bytes and leaders, now rather than when the active controller looks next.
+    /// Balance replicas, disk usage and leaders across brokers now, without waiting for the automatic balancer.
     Balance {
         #[command(flatten)]
         server: Server,
-        /// Only say what would be moved, and why.
+        /// Print the planned moves and their reasons without applying them.
         #[arg(long)]
         dry_run: bool,
     },
-    /// Move all replicas of a broker, alive or dead, to the others, and give it no new ones.
+    /// Move all replicas off a live or dead broker and stop assigning it new ones.
     Drain {
         /// Id of the broker.
         broker: i32,
         #[command(flatten)]
         server: Server,
-        /// Only say what would be moved.
+        /// Print the planned moves without applying them.
         #[arg(long)]
         dry_run: bool,
-        /// Leave it to the active controller (see balancer.mode) instead of waiting until the broker is empty.
+        /// Return immediately and let the active controller move the replicas (see balancer.mode).
         #[arg(long, conflicts_with = "dry_run")]
         no_wait: bool,
-        /// Let the broker have replicas again.
+        /// Cancel the drain, so the broker can be assigned replicas again.
         #[arg(long, conflicts_with_all = ["dry_run", "no_wait"])]
         undo: bool,
     },
@@ -107,13 +108,13 @@ pub(super) fn run(command: &ClusterCommand) -> anyhow::Result<ExitCode> {
     })
 }
 
-/// Fails with what a broker says is wrong.
+/// Converts a non-zero response error code into an error.
 fn sound(code: i16, message: Option<&str>) -> anyhow::Result<()> {
     if code == ErrorCode::None.code() {
         return Ok(());
     }
     let name = ErrorCode::from_code(code).map_or("unknown error", |code| code.name());
-    bail!("{name} ({code}): {}", message.unwrap_or("no reason is given"))
+    bail!("{name} ({code}): {}", message.unwrap_or("no error message"))
 }
 
 async fn metadata(connection: &mut Connection) -> anyhow::Result<MetadataResponse> {
@@ -127,10 +128,10 @@ async fn quorum(connection: &mut Connection) -> anyhow::Result<DescribeQuorumPar
     let answer = connection.ask(&DescribeQuorumRequest { topics }, 2).await?;
     sound(answer.error_code, answer.error_message.as_deref())?;
     let partition = answer.topics.into_iter().flat_map(|topic| topic.partitions).next();
-    partition.context("the broker says nothing of the quorum")
+    partition.context("the DescribeQuorum response contains no partition")
 }
 
-/// All brokers, those that do not serve too.
+/// Describes all brokers, including fenced ones.
 async fn brokers(connection: &mut Connection) -> anyhow::Result<DescribeClusterResponse> {
     let all = DescribeClusterRequest { include_fenced_brokers: true, ..DescribeClusterRequest::default() };
     let cluster = connection.ask(&all, 2).await?;
@@ -138,7 +139,7 @@ async fn brokers(connection: &mut Connection) -> anyhow::Result<DescribeClusterR
     Ok(cluster)
 }
 
-/// Replicas that are being moved.
+/// Lists the ongoing partition reassignments.
 async fn moving(connection: &mut Connection) -> anyhow::Result<ListPartitionReassignmentsResponse> {
     let moving = ListPartitionReassignmentsRequest { timeout_ms: TIMEOUT_MS, topics: None };
     let moving = connection.ask(&moving, 0).await?;

@@ -15,7 +15,7 @@ use crate::config::machine::Machine;
 use crate::config::table;
 use crate::config::validator::SHARED;
 
-/// Says what is wrong, or what is set.
+/// Validates the configuration and prints its errors or its settings.
 pub(super) fn check(file: Option<PathBuf>, mut args: SettingsArgs) -> anyhow::Result<ExitCode> {
     args.config = file.or(args.config);
     let loaded = load(&args)?;
@@ -64,8 +64,8 @@ pub(super) fn explain(name: Option<&str>) -> anyhow::Result<ExitCode> {
         let known = table::broker_keys().chain(table::topic_keys()).chain(table::group_keys()).map(|key| key.name);
         match (table::former_key(name), table::nearest(name, known)) {
             (Some(advice), _) => bail!("{name} is not supported. {advice}"),
-            (None, Some(nearest)) => bail!("{name} is not a key; did you mean {nearest}?"),
-            (None, None) => bail!("{name} is not a key"),
+            (None, Some(nearest)) => bail!("{name} is not a known config key; did you mean {nearest}?"),
+            (None, None) => bail!("{name} is not a known config key"),
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -73,9 +73,9 @@ pub(super) fn explain(name: Option<&str>) -> anyhow::Result<ExitCode> {
 
 fn changes(key: &Key) -> &'static str {
     match key.scope {
-        Scope::ReadOnly => "by a restart",
-        Scope::Cluster if SHARED.contains(&key.name) => "while running, for all brokers",
-        Scope::Cluster => "while running, for one broker or all",
+        Scope::ReadOnly => "read-only (requires a restart)",
+        Scope::Cluster if SHARED.contains(&key.name) => "dynamic, cluster-wide only",
+        Scope::Cluster => "dynamic, per broker or cluster-wide",
     }
 }
 
@@ -86,7 +86,7 @@ fn legal(key: &Key) -> String {
         Valid::Between(low, high) => format!("{low} to {high}"),
         Valid::Ratio(low, high) => format!("{low} to {high}"),
         Valid::OneOf(texts) | Valid::OneOfIgnoringCase(texts) => texts.join(", "),
-        Valid::ListOf(texts) | Valid::AnyOf(texts) => format!("some of {}", texts.join(", ")),
+        Valid::ListOf(texts) | Valid::AnyOf(texts) => format!("a list of: {}", texts.join(", ")),
         Valid::GzipLevel => "1 to 9, or -1".to_owned(),
         Valid::ThrottledReplicas => "partition:broker pairs, or *".to_owned(),
         Valid::ShareStart => "latest, earliest or by_duration:PnDTnHnMn.nS".to_owned(),
@@ -112,9 +112,7 @@ fn list() {
             println!("  {:<48} {}", key.name, key.default.unwrap_or("not set"));
         }
     }
-    println!(
-        "Further keys of Kafka are known; `goatq config explain KEY` says why they have no effect or are refused."
-    );
+    println!("Other Kafka keys are recognized but ignored or rejected; run `goatq config explain KEY` to see why.");
 }
 
 /// Prints the tables of `docs/reference/config.md`.

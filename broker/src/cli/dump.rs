@@ -1,7 +1,7 @@
-//! `goatq log dump`: the files of a log in readable form, in the wording of Kafka's own tool where there is one.
+//! `goatq log dump`: prints log files in readable form, matching the output of Kafka's tool where possible.
 //!
-//! Nothing is believed: files may be damaged, which is what one wants to see. Reading goes on behind damage only where the
-//! next entry's place is certain.
+//! File contents are untrusted, since finding corruption is the point. The dump continues past corruption only if the
+//! next entry's position is certain.
 
 mod index;
 mod segment;
@@ -16,7 +16,7 @@ use anyhow::{Context, bail};
 use goatq_storage::io::blocking::BlockingDisk;
 use goatq_storage::io::{Disk, DiskFile, OpenMode};
 
-/// Prints all files; fails when one of them is damaged or cannot be read.
+/// Dumps all files. Fails if any is corrupt or unreadable.
 pub(super) fn run(files: &[PathBuf], records: bool) -> anyhow::Result<ExitCode> {
     let disk = BlockingDisk::new(1);
     let mut out = io::BufWriter::new(io::stdout().lock());
@@ -25,7 +25,7 @@ pub(super) fn run(files: &[PathBuf], records: bool) -> anyhow::Result<ExitCode> 
         let about = || path.display().to_string();
         match dump(&disk, path, records, &mut out).with_context(about) {
             Ok(file_is_sound) => sound &= file_is_sound,
-            // Who pipes into `head` has seen enough.
+            // A closed pipe, as with `| head`, is not an error.
             Err(error) if is_closed_pipe(&error) => break,
             Err(error) => return Err(error),
         }
@@ -38,15 +38,15 @@ fn is_closed_pipe(error: &anyhow::Error) -> bool {
     error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)
 }
 
-/// Prints one file; false when something in it is damaged.
+/// Dumps one file. Returns false if it is corrupt.
 fn dump(disk: &dyn Disk, path: &Path, records: bool, out: &mut dyn Write) -> anyhow::Result<bool> {
     writeln!(out, "Dumping {}", path.display())?;
     let file = disk.open(path, OpenMode::Read)?;
     match path.extension().and_then(|extension| extension.to_str()) {
         Some("log") => segment::dump(&*file, start_of(path), records, out),
         Some("recycled") => bail!(
-            "the file of an older segment is being written over here, and only the node knows how far: read the .log file that it becomes when the \
-             segment is full or the node stops"
+            "this is a recycled segment that is being overwritten, and only the node knows its valid length; \
+             dump the .log file it becomes when the segment rolls or the node stops"
         ),
         Some("index") => index::offsets(&*file, start_of(path), out),
         Some("timeindex") => index::times(&*file, start_of(path), out),
@@ -56,16 +56,16 @@ fn dump(disk: &dyn Disk, path: &Path, records: bool, out: &mut dyn Write) -> any
     }
 }
 
-/// The offset that a file's name says, 0 when it says none.
+/// Parses the base offset from a file name, defaulting to 0.
 fn start_of(path: &Path) -> i64 {
     path.file_stem().and_then(|stem| stem.to_str()).and_then(|stem| stem.parse().ok()).unwrap_or(0)
 }
 
-/// The whole of a small file.
+/// Reads a small file into memory.
 fn read_all(file: &dyn DiskFile, most: u64) -> anyhow::Result<Vec<u8>> {
     let len = file.len()?;
     if len > most {
-        bail!("{len} bytes are too many for a file of this kind");
+        bail!("the file is too large for its type: {len} bytes");
     }
     let mut content = vec![0; usize::try_from(len)?];
     let read = file.read_at(&mut content, 0)?;
@@ -130,7 +130,7 @@ mod tests {
         let (text, sound) = dump_text("00000000000000000005.log", &content);
         assert!(!sound && text.contains("isvalid: false"), "{text}");
         let (text, sound) = dump_text("00000000000000000005.log", &content[..last]);
-        assert!(!sound && text.contains("bytes that are no whole batch"), "{text}");
+        assert!(!sound && text.contains("bytes of truncated or corrupt data"), "{text}");
     }
 
     #[test]
@@ -140,7 +140,7 @@ mod tests {
         let (text, sound) = dump_text("00000000000000000000.index", &[0, 0, 0, 9, 0, 0, 1, 0, 0, 0, 0, 3, 0, 0, 2, 0]);
         assert!(!sound && text.contains("out of order"), "{text}");
         let (text, sound) = dump_text("00000000000000000000.index", &[0; 9]);
-        assert!(!sound && text.contains("1 bytes too many"), "{text}");
+        assert!(!sound && text.contains("1 unexpected bytes"), "{text}");
         let mut entry = 1_000_i64.to_be_bytes().to_vec();
         entry.extend_from_slice(&4_i32.to_be_bytes());
         let (text, sound) = dump_text("00000000000000000010.timeindex", &entry);

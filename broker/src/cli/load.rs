@@ -8,10 +8,10 @@ use super::SettingsArgs;
 use crate::config::Settings;
 use crate::config::settings::{Entry, Origin, Problem, environment, properties, yaml};
 
-/// Largest configuration file that is read.
+/// Maximum configuration file size.
 const MAX_FILE: u64 = 4 << 20;
 
-/// Settings that are legal one by one, and what deserves a word about them.
+/// Individually validated settings, and any warnings about them.
 #[derive(Debug)]
 pub(super) struct Loaded {
     pub(super) settings: Settings,
@@ -39,11 +39,11 @@ fn set_entry(pair: &str) -> anyhow::Result<Entry> {
     Ok(Entry { name, value, origin: Origin::CommandLine })
 }
 
-/// Loads what the arguments and the environment of this process say.
+/// Loads settings from the config file, the environment and the command line.
 pub(super) fn load(args: &SettingsArgs) -> anyhow::Result<Loaded> {
     let file = args.config.clone().or_else(|| std::env::var_os("GOATQ_CONFIG").map(PathBuf::from));
     let mut entries = file.as_deref().map(read_file).transpose()?.unwrap_or_default();
-    // Variables that are not text cannot be ours.
+    // Variables that are not valid UTF-8 cannot be goatQ settings.
     let variables =
         std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     let environment = environment::read(variables);
@@ -51,7 +51,7 @@ pub(super) fn load(args: &SettingsArgs) -> anyhow::Result<Loaded> {
     for pair in &args.set {
         entries.push(set_entry(pair)?);
     }
-    let settings = Settings::new(entries).context("the configuration is not usable")?;
+    let settings = Settings::new(entries).context("invalid configuration")?;
     let mut warnings = environment.warnings;
     warnings.extend(settings.warnings().iter().cloned());
     Ok(Loaded { settings, warnings, file })

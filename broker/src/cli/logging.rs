@@ -1,4 +1,4 @@
-//! Where the log goes: text on a terminal, JSON lines otherwise, always to standard error.
+//! Logging setup. Logs go to standard error, as text on a terminal and as JSON lines otherwise.
 
 use std::io::IsTerminal;
 
@@ -9,11 +9,11 @@ use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, reload};
 
 use crate::loggers::Loggers;
 
-/// What is logged unless `GOATQ_LOG` says otherwise. Raft tells every heartbeat at info, and
-/// every attempt to reach a node at warn.
+/// The filter used when `GOATQ_LOG` is unset. openraft is restricted because it logs every heartbeat at info and every
+/// connection attempt at warn.
 const DEFAULT: &str = "info,openraft=error";
 
-/// Sets up logging for the process; levels can be changed through what is returned.
+/// Initializes logging for the process and returns a handle for changing levels.
 pub(super) fn init() -> anyhow::Result<Loggers> {
     let wanted = std::env::var("GOATQ_LOG").unwrap_or_else(|_| DEFAULT.to_owned());
     let filter = EnvFilter::try_new(&wanted).with_context(|| format!("GOATQ_LOG={wanted}"))?;

@@ -20,27 +20,27 @@ use crate::net::Transport;
 use crate::threads::offload::Offload;
 use crate::threads::workers::Workers;
 
-/// Serves until told to stop; the exit code says whether the node ended in order.
+/// Runs the node until it is signalled or fails. The exit code indicates whether the shutdown was clean.
 pub(super) fn run(args: &SettingsArgs) -> anyhow::Result<ExitCode> {
     let loaded = load(args)?;
     let loggers = logging::init()?;
-    // Before the machine is looked at: how many connections and files there may be follows from it.
+    // Raise the limit before detecting the machine, because the connection and open file limits derive from it.
     raise_open_files();
     let machine = Machine::detect();
     let Loaded { settings, warnings, file } = loaded;
     for warning in &warnings {
         tracing::warn!(key = warning.key, "{warning}");
     }
-    // Looked at before any thread is made: how many there are to be.
+    // Resolve the thread count before spawning any threads.
     let threads = LiveConfig::new(settings.clone(), machine.clone())?.current().network.threads;
-    let (workers, worker_threads) = Workers::start(threads).context("network threads")?;
+    let (workers, worker_threads) = Workers::start(threads).context("failed to start the network threads")?;
     let options = node_options(settings, machine, workers, loggers)?;
-    // One thread for all that is not a connection: metadata, groups, group commit, tasks, HTTP.
+    // One thread runs everything except connections: metadata, coordinators, group commit, background tasks and HTTP.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().thread_name("goatq").build()?;
     let ended = runtime.block_on(async {
         let node = RunningNode::start(options).await?;
         if let Some(file) = file {
-            tracing::info!(file = %file.display(), "configuration");
+            tracing::info!(file = %file.display(), "loaded configuration file");
         }
         greet(&node);
         serve(node).await
@@ -58,7 +58,7 @@ pub(super) fn node_options(
     loggers: Loggers,
 ) -> anyhow::Result<NodeOptions> {
     let mut seed = [0; 32];
-    SysRng.try_fill_bytes(&mut seed).context("the system's source of randomness")?;
+    SysRng.try_fill_bytes(&mut seed).context("failed to get a random seed from the operating system")?;
     Ok(NodeOptions {
         settings,
         machine,
@@ -82,12 +82,12 @@ async fn serve(node: RunningNode) -> anyhow::Result<ExitCode> {
         failure = health.failure() => Some(failure),
     };
     match &failure {
-        Some(reason) => tracing::error!(reason, "the node cannot go on and stops"),
-        None => tracing::info!("stopping: answering what is under way"),
+        Some(reason) => tracing::error!(reason, "fatal error; shutting down the node"),
+        None => tracing::info!("shutting down; completing in-flight requests"),
     }
     tokio::select! {
         () = node.shutdown() => {}
-        // Whoever asks twice does not want to wait.
+        // A second signal exits immediately.
         _ = terminate.recv() => return Ok(ExitCode::FAILURE),
         _ = interrupt.recv() => return Ok(ExitCode::FAILURE),
     }
@@ -95,17 +95,17 @@ async fn serve(node: RunningNode) -> anyhow::Result<ExitCode> {
     Ok(if failure.is_none() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// As many open files as the system permits: connections and segments both need them.
+/// Raises the open file limit to the hard limit, since both connections and segments need descriptors.
 fn raise_open_files() {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let limit = getrlimit(Resource::Nofile);
     if limit.current < limit.maximum {
-        // Refused only in odd sandboxes, where the lower limit works as well.
+        // This fails only in unusual sandboxes, and the node still works with the lower limit.
         let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum });
     }
 }
 
-/// What kcat has to be told about a listener.
+/// Returns the kcat options needed for a listener's security protocol.
 fn client_options(security: SecurityProtocol) -> String {
     let mut options = String::new();
     if security != SecurityProtocol::Plaintext {
@@ -120,7 +120,7 @@ fn client_options(security: SecurityProtocol) -> String {
     options
 }
 
-/// Tells a person what there is and what to type next.
+/// Prints the node's addresses and example client commands.
 fn greet(node: &RunningNode) {
     let (shared, config) = (node.node(), node.node().config.current());
     let dirs: Vec<_> = config.log.dirs.iter().map(|dir| dir.display().to_string()).collect();

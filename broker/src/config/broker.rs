@@ -1,7 +1,7 @@
-//! The typed view of the configuration that running code reads: one plain struct per subsystem.
+//! The typed broker configuration, with one plain struct per subsystem.
 //!
-//! A view is immutable: a change of a dynamic key makes a new one (see [`LiveConfig`](super::LiveConfig)), so whoever
-//! works with one sees one consistent set of values.
+//! A snapshot is immutable. A dynamic config change creates a new one (see [`LiveConfig`](super::LiveConfig)), so
+//! readers always see a consistent set of values.
 
 use goatq_controller::balance::BalanceSettings;
 use std::collections::BTreeMap;
@@ -13,53 +13,54 @@ use super::listener::Listener;
 use crate::replication::throttle::ThrottleConfig;
 use crate::security::SecurityConfig;
 
-/// Everything a node reads from its configuration while it runs.
+/// A snapshot of the node's effective configuration.
 #[derive(Debug, Clone, PartialEq)]
 pub struct BrokerConfig {
-    /// Who this node is.
+    /// Node identity.
     pub identity: IdentityConfig,
-    /// With whom it forms a cluster.
+    /// The metadata quorum.
     pub quorum: QuorumConfig,
     /// Listeners, connections, request sizes.
     pub network: NetworkConfig,
-    /// What topics are made with, and who may make or delete them.
+    /// Topic defaults, auto-creation and deletion.
     pub topics: TopicDefaults,
-    /// Log directories and the work done on them in the background.
+    /// Log directories and background log maintenance.
     pub log: LogConfig,
     /// Compaction.
     pub cleaner: CleanerConfig,
-    /// Limits of Fetch.
+    /// Fetch limits.
     pub fetch: FetchConfig,
     /// Replication between brokers.
     pub replication: ReplicationConfig,
-    /// What keeps brokers even. Of what can change at run time, the active controller looks at the metadata itself.
+    /// Balancer settings. The active controller reads dynamic overrides directly from the metadata.
     pub balance: BalanceSettings,
-    /// Limits of groups.
+    /// Group limits.
     pub groups: GroupConfig,
     /// Committed offsets and the topic that holds them.
     pub offsets: OffsetsConfig,
     /// Transactions.
     pub transactions: TransactionConfig,
-    /// What is known of the records of share groups.
+    /// Share group state storage.
     pub share_states: ShareStateConfig,
     /// Producer ids.
     pub producers: ProducerConfig,
-    /// Who clients are, and what hides what they say.
+    /// Authentication, encryption and authorization.
     pub security: SecurityConfig,
 }
 
-/// Who this node is.
+/// Node identity.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IdentityConfig {
     /// `node.id`, 0 or more.
     pub node_id: i32,
     /// `broker.rack`.
     pub rack: Option<String>,
-    /// `cluster.id`: the id a new cluster gets; an existing data directory must agree. None: made up on first start.
+    /// `cluster.id`: the id for a new cluster. Existing data directories must match it. If `None`, it is generated on
+    /// first start.
     pub cluster_id: Option<String>,
 }
 
-/// A controller that is configured with its address.
+/// A controller's configured address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumAddress {
     /// Host name or address, IPv6 without brackets.
@@ -68,18 +69,18 @@ pub struct QuorumAddress {
     pub port: u16,
 }
 
-/// The metadata quorum and this node's part in it.
+/// The metadata quorum and this node's role in it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumConfig {
-    /// `process.roles` has `broker`.
+    /// Whether `process.roles` includes `broker`.
     pub is_broker: bool,
-    /// `process.roles` has `controller`.
+    /// Whether `process.roles` includes `controller`.
     pub is_controller: bool,
-    /// Those of `listeners` that `controller.listener.names` names.
+    /// The entries of `listeners` named in `controller.listener.names`.
     pub listeners: Vec<Listener>,
-    /// What other nodes are told of them, by listener name: from `advertised.listeners`, or as bound.
+    /// Advertised controller endpoints by listener name, from `advertised.listeners` or the bound address.
     pub advertised: BTreeMap<String, Listener>,
-    /// `controller.listener.names`, in upper case; the first one is that by which controllers are reached.
+    /// `controller.listener.names`, in upper case. The first is used to connect to controllers.
     pub listener_names: Vec<String>,
     /// `controller.quorum.voters`, by node id.
     pub voters: BTreeMap<i32, QuorumAddress>,
@@ -89,7 +90,8 @@ pub struct QuorumConfig {
     pub auto_join: bool,
     /// `controller.quorum.election.timeout.ms`.
     pub election_timeout: Duration,
-    /// `controller.quorum.request.timeout.ms`: a connection on which nothing comes for this long while something is due is closed.
+    /// `controller.quorum.request.timeout.ms`: a connection is closed if it is silent this long with a response
+    /// outstanding.
     pub request_timeout: Duration,
     /// `broker.heartbeat.interval.ms`.
     pub heartbeat_interval: Duration,
@@ -100,13 +102,14 @@ pub struct QuorumConfig {
 }
 
 impl QuorumConfig {
-    /// Whether the node is configured to form a quorum of its own. Others may have joined it since.
+    /// Returns whether the node is configured as the sole voter. Other voters may have been added since.
     pub fn votes_alone(&self, node_id: i32) -> bool {
         let others = self.voters.keys().any(|id| *id != node_id);
         self.is_controller && !others && self.servers.is_empty()
     }
 
-    /// How many nodes like this one, broker and controller at once, it is configured to be one of.
+    /// Returns the configured number of combined broker and controller nodes, including this one, or 0 if this node is
+    /// not combined.
     pub fn peers(&self) -> usize {
         match self.is_broker && self.is_controller {
             true => self.voters.len().max(self.servers.len() + 1),
@@ -114,7 +117,7 @@ impl QuorumConfig {
         }
     }
 
-    /// Whether the node has the only vote, and no other node can come to it.
+    /// Returns whether the node is standalone: the sole voter, with no controller listener for others to join through.
     pub fn is_closed(&self, node_id: i32) -> bool {
         self.votes_alone(node_id) && self.listeners.is_empty()
     }
@@ -125,73 +128,74 @@ impl QuorumConfig {
 pub struct NetworkConfig {
     /// `listeners` without those named by `controller.listener.names`.
     pub listeners: Vec<Listener>,
-    /// `advertised.listeners`: what clients are told, by listener name; a listener without an entry is told as bound.
+    /// `advertised.listeners`, by listener name. A listener with no entry advertises its bound address.
     pub advertised: BTreeMap<String, Listener>,
     /// `inter.broker.listener.name`, or the first PLAINTEXT listener.
     pub inter_broker_listener: String,
-    /// How the traffic of clients that have a quota is measured.
+    /// Sampling windows for client quotas.
     pub quota_windows: ThrottleConfig,
-    /// `http.listener`: where metrics and health are served, as `host:port`; None switches it off.
+    /// `http.listener`: the `host:port` for metrics and health checks. `None` disables it.
     pub http_listener: Option<String>,
-    /// `num.network.threads`: threads that serve connections, each with a runtime of its own. Default one per core.
+    /// `num.network.threads`: threads that serve connections, each with its own runtime. Defaults to one per core.
     pub threads: usize,
     /// `socket.request.max.bytes`: largest request frame.
     pub request_max_bytes: usize,
-    /// `queued.max.request.bytes`: memory that requests in flight may hold together; default a quarter of the machine's.
+    /// `queued.max.request.bytes`: total memory for in-flight requests. Defaults to a quarter of the machine's memory.
     pub request_memory_bytes: u64,
-    /// `max.in.flight.requests.per.connection`: pipelined requests answered in parallel; reading stops above it.
+    /// `max.in.flight.requests.per.connection`: pipelined requests processed concurrently before the broker stops
+    /// reading.
     pub max_in_flight: usize,
-    /// `max.connections`, at most what the process may open as files.
+    /// `max.connections`, capped by the process's open file limit.
     pub max_connections: usize,
     /// `max.connections.per.ip`.
     pub max_connections_per_ip: usize,
     /// `max.connections.per.ip.overrides`; host names are resolved once, at start.
     pub max_connections_per_ip_overrides: BTreeMap<IpAddr, usize>,
-    /// `max.connection.creation.rate`: new connections a second.
+    /// `max.connection.creation.rate`: new connections per second.
     pub max_connection_creation_rate: u32,
     /// `connections.max.idle.ms`: a connection without a request for this long is closed.
     pub idle_timeout: Duration,
     /// `request.frame.timeout.ms`: how long an incomplete request may stall.
     pub frame_timeout: Duration,
-    /// `response.send.timeout.ms`: a client that does not read its replies for this long is cut off.
+    /// `response.send.timeout.ms`: a client that does not read its responses for this long is disconnected.
     pub send_timeout: Duration,
-    /// `socket.send.buffer.bytes`; None leaves it to the system (-1).
+    /// `socket.send.buffer.bytes`; `None` (-1) uses the OS default.
     pub send_buffer: Option<usize>,
-    /// `socket.receive.buffer.bytes`; None leaves it to the system (-1).
+    /// `socket.receive.buffer.bytes`; `None` (-1) uses the OS default.
     pub receive_buffer: Option<usize>,
     /// `socket.listen.backlog.size`.
     pub backlog: u32,
-    /// `request.timeout.ms`: how long the controller may take for a request without a timeout of its own.
+    /// `request.timeout.ms`: how long to wait for the controller when the request specifies no timeout.
     pub controller_timeout: Duration,
 }
 
-/// What topics are made with, and who may make or delete them.
+/// Topic defaults, auto-creation and deletion.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicDefaults {
-    /// `auto.create.topics.enable`; the default is true on loopback and false as soon as a listener is reachable from
-    /// outside.
+    /// `auto.create.topics.enable`. Defaults to true only if all client listeners are on loopback.
     pub auto_create: bool,
     /// `delete.topic.enable`.
     pub delete_enable: bool,
     /// `num.partitions`.
     pub num_partitions: i32,
-    /// `default.replication.factor`; None when it is not set: then as many as there are brokers, at most three.
+    /// `default.replication.factor`. If unset, the number of brokers is used, up to three.
     pub default_replication_factor: Option<i16>,
-    /// `max.request.partition.size.limit`: partitions in one reply of DescribeTopicPartitions.
+    /// `max.request.partition.size.limit`: maximum partitions per DescribeTopicPartitions response.
     pub max_request_partitions: usize,
 }
 
-/// Log directories and the work done on them in the background. Values that a topic can override are not here but in
+/// Log directories and background log maintenance. Values that a topic can override are in
 /// [`TopicConfig`](super::TopicConfig).
 #[derive(Debug, Clone, PartialEq)]
 pub struct LogConfig {
     /// `log.dirs`, else `log.dir`.
     pub dirs: Vec<PathBuf>,
-    /// Those that get no new partitions, as named; `*` for all.
+    /// `cordoned.log.dirs`: directories that get no new partitions, as configured; `*` means all.
     pub cordoned_dirs: Vec<String>,
     /// `metadata.log.dir`, else the first of `dirs`.
     pub metadata_dir: PathBuf,
-    /// `log.dir.reserve.bytes` and `log.dir.reserve.percent`: below the smaller of the two, produce is refused.
+    /// `log.dir.reserve.bytes` and `log.dir.reserve.percent`: Produce is rejected when free space falls below the
+    /// smaller of the two.
     pub reserve_bytes: u64,
     /// See `reserve_bytes`.
     pub reserve_percent: u8,
@@ -201,7 +205,7 @@ pub struct LogConfig {
     pub initial_task_delay: Duration,
     /// `log.flush.scheduler.interval.ms`: how often page-cache logs are checked for `flush.ms`.
     pub flush_scheduler_interval: Duration,
-    /// Files that logs may hold open together: a share of what the process may open.
+    /// Total file descriptors available to logs, a fraction of the process limit.
     pub open_files: usize,
     /// `num.recovery.threads.per.data.dir`.
     pub recovery_threads: usize,
@@ -214,9 +218,9 @@ pub struct CleanerConfig {
     pub enabled: bool,
     /// `log.cleaner.threads`: logs compacted at the same time.
     pub threads: usize,
-    /// `log.cleaner.dedupe.buffer.size`: memory for keys, bytes, over all threads.
+    /// `log.cleaner.dedupe.buffer.size`: total bytes for the offset maps of all cleaner threads.
     pub dedupe_buffer_bytes: u64,
-    /// `log.cleaner.io.buffer.load.factor`: how full the map of keys may get.
+    /// `log.cleaner.io.buffer.load.factor`: maximum load factor of the offset map.
     pub load_factor: f64,
     /// `log.cleaner.io.max.bytes.per.second`: reads and writes together.
     pub max_bytes_per_second: f64,
@@ -224,10 +228,11 @@ pub struct CleanerConfig {
     pub backoff: Duration,
 }
 
-/// Limits of Fetch.
+/// Fetch limits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FetchConfig {
-    /// `fetch.max.bytes`: upper bound of one reply whatever the client asks for (one batch always fits).
+    /// `fetch.max.bytes`: caps the response size regardless of the client's limit. At least one batch is always
+    /// returned.
     pub max_bytes: usize,
     /// `max.incremental.fetch.session.cache.slots`.
     pub session_slots: usize,
@@ -236,27 +241,27 @@ pub struct FetchConfig {
 /// Replication between brokers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReplicationConfig {
-    /// `replica.lag.time.max.ms`: a follower that has not caught up for so long is not in sync.
+    /// `replica.lag.time.max.ms`: a follower that has not caught up for this long is removed from the ISR.
     pub max_lag: Duration,
-    /// `replica.fetch.backoff.ms`: the longest pause of a follower after an error.
+    /// `replica.fetch.backoff.ms`: a follower's maximum backoff after an error.
     pub fetch_backoff: Duration,
-    /// `replica.fetch.wait.max.ms`: how long a leader may wait for something to answer; less than `max_lag`.
+    /// `replica.fetch.wait.max.ms`: how long the leader may hold a follower fetch; less than `max_lag`.
     pub fetch_max_wait: Duration,
     /// `replica.fetch.min.bytes`.
     pub fetch_min_bytes: i32,
-    /// `replica.fetch.max.bytes`: of one partition in one answer.
+    /// `replica.fetch.max.bytes`: limit per partition in a fetch response.
     pub fetch_partition_bytes: i32,
-    /// `replica.fetch.response.max.bytes`: of one answer.
+    /// `replica.fetch.response.max.bytes`: limit for the whole fetch response.
     pub fetch_response_bytes: i32,
     /// `replica.socket.timeout.ms`.
     pub socket_timeout: Duration,
     /// `replica.high.watermark.checkpoint.interval.ms`.
     pub checkpoint_interval: Duration,
-    /// `replica.selector.class` is `RackAwareReplicaSelector`: consumers read in their own rack.
+    /// Whether `replica.selector.class` is `RackAwareReplicaSelector`, so consumers fetch from their own rack.
     pub rack_aware: bool,
-    /// `leader.replication.throttled.rate`, with the windows it is measured over.
+    /// `leader.replication.throttled.rate` and its sampling windows.
     pub leader_throttle: ThrottleConfig,
-    /// `follower.replication.throttled.rate`, likewise.
+    /// `follower.replication.throttled.rate` and its sampling windows.
     pub follower_throttle: ThrottleConfig,
     /// `replica.alter.log.dirs.io.max.bytes.per.second`, with the windows of `alter.log.dirs.replication.quota`.
     pub move_throttle: ThrottleConfig,
@@ -264,50 +269,51 @@ pub struct ReplicationConfig {
     pub moves_at_once: usize,
 }
 
-/// Limits of groups: of classic ones where nothing else is said.
+/// Group limits. They apply to classic groups unless noted otherwise.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupConfig {
     /// `group.min.session.timeout.ms`.
     pub min_session_timeout: Duration,
     /// `group.max.session.timeout.ms`.
     pub max_session_timeout: Duration,
-    /// `group.initial.rebalance.delay.ms`: how long the first join of an empty group waits for others.
+    /// `group.initial.rebalance.delay.ms`: how long an empty group waits for more members after the first joins.
     pub initial_rebalance_delay: Duration,
-    /// `group.max.size`: members of one group.
+    /// `group.max.size`: maximum members per group.
     pub max_size: usize,
-    /// Of consumer groups (KIP-848).
+    /// Consumer group limits (KIP-848).
     pub consumers: ConsumerGroupConfig,
-    /// Of share groups (KIP-932).
+    /// Share group limits (KIP-932).
     pub shares: ShareGroupConfig,
 }
 
-/// Limits of consumer groups.
+/// Consumer group limits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumerGroupConfig {
     /// `group.consumer.session.timeout.ms`.
     pub session_timeout: Duration,
-    /// `group.consumer.max.size`: members of one group.
+    /// `group.consumer.max.size`: maximum members per group.
     pub max_size: usize,
-    /// `group.consumer.assignors`, by name; the first counts where members want none.
+    /// `group.consumer.assignors`, by name. The first is the default.
     pub assignors: Vec<String>,
-    /// `group.consumer.migration.policy`: a classic group that is in use becomes a consumer group with the first consumer that asks for one.
+    /// Whether `group.consumer.migration.policy` lets a non-empty classic group upgrade when a consumer protocol member
+    /// joins.
     pub upgrades: bool,
-    /// The same key: it is a classic group again when all such consumers are gone.
+    /// Whether the same policy lets the group downgrade when the last consumer protocol member leaves.
     pub downgrades: bool,
 }
 
-/// Limits of share groups. What a group can be configured with is in [`GroupSettings`](super::GroupSettings).
+/// Share group limits. Per-group configs are in [`GroupSettings`](super::GroupSettings).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareGroupConfig {
     /// `group.share.session.timeout.ms`.
     pub session_timeout: Duration,
-    /// `group.share.max.size`: members of one group.
+    /// `group.share.max.size`: maximum members per group.
     pub max_sharers: usize,
     /// `group.share.max.share.sessions`.
     pub max_sessions: usize,
 }
 
-/// `__share_group_state`, which holds what is known of the records of share groups.
+/// Settings for `__share_group_state`, which stores share groups' record delivery states.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareStateConfig {
     /// `share.coordinator.state.topic.num.partitions`; fixed once the topic exists.
@@ -331,13 +337,13 @@ pub struct ShareStateConfig {
 pub struct OffsetsConfig {
     /// `offsets.topic.num.partitions`; fixed once `__consumer_offsets` exists.
     pub partitions: i32,
-    /// `offsets.topic.replication.factor`; None when it is not set: then as many as there are brokers, at most three.
+    /// `offsets.topic.replication.factor`. If unset, the number of brokers is used, up to three.
     pub replication_factor: Option<i16>,
     /// `offsets.topic.segment.bytes`.
     pub segment_bytes: i32,
     /// `offsets.topic.compression.codec`: Kafka's codec id, 0 (none) to 4 (zstd).
     pub compression_codec: i8,
-    /// `offsets.retention.minutes`: how long offsets outlive their group.
+    /// `offsets.retention.minutes`: how long offsets are retained after their group becomes empty.
     pub retention: Duration,
     /// `offsets.retention.check.interval.ms`.
     pub retention_check_interval: Duration,
@@ -349,18 +355,20 @@ pub struct OffsetsConfig {
     pub load_buffer_bytes: usize,
 }
 
-/// Transactions, and `__transaction_state`, which holds what is known of them.
+/// Settings for transactions and the `__transaction_state` topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TransactionConfig {
-    /// `transaction.max.timeout.ms`: the longest that a transaction may ask for.
+    /// `transaction.max.timeout.ms`: the maximum transaction timeout a producer may request.
     pub max_timeout: Duration,
-    /// `transactional.id.expiration.ms`: an id that nobody uses is forgotten after this time.
+    /// `transactional.id.expiration.ms`: an unused transactional id expires after this time.
     pub id_lifetime: Duration,
     /// `transaction.remove.expired.transaction.cleanup.interval.ms`.
     pub expiry_interval: Duration,
-    /// `add.partitions.to.txn.retry.backoff.max.ms`: how long a request may wait for the end of the transaction before.
+    /// `add.partitions.to.txn.retry.backoff.max.ms`: how long a request may wait for the previous transaction to
+    /// complete.
     pub longest_retry: Duration,
-    /// `add.partitions.to.txn.retry.backoff.ms`: how soon it is looked whether that has ended, if nobody says so.
+    /// `add.partitions.to.txn.retry.backoff.ms`: how often to recheck the previous transaction if no notification
+    /// arrives.
     pub retry_pause: Duration,
     /// `transaction.state.log.num.partitions`; fixed once the topic exists.
     pub partitions: i32,

@@ -1,4 +1,4 @@
-//! From layers of text to the typed view.
+//! Builds the typed broker configuration from the layered string values.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, ToSocketAddrs};
@@ -20,10 +20,10 @@ use super::quorum;
 use super::table::RACK_AWARE_SELECTOR;
 use crate::replication::throttle::{ThrottleConfig, UNLIMITED};
 
-/// Longer times are as good as for ever, and sums of such times must not overflow.
+/// Cap on durations: effectively infinite, yet small enough that sums do not overflow.
 const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 86_400);
 
-/// Reads one key after the other; what cannot be read is an error with the name of its key.
+/// Parses config values key by key. Errors name the offending key.
 pub(super) struct Build<'a> {
     pub(super) layers: &'a Layers<'a>,
     machine: &'a Machine,
@@ -31,12 +31,12 @@ pub(super) struct Build<'a> {
 
 pub(super) type Built<T> = Result<T, InvalidValue>;
 
-/// A whole number as another type; numbers out of its range become its nearest end.
+/// Converts an integer to another type, saturating at `low` or `high` if it does not fit.
 fn clamp<T: TryFrom<i64>>(number: i64, low: T, high: T) -> T {
     T::try_from(number).unwrap_or(if number < 0 { low } else { high })
 }
 
-/// Listeners as bound, and by name what others are told of them.
+/// The bound listeners, and their advertised endpoints by name.
 type Listeners = (Vec<Listener>, BTreeMap<String, Listener>);
 
 impl<'a> Build<'a> {
@@ -61,7 +61,7 @@ impl<'a> Build<'a> {
         Ok(clamp(self.number(key)?, i32::MIN, i32::MAX))
     }
 
-    /// Milliseconds; negative ones mean "never" wherever Kafka permits them.
+    /// Parses a duration in milliseconds. Negative values, where Kafka permits them, mean "never".
     pub(super) fn ms(&self, key: &'static str) -> Built<Duration> {
         let ms = self.number(key)?;
         Ok(u64::try_from(ms).map_or(FOR_EVER, Duration::from_millis).min(FOR_EVER))
@@ -123,7 +123,7 @@ impl<'a> Build<'a> {
         if cluster_id.as_ref().is_some_and(|id| id.parse::<goatq_protocol::Uuid>().is_err()) {
             return Err(self.invalid("cluster.id", "expected 22 characters of URL-safe base64"));
         }
-        // What a variable gives that an orchestrator had nothing to put into.
+        // Orchestrators pass an empty variable when they have no rack to supply.
         let rack = self.text("broker.rack").filter(|rack| !rack.is_empty());
         Ok(IdentityConfig { node_id: self.int("node.id")?, rack, cluster_id })
     }
@@ -169,13 +169,13 @@ impl<'a> Build<'a> {
         self.layers.list(key).map(parse).collect()
     }
 
-    /// The listeners of clients and what they are told of them.
+    /// Returns the client listeners and their advertised endpoints.
     fn listeners(&self) -> Built<Listeners> {
         let (controllers, security) = self.security()?;
         self.listeners_where(&security, |listener| !controllers.contains(&listener.name))
     }
 
-    /// Names of controller listeners in upper case, and how each listener is secured.
+    /// Returns the controller listener names in upper case, and the security protocol map.
     fn security(&self) -> Built<(Vec<String>, SecurityMap)> {
         let controllers: Vec<_> = self.layers.list("controller.listener.names").map(str::to_ascii_uppercase).collect();
         let map = "listener.security.protocol.map";
@@ -195,14 +195,14 @@ impl<'a> Build<'a> {
         Ok((bound, advertised))
     }
 
-    /// The listener that brokers use: named, or the first one with the protocol of `security.inter.broker.protocol`.
+    /// Returns the inter-broker listener: the configured one, or else the first using `security.inter.broker.protocol`.
     fn inter_broker_listener(&self, listeners: &[Listener]) -> Built<String> {
         if let Some(name) = self.text("inter.broker.listener.name") {
             return Ok(name.to_ascii_uppercase());
         }
         let protocol: SecurityProtocol = self.layers.get("security.inter.broker.protocol")?;
         let with_protocol = listeners.iter().find(|listener| listener.security == protocol);
-        // Without one, the rules between keys say what is wrong.
+        // If none matches, cross-key validation reports the problem.
         Ok(with_protocol.or(listeners.first()).map(|listener| listener.name.clone()).unwrap_or_default())
     }
 
@@ -228,7 +228,7 @@ impl<'a> Build<'a> {
         let (listeners, advertised) = self.listeners()?;
         let inter_broker_listener = self.inter_broker_listener(&listeners)?;
         let request_memory = self.number("queued.max.request.bytes")?;
-        // Some of the files the process may open are for segments, indexes and sockets to peers.
+        // Reserve some file descriptors for segments, indexes and peer connections.
         let files = usize::try_from(self.machine.open_files).unwrap_or(usize::MAX);
         let for_connections = files / 100 * 75;
         let quota_windows = ThrottleConfig {
@@ -315,7 +315,7 @@ impl<'a> Build<'a> {
         let key = "balancer.drain";
         let id = |item: &str| {
             let id = item.parse().ok().filter(|id| *id >= 0);
-            id.ok_or_else(|| self.invalid(key, format!("{item:?} is not the id of a broker")))
+            id.ok_or_else(|| self.invalid(key, format!("{item:?} is not a valid broker id")))
         };
         let seconds = self.number("leader.imbalance.check.interval.seconds")?;
         Ok(BalanceSettings {
@@ -361,7 +361,7 @@ impl<'a> Build<'a> {
         let session_timeout = self.ms("group.consumer.session.timeout.ms")?;
         let heartbeat_interval = self.ms("group.consumer.heartbeat.interval.ms")?;
         if heartbeat_interval >= session_timeout {
-            let why = "has to be less than group.consumer.session.timeout.ms";
+            let why = "must be less than group.consumer.session.timeout.ms";
             return Err(self.invalid("group.consumer.heartbeat.interval.ms", why));
         }
         let max_size = self.size("group.consumer.max.size")?;
@@ -418,7 +418,7 @@ impl<'a> Build<'a> {
     }
 }
 
-/// The items of a list of listeners, for a look at them before the layers are complete.
+/// Returns whether every listener in the list is on loopback. Usable before the config layers are complete.
 pub(super) fn listener_hosts_are_loopback(listeners: &str) -> bool {
     let names: Vec<_> = list_items(listeners).filter_map(|item| item.split_once("://")).map(|(name, _)| name).collect();
     let plain = SecurityMap::parse(std::iter::empty(), names.into_iter()).unwrap_or_default();

@@ -1,21 +1,21 @@
-//! Whether a text is a legal value of a key. Messages are worded as Kafka's, because tools and people know them.
+//! Validates individual config values. The messages match Kafka's, which tools and operators already know.
 
 use super::group::ShareStart;
 use super::key::{Key, Kind, Valid};
 
-/// Why a text is not a legal value.
+/// An invalid config value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("Invalid value {value} for configuration {key}: {why}")]
 pub struct InvalidValue {
     /// Name of the key.
     pub key: String,
-    /// The text; `[hidden]` for secrets.
+    /// The rejected value, or `[hidden]` for secrets.
     pub value: String,
-    /// What is wrong with it.
+    /// The reason it is invalid.
     pub why: String,
 }
 
-/// Splits a list as Kafka does: at commas, without the spaces around them; an empty text is an empty list.
+/// Splits a comma-separated list and trims the items, as Kafka does. An empty string is an empty list.
 pub fn list_items(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
@@ -62,7 +62,7 @@ fn text_in(valid: Valid, text: &str) -> Result<(), String> {
         Valid::OneOf(legal) if !legal.contains(&text) => one_of(legal),
         Valid::OneOfIgnoringCase(legal) if !legal.iter().any(|l| l.eq_ignore_ascii_case(text)) => one_of(legal),
         Valid::ListOf(legal) if list_items(text).next().is_none() => {
-            Err(format!("must not be empty: some of {}", legal.join(", ")))
+            Err(format!("must contain at least one of: {}", legal.join(", ")))
         }
         Valid::ListOf(legal) | Valid::AnyOf(legal) if list_items(text).any(|item| !legal.contains(&item)) => {
             one_of(legal)
@@ -94,10 +94,10 @@ fn value_of(key: &Key, text: &str) -> Result<(), String> {
     }
 }
 
-/// Checks a text (spaces around it do not count).
+/// Validates a value, ignoring surrounding whitespace.
 ///
 /// # Errors
-/// What is wrong, in Kafka's words.
+/// Returns the reason the value is invalid, in Kafka's wording.
 pub fn check(key: &Key, text: &str) -> Result<(), InvalidValue> {
     value_of(key, text.trim()).map_err(|why| InvalidValue {
         key: key.name.to_owned(),
@@ -106,7 +106,7 @@ pub fn check(key: &Key, text: &str) -> Result<(), InvalidValue> {
     })
 }
 
-/// Whether a text says the same as the built-in default.
+/// Returns whether a value is equivalent to the built-in default.
 pub fn is_default(key: &Key, text: &str) -> bool {
     let text = text.trim();
     match (key.default, key.kind) {

@@ -1,4 +1,4 @@
-//! Configurations as they are shown: value, source, synonyms, type, documentation. What Kafka shows, in Kafka's terms.
+//! Describes configs as Kafka's DescribeConfigs does: value, source, synonyms, type and documentation.
 
 use std::collections::BTreeMap;
 
@@ -7,39 +7,39 @@ use super::key::{Key, Kind, Scope, Status};
 use super::layers::{Layered, Layers, Source};
 use super::table;
 
-/// One value that a key has in one layer.
+/// A key's value in one layer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Synonym {
-    /// Name under which the layer has it.
+    /// The key name used in that layer.
     pub name: &'static str,
-    /// The text; None for secrets.
+    /// The value, or `None` for secrets.
     pub value: Option<String>,
     /// The layer.
     pub source: Source,
 }
 
-/// One key as it is shown.
+/// The description of one config key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Described {
     /// Name.
     pub name: &'static str,
-    /// The value in force; None when it is not set, and for secrets.
+    /// The effective value, or `None` if it is unset or secret.
     pub value: Option<String>,
-    /// Where it comes from.
+    /// The source of the effective value.
     pub source: Source,
     /// Whether it can only be changed by a restart.
     pub read_only: bool,
     /// Whether it is a secret.
     pub sensitive: bool,
-    /// All values the key has in all layers, the one in force first.
+    /// The key's values in all layers, in order of precedence.
     pub synonyms: Vec<Synonym>,
     /// Type.
     pub kind: Kind,
-    /// What the key does; for one that does nothing here, why.
+    /// The key's documentation, or the reason it has no effect in goatQ.
     pub doc: String,
 }
 
-/// A value in its canonical form, as Kafka prints it after parsing.
+/// Returns a value in canonical form, as Kafka prints it after parsing.
 fn canonical(key: &Key, text: &str) -> String {
     let text = text.trim();
     match key.kind {
@@ -55,11 +55,11 @@ fn canonical(key: &Key, text: &str) -> String {
     }
 }
 
-/// The text that explains a key.
+/// Returns a key's documentation.
 pub fn documentation(key: &Key) -> String {
     match key.status {
         Status::Honoured => key.doc.to_owned(),
-        Status::Inert => format!("No effect here. {}", key.doc),
+        Status::Inert => format!("Has no effect in goatQ. {}", key.doc),
         Status::Refused => format!("Not supported. {}", key.doc),
     }
 }
@@ -86,7 +86,7 @@ fn described(key: &'static Key, value: Option<&str>, values: Vec<Layered<'_>>, r
     }
 }
 
-/// The keys of a topic that sets `overrides`.
+/// Describes the configs of a topic with the given `overrides`.
 pub fn topic(
     overrides: &BTreeMap<String, String>,
     layers: &Layers<'_>,
@@ -102,7 +102,7 @@ pub fn topic(
     table::topic_keys().filter(|key| wanted(key.name)).map(describe).collect()
 }
 
-/// The keys of a group that sets `overrides`.
+/// Describes the configs of a group with the given `overrides`.
 pub fn group(
     overrides: &BTreeMap<String, String>,
     layers: &Layers<'_>,
@@ -121,7 +121,7 @@ pub fn group(
     table::group_keys().filter(|key| wanted(key.name)).map(describe).collect()
 }
 
-/// The keys of this broker.
+/// Describes this broker's configs.
 pub fn broker(layers: &Layers<'_>, wanted: impl Fn(&str) -> bool) -> Vec<Described> {
     let describe = |key: &'static Key| {
         let read_only = key.scope == Scope::ReadOnly;
@@ -130,7 +130,7 @@ pub fn broker(layers: &Layers<'_>, wanted: impl Fn(&str) -> bool) -> Vec<Describ
     table::broker_keys().filter(|key| wanted(key.name)).map(describe).collect()
 }
 
-/// What is set for all brokers while they run, and nothing else.
+/// Describes only the cluster-wide dynamic defaults.
 pub fn all_brokers(layers: &Layers<'_>, wanted: impl Fn(&str) -> bool) -> Vec<Described> {
     let set = layers.dynamic.cluster.iter().filter_map(|(name, value)| Some((table::broker_key(name)?, value)));
     let describe = |(key, value): (&'static Key, &String)| {

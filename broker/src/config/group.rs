@@ -8,23 +8,23 @@ use super::check;
 use super::layers::Layers;
 use super::table;
 
-/// How members are known to be alive.
+/// Member liveness settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MemberTimes {
-    /// Who was not heard of for this long is no member any more.
+    /// A member that sends no heartbeat for this long is removed from the group.
     pub session_timeout: Duration,
-    /// What members are told about when to be heard of next, ms.
+    /// The heartbeat interval sent to members, in milliseconds.
     pub heartbeat_interval_ms: i32,
 }
 
-/// Where a share group begins with a partition.
+/// A share group's initial position in a partition (`share.auto.offset.reset`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ShareStart {
-    /// With what comes next.
+    /// Start at the end of the log.
     Latest,
-    /// With the first record that there is.
+    /// Start at the log start offset.
     Earliest,
-    /// With records that are at most so old.
+    /// Start at the first record no older than this.
     Since(Duration),
 }
 
@@ -40,7 +40,7 @@ impl FromStr for ShareStart {
     }
 }
 
-/// `PnDTnHnMn.nS`, of which any part may be missing, but not all.
+/// Parses an ISO 8601 duration, `PnDTnHnMn.nS`. Each component is optional, but at least one is required.
 fn iso_duration(text: &str) -> Option<Duration> {
     let (days, time) =
         text.strip_prefix('P')?.split_once('T').map_or((text.get(1..)?, None), |(days, time)| (days, Some(time)));
@@ -66,7 +66,7 @@ fn iso_duration(text: &str) -> Option<Duration> {
     Duration::try_from_secs_f64(seconds).ok()
 }
 
-/// What a share group does with records.
+/// A share group's record delivery settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ShareRules {
     /// `share.auto.offset.reset`.
@@ -83,14 +83,15 @@ pub struct ShareRules {
     pub renews: bool,
 }
 
-/// One group's values, its own ones over the broker's over Kafka's defaults, within the broker's bounds.
+/// A group's effective configuration: its overrides, clamped to the broker's bounds, then the broker's values, then
+/// Kafka's defaults.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GroupSettings {
-    /// Of members of a consumer group.
+    /// Timeouts for consumer group members.
     pub consumers: MemberTimes,
-    /// Of members of a share group.
+    /// Timeouts for share group members.
     pub sharers: MemberTimes,
-    /// What a share group does with records.
+    /// Record delivery settings for share groups.
     pub share: ShareRules,
 }
 
@@ -100,7 +101,7 @@ struct Values<'a> {
 }
 
 impl Values<'_> {
-    /// A value that was stored and cannot be read gives way to the default, as with topics.
+    /// Returns the effective value. As with topics, an invalid stored value falls back to the default.
     fn text(&self, name: &str) -> &str {
         let Some(key) = table::group_key(name) else { return "" };
         let own = self.overrides.get(name).map(String::as_str).filter(|text| check::check(key, text).is_ok());
@@ -110,7 +111,7 @@ impl Values<'_> {
 
     fn number<T: TryFrom<i64> + Default>(&self, name: &str) -> T {
         let number: i64 = self.text(name).parse().unwrap_or_default();
-        // Bounds may have changed since the value was set. A default may lie outside of them.
+        // Clamp overrides, because the bounds may have changed since they were set. Defaults may be out of bounds.
         let bounded = match table::group_bounds(name).filter(|_| self.overrides.contains_key(name)) {
             Some(bounds) => {
                 let most = self.layers.get(bounds.most).unwrap_or(i64::MAX);
@@ -128,7 +129,7 @@ impl Values<'_> {
 }
 
 impl GroupSettings {
-    /// The values of a group that sets `overrides` on a broker with these layers.
+    /// Resolves a group's `overrides` against the broker's config layers.
     pub fn build(overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> Self {
         let values = Values { overrides, layers };
         Self {

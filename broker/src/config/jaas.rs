@@ -1,35 +1,36 @@
-//! `sasl.jaas.config`: login modules of Java with their options, as Kafka's brokers have them.
+//! Parses `sasl.jaas.config`: JAAS login modules and their options, in the format Kafka brokers use.
 //!
-//! `org.apache.kafka.common.security.scram.ScramLoginModule required username="admin" password="…";`, several of them one after the other.
+//! The value is a sequence of entries such as `org.apache.kafka.common.security.scram.ScramLoginModule required
+//! username="admin" password="…";`.
 
 use std::iter::Peekable;
 use std::str::Chars;
 
-/// One module.
+/// A JAAS login module.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct LoginModule {
-    /// Its class, without the package.
+    /// The class name, without the package.
     pub(super) class: String,
-    /// Its options in their order.
+    /// The options, in order.
     pub(super) options: Vec<(String, String)>,
 }
 
-/// The text is not what the key needs. Says nothing of what is in it.
+/// A JAAS syntax error. It never quotes the input, which contains passwords.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum JaasError {
-    /// A module that does not end.
-    #[error("a module ends with a semicolon")]
+    /// An unterminated module.
+    #[error("each login module must end with a semicolon")]
     Unended,
     /// An option without a value.
-    #[error("options are written name=\"value\"")]
+    #[error("options must have the form name=\"value\"")]
     Option,
 }
 
-/// Reads all modules.
+/// Parses all login modules.
 pub(super) fn parse(text: &str) -> Result<Vec<LoginModule>, JaasError> {
     let (mut rest, mut modules) = (text.chars().peekable(), Vec::new());
     while let Some(class) = word(&mut rest)? {
-        // `required` or one of its kin.
+        // Skip the control flag, such as `required`.
         word(&mut rest)?.ok_or(JaasError::Unended)?;
         let mut options = Vec::new();
         while let Some(option) = word(&mut rest)? {
@@ -48,7 +49,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<LoginModule>, JaasError> {
     }
 }
 
-/// The next word, without the quotation marks of what is in it; `None` before a semicolon and at the end.
+/// Reads the next token, removing quotes. Returns `None` at a semicolon or the end of the input.
 fn word(text: &mut Peekable<Chars<'_>>) -> Result<Option<String>, JaasError> {
     while text.next_if(|c| c.is_whitespace()).is_some() {}
     let mut word = String::new();

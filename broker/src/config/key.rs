@@ -1,11 +1,11 @@
-//! What is known about one configuration key.
+//! The definition of a configuration key.
 
-/// Kafka's types of values.
+/// Kafka's config value types.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// `true` or `false`, in any case.
+    /// `true` or `false`, case-insensitive.
     Boolean,
-    /// Any text.
+    /// A string.
     Text,
     /// 16 bits, signed.
     Short,
@@ -15,16 +15,16 @@ pub enum Kind {
     Long,
     /// A floating-point number.
     Double,
-    /// Texts, separated by commas.
+    /// A comma-separated list of strings.
     List,
-    /// The name of a Java class: never usable here, known so that it can be refused by name.
+    /// A Java class name. goatQ cannot load classes, but recognizes these keys so it can reject them by name.
     Class,
     /// A secret: never shown.
     Password,
 }
 
 impl Kind {
-    /// How Kafka spells the type in its messages.
+    /// Returns the type's name as it appears in Kafka's messages.
     pub fn name(self) -> &'static str {
         match self {
             Self::Boolean => "BOOLEAN",
@@ -40,61 +40,62 @@ impl Kind {
     }
 }
 
-/// How likely an operator has to think about a key.
+/// How likely an operator is to need a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Importance {
     /// Most installations set it.
     High,
-    /// Some do.
+    /// Some installations set it.
     Medium,
-    /// Hardly any does.
+    /// Rarely set.
     Low,
 }
 
-/// How a broker key can change while the broker runs.
+/// A broker key's dynamic update mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
-    /// Only by a restart with other settings.
+    /// Changing it requires a restart.
     ReadOnly,
-    /// For the whole cluster, and for one broker.
+    /// Can be updated dynamically, cluster-wide or per broker.
     Cluster,
 }
 
-/// Which values are legal, beyond what the type says.
+/// Constraints on a value in addition to its type.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Valid {
-    /// All.
+    /// No constraint.
     Any,
-    /// Whole numbers from this one on.
+    /// An integer no smaller than this.
     AtLeast(i64),
-    /// Whole numbers in this range, both ends included.
+    /// An integer in this inclusive range.
     Between(i64, i64),
-    /// Numbers in this range, both ends included.
+    /// A floating-point number in this inclusive range.
     Ratio(f64, f64),
-    /// One of these texts.
+    /// One of these strings.
     OneOf(&'static [&'static str]),
-    /// One of these texts, in any case.
+    /// One of these strings, case-insensitive.
     OneOfIgnoringCase(&'static [&'static str]),
-    /// A list of some of these texts.
+    /// A non-empty list of these strings.
     ListOf(&'static [&'static str]),
-    /// The same, or an empty one.
+    /// A possibly empty list of these strings.
     AnyOf(&'static [&'static str]),
     /// 1 to 9, or -1.
     GzipLevel,
     /// `partition:broker` pairs, or `*`.
     ThrottledReplicas,
-    /// `latest`, `earliest`, or `by_duration:` with a duration as ISO 8601 writes it.
+    /// `latest`, `earliest`, or `by_duration:` followed by an ISO 8601 duration.
     ShareStart,
 }
 
-/// What this broker does with a key.
+/// goatQ's level of support for a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Status {
-    /// It does what the key says.
+    /// Supported.
     Honoured,
-    /// It takes any legal value and says that there is nothing here that the key could govern.
+    /// Ignored: any valid value is accepted, with a warning that it has no effect.
     Inert,
-    /// It starts (or accepts a change) only with Kafka's default: anything else would be a promise it does not keep.
+    /// Unsupported: only Kafka's default is accepted, at startup or dynamically, because goatQ would not provide what
+    /// any other value requests.
     Refused,
 }
 
@@ -105,21 +106,22 @@ pub struct Key {
     pub name: &'static str,
     /// Type of the value.
     pub kind: Kind,
-    /// Built-in default as text; None is Kafka's null: not set.
+    /// The built-in default. `None` is Kafka's null, meaning unset.
     pub default: Option<&'static str>,
     /// How prominent it is in listings.
     pub importance: Importance,
-    /// How it can change; means nothing for topics, whose keys are all changed live.
+    /// The update mode. Irrelevant for topic keys, which are all dynamic.
     pub scope: Scope,
-    /// Which values are legal.
+    /// The valid values.
     pub valid: Valid,
-    /// What this broker does with it.
+    /// Whether the key is supported, ignored or rejected.
     pub status: Status,
-    /// Honoured keys: what the key does. Others: why it does nothing here, and what to do instead.
+    /// For supported keys, the description. For others, why the key has no effect and what to use instead.
     pub doc: &'static str,
 }
 
-/// Rows of a table: name, type, default, importance, scope, legal values, status, text.
+/// Defines a key table. Each row gives the name, type, default, importance, scope, valid values, status and
+/// documentation.
 macro_rules! keys {
     ($vis:vis $table:ident: $($name:literal $kind:ident $default:expr, $importance:ident $scope:ident $valid:expr,
         $status:ident $doc:expr;)*) => {

@@ -1,4 +1,4 @@
-//! The layers a value can come from, and which one wins.
+//! Config layers and their precedence.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -9,56 +9,56 @@ use super::key::Key;
 use super::settings::Settings;
 use super::table;
 
-/// Where a value comes from, by Kafka's numbers in DescribeConfigs.
+/// The source of a value, numbered as in DescribeConfigs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(i8)]
 pub enum Source {
-    /// Set for the topic.
+    /// A topic override.
     Topic = 1,
-    /// Set for one broker while it runs.
+    /// A per-broker dynamic config.
     DynamicBroker = 2,
-    /// Set for all brokers while they run.
+    /// A cluster-wide dynamic default.
     DynamicDefault = 3,
     /// Set in the node's file, environment or command line.
     Static = 4,
-    /// Nobody set it.
+    /// The built-in default.
     Default = 5,
-    /// Set for a group.
+    /// A group override.
     Group = 8,
 }
 
-/// One value that a key has in one layer.
+/// A key's value in one layer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layered<'a> {
-    /// Name under which the layer has it: the key or one of its synonyms.
+    /// The name used in that layer: the key or one of its synonyms.
     pub name: &'static str,
-    /// The text, as it was given.
+    /// The raw value.
     pub value: &'a str,
     /// The layer.
     pub source: Source,
 }
 
-/// Values that were set while brokers run, as the metadata image holds them.
+/// Dynamic broker configs, as stored in the metadata image.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Dynamic {
-    /// For all brokers.
+    /// Cluster-wide defaults.
     pub cluster: BTreeMap<String, String>,
-    /// For this one.
+    /// Overrides for this broker.
     pub broker: BTreeMap<String, String>,
 }
 
-/// Everything that decides about a broker key.
+/// The layers that determine a broker key's value.
 #[derive(Debug, Clone, Copy)]
 pub struct Layers<'a> {
-    /// What the node was started with.
+    /// The static configuration.
     pub settings: &'a Settings,
-    /// What was changed since.
+    /// The dynamic configuration.
     pub dynamic: &'a Dynamic,
 }
 
 impl<'a> Layers<'a> {
-    /// All values of a broker key and of its synonyms, the one in force first. As Kafka does it, a layer counts more
-    /// than the order of synonyms, and what stands before the first value of the key's own name is not shown.
+    /// Returns all values of a broker key and its synonyms, effective value first. As in Kafka, they are ordered by
+    /// layer and then by synonym, and entries before the first one with the key's own name are omitted.
     pub fn synonyms(&self, key: &'static Key) -> Vec<Layered<'a>> {
         let mut found = self.values(&table::broker_synonyms(key.name));
         let first = found.iter().position(|layered| layered.name == key.name).unwrap_or(found.len());
@@ -66,7 +66,7 @@ impl<'a> Layers<'a> {
         found
     }
 
-    /// All values of any of these keys: by layer, then in the order of the names.
+    /// Returns all values of these keys, ordered by layer and then by position in `names`.
     pub(super) fn values(&self, names: &[&'static str]) -> Vec<Layered<'a>> {
         let layers = [(&self.dynamic.broker, Source::DynamicBroker), (&self.dynamic.cluster, Source::DynamicDefault)];
         let mut found = Vec::new();
@@ -84,43 +84,43 @@ impl<'a> Layers<'a> {
         found
     }
 
-    /// The value in force under this very name, synonyms apart.
+    /// Returns the effective value of exactly this name, ignoring synonyms.
     pub fn value(&self, name: &'static str) -> Option<&'a str> {
         self.values(&[name]).first().map(|layered| layered.value)
     }
 
-    /// A value that is always there, as a number, a truth value or anything else that can be read from text.
+    /// Parses a required value.
     ///
     /// # Errors
-    /// When it is not there or cannot be read: only for values that were not checked before they were stored.
+    /// Fails if the value is missing or unparsable, which happens only if it was stored without validation.
     pub fn get<T: FromStr>(&self, name: &'static str) -> Result<T, InvalidValue> {
         self.optional(name)?.ok_or_else(|| invalid(name, "null", "must be set"))
     }
 
-    /// Like [`Self::get`], for a value that may be missing.
+    /// Like [`Self::get`], but for an optional value.
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// Fails if the value is unparsable.
     pub fn optional<T: FromStr>(&self, name: &'static str) -> Result<Option<T>, InvalidValue> {
         let Some(text) = self.value(name).map(str::trim) else { return Ok(None) };
-        text.parse().map(Some).map_err(|_| invalid(name, text, "not of the type of the key"))
+        text.parse().map(Some).map_err(|_| invalid(name, text, "the value has the wrong type for this key"))
     }
 
-    /// A truth value, in any case.
+    /// Parses a case-insensitive boolean.
     ///
     /// # Errors
-    /// As [`Self::get`].
+    /// See [`Self::get`].
     pub fn flag(&self, name: &'static str) -> Result<bool, InvalidValue> {
         let text = self.value(name).unwrap_or_default().trim().to_ascii_lowercase();
         text.parse().map_err(|_| invalid(name, &text, "Expected value to be either true or false"))
     }
 
-    /// The items of a list; empty when nothing is set.
+    /// Returns the items of a list value, or nothing if it is unset.
     pub fn list(&self, name: &'static str) -> impl Iterator<Item = &'a str> {
         list_items(self.value(name).unwrap_or_default())
     }
 
-    /// All values that decide about a topic key where the topic does not say: see [`Self::synonyms`].
+    /// Returns the broker values that a topic key inherits when it has no override. See [`Self::synonyms`].
     pub fn topic_synonyms(&self, topic_key: &str) -> Vec<Layered<'a>> {
         let names: Vec<_> = table::topic_synonyms(topic_key).iter().map(|(name, _)| *name).collect();
         let mut found = self.values(&names);
@@ -129,9 +129,9 @@ impl<'a> Layers<'a> {
         found
     }
 
-    /// What the broker makes the default of a topic key: the first of its synonyms that is set in any layer (a
-    /// synonym counts more than a layer: minutes in a dynamic layer do not beat milliseconds in the file), in the
-    /// topic's unit; else the topic key's own default.
+    /// Returns a topic key's inherited default: the first broker synonym set in any layer, converted to the topic key's
+    /// unit, or else the key's own default. Synonym order outranks layer order, so dynamic minutes do not override
+    /// static milliseconds.
     pub fn topic_default(&self, key: &'static Key) -> Option<Cow<'a, str>> {
         for &(name, factor) in table::topic_synonyms(key.name) {
             let Some(value) = self.value(name) else { continue };

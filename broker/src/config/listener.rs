@@ -1,4 +1,4 @@
-//! Listener addresses as Kafka writes them: `NAME://host:port`.
+//! Listener addresses in Kafka's format: `NAME://host:port`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 pub use goatq_controller::image::SecurityProtocol;
 
-/// A text that is not what it should be.
+/// An error parsing a listener or the security protocol map.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ListenerError {
     /// Not of the form `NAME://host:port`.
@@ -28,11 +28,11 @@ pub enum ListenerError {
 pub struct SecurityMap(BTreeMap<String, SecurityProtocol>);
 
 impl SecurityMap {
-    /// Reads pairs `NAME:PROTOCOL`. Names in `default_plaintext` are PLAINTEXT when no pair names them (as Kafka does
-    /// for listeners of controllers).
+    /// Parses `NAME:PROTOCOL` pairs. Names in `default_plaintext` default to PLAINTEXT, as controller listeners do in
+    /// Kafka.
     ///
     /// # Errors
-    /// The first pair that is none.
+    /// Fails on the first malformed pair.
     pub fn parse<'a>(
         pairs: impl Iterator<Item = &'a str>,
         default_plaintext: impl Iterator<Item = &'a str>,
@@ -48,12 +48,12 @@ impl SecurityMap {
     }
 }
 
-/// One listener: where it binds, or where clients are told to connect.
+/// A bound or advertised listener.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listener {
     /// Name in upper case, such as `PLAINTEXT` or `INTERNAL`.
     pub name: String,
-    /// Host name or address, IPv6 without brackets; empty means every address of the machine.
+    /// Host name or address, with IPv6 unbracketed. Empty means all interfaces.
     pub host: String,
     /// TCP port; 0 lets the system choose (tests).
     pub port: u16,
@@ -62,7 +62,7 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// Reads `NAME://host:port`; an IPv6 address stands in brackets.
+    /// Parses `NAME://host:port`, with IPv6 addresses in brackets.
     ///
     /// # Errors
     /// See [`ListenerError`].
@@ -81,12 +81,12 @@ impl Listener {
         Ok(Self { name, host: host.to_owned(), port, security })
     }
 
-    /// Whether every address of the machine is meant.
+    /// Returns whether the listener binds all interfaces.
     pub fn is_wildcard(&self) -> bool {
         self.host.is_empty() || self.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
     }
 
-    /// Whether only this machine can reach it.
+    /// Returns whether the listener is reachable only from this machine.
     pub fn is_loopback(&self) -> bool {
         self.host.eq_ignore_ascii_case("localhost") || self.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
     }

@@ -1,4 +1,4 @@
-//! The configuration of a running node: settings that never change plus dynamic ones that do.
+//! A running node's configuration: static settings plus dynamic configs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ pub struct LiveConfig {
 struct Current {
     dynamic: Arc<Dynamic>,
     config: Arc<BrokerConfig>,
-    /// Of groups that set nothing.
+    /// Settings for groups with no overrides.
     groups: GroupSettings,
 }
 
@@ -36,11 +36,11 @@ impl Current {
     }
 }
 
-/// Defaults that follow from the machine or from other settings.
+/// Sets the defaults that depend on the machine or on other settings.
 fn derive_defaults(settings: &mut Settings, machine: &Machine) {
     settings.derive("num.network.threads", machine.cores.to_string());
-    // Fixed buffers of Kafka's size limit a connection to 100 KiB for each round trip; the kernel sizes them as needed. And a
-    // reconnect storm after a restart needs room to wait.
+    // Kafka's fixed buffer size limits a connection to 100 KiB per round trip, so let the kernel autotune. The larger
+    // backlog absorbs reconnect storms after a restart.
     settings.derive("socket.send.buffer.bytes", "-1".to_owned());
     settings.derive("socket.receive.buffer.bytes", "-1".to_owned());
     settings.derive("socket.listen.backlog.size", "4096".to_owned());
@@ -50,7 +50,7 @@ fn derive_defaults(settings: &mut Settings, machine: &Machine) {
     let for_clients: Vec<_> = super::check::list_items(listeners)
         .filter(|item| item.split_once("://").is_none_or(|(name, _)| !controllers.contains(&name)))
         .collect();
-    // A stray name in a client that anyone can run should not make topics.
+    // On an exposed listener, a typo in any remote client should not create a topic.
     if !listener_hosts_are_loopback(&for_clients.join(",")) {
         settings.derive("auto.create.topics.enable", "false".to_owned());
     }
@@ -71,10 +71,10 @@ fn build(settings: &Settings, dynamic: &Dynamic, machine: &Machine) -> Result<Br
 }
 
 impl LiveConfig {
-    /// The configuration of a node that starts with these settings on this machine, before anything was changed.
+    /// Builds the initial configuration, with no dynamic configs.
     ///
     /// # Errors
-    /// All rules between keys that are broken.
+    /// Returns every violated cross-key constraint.
     pub fn new(mut settings: Settings, machine: Machine) -> Result<Self, ConfigErrors> {
         derive_defaults(&mut settings, &machine);
         let config = Arc::new(build(&settings, &Dynamic::default(), &machine)?);
@@ -82,33 +82,33 @@ impl LiveConfig {
         Ok(Self { settings, machine, current, changes: watch::Sender::new(()) })
     }
 
-    /// What the node was started with.
+    /// Returns the static settings.
     pub fn settings(&self) -> &Settings {
         &self.settings
     }
 
-    /// The values in force now. Cheap; keep the answer for one piece of work, not for ever.
+    /// Returns the current snapshot. This is cheap, so take one per operation rather than caching it.
     pub fn current(&self) -> Arc<BrokerConfig> {
         self.current.read().config.clone()
     }
 
-    /// What was changed since the start.
+    /// Returns the dynamic configs.
     pub fn dynamic(&self) -> Arc<Dynamic> {
         self.current.read().dynamic.clone()
     }
 
-    /// Whether these dynamic values could come into force.
+    /// Validates dynamic configs without applying them. The caller has already validated each value individually.
     ///
     /// # Errors
-    /// What is wrong with them in sum; single values are checked before.
+    /// Returns the cross-key constraints they would violate.
     pub fn check(&self, dynamic: &Dynamic) -> Result<(), ConfigErrors> {
         build(&self.settings, dynamic, &self.machine).map(drop)
     }
 
-    /// Puts dynamic values into force.
+    /// Applies dynamic configs.
     ///
     /// # Errors
-    /// What is wrong with them; the old values stay then.
+    /// Returns the validation errors and keeps the previous values.
     pub fn apply(&self, dynamic: Dynamic) -> Result<Arc<BrokerConfig>, ConfigErrors> {
         let config = Arc::new(build(&self.settings, &dynamic, &self.machine)?);
         *self.current.write() = Current::new(&self.settings, dynamic, config.clone());
@@ -116,18 +116,18 @@ impl LiveConfig {
         Ok(config)
     }
 
-    /// Tells when dynamic values came into force.
+    /// Subscribes to dynamic config changes.
     pub fn changes(&self) -> watch::Receiver<()> {
         self.changes.subscribe()
     }
 
-    /// Runs `read` on the layers as they are now.
+    /// Calls `read` with the current layers.
     pub fn with_layers<T>(&self, read: impl FnOnce(&Layers<'_>) -> T) -> T {
         let dynamic = self.dynamic();
         read(&Layers { settings: &self.settings, dynamic: &dynamic })
     }
 
-    /// The values of a group with these overrides.
+    /// Returns the effective configuration of a group with these overrides.
     pub fn group(&self, overrides: Option<&BTreeMap<String, String>>) -> GroupSettings {
         match overrides {
             None => self.current.read().groups,
@@ -135,7 +135,7 @@ impl LiveConfig {
         }
     }
 
-    /// The values of a topic with these overrides (name to text, as the metadata image keeps them).
+    /// Returns the effective configuration of a topic with these overrides, given as stored in the metadata image.
     pub fn topic(&self, overrides: Option<&BTreeMap<String, String>>) -> Arc<TopicConfig> {
         let none = BTreeMap::new();
         let overrides = overrides.unwrap_or(&none);

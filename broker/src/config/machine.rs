@@ -1,30 +1,30 @@
-//! What the configuration wants to know about the machine.
+//! Detects the host properties that config defaults depend on.
 
 use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 
-/// Facts that some defaults depend on.
+/// Host properties that some defaults depend on.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Machine {
     /// Cores this process may use.
     pub cores: usize,
-    /// Memory of the machine or of the container, bytes.
+    /// Host or container memory, in bytes.
     pub memory: u64,
-    /// Files the process may have open.
+    /// The process's open file limit.
     pub open_files: u64,
-    /// Name of the machine; advertised by listeners on every address.
+    /// The host name, advertised by listeners that bind all interfaces.
     pub host_name: String,
 }
 
 impl Default for Machine {
-    /// A small machine: what tests run on.
+    /// Returns a small machine for tests.
     fn default() -> Self {
         Self { cores: 2, memory: 4 << 30, open_files: 1024, host_name: "localhost".to_owned() }
     }
 }
 
 impl Machine {
-    /// The machine this process runs on.
+    /// Detects the properties of the current host.
     pub fn detect() -> Self {
         let open_files = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
         let uname = rustix::system::uname();
@@ -37,7 +37,7 @@ impl Machine {
     }
 }
 
-/// The smallest of what the machine has and what control groups permit.
+/// Returns the minimum of the host's memory and all applicable cgroup limits.
 fn memory() -> Option<u64> {
     let machine = std::fs::read_to_string("/proc/meminfo").ok().and_then(|text| total_memory(&text));
     let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
@@ -46,8 +46,8 @@ fn memory() -> Option<u64> {
     machine.into_iter().chain(limits).min()
 }
 
-/// Files that may name a limit of memory: of the groups in `/proc/self/cgroup` and of those above them, up to the root, which in a container is
-/// its own. Of both versions.
+/// Returns the cgroup v1 and v2 memory limit files for the groups in `/proc/self/cgroup` and their ancestors. This
+/// includes the root, which in a container is the container's own group.
 fn limit_files(groups: &str) -> Vec<PathBuf> {
     let mut files =
         vec![PathBuf::from("/sys/fs/cgroup/memory.max"), PathBuf::from("/sys/fs/cgroup/memory/memory.limit_in_bytes")];

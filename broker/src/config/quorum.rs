@@ -1,14 +1,14 @@
-//! Addresses of controllers as Kafka writes them: `id@host:port` and `host:port`.
+//! Controller addresses in Kafka's formats: `id@host:port` and `host:port`.
 
 use std::collections::BTreeMap;
 
 use super::broker::QuorumAddress;
 use super::listener::Listener;
 
-/// Reads `host:port`; an IPv6 address stands in brackets.
+/// Parses `host:port`, with IPv6 addresses in brackets.
 ///
 /// # Errors
-/// What is expected.
+/// Returns a message stating the expected format.
 pub(super) fn address(text: &str) -> Result<QuorumAddress, String> {
     let form = || format!("{text:?} is not host:port");
     let (host, port) = text.rsplit_once(':').ok_or_else(form)?;
@@ -21,10 +21,10 @@ pub(super) fn address(text: &str) -> Result<QuorumAddress, String> {
     Ok(QuorumAddress { host: host.to_owned(), port })
 }
 
-/// Reads `id@host:port` items.
+/// Parses `id@host:port` entries.
 ///
 /// # Errors
-/// An item is of another form, or an id or an address is there twice.
+/// Fails on a malformed entry, or a duplicate id or address.
 pub(super) fn voters<'a>(items: impl Iterator<Item = &'a str>) -> Result<BTreeMap<i32, QuorumAddress>, String> {
     let mut voters = BTreeMap::new();
     for item in items {
@@ -33,19 +33,19 @@ pub(super) fn voters<'a>(items: impl Iterator<Item = &'a str>) -> Result<BTreeMa
         let id = id.trim().parse().ok().filter(|id| *id >= 0).ok_or_else(form)?;
         let address = address(rest.trim()).map_err(|_| form())?;
         if address.host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_unspecified()) {
-            return Err(format!("{item:?} is no address that another node could connect to"));
+            return Err(format!("{item:?} is not an address that another node could connect to"));
         }
         if let Some((other, _)) = voters.iter().find(|(_, known)| **known == address) {
             return Err(format!("nodes {other} and {id} have the same address"));
         }
         if voters.insert(id, address).is_some() {
-            return Err(format!("node {id} is there twice"));
+            return Err(format!("node {id} is listed twice"));
         }
     }
     Ok(voters)
 }
 
-/// Whether the address is that of a listener of this machine.
+/// Returns whether `address` refers to this local listener.
 pub(super) fn is_at(listener: &Listener, address: &QuorumAddress, host_name: &str) -> bool {
     let local = |host: &str| host.eq_ignore_ascii_case("localhost") || host == host_name || host == "127.0.0.1";
     let same = listener.host.eq_ignore_ascii_case(&address.host);
@@ -73,7 +73,7 @@ mod tests {
             (&["1@a"], "is not id@host:port"),
             (&["1@0.0.0.0:1"], "could connect to"),
             (&["1@a:1", "2@a:1"], "the same address"),
-            (&["1@a:1", "1@b:1"], "there twice"),
+            (&["1@a:1", "1@b:1"], "listed twice"),
         ] {
             assert!(read(items).is_err_and(|error| error.contains(why)), "{items:?}");
         }

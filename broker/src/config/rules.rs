@@ -1,4 +1,4 @@
-//! What several keys must be together. Single keys are checked by [`check`](super::check).
+//! Cross-key validation. Individual values are validated by [`check`](super::check).
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use super::layers::Layers;
 use super::listener::{Listener, SecurityProtocol};
 use crate::security::Mechanism;
 
-/// A rule that is broken: the key to look at, and what is wrong.
+/// A violated constraint: the key to fix and the error message.
 pub(super) type Broken = (&'static str, String);
 
 struct Rules<'a> {
@@ -16,7 +16,7 @@ struct Rules<'a> {
     broken: Vec<Broken>,
 }
 
-/// All rules that these values break.
+/// Returns every constraint the configuration violates.
 pub(super) fn broken(layers: &Layers<'_>, config: &BrokerConfig) -> Vec<Broken> {
     let mut rules = Rules { layers, config, broken: Vec::new() };
     rules.roles();
@@ -51,39 +51,39 @@ impl Rules<'_> {
         });
     }
 
-    /// Who forms the quorum, and what that demands of this node.
+    /// Checks that the quorum settings are consistent with this node's roles.
     fn quorum(&mut self) {
         let (node_id, quorum) = (self.config.identity.node_id, &self.config.quorum);
         let (key, servers) = ("controller.quorum.voters", "controller.quorum.bootstrap.servers");
         let (votes, count) = (quorum.voters.contains_key(&node_id), quorum.voters.len());
         self.unless(matches!(count, 0 | 1 | 3 | 5), key, || {
-            format!("names {count} voters: a quorum has 1, 3 or 5 of them")
+            format!("lists {count} voters; a quorum must have 1, 3 or 5")
         });
         if quorum.is_controller {
             self.unless(votes || count == 0, key, || {
-                format!("must name this node ({node_id}), which is a controller by process.roles")
+                format!("must include this node ({node_id}), because process.roles includes controller")
             });
             let alone = count <= 1 && quorum.servers.is_empty();
             self.unless(alone || !quorum.listeners.is_empty(), "listeners", || {
-                "must have one of controller.listener.names: the other controllers connect to it".to_owned()
+                "must include a listener from controller.listener.names: the other controllers connect to it".to_owned()
             });
         } else {
             self.unless(!votes, key, || {
-                format!("names this node ({node_id}), which is no controller by process.roles")
+                format!("includes this node ({node_id}), but process.roles does not include controller")
             });
             self.unless(count > 0 || !quorum.servers.is_empty(), servers, || {
-                format!("must say where the controllers are, or {key}: this node is only a broker by process.roles")
+                format!("must be set on a broker-only node, unless {key} is set")
             });
             self.unless(!quorum.auto_join, "controller.quorum.auto.join.enable", || {
-                "is for controllers by process.roles".to_owned()
+                "requires the controller role in process.roles".to_owned()
             });
             self.unless(quorum.listeners.is_empty(), "listeners", || {
-                "must not have one of controller.listener.names on a node that is only a broker".to_owned()
+                "must not include a listener from controller.listener.names on a broker-only node".to_owned()
             });
         }
         let several = !quorum.votes_alone(node_id);
         self.unless(!several || !quorum.listener_names.is_empty(), "controller.listener.names", || {
-            "must name the listener by which controllers are reached".to_owned()
+            "must name the listener used to connect to the controllers".to_owned()
         });
         let sessions = quorum.session_timeout >= quorum.heartbeat_interval * 2;
         self.unless(sessions, "broker.session.timeout.ms", || {
@@ -103,21 +103,21 @@ impl Rules<'_> {
         let quorum_listeners = quorum.listeners.clone();
         let protocol = self.layers.value("security.inter.broker.protocol").unwrap_or("PLAINTEXT").trim().to_owned();
         self.unless(protocol == SecurityProtocol::Plaintext.name(), "security.inter.broker.protocol", || {
-            format!("{protocol} is not served in this version, only PLAINTEXT")
+            format!("{protocol} is not supported in this version; use PLAINTEXT")
         });
-        self.unless(some || !is_broker, "listeners", || "no listener is left for clients".to_owned());
+        self.unless(some || !is_broker, "listeners", || "must include at least one non-controller listener".to_owned());
         self.unless(is_broker || (is_controller && !some), "listeners", || {
-            "must all be of controller.listener.names on a node that is only a controller".to_owned()
+            "must all be in controller.listener.names on a controller-only node".to_owned()
         });
         self.unless(is_broker || !quorum_listeners.is_empty(), "listeners", || {
-            "must have one of controller.listener.names on a node that is only a controller".to_owned()
+            "must include a listener from controller.listener.names on a controller-only node".to_owned()
         });
-        self.unless(unique, "listeners", || "each listener needs a name of its own".to_owned());
+        self.unless(unique, "listeners", || "each listener must have a unique name".to_owned());
         self.unless(clash.is_none(), "listeners", || {
-            format!("each listener needs a port of its own, but {} is used twice", clash.unwrap_or_default())
+            format!("each listener must have a unique port, but {} is used twice", clash.unwrap_or_default())
         });
         self.unless(has_inter_broker || !some, "inter.broker.listener.name", || {
-            format!("{inter_broker} is not one of listeners")
+            format!("{inter_broker} is not defined in listeners")
         });
     }
 
@@ -128,20 +128,20 @@ impl Rules<'_> {
         let listeners: Vec<_> = network.listeners.iter().chain(&quorum.listeners).collect();
         for advertised in network.advertised.values().chain(quorum.advertised.values()) {
             let bound = listeners.iter().any(|listener| listener.name == advertised.name);
-            self.unless(bound, key, || format!("{} is not one of listeners", advertised.name));
+            self.unless(bound, key, || format!("{} is not defined in listeners", advertised.name));
             self.unless(!advertised.is_wildcard(), key, || {
-                format!("{advertised} is no address that a client could connect to")
+                format!("{advertised} is a wildcard address, which clients cannot connect to")
             });
         }
-        // Nodes know where controllers are from controller.quorum.voters.
+        // Controller listeners are exempt, because nodes find controllers through controller.quorum.voters.
         for listener in network.listeners.iter().filter(|listener| listener.is_wildcard()) {
             self.unless(network.advertised.contains_key(&listener.name), key, || {
-                format!("must say what clients connect to, because listener {listener} is on every address")
+                format!("must give a routable address for listener {listener}, which binds all interfaces")
             });
         }
     }
 
-    /// What listeners need to hide what is said, and to ask who comes.
+    /// Checks the TLS, SASL and authorizer settings that the listeners require.
     fn security(&mut self) {
         let (node_id, quorum, network) = (self.config.identity.node_id, &self.config.quorum, &self.config.network);
         let security = &self.config.security;
@@ -162,33 +162,38 @@ impl Rules<'_> {
         self.unless(hidden.is_none(), "listener.security.protocol.map", || {
             let name = hidden.map(|listener| listener.name).unwrap_or_default();
             format!(
-                "{name} is where nodes talk to each other, which they do by PLAINTEXT in this version: give clients a listener of \
-                 their own, and name another one in inter.broker.listener.name"
+                "{name} carries inter-node traffic, which must use PLAINTEXT in this version: give clients a \
+                 separate listener, and set inter.broker.listener.name to a PLAINTEXT one"
             )
         });
         let nodes = "User:ANONYMOUS";
         let is_alone = quorum.is_closed(node_id) || !quorum.is_broker;
         let knows_nodes = security.access.as_ref().is_none_or(|access| is_alone || access.super_users.contains(nodes));
         self.unless(knows_nodes, "super.users", || {
-            format!("must have {nodes}: that is what other brokers are, who copy and coordinate over {inter_broker}")
+            format!(
+                "must include {nodes}, the principal other brokers use for replication and coordination on \
+             {inter_broker}"
+            )
         });
         self.unless(with_tls.is_none() || has_keys, "ssl.keystore.location", || {
             let name = with_tls.map(|listener| listener.name).unwrap_or_default();
-            format!("must name a PEM file with the private key and the certificates that listener {name} shows")
+            format!("must name a PEM file with the private key and certificate chain for TLS listener {name}")
         });
         self.unless(!has_keys || is_pem, "ssl.keystore.type", || {
-            "must be PEM: openssl pkcs12 -in keystore.p12 -nodes makes such a file of another key store".to_owned()
+            "must be PEM; convert a PKCS12 keystore with: openssl pkcs12 -in keystore.p12 -nodes".to_owned()
         });
         self.unless(with_sasl.is_none() || !has_plain || has_users, "sasl.jaas.config", || {
-            "must have a PlainLoginModule with users (user_ada=\"password\") for the mechanism PLAIN".to_owned()
+            "must include a PlainLoginModule with users (user_ada=\"password\") when the PLAIN mechanism is \
+             enabled"
+                .to_owned()
         });
         self.unless(told.is_none() || !has_plain || allowed, "sasl.enabled.mechanisms", || {
             let listener = told.map(|listener| listener.to_string()).unwrap_or_default();
-            format!("PLAIN tells passwords to everybody on the way to {listener}: use SASL_SSL there, or SCRAM only")
+            format!("PLAIN sends passwords unencrypted on {listener}: use SASL_SSL, or enable only SCRAM")
         });
     }
 
-    /// A listener that others can reach without proving who they are is started only on explicit demand.
+    /// Requires an explicit opt-in for unauthenticated listeners that are reachable from other machines.
     fn exposure(&mut self) {
         let allowed = self.layers.flag("allow.insecure.listeners").unwrap_or(false);
         let listeners = self.config.network.listeners.iter().chain(&self.config.quorum.listeners);
@@ -196,9 +201,9 @@ impl Rules<'_> {
         self.unless(allowed || exposed.is_none(), "listeners", || {
             let listener = exposed.map(Listener::to_string).unwrap_or_default();
             format!(
-                "{listener} can be reached from other machines without authentication: whoever reaches it can read, change and \
-                 delete everything. Use SASL_SSL, bind 127.0.0.1, or set allow.insecure.listeners=true if the network itself is \
-                 closed"
+                "{listener} can be reached from other machines without authentication: any client can read, \
+                 change and delete all data. Use SASL_SSL, bind 127.0.0.1, or set allow.insecure.listeners=true \
+                 if the network is trusted"
             )
         });
     }
@@ -212,7 +217,8 @@ impl Rules<'_> {
         });
         let possible = network.max_connections_per_ip > 0 || !network.max_connections_per_ip_overrides.is_empty();
         self.unless(possible, "max.connections.per.ip", || {
-            "0 shuts everybody out unless max.connections.per.ip.overrides lets somebody in".to_owned()
+            "can be 0 only if max.connections.per.ip.overrides is set; otherwise every connection is rejected"
+                .to_owned()
         });
         if let Some(address) = network.http_listener.clone() {
             let port = address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
@@ -266,12 +272,12 @@ impl Rules<'_> {
         }
         let (heartbeat, session) = ("group.share.heartbeat.interval.ms", "group.share.session.timeout.ms");
         self.unless(self.number(heartbeat) < self.number(session), heartbeat, || {
-            format!("has to be less than {session}")
+            format!("must be less than {session}")
         });
     }
 }
 
-/// A port that two listeners want on the same address. Port 0 is another one each time.
+/// Returns a port that two listeners would bind on the same address. Port 0 is ephemeral and never conflicts.
 fn port_clash(listeners: &[&Listener]) -> Option<u16> {
     let clashes = |a: &Listener, b: &Listener| {
         a.port == b.port && a.port != 0 && (a.host == b.host || a.is_wildcard() || b.is_wildcard())

@@ -1,4 +1,4 @@
-//! Who clients are, and what hides what they say, as it is configured.
+//! Authentication, encryption and authorization settings.
 
 use std::path::PathBuf;
 
@@ -23,7 +23,7 @@ impl Build<'_> {
             ..SecurityConfig::default()
         };
         let key = "sasl.jaas.config";
-        // What is wrong is told without the text: there are passwords in it.
+        // Errors must not include the value, which contains passwords.
         let secret =
             |why: String| super::check::InvalidValue { key: key.to_owned(), value: "[hidden]".to_owned(), why };
         let modules = jaas::parse(&self.text(key).unwrap_or_default()).map_err(|error| secret(error.to_string()))?;
@@ -42,7 +42,7 @@ impl Build<'_> {
                     config.first_user = Some((user.clone(), Secret(password.clone())));
                 }
                 other => {
-                    return Err(secret(format!("{other} is not served: PlainLoginModule and ScramLoginModule are")));
+                    return Err(secret(format!("{other} is not supported; use PlainLoginModule or ScramLoginModule")));
                 }
             }
         }
@@ -53,7 +53,7 @@ impl Build<'_> {
         if self.text("authorizer.class.name").is_none() {
             return Ok(None);
         }
-        // Separated by semicolons, since there are commas in names of certificates.
+        // Semicolon-separated, because certificate distinguished names contain commas.
         let users = self.text("super.users").unwrap_or_default();
         let super_users = users.split(';').map(str::trim).filter(|user| !user.is_empty()).map(str::to_owned).collect();
         let open_without_rules = self.layers.flag("allow.everyone.if.no.acl.found")?;

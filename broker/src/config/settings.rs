@@ -1,4 +1,4 @@
-//! What a node was started with: the values of file, environment and command line, checked.
+//! The node's static configuration: validated values from the file, the environment and the command line.
 
 pub mod environment;
 pub mod properties;
@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use super::key::{Key, Kind, Status};
 use super::{check, table};
 
-/// Where a setting was made.
+/// The origin of a setting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
     /// In a configuration file, on this line (0: unknown).
@@ -36,25 +36,25 @@ impl fmt::Display for Origin {
     }
 }
 
-/// One value as it was found, before any check.
+/// A raw setting, before validation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Entry {
     /// Name as written.
     pub name: String,
-    /// Text as written.
+    /// Value as written.
     pub value: String,
-    /// Where.
+    /// Where the value was set.
     pub origin: Origin,
 }
 
-/// Something that is wrong with the configuration, or that deserves a word.
+/// A configuration error or warning.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
     /// The key, as written.
     pub key: String,
-    /// Where it was set; None for problems between keys.
+    /// Where the key was set, or `None` for cross-key problems.
     pub origin: Option<Origin>,
-    /// What is wrong and what to do.
+    /// A description of the problem and how to fix it.
     pub what: String,
 }
 
@@ -68,21 +68,21 @@ impl fmt::Display for Problem {
     }
 }
 
-/// Everything that is wrong with a configuration, so that it can be mended in one go.
+/// All errors in a configuration, reported together so they can be fixed in one pass.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}", .0.iter().map(Problem::to_string).collect::<Vec<_>>().join("\n"))]
 pub struct ConfigErrors(pub Vec<Problem>);
 
-/// One value that was set.
+/// An explicitly set value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Setting {
-    /// The text.
+    /// The value.
     pub value: String,
-    /// Where.
+    /// Where the value was set.
     pub origin: Origin,
 }
 
-/// What a node was started with.
+/// The node's static configuration.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Settings {
     values: BTreeMap<&'static str, Setting>,
@@ -92,11 +92,11 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Takes entries in ascending order of precedence (a later one replaces an earlier one of the same name), checks
-    /// each against the table, and keeps what is legal.
+    /// Validates entries against the key table. They must be in ascending order of precedence: a later entry replaces
+    /// an earlier one with the same name.
     ///
     /// # Errors
-    /// All entries that are unknown, illegal or refused.
+    /// Returns every unknown, invalid or unsupported entry.
     pub fn new(entries: impl IntoIterator<Item = Entry>) -> Result<Self, ConfigErrors> {
         let (mut settings, mut problems) = (Self::default(), Vec::new());
         for Entry { name, value, origin } in entries {
@@ -104,7 +104,8 @@ impl Settings {
             match judge(&name, &value) {
                 Ok((key, warning)) => {
                     settings.warnings.extend(warning.map(problem));
-                    // Empty, where that is no value: not set, whatever came before says. Else it would hide other keys of the same meaning.
+                    // An empty value unsets a key that has no default, overriding earlier entries. Storing it would
+                    // mask the key's synonyms.
                     if is_unset(key, &value) {
                         settings.values.remove(key.name);
                     } else {
@@ -117,22 +118,22 @@ impl Settings {
         if problems.is_empty() { Ok(settings) } else { Err(ConfigErrors(problems)) }
     }
 
-    /// The text that was set for a key.
+    /// Returns the value set for a key.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.values.get(name).map(|setting| setting.value.as_str())
     }
 
-    /// Where it was set.
+    /// Returns where a key was set.
     pub fn origin(&self, name: &str) -> Option<&Origin> {
         self.values.get(name).map(|setting| &setting.origin)
     }
 
-    /// All that was set, by name.
+    /// Returns all explicit settings, sorted by name.
     pub fn all(&self) -> impl Iterator<Item = (&'static str, &Setting)> {
         self.values.iter().map(|(name, setting)| (*name, setting))
     }
 
-    /// The default of a key on this machine.
+    /// Returns a key's default on this machine.
     pub fn default_of(&self, name: &str) -> Option<&str> {
         match self.defaults.get(name) {
             Some(value) => Some(value),
@@ -140,23 +141,23 @@ impl Settings {
         }
     }
 
-    /// Replaces a built-in default by one that fits this machine or the other settings.
+    /// Replaces a built-in default with one derived from the machine or other settings.
     pub(super) fn derive(&mut self, name: &'static str, value: String) {
         self.defaults.insert(name, value);
     }
 
-    /// What deserves a word at start: keys that were set but do nothing here.
+    /// Returns startup warnings about keys that are set but have no effect.
     pub fn warnings(&self) -> &[Problem] {
         &self.warnings
     }
 }
 
-/// Whether a value says that the key has none.
+/// Returns whether the value unsets the key.
 fn is_unset(key: &Key, value: &str) -> bool {
     key.default.is_none() && value.trim().is_empty()
 }
 
-/// Finds the key of an entry and checks its value: the key with a warning, if there is one, or what is wrong.
+/// Looks up an entry's key and validates its value. Returns the key and an optional warning, or an error message.
 fn judge(name: &str, value: &str) -> Result<(&'static Key, Option<String>), String> {
     let key = table::broker_key(name).ok_or_else(|| unknown(name))?;
     if is_unset(key, value) {
@@ -177,22 +178,22 @@ fn judge(name: &str, value: &str) -> Result<(&'static Key, Option<String>), Stri
     }
 }
 
-/// What to say about a name that is not in the table.
+/// Builds the error message for an unknown key.
 fn unknown(name: &str) -> String {
     if let Some(advice) = table::former_key(name) {
         return format!("not supported. {advice}");
     }
     if name.starts_with("listener.name.") {
-        return "not supported. Settings of a single listener are not part of this version.".to_owned();
+        return "not supported. Per-listener settings are not available in this version.".to_owned();
     }
     if table::topic_key(name).is_some() {
         let default = table::topic_synonyms(name).first();
         let default = default.map(|(key, _)| format!("; its default for all topics is {key}")).unwrap_or_default();
-        return format!("unknown key: it is one of topics, not of brokers{default}");
+        return format!("unknown key: this is a topic config, not a broker config{default}");
     }
     let names = table::broker_keys().map(|key| key.name);
     match table::nearest(name, names) {
         Some(nearest) => format!("unknown key; did you mean {nearest}?"),
-        None => "unknown key; `goatq config explain` lists all".to_owned(),
+        None => "unknown key; `goatq config explain` lists all keys".to_owned(),
     }
 }

@@ -1,5 +1,5 @@
-//! The table of all keys: what Kafka 4.4 knows, and ours. Everything that has to do with names, types, defaults,
-//! legal values, documentation and schema reads it.
+//! The table of all config keys: Kafka 4.4's plus goatQ's own. It is the single source for names, types, defaults,
+//! valid values, documentation and the schema.
 
 mod balancer;
 mod cleaner;
@@ -19,61 +19,63 @@ mod transactions;
 
 use super::key::Key;
 
-const ALWAYS_VERIFIED: &str =
-    "Records of a transaction are taken only if its coordinator knows of it: others would hold up readers for ever.";
-const BY_FEATURE: &str = "Which group protocols are served follows from the finalized features (group.version, \
-    share.version, streams.version), not from this key.";
-const BY_HAND: &str = "It would lose acknowledged records without anybody having decided so. Where a partition cannot be led \
-    otherwise, look at `goatq cluster unclean` and elect a leader by hand: kafka-leader-election --election-type unclean.";
-const NO_2PC: &str = "Two-phase commit (KIP-939) is not served.";
-const OWN_ASSIGNMENT: &str = "Partitions are assigned as soon as something has changed.";
-const ONE_ASSIGNOR: &str = "There is one way to assign partitions of share groups: simple.";
-const OWN_BEGINNINGS: &str = "A share group begins with a partition as soon as a member subscribes to it.";
+const ALWAYS_VERIFIED: &str = "Transactional writes are always verified with the coordinator, because a hanging transaction would block \
+     read_committed consumers indefinitely.";
+const BY_FEATURE: &str = "The finalized features (group.version, share.version, streams.version) determine which group protocols are \
+ enabled.";
+const BY_HAND: &str = "Automatic unclean elections can lose acknowledged records without an operator's decision. If a partition has no \
+ eligible leader, review `goatq cluster unclean` and elect one manually: kafka-leader-election --election-type \
+ unclean.";
+const NO_2PC: &str = "Two-phase commit (KIP-939) is not implemented.";
+const OWN_ASSIGNMENT: &str = "Assignments are recomputed immediately after every change.";
+const ONE_ASSIGNOR: &str = "Share groups always use the simple assignor.";
+const OWN_BEGINNINGS: &str = "Share partitions are initialized as soon as a member subscribes to them.";
 const OWN_STATES: &str =
-    "Each record of __share_group_state is all that is known of a partition, and the topic is compacted.";
-const OWN_SUBSCRIPTIONS: &str = "Regular expressions are looked at again whenever the metadata has changed.";
-const OWN_DIRECTORY_FAILURE: &str = "A failed log directory is told to the active controller at once, and again with every heartbeat; nothing is waited for.";
+    "Every __share_group_state record is a full snapshot of a share partition, and the topic is compacted.";
+const OWN_SUBSCRIPTIONS: &str = "Regex subscriptions are re-evaluated on every metadata change.";
+const OWN_DIRECTORY_FAILURE: &str = "A log directory failure is reported to the active controller immediately and in every heartbeat, with no \
+ timeout.";
 const NO_DLQ: &str =
-    "Dead-letter queues (KIP-1191) are not served: a record that nobody accepts is given up and counted.";
+    "Dead-letter queues (KIP-1191) are not implemented: a record that is never accepted is archived and counted.";
 const NO_JAVA: &str = "Names a Java class, which this broker cannot load.";
-const NO_PROVIDERS: &str = "Config providers are Java classes, which this broker cannot load. Give values by file, \
-    environment (GOATQ_...) or --set.";
-const NO_QUOTAS: &str = "Quotas of changes to the metadata are not served.";
-const NO_REPORTERS: &str = "Metrics reporters are Java classes, which this broker cannot load. Metrics are at /metrics \
-    of the HTTP listener.";
-const NO_SECURITY: &str = "Not served in this version: clients prove who they are by SCRAM or PLAIN, and listeners show certificates from a \
-    PEM file.";
-const NO_STREAMS: &str = "Streams groups (KIP-1071) are not served.";
-const NO_TELEMETRY: &str = "Client telemetry (KIP-714) is not served.";
-const NO_TIERING: &str = "Tiered storage is not served: all data stays on local disks.";
-const NO_UNSTABLE: &str = "Unstable versions are not served.";
-const OWN_BUFFERS: &str = "Compaction works with small buffers of a fixed size.";
-const OWN_CHECKPOINTS: &str = "Checkpoints are written within a second once 16 MiB or a minute of unproven data is there, \
-    and whenever the start of a log moves.";
-const OWN_METADATA_LOG: &str = "The metadata log decides on its own segments and snapshots.";
+const NO_PROVIDERS: &str = "Config providers are Java classes, which this broker cannot load. Use the config file, environment variables \
+ (GOATQ_...) or --set.";
+const NO_QUOTAS: &str = "Controller mutation quotas are not implemented.";
+const NO_REPORTERS: &str = "Metrics reporters are Java classes, which this broker cannot load. Scrape /metrics on the HTTP listener \
+ instead.";
+const NO_SECURITY: &str = "Not implemented in this version: clients authenticate with SCRAM or PLAIN, and TLS listeners use certificates \
+ from a PEM file.";
+const NO_STREAMS: &str = "Streams groups (KIP-1071) are not implemented.";
+const NO_TELEMETRY: &str = "Client telemetry (KIP-714) is not implemented.";
+const NO_TIERING: &str = "Tiered storage is not implemented: all data stays on local disks.";
+const NO_UNSTABLE: &str = "Unstable API and feature versions cannot be enabled.";
+const OWN_BUFFERS: &str = "The log cleaner uses small fixed-size buffers.";
+const OWN_CHECKPOINTS: &str = "A checkpoint is written within a second once 16 MiB or one minute of data has accumulated since the last one, \
+ and whenever a log start offset advances.";
+const OWN_METADATA_LOG: &str = "Metadata log segments and snapshots are managed automatically.";
 const OWN_METRICS: &str =
-    "Metrics are counted since the start and read at /metrics; there are no samples to configure.";
-const OWN_LEADERS: &str = "A leader that may lack records is elected when somebody asks for it only.";
-const OWN_FETCHERS: &str = "Each follower has one connection to each leader, for all partitions.";
-const OWN_PURGATORY: &str = "Finished operations leave the purgatory at once; there is nothing to purge.";
-const OWN_RAFT: &str = "The active controller sends what the others need as soon as it is there; there is no fetching, lingering \
-    or sampling to configure.";
-const OWN_RUNTIME: &str = "Groups run on the threads that serve connections, with group commit of the log instead of a \
-    linger and buffers of their own.";
+    "Metrics are cumulative since startup and exposed at /metrics; there are no sample windows to configure.";
+const OWN_LEADERS: &str = "Unclean leader elections run only when an operator requests them.";
+const OWN_FETCHERS: &str = "Each follower uses one connection per leader for all partitions.";
+const OWN_PURGATORY: &str = "Completed operations leave the purgatory immediately, so there is nothing to purge.";
+const OWN_RAFT: &str = "The active controller pushes metadata to followers immediately; there is no fetching, lingering or sampling to \
+ configure.";
+const OWN_RUNTIME: &str = "Coordinators run on the network threads and rely on the log's group commit instead of their own linger and \
+ buffers.";
 const OWN_SOCKETS: &str =
-    "Sockets between brokers are made as the system makes them, within replica.socket.timeout.ms.";
-const OWN_START: &str = "Every listener is opened at the start; what comes before the node is ready waits.";
-const OWN_TIMEOUTS: &str = "Each transaction is aborted when its own time is over.";
-const OWN_THREADS: &str = "There is no pool of this kind: the thread that reads a request also does its work (see \
-    num.network.threads), bounded by queued.max.request.bytes and max.in.flight.requests.per.connection.";
+    "Inter-broker connections use the OS socket defaults and time out after replica.socket.timeout.ms.";
+const OWN_START: &str = "All listeners are bound at startup, and early requests wait until the node is ready.";
+const OWN_TIMEOUTS: &str = "Each transaction is aborted as soon as it times out, without a periodic scan.";
+const OWN_THREADS: &str = "There is no such thread pool: the network thread that reads a request also processes it (see \
+ num.network.threads), bounded by queued.max.request.bytes and max.in.flight.requests.per.connection.";
 
-/// The value of `authorizer.class.name` with which access rules count.
+/// The `authorizer.class.name` value that enables ACLs.
 const STANDARD_AUTHORIZER: &str = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
-/// The value of `replica.selector.class` with which consumers read in their own rack.
+/// The `replica.selector.class` value that enables rack-aware fetching from followers.
 pub(super) const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
-/// All keys of a broker, by area.
+/// All broker keys, grouped by area.
 const BROKER: &[&[Key]] = &[
     identity::KEYS,
     network::KEYS,
@@ -90,7 +92,7 @@ const BROKER: &[&[Key]] = &[
     process::KEYS,
 ];
 
-/// Groups of broker keys that say the same in different units; the first one that is set counts.
+/// Groups of broker keys that express one setting in different units. The first one that is set wins.
 const UNITS: &[&[&str]] = &[
     &["log.retention.ms", "log.retention.minutes", "log.retention.hours"],
     &["log.roll.ms", "log.roll.hours"],
@@ -98,78 +100,79 @@ const UNITS: &[&[&str]] = &[
     &["log.flush.interval.ms", "log.flush.scheduler.interval.ms"],
 ];
 
-/// Keys that other versions of Kafka know (or that belong to its plug-ins), with what to do about them.
+/// Keys from other Kafka versions or from plugins, with migration advice.
 const FORMER: &[(&str, &str)] = &[
     ("zookeeper.connect", "There is no ZooKeeper; remove the line."),
-    ("inter.broker.protocol.version", "Versions are agreed on by features; remove the line."),
-    ("log.message.format.version", "There is one record format; remove the line."),
-    ("log.message.downconversion.enable", "Old record formats are not served; remove the line."),
+    ("inter.broker.protocol.version", "Protocol versions are negotiated through features; remove the line."),
+    ("log.message.format.version", "Only one record format is supported; remove the line."),
+    ("log.message.downconversion.enable", "Legacy record formats are not implemented; remove the line."),
     (
         "log.message.timestamp.difference.max.ms",
         "Use log.message.timestamp.before.max.ms and log.message.timestamp.after.max.ms.",
     ),
-    ("broker.id.generation.enable", "Ids are given by node.id; remove the line."),
-    ("reserved.broker.max.id", "Ids are given by node.id; remove the line."),
+    ("broker.id.generation.enable", "Set the id with node.id; remove the line."),
+    ("reserved.broker.max.id", "Set the id with node.id; remove the line."),
     ("advertised.host.name", "Use advertised.listeners."),
     ("advertised.port", "Use advertised.listeners."),
     ("host.name", "Use listeners."),
     ("port", "Use listeners."),
-    ("auto.include.jmx.reporter", "Metrics are at /metrics of the HTTP listener; remove the line."),
+    ("auto.include.jmx.reporter", "Metrics are exposed at /metrics on the HTTP listener; remove the line."),
     ("group.coordinator.new.enable", BY_FEATURE),
     ("group.share.enable", BY_FEATURE),
 ];
 
-/// All keys of a broker.
+/// Returns all broker keys.
 pub fn broker_keys() -> impl Iterator<Item = &'static Key> {
     BROKER.iter().copied().flatten()
 }
 
-/// The broker key with this name.
+/// Looks up a broker key by name.
 pub fn broker_key(name: &str) -> Option<&'static Key> {
     BROKER.iter().find_map(|keys| keys.binary_search_by(|key| key.name.cmp(name)).ok().map(|at| &keys[at]))
 }
 
-/// All keys of a topic, by name.
+/// Returns all topic keys, sorted by name.
 pub fn topic_keys() -> impl Iterator<Item = &'static Key> {
     topic::KEYS.iter()
 }
 
-/// The topic key with this name.
+/// Looks up a topic key by name.
 pub fn topic_key(name: &str) -> Option<&'static Key> {
     topic::KEYS.binary_search_by(|key| key.name.cmp(name)).ok().map(|at| &topic::KEYS[at])
 }
 
-/// All keys of a group, by name.
+/// Returns all group keys, sorted by name.
 pub fn group_keys() -> impl Iterator<Item = &'static Key> {
     group::KEYS.iter()
 }
 
-/// The group key with this name.
+/// Looks up a group key by name.
 pub fn group_key(name: &str) -> Option<&'static Key> {
     group::KEYS.binary_search_by(|key| key.name.cmp(name)).ok().map(|at| &group::KEYS[at])
 }
 
-/// What brokers say about a group key, if they do.
+/// Returns the broker keys that set a group key's default and bounds, if any.
 pub(crate) fn group_bounds(name: &str) -> Option<&'static group::Bounds> {
     group::BOUNDS.iter().find(|bounds| bounds.group == name)
 }
 
-/// Broker keys that give a topic key its default, first one first, each with the factor into the topic's unit.
+/// Returns the broker keys that supply a topic key's default, in order of precedence, each with its unit conversion
+/// factor.
 pub fn topic_synonyms(name: &str) -> &'static [(&'static str, i64)] {
     topic::SYNONYMS.iter().find(|(topic, _)| *topic == name).map_or(&[], |(_, synonyms)| synonyms)
 }
 
-/// The keys that say the same as this one in other units, itself among them, first one first.
+/// Returns this key and its synonyms in other units, in order of precedence.
 pub fn broker_synonyms(name: &'static str) -> Vec<&'static str> {
     UNITS.iter().find(|units| units.contains(&name)).map_or_else(|| vec![name], |units| units.to_vec())
 }
 
-/// What to do about a name that is not in the table but was seen in configurations of Kafka.
+/// Returns migration advice for a Kafka key that is not in the table.
 pub fn former_key(name: &str) -> Option<&'static str> {
     FORMER.iter().find(|(former, _)| *former == name).map(|(_, advice)| *advice)
 }
 
-/// The known name that is most like an unknown one, when one is like it at all.
+/// Returns the known name most similar to `name`, if any is close enough.
 pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     known
         .map(|candidate| (strsim::jaro_winkler(name, candidate), candidate))

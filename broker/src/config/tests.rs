@@ -1,4 +1,4 @@
-//! The table, the checks, the layers and the views together.
+//! Tests spanning the key table, validation, layers and typed views.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -36,7 +36,7 @@ fn map(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
 fn tables_are_sorted_and_their_defaults_are_legal() {
     let broker: Vec<_> = table::broker_keys().collect();
     let names: BTreeSet<_> = broker.iter().map(|key| key.name).collect();
-    assert_eq!(names.len(), broker.len(), "a key is there twice");
+    assert_eq!(names.len(), broker.len(), "duplicate key");
     for key in &broker {
         assert_eq!(table::broker_key(key.name), Some(*key), "{} is out of order", key.name);
     }
@@ -89,7 +89,7 @@ fn synonyms_of_topics_are_keys_of_brokers() {
     }
 }
 
-/// The defaults of topics follow from those of brokers, and are Kafka's.
+/// Topic defaults are inherited from the broker defaults and match Kafka's.
 #[test]
 fn topic_defaults_are_kafkas() {
     let live = live(&[]).unwrap();
@@ -113,10 +113,14 @@ fn entries_are_judged_one_by_one() {
         ("num.partitions", "x", Err("Invalid value x for configuration num.partitions: Not a number of type INT")),
         ("num.partitions", "3000000000", Err("Not a number of type INT")),
         ("num.partition", "3", Err("unknown key; did you mean num.partitions?")),
-        ("nonsense.xyz", "3", Err("unknown key; `goatq config explain` lists all")),
-        ("retention.ms", "3", Err("one of topics, not of brokers; its default for all topics is log.retention.ms")),
+        ("nonsense.xyz", "3", Err("unknown key; `goatq config explain` lists all keys")),
+        (
+            "retention.ms",
+            "3",
+            Err("a topic config, not a broker config; its default for all topics is log.retention.ms"),
+        ),
         ("zookeeper.connect", "h:2181", Err("not supported. There is no ZooKeeper")),
-        ("listener.name.internal.max.connections", "3", Err("not supported. Settings of a single listener")),
+        ("listener.name.internal.max.connections", "3", Err("not supported. Per-listener settings")),
         ("auto.create.topics.enable", "FALSE", Ok(0)),
         ("auto.create.topics.enable", "no", Err("Expected value to be either true or false")),
         ("compression.type", "zip", Err("String must be one of: uncompressed, zstd, lz4, snappy, gzip, producer")),
@@ -128,20 +132,20 @@ fn entries_are_judged_one_by_one() {
         ("log.cleanup.policy", "compact,purge", Err("String must be one of: compact, delete")),
         ("log.cleaner.min.cleanable.ratio", "1.5", Err("Value must be no more than 1")),
         ("log.durability", "maybe", Err("String must be one of: fsync, page-cache")),
-        // Nothing here that they could govern: accepted with a word.
+        // Keys with no effect are accepted with a warning.
         ("num.io.threads", "8", Ok(0)),
         ("num.io.threads", "16", Ok(1)),
         ("num.io.threads", "0", Err("Value must be at least 1")),
         ("transaction.state.log.replication.factor", "1", Ok(0)),
         ("group.share.max.size", "300", Ok(0)),
         ("group.streams.max.size", "300", Ok(1)),
-        // Promises that would not be kept.
+        // Values that request unsupported behaviour are rejected.
         ("authorizer.class.name", "", Ok(0)),
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer", Ok(0)),
         ("authorizer.class.name", "my.Authorizer", Err("String must be one of")),
         ("sasl.enabled.mechanisms", "GSSAPI", Err("String must be one of: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512")),
-        ("ssl.client.auth", "required", Err("Not served in this version")),
-        ("remote.log.storage.system.enable", "true", Err("Tiered storage is not served")),
+        ("ssl.client.auth", "required", Err("Not implemented in this version")),
+        ("remote.log.storage.system.enable", "true", Err("Tiered storage is not implemented")),
         ("create.topic.policy.class.name", "a.B", Err("Names a Java class")),
     ];
     for (name, value, expected) in cases {
@@ -164,7 +168,7 @@ fn all_problems_are_told_at_once_with_their_place() {
     assert!(lines[1].starts_with("num.partitions (server.properties:7): Invalid value 0"));
 }
 
-/// Keys with their values, and whether they go together, or what is said of them.
+/// A set of settings, and either success or a fragment of the expected error.
 type Case<'a> = (&'a [(&'a str, &'a str)], Result<(), &'a str>);
 
 fn check_cases(cases: &[Case<'_>]) {
@@ -197,21 +201,24 @@ fn rules_between_keys() {
             ],
             Ok(()),
         ),
-        (&[("listeners", "PLAINTEXT://127.0.0.1:1,PLAINTEXT://[::1]:2")], Err("a name of its own")),
+        (&[("listeners", "PLAINTEXT://127.0.0.1:1,PLAINTEXT://[::1]:2")], Err("a unique name")),
         (
             &[
                 ("listeners", "A://127.0.0.1:1,B://127.0.0.1:1"),
                 ("listener.security.protocol.map", "A:PLAINTEXT,B:PLAINTEXT"),
             ],
-            Err("a port of its own, but 1 is used twice"),
+            Err("a unique port, but 1 is used twice"),
         ),
-        (&[("listeners", "CONTROLLER://127.0.0.1:9093")], Err("no listener is left for clients")),
+        (&[("listeners", "CONTROLLER://127.0.0.1:9093")], Err("at least one non-controller listener")),
         (&[("listeners", "PLAINTEXT://127.0.0.1:1,CONTROLLER://127.0.0.1:2")], Ok(())),
         (&[("listeners", "PLAINTEXT://127.0.0.1:1,CONTROLLER://:2")], Err("can be reached from other machines")),
         (&[("listeners", "PLAINTEXT://127.0.0.1:1,CONTROLLER://127.0.0.1:1")], Err("1 is used twice")),
-        (&[("inter.broker.listener.name", "X")], Err("X is not one of listeners")),
-        (&[("advertised.listeners", "PLAINTEXT://0.0.0.0:1")], Err("no address that a client could connect to")),
-        (&[("security.inter.broker.protocol", "SASL_SSL")], Err("SASL_SSL is not served")),
+        (&[("inter.broker.listener.name", "X")], Err("X is not defined in listeners")),
+        (
+            &[("advertised.listeners", "PLAINTEXT://0.0.0.0:1")],
+            Err("a wildcard address, which clients cannot connect to"),
+        ),
+        (&[("security.inter.broker.protocol", "SASL_SSL")], Err("SASL_SSL is not supported")),
         (&[("process.roles", "controller,broker"), ("node.id", "7"), ("broker.id", "7")], Ok(())),
         (&[("node.id", "7"), ("broker.id", "8")], Err("differs from node.id (7)")),
         (&[("controller.quorum.voters", "1@localhost:9093")], Ok(())),
@@ -245,15 +252,15 @@ fn rules_of_listeners_that_ask_who_comes() {
         (&[("listeners", "SASL_PLAINTEXT://10.0.0.1:1")], Ok(())),
         (&[("listeners", "SASL_PLAINTEXT://127.0.0.1:1"), PLAIN], Err("with users")),
         (&[("listeners", "SASL_PLAINTEXT://127.0.0.1:1"), PLAIN, ADA], Ok(())),
-        (&[("listeners", "SASL_PLAINTEXT://10.0.0.1:1"), PLAIN, ADA], Err("tells passwords to everybody")),
-        (&[("sasl.jaas.config", "Krb5LoginModule required secret=\"x\";")], Err("Krb5LoginModule is not served")),
+        (&[("listeners", "SASL_PLAINTEXT://10.0.0.1:1"), PLAIN, ADA], Err("sends passwords unencrypted")),
+        (&[("sasl.jaas.config", "Krb5LoginModule required secret=\"x\";")], Err("Krb5LoginModule is not supported")),
         (&[("sasl.jaas.config", "ScramLoginModule required username=ada;")], Err("password is missing")),
         (
             &[("listeners", "SASL_PLAINTEXT://127.0.0.1:1,CONTROLLER://127.0.0.1:2"), THREE, ("node.id", "1")],
-            Err("is where nodes talk to each other"),
+            Err("carries inter-node traffic"),
         ),
         (&[RIGHTS, ("super.users", "User:ada")], Ok(())),
-        (&[RIGHTS, ("super.users", "User:ada"), LISTENERS], Err("must have User:ANONYMOUS")),
+        (&[RIGHTS, ("super.users", "User:ada"), LISTENERS], Err("must include User:ANONYMOUS")),
         (&[RIGHTS, ("super.users", "User:ada; User:ANONYMOUS"), LISTENERS], Ok(())),
     ];
     check_cases(cases);
@@ -275,26 +282,29 @@ fn roles_and_voters_fit_together() {
     let cases: &[Case<'_>] = &[
         (&[THREE, LISTENERS], Ok(())),
         (&[THREE], Err("the other controllers connect to it")),
-        (&[("controller.quorum.voters", "1@a:2,2@b:2"), LISTENERS], Err("names 2 voters: a quorum has 1, 3 or 5")),
-        (&[("controller.quorum.voters", "1@a:2,1@b:2"), LISTENERS], Err("node 1 is there twice")),
+        (
+            &[("controller.quorum.voters", "1@a:2,2@b:2"), LISTENERS],
+            Err("lists 2 voters; a quorum must have 1, 3 or 5"),
+        ),
+        (&[("controller.quorum.voters", "1@a:2,1@b:2"), LISTENERS], Err("node 1 is listed twice")),
         (&[("controller.quorum.voters", "a:2"), LISTENERS], Err("is not id@host:port")),
-        (&[THREE, LISTENERS, ("node.id", "4")], Err("must name this node (4)")),
+        (&[THREE, LISTENERS, ("node.id", "4")], Err("must include this node (4)")),
         (&[servers, LISTENERS], Ok(())),
         (&[servers], Err("the other controllers connect to it")),
-        (&[THREE, broker], Err("names this node (1), which is no controller")),
+        (&[THREE, broker], Err("includes this node (1), but process.roles does not include controller")),
         (&[THREE, broker, ("node.id", "4")], Ok(())),
         (&[broker, servers], Ok(())),
-        (&[broker], Err("must say where the controllers are")),
-        (&[broker, servers, LISTENERS], Err("on a node that is only a broker")),
+        (&[broker], Err("must be set on a broker-only node")),
+        (&[broker, servers, LISTENERS], Err("controller.listener.names on a broker-only node")),
         (&[controller, only_controllers], Ok(())),
         (&[controller, only_controllers, THREE], Ok(())),
-        (&[controller, LISTENERS], Err("must all be of controller.listener.names")),
-        (&[controller], Err("on a node that is only a controller")),
+        (&[controller, LISTENERS], Err("must all be in controller.listener.names")),
+        (&[controller], Err("on a controller-only node")),
         (&[("process.roles", "")], Err("process.roles")),
         (&[("process.roles", "zookeeper")], Err("must be one of")),
         (&[("broker.session.timeout.ms", "3000")], Err("twice broker.heartbeat.interval.ms")),
         (&[("controller.quorum.auto.join.enable", "true")], Ok(())),
-        (&[servers, broker, ("controller.quorum.auto.join.enable", "true")], Err("is for controllers")),
+        (&[servers, broker, ("controller.quorum.auto.join.enable", "true")], Err("requires the controller role")),
     ];
     check_cases(cases);
     let alone = |pairs: &[(&str, &str)]| live(pairs).unwrap().current().quorum.votes_alone(1);
@@ -303,7 +313,7 @@ fn roles_and_voters_fit_together() {
 
     let peers = |pairs: &[(&str, &str)]| live(pairs).unwrap().current().quorum.peers();
     assert_eq!((peers(&[]), peers(&[LISTENERS, THREE]), peers(&[LISTENERS, servers])), (1, 3, 3));
-    assert_eq!(peers(&[broker, servers]), 0, "those are controllers");
+    assert_eq!(peers(&[broker, servers]), 0, "a broker-only node does not count controllers as peers");
 }
 
 #[test]
@@ -320,7 +330,7 @@ fn views_take_values_defaults_and_the_machine() {
 
     let open = [("listeners", "PLAINTEXT://:9092"), ("allow.insecure.listeners", "true")];
     let config = live(&open).unwrap().current();
-    assert!(!config.topics.auto_create, "topics are not made for strangers");
+    assert!(!config.topics.auto_create, "auto-creation defaults to off on exposed listeners");
     assert_eq!(config.network.advertised["PLAINTEXT"].to_string(), "PLAINTEXT://localhost:9092");
 
     let explicit = [open[0], open[1], ("auto.create.topics.enable", "true"), ("connections.max.idle.ms", "-1")];
@@ -414,18 +424,18 @@ fn a_group_has_its_own_values_within_the_bounds_of_brokers() {
     ];
     for (name, value, refusal) in cases {
         match set(name, value) {
-            Ok(()) => assert!(refusal.is_empty(), "{name}={value} is accepted"),
+            Ok(()) => assert!(refusal.is_empty(), "{name}={value} should have been rejected"),
             Err(why) => assert!(!refusal.is_empty() && why.contains(refusal), "{name}={value}: {why}"),
         }
     }
-    // Bounds may have changed since.
+    // The bounds may have changed since the override was stored.
     let own = map(&[("share.session.timeout.ms", "60000"), ("share.delivery.count.limit", "many")]);
     let (plain, own) = (live.group(None), live.group(Some(&own)));
     assert_eq!((plain.sharers.heartbeat_interval_ms, plain.sharers.session_timeout.as_secs()), (6_000, 45));
     assert_eq!((own.sharers.session_timeout.as_secs(), own.share.max_deliveries), (50, 5));
 }
 
-/// A key that says it is honoured must be read by somebody: either by a view or as the default of a topic key.
+/// Every supported key must be read, either by a typed view or as a topic key's default.
 #[test]
 fn honoured_keys_are_read() {
     let sources = [
@@ -442,19 +452,18 @@ fn honoured_keys_are_read() {
         table::topic_keys().flat_map(|key| table::topic_synonyms(key.name)).map(|(name, _)| *name).collect();
     for key in table::broker_keys().filter(|key| key.status == Status::Honoured) {
         let read = sources.contains(&format!("\"{}\"", key.name)) || of_topics.contains(key.name);
-        assert!(read, "nobody reads {}", key.name);
+        assert!(read, "{} is never read", key.name);
     }
     for key in table::topic_keys().chain(table::group_keys()).filter(|key| key.status == Status::Honoured) {
-        assert!(sources.contains(&format!("\"{}\"", key.name)), "nobody reads {}", key.name);
+        assert!(sources.contains(&format!("\"{}\"", key.name)), "{} is never read", key.name);
     }
 }
 
-/// Fields that no code outside of the configuration reads, with the reason.
-const READ_WITHIN: &[(&str, &str)] =
-    &[("id_expiration", "logs get it with the rest of their configuration, from topic.rs")];
+/// Fields that are read only within the config module, each with the reason.
+const READ_WITHIN: &[(&str, &str)] = &[("id_expiration", "topic.rs passes it to logs as part of their configuration")];
 
-/// A value that is parsed but never looked at would be a promise that nobody keeps: each field of a view is read by code
-/// outside of the configuration, and each field of the storage's view by the storage.
+/// A value that is parsed but never used would be silently ignored. Every view field must be read outside the config
+/// module, and every storage config field by the storage crate.
 #[test]
 fn every_field_of_a_view_is_read() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -477,13 +486,13 @@ fn every_field_of_a_view_is_read() {
     assert_eq!(unread, allowed);
 }
 
-/// The name of a field, if the line declares a public one.
+/// Returns the field name if the line declares a public field.
 fn field(line: &str) -> Option<&str> {
     let (name, _) = line.strip_prefix("    pub ")?.split_once(": ")?;
     name.bytes().all(|b| b.is_ascii_lowercase() || b == b'_').then_some(name)
 }
 
-/// Whether code has `.field` with nothing behind it that would make it another name or a call.
+/// Returns whether `code` accesses `.field`, excluding longer names and method calls.
 fn reads(code: &str, field: &str) -> bool {
     let access = format!(".{field}");
     code.match_indices(&access).any(|(at, _)| {
@@ -492,7 +501,7 @@ fn reads(code: &str, field: &str) -> bool {
     })
 }
 
-/// All source text below a folder, without files and folders of these names and without tests inside of files.
+/// Concatenates the sources under `folder`, excluding inline tests and the files and directories in `without`.
 fn sources(folder: &Path, without: &[&str]) -> String {
     let mut text = String::new();
     for entry in std::fs::read_dir(folder).unwrap() {

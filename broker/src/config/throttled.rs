@@ -1,4 +1,4 @@
-//! Which replicas of a topic are throttled while they are copied (KIP-73).
+//! The replicas of a topic that are subject to replication throttling (KIP-73).
 
 use std::collections::BTreeSet;
 
@@ -7,17 +7,17 @@ use super::check::list_items;
 /// The value of `leader.replication.throttled.replicas` or `follower.replication.throttled.replicas`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum ThrottledReplicas {
-    /// None of them.
+    /// No replicas.
     #[default]
     None,
-    /// All: `*`.
+    /// All replicas (`*`).
     All,
-    /// These: partition and broker.
+    /// The listed (partition, broker) pairs.
     These(BTreeSet<(i32, i32)>),
 }
 
 impl ThrottledReplicas {
-    /// Reads a value that has been checked; what is no pair of numbers is left out.
+    /// Parses an already validated value, skipping entries that are not number pairs.
     pub fn parse(text: &str) -> Self {
         if text.trim() == "*" {
             return Self::All;
@@ -30,7 +30,7 @@ impl ThrottledReplicas {
         if these.is_empty() { Self::None } else { Self::These(these) }
     }
 
-    /// Whether the replica of a partition on a broker is one of them.
+    /// Returns whether the partition's replica on `broker` is throttled.
     pub fn has(&self, partition: i32, broker: i32) -> bool {
         match self {
             Self::None => false,

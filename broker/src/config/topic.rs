@@ -10,29 +10,29 @@ use super::layers::Layers;
 use super::table;
 use super::throttled::ThrottledReplicas;
 
-/// How the broker stores what producers send.
+/// The compression the broker applies to produced batches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TopicCompression {
-    /// `producer`: batches are kept as they came.
+    /// `producer`: batches keep the producer's codec.
     Producer,
-    /// Batches that came otherwise are compressed again: codec id as in the batch attributes (0 none, 1 gzip, 2 snappy,
-    /// 3 lz4, 4 zstd) with its level.
+    /// Batches in any other codec are recompressed. The codec id is as in the batch attributes (0 none, 1 gzip, 2
+    /// snappy, 3 lz4, 4 zstd).
     Fixed {
         /// Codec id.
         codec: i8,
-        /// Level of that codec; 0 where the codec has none.
+        /// Compression level, or 0 if the codec has no levels.
         level: i32,
     },
 }
 
-/// One topic's values, its own ones over the broker's over Kafka's defaults.
+/// A topic's effective configuration: its overrides, then the broker's values, then Kafka's defaults.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TopicConfig {
-    /// What the log of each partition works with.
+    /// The configuration of each partition's log.
     pub log: LogConfig,
     /// `max.message.bytes`: largest batch, header included.
     pub max_message_bytes: usize,
-    /// `max.decompressed.message.bytes`: cap while a batch is inflated.
+    /// `max.decompressed.message.bytes`: limit on a batch's decompressed size.
     pub max_decompressed_message_bytes: usize,
     /// `min.insync.replicas`.
     pub min_insync_replicas: usize,
@@ -54,8 +54,8 @@ pub struct TopicConfig {
     pub follower_throttled: ThrottledReplicas,
 }
 
-/// Reads values that were checked when they were stored. One that cannot be read all the same (an image written by
-/// another version) gives way to the built-in default: a topic with an odd value must still open.
+/// Reads values that were validated when stored. If one is invalid anyway, for example in metadata written by another
+/// version, the default is used so that the topic still opens.
 struct Values<'a> {
     overrides: &'a BTreeMap<String, String>,
     layers: &'a Layers<'a>,
@@ -130,7 +130,7 @@ impl Values<'_> {
 }
 
 impl TopicConfig {
-    /// The values of a topic that sets `overrides` on a broker with these layers.
+    /// Resolves a topic's `overrides` against the broker's config layers.
     pub fn build(overrides: &BTreeMap<String, String>, layers: &Layers<'_>) -> Self {
         let values = Values { overrides, layers };
         let log = values.log();

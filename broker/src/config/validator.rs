@@ -1,6 +1,6 @@
-//! The table as the controller asks it: may a resource have these values while brokers run?
+//! Validates dynamic config changes against the key table on behalf of the controller.
 //!
-//! Messages are worded as Kafka's.
+//! The messages follow Kafka's wording.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use super::key::{Key, Kind, Scope, Status};
 use super::layers::{Dynamic, Layers};
 use super::{GroupSettings, LiveConfig, check, table};
 
-/// Answers for the configuration of one node. All nodes of a cluster run the same table.
+/// Validates changes against one node's configuration. All nodes in a cluster use the same table.
 #[derive(Debug)]
 pub struct TableValidator {
     config: Arc<LiveConfig>,
@@ -20,14 +20,15 @@ pub struct TableValidator {
 
 type Checked = Result<(), InvalidConfig>;
 
-/// Keys from which the controller concludes what leaders have done (KIP-966): they are the same on all brokers.
+/// Keys that must be identical on all brokers, because the controller relies on them to infer what leaders have
+/// acknowledged (KIP-966).
 pub(crate) const SHARED: [&str; 2] = ["min.insync.replicas", "log.durability"];
 
 fn refuse<T>(text: impl Into<String>) -> Result<T, InvalidConfig> {
     Err(InvalidConfig(text.into()))
 }
 
-/// A single value: its type, its range, and whether the broker can keep what it promises.
+/// Checks a value's type and range, and that the broker supports it.
 fn check_value(key: &Key, value: &str) -> Checked {
     check::check(key, value).map_err(|error| InvalidConfig(error.to_string()))?;
     if key.status == Status::Refused && !check::is_default(key, value) {
@@ -59,7 +60,7 @@ fn check_topic(values: &BTreeMap<String, String>, changed: &[&str]) -> Checked {
     }
 }
 
-/// What a group sets for itself, within the bounds that brokers set for all.
+/// Validates a group's overrides, including against the broker-level bounds.
 fn check_group(values: &BTreeMap<String, String>, changed: &[&str], layers: &Layers<'_>) -> Checked {
     for name in changed {
         let key = table::group_key(name);
@@ -84,7 +85,7 @@ fn check_group(values: &BTreeMap<String, String>, changed: &[&str], layers: &Lay
     Ok(())
 }
 
-/// Quotas of clients: bytes a second. Others are refused, since nobody would obey them.
+/// Validates client quotas. Only byte rates are accepted, because other quota types would not be enforced.
 fn check_quota(values: &BTreeMap<String, String>, changed: &[&str]) -> Checked {
     for name in changed {
         let rate = values.get(*name).and_then(|value| value.parse::<u64>().ok());
@@ -96,7 +97,9 @@ fn check_quota(values: &BTreeMap<String, String>, changed: &[&str]) -> Checked {
                 return refuse(format!("{name} is a whole number of bytes a second, from 1 to 2^63"));
             }
             "request_percentage" | "controller_mutation_rate" | "connection_creation_rate" => {
-                return refuse(format!("{name} is not served: quotas are producer_byte_rate and consumer_byte_rate"));
+                return refuse(format!(
+                    "{name} is not supported; the supported quotas are producer_byte_rate and consumer_byte_rate"
+                ));
             }
             _ => return refuse(format!("Invalid configuration key {name:.100}")),
         }
@@ -105,7 +108,7 @@ fn check_quota(values: &BTreeMap<String, String>, changed: &[&str]) -> Checked {
 }
 
 impl TableValidator {
-    /// Answers for this configuration.
+    /// Creates a validator for this node's configuration.
     pub fn new(config: Arc<LiveConfig>) -> Self {
         Self { config }
     }
@@ -120,7 +123,8 @@ impl TableValidator {
             }
             if !name.is_empty() && SHARED.contains(&key.name) {
                 return refuse(format!(
-                    "{changed} cannot be set for one broker: all have to agree on it. Set it for all of them."
+                    "{changed} cannot be set per broker, because all brokers must agree on it. Set it as a \
+                     cluster-wide default."
                 ));
             }
             check_value(key, values.get(*changed).map(String::as_str).unwrap_or_default())?;
@@ -141,10 +145,10 @@ impl ConfigValidator for TableValidator {
             ConfigKind::Topic => check_topic(values, changed),
             ConfigKind::Broker => self.check_broker(&resource.name, values, changed),
             ConfigKind::Group => self.config.with_layers(|layers| check_group(values, changed, layers)),
-            // Nothing is stored that nobody would obey.
-            ConfigKind::ClientMetrics => refuse("Client telemetry (KIP-714) is not served."),
+            // Reject configs that would be stored but never enforced.
+            ConfigKind::ClientMetrics => refuse("Client telemetry (KIP-714) is not supported."),
             ConfigKind::ClientQuota => check_quota(values, changed),
-            // Made by nodes only, from what AlterUserScramCredentials was asked.
+            // Generated only by nodes, from AlterUserScramCredentials requests.
             ConfigKind::ScramUser => Ok(()),
         }
     }
@@ -170,7 +174,7 @@ impl ConfigValidator for TableValidator {
             ConfigKind::ScramUser => return true,
             ConfigKind::ClientMetrics | ConfigKind::ClientQuota => return false,
         };
-        // As Kafka: what is not known may be a secret.
+        // As in Kafka, unknown keys are treated as sensitive.
         key.is_none_or(|key| key.kind == Kind::Password)
     }
 }

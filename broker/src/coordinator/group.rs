@@ -1,9 +1,10 @@
-//! Groups and committed offsets: the classic group protocol (KIP-62, 211, 345, 394, 429, 709, 800, 814), and in `consumer` that of KIP-848.
+//! The group coordinator: committed offsets, the classic group protocol (KIP-62, 211, 345, 394, 429, 709, 800, 814)
+//! and, in `consumer`, the KIP-848 protocol.
 //!
-//! [`GroupCoordinator`] is what the APIs talk to. It finds the shard of a group, which is the partition of
-//! `__consumer_offsets` that the group's id hashes to. A shard is a pure state machine: `shard` says which event goes
-//! where, `state` and `member` are the data, one file each holds the rules of `join`, `sync`, `heartbeat`, `leave`,
-//! `rebalance` (what they share), `offsets`, `expiry` and `describe`; `records` are the formats of the log.
+//! API handlers call [`GroupCoordinator`], which routes each request to the group's shard: the `__consumer_offsets`
+//! partition that the group id hashes to. A shard is a pure state machine. `shard` dispatches events, `state` and
+//! `member` hold the data, and `records` defines the log formats. The logic is in `join`, `sync`, `heartbeat`, `leave`,
+//! `rebalance` (shared by those four), `offsets`, `expiry` and `describe`.
 
 pub(crate) mod consumer;
 mod describe;
@@ -64,44 +65,44 @@ use shard::GroupShard;
 use share::request::{ShareGroupAnswer, ShareGroupRequest};
 use turn::GroupRules;
 
-/// How long the first JoinGroup of a member may wait, as in Kafka.
+/// How long a new member's first JoinGroup may wait, as in Kafka.
 const NEW_MEMBER_TIMEOUT: Duration = Duration::from_mins(5);
-/// Member ids of one group that were handed out and not used yet.
+/// Maximum member ids per group that have been issued but not yet used to join.
 const MAX_PENDING_MEMBERS: usize = 10_000;
-/// Bytes of the names that a member of a consumer group subscribes to: the log has to take them as one record.
+/// Maximum total size of a consumer's subscribed topic names, which must fit in one record.
 const MAX_SUBSCRIPTION: usize = 512 << 10;
-/// Time in which a regular expression is to have looked at all topics.
+/// Time limit for matching a subscription regex against all topics.
 const LONGEST_MATCH: Duration = Duration::from_millis(50);
 /// Attempts to stay within that time. The error is fatal to a consumer, so one scheduling pause must not cause it.
 const MATCH_ATTEMPTS: u32 = 3;
-/// Groups of one shard.
+/// Maximum groups per shard.
 const MAX_GROUPS: usize = 1_000_000;
-/// Calls that wait in one shard: the members of its groups, mostly.
+/// Maximum pending calls per shard. Most are members waiting in a rebalance.
 const MAX_CALLS: usize = 1_000_000;
 
-/// What a group coordinator is made of.
+/// The group coordinator's dependencies.
 pub(crate) struct GroupParts {
     /// `node.id`.
     pub(crate) node_id: i32,
-    /// Limits of groups.
+    /// Group limits.
     pub(crate) groups: GroupConfig,
-    /// Committed offsets.
+    /// Offset storage settings.
     pub(crate) offsets: OffsetsConfig,
     /// Source of time.
     pub(crate) clock: Arc<dyn Clock>,
-    /// What is counted.
+    /// Group metrics.
     pub(crate) metrics: Arc<GroupMetrics>,
-    /// Which topics there are.
+    /// Metadata image updates.
     pub(crate) images: watch::Receiver<Arc<MetadataImage>>,
     /// Source of member ids.
     pub(crate) rng: StdRng,
-    /// Where its tasks run.
+    /// Tracks the coordinator's tasks.
     pub(crate) tasks: TaskTracker,
-    /// Ends it.
+    /// Stops the coordinator.
     pub(crate) cancel: CancellationToken,
 }
 
-/// The groups whose partitions this node leads.
+/// Coordinates the groups whose `__consumer_offsets` partition this node leads.
 pub(crate) struct GroupCoordinator {
     rules: Arc<GroupRules>,
     placement: Placement,
@@ -110,7 +111,7 @@ pub(crate) struct GroupCoordinator {
 }
 
 impl GroupCoordinator {
-    /// A coordinator that holds no shard yet; see [`follow`](super::placement::follow).
+    /// Creates a coordinator with no shards; [`follow`](super::placement::follow) loads them.
     pub(crate) fn new(parts: GroupParts) -> Self {
         let rules = Arc::new(rules(&parts.groups, &parts.offsets));
         let (for_shards, metrics) = (rules.clone(), parts.metrics);
@@ -135,22 +136,24 @@ impl GroupCoordinator {
         Self { rules, placement, rng: Mutex::new(parts.rng), runtime }
     }
 
-    /// Whether the durable state of each shard that has nothing under way is the replay of its log, with partition and leader epoch.
+    /// Checks each idle shard's durable state against a replay of its log. Returns the partition, the leader epoch and
+    /// whether they match.
     pub(crate) async fn audit(&self) -> Vec<(i32, i32, bool)> {
         self.runtime.audit(|live, replayed| live.durable() == replayed.durable()).await
     }
 
-    /// Ends all calls that wait and drops all groups; the log has what is to stay.
+    /// Fails all pending calls and unloads all groups. Durable state remains in the log.
     pub(crate) fn shut_down(&self) {
         self.runtime.shut_down();
     }
 
-    /// The partition of `__consumer_offsets` that a group belongs to.
+    /// Returns the `__consumer_offsets` partition that owns a group.
     pub(crate) fn partition_of(&self, group: &str) -> i32 {
         self.placement.partition_of(group)
     }
 
-    /// Ends a transaction in a partition of `__consumer_offsets`: the offsets that it committed count, or never did.
+    /// Writes a transaction marker to a `__consumer_offsets` partition, applying or discarding the transaction's
+    /// offsets.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -158,7 +161,7 @@ impl GroupCoordinator {
         self.runtime.end_transaction(partition, end).await
     }
 
-    /// JoinGroup. Waits until the group has formed. The member id for a new member is made here.
+    /// Handles JoinGroup, generating an id for a new member. Waits until the join phase completes.
     pub(crate) async fn join(&self, mut request: JoinRequest) -> Result<Joined, JoinRefused> {
         let refused = |error| JoinRefused { error, member: request.member.clone() };
         if request.group.is_empty() {
@@ -180,7 +183,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// SyncGroup. Waits until the leader has assigned and the log has it.
+    /// Handles SyncGroup. Waits until the group leader's assignment is committed to the log.
     pub(crate) async fn sync(&self, request: SyncRequest) -> Result<Synced, GroupError> {
         let group = named(&request.group)?;
         match self.call(&group, GroupRequest::Sync(request)).await? {
@@ -189,7 +192,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// Heartbeat. While the group loads every member is taken to be alive.
+    /// Handles Heartbeat. While the shard is loading, every heartbeat succeeds.
     pub(crate) async fn heartbeat(&self, request: HeartbeatRequest) -> Result<(), GroupError> {
         let group = named(&request.group)?;
         match self.call(&group, GroupRequest::Heartbeat(request)).await {
@@ -200,7 +203,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// ConsumerGroupHeartbeat of a member that stays.
+    /// Handles ConsumerGroupHeartbeat from a joining or existing member.
     pub(crate) async fn consumer_heartbeat(&self, request: ConsumerHeartbeat) -> Result<Heard, GroupError> {
         if request.topics.iter().flatten().map(|name| name.len() + 5).sum::<usize>() > MAX_SUBSCRIPTION {
             return Err(GroupError::Unexpected);
@@ -216,7 +219,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// ConsumerGroupHeartbeat of a member that leaves.
+    /// Handles ConsumerGroupHeartbeat from a leaving member.
     pub(crate) async fn consumer_leave(&self, request: ConsumerLeave) -> Result<Heard, GroupError> {
         let group = request.group.clone();
         match self.call(&group, GroupRequest::ConsumerLeave(request)).await? {
@@ -225,7 +228,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// ConsumerGroupDescribe for one group.
+    /// Handles ConsumerGroupDescribe for one group.
     pub(crate) async fn describe_consumers(&self, group: &ByteString) -> Result<DescribedConsumers, GroupError> {
         let group = named(group)?;
         match self.call(&group, GroupRequest::DescribeConsumers(group.clone())).await? {
@@ -234,8 +237,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// Checks an expression before a group uses it with every change of the metadata: whether it is one, and what it costs to
-    /// look at all topics by it. `now` is a monotonic clock.
+    /// Checks that a subscription regex is valid and cheap to match against all topics, since the group re-evaluates it
+    /// on every metadata change. `now` is a monotonic clock.
     pub(crate) fn check_pattern(
         text: &str,
         image: &MetadataImage,
@@ -252,7 +255,7 @@ impl GroupCoordinator {
         if (0..MATCH_ATTEMPTS).any(is_fast) { Ok(()) } else { Err(GroupError::InvalidPattern(PatternError::TooLarge)) }
     }
 
-    /// Everything that is asked about one share group.
+    /// Routes a share group request to the group's shard.
     pub(crate) async fn share(&self, group: &ByteString, request: ShareGroupRequest) -> ShareGroupAnswer {
         let group = named(group)?;
         match self.call(&group, GroupRequest::Share(request)).await? {
@@ -261,12 +264,12 @@ impl GroupCoordinator {
         }
     }
 
-    /// A name for a member that brings none.
+    /// Generates an id for a member that did not supply one.
     pub(crate) fn new_member(&self) -> ByteString {
         self.new_uuid().into()
     }
 
-    /// LeaveGroup: one outcome per member.
+    /// Handles LeaveGroup, returning one result per member.
     pub(crate) async fn leave(
         &self,
         group: ByteString,
@@ -279,7 +282,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// OffsetCommit. The empty group id is allowed, as ever.
+    /// Handles OffsetCommit. An empty group id is allowed for backward compatibility.
     pub(crate) async fn commit(&self, request: CommitRequest) -> Result<TopicOutcomes, GroupError> {
         let group = request.group.clone();
         match self.call(&group, GroupRequest::Commit(request)).await? {
@@ -288,19 +291,20 @@ impl GroupCoordinator {
         }
     }
 
-    /// OffsetFetch for one group. The empty group id is allowed, as ever.
+    /// Handles OffsetFetch for one group. An empty group id is allowed for backward compatibility.
     pub(crate) async fn fetch(&self, request: FetchRequest) -> Result<Vec<FetchedTopic>, GroupError> {
         let group = request.group.clone();
         match self.call(&group, GroupRequest::Fetch(request)).await {
             Ok(GroupResponse::Fetch(result)) => result,
             Ok(_) => Err(GroupError::Unexpected),
-            // Old consumers do not retry after COORDINATOR_NOT_AVAILABLE here; they look for the coordinator again.
+            // Old consumers do not retry OffsetFetch on COORDINATOR_NOT_AVAILABLE. NOT_COORDINATOR makes them
+            // rediscover the coordinator.
             Err(GroupError::NotAvailable) => Err(GroupError::NotCoordinator),
             Err(error) => Err(error),
         }
     }
 
-    /// OffsetDelete: topics and partitions.
+    /// Handles OffsetDelete for the given partitions.
     pub(crate) async fn delete_offsets(
         &self,
         group: ByteString,
@@ -313,7 +317,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// DeleteGroups: one outcome per group, in the order asked.
+    /// Handles DeleteGroups, returning one result per group in request order.
     pub(crate) async fn delete_groups(&self, groups: Vec<ByteString>) -> Vec<Option<GroupError>> {
         let mut shards: BTreeMap<i32, Vec<usize>> = BTreeMap::new();
         for (index, group) in groups.iter().enumerate() {
@@ -333,7 +337,7 @@ impl GroupCoordinator {
         all.into_iter().map(|(_, outcome)| outcome).collect()
     }
 
-    /// DescribeGroups for one group. The empty group id is allowed, as ever.
+    /// Handles DescribeGroups for one group. An empty group id is allowed for backward compatibility.
     pub(crate) async fn describe(&self, group: &ByteString) -> Result<DescribedGroup, GroupError> {
         match self.call(group, GroupRequest::Describe(group.clone())).await? {
             GroupResponse::Describe(result) => result,
@@ -341,7 +345,7 @@ impl GroupCoordinator {
         }
     }
 
-    /// ListGroups: the groups of this node.
+    /// Handles ListGroups across this node's shards.
     pub(crate) async fn list(&self, filter: ListFilter) -> Result<Vec<ListedGroup>, GroupError> {
         let partitions = self.runtime.partitions();
         let calls = partitions.iter().map(|(partition, _)| {
@@ -353,7 +357,7 @@ impl GroupCoordinator {
             match result {
                 Ok(GroupResponse::List(groups)) => listed.extend(groups),
                 Ok(_) => return Err(GroupError::Unexpected),
-                // The groups went elsewhere while we looked.
+                // The shard moved to another broker during the listing.
                 Err(GroupError::NotCoordinator) => {}
                 Err(error) => return Err(error),
             }
@@ -382,7 +386,8 @@ impl Coordinator for GroupCoordinator {
         &self.runtime
     }
 
-    /// Offsets go with their topics. What is missed here, because a shard loads or a write fails, ages instead.
+    /// Deletes the offsets of deleted topics. Any missed because a shard is loading or a write fails are left to
+    /// expire.
     async fn on_metadata(&self, before: &MetadataImage, after: &MetadataImage) {
         let changes = MetadataDelta::between(before, after).topics.into_iter();
         let deleted: Vec<(ByteString, Uuid)> =
@@ -396,7 +401,7 @@ impl Coordinator for GroupCoordinator {
             .map(|(partition, _)| self.runtime.call(*partition, GroupRequest::TopicsDeleted(deleted.clone())));
         for (result, (partition, _)) in join_all(calls).await.into_iter().zip(&held) {
             if let Err(error) = result {
-                tracing::warn!(partition, %error, "offsets of deleted topics are kept until they expire");
+                tracing::warn!(partition, %error, "failed to delete the committed offsets of deleted topics; they remain until they expire");
             }
         }
     }
@@ -444,7 +449,7 @@ fn rules(groups: &GroupConfig, offsets: &OffsetsConfig) -> GroupRules {
     }
 }
 
-/// A random UUID (version 4) in its usual form.
+/// Formats random bits as a version 4 UUID.
 fn uuid_text(bits: u128) -> String {
     let bits = bits & !(0xf << 76) & !(0x3 << 62) | (0x4 << 76) | (0x2 << 62);
     let hex = format!("{bits:032x}");

@@ -1,14 +1,14 @@
-//! Copies that do not keep the frame alive that something was read from.
+//! Deep copies, so that long-lived state does not keep a request buffer alive.
 
 use bytes::Bytes;
 use bytestring::ByteString;
 
-/// A text of its own.
+/// Copies a string into its own allocation.
 pub(crate) fn own(text: &ByteString) -> ByteString {
     ByteString::from(text.to_string())
 }
 
-/// Bytes of their own.
+/// Copies bytes into their own allocation.
 pub(crate) fn own_bytes(bytes: &Bytes) -> Bytes {
     Bytes::copy_from_slice(bytes)
 }

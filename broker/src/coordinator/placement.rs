@@ -1,4 +1,4 @@
-//! Which shards of coordinators this node holds: follows the metadata.
+//! Loads and unloads coordinator shards as partition leadership changes in the metadata.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,19 +15,19 @@ use super::runtime::shard::CallError;
 use crate::partition::PartitionRegistry;
 use crate::topics::auto_create::InternalTopic;
 
-/// How soon to look again for a partition that the metadata gives to this node, but that is not open yet.
+/// Retry interval for a partition that this node leads according to the metadata but has not opened yet.
 const RETRY: Duration = Duration::from_millis(20);
 
-/// Where the state of a coordinator lies, and which part of it is whose.
+/// Maps coordinator keys to internal topic partitions and their leaders.
 #[derive(Debug, Clone)]
 pub(crate) struct Placement {
     /// `node.id`.
     pub(crate) node_id: i32,
-    /// The topic that holds it.
+    /// The internal topic that stores the coordinator's state.
     pub(crate) topic: InternalTopic,
-    /// Partitions of the topic, until it exists.
+    /// The configured partition count, used until the topic exists.
     pub(crate) partitions: i32,
-    /// Which topics there are.
+    /// Metadata image updates.
     pub(crate) images: watch::Receiver<Arc<MetadataImage>>,
 }
 
@@ -36,41 +36,41 @@ impl Placement {
         self.images.borrow().topics.by_name(self.topic.name()).map(|topic| look(topic))
     }
 
-    /// The partition that a key belongs to: a group's id, or a transactional one.
+    /// Returns the partition that owns a key, such as a group id or transactional id.
     pub(crate) fn partition_of(&self, key: &str) -> i32 {
         partition_of(key, self.of_topic(TopicImage::partition_count).unwrap_or(self.partitions))
     }
 
-    /// Who leads a partition, as far as the metadata says.
+    /// Returns a partition's leader according to the metadata.
     pub(crate) fn leader_of(&self, partition: i32) -> Option<i32> {
         self.of_topic(|topic| topic.partition(partition).map(|one| one.leader)).flatten().filter(|leader| *leader >= 0)
     }
 
-    /// Whether this node leads a partition, as far as the metadata says.
+    /// Returns whether this node leads a partition according to the metadata.
     pub(crate) fn is_here(&self, partition: i32) -> bool {
         self.leader_of(partition) == Some(self.node_id)
     }
 }
 
-/// Kafka's choice: the absolute value of Java's `String.hashCode`, modulo the number of partitions.
+/// Maps a key to a partition as Kafka does: the absolute value of Java's `String.hashCode`, modulo the partition count.
 pub(crate) fn partition_of(key: &str, partitions: i32) -> i32 {
     let hash = key.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
-    // The one value without an absolute value counts as 0.
+    // `i32::MIN` has no absolute value and maps to 0.
     hash.checked_abs().unwrap_or(0) % partitions.max(1)
 }
 
 /// A coordinator with shards in the partitions of an internal topic.
 pub(crate) trait Coordinator: Send + Sync + 'static {
-    /// Its rules.
+    /// The state machine each shard runs.
     type Machine: StateMachine;
 
-    /// Where its state lies.
+    /// Returns the mapping from keys to partitions.
     fn placement(&self) -> &Placement;
 
-    /// Its shards.
+    /// Returns the runtime that owns the shards.
     fn runtime(&self) -> &Runtime<Self::Machine>;
 
-    /// Hands a request to the shard of a key and waits for its answer.
+    /// Sends a request to the shard that owns `key` and waits for the response.
     fn ask(
         &self,
         key: &str,
@@ -79,7 +79,7 @@ pub(crate) trait Coordinator: Send + Sync + 'static {
         let partition = self.placement().partition_of(key);
         async move {
             match self.runtime().call(partition, request).await {
-                // The metadata is a step ahead: the shard will be here in a moment.
+                // The metadata already names this node as leader, so the shard is about to load.
                 Err(CallError::NotCoordinator)
                     if !self.runtime().holds(partition) && self.placement().is_here(partition) =>
                 {
@@ -90,17 +90,17 @@ pub(crate) trait Coordinator: Send + Sync + 'static {
         }
     }
 
-    /// This node leads a partition in an epoch; its shard loads.
+    /// Called when this node becomes a partition's leader and its shard starts loading.
     fn on_elected(self: &Arc<Self>, _partition: i32, _epoch: i32) {}
 
-    /// The metadata is another.
+    /// Called when the metadata image changes.
     fn on_metadata(&self, _before: &MetadataImage, _after: &MetadataImage) -> impl Future<Output = ()> + Send {
         std::future::ready(())
     }
 }
 
-/// Loads the shards whose partitions the metadata gives to this node, and drops those that it takes away, until the token is
-/// cancelled or no metadata comes any more.
+/// Loads and unloads shards to match this node's partition leadership, until `cancel` fires or the metadata channel
+/// closes.
 pub(crate) async fn follow<C: Coordinator>(
     coordinator: Arc<C>,
     partitions: Arc<PartitionRegistry>,
@@ -141,13 +141,13 @@ impl<C: Coordinator> Follower<C> {
         }
     }
 
-    /// Loads and drops shards; false when a partition is not open yet.
+    /// Loads and unloads shards to match `image`. Returns false if a partition is not open yet.
     fn place(&mut self, image: &MetadataImage) -> bool {
         let (runtime, placement) = (self.coordinator.runtime(), self.coordinator.placement());
         let topic = image.topics.by_name(placement.topic.name());
         let id = topic.map(|topic| topic.id);
         if std::mem::replace(&mut self.topic, id) != id {
-            // Epochs of a topic that was made anew begin anew.
+            // A recreated topic restarts its leader epochs, so unload all shards.
             runtime.partitions().into_iter().for_each(|(partition, epoch)| runtime.resigned(partition, epoch));
         }
         let held = runtime.partitions();

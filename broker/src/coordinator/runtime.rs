@@ -1,8 +1,8 @@
-//! Runs coordinators: one shard per partition of an internal topic that this node leads.
+//! The coordinator runtime: one shard for each internal topic partition this node leads.
 //!
-//! A shard is loaded by replaying its log and dropped when the leadership ends. Requests run where they arrive, under
-//! the shard's own short lock; a task per shard waits for commits and timers. The rules of a coordinator are a
-//! [`machine::StateMachine`]; groups use it, transactions and share groups can.
+//! A shard is loaded by replaying its log, and dropped when leadership ends. Requests run on the calling thread under a
+//! short per-shard lock, while one task per shard waits for commits and timers. The group, transaction and share
+//! coordinators each implement [`machine::StateMachine`].
 
 mod batch;
 mod driver;
@@ -33,22 +33,22 @@ use machine::{Now, StateMachine};
 use round::LoadRound;
 use shard::{CallError, Lost, ShardCore, ShardLimits, Waits};
 
-/// Makes the empty state machine of a partition, which is led in an epoch.
+/// Creates an empty state machine for a partition and leader epoch.
 pub(crate) type MakeMachine<M> = Arc<dyn Fn(i32, i32) -> M + Send + Sync>;
 
-/// What a runtime is made of.
+/// The runtime's dependencies.
 pub(crate) struct RuntimeParts<M: StateMachine> {
-    /// What the coordinator is called in logs.
+    /// The coordinator's name in log messages.
     pub(crate) name: &'static str,
     /// Source of time.
     pub(crate) clock: Arc<dyn Clock>,
-    /// Bounds of each shard.
+    /// Per-shard limits.
     pub(crate) limits: ShardLimits,
-    /// Where the tasks of shards run.
+    /// Tracks the shard tasks.
     pub(crate) tasks: TaskTracker,
-    /// Ends everything.
+    /// Stops all shards.
     pub(crate) cancel: CancellationToken,
-    /// Makes the machine of a partition.
+    /// Creates a partition's state machine.
     pub(crate) make: MakeMachine<M>,
 }
 
@@ -59,12 +59,12 @@ pub(crate) struct Runtime<M: StateMachine> {
     shards: RwLock<BTreeMap<i32, Arc<Shard<M>>>>,
 }
 
-/// A shard in whatever phase it is in.
+/// A shard, which may be loading, active or closed.
 struct Shard<M: StateMachine> {
     partition: i32,
     epoch: i32,
     phase: Mutex<Phase<M>>,
-    /// Tells the driver that there is something earlier to wait for.
+    /// Wakes the driver when there is an earlier deadline or a new commit to wait for.
     wake: Notify,
     cancel: CancellationToken,
 }
@@ -76,19 +76,19 @@ enum Phase<M: StateMachine> {
 }
 
 impl<M: StateMachine> Runtime<M> {
-    /// A runtime without shards.
+    /// Creates a runtime with no shards.
     pub(crate) fn new(parts: RuntimeParts<M>) -> Self {
         let loads = LoadRound::new(parts.name, parts.clock.clone());
         Self { parts, loads, shards: RwLock::new(BTreeMap::new()) }
     }
 
-    /// The time now.
+    /// Returns the current time.
     pub(crate) fn now(&self) -> Now {
         now(&*self.parts.clock)
     }
 
-    /// This node leads a partition in `epoch`: its shard is loaded from `log`. Does nothing when that epoch, or a
-    /// later one, is known already. Must be called within a tokio runtime.
+    /// Starts loading a shard from `log` after this node becomes leader in `epoch`. Does nothing if the shard already
+    /// has that epoch or a later one. Must be called from a Tokio runtime.
     pub(crate) fn elected(&self, partition: i32, epoch: i32, log: Arc<dyn CoordinatorLog>) {
         let shard = Arc::new(Shard {
             partition,
@@ -117,7 +117,7 @@ impl<M: StateMachine> Runtime<M> {
         self.parts.tasks.spawn(driver.run(self.loads.begin()));
     }
 
-    /// This node does not lead a partition any more, as of `epoch`. An older epoch than that of the shard is ignored.
+    /// Unloads a shard after this node loses leadership in `epoch`. Ignored if the shard has a later epoch.
     pub(crate) fn resigned(&self, partition: i32, epoch: i32) {
         let mut shards = self.shards.write();
         if shards.get(&partition).is_some_and(|shard| shard.epoch <= epoch)
@@ -127,17 +127,17 @@ impl<M: StateMachine> Runtime<M> {
         }
     }
 
-    /// The partitions that this node holds a shard of, loaded or not, with their epochs.
+    /// Returns the partition and epoch of every shard, including those still loading.
     pub(crate) fn partitions(&self) -> Vec<(i32, i32)> {
         self.shards.read().iter().map(|(partition, shard)| (*partition, shard.epoch)).collect()
     }
 
-    /// Whether there is a shard of a partition, in whatever state.
+    /// Returns whether a shard exists for the partition, in any phase.
     pub(crate) fn holds(&self, partition: i32) -> bool {
         self.shards.read().contains_key(&partition)
     }
 
-    /// Hands a request to the shard of a partition and waits for its answer.
+    /// Sends a request to a partition's shard and waits for the response.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -147,7 +147,7 @@ impl<M: StateMachine> Runtime<M> {
         answer.await.unwrap_or(Err(CallError::NotCoordinator))
     }
 
-    /// Ends a transaction that has records in the log of a partition, and waits until that is committed.
+    /// Writes a transaction marker to a shard's log and waits for it to commit.
     ///
     /// # Errors
     /// See [`CallError`].
@@ -158,8 +158,8 @@ impl<M: StateMachine> Runtime<M> {
         Ok(committed.unwrap_or(Err(WriteError::TimedOut))?)
     }
 
-    /// Looks at the machines of all loaded shards, in order of their partitions, until `look` says to stop. Sees what
-    /// is appended, committed or not.
+    /// Visits the state machine of each loaded shard in partition order, until `visit` breaks. The state includes
+    /// uncommitted records.
     pub(crate) fn inspect(&self, mut look: impl FnMut(&M) -> std::ops::ControlFlow<()>) {
         let shards: Vec<_> = self.shards.read().values().cloned().collect();
         for shard in shards {
@@ -171,8 +171,9 @@ impl<M: StateMachine> Runtime<M> {
         }
     }
 
-    /// Replays the log of each loaded shard into an empty machine, and compares. Shards that write meanwhile, or wait for a commit, are left
-    /// out. The partitions that were compared, with their epochs and whether `is_same` said so of the live machine and the replayed one.
+    /// Replays each loaded shard's log into a fresh state machine and compares it with the live one using `is_same`.
+    /// Shards with uncommitted or concurrent writes are skipped. Returns the partition, epoch and result of each
+    /// comparison.
     pub(crate) async fn audit(&self, is_same: impl Fn(&M, &M) -> bool) -> Vec<(i32, i32, bool)> {
         let shards: Vec<_> = self.shards.read().values().cloned().collect();
         let mut compared = Vec::new();
@@ -192,7 +193,7 @@ impl<M: StateMachine> Runtime<M> {
         compared
     }
 
-    /// Drops all shards; calls that wait end.
+    /// Unloads all shards and fails their pending calls.
     pub(crate) fn shut_down(&self) {
         self.parts.cancel.cancel();
         for (_, shard) in std::mem::take(&mut *self.shards.write()) {
@@ -237,7 +238,7 @@ impl<M: StateMachine> Shard<M> {
         Ok((log, ended?))
     }
 
-    /// Lets a loaded machine serve, unless the shard was closed meanwhile.
+    /// Activates a loaded shard, unless it was closed while loading.
     fn activate(&self, mut core: ShardCore<M>, now: Now) -> Result<(), Lost> {
         let mut phase = self.phase.lock();
         if matches!(*phase, Phase::Closed) {

@@ -1,8 +1,9 @@
-//! What became of the records of share groups (KIP-932): who has accepted which, by group and partition.
+//! The share coordinator (KIP-932), which persists record delivery state per group and partition.
 //!
-//! [`ShareCoordinator`] is what group coordinators and the leaders of partitions talk to. It finds the shard of a group's partition, which is
-//! the partition of `__share_group_state` that both hash to, here or on another broker (`remote`). A shard is a pure state machine: `state` has
-//! the rules of one partition, `shard` says which event goes where, `records` is the format of the log.
+//! Group coordinators and partition leaders call [`ShareCoordinator`]. It routes each request to the share partition's
+//! shard: the `__share_group_state` partition that its key hashes to, on this broker or another (`remote`). A shard is
+//! a pure state machine. `state` holds the logic for one share partition, `shard` dispatches events, and `records`
+//! defines the log format.
 
 pub(crate) mod error;
 pub(crate) mod records;
@@ -33,32 +34,32 @@ use error::ShareStateError;
 use shard::{ShareAnswer, ShareRequest, ShareShard};
 use state::{ShareKey, Standing, StateChange};
 
-/// Calls that wait in one shard.
+/// Maximum pending calls per shard.
 const MAX_CALLS: usize = 100_000;
-/// How soon it is tried again when a coordinator was just elected.
+/// Delay between attempts while a coordinator is moving or loading.
 const PAUSE: Duration = Duration::from_millis(20);
-/// How often.
+/// Maximum number of attempts.
 const TRIES: u32 = 100;
 
-/// What a share coordinator is made of.
+/// The share coordinator's dependencies.
 pub(crate) struct ShareParts {
     /// `node.id`.
     pub(crate) node_id: i32,
-    /// Limits, and what the topic is made with.
+    /// Limits and state topic settings.
     pub(crate) config: ShareStateConfig,
     /// Source of time.
     pub(crate) clock: Arc<dyn Clock>,
-    /// Which topics there are, and who leads them.
+    /// Metadata image updates.
     pub(crate) images: watch::Receiver<Arc<MetadataImage>>,
-    /// The way to other brokers.
+    /// Client for requests to other brokers.
     pub(crate) colleagues: Arc<Colleagues>,
-    /// Where its tasks run.
+    /// Tracks the coordinator's tasks.
     pub(crate) tasks: TaskTracker,
-    /// Ends it.
+    /// Stops the coordinator.
     pub(crate) cancel: CancellationToken,
 }
 
-/// The states whose partitions this node leads, and the way to the others.
+/// Serves the share state partitions this node leads, and forwards requests for the others.
 pub(crate) struct ShareCoordinator {
     placement: Placement,
     runtime: Runtime<ShareShard>,
@@ -66,7 +67,7 @@ pub(crate) struct ShareCoordinator {
 }
 
 impl ShareCoordinator {
-    /// A coordinator that holds no shard yet; see [`follow`](super::placement::follow).
+    /// Creates a coordinator with no shards; [`follow`](super::placement::follow) loads them.
     pub(crate) fn new(parts: ShareParts) -> Self {
         let limits = ShardLimits {
             write_timeout: parts.config.write_timeout,
@@ -90,22 +91,23 @@ impl ShareCoordinator {
         Self { placement, runtime, colleagues: parts.colleagues }
     }
 
-    /// Whether the durable state of each shard that has nothing under way is the replay of its log, with partition and leader epoch.
+    /// Checks each idle shard's durable state against a replay of its log. Returns the partition, the leader epoch and
+    /// whether they match.
     pub(crate) async fn audit(&self) -> Vec<(i32, i32, bool)> {
         self.runtime.audit(|live, replayed| live.durable() == replayed.durable()).await
     }
 
-    /// Ends all calls that wait and drops all shards; the log has what is to stay.
+    /// Fails all pending calls and unloads all shards. Durable state remains in the log.
     pub(crate) fn shut_down(&self) {
         self.runtime.shut_down();
     }
 
-    /// The partition of `__share_group_state` that a [key](ShareKey::text) belongs to.
+    /// Returns the `__share_group_state` partition that owns a [key](ShareKey::text).
     pub(crate) fn partition_of(&self, key: &str) -> i32 {
         self.placement.partition_of(key)
     }
 
-    /// Has a group begin with a partition: at an offset, or where its configuration says.
+    /// Initializes a share partition at `start_offset`, or according to the group's offset reset config if that is -1.
     ///
     /// # Errors
     /// See [`ShareStateError`].
@@ -118,7 +120,7 @@ impl ShareCoordinator {
         self.ask_whoever(&key.clone(), ShareRequest::Begin { key, state_epoch, start_offset }).await.map(drop)
     }
 
-    /// What is known of a partition, for its leader: those before it are not listened to any more.
+    /// Reads a share partition's state for its leader, fencing earlier leader epochs.
     ///
     /// # Errors
     /// See [`ShareStateError`].
@@ -127,7 +129,7 @@ impl ShareCoordinator {
         known.map(|known| *known).ok_or(ShareStateError::Unexpected)
     }
 
-    /// Remembers what a leader says, durably.
+    /// Persists a state change from the partition leader.
     ///
     /// # Errors
     /// See [`ShareStateError`].
@@ -135,7 +137,7 @@ impl ShareCoordinator {
         self.ask_whoever(&key.clone(), ShareRequest::Write { key, change }).await.map(drop)
     }
 
-    /// How far a group is with a partition, if it has begun with it. Of the records nothing is said.
+    /// Reads a share partition's progress, if it is initialized. Per-record states may be omitted.
     ///
     /// # Errors
     /// See [`ShareStateError`].
@@ -143,7 +145,7 @@ impl ShareCoordinator {
         self.ask_whoever(&key.clone(), ShareRequest::Look(key)).await
     }
 
-    /// Forgets a partition of a group.
+    /// Deletes a share partition's state.
     ///
     /// # Errors
     /// See [`ShareStateError`].
@@ -151,7 +153,7 @@ impl ShareCoordinator {
         self.ask_whoever(&key.clone(), ShareRequest::Forget(key)).await.map(drop)
     }
 
-    /// The answer of this node, for those who took it for the coordinator.
+    /// Handles a request on this node, without forwarding it.
     ///
     /// # Errors
     /// See [`ShareStateError`].
@@ -162,7 +164,7 @@ impl ShareCoordinator {
         self.ask(&key.text(), request).await?
     }
 
-    /// Asks whoever coordinates a partition. After an election that may take a moment.
+    /// Sends a request to the share partition's coordinator, retrying briefly after a leader election.
     async fn ask_whoever(&self, key: &ShareKey, request: ShareRequest) -> ShareAnswer {
         let mut tries = 0;
         loop {
@@ -198,7 +200,8 @@ impl Coordinator for ShareCoordinator {
         &self.runtime
     }
 
-    /// States go with their topics. What is missed here, because a shard loads, is of no harm: ids of topics are not used again.
+    /// Deletes the state of deleted topics. Any missed while a shard is loading is harmless, because topic ids are
+    /// never reused.
     async fn on_metadata(&self, before: &MetadataImage, after: &MetadataImage) {
         let changes = MetadataDelta::between(before, after).topics.into_iter();
         let deleted: Vec<Uuid> = changes.filter(|change| change.after.is_none()).map(|change| change.id).collect();

@@ -1,11 +1,12 @@
-//! Transactions: several partitions, and the offsets of groups, change together or not at all (KIP-98, KIP-447, KIP-890).
+//! The transaction coordinator: atomic writes across partitions and group offsets (KIP-98, KIP-447, KIP-890).
 //!
-//! [`TxnCoordinator`] is what the APIs talk to. It finds the shard of a transactional id, which is the partition of
-//! `__transaction_state` that the id hashes to. A shard is a pure state machine: `state` has the rules of one id, `shard` says which
-//! event goes where, `records` is the format of the log.
+//! API handlers call [`TxnCoordinator`], which routes each request to the transactional id's shard: the
+//! `__transaction_state` partition that the id hashes to. A shard is a pure state machine. `state` holds the logic for
+//! one id, `shard` dispatches events, and `records` defines the log format.
 //!
-//! A transaction has ended once that is in the log. Then its `courier` has a marker written into each of its partitions, by
-//! [`markers`] where this node leads and through [`colleagues`] elsewhere, for as long as it takes.
+//! A transaction's outcome is final once it is in the log. The marker sender then writes a marker to each of its
+//! partitions, retrying indefinitely. It uses [`markers`] for local partitions and the inter-broker client for remote
+//! ones.
 
 pub(crate) mod colleagues;
 mod courier;
@@ -45,46 +46,46 @@ use request::{AddRequest, InitRequest, ListedTxn, TxnFilter, TxnRequest, TxnResp
 use shard::{TxnRules, TxnShard};
 use state::{EndRequest, Txn};
 
-/// Transactional ids of one shard.
+/// Maximum transactional ids per shard.
 const MAX_IDS: usize = 1_000_000;
-/// Calls that wait in one shard.
+/// Maximum pending calls per shard.
 const MAX_CALLS: usize = 100_000;
-/// How long an answer may wait for a commit.
+/// How long a response may wait for a commit.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a transaction coordinator is made of.
+/// The transaction coordinator's dependencies.
 pub(crate) struct TxnParts {
     /// `node.id`.
     pub(crate) node_id: i32,
-    /// Limits of transactions.
+    /// Transaction limits.
     pub(crate) config: TransactionConfig,
     /// Source of time.
     pub(crate) clock: Arc<dyn Clock>,
-    /// Which topics there are, and who leads them.
+    /// Metadata image updates.
     pub(crate) images: watch::Receiver<Arc<MetadataImage>>,
     /// Source of producer ids.
     pub(crate) producer_ids: Arc<ProducerIds>,
-    /// Writes markers where this node leads.
+    /// Writes markers to partitions this node leads.
     pub(crate) markers: Arc<Markers>,
-    /// The way to other brokers.
+    /// Client for requests to other brokers.
     pub(crate) colleagues: Arc<Colleagues>,
-    /// Where its tasks run.
+    /// Tracks the coordinator's tasks.
     pub(crate) tasks: TaskTracker,
-    /// Ends it.
+    /// Stops the coordinator.
     pub(crate) cancel: CancellationToken,
 }
 
-/// The transactional ids whose partitions this node leads.
+/// Coordinates the transactional ids whose `__transaction_state` partition this node leads.
 pub(crate) struct TxnCoordinator {
     placement: Placement,
     runtime: Runtime<TxnShard>,
     parts: TxnParts,
-    /// How many transactions have got all their markers.
+    /// Number of transactions whose markers have all been written.
     ended: watch::Sender<u64>,
 }
 
 impl TxnCoordinator {
-    /// A coordinator that holds no shard yet; see [`follow`](super::placement::follow).
+    /// Creates a coordinator with no shards; [`follow`](super::placement::follow) loads them.
     pub(crate) fn new(parts: TxnParts) -> Self {
         let config = &parts.config;
         let rules = Arc::new(TxnRules {
@@ -111,27 +112,28 @@ impl TxnCoordinator {
         Self { placement, runtime, parts, ended: watch::Sender::new(0) }
     }
 
-    /// Whether the durable state of each shard that has nothing under way is the replay of its log, with partition and leader epoch.
+    /// Checks each idle shard's durable state against a replay of its log. Returns the partition, the leader epoch and
+    /// whether they match.
     pub(crate) async fn audit(&self) -> Vec<(i32, i32, bool)> {
         self.runtime.audit(|live, replayed| live.durable() == replayed.durable()).await
     }
 
-    /// Ends all calls that wait and drops all shards; the log has what is to stay.
+    /// Fails all pending calls and unloads all shards. Durable state remains in the log.
     pub(crate) fn shut_down(&self) {
         self.runtime.shut_down();
     }
 
-    /// The partition of `__transaction_state` that a transactional id belongs to.
+    /// Returns the `__transaction_state` partition that owns a transactional id.
     pub(crate) fn partition_of(&self, id: &str) -> i32 {
         self.placement.partition_of(id)
     }
 
-    /// The broker that coordinates a transactional id, if there is one at present.
+    /// Returns the broker that currently coordinates a transactional id, if any.
     pub(crate) fn coordinator_of(&self, id: &str) -> Option<i32> {
         self.placement.leader_of(self.partition_of(id))
     }
 
-    /// InitProducerId with a transactional id. A transaction that is under way is aborted first.
+    /// Handles InitProducerId for a transactional id, first aborting any ongoing transaction.
     pub(crate) async fn init(
         &self,
         id: &ByteString,
@@ -148,7 +150,7 @@ impl TxnCoordinator {
         }
     }
 
-    /// EndTxn. Who the producer is from now on.
+    /// Handles EndTxn. Returns the producer id and epoch to use next.
     pub(crate) async fn end(&self, id: &ByteString, end: EndRequest) -> Result<ProducerEpoch, TxnError> {
         let mut patience = self.patience();
         loop {
@@ -160,7 +162,7 @@ impl TxnCoordinator {
         }
     }
 
-    /// Takes partitions into the transaction of a producer.
+    /// Adds partitions to a producer's transaction.
     pub(crate) async fn add(&self, request: AddRequest) -> Result<(), TxnError> {
         let mut patience = self.patience();
         loop {
@@ -174,7 +176,7 @@ impl TxnCoordinator {
         }
     }
 
-    /// Whether each of these partitions is in the transaction of the producer.
+    /// Returns whether each partition is in the producer's transaction.
     pub(crate) async fn verify(&self, request: AddRequest) -> Result<Vec<bool>, TxnError> {
         let id = request.id.clone();
         match self.call(&id, TxnRequest::Verify(request)).await? {
@@ -183,7 +185,7 @@ impl TxnCoordinator {
         }
     }
 
-    /// DescribeTransactions, for one transactional id.
+    /// Handles DescribeTransactions for one transactional id.
     pub(crate) async fn describe(&self, id: &ByteString) -> Result<Box<Txn>, TxnError> {
         match self.call(id, TxnRequest::Describe(id.clone())).await? {
             TxnResponse::Described(txn) => txn.ok_or(TxnError::NotFound),
@@ -191,7 +193,7 @@ impl TxnCoordinator {
         }
     }
 
-    /// ListTransactions: those of this node.
+    /// Handles ListTransactions across this node's shards.
     pub(crate) async fn list(&self, filter: &TxnFilter) -> Result<Vec<ListedTxn>, TxnError> {
         let partitions = self.runtime.partitions();
         let calls = partitions.iter().map(|(partition, _)| {
@@ -203,7 +205,7 @@ impl TxnCoordinator {
             match result {
                 Ok(TxnResponse::Listed(txns)) => listed.extend(txns),
                 Ok(_) => return Err(TxnError::Unexpected),
-                // They went elsewhere while we looked.
+                // The shard moved to another broker during the listing.
                 Err(TxnError::NotCoordinator) => {}
                 Err(error) => return Err(error),
             }
@@ -211,7 +213,7 @@ impl TxnCoordinator {
         Ok(listed)
     }
 
-    /// Asks again, if it takes one, with a producer id that nobody has had.
+    /// Sends a request, and resends it with a newly allocated producer id if the shard needs one.
     async fn with_producer_id(
         &self,
         id: &ByteString,
@@ -224,7 +226,8 @@ impl TxnCoordinator {
                 TxnResponse::NeedsProducerId if fresh.is_none() => {
                     let next = self.parts.producer_ids.next().await;
                     fresh = Some(next.map_err(|error| {
-                        tracing::warn!(%error, "no producer id to give out");
+                        tracing::warn!(%error, "failed to allocate a producer id; returning COORDINATOR_LOAD_IN_PROGRESS so the client \
+                         retries");
                         TxnError::Loading
                     })?);
                 }
@@ -249,7 +252,8 @@ impl TxnCoordinator {
     }
 }
 
-/// Asks again while the transaction before is being ended, for a moment: clients would have to do it, and rest longer in between.
+/// Briefly retries a request while the previous transaction completes. Otherwise the client would retry, with a longer
+/// backoff.
 struct Patience {
     ended: watch::Receiver<u64>,
     until: Instant,
@@ -257,12 +261,13 @@ struct Patience {
 }
 
 impl Patience {
-    /// Waits for the end of a transaction if that is what was missing. False when the answer stands.
+    /// After a concurrent transaction error, waits for a transaction to complete and returns true. Returns false if the
+    /// result is final.
     async fn asks_again(&mut self, refusal: Option<&TxnError>) -> bool {
         if refusal != Some(&TxnError::Concurrent) || Instant::now() >= self.until {
             return false;
         }
-        // It may have been another's that has ended.
+        // The wakeup may be for a different transaction, in which case the retry waits again.
         let next = (Instant::now() + self.pause).min(self.until);
         let _ = tokio::time::timeout_at(next, self.ended.changed()).await;
         true

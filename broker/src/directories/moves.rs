@@ -1,4 +1,4 @@
-//! Which replicas shall be in which directory, and which are on their way.
+//! Tracks requested and in-progress replica moves between log directories.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,46 +11,46 @@ use tokio::sync::Notify;
 
 use super::{Directories, Home, ReplicaName, full};
 
-/// Wishes that are kept at most.
+/// Maximum number of pending move requests.
 const MAX_WANTED: usize = 100_000;
-/// Longest name of a directory.
+/// Maximum length of a directory name.
 const MAX_NAME: usize = 255;
-/// Bytes that the name of a copy has more than that of the log.
+/// Length of the suffix added to a future log's directory name.
 const COPY_SUFFIX: usize = ".-future".len() + 32;
 
-/// Replicas with the directory that each shall be in.
+/// The requested directory for each replica.
 #[derive(Debug, Default)]
 pub(super) struct Wanted {
     replicas: Mutex<BTreeMap<ReplicaName, usize>>,
     changed: Notify,
 }
 
-/// A log on its way to another directory.
+/// The copy of a log being built in its destination directory.
 #[derive(Debug, Clone)]
 pub(crate) struct LogCopy {
-    /// That directory, of [`Directories::open`].
+    /// The destination, as an index into [`Directories::open`].
     pub(crate) to: usize,
-    /// What is there already.
+    /// The data copied so far.
     pub(crate) log: Arc<Log>,
 }
 
-/// Why a replica does not move.
+/// The reason a move request was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MoveRefusal {
     /// There is no such directory.
     Unknown,
     /// The directory has failed.
     Failed,
-    /// The directory gets no new replicas.
+    /// The directory is cordoned.
     Cordoned,
-    /// The name of the copy would be too long.
+    /// The future log's directory name would be too long.
     Name,
-    /// Too many are on their way.
+    /// Too many moves are pending.
     TooMany,
 }
 
 impl Directories {
-    /// A replica shall be in a directory: it moves there, or is made there when it comes.
+    /// Requests that a replica be moved to a directory, or created there if it is not on this broker yet.
     ///
     /// # Errors
     /// See [`MoveRefusal`].
@@ -87,25 +87,25 @@ impl Directories {
         Ok(())
     }
 
-    /// A move that the last process did not finish goes on.
+    /// Resumes a move that was interrupted by a restart.
     pub(crate) fn resume_move(&self, name: ReplicaName, to: usize) {
-        // What there is no room for stays where it is.
+        // If too many moves are pending, the replica stays where it is.
         self.want(name, to, false).ok();
     }
 
-    /// The directory that a replica shall be in when it comes; nobody asks again.
+    /// Removes and returns the directory requested for a new replica, if that directory is healthy.
     pub(crate) fn take_wish(&self, name: &ReplicaName) -> Option<usize> {
         let to = self.wanted.replicas.lock().remove(name)?;
         self.open.get(to).is_some_and(|dir| !dir.health().is_poisoned()).then_some(to)
     }
 
-    /// A replica is gone, and with it what was wanted of it.
+    /// Removes a deleted replica's location and any move request for it.
     pub(crate) fn forget(&self, name: &ReplicaName) -> Option<Home> {
         self.wanted.replicas.lock().remove(name);
         self.homes.lock().remove(name)
     }
 
-    /// A replica that is not where it shall be, and its destination.
+    /// Returns the next replica that needs moving, and its destination.
     pub(crate) fn next_move(&self, busy: &[ReplicaName]) -> Option<(ReplicaName, usize)> {
         let homes = self.homes.lock();
         let wanted = self.wanted.replicas.lock();
@@ -115,17 +115,17 @@ impl Directories {
         wanted.iter().find(is_due).map(|(name, to)| (name.clone(), *to))
     }
 
-    /// Waits until something else may be wanted.
+    /// Waits until the move requests may have changed.
     pub(crate) async fn moves_changed(&self) {
         self.wanted.changed.notified().await;
     }
 
-    /// Whether a replica shall be in that directory.
+    /// Returns whether a move to this directory is still requested.
     pub(crate) fn is_wanted(&self, name: &ReplicaName, to: usize) -> bool {
         self.wanted.replicas.lock().get(name) == Some(&to)
     }
 
-    /// It will not get there.
+    /// Removes the replica's move request if its destination is still `to`.
     pub(crate) fn give_up_move(&self, name: &ReplicaName, to: usize) {
         let mut wanted = self.wanted.replicas.lock();
         if wanted.get(name) == Some(&to) {
@@ -133,29 +133,29 @@ impl Directories {
         }
     }
 
-    /// The directory that a log lies in.
+    /// Returns the directory that contains a replica's log.
     pub(crate) fn home(&self, name: &ReplicaName) -> Option<Arc<LogDir>> {
         let at = self.homes.lock().get(name)?.at;
         self.open.get(at).cloned()
     }
 
-    /// It is there.
+    /// Records a completed move.
     pub(crate) fn moved(&self, name: &ReplicaName, to: usize) {
         self.homes.lock().insert(name.clone(), Home { at: to, anew: false });
         self.give_up_move(name, to);
     }
 
-    /// A copy that grows, for people to see.
+    /// Registers a future log so that DescribeLogDirs reports it.
     pub(crate) fn show_copy(&self, name: &ReplicaName, to: usize, log: Arc<Log>) {
         self.copies.lock().insert(name.clone(), LogCopy { to, log });
     }
 
-    /// It grows no longer.
+    /// Unregisters a future log.
     pub(crate) fn forget_copy(&self, name: &ReplicaName) {
         self.copies.lock().remove(name);
     }
 
-    /// What is on its way.
+    /// Returns the future logs of all moves in progress.
     pub(crate) fn copies(&self) -> BTreeMap<ReplicaName, LogCopy> {
         self.copies.lock().clone()
     }

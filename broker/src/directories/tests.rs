@@ -1,4 +1,4 @@
-//! A whole node with several log directories on a simulated disk.
+//! Tests a full node with several log directories on a simulated disk.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -16,7 +16,7 @@ use crate::assembly::testing::started;
 use crate::health::Phase;
 use crate::partition::Partition;
 
-/// Nothing here takes long; whoever waits for so long waits for ever.
+/// Every step is fast, so reaching this timeout means a hang.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 async fn node(disk: &SimDisk) -> RunningNode {
@@ -42,21 +42,25 @@ async fn until(what: &str, holds: impl Fn() -> bool) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    assert!(tokio::time::timeout(PATIENCE, reached).await.is_ok(), "never: {what}");
+    assert!(tokio::time::timeout(PATIENCE, reached).await.is_ok(), "timed out waiting until {what}");
 }
 
-/// The first partition of a topic, once this node leads it.
+/// Waits until this node leads partition 0 of the topic, and returns it.
 async fn led(node: &RunningNode, topic: &str) -> Arc<Partition> {
     let partition = || node.node().partitions.get(topic, 0).filter(|partition| partition.is_leader());
-    until("the partition is led", || partition().is_some()).await;
-    partition().expect("it was a moment ago")
+    until("this node leads the partition", || partition().is_some()).await;
+    partition().expect("still the leader")
 }
 
-/// In which directories the metadata says that the replicas of a topic are, and who leads them.
+/// Returns the log directory and leader of each partition of a topic, according to the metadata.
 fn places(node: &RunningNode, topic: &str) -> Vec<(Uuid, i32)> {
     let image = node.node().controller.image();
     let topic = image.topics.by_name(topic).expect("there");
-    topic.partitions.iter().map(|partition| (partition.directory(1).expect("has one"), partition.leader)).collect()
+    topic
+        .partitions
+        .iter()
+        .map(|partition| (partition.directory(1).expect("has a directory"), partition.leader))
+        .collect()
 }
 
 async fn cordon(node: &RunningNode, directories: &str) {
@@ -84,9 +88,9 @@ fn a_node_goes_on_without_a_directory_that_failed() {
         let ids = running.node().directories.online();
         create(&running, "t", 6).await;
         let all = || places(&running, "t").iter().map(|(directory, _)| *directory).collect::<BTreeSet<_>>();
-        until("the controller knows where replicas are", || all() == ids.iter().copied().collect()).await;
+        until("the controller has the directory assignments", || all() == ids.iter().copied().collect()).await;
         running.node().directories.open()[1].health().poison("for the test");
-        until("the controller knows of the failure", || {
+        until("the controller sees the directory failure", || {
             let image = running.node().controller.image();
             image.brokers.get(1).is_some_and(|broker| broker.log_dirs == [ids[0], ids[2]])
         })
@@ -94,23 +98,23 @@ fn a_node_goes_on_without_a_directory_that_failed() {
         let lost = places(&running, "t").into_iter().filter(|place| *place == (LOST_DIRECTORY, -1)).count();
         assert_eq!(lost, 2, "{:?}", places(&running, "t"));
         assert!(places(&running, "t").iter().all(|(directory, leader)| *leader == 1 || *directory == LOST_DIRECTORY));
-        // What is new goes to the others.
+        // New replicas go to the remaining directories.
         create(&running, "u", 4).await;
-        until("it is where it can be", || {
+        until("the new replicas are in online directories", || {
             places(&running, "u").iter().all(|(directory, leader)| *leader == 1 && [ids[0], ids[2]].contains(directory))
         })
         .await;
         assert_eq!(running.health().phase(), Phase::Serving);
         running.shutdown().await;
 
-        // It starts without it, and does not make anew what was in it.
+        // The node restarts without the failed directory and does not recreate the replicas it held.
         let running = node(&disk.restart()).await;
         assert_eq!(running.node().directories.failed(), [PathBuf::from("/b")]);
         assert_eq!(running.node().partitions.all().len(), 8);
         assert_eq!(places(&running, "t").iter().filter(|(_, leader)| *leader == -1).count(), 2);
-        // Without the directory of the metadata it cannot go on.
+        // Losing the metadata directory is fatal.
         running.node().directories.open()[0].health().poison("for the test");
-        until("it ends", || matches!(running.health().phase(), Phase::Failed(_))).await;
+        until("the node fails", || matches!(running.health().phase(), Phase::Failed(_))).await;
     });
 }
 
@@ -124,11 +128,11 @@ fn nothing_new_goes_to_a_cordoned_directory() {
             let image = running.node().controller.image();
             image.brokers.get(1).is_some_and(|broker| broker.cordoned_dirs == ids)
         };
-        until("the controller knows", || cordoned(&[ids[0], ids[2]])).await;
+        until("the controller sees the cordon", || cordoned(&[ids[0], ids[2]])).await;
         create(&running, "t", 3).await;
-        until("the controller knows where they are", || places(&running, "t") == [(ids[1], 1); 3]).await;
+        until("the controller has the directory assignments", || places(&running, "t") == [(ids[1], 1); 3]).await;
         cordon(&running, "*").await;
-        until("the controller knows", || cordoned(&ids)).await;
+        until("the controller sees the cordon", || cordoned(&ids)).await;
         let topic = NewTopic { partitions: 1, replication_factor: 1, ..NewTopic::named("u") };
         let refused =
             running.node().controller.submit(CreateTopics { topics: vec![topic], validate_only: false }).await;
@@ -145,7 +149,7 @@ fn append(partition: &Partition, value: &str) -> i64 {
     partition.append_internal(batch, None, 1).expect("appended").base_offset
 }
 
-/// How many records a partition has that are committed, each in its place.
+/// Counts the committed records of a partition, checking that their offsets are contiguous.
 async fn committed(partition: &Partition) -> i64 {
     let mut next = 0;
     loop {
@@ -182,7 +186,7 @@ fn a_replica_moves_while_it_is_written_to() {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
             let id = directories.open().iter().find(|dir| dir.path() == Path::new(path)).map(|dir| dir.directory_id());
-            until("the controller knows", || Some(places(&running, "t")[0].0) == id).await;
+            until("the controller sees the new directory", || Some(places(&running, "t")[0].0) == id).await;
             let last = append(&partition, "afterwards");
             assert_eq!(partition.wait_committed(last, partition.leader_epoch()).await, Ok(()));
             assert_eq!(committed(&partition).await, last + 1, "{is_elsewhere}");
@@ -192,16 +196,16 @@ fn a_replica_moves_while_it_is_written_to() {
         assert_eq!(directories.ask_move(("x".repeat(249).into(), 0), "/b", true), Err(MoveRefusal::Name));
         let end = committed(&partition).await;
 
-        // A crash in the middle of a move: it goes on, and nothing is lost.
+        // Crash in the middle of a move: the move resumes and no data is lost.
         assert_eq!(directories.ask_move(name.clone(), "/b", true), Ok(()));
-        until("it has begun", || !directories.copies().is_empty() || home() == Path::new("/b")).await;
+        until("the move starts", || !directories.copies().is_empty() || home() == Path::new("/b")).await;
         let disk = disk.crash();
         running.shutdown().await;
         let running = node(&disk).await;
         let directories = running.node().directories.clone();
         let partition = led(&running, "t").await;
         assert_eq!(committed(&partition).await, end);
-        until("it is there or stays", || !directories.is_wanted(&name, 1)).await;
+        until("the move is no longer pending", || !directories.is_wanted(&name, 1)).await;
         assert_eq!(committed(&partition).await, end);
         running.shutdown().await;
     });
@@ -217,10 +221,10 @@ fn a_replica_is_made_where_it_was_asked_to_be() {
         }
         create(&running, "t", 4).await;
         let home = |number| directories.home(&("t".into(), number));
-        until("the replicas are here", || (0..4).all(|number| home(number).is_some())).await;
+        until("the replicas are created", || (0..4).all(|number| home(number).is_some())).await;
         let path = |number| home(number).expect("known").path().to_owned();
         assert!((0..3).all(|number| path(number) == Path::new("/c")));
-        assert!(path(3) != Path::new("/c"), "the others have fewer");
+        assert!(path(3) != Path::new("/c"), "the other directories have fewer replicas");
         running.shutdown().await;
     });
 }
@@ -231,12 +235,12 @@ fn a_directory_without_room_for_the_name_of_a_process_is_not_marked_as_failed() 
         let disk = SimDisk::new(3);
         let running = node(&disk).await;
         disk.set_capacity(0);
-        let refused = running.node().directories.begin_life(Uuid::from_u128(5)).expect_err("no room");
+        let refused = running.node().directories.begin_life(Uuid::from_u128(5)).expect_err("disk full");
         assert!(refused.may_pass(), "{refused}");
-        until("all are out of use", || running.node().directories.online().is_empty()).await;
+        until("all directories are offline", || running.node().directories.online().is_empty()).await;
         disk.set_capacity(1 << 30);
-        // Were a marker to be left, there would be room for it now.
-        until("it ends", || matches!(running.health().phase(), Phase::Failed(_))).await;
+        // If the node tried to write a failure marker, it would now have the space.
+        until("the node fails", || matches!(running.health().phase(), Phase::Failed(_))).await;
         running.shutdown().await;
         let running = node(&disk.restart()).await;
         assert_eq!(running.node().directories.online().len(), 3);

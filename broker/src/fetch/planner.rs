@@ -1,31 +1,31 @@
-//! How much one fetch may read from which partition.
+//! Decides how many bytes a fetch may read from each partition.
 //!
-//! Partitions are read in order; each may take what the request allows it and what the earlier ones left of the whole
-//! reply. The first batch of the reply is always returned whole, however large it is (KIP-74), so that a consumer with
-//! a small limit makes progress; from then on nothing exceeds the limits. A reply is therefore at most as large as
-//! the smaller of the client's and the broker's limit plus one batch, however many partitions it names.
+//! Partitions are read in order. Each is limited by its own maximum in the request and by the space left in the
+//! response. The first batch of the response is always returned whole, however large (KIP-74), so that a consumer with
+//! a small limit makes progress; later reads respect the limits. A response therefore never exceeds the smaller of the
+//! client's and the broker's limit plus one batch, regardless of the partition count.
 
-/// What a reader may see of a partition.
+/// How far into a partition a fetch may read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Isolation {
-    /// Everything: followers.
+    /// The whole log, for followers.
     LogEnd,
-    /// What is committed: consumers with `read_uncommitted`.
+    /// Up to the high watermark, for `read_uncommitted` consumers.
     HighWatermark,
-    /// What is committed and decided: consumers with `read_committed`.
+    /// Up to the last stable offset, for `read_committed` consumers.
     LastStableOffset,
 }
 
 /// Bounds of one read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadBounds {
-    /// Bytes that may be returned.
+    /// Maximum bytes to return.
     pub max_bytes: usize,
     /// Return the first batch even if it alone is larger.
     pub min_one_batch: bool,
 }
 
-/// Divides the bytes of one reply among its partitions.
+/// Divides the bytes of one response among its partitions.
 #[derive(Debug, Clone)]
 pub struct Planner {
     left: usize,
@@ -33,20 +33,20 @@ pub struct Planner {
 }
 
 impl Planner {
-    /// A reply of at most `request_max` bytes as the client wants it and `broker_max` as `fetch.max.bytes` allows.
-    /// Negative or zero wishes mean as little as possible.
+    /// Plans a response limited by the client's `request_max` and by `broker_max` (`fetch.max.bytes`). A zero or
+    /// negative `request_max` means as little as possible.
     pub fn new(request_max: i32, broker_max: usize) -> Self {
         Self { left: usize::try_from(request_max).unwrap_or(0).min(broker_max), first: true }
     }
 
-    /// Bounds for the next partition, which the client allows `partition_max` bytes. `None` when the reply is full: the
-    /// partition is answered without records.
+    /// Returns the bounds for the next partition, given the client's `partition_max`. Returns `None` if the response is
+    /// full, in which case the partition is returned without records.
     pub fn next_read(&self, partition_max: i32) -> Option<ReadBounds> {
         let max_bytes = usize::try_from(partition_max).unwrap_or(0).min(self.left);
         (max_bytes > 0 || self.first).then_some(ReadBounds { max_bytes, min_one_batch: self.first })
     }
 
-    /// The partition gave `bytes`.
+    /// Records that `bytes` were read from the partition.
     pub fn on_read(&mut self, bytes: usize) {
         if bytes > 0 {
             self.first = false;
@@ -78,7 +78,7 @@ mod tests {
     }
 
     proptest! {
-        /// Fifty thousand partitions of any size: the reply never exceeds its limit by more than the first batch.
+        /// For any number and size of partitions, the response never exceeds its limit by more than the first batch.
         #[test]
         fn the_reply_is_bounded(
             request_max in any::<i32>(),
@@ -90,7 +90,7 @@ mod tests {
             let (mut total, mut first) = (0, 0);
             for (partition_max, batch) in partitions {
                 let Some(bounds) = planner.next_read(partition_max) else { continue };
-                // A log with batches of one size.
+                // A log of equally sized batches.
                 let whole = bounds.max_bytes.checked_div(batch).unwrap_or(0) * batch;
                 let got = if whole == 0 && bounds.min_one_batch { batch } else { whole };
                 if total == 0 {

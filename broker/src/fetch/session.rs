@@ -1,14 +1,15 @@
 //! Incremental fetch sessions (KIP-227).
 //!
-//! A session remembers which partitions a client fetches and what it was last told about each, so that a request names
-//! only what changed and a reply only what is new. Pure: time and fresh ids are arguments.
+//! A session caches the partitions a client fetches and the last state sent for each, so that requests and responses
+//! carry only changes. The module is pure: time and new ids are passed in.
 //!
-//! A request is looked at twice: [`SessionCache::begin`] merges it into its session and says what to read,
-//! [`SessionCache::finish`] takes what was read and says what to reply. Between the two nothing is locked.
+//! A request is handled in two steps. [`SessionCache::begin`] merges it into its session and returns the partitions to
+//! read. [`SessionCache::finish`] takes the read results and selects those to include in the response. No lock is held
+//! in between.
 //!
-//! What a request costs follows from what changed. A partition that had nothing to tell is *quiet* as long as somebody watches it
-//! for the session ([`Watches`]): it is not read and not told before the request names it anew or the watch does. What is
-//! watched is lent to each request and comes back with its end; where it did not come back, nothing is quiet.
+//! The cost of a request is proportional to what changed. A partition with nothing to report is *quiet* while the
+//! session watches it ([`Watches`]): it is neither read nor returned until a request lists it again or the watch fires.
+//! Each request borrows the watch and returns it on completion. If the watch is not returned, no partition is quiet.
 
 mod cache;
 
@@ -22,14 +23,14 @@ use super::planner::Isolation;
 
 pub use cache::{SessionCache, SessionConfig, SessionStats};
 
-/// Id of "no session".
+/// The session id that means "no session".
 pub const NO_SESSION: i32 = 0;
-/// Epoch of a request that wants a new session.
+/// Epoch of a request that opens a new session.
 pub const INITIAL_EPOCH: i32 = 0;
-/// Epoch of a request that wants no session.
+/// Epoch of a request that closes its session or uses none.
 pub const FINAL_EPOCH: i32 = -1;
 
-/// A topic as the version of the request names it.
+/// A topic identifier, whose form depends on the request version.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TopicKey {
     /// By name, up to version 12.
@@ -41,18 +42,18 @@ pub enum TopicKey {
 /// A partition in a session.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PartitionKey {
-    /// Its topic.
+    /// The topic.
     pub topic: TopicKey,
-    /// Its index.
+    /// The partition index.
     pub partition: i32,
 }
 
-/// Where and how much a client wants to read.
+/// A client's fetch parameters for one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Position {
-    /// First offset wanted.
+    /// First offset to fetch.
     pub fetch_offset: i64,
-    /// Bytes wanted at most.
+    /// Maximum bytes to return.
     pub max_bytes: i32,
     /// Leader epoch the client knows, -1 for none.
     pub current_leader_epoch: i32,
@@ -62,18 +63,18 @@ pub struct Position {
     pub log_start_offset: i64,
 }
 
-/// The part of a fetch request that concerns sessions.
+/// The session-related fields of a fetch request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionRequest {
     /// Session id, [`NO_SESSION`] for none.
     pub id: i32,
     /// Session epoch.
     pub epoch: i32,
-    /// The version names topics by id.
+    /// Whether the request version identifies topics by id.
     pub uses_ids: bool,
-    /// A follower: consumers may not displace its session.
+    /// Whether the request comes from a follower. Consumers cannot evict a follower's active session.
     pub privileged: bool,
-    /// What it may see. What is watched is watched for that.
+    /// The isolation level, which also determines the offset that is watched.
     pub isolation: Isolation,
     /// Partitions to add or change, in order.
     pub partitions: Vec<(PartitionKey, Position)>,
@@ -84,100 +85,101 @@ pub struct SessionRequest {
 /// Why a session cannot be used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SessionError {
-    /// It is not (or no longer) cached.
-    #[error("no such fetch session")]
+    /// The session is not in the cache.
+    #[error("fetch session not found")]
     NotFound,
-    /// The epoch is not the next one.
+    /// The request epoch is not the expected one.
     #[error("unexpected fetch session epoch")]
     InvalidEpoch,
-    /// It was made by a version that names topics the other way.
-    #[error("the fetch session was made by names, the request uses ids, or the other way round")]
+    /// One of the session and the request uses topic ids, and the other topic names.
+    #[error("the fetch session and the request disagree on whether topics are identified by id or by name")]
     TopicIdMismatch,
 }
 
-/// Who watches the quiet partitions of a session.
+/// Watches the quiet partitions of a session.
 pub trait Watches: Default {
-    /// The turns of those that are to be looked at again; it no longer watches them. Turns that are gone may be among them.
+    /// Returns the session indexes of the partitions that need another read, and stops watching them. May include
+    /// indexes that have left the session.
     fn take_woken(&mut self) -> Vec<u64>;
 
-    /// The partition at this turn is no longer quiet, or no longer there.
+    /// Stops watching the partition at this session index, which is no longer quiet or was removed.
     fn leave(&mut self, turn: u64);
 }
 
 /// A partition to read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Asked {
-    /// Its turn: lower ones are read first. A session never gives one twice.
+    /// Session index: lower indexes are read first. A session never reuses an index.
     pub turn: u64,
-    /// Which one it is.
+    /// The partition.
     pub key: PartitionKey,
-    /// What is wanted of it.
+    /// The fetch parameters.
     pub position: Position,
 }
 
-/// A request merged into its session: what to read.
+/// The result of merging a request into its session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Begun<W> {
-    /// Partitions to read, by turn.
+    /// Partitions to read, ordered by session index.
     pub partitions: Vec<Asked>,
-    /// Partitions of the session beside them: they are quiet.
+    /// Number of other partitions in the session, all of which are quiet.
     pub quiet: usize,
-    /// Watches the quiet ones. To be given back at the end.
+    /// Watches the quiet partitions. Pass it back to `finish`.
     pub watch: W,
-    /// To be named at the end.
+    /// How the request uses sessions. Pass it back to `finish`.
     pub kind: Kind,
 }
 
 /// How a request uses sessions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Not at all.
+    /// Uses no session.
     Sessionless,
-    /// It wants a new one.
+    /// Opens a new session.
     New {
-        /// Topics are named by id.
+        /// Whether topics are identified by id.
         uses_ids: bool,
-        /// It is a follower's.
+        /// Whether the session belongs to a follower.
         privileged: bool,
-        /// What it may see.
+        /// The isolation level.
         isolation: Isolation,
     },
-    /// It goes on with one.
+    /// Continues an existing session.
     Incremental {
-        /// Which one.
+        /// The session id.
         id: i32,
-        /// The epoch that its next request will have.
+        /// The epoch expected in the next request.
         epoch: i32,
     },
 }
 
-/// What is about to be told of a partition.
+/// A summary of the read result for one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Told {
-    /// There are records.
+    /// Whether the read returned records.
     pub records: bool,
     /// High watermark.
     pub high_watermark: i64,
     /// Log start offset.
     pub log_start_offset: i64,
-    /// There is an error.
+    /// Whether the read failed.
     pub error: bool,
-    /// There is something else to say: a diverging epoch, a preferred replica.
+    /// Whether there is something else to report: a diverging epoch or a preferred read replica.
     pub notable: bool,
-    /// There was nothing to read, and there will not be before the watch says so.
+    /// Whether there was nothing to read and the watch will fire when that changes.
     pub watched: bool,
 }
 
-/// What to reply.
+/// The session's decision on the contents of the response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finished {
-    /// Session id for the reply.
+    /// Session id for the response.
     pub session_id: i32,
-    /// For each partition that was told of, in order: is it part of the reply?
+    /// For each read result, in order, whether to include it in the response.
     pub include: Vec<bool>,
 }
 
-/// Sessions advance 1, 2, ... and wrap to 1: 0 and -1 have meanings of their own.
+/// Returns the next session epoch. Epochs run 1, 2, ... and wrap to 1, because 0 and -1 are reserved.
 pub fn next_epoch(epoch: i32) -> i32 {
     match epoch {
         FINAL_EPOCH => FINAL_EPOCH,
@@ -190,7 +192,7 @@ pub fn next_epoch(epoch: i32) -> i32 {
 struct Cached {
     key: PartitionKey,
     position: Position,
-    /// What the client was last told; -1 when it has to be told again.
+    /// The value last sent to the client, or -1 to force a resend.
     high_watermark: i64,
     log_start_offset: i64,
 }
@@ -200,14 +202,14 @@ impl Cached {
         Self { key, position, high_watermark: -1, log_start_offset: -1 }
     }
 
-    /// Whether the client has to hear this, and remembers that it does.
+    /// Caches the result and returns whether it must be included in the response.
     fn tell(&mut self, told: Told) -> bool {
         let mut must = told.records || told.notable;
         must |= self.high_watermark != told.high_watermark || self.log_start_offset != told.log_start_offset;
         self.high_watermark = told.high_watermark;
         self.log_start_offset = told.log_start_offset;
         if told.error {
-            // Said every time, and once more when it is over.
+            // Include the partition while the error lasts, and once more after it clears.
             self.high_watermark = -1;
             must = true;
         }
@@ -226,13 +228,13 @@ struct Session<W> {
     isolation: Isolation,
     created: Duration,
     last_used: Duration,
-    /// Partitions by turn: whoever got records goes to the end.
+    /// Partitions by session index. A partition that returns records moves to the end.
     order: BTreeMap<u64, Cached>,
     turns: BTreeMap<PartitionKey, u64>,
     next_turn: u64,
-    /// The turns of those that are not quiet.
+    /// Session indexes of the partitions that are not quiet.
     ready: BTreeSet<u64>,
-    /// `None` while a request has it.
+    /// `None` while borrowed by a request.
     watch: Option<W>,
 }
 
@@ -278,7 +280,7 @@ impl<W: Watches> Session<W> {
         }
     }
 
-    /// Lends the watch, and says what is not quiet.
+    /// Lends the watch to a request and returns the partitions that are not quiet.
     fn lend(&mut self, isolation: Isolation) -> (W, Vec<Asked>) {
         let lent = self.watch.take().filter(|_| self.isolation == isolation);
         self.isolation = isolation;
@@ -295,7 +297,7 @@ impl<W: Watches> Session<W> {
         (watch, self.asked(self.ready.iter().copied()))
     }
 
-    /// These are no longer quiet. Those of them that are still there.
+    /// Marks these partitions as ready. Returns those that are still in the session.
     fn wake(&mut self, turns: Vec<u64>) -> Vec<u64> {
         let there: Vec<u64> = turns.into_iter().filter(|turn| self.order.contains_key(turn)).collect();
         self.ready.extend(&there);
@@ -309,8 +311,8 @@ impl<W: Watches> Session<W> {
         turns.filter_map(asked).collect()
     }
 
-    /// Takes what is about to be told of partitions, by their turn. Which of it the client has to hear; whoever got records goes to
-    /// the end.
+    /// Applies read results, keyed by session index, and returns which to include in the response. Partitions that
+    /// returned records move to the end.
     fn tell(&mut self, told: &[(u64, Told)], mut watch: W) -> Vec<bool> {
         let mut include = Vec::with_capacity(told.len());
         for (turn, told) in told {
@@ -332,7 +334,7 @@ impl<W: Watches> Session<W> {
 }
 
 impl Told {
-    /// There is no need to look before the watch says so.
+    /// Returns whether the partition can be skipped until the watch fires.
     fn is_quiet(&self) -> bool {
         self.watched && !self.records && !self.error && !self.notable
     }

@@ -1,4 +1,4 @@
-//! What a leader answered for one partition, as an event of its follower.
+//! Converts one partition of a leader's fetch response into a follower event.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,8 @@ use crate::partition::{LeaderRecords, Partition};
 use crate::replication::follower::{FetchPosition, Objection};
 use crate::threads::offload::Offload;
 
-/// Hands the answer to the follower. Whether records may have been appended that have to become durable.
+/// Passes the response to the follower. Returns whether records may have been appended that still need to become
+/// durable.
 pub(super) async fn take(
     partition: &Arc<Partition>,
     asked: FetchPosition,
@@ -26,14 +27,14 @@ pub(super) async fn take(
             log_start: data.log_start_offset,
         };
         if let Err(error) = partition.on_leader_records(&asked, answer, now, now_ms) {
-            tracing::error!(?partition, offset = asked.offset, %error, "what the leader sent could not be appended");
+            tracing::error!(?partition, offset = asked.offset, %error, "failed to append records fetched from the leader");
         }
         return true;
     };
     let work = partition.clone();
     let done = offload.run(move || work.on_leader_objection(&asked, objection, now)).await;
     if let Err(error) = done {
-        tracing::error!(?partition, offset = asked.offset, %error, "cutting the log failed");
+        tracing::error!(?partition, offset = asked.offset, %error, "failed to truncate the follower log to match the leader");
     }
     false
 }
@@ -48,8 +49,8 @@ fn objection(partition: &Partition, data: &PartitionData) -> Option<Objection> {
         Some(ErrorCode::OffsetOutOfRange) => Some(Objection::OutOfRange { log_start: data.log_start_offset }),
         Some(ErrorCode::FencedLeaderEpoch) => Some(Objection::Fenced),
         code => {
-            // Leaders change, and metadata takes its time: most of these are over at the next attempt.
-            tracing::debug!(?partition, ?code, "the leader does not serve this follower");
+            // Most of these errors are transient: metadata takes time to propagate after a leader change.
+            tracing::debug!(?partition, ?code, "leader returned an error for the replica fetch; retrying");
             Some(Objection::Failed)
         }
     }

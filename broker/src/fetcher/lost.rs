@@ -1,10 +1,11 @@
-//! Brokers whose connections have just ended.
+//! Tracks brokers that recently disconnected.
 //!
-//! Until the controller has others lead, for about a tenth of a second, the metadata still sends clients to a process that is gone. Some of
-//! them look again only after a second. Told that there is no leader, they ask again soon.
+//! Until the controller elects new leaders, which takes about 100 ms, the metadata still directs clients to the dead
+//! process, and some clients then wait a second before refreshing. If the response reports no leader instead, they
+//! retry quickly.
 //!
-//! When others lead, clients of librdkafka must not hear in the same moment that the broker is no more: what they take down with it is
-//! the partition that is on its way to its new leader, of which they think again a second later.
+//! librdkafka clients must not see the broker disappear at the same moment as the leader changes. Tearing down the
+//! broker also drops the partition that is moving to its new leader, and the client only retries it a second later.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,34 +14,34 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Who is gone for longer than this and leads all the same is not gone.
+/// A broker that is still a leader this long after disconnecting is assumed to be alive.
 const BELIEVED: Duration = Duration::from_secs(1);
 
-/// For so long clients are told where a broker was that is fenced.
+/// How long a fenced broker's endpoint is still advertised to clients.
 const REMEMBERED: Duration = Duration::from_secs(3);
 
-/// Which brokers ended or refused the connection of a fetcher a moment ago. Clones are the same. Holds an entry for each broker that was ever
-/// lost.
+/// Brokers that recently closed or refused a fetcher's connection. Clones share state. Holds at most one entry per
+/// broker.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LostBrokers(Arc<Mutex<BTreeMap<i32, Instant>>>);
 
 impl LostBrokers {
-    /// A connection to a broker ended, or was refused. What counts is the first time since it was reached.
+    /// Records a closed or refused connection. Only the first failure since the last successful connection counts.
     pub(super) fn lose(&self, broker: i32) {
         self.0.lock().entry(broker).or_insert_with(Instant::now);
     }
 
-    /// A broker is reached.
+    /// Records a successful connection.
     pub(super) fn find(&self, broker: i32) {
         self.0.lock().remove(&broker);
     }
 
-    /// Whether a broker seems to be gone.
+    /// Returns whether the broker is suspected to be down.
     pub(crate) fn is_lost(&self, broker: i32) -> bool {
         self.is_lost_for_less_than(BELIEVED, broker)
     }
 
-    /// Whether a broker went a moment ago, and clients are about to leave it.
+    /// Returns whether the broker went down so recently that clients are still moving away from it.
     pub(crate) fn is_left(&self, broker: i32) -> bool {
         self.is_lost_for_less_than(REMEMBERED, broker)
     }
@@ -61,18 +62,18 @@ mod tests {
         lost.lose(1);
         assert!(lost.is_lost(1) && !lost.is_lost(2));
         tokio::time::advance(BELIEVED / 2).await;
-        // Refused meanwhile.
+        // A refused reconnect does not restart the timer.
         lost.lose(1);
         assert!(lost.is_lost(1));
         tokio::time::advance(BELIEVED / 2).await;
-        assert!(!lost.is_lost(1), "it leads all the same");
+        assert!(!lost.is_lost(1), "the suspicion expires");
         assert!(lost.is_left(1) && !lost.is_left(2));
         tokio::time::advance(REMEMBERED - BELIEVED).await;
         assert!(!lost.is_left(1));
         lost.find(1);
         lost.lose(1);
-        assert!(lost.is_lost(1), "another time");
+        assert!(lost.is_lost(1), "lost a second time");
         lost.find(1);
-        assert!(!lost.is_lost(1), "it is back");
+        assert!(!lost.is_lost(1), "the broker reconnected");
     }
 }

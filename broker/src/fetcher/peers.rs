@@ -1,4 +1,4 @@
-//! Reaching other brokers.
+//! Connections to other brokers.
 
 use std::io;
 use std::time::Duration;
@@ -16,20 +16,20 @@ use crate::metadata::applied::Applied;
 use crate::net::client::{Client, ClientError};
 use crate::net::transport::Transport;
 
-/// The version of Fetch that brokers speak with each other.
+/// The Fetch version used between brokers.
 pub(crate) const FETCH_VERSION: i16 = 17;
 
-/// Why a leader could not be asked.
+/// Why a request to another broker failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PeerError {
-    /// The metadata does not say where it is.
+    /// The metadata has no endpoint for the broker.
     #[error("broker {0} has no endpoint on the inter-broker listener")]
     NoEndpoint(i32),
     /// The connection failed.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// It took too long.
-    #[error("no answer in time")]
+    /// The connection attempt or the request timed out.
+    #[error("request timed out")]
     Timeout,
     /// The request could not be encoded, or the response is invalid.
     #[error(transparent)]
@@ -46,7 +46,7 @@ impl From<ClientError> for PeerError {
     }
 }
 
-/// Where connections to leaders come from.
+/// Opens connections to leaders.
 pub(crate) trait Peers: Send + Sync + 'static {
     /// Connects to a broker.
     fn connect(&self, broker: i32) -> BoxFuture<'_, Result<Box<dyn LeaderConnection>, PeerError>>;
@@ -54,26 +54,26 @@ pub(crate) trait Peers: Send + Sync + 'static {
 
 /// A connection to one leader.
 pub(crate) trait LeaderConnection: Send {
-    /// Asks, and waits for the answer. After an error, or when this is dropped, the connection is of no use any more.
+    /// Sends a fetch and waits for the response. The connection is unusable after an error or if the future is dropped.
     fn fetch(&mut self, request: FetchRequest) -> BoxFuture<'_, Result<FetchResponse, PeerError>>;
 }
 
-/// What connections between brokers are made with.
+/// Settings for inter-broker connections.
 #[derive(Debug, Clone)]
 pub(crate) struct PeerConfig {
     /// `inter.broker.listener.name`.
     pub(crate) listener: String,
-    /// How long connecting may take, or nothing may come of an answer.
+    /// Timeout for connecting and for each socket read.
     pub(crate) timeout: Duration,
-    /// How long all of an answer may take: `replica.socket.timeout.ms`.
+    /// Timeout for a whole request: `replica.socket.timeout.ms`.
     pub(crate) whole: Duration,
-    /// Longest answer.
+    /// Maximum response size.
     pub(crate) max_answer: usize,
-    /// What this broker calls itself.
+    /// The client id that this broker sends.
     pub(crate) client_id: ByteString,
 }
 
-/// Connections over TCP, to where brokers have registered.
+/// Connects over TCP to the endpoints that brokers have registered.
 pub(crate) struct TcpPeers {
     pub(crate) transport: Transport,
     pub(crate) applied: Applied,
@@ -122,7 +122,8 @@ impl LeaderConnection for TcpConnection {
 }
 
 impl TcpConnection {
-    /// Asks, and waits for the answer. After an error, or when this is dropped, the connection is of no use any more.
+    /// Sends a request and waits for the response. The connection is unusable after an error or if the future is
+    /// dropped.
     ///
     /// # Errors
     /// See [`PeerError`].
@@ -130,7 +131,7 @@ impl TcpConnection {
         let answer = timeout(self.request_timeout, self.client.call(request, version)).await;
         let answer = answer.unwrap_or(Err(ClientError::Timeout)).map_err(PeerError::from);
         if matches!(answer, Err(PeerError::Timeout)) {
-            // It may be asked again, and then the first request must not come after the second.
+            // The caller may retry, and the original request must not arrive after the retry.
             self.client.stream.abandon();
             return Err(PeerError::Timeout);
         }

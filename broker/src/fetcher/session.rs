@@ -1,4 +1,5 @@
-//! The follower's side of a fetch session with one leader (KIP-227): what has to be told again, and what the leader still knows. Pure.
+//! The follower's side of a fetch session with one leader (KIP-227). Tracks what the leader has cached and what must be
+//! resent. Does no I/O.
 
 use std::collections::BTreeMap;
 
@@ -7,19 +8,19 @@ use goatq_protocol::Uuid;
 use crate::fetch::session::{INITIAL_EPOCH, NO_SESSION, next_epoch};
 use crate::replication::follower::FetchPosition;
 
-/// A partition as Fetch names it: id of the topic and index.
+/// A partition as identified in Fetch: topic id and index.
 pub(super) type PartitionId = (Uuid, i32);
 
-/// What a request says of the session.
+/// The session-related fields of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Ask {
     /// Session id.
     pub(super) id: i32,
     /// Session epoch.
     pub(super) epoch: i32,
-    /// Partitions that are new or have moved.
+    /// Partitions that are new or whose position changed.
     pub(super) partitions: Vec<(PartitionId, FetchPosition)>,
-    /// Partitions that are not wanted any more.
+    /// Partitions to remove from the session.
     pub(super) forgotten: Vec<PartitionId>,
 }
 
@@ -28,12 +29,12 @@ pub(super) struct Ask {
 pub(super) struct FetchSession {
     id: i32,
     epoch: i32,
-    /// What the leader knows, and was asked for last.
+    /// The positions last requested, which the leader has cached.
     known: BTreeMap<PartitionId, FetchPosition>,
 }
 
 impl FetchSession {
-    /// The next request, for exactly these partitions.
+    /// Builds the next request so that the session holds exactly these partitions.
     pub(super) fn ask(&mut self, wanted: BTreeMap<PartitionId, FetchPosition>) -> Ask {
         let fresh = self.epoch == INITIAL_EPOCH;
         if fresh {
@@ -46,18 +47,18 @@ impl FetchSession {
         Ask { id: self.id, epoch: self.epoch, partitions, forgotten }
     }
 
-    /// What the leader was last asked for in a partition.
+    /// Returns the position last requested for a partition.
     pub(super) fn asked(&self, key: PartitionId) -> Option<FetchPosition> {
         self.known.get(&key).copied()
     }
 
-    /// The leader answered with this session id: it goes on, or every request has to say everything.
+    /// Handles the session id in a response: either the session continues, or the next request must be a full one.
     pub(super) fn on_answer(&mut self, id: i32) {
         self.id = id;
         self.epoch = if id == NO_SESSION { INITIAL_EPOCH } else { next_epoch(self.epoch) };
     }
 
-    /// The leader does not know the session: a new one begins, and the old one, if it has one, ends.
+    /// Makes the next request open a new session and close the old one, if the leader still has it.
     pub(super) fn on_refused(&mut self) {
         self.epoch = INITIAL_EPOCH;
     }
@@ -100,7 +101,7 @@ mod tests {
         session.on_refused();
         let again = session.ask([(key(0), at(5))].into());
         assert_eq!((again.id, again.epoch, again.partitions.len()), (77, 0, 1));
-        // The leader has no room for sessions.
+        // The leader's session cache is full.
         session.on_answer(0);
         let full = session.ask([(key(0), at(5))].into());
         assert_eq!((full.id, full.epoch, full.partitions.len()), (0, 0, 1));

@@ -1,4 +1,5 @@
-//! A follower of a whole node: the leader is reached over loopback, its ISR is the controller's, and both logs are on disks.
+//! Tests a follower against a full leader node over loopback, with the ISR managed by the controller and both logs on
+//! real disks.
 
 use std::path::Path;
 
@@ -30,10 +31,10 @@ use crate::purgatory::Purgatory;
 
 const LEADER: i32 = 1;
 const FOLLOWER: i32 = 2;
-/// Nothing here takes long; whoever waits for so long waits for ever.
+/// Every step is fast, so reaching this timeout means a hang.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Makes a topic with two replicas, whatever the node thinks of more than one.
+/// Creates a topic with two replicas, bypassing replication factor validation.
 #[derive(Clone)]
 struct TwoReplicas;
 
@@ -87,7 +88,7 @@ async fn leader(dir: &Path) -> RunningNode {
     node
 }
 
-/// Another broker, as far as replication needs one: its logs, its partitions and its fetchers. It reads the leader's metadata.
+/// A minimal second broker with only logs, partitions and fetchers. It reads the leader's metadata.
 struct Follower {
     dir: Arc<LogDir>,
     partition: Arc<Partition>,
@@ -96,7 +97,7 @@ struct Follower {
     tasks: TaskTracker,
 }
 
-/// What the fetchers of a follower need, to reach the leader.
+/// Builds the dependencies that the follower's fetchers need to reach the leader.
 fn parts(leader: &RunningNode, partitions: Arc<PartitionRegistry>) -> FetcherParts {
     let node = leader.node();
     let config = PeerConfig {
@@ -145,7 +146,7 @@ impl Follower {
         Self { dir, partition, parts: parts(leader, partitions), stop: CancellationToken::new(), tasks }
     }
 
-    /// Partition 0, as the leader has it, or one that the leader knows nothing of.
+    /// Creates a follower replica. Only index 0 exists on the leader.
     fn partition(leader: &RunningNode, dir: &Arc<LogDir>, index: i32) -> Arc<Partition> {
         let node = leader.node();
         let image = node.image();
@@ -185,7 +186,7 @@ impl Follower {
         partition
     }
 
-    /// From now on what is appended becomes durable.
+    /// Starts the task that makes appends durable.
     fn sync(&self) {
         let dir = self.dir.clone();
         self.tasks.spawn(async move { dir.run(()).await });
@@ -226,13 +227,13 @@ async fn isr(node: &RunningNode, wanted: &[i32]) {
 
 #[tokio::test]
 async fn a_follower_over_loopback() {
-    let (here, there) = (TempDir::new().expect("a folder"), TempDir::new().expect("a folder"));
+    let (here, there) = (TempDir::new().expect("temp dir"), TempDir::new().expect("temp dir"));
     let node = leader(here.path()).await;
     let led = node.node().partitions.get("t", 0).expect("led");
     let mut follower = Follower::new(&node, there.path());
     follower.sync();
     assert_eq!(led.in_sync_replicas(), 2);
-    // In sync and silent, the follower is waited for: nothing is committed before it fetches.
+    // The follower is in the ISR, so nothing is committed until it fetches.
     let first = produce(&led, "a");
     led.wait_durable(first.last_offset, first.leader_epoch).await.expect("durable");
     assert_eq!(led.high_watermark(), 0);
@@ -243,14 +244,15 @@ async fn a_follower_over_loopback() {
         tokio::time::timeout(PATIENCE, committed).await.expect("in time").expect("still leading");
         assert!(follower.partition.log().durable_end() > appended.last_offset, "acknowledged before it was durable");
     }
-    // It learns the high watermark with the next answer.
+    // The follower learns the high watermark from the next response.
     let gate = follower.partition.high_watermark_gate().clone();
     assert!(tokio::time::timeout(PATIENCE, gate.pass(4, &Purgatory::new(10))).await.expect("in time"));
     let read = |partition: Arc<Partition>| async move {
         partition.read_committed_batches(0, 1 << 20).await.expect("readable").concat()
     };
     assert_eq!(read(follower.partition.clone()).await, read(led.clone()).await);
-    // Away for too long it is out of sync, and nobody waits for it; back again, it catches up and joins.
+    // A follower that stops fetching leaves the ISR and no longer blocks commits. When it returns, it catches up and
+    // rejoins.
     follower.stop.cancel();
     let alone = produce(&led, "e");
     isr(&node, &[LEADER]).await;
@@ -265,12 +267,12 @@ async fn a_follower_over_loopback() {
 
 #[tokio::test]
 async fn a_fetcher_waits_for_what_an_earlier_one_left() {
-    let (here, there) = (TempDir::new().expect("a folder"), TempDir::new().expect("a folder"));
+    let (here, there) = (TempDir::new().expect("temp dir"), TempDir::new().expect("temp dir"));
     let node = leader(here.path()).await;
     let led = node.node().partitions.get("t", 0).expect("led");
     let mut follower = Follower::new(&node, there.path());
     produce(&led, "a");
-    // What an earlier fetcher has appended, and did not wait for.
+    // Simulate records that an earlier fetcher appended without waiting for durability.
     let asked = follower.partition.next_fetch(Duration::ZERO).expect("nothing to wait for");
     let bounds = ReadBounds { max_bytes: 1 << 20, min_one_batch: true };
     let read = led.read(0, Some(bounds), Isolation::LogEnd).expect("readable");
@@ -278,10 +280,10 @@ async fn a_fetcher_waits_for_what_an_earlier_one_left() {
     let answer = LeaderRecords { records: bytes::Bytes::from(records).into(), high_watermark: 0, log_start: 0 };
     follower.partition.on_leader_records(&asked, answer, Duration::ZERO, 1).expect("appended");
     assert!(follower.partition.has_undurable());
-    // Nothing else would make it ask again.
+    // Ensure that only durability, not backoff expiry, can trigger the next fetch.
     follower.parts.config.max_pause = 5 * PATIENCE;
     follower.fetch();
-    // By then it has found that there is nothing to ask for.
+    // Give the fetcher time to find that nothing is fetchable.
     tokio::time::sleep(Duration::from_millis(100)).await;
     follower.sync();
     let appended = produce(&led, "b");
@@ -291,7 +293,7 @@ async fn a_fetcher_waits_for_what_an_earlier_one_left() {
     node.shutdown().await;
 }
 
-/// Connections to the leader that count the requests which ask for partition 1.
+/// Wraps leader connections to count requests for partition 1.
 struct Counted {
     peers: Arc<dyn Peers>,
     asked: Arc<watch::Sender<u32>>,
@@ -321,23 +323,23 @@ impl LeaderConnection for CountedConnection {
 
 #[tokio::test]
 async fn a_partition_whose_pause_ends_does_not_wait_for_a_silent_one() {
-    let (here, there) = (TempDir::new().expect("a folder"), TempDir::new().expect("a folder"));
+    let (here, there) = (TempDir::new().expect("temp dir"), TempDir::new().expect("temp dir"));
     let node = leader(here.path()).await;
     let mut follower = Follower::new(&node, there.path());
     follower.sync();
     follower.parts.partitions.insert(Follower::partition(&node, &follower.dir, 1));
     let (asked, mut times) = watch::channel(0);
     follower.parts.peers = Arc::new(Counted { peers: follower.parts.peers.clone(), asked: Arc::new(asked) });
-    // Nothing is written to the partition that the leader has.
+    // Partition 0 gets no writes, so its fetches wait at the leader.
     follower.parts.config.max_wait = 5 * PATIENCE;
     follower.fetch();
     let often = tokio::time::timeout(PATIENCE, times.wait_for(|times| *times >= 3)).await;
-    often.expect("it is asked for again").expect("the fetcher runs");
+    often.expect("the partition is retried").expect("the fetcher runs");
     follower.end().await;
     node.shutdown().await;
 }
 
-/// On a thread of its own: a fetcher that never rests would hold the test for ever.
+/// Runs on its own thread, because a fetcher that never yields would hang the test.
 #[test]
 #[allow(clippy::disallowed_methods, reason = "see above")]
 fn a_fetcher_without_anything_to_ask_for_rests_when_its_assignment_ends() {
@@ -345,7 +347,7 @@ fn a_fetcher_without_anything_to_ask_for_rests_when_its_assignment_ends() {
     std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         runtime.block_on(async {
-            let here = TempDir::new().expect("a folder");
+            let here = TempDir::new().expect("temp dir");
             let node = leader(here.path()).await;
             let parts = parts(&node, Arc::default());
             let (_, partitions) = watch::channel(Followed::new());
@@ -357,10 +359,13 @@ fn a_fetcher_without_anything_to_ask_for_rests_when_its_assignment_ends() {
                 late: BTreeSet::new(),
                 hurries_until: None,
             };
-            assert!(tokio::time::timeout(Duration::from_millis(200), fetcher.run()).await.is_err(), "it ended");
+            assert!(
+                tokio::time::timeout(Duration::from_millis(200), fetcher.run()).await.is_err(),
+                "the fetcher exited"
+            );
             node.shutdown().await;
         });
         rested.send(()).expect("the test waits");
     });
-    rests.recv_timeout(PATIENCE).expect("it rests");
+    rests.recv_timeout(PATIENCE).expect("the fetcher yields");
 }

@@ -1,4 +1,4 @@
-//! Connections of the HTTP server: so many at a time, and none that is silent or slow for ever.
+//! Limits the number and lifetime of HTTP connections.
 
 use std::io;
 use std::net::SocketAddr;
@@ -13,16 +13,16 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep};
 
-/// Connections at a time; further ones wait to be accepted.
+/// Maximum concurrent connections; further ones wait to be accepted.
 const CONNECTIONS: usize = 64;
-/// A connection on which nothing was answered ends after this time: probes wait for its place.
+/// Closes a connection that has had no response within this time, because probes may be waiting for its slot.
 const SILENT: Duration = Duration::from_secs(15);
-/// A connection ends after this time, whatever it does: scrapers and probes open the next one.
+/// Maximum lifetime of a connection, even an active one; scrapers and probes reconnect.
 const LIFETIME: Duration = Duration::from_secs(60);
-/// Before the next attempt when a connection cannot be accepted, for want of descriptors for example.
+/// Backoff after a failed accept, for example when out of file descriptors.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// A listener with both limits.
+/// A listener that enforces the connection count and time limits.
 pub(super) struct BoundedListener {
     inner: TcpListener,
     places: Arc<Semaphore>,
@@ -41,7 +41,7 @@ impl Listener for BoundedListener {
 
     async fn accept(&mut self) -> (BoundedStream, SocketAddr) {
         loop {
-            // Never closed; without a place nothing is accepted.
+            // The semaphore is never closed. Accept only when a slot is free.
             let Ok(place) = Arc::clone(&self.places).acquire_owned().await else { continue };
             match self.inner.accept().await {
                 Ok((inner, peer)) => {
@@ -49,7 +49,7 @@ impl Listener for BoundedListener {
                     return (BoundedStream { inner, end, answered: false, _place: place }, peer);
                 }
                 Err(error) => {
-                    tracing::debug!(%error, "an HTTP connection was not accepted");
+                    tracing::debug!(%error, "failed to accept HTTP connection; retrying");
                     tokio::time::sleep(RETRY).await;
                 }
             }
@@ -61,7 +61,7 @@ impl Listener for BoundedListener {
     }
 }
 
-/// A connection that fails when its time is over.
+/// A connection that fails once its deadline passes.
 pub(super) struct BoundedStream {
     inner: TcpStream,
     end: Pin<Box<Sleep>>,

@@ -1,4 +1,4 @@
-//! How far this node has put the metadata into effect.
+//! Tracks how much of the metadata this node has applied.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,33 +6,32 @@ use std::time::Duration;
 use goatq_controller::image::MetadataImage;
 use tokio::sync::watch;
 
-/// Waiting longer for it would help nobody: the client asks again.
+/// There is no point in waiting longer, because the client retries.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// The image that is in effect: its partitions are open, its configurations in force.
+/// A handle to the applied image, whose partitions are open and whose configs are in effect.
 #[derive(Debug, Clone)]
 pub(crate) struct Applied {
     images: watch::Receiver<Arc<MetadataImage>>,
 }
 
 impl Applied {
-    /// Follows `images`.
+    /// Creates a handle that tracks `images`.
     pub(crate) fn new(images: watch::Receiver<Arc<MetadataImage>>) -> Self {
         Self { images }
     }
 
-    /// The image in effect now.
+    /// Returns the currently applied image.
     pub(crate) fn image(&self) -> Arc<MetadataImage> {
         self.images.borrow().clone()
     }
 
-    /// Tells of each image that comes into effect.
+    /// Subscribes to applied images.
     pub(crate) fn watch(&self) -> watch::Receiver<Arc<MetadataImage>> {
         self.images.clone()
     }
 
-    /// Waits until everything up to an index of the metadata log is in effect; false when that takes too long or the node
-    /// stops.
+    /// Waits until the metadata log is applied up to `index`. Returns false on timeout or shutdown.
     pub(crate) async fn until(&self, index: i64) -> bool {
         let mut images = self.images.clone();
         let reached = images.wait_for(|image| image.applied_index >= index);

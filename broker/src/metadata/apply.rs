@@ -1,6 +1,6 @@
-//! Puts the metadata image into effect on this node: opens, assigns, reconfigures and deletes partitions.
+//! Applies the metadata image on this node: opens, assigns, reconfigures and deletes partitions.
 //!
-//! One task does it, image after image; whoever needs to know how far it is asks [`Applied`](super::applied::Applied).
+//! A single task applies images in order. [`Applied`](super::applied::Applied) exposes its progress.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,37 +36,37 @@ use crate::replication::returning::{self, Lack, Opened};
 use crate::security::access::Access;
 use crate::threads::offload::Offload;
 
-/// Between two attempts to open what could not be opened for want of descriptors or room.
+/// Backoff before reopening logs that failed for lack of file descriptors or disk space.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// What it takes to put an image into effect.
+/// Dependencies for applying an image.
 pub(crate) struct ApplyParts {
-    /// What partitions share; knows the node's id.
+    /// State shared by all partitions, including the node id.
     pub(crate) context: PartitionContext,
-    /// How much clients may ask of this node.
+    /// Client quotas.
     pub(crate) quotas: Arc<ClientQuotas>,
     pub(crate) access: Option<Arc<Access>>,
-    /// Where logs lie.
+    /// The log directories.
     pub(crate) directories: Arc<Directories>,
-    /// Told of replicas that are in another directory than the metadata says.
+    /// Receives replicas whose directory differs from the one in the metadata.
     pub(crate) misplaced: UnboundedSender<PlacedReplica>,
-    /// Told of replicas that have less than they had acknowledged.
+    /// Receives replicas that lost acknowledged records.
     pub(crate) losses: UnboundedSender<FoundLoss>,
-    /// Defaults of topics, and where dynamic values of brokers go.
+    /// Supplies topic defaults and receives dynamic broker configs.
     pub(crate) config: Arc<LiveConfig>,
     /// Open partitions.
     pub(crate) partitions: Arc<PartitionRegistry>,
-    /// Counters of topics.
+    /// Per-topic metrics.
     pub(crate) metrics: Arc<Metrics>,
     /// Wall time for logs.
     pub(crate) clock: Arc<dyn Clock>,
-    /// Where opening and deleting logs runs.
+    /// Runs the blocking work of opening and deleting logs.
     pub(crate) offload: Offload,
     /// Names of deleted and quarantined directories.
     pub(crate) entropy: Entropy,
 }
 
-/// Follows the metadata; see the module.
+/// The task that applies metadata images.
 pub(crate) struct Applier {
     parts: Arc<Parts>,
     published: watch::Sender<Arc<MetadataImage>>,
@@ -87,12 +87,12 @@ struct Parts {
     reconciler: Reconciler,
     /// A node that is only a controller never registers, so its image may be stale: it touches no partition log.
     is_broker: bool,
-    /// Partitions whose logs could not be opened for want of descriptors or room.
+    /// Partitions whose logs failed to open for lack of file descriptors or disk space.
     waiting: Mutex<BTreeSet<PartitionKey>>,
 }
 
 impl Applier {
-    /// Nothing is in effect yet: the published image is empty.
+    /// Creates an applier whose published image is empty.
     pub(crate) fn new(parts: ApplyParts) -> Self {
         let (published, _) = watch::channel(Arc::default());
         let reconciler = Reconciler {
@@ -121,7 +121,7 @@ impl Applier {
         Self { parts: Arc::new(parts), published }
     }
 
-    /// Tells which image is in effect.
+    /// Subscribes to applied images.
     pub(crate) fn published(&self) -> watch::Receiver<Arc<MetadataImage>> {
         self.published.subscribe()
     }
@@ -136,7 +136,7 @@ impl Applier {
         self.advance(image).await;
     }
 
-    /// Follows `images` until cancelled.
+    /// Applies `images` until cancelled.
     pub(crate) async fn run(self, mut images: watch::Receiver<Arc<MetadataImage>>, cancel: CancellationToken) {
         loop {
             let image = images.borrow_and_update().clone();
@@ -150,7 +150,7 @@ impl Applier {
         }
     }
 
-    /// Opens what could not be opened before.
+    /// Retries the logs that failed to open.
     async fn try_again(&self) {
         let image = self.published.borrow().clone();
         let parts = self.parts.clone();
@@ -189,8 +189,8 @@ impl Parts {
         }
         let broker_config = steps.broker_config && self.configure_broker(image);
         let reconfigured = self.reconfigured(broker_config, &steps.reconfigure, image);
-        // If commits take more replicas from now on, that counts before what the same metadata says of leaders and replicas; if they take
-        // fewer, after it. In between they take the more of both.
+        // Apply an increase of `min.insync.replicas` before the leader and ISR changes of the same image, and a
+        // decrease after them. In between, the higher value holds.
         for (partition, config) in &reconfigured {
             partition.raise_min_insync(config.min_insync_replicas);
         }
@@ -199,7 +199,7 @@ impl Parts {
         }
         self.reconciler.remove(Transition { before, after: image }, &steps.remove);
         for topic in &steps.forget {
-            // A topic of the same name may have taken its place.
+            // The topic may have been recreated under the same name.
             if image.topics.by_name(topic).is_none() {
                 self.metrics.topics.remove(topic);
             }
@@ -218,8 +218,8 @@ impl Parts {
         self.config.topic(image.config(&ConfigResource::topic(topic)))
     }
 
-    /// Puts what is set for brokers into force; where it contradicts this node's settings, only what all brokers have to agree on. Whether
-    /// anything came into force.
+    /// Applies the dynamic broker config. If it conflicts with this node's settings, applies only the keys that all
+    /// brokers must agree on. Returns whether anything was applied.
     fn configure_broker(&self, image: &MetadataImage) -> bool {
         let set = |resource: ConfigResource| image.config(&resource).cloned().unwrap_or_default();
         let own = ConfigResource::broker(self.context.node_id);
@@ -229,7 +229,8 @@ impl Parts {
             tracing::info!("dynamic broker configuration changed");
             return true;
         };
-        tracing::error!(%error, "the dynamic configuration contradicts this node's settings: not in force");
+        tracing::error!(%error, "dynamic broker configuration conflicts with this node's settings; applying only the keys that all \
+         brokers must share");
         let mut present = Dynamic::clone(&self.config.dynamic());
         for (key, value) in shared {
             match value {
@@ -240,7 +241,7 @@ impl Parts {
         self.config.apply(present).is_ok()
     }
 
-    /// Open partitions with a new configuration: all of them, or those of some topics.
+    /// Returns open partitions with their new config: all partitions, or only those of `topics`.
     fn reconfigured(
         &self,
         all: bool,
@@ -263,7 +264,7 @@ impl Parts {
         with_config.collect()
     }
 
-    /// The open partitions of a topic.
+    /// Returns the open partitions of a topic.
     fn partitions_of(&self, topic: &str, image: &MetadataImage) -> Vec<Arc<Partition>> {
         let Some(partitions) = self.partitions.topic(topic) else { return Vec::new() };
         let count = image.topics.by_name(topic).map_or(0, |topic| topic.partition_count());
@@ -337,7 +338,7 @@ impl Parts {
         }
     }
 
-    /// Partitions that could not be opened and are to be here all the same.
+    /// Returns the partitions that failed to open and are still assigned to this node.
     fn still_waiting(&self, image: &MetadataImage) -> Vec<PartitionKey> {
         let is_assigned = |key: &PartitionKey| {
             let partition = image.topics.by_id(&key.id).and_then(|topic| topic.partition(key.index));
@@ -376,22 +377,23 @@ impl Parts {
                 self.partitions.insert(partition);
             }
             Err(error) if error.may_pass() && !self.waiting.lock().insert(key.clone()) => {
-                tracing::debug!(topic = %key.topic, partition = key.index, %error, "partition is still offline");
+                tracing::debug!(topic = %key.topic, partition = key.index, %error, "partition is still offline: failed to open its log; retrying");
             }
             Err(error) => {
-                tracing::error!(topic = %key.topic, partition = key.index, %error, "partition is offline: its log does not open");
+                tracing::error!(topic = %key.topic, partition = key.index, %error, "partition is offline: failed to open its log");
                 if !error.may_pass() {
-                    // Others lead, or may, if the controller knows.
+                    // Notify the controller so that another replica can lead.
                     let (topic_id, partition) = (key.id, key.index);
                     let lost = PlacedReplica { topic_id, partition, directory: LOST_DIRECTORY, anew: false };
-                    // Nobody listens on a node that is no broker, and has no replicas.
+                    // A controller-only node has no receiver, but no replicas either.
                     self.misplaced.send(lost).ok();
                 }
             }
         }
     }
 
-    /// Finds out whether a log has all that it had acknowledged. If not, that is written down before anything else happens to it, and told.
+    /// Checks that a log still has every record it acknowledged. If not, persists a loss marker before the log is used,
+    /// and reports the loss.
     fn check_loss(&self, key: &PartitionKey, config: &TopicConfig, log: &Arc<Log>, dir: &LogDir) {
         let opened = Opened {
             end: log.log_end_offset(),
@@ -407,18 +409,19 @@ impl Parts {
         };
         let certain = log.loss().is_some_and(|loss| loss.until.is_some_and(|until| until > opened.end));
         tracing::error!(
-            topic = %key.topic, partition = key.index, end = opened.end, loss = ?log.loss(), noted = ?noted.err(), certain,
-            "the log ends before what it had acknowledged: it is damaged, and does not count as in sync"
+            topic = %key.topic, partition = key.index, end = opened.end, loss = ?log.loss(), marker_error = ?noted.err(), certain,
+            "log is corrupt: acknowledged records may be missing from its end; the replica is treated as out of \
+             sync"
         );
         self.context.counts.short_logs.add(1);
         let replica = ShortReplica { topic_id: key.id, partition: key.index, certain };
-        // Nobody listens on a node that is no broker, and has no replicas.
+        // A controller-only node has no receiver, but no replicas either.
         self.losses.send(FoundLoss { replica, log: log.clone() }).ok();
     }
 
     fn forget_loss(&self, log: &Log) {
         if let Err(error) = log.forget_loss() {
-            tracing::warn!(log = log.name(), %error, "a note could not be removed: the next start tells again that the log is short");
+            tracing::warn!(log = log.name(), %error, "failed to remove the data loss marker; the loss will be reported again at the next startup");
         }
     }
 
@@ -432,7 +435,7 @@ impl Parts {
         }
     }
 
-    /// Tells the controller where a replica is, if it does not know.
+    /// Reports a replica's directory to the controller if the metadata differs.
     fn tell_directory(&self, key: &PartitionKey, assigned: &PartitionImage) {
         let home = self.directories.homes().get(&(key.topic.clone(), key.index)).copied();
         let Some(Home { at, anew }) = home else { return };
@@ -440,7 +443,7 @@ impl Parts {
         let (known, directory) = (assigned.directory(self.context.node_id), dir.directory_id());
         if !dir.health().is_poisoned() && known.is_some_and(|known| known != directory) {
             let placed = PlacedReplica { topic_id: key.id, partition: key.index, directory, anew };
-            // Nobody listens on a node that is no broker, and has no replicas.
+            // A controller-only node has no receiver, but no replicas either.
             self.misplaced.send(placed).ok();
         }
     }

@@ -1,4 +1,4 @@
-//! What a change of the metadata means for this node's partitions: pure, from images to steps.
+//! A pure function from two metadata images to the steps that this node must take.
 
 use std::collections::BTreeSet;
 
@@ -17,26 +17,26 @@ pub(crate) struct PartitionKey {
     pub(crate) index: i32,
 }
 
-/// Steps, to be taken in the order of the fields.
+/// The steps to execute, in field order.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Plan {
-    /// Whether what is set for brokers at run time changed for this one.
+    /// Whether this broker's dynamic config changed.
     pub(crate) broker_config: bool,
-    /// Whether clients have other quotas.
+    /// Whether client quotas changed.
     pub(crate) quotas: bool,
-    /// Whether they may do other things.
+    /// Whether ACLs changed.
     pub(crate) access: bool,
     /// Partitions that are not this node's any more: to be closed, their logs deleted or quarantined.
     pub(crate) remove: Vec<PartitionKey>,
     /// Topics that no longer exist.
     pub(crate) forget: Vec<ByteString>,
-    /// Partitions that this node has to have; those that are open already only take the new assignment.
+    /// Partitions that this node must host. Those already open only get the new assignment.
     pub(crate) keep: Vec<PartitionKey>,
     /// Topics whose configuration changed.
     pub(crate) reconfigure: BTreeSet<String>,
 }
 
-/// What has to be done on node `node_id` to get from `before` to `after`.
+/// Computes the steps that take node `node_id` from `before` to `after`.
 pub(crate) fn plan(before: &MetadataImage, after: &MetadataImage, node_id: i32) -> Plan {
     let delta = MetadataDelta::between(before, after);
     let mut plan = Plan { access: delta.acls, ..Plan::default() };

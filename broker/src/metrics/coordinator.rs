@@ -1,4 +1,4 @@
-//! What the group coordinator counts.
+//! Group coordinator metrics.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use prometheus_client::encoding::DescriptorEncoder;
 use super::encode::Metric;
 use super::topics::Count;
 
-/// What the group coordinator counts while it works; what it holds is read at scrape time (see
+/// Event counters of the group coordinator. Its state is read at scrape time (see
 /// [`GroupSource`](super::lag::GroupSource)).
 #[derive(Debug, Default)]
 pub struct GroupMetrics {

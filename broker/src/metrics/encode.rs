@@ -29,7 +29,7 @@ pub(crate) struct Metric<'a> {
 }
 
 impl<'a> Metric<'a> {
-    /// A family of counters; `_total` is added to the name.
+    /// Starts a counter family; `_total` is appended to the name.
     pub(crate) fn counter(
         encoder: &'a mut DescriptorEncoder<'_>,
         name: &'a str,
@@ -38,12 +38,12 @@ impl<'a> Metric<'a> {
         Ok(Self { encoder: encoder.encode_descriptor(name, help, None, MetricType::Counter)? })
     }
 
-    /// A family of gauges.
+    /// Starts a gauge family.
     pub(crate) fn gauge(encoder: &'a mut DescriptorEncoder<'_>, name: &'a str, help: &str) -> Result<Self, fmt::Error> {
         Ok(Self { encoder: encoder.encode_descriptor(name, help, None, MetricType::Gauge)? })
     }
 
-    /// One sample of a counter.
+    /// Writes one counter sample.
     pub(crate) fn count(&mut self, labels: Labels<'_>, value: u64) -> fmt::Result {
         if labels.is_empty() {
             return self.encoder.encode_counter(&value, None::<&Exemplar<Vec<(String, String)>, u64>>);
@@ -52,7 +52,7 @@ impl<'a> Metric<'a> {
         self.encoder.encode_family(&labels)?.encode_counter(&value, none)
     }
 
-    /// One sample of a gauge.
+    /// Writes one gauge sample.
     pub(crate) fn value(&mut self, labels: Labels<'_>, value: f64) -> fmt::Result {
         if labels.is_empty() {
             return self.encoder.encode_gauge(&value);
@@ -60,7 +60,7 @@ impl<'a> Metric<'a> {
         self.encoder.encode_family(&labels)?.encode_gauge(&value)
     }
 
-    /// One sample of a gauge of whole numbers: printed without a fraction, exact above 2^53.
+    /// Writes one integer gauge sample, which has no fraction and stays exact above 2^53.
     pub(crate) fn whole(&mut self, labels: Labels<'_>, value: i64) -> fmt::Result {
         if labels.is_empty() {
             return self.encoder.encode_gauge(&value);

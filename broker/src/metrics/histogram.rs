@@ -12,10 +12,10 @@ const LINEAR: u64 = 2 * SUBS as u64;
 const MAX_EXPONENT: u32 = 36;
 const BUCKETS: usize = LINEAR as usize + (MAX_EXPONENT - SUB_BITS) as usize * SUBS;
 
-/// Durations in microseconds, over all time (count, sum) and over the recent past (quantiles).
+/// Durations in microseconds, with an all-time count and sum and with recent quantiles.
 ///
-/// Quantiles cover the current window and the one before: whoever reads them calls [`Histogram::rotate`] when a window
-/// is over, so that an old peak does not stay for ever. Size is fixed: about 2.4 KiB.
+/// Quantiles cover the current and the previous window. The reader calls [`Histogram::rotate`] at the end of each
+/// window, so that old peaks age out. The size is fixed at about 2.4 KiB.
 #[derive(Debug)]
 pub struct Histogram {
     windows: [Box<[AtomicU32]>; 2],
@@ -45,7 +45,7 @@ fn bucket_of(us: u64) -> usize {
     (LINEAR as usize + (exponent - SUB_BITS - 1) as usize * SUBS + sub).min(BUCKETS - 1)
 }
 
-/// The largest value that falls into a bucket.
+/// Returns the largest value that falls into a bucket.
 fn upper_bound(bucket: usize) -> u64 {
     if bucket < LINEAR as usize {
         return bucket as u64;
@@ -57,7 +57,7 @@ fn upper_bound(bucket: usize) -> u64 {
 }
 
 impl Histogram {
-    /// Counts one duration.
+    /// Records one duration.
     pub fn observe(&self, duration: Duration) {
         let us = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         self.count.fetch_add(1, Ordering::Relaxed);
@@ -66,12 +66,12 @@ impl Histogram {
         window[bucket_of(us)].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// How many durations were counted since the start.
+    /// Returns the number of samples since startup.
     pub fn count(&self) -> u64 {
         self.count.load(Ordering::Relaxed)
     }
 
-    /// Their mean in milliseconds; 0 when there are none.
+    /// Returns the mean in milliseconds, or 0 if there are no samples.
     pub fn mean_ms(&self) -> f64 {
         match self.count() {
             0 => 0.0,
@@ -79,7 +79,8 @@ impl Histogram {
         }
     }
 
-    /// Quantiles (each between 0 and 1, ascending) of the recent past in milliseconds; 0 when nothing was counted.
+    /// Returns recent quantiles in milliseconds, or 0 if there are no samples. `quantiles` must be ascending and
+    /// between 0 and 1.
     pub fn quantiles_ms<const N: usize>(&self, quantiles: [f64; N]) -> [f64; N] {
         let at =
             |bucket: usize| -> u64 { self.windows.iter().map(|w| u64::from(w[bucket].load(Ordering::Relaxed))).sum() };
@@ -101,7 +102,7 @@ impl Histogram {
         result
     }
 
-    /// Ends the current window: the one before it is forgotten.
+    /// Starts a new window and discards the oldest one.
     pub fn rotate(&self) {
         let next = (self.active.load(Ordering::Relaxed) + 1) & 1;
         for bucket in &self.windows[next] {

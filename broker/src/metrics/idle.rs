@@ -1,4 +1,4 @@
-//! How much of their time the threads that serve connections are idle.
+//! The idle ratio of the network threads.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,17 +12,17 @@ use super::encode::Metric;
 use crate::clock::Clock;
 use crate::threads::workers::Busy;
 
-/// Scrapes that come faster than this see the same value again.
+/// More frequent scrapes get the previous value.
 const SHORTEST: Duration = Duration::from_secs(1);
 
-/// Idle share between two scrapes.
+/// Reports the idle ratio between two scrapes.
 pub(crate) struct IdleCollector {
     busy: Busy,
     clock: Arc<dyn Clock>,
     last: Mutex<Window>,
 }
 
-/// Where the current window began, and what the one before said.
+/// The start of the current window and the result of the previous one.
 struct Window {
     begun: Duration,
     busy: Duration,
@@ -36,7 +36,7 @@ impl fmt::Debug for IdleCollector {
 }
 
 impl IdleCollector {
-    /// Watches the threads behind `busy`.
+    /// Creates a collector for the threads that `busy` tracks.
     pub(crate) fn new(busy: Busy, clock: Arc<dyn Clock>) -> Self {
         let last = Mutex::new(Window { begun: clock.monotonic(), busy: busy.total(), idle: 1.0 });
         Self { busy, clock, last }
@@ -61,12 +61,12 @@ impl Window {
 impl Collector for IdleCollector {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let idle = self.idle();
-        // The thread that reads a request also does its work, so both of Kafka's figures are one here.
+        // The thread that reads a request also handles it, so both Kafka metrics have the same value.
         for name in [
             "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent",
             "kafka_network_socketserver_networkprocessoravgidle_percent",
         ] {
-            let help = "Idle share of the threads that serve connections, 0 to 1, since the scrape before.";
+            let help = "Fraction of time the network threads were idle since the previous scrape, from 0 to 1.";
             Metric::gauge(&mut encoder, name, help)?.value(&[], idle)?;
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Connections and the limits they run into.
+//! Connection metrics.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,7 +13,7 @@ use super::encode::Metric;
 use super::topics::Count;
 use crate::net::budget::MemoryBudget;
 
-/// A number that goes up and down.
+/// An integer gauge.
 #[derive(Debug, Default)]
 pub struct Level(AtomicI64);
 
@@ -28,7 +28,7 @@ impl Level {
         self.0.store(value, Ordering::Relaxed);
     }
 
-    /// The value now.
+    /// Returns the current value.
     pub fn get(&self) -> i64 {
         self.0.load(Ordering::Relaxed)
     }
@@ -37,39 +37,39 @@ impl Level {
 /// Connections of one listener.
 #[derive(Debug, Default)]
 pub struct ListenerCounts {
-    /// Connections open now.
+    /// Currently open connections.
     pub connections: Level,
     /// Connections accepted since the start.
     pub accepted: Count,
     /// Connections closed because of a limit (total, per address, rate, files).
     pub refused: Count,
-    /// Connections closed because what came was not a valid request.
+    /// Connections closed because of an invalid request.
     pub protocol_errors: Count,
-    /// Connections closed because nothing came, a frame took too long, or replies were not read.
+    /// Connections closed because they were idle, sent a frame too slowly, or did not read responses.
     pub timed_out: Count,
-    /// Clients that have proved who they are.
+    /// Successful authentications.
     pub logins: Count,
-    /// Clients that tried, and have not.
+    /// Failed authentications.
     pub failed_logins: Count,
 }
 
-/// Connections by listener, and what all connections share.
+/// Per-listener and node-wide connection metrics.
 #[derive(Debug, Default)]
 pub struct NetworkMetrics {
     listeners: RwLock<BTreeMap<String, Arc<ListenerCounts>>>,
-    /// Requests being worked on, in all connections.
+    /// In-flight requests across all connections.
     pub requests_in_flight: Level,
-    /// What requests in flight are charged to, once there is a server.
+    /// The memory budget for in-flight requests, set when the server starts.
     request_memory: OnceLock<MemoryBudget>,
 }
 
 impl NetworkMetrics {
-    /// The counters of a listener, made when they are missing. Listeners come from the configuration, so are few.
+    /// Returns a listener's counters, creating them if needed. Listeners come from the config, so there are few.
     pub fn listener(&self, name: &str) -> Arc<ListenerCounts> {
         self.listeners.write().entry(name.to_owned()).or_default().clone()
     }
 
-    /// Shows how much of this budget is in use. The first one stays.
+    /// Exposes the usage of this budget as a metric. Only the first call has an effect.
     pub fn watch_memory(&self, budget: MemoryBudget) {
         self.request_memory.get_or_init(|| budget);
     }
@@ -81,21 +81,21 @@ impl Collector for NetworkMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let listeners = self.listeners.read();
         let name = "kafka_server_socket_server_metrics_connection_count";
-        let mut open = Metric::gauge(&mut encoder, name, "Connections open now.")?;
+        let mut open = Metric::gauge(&mut encoder, name, "Currently open connections.")?;
         for (listener, counts) in listeners.iter() {
             open.whole(&[("listener", listener)], counts.connections.get())?;
         }
         let counters: [(&str, &str, Read); 6] = [
             ("connection_creation", "Connections accepted.", |c| c.accepted.get()),
-            ("connection_refused", "Connections closed by a limit.", |c| c.refused.get()),
-            ("connection_protocol_error", "Connections closed for input that is not a request.", |c| {
+            ("connection_refused", "Connections rejected because of a connection limit.", |c| c.refused.get()),
+            ("connection_protocol_error", "Connections closed because of an invalid request.", |c| {
                 c.protocol_errors.get()
             }),
-            ("connection_timeout", "Connections closed for idleness, slow frames or unread replies.", |c| {
+            ("connection_timeout", "Connections closed because of idleness, slow requests or unread responses.", |c| {
                 c.timed_out.get()
             }),
-            ("successful_authentication", "Clients that have proved who they are.", |c| c.logins.get()),
-            ("failed_authentication", "Clients that have failed to.", |c| c.failed_logins.get()),
+            ("successful_authentication", "Successful authentications.", |c| c.logins.get()),
+            ("failed_authentication", "Failed authentications.", |c| c.failed_logins.get()),
         ];
         for (what, help, read) in counters {
             let family = format!("kafka_server_socket_server_metrics_{what}");

@@ -20,7 +20,7 @@ const KEYS: usize = 128;
 const VERSIONS: usize = 32;
 /// Error codes run from -1 to 136.
 const ERRORS: usize = 144;
-/// Quantiles that each histogram is shown with, as Kafka's reporters do.
+/// The quantiles reported for each histogram, matching Kafka's reporters.
 const QUANTILES: [(f64, &str); 6] =
     [(0.5, "0.50"), (0.75, "0.75"), (0.95, "0.95"), (0.98, "0.98"), (0.99, "0.99"), (0.999, "0.999")];
 
@@ -50,8 +50,8 @@ impl ApiMetrics {
         [&self.total, &self.local, &self.remote]
     }
 
-    /// The phases are Kafka's, so that its dashboards work. Those without a histogram do not exist here, and take no time:
-    /// the thread that reads a request also does the work and writes the reply.
+    /// Returns Kafka's request phases, so that its dashboards work. Phases without a histogram do not exist here and
+    /// report zero: one thread reads a request, handles it and writes the response.
     fn phases(&self) -> [(&'static str, Option<&Histogram>); 6] {
         [
             ("totaltimems", Some(&self.total)),
@@ -64,14 +64,14 @@ impl ApiMetrics {
     }
 }
 
-/// Counts and times of requests. Memory is taken when an API is used for the first time, and is then fixed: labels are
-/// keys, versions and error codes, none of which a client can invent.
+/// Request counts and latencies. A fixed amount of memory is allocated on the first use of each API. Labels are API
+/// keys, versions and error codes, so clients cannot add new ones.
 pub struct RequestMetrics {
     apis: [OnceLock<Box<ApiMetrics>>; KEYS],
     rotated_at: Mutex<Duration>,
 }
 
-/// Quantiles cover between one and two of these.
+/// Quantiles cover between one and two windows.
 const WINDOW: Duration = Duration::from_secs(60);
 
 impl fmt::Debug for RequestMetrics {
@@ -92,8 +92,8 @@ impl RequestMetrics {
         Some(slot.get_or_init(Box::default))
     }
 
-    /// Counts a request that was answered after so much work of this node (`local`) and waiting for a condition (`remote`):
-    /// durability, other replicas, data for a fetch, a rebalance.
+    /// Records a completed request. `local` is the processing time; `remote` is the time spent waiting for durability,
+    /// other replicas, fetch data or a rebalance.
     pub fn answered(&self, key: ApiKey, version: i16, local: Duration, remote: Duration) {
         let Some(api) = self.api(key) else { return };
         if let Some(count) = usize::try_from(version).ok().and_then(|v| api.by_version.get(v)) {
@@ -104,7 +104,7 @@ impl RequestMetrics {
         api.remote.observe(remote);
     }
 
-    /// Counts `count` items of replies that carried `error` (Kafka counts NONE too).
+    /// Records `count` response entries with `error` (Kafka counts NONE too).
     pub fn errors(&self, key: ApiKey, error: ErrorCode, count: u64) {
         let slot = usize::try_from(i32::from(error.code()) + 1).ok();
         if let Some(slot) = self.api(key).zip(slot).and_then(|(api, slot)| api.by_error.get(slot)) {
@@ -135,7 +135,7 @@ impl RequestMetrics {
         let mut requests = Metric::counter(
             encoder,
             "kafka_network_requestmetrics_requests",
-            "Requests answered, by API and version.",
+            "Completed requests, by API and version.",
         )?;
         for (name, api) in self.used() {
             for (version, count) in api.by_version.iter().enumerate() {
@@ -148,7 +148,7 @@ impl RequestMetrics {
         let mut errors = Metric::counter(
             encoder,
             "kafka_network_requestmetrics_errors",
-            "Error codes in replies, by API; NONE counts what succeeded.",
+            "Error codes in responses, by API; NONE counts successes.",
         )?;
         for (name, api) in self.used() {
             for (slot, count) in api.by_error.iter().enumerate() {
@@ -168,7 +168,8 @@ impl RequestMetrics {
         for (phase, (phase_name, _)) in first.phases().into_iter().enumerate() {
             let used = used.iter().map(|(name, api)| (*name, *api, api.phases()[phase].1));
             let family = format!("kafka_network_requestmetrics_{phase_name}");
-            let mut gauge = Metric::gauge(encoder, &family, "Time of requests in this phase, milliseconds.")?;
+            let mut gauge =
+                Metric::gauge(encoder, &family, "Time that requests spent in this phase, in milliseconds.")?;
             for (name, _, histogram) in used.clone() {
                 let quantiles = QUANTILES.map(|(quantile, _)| quantile);
                 let values = histogram.map_or([0.0; QUANTILES.len()], |histogram| histogram.quantiles_ms(quantiles));
@@ -182,7 +183,7 @@ impl RequestMetrics {
                 count.value(&[("request", name)], api.total.count() as f64)?;
             }
             let family = format!("kafka_network_requestmetrics_{phase_name}_mean");
-            let mut mean = Metric::gauge(encoder, &family, "Mean since the start, milliseconds.")?;
+            let mut mean = Metric::gauge(encoder, &family, "Mean since startup, in milliseconds.")?;
             for (name, _, histogram) in used {
                 mean.value(&[("request", name)], histogram.map_or(0.0, Histogram::mean_ms))?;
             }

@@ -1,4 +1,4 @@
-//! What share groups do with records.
+//! Share group metrics.
 
 use std::fmt;
 
@@ -8,18 +8,18 @@ use prometheus_client::encoding::DescriptorEncoder;
 use super::encode::Metric;
 use super::topics::Count;
 
-/// Counted at the leaders of partitions.
+/// Share group record counters, updated by partition leaders.
 #[derive(Debug, Default)]
 pub struct ShareMetrics {
-    /// Records given to members, each time counted.
+    /// Records acquired by members, including redeliveries.
     pub acquired: Count,
     /// Records that members accepted.
     pub accepted: Count,
-    /// Records that members gave back.
+    /// Records that members released.
     pub released: Count,
     /// Records that members rejected.
     pub rejected: Count,
-    /// Records that members asked more time for.
+    /// Records whose acquisition lock was renewed.
     pub renewed: Count,
 }
 
@@ -37,7 +37,7 @@ impl Collector for ShareMetrics {
             metric.count(&[("ackType", name)], count.get())?;
         }
         let family = "goatq_share_records_acquired";
-        Metric::counter(&mut encoder, family, "Records given to members of share groups.")?
+        Metric::counter(&mut encoder, family, "Records acquired by share group members.")?
             .count(&[], self.acquired.get())
     }
 }

@@ -1,4 +1,4 @@
-//! What goes in and out, by topic: Kafka's BrokerTopicMetrics.
+//! Per-topic traffic: Kafka's BrokerTopicMetrics.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,10 +11,10 @@ use prometheus_client::encoding::DescriptorEncoder;
 
 use super::encode::Metric;
 
-/// Topics with series of their own; the rest is only part of the totals.
+/// Maximum number of topics with their own series; further topics count only toward the totals.
 const MAX_TOPICS: usize = 10_000;
 
-/// A number that only grows.
+/// A monotonic counter.
 #[derive(Debug, Default)]
 pub struct Count(AtomicU64);
 
@@ -24,13 +24,13 @@ impl Count {
         self.0.fetch_add(n, Ordering::Relaxed);
     }
 
-    /// The sum so far.
+    /// Returns the current value.
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
 }
 
-/// Counters of one topic on this node. A partition keeps the handle, so that counting costs no look-up.
+/// Counters of one topic on this node. Each partition keeps a handle, so updates need no lookup.
 #[derive(Debug, Default)]
 pub struct TopicCounts {
     /// Records appended by producers.
@@ -39,23 +39,23 @@ pub struct TopicCounts {
     pub bytes_in: Count,
     /// Bytes of batches sent to consumers.
     pub bytes_out: Count,
-    /// Bytes of batches refused.
+    /// Bytes of rejected batches.
     pub bytes_rejected: Count,
     /// Produce requests that named the topic.
     pub produce_requests: Count,
     /// Fetch requests that named the topic.
     pub fetch_requests: Count,
-    /// Produce requests that failed for the topic by this node's or the storage's fault.
+    /// Produce requests that failed for the topic because of a broker or storage error.
     pub failed_produce_requests: Count,
     /// Fetch requests that failed for the topic.
     pub failed_fetch_requests: Count,
-    /// Batches refused for their magic.
+    /// Batches rejected for an invalid magic byte.
     pub invalid_magic: Count,
-    /// Batches refused for their checksum.
+    /// Batches rejected for an invalid checksum.
     pub invalid_crc: Count,
-    /// Batches refused for offsets or sequence numbers.
+    /// Batches rejected for invalid offsets or sequence numbers.
     pub invalid_offset_or_sequence: Count,
-    /// Produce requests whose batches had to be compressed again.
+    /// Produce requests whose batches had to be recompressed.
     pub produce_conversions: Count,
 }
 
@@ -84,16 +84,16 @@ impl TopicCounts {
     }
 }
 
-/// The counters of all topics that this node has partitions of.
+/// Counters for all topics with partitions on this node.
 #[derive(Debug, Default)]
 pub struct TopicMetrics {
     topics: RwLock<BTreeMap<String, Arc<TopicCounts>>>,
-    /// Topics above the bound share one set; what deleted topics counted is added here too.
+    /// Shared by topics over the limit. Also absorbs the counts of deleted topics.
     rest: Arc<TopicCounts>,
 }
 
 impl TopicMetrics {
-    /// The counters of a topic, made when they are missing.
+    /// Returns a topic's counters, creating them if needed.
     pub fn topic(&self, name: &str) -> Arc<TopicCounts> {
         if let Some(counts) = self.topics.read().get(name) {
             return counts.clone();
@@ -105,7 +105,7 @@ impl TopicMetrics {
         topics.entry(name.to_owned()).or_default().clone()
     }
 
-    /// Forgets a topic that was deleted; its counts stay in the totals.
+    /// Removes a deleted topic; its counts stay in the totals.
     pub fn remove(&self, name: &str) {
         if let Some(counts) = self.topics.write().remove(name) {
             counts.add_to(&self.rest);
@@ -121,7 +121,11 @@ impl Collector for TopicMetrics {
         topics.values().for_each(|counts| counts.add_to(&total));
         for (index, (name, total)) in total.all().into_iter().enumerate() {
             let family = format!("kafka_server_brokertopicmetrics_{name}");
-            let mut metric = Metric::counter(&mut encoder, &family, "All topics (no label) and each topic.")?;
+            let mut metric = Metric::counter(
+                &mut encoder,
+                &family,
+                "Per topic; the series without a label is the total for all topics.",
+            )?;
             metric.count(&[], total.get())?;
             for (topic, counts) in topics.iter() {
                 metric.count(&[("topic", topic)], counts.all()[index].1.get())?;

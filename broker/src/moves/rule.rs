@@ -1,20 +1,21 @@
-//! What the copy of a log does next. Pure.
+//! A pure function that picks the next step for a future log (the copy).
 //!
-//! The log goes on changing meanwhile: it grows, its begin is deleted, and a follower's end may be cut off and written anew in a later leader
-//! epoch. Within an epoch all copies of a partition are the same, so it is the epochs that tell how much of the copy is still right.
+//! The source log keeps changing: it grows, its prefix is deleted, and on a follower its tail may be truncated and
+//! rewritten in a later leader epoch. All copies of a partition are identical within an epoch, so the epochs determine
+//! how much of the copy is still valid.
 
 use crate::replication::follower::ReplicaLog;
 
-/// See the module.
+/// The next action on the copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
-    /// The copy is of no use: it begins anew at this offset.
+    /// Discard the copy and restart at this offset.
     StartOver(i64),
-    /// What the copy has from this offset on goes.
+    /// Truncate the copy to this offset.
     Cut(i64),
-    /// Records from this offset on are copied.
+    /// Copy records starting at this offset.
     Copy(i64),
-    /// It has everything.
+    /// The copy has caught up.
     Complete,
 }
 
@@ -33,7 +34,7 @@ pub(super) fn next(log: &impl ReplicaLog, copy: &impl ReplicaLog) -> Step {
     }
 }
 
-/// Where the copy ceases to be what the log is.
+/// Returns the offset at which the copy diverges from the log.
 fn same_until(log: &impl ReplicaLog, copy: &impl ReplicaLog) -> i64 {
     let Some(epoch) = copy.last_epoch() else { return copy.end().min(log.end()) };
     // The newest epoch of the log that is not above the copy's last one.
@@ -51,7 +52,7 @@ mod tests {
 
     use super::*;
 
-    /// Records by their leader epoch.
+    /// A log, modelled as the leader epoch of each record.
     #[derive(Debug, Clone, Default)]
     struct Model {
         start: i64,
@@ -98,7 +99,7 @@ mod tests {
     #[derive(Debug, Clone)]
     enum Event {
         Append(usize),
-        /// A follower's log is cut and goes on in a later epoch.
+        /// A follower's log is truncated and continues in a later epoch.
         Diverge(usize),
         Delete(usize),
         Step,
@@ -114,7 +115,7 @@ mod tests {
         ]
     }
 
-    /// Carries a step out; `piece` records at a time. Whether there was anything to do.
+    /// Applies a step, copying up to `chunk` records. Returns whether there was anything to do.
     fn carry_out(step: Step, log: &Model, copy: &mut Model, piece: usize) -> bool {
         match step {
             Step::StartOver(offset) => *copy = Model { start: offset, epochs: Vec::new() },
@@ -157,7 +158,7 @@ mod tests {
             let mut steps = 0;
             while carry_out(next(&log, &copy), &log, &mut copy, piece) {
                 steps += 1;
-                prop_assert!(steps < 1_000, "no end: {log:?} {copy:?}");
+                prop_assert!(steps < 1_000, "did not converge: {log:?} {copy:?}");
             }
             prop_assert!(copy.start <= log.start && copy.end() == log.end());
             copy.begin_at(log.start);

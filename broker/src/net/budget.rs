@@ -1,7 +1,7 @@
-//! A bound on memory that several connections share.
+//! A memory limit shared by several connections.
 //!
-//! Requests in flight are charged to one budget and replies that wait for slow readers to another, so that memory
-//! follows from configuration and not from what peers send (invariant 7).
+//! In-flight requests are charged to one budget and responses waiting for slow readers to another, so that memory use
+//! is determined by the configuration, not by what peers send (invariant 7).
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ pub struct MemoryBudget {
     total: usize,
 }
 
-/// Bytes taken from a budget; dropping it gives them back.
+/// Bytes reserved from a budget, released on drop.
 #[derive(Debug)]
 pub struct Charge {
     permit: OwnedSemaphorePermit,
@@ -23,18 +23,18 @@ pub struct Charge {
 }
 
 impl MemoryBudget {
-    /// A budget of `bytes` (at least 1, at most 2^32 - 1 in one charge).
+    /// Creates a budget of `bytes` (at least 1). A single charge is capped at 2^32 - 1.
     pub fn new(bytes: usize) -> Self {
         let total = bytes.clamp(1, Semaphore::MAX_PERMITS);
         Self { permits: Arc::new(Semaphore::new(total)), overdraft: Arc::new(Semaphore::new(1)), total }
     }
 
-    /// Size of the whole budget in bytes.
+    /// Returns the size of the budget in bytes.
     pub fn total(&self) -> usize {
         self.total
     }
 
-    /// Bytes not in use at present.
+    /// Returns the bytes currently free.
     pub fn available(&self) -> usize {
         self.permits.available_permits()
     }
@@ -43,14 +43,14 @@ impl MemoryBudget {
         u32::try_from(bytes.min(self.total)).unwrap_or(u32::MAX)
     }
 
-    /// Takes `bytes` if they are there now. More than the whole budget counts as the whole budget, so that a single
-    /// large request can always be served.
+    /// Reserves `bytes` if they are free. A charge larger than the budget is clamped to it, so that a single large
+    /// request can always be served.
     pub fn try_charge(&self, bytes: usize) -> Option<Charge> {
         let permit = Arc::clone(&self.permits).try_acquire_many_owned(self.clamp(bytes)).ok()?;
         Some(Charge { permit, overdraft: None })
     }
 
-    /// Takes up to `most` bytes, whatever is there now, or nothing when less than `least` is there.
+    /// Reserves as many free bytes as possible up to `max`. Returns `None` if fewer than `min` are free.
     pub fn try_charge_between(&self, least: usize, most: usize) -> Option<(usize, Charge)> {
         let mut bytes = most.min(self.total);
         let least = least.min(self.total);
@@ -62,20 +62,20 @@ impl MemoryBudget {
             if available < least || bytes == least {
                 return None;
             }
-            // Strictly smaller each turn, so the loop ends.
+            // Strictly smaller on each iteration, so the loop terminates.
             bytes = available.min(bytes - 1).max(least);
         }
     }
 
-    /// Waits, in order of arrival, until `bytes` are there. Cancel-safe.
+    /// Waits in FIFO order until `bytes` are free and reserves them. Cancel-safe.
     pub async fn charge(&self, bytes: usize) -> Charge {
         let permit = Arc::clone(&self.permits).acquire_many_owned(self.clamp(bytes)).await;
         Charge { permit: permit.expect("the semaphore is never closed"), overdraft: None }
     }
 
-    /// Adds `bytes` to `charge`, waiting for them. While the budget is exhausted one charge at a time may overdraw it:
-    /// without that, half-read frames that together hold the whole budget would wait for each other for ever.
-    /// Cancel-safe: what was not added stays in the budget.
+    /// Adds `bytes` to `charge`, waiting if necessary. While the budget is exhausted, one charge at a time may overdraw
+    /// it; otherwise partially read frames that together hold the whole budget would deadlock. Cancel-safe: bytes not
+    /// added stay in the budget.
     pub async fn grow(&self, charge: &mut Charge, bytes: usize) {
         if charge.overdraft.is_some() || bytes == 0 {
             return;
@@ -95,12 +95,12 @@ impl MemoryBudget {
 }
 
 impl Charge {
-    /// Takes another charge of the same budget in.
+    /// Merges another charge from the same budget into this one.
     pub fn add(&mut self, more: Charge) {
         self.permit.merge(more.permit);
     }
 
-    /// Bytes that this charge took from the budget.
+    /// Returns the bytes reserved by this charge.
     pub fn bytes(&self) -> usize {
         self.permit.num_permits()
     }
@@ -146,10 +146,10 @@ mod tests {
         // One may overdraw, the other waits until it is done.
         budget.grow(&mut first, 10).now_or_never().expect("overdraws");
         assert!(budget.grow(&mut second, 10).now_or_never().is_none());
-        // It stays within its overdraft from then on.
+        // Further growth uses the same overdraft.
         budget.grow(&mut first, 10).now_or_never().expect("keeps the lease");
         drop(first);
-        budget.grow(&mut second, 10).now_or_never().expect("bytes came back");
+        budget.grow(&mut second, 10).now_or_never().expect("bytes were released");
         assert_eq!(second.bytes(), 60);
     }
 }

@@ -8,25 +8,28 @@ use goatq_protocol::frame::FrameError;
 #[doc(hidden)]
 pub use crate::log_limiter::LogLimiter;
 
-/// Why this side closed a connection, or saw it closed.
+/// Why a connection was closed, by either side.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CloseReason {
-    /// The peer closed it in an orderly way.
-    #[error("the peer closed")]
+    /// The peer closed the connection cleanly.
+    #[error("closed by peer")]
     PeerClosed,
-    /// The socket broke.
-    #[error("the connection broke: {0}")]
+    /// The socket failed.
+    #[error("socket error: {0}")]
     Broken(std::io::ErrorKind),
-    /// What came was not TLS, or not what is taken of it.
-    #[error("{0}: a listener with TLS needs clients with security.protocol=SSL or SASL_SSL that trust its certificate")]
+    /// The peer sent invalid or unsupported TLS.
+    #[error(
+        "TLS error: {0}; clients of this listener need security.protocol=SSL or SASL_SSL and must trust its \
+     certificate"
+    )]
     Tls(String),
-    /// The peer wanted something before it had proved who it is.
+    /// The peer sent a request before authenticating.
     #[error("{0} before SASL authentication completed: this listener needs clients with security.protocol=SASL_...")]
     NotProved(ApiKey),
-    /// The peer took too long to prove who it is.
+    /// The peer did not authenticate in time.
     #[error("SASL authentication did not complete within {0:?}")]
     SlowLogin(Duration),
-    /// What was announced is no frame.
+    /// The size prefix is invalid.
     #[error(transparent)]
     Frame(#[from] FrameError),
     /// A frame did not arrive in time.
@@ -35,36 +38,36 @@ pub enum CloseReason {
     /// `connections.max.idle.ms` passed without a request.
     #[error("idle")]
     Idle,
-    /// The peer does not read its replies.
+    /// The peer is not reading its responses.
     #[error("replies were not read for {0:?}")]
     StalledReader(Duration),
     /// The frame holds no valid request.
     #[error("invalid request: {0}")]
     InvalidRequest(String),
-    /// The API key is not known or not offered on this listener.
-    #[error("API key {0} is not offered here")]
+    /// The API key is unknown or not enabled on this listener.
+    #[error("API key {0} is not supported on this listener")]
     UnknownApi(i16),
-    /// The version of the API is not offered.
-    #[error("version {version} of API key {key} is not offered")]
+    /// The API version is not supported.
+    #[error("version {version} of API key {key} is not supported")]
     UnsupportedVersion {
         /// API key.
         key: i16,
-        /// Version asked for.
+        /// The requested version.
         version: i16,
     },
-    /// A produce request with `acks=0` failed: closing is the only way to say so.
+    /// A produce request with `acks=0` failed, and closing the connection is the only way to signal that.
     #[error("produce with acks=0 failed: {0}")]
     UnacknowledgedProduceFailed(String),
-    /// A reply could not be encoded: a fault of this node.
-    #[error("a reply could not be encoded: {0}")]
+    /// A response could not be encoded, which is a broker bug.
+    #[error("failed to encode response: {0}")]
     Encode(String),
-    /// The node shuts down.
-    #[error("the node shuts down")]
+    /// The node is shutting down.
+    #[error("the node is shutting down")]
     Shutdown,
 }
 
 impl CloseReason {
-    /// A short name: lines of the log are limited by it.
+    /// Returns a short name, used as the key for log rate limiting.
     pub fn label(&self) -> &'static str {
         match self {
             Self::PeerClosed => "peer_closed",
@@ -87,7 +90,7 @@ impl CloseReason {
         }
     }
 
-    /// What an operator should read about, if anything: a peer that misbehaves, not one that leaves.
+    /// Returns the peer's fault, which is worth a warning, or `None` for an ordinary disconnect.
     pub fn fault(&self) -> Option<Fault> {
         match self {
             Self::PeerClosed | Self::Broken(_) | Self::Idle | Self::Shutdown => None,
@@ -109,8 +112,8 @@ impl From<std::io::Error> for CloseReason {
 /// How a peer misbehaved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// What it sent was no request that can be answered.
+    /// The peer sent an invalid or unsupported request.
     Protocol,
-    /// It was too slow.
+    /// The peer was too slow.
     Time,
 }

@@ -1,9 +1,10 @@
-//! One connection: frames in, replies out, in order.
+//! One connection: reads requests and writes responses in order.
 //!
-//! Produce is pipelined: it is started (appended) when read, answered when its records are durable, and the next frame
-//! is read meanwhile. Every other request waits for all earlier ones and runs alone, as in Kafka. What a peer can make
-//! this task hold is bounded: one partial frame paid from the request budget, [`ConnectionConfig::max_in_flight`]
-//! requests, and [`ConnectionConfig::max_unread`] bytes of replies plus one reply.
+//! Produce is pipelined: a request is appended when read and acknowledged when its records are durable, and the next
+//! frame is read in the meantime. Every other request waits for all earlier ones and runs exclusively, as in Kafka. The
+//! memory a peer can pin is bounded: one partial frame charged to the request budget,
+//! [`ConnectionConfig::max_in_flight`] requests, and [`ConnectionConfig::max_unread`] bytes of responses plus one
+//! response.
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -28,9 +29,9 @@ use super::transport::{Incoming, ReadSide, Stream};
 use crate::metrics::network::NetworkMetrics;
 use crate::threads::pace::{Flow, Wait};
 
-/// How often a connection with an unfinished frame or unread replies looks at its deadlines.
+/// How often a connection with a partial frame or unread responses checks its deadlines.
 const BUSY_TICK: Duration = Duration::from_millis(500);
-/// How often a quiet connection does.
+/// How often an idle connection checks its deadlines.
 const QUIET_TICK: Duration = Duration::from_secs(15);
 
 /// Limits of one connection.
@@ -38,11 +39,11 @@ const QUIET_TICK: Duration = Duration::from_secs(15);
 pub struct ConnectionConfig {
     /// `socket.request.max.bytes`.
     pub max_frame: usize,
-    /// Requests that were started and not answered yet.
+    /// Maximum requests in flight.
     pub max_in_flight: usize,
-    /// Bytes of replies above which nothing more is read or started.
+    /// Bytes of unsent responses above which no more requests are read or started.
     pub max_unread: usize,
-    /// Limits in time.
+    /// Timeouts.
     pub deadlines: DeadlineConfig,
 }
 
@@ -57,29 +58,29 @@ impl Default for ConnectionConfig {
     }
 }
 
-/// What all connections of a listener share.
+/// State shared by all connections of a listener.
 pub(super) struct Shared {
     pub(super) config: ConnectionConfig,
     pub(super) service: Arc<dyn Service>,
     pub(super) budget: MemoryBudget,
-    /// For large requests that are not pipelined. Records that wait for followers may hold all of the other one, and what followers ask for is
-    /// what they wait for.
+    /// A fallback budget for large non-pipelined requests. Produce requests waiting for replication may hold the entire
+    /// main budget, and they cannot complete until follower fetches get through.
     pub(super) reserve: MemoryBudget,
     pub(super) metrics: Arc<NetworkMetrics>,
-    /// Cancelled when no more requests are to be read.
+    /// Cancelled to stop reading requests.
     pub(super) drain: CancellationToken,
 }
 
 /// A request that was started.
 struct InFlight {
     progress: Progress,
-    /// Held until the request is answered.
+    /// Held until the request completes.
     _charge: Option<Charge>,
     _counted: Counted,
     _wait: Option<Wait>,
 }
 
-/// Counts a request that was read and not answered yet.
+/// Counts a request in the in-flight metric until dropped.
 struct Counted(Arc<NetworkMetrics>);
 
 impl Counted {
@@ -100,7 +101,7 @@ enum Progress {
     Done(Option<Outcome>),
 }
 
-/// A whole frame that may not start yet.
+/// A complete frame that cannot start yet.
 struct Held {
     frame: Bytes,
     charge: Option<Charge>,
@@ -108,16 +109,16 @@ struct Held {
 
 struct Reader {
     frames: Frames,
-    /// Paid for the frame in progress, once it outgrew the first read.
+    /// The charge for the partial frame, once it outgrows the first read.
     charge: Option<Charge>,
-    /// It is paid from the reserve.
+    /// Whether the charge comes from the reserve budget.
     reserved: bool,
-    /// Reading waits for the request budget: the peer is not to blame for the time that passes.
+    /// Whether reading is blocked on the request budget. That time does not count against the peer.
     waiting: bool,
     ended: bool,
 }
 
-/// A connection without its socket: what a move to another thread takes along.
+/// A connection's state without its socket. Moves with the connection to another thread.
 pub(super) struct Connection {
     info: Arc<ConnectionInfo>,
     shared: Arc<Shared>,
@@ -125,41 +126,41 @@ pub(super) struct Connection {
     reader: Reader,
     in_flight: VecDeque<InFlight>,
     held: Option<Held>,
-    /// Nothing may start before the last request in flight is answered.
+    /// Whether new requests must wait for the last in-flight request to complete.
     alone: bool,
     outbox: Outbox,
     requests: u64,
-    /// Set when nothing more is to be read; the connection ends when all that was started is answered.
+    /// Set to stop reading; the connection closes once all started requests have been responded to.
     closing: Option<CloseReason>,
     started: Instant,
     deadlines: Deadlines,
-    /// Nothing is read or started before, as the client has exceeded its quota.
+    /// The connection is muted until this time because the client exceeded its quota.
     throttled_until: Option<Instant>,
 }
 
-/// How the service of a connection by one thread ended.
+/// Why a thread stopped serving a connection.
 pub(super) enum Ended {
-    /// For good.
+    /// The connection closed.
     Closed(CloseReason),
-    /// Another thread is to go on with it.
+    /// The connection is migrating to another thread.
     Moved {
-        /// Which one.
+        /// The target thread.
         worker: usize,
         /// The socket.
         incoming: Incoming,
-        /// All else.
+        /// The connection state.
         connection: Box<Connection>,
     },
 }
 
-/// Why [`Connection::run`] came back.
+/// Why [`Connection::run`] returned.
 enum Pause {
     Close(CloseReason),
     Move(usize),
 }
 
 impl Connection {
-    /// A connection that has not read anything yet.
+    /// Creates the state for a new connection.
     pub(super) fn new(info: Arc<ConnectionInfo>, shared: Arc<Shared>, seat: Arc<Seat>) -> Self {
         let frames = Frames::new(info.login.longest_request(shared.config.max_frame));
         let deadlines = Deadlines::new(shared.config.deadlines.clone(), Duration::ZERO);
@@ -180,17 +181,17 @@ impl Connection {
         }
     }
 
-    /// Who is at the other end.
+    /// Returns information about the peer.
     pub(super) fn info(&self) -> &Arc<ConnectionInfo> {
         &self.info
     }
 
-    /// Serves the connection over `stream` until it ends or is to move. What it does is part of the thread's `flow`.
+    /// Serves the connection over `stream` until it closes or migrates. Records its traffic in the thread's `flow`.
     pub(super) async fn serve(mut self: Box<Self>, mut stream: Stream, flow: Arc<Flow>) -> Ended {
         match self.run(&mut stream, &flow).await {
             Pause::Close(reason) => {
                 if self.outbox.is_empty() {
-                    // A peer that is gone already does not mind.
+                    // Ignore errors: the peer may already have disconnected.
                     let _ = stream.split().1.shut_down().await;
                 }
                 Ended::Closed(reason)
@@ -273,8 +274,8 @@ impl Connection {
         }
     }
 
-    /// Lets the thread's other connections have a turn, then reads what came meanwhile: the answers to it go out with those that
-    /// wait. Whether anything came.
+    /// Yields to the thread's other connections, then reads any new requests so that their responses share a write with
+    /// the queued ones. Returns whether anything was read.
     async fn gather(&mut self, read: &mut ReadSide<'_>) -> std::io::Result<bool> {
         tokio::task::yield_now().await;
         if !self.may_read() {
@@ -308,7 +309,7 @@ impl Connection {
         }
     }
 
-    /// Room for one more request.
+    /// Returns whether another request may start.
     fn may_start(&self) -> bool {
         !self.alone
             && self.throttled_until.is_none()
@@ -320,7 +321,7 @@ impl Connection {
         self.closing.is_none() && !self.reader.ended && self.held.is_none() && self.may_start()
     }
 
-    /// The reason to end, once everything that was started is answered and written.
+    /// Returns the close reason once all started requests have completed and their responses are written.
     fn finished(&mut self) -> Option<CloseReason> {
         if !self.in_flight.is_empty() || self.held.is_some() || !self.outbox.is_empty() {
             return None;
@@ -331,7 +332,7 @@ impl Connection {
         self.reader.ended.then_some(CloseReason::PeerClosed)
     }
 
-    /// Starts the frames that are there, as far as order and limits allow.
+    /// Starts buffered requests as far as ordering and limits allow.
     fn start_requests(&mut self, flow: &Arc<Flow>) {
         while self.may_start() {
             // The previous frame may have advanced authentication.
@@ -355,7 +356,8 @@ impl Connection {
                 return;
             }
             let charge = held.charge.or_else(|| self.shared.budget.try_charge(held.frame.len()));
-            // Records that wait for followers may hold all of the budget: what those ask for, and everybody's small requests, do not wait for it.
+            // Produce requests waiting for replication may hold the entire budget, so follower fetches and other
+            // non-pipelined requests do not wait for it here.
             if charge.is_none() && pipelined {
                 self.held = Some(Held { frame: held.frame, charge });
                 return;
@@ -383,7 +385,7 @@ impl Connection {
         };
         // Waiting for the response would admit a whole pipeline of requests beyond the quota.
         self.apply_throttle();
-        // Other requests may wait for what is yet to be sent.
+        // Only pipelined requests count as waiting; others may be waiting for data that has not been sent yet.
         let wait = (pipelined && matches!(progress, Progress::Running(_))).then(|| flow.wait());
         let counted = Counted::new(&self.shared.metrics);
         self.in_flight.push_back(InFlight { progress, _charge: charge, _counted: counted, _wait: wait });
@@ -391,7 +393,7 @@ impl Connection {
 
     fn on_outcome(&mut self, outcome: Outcome) {
         self.in_flight.pop_front();
-        // It is the last of them.
+        // An exclusive request is always the last one in flight.
         self.alone &= !self.in_flight.is_empty();
         self.answer(outcome);
     }
@@ -423,7 +425,7 @@ impl Connection {
     }
 }
 
-/// Ends at that time, or never. Lazy: who does not rest sets no timer.
+/// Sleeps until the given time, or forever. Lazy, so an unthrottled connection sets no timer.
 async fn rest(until: Option<Instant>) {
     match until {
         Some(until) => tokio::time::sleep_until(until).await,
@@ -431,13 +433,13 @@ async fn rest(until: Option<Instant>) {
     }
 }
 
-/// The poll that runs what must happen in the order of arrival. Whatever it waits for is asked again, with a waker, as soon as the request
-/// is the first one unanswered.
+/// Polls once to run the work that must happen in arrival order. A pending future is polled again, with a real waker,
+/// when its request reaches the head of the queue.
 fn first_poll(mut future: BoxFuture<'static, Outcome>) -> Result<Outcome, BoxFuture<'static, Outcome>> {
     (&mut future).now_or_never().ok_or(future)
 }
 
-/// Waits for the outcome of the first unanswered request. Cancel-safe: the request keeps its progress.
+/// Waits for the outcome of the oldest in-flight request. Cancel-safe: the request keeps its progress.
 async fn next_outcome(in_flight: &mut VecDeque<InFlight>) -> Outcome {
     match in_flight.front_mut().map(|first| &mut first.progress) {
         Some(Progress::Running(future)) => future.await,
@@ -447,7 +449,7 @@ async fn next_outcome(in_flight: &mut VecDeque<InFlight>) -> Outcome {
 }
 
 impl Reader {
-    /// Reads once, after paying for the room that this may take. Cancel-safe.
+    /// Charges the buffer space that a read may need, then reads once. Cancel-safe.
     async fn fill(&mut self, side: &mut ReadSide<'_>, shared: &Shared) -> std::io::Result<()> {
         let wanted = self.frames.wanted();
         if self.frames.announced().is_ok_and(|size| size.is_some_and(|size| size > Frames::FIRST_READ)) {
@@ -457,7 +459,7 @@ impl Reader {
         }
         if self.frames.is_released() {
             side.readable().await?;
-            // One read then takes a whole frame. Without the memory for that it begins as a small one does.
+            // Preallocate so that one read gets the whole frame. If the budget is short, start with a small buffer.
             if let Some(room) = self.frames.ahead()
                 && let Some(charge) = shared.budget.try_charge(room)
             {
@@ -490,7 +492,7 @@ impl Reader {
         }
     }
 
-    /// Gives back what is only kept for frames to come.
+    /// Frees the buffer and the charge kept for future frames.
     fn release(&mut self) {
         self.frames.release();
         self.charge = None;

@@ -1,6 +1,6 @@
-//! When a connection has taken too long: idle, too slow with a frame, or not reading its replies.
+//! Connection timeouts: idleness, slow frames, slow authentication and unread responses.
 //!
-//! Pure: the connection looks at itself a few times a second and reports; no clock is read per request.
+//! The module is pure. The connection reports its state on a periodic tick, so no clock is read per request.
 
 use std::time::Duration;
 
@@ -10,18 +10,18 @@ use super::close::CloseReason;
 /// the first byte, bounds the whole frame.
 const FRAME_PROGRESS_BYTES: usize = 1024;
 
-/// The limits in time.
+/// Connection timeouts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeadlineConfig {
-    /// `connections.max.idle.ms`: without a request in this time the connection ends.
+    /// `connections.max.idle.ms`: a connection with no request for this long is closed.
     pub idle: Duration,
     /// How long an incomplete frame may take to grow by 1 KiB.
     pub frame: Duration,
     /// Each time this many bytes of a frame have arrived, it may stall for one second more.
     pub frame_min_rate: u32,
-    /// How long replies may wait for a peer that reads nothing.
+    /// How long responses may wait for a peer that reads nothing.
     pub stalled: Duration,
-    /// How long a peer may take to prove who it is.
+    /// How long a peer may take to authenticate.
     pub login: Duration,
 }
 
@@ -37,20 +37,20 @@ impl Default for DeadlineConfig {
     }
 }
 
-/// What a connection reports about itself.
+/// A snapshot of a connection's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Observation {
-    /// Requests since the connection began.
+    /// Total requests on this connection.
     pub requests: u64,
-    /// Whether requests are being answered.
+    /// Whether requests are in flight.
     pub in_flight: bool,
-    /// Bytes of replies written since the connection began.
+    /// Total response bytes written.
     pub written: u64,
-    /// Whether replies wait to be written.
+    /// Whether responses are waiting to be written.
     pub unread: bool,
-    /// Bytes there are of an incomplete frame that the connection is willing to read, else 0.
+    /// Bytes received of a partial frame, or 0 if there is none or reading is paused.
     pub frame: usize,
-    /// Whether the peer has proved who it is, or need not.
+    /// Whether the peer has authenticated or does not need to.
     pub proved: bool,
 }
 
@@ -79,7 +79,7 @@ impl Deadlines {
         Self { config, begun: now, active: (0, now), stalled: None, frame: None }
     }
 
-    /// The reason to close the connection now, if there is one.
+    /// Returns a close reason if a deadline has passed.
     pub fn on_tick(&mut self, seen: Observation, now: Duration) -> Option<CloseReason> {
         if seen.requests != self.active.0 || seen.in_flight || seen.unread {
             self.active = (seen.requests, now);

@@ -1,4 +1,4 @@
-//! What is known about a connection.
+//! Per-connection state that request handlers can access.
 
 use std::any::Any;
 use std::fmt;
@@ -10,50 +10,50 @@ use std::time::Duration;
 use super::timer::LazyTimer;
 use crate::security::login::Login;
 
-/// Who is at the other end of a connection and how it came in.
+/// A connection's peer, listener and authentication state.
 #[derive(Debug)]
 pub struct ConnectionInfo {
-    /// Number of the connection, unique while the node runs.
+    /// Connection id, unique within this process.
     pub id: u64,
-    /// Name of the listener it came in on, e.g. `PLAINTEXT`.
+    /// Name of the listener that accepted the connection, e.g. `PLAINTEXT`.
     pub listener: String,
     /// Address of the peer.
     pub peer: SocketAddr,
-    /// Who the peer has proved to be.
+    /// The peer's authentication state.
     pub login: Login,
-    /// The node of the cluster that the peer proved to be, once it has.
+    /// The peer's node id, once it has authenticated as a cluster member.
     pub node: OnceLock<i32>,
-    /// For what its requests wait for.
+    /// The timer for this connection's delayed requests.
     pub timer: LazyTimer,
-    /// What ends with it.
+    /// A guard that is dropped when the connection closes.
     pub keepsake: Keepsake,
-    /// How long it is to be left alone.
+    /// The pending throttle time.
     pub rest: Rest,
 }
 
-/// Time in which nothing is read from a connection, to begin with its next answer.
+/// How long to mute a connection, starting with its next response.
 #[derive(Debug, Default)]
 pub struct Rest(AtomicU64);
 
 impl Rest {
-    /// Asks for it; the longest counts.
+    /// Requests a throttle time; the longest request wins.
     pub fn ask(&self, time: Duration) {
         self.0.fetch_max(u64::try_from(time.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
-    /// What was asked for since the last time.
+    /// Takes the pending throttle time, if any.
     pub(super) fn take(&self) -> Option<Duration> {
         let is_asked = self.0.load(Ordering::Relaxed) > 0;
         is_asked.then(|| Duration::from_millis(self.0.swap(0, Ordering::Relaxed)))
     }
 }
 
-/// Something that is dropped with its connection, and by that knows that it is gone.
+/// Holds a value that is dropped with the connection, so that its `Drop` can react to the disconnect.
 #[derive(Default)]
 pub struct Keepsake(OnceLock<Box<dyn Any + Send + Sync>>);
 
 impl Keepsake {
-    /// Keeps what `make` gives, if nothing is kept yet.
+    /// Stores the result of `make`, unless a value is already stored.
     pub fn keep<T: Any + Send + Sync>(&self, make: impl FnOnce() -> T) {
         self.0.get_or_init(|| Box::new(make()));
     }
@@ -61,6 +61,6 @@ impl Keepsake {
 
 impl fmt::Debug for Keepsake {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.0.get().is_some() { "Keepsake(..)" } else { "Keepsake" })
+        f.write_str(if self.0.get().is_some() { "DisconnectGuard(..)" } else { "DisconnectGuard" })
     }
 }

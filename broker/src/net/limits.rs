@@ -1,23 +1,23 @@
-//! How many connections, from where and how fast: `max.connections`, `max.connections.per.ip` with overrides and
-//! `max.connection.creation.rate` (KIP-308, KIP-402, KIP-612). Pure: time and events come in, decisions go out.
+//! Connection quotas: `max.connections`, `max.connections.per.ip` with overrides, and `max.connection.creation.rate`
+//! (KIP-308, KIP-402, KIP-612). A pure state machine: it takes time and events and returns decisions.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
-/// The limits, named as in Kafka. The defaults are Kafka's: none.
+/// Connection limits. As in Kafka, all are unlimited by default.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LimitConfig {
-    /// `max.connections`: on all listeners together.
+    /// `max.connections`: across all listeners.
     pub max_connections: usize,
     /// `max.connections.per.ip`: from one address, unless overridden.
     pub max_per_ip: usize,
     /// `max.connections.per.ip.overrides`, resolved to addresses.
     pub per_ip_overrides: BTreeMap<IpAddr, usize>,
-    /// `max.connection.creation.rate`: new connections a second.
+    /// `max.connection.creation.rate`: new connections per second.
     pub max_creation_rate: u32,
-    /// The listener of brokers, where clients have another one: what clients use up does not keep replicas out, so that only the limits of
-    /// addresses hold there.
+    /// The inter-broker listener, if clients use a different one. Only per-IP limits apply to it, so that clients
+    /// cannot lock out replicas.
     pub exempt: Option<String>,
 }
 
@@ -34,23 +34,23 @@ impl Default for LimitConfig {
     }
 }
 
-/// What to do with the next connection.
+/// The decision for an accepted connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Admission {
-    /// Serve it. [`ConnectionLimits::on_close`] must follow once.
+    /// Serve it. The caller must later call [`ConnectionLimits::on_close`] exactly once.
     Admit,
-    /// Its address has too many: close it at once.
+    /// Close it immediately: its address is at the limit.
     RefuseAddress,
 }
 
-/// Whether to accept at all.
+/// When the next connection may be accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Accepting {
     /// Accept the next connection.
     Now,
-    /// `max.connections` are open: accept when one closes.
+    /// `max.connections` is reached: accept when a connection closes.
     WhenOneCloses,
-    /// The creation rate is used up: accept after this time.
+    /// The creation rate is exceeded: accept after this delay.
     After(Duration),
 }
 
@@ -60,7 +60,7 @@ pub struct ConnectionLimits {
     config: LimitConfig,
     open: usize,
     per_ip: BTreeMap<IpAddr, usize>,
-    /// Creations that may happen at once, up to one second's worth.
+    /// Token bucket for the creation rate, holding up to one second's worth.
     tokens: f64,
     refilled_at: Duration,
 }
@@ -72,13 +72,13 @@ impl ConnectionLimits {
         Self { config, open: 0, per_ip: BTreeMap::new(), tokens, refilled_at: now }
     }
 
-    /// Takes new limits; open connections stay.
+    /// Updates the limits without closing open connections.
     pub fn set_config(&mut self, config: LimitConfig) {
         self.tokens = self.tokens.min(f64::from(config.max_creation_rate));
         self.config = config;
     }
 
-    /// Open connections.
+    /// Returns the number of open connections.
     pub fn open(&self) -> usize {
         self.open
     }
@@ -87,7 +87,7 @@ impl ConnectionLimits {
         self.config.exempt.as_deref() == Some(listener)
     }
 
-    /// May the acceptor of a listener take another connection now?
+    /// Returns when the listener may accept another connection.
     pub fn may_accept(&mut self, listener: &str, now: Duration) -> Accepting {
         if self.is_exempt(listener) {
             return Accepting::Now;
@@ -108,7 +108,7 @@ impl ConnectionLimits {
         Accepting::After(Duration::from_secs_f64(((1.0 - self.tokens) / rate).min(1.0)))
     }
 
-    /// A connection came from `ip` to a listener.
+    /// Admits or rejects a connection from `ip`.
     pub fn on_accept(&mut self, listener: &str, ip: IpAddr) -> Admission {
         if !self.is_exempt(listener) {
             self.tokens -= 1.0;
@@ -123,7 +123,7 @@ impl ConnectionLimits {
         Admission::Admit
     }
 
-    /// An admitted connection from `ip` closed.
+    /// Records that an admitted connection from `ip` closed.
     pub fn on_close(&mut self, ip: IpAddr) {
         self.open = self.open.saturating_sub(1);
         if let Some(count) = self.per_ip.get_mut(&ip) {

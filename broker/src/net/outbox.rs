@@ -1,11 +1,12 @@
-//! Replies on their way out of a connection.
+//! A connection's queue of outgoing responses.
 //!
-//! What is in memory is written in as few calls as possible. A part of a file goes from the page cache to the socket, a piece at a
-//! time; a piece that is no longer in memory when its turn comes (the peer reads slowly and the kernel needed the room) is
-//! loaded first, so that the thread never waits for a disk. After some bytes others have a turn, however fast the peer is.
+//! In-memory data is written in as few system calls as possible. File ranges go from the page cache to the socket in
+//! pieces. If a piece has been evicted by the time it is sent (a slow peer under memory pressure), it is first loaded
+//! asynchronously, so that the thread never blocks on disk. The connection yields periodically, however fast the peer
+//! reads.
 //!
-//! Who reads what is on a disk only gets 200 MB a second while others wait for small answers: at full speed it takes all that the
-//! machine has left, and they feel that.
+//! A catch-up consumer reading from disk is limited to 200 MB/s while other clients send many small requests. At full
+//! speed it would use all spare capacity and increase their latency.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -21,40 +22,40 @@ use super::budget::Charge;
 use super::service::{Chunk, Reply};
 use super::transport::WriteSide;
 
-/// Slices handed to the kernel in one call.
+/// Maximum slices per vectored write.
 const SLICES: usize = 64;
-/// Most bytes of a file that are sent in one call.
+/// Maximum file bytes sent per call.
 const PIECE: u64 = 512 << 10;
-/// Most bytes of memory that are written in one call: they are copied, so that costs twice as much.
+/// Maximum in-memory bytes written per call. They are copied, which costs twice as much as sendfile.
 const MEMORY: usize = 256 << 10;
-/// Most bytes of a file that a connection loads at a time.
+/// Maximum file bytes that a connection loads at a time.
 const LOAD: u64 = 256 << 10;
-/// Bytes of a file that are looked for in the page cache at a time.
+/// File bytes covered by one page cache check.
 const LOOK: u64 = 4 << 20;
-/// What was in the page cache is believed to be there for so long: the kernel takes pages that nobody used for longer first.
+/// How long a page cache hit is trusted. The kernel evicts less recently used pages first.
 const BELIEF: Duration = Duration::from_millis(100);
-/// Bytes after which other connections of the thread have a turn.
+/// Bytes written before yielding to the thread's other connections.
 const TURN: usize = 512 << 10;
 
-/// Bytes a second for a connection that reads cold data beside others who are served quickly.
+/// Bytes per second for cold reads while latency-sensitive clients are active.
 const COLD_RATE: f64 = 200e6;
 
-/// Frames that wait to be written, as the chunks they were made of: payloads are not copied.
+/// Frames waiting to be written, kept as their original chunks so that payloads are not copied.
 #[derive(Default)]
 pub(super) struct Outbox {
-    /// The charge of a reply travels with its last chunk.
+    /// A response's memory charge is attached to its last chunk.
     chunks: VecDeque<(Chunk, Option<Charge>)>,
-    /// The first piece of the first chunk, being brought into memory.
+    /// The in-progress load of the start of the first chunk.
     loading: Option<BoxFuture<'static, io::Result<Bytes>>>,
-    /// Up to where the file of the first chunk was in memory, and when.
+    /// The file position up to which the first chunk was in the page cache, and the time of that check.
     warm: Option<(u64, Instant)>,
     bytes: usize,
     written: u64,
-    /// Bytes written since others had a turn.
+    /// Bytes written since the last yield.
     turn: usize,
-    /// When the next cold reply is due.
+    /// The earliest send time for the next cold response.
     cold_at: Option<Instant>,
-    /// When the one that waits is.
+    /// The earliest send time for the queued cold response.
     held_until: Option<Instant>,
 }
 
@@ -81,23 +82,22 @@ impl Outbox {
         self.chunks.is_empty()
     }
 
-    /// Bytes that wait.
+    /// Returns the number of queued bytes.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Bytes ever written.
+    /// Returns the total bytes written.
     pub(super) fn written(&self) -> u64 {
         self.written
     }
 
-    /// Writes what the socket takes, and says how much that was. Cold data waits until it is due if the connections are `lively`:
-    /// many small requests come over them.
-    /// Cancel-safe.
+    /// Writes as much as the socket accepts and returns the byte count. Cold data is rate-limited if `pace_cold` is
+    /// set, that is, while other connections carry many small requests. Cancel-safe.
     pub(super) async fn write(&mut self, side: &mut WriteSide<'_>, lively: bool) -> io::Result<usize> {
         match self.held_until {
             Some(due) if lively => tokio::time::sleep_until(due).await,
-            // What goes out faster is not held against what comes when there are others.
+            // Data sent while pacing is off does not count against later responses.
             Some(_) => self.cold_at = None,
             None => {}
         }
@@ -119,7 +119,7 @@ impl Outbox {
         Ok(written)
     }
 
-    /// Writes the chunks in memory before the first one in a file.
+    /// Writes the in-memory chunks that precede the first file chunk.
     async fn write_memory(chunks: &VecDeque<(Chunk, Option<Charge>)>, side: &mut WriteSide<'_>) -> io::Result<usize> {
         let mut slices: SmallVec<[IoSlice<'_>; SLICES]> = SmallVec::new();
         let (mut file_follows, mut room) = (false, MEMORY);
@@ -141,13 +141,13 @@ impl Outbox {
         if written == 0 { Err(io::ErrorKind::WriteZero.into()) } else { Ok(written) }
     }
 
-    /// Sends a piece of the first chunk, or loads it; what was loaded takes its place.
+    /// Sends a piece of the first chunk, or loads the piece and queues it as an in-memory chunk.
     async fn send(&mut self, range: FileRange, side: &mut WriteSide<'_>) -> io::Result<usize> {
         if self.loading.is_none()
             && side.takes_files()
             && let Some(file) = range.as_fd()
         {
-            // The look at the cache comes last: waiting for a slow peer may take long.
+            // Check the page cache last, because waiting for a slow peer can take a long time.
             side.writable().await?;
             if let Some(len) = self.warm(&range) {
                 return Ok(side.try_send_file(file, range.position(), len)?.unwrap_or(0));
@@ -156,8 +156,9 @@ impl Outbox {
         let piece = range.first(PIECE);
         let loaded = self.loading.get_or_insert_with(|| Box::pin(piece.first(LOAD).load())).await;
         self.loading = None;
-        let loaded =
-            loaded.inspect_err(|error| tracing::error!(%error, ?piece, "reading what is to be sent failed"))?;
+        let loaded = loaded.inspect_err(
+            |error| tracing::error!(%error, ?piece, "failed to read log data for a response; closing the connection"),
+        )?;
         if let Some((Chunk::File(range), _)) = self.chunks.front_mut() {
             range.advance(loaded.len() as u64);
             if range.is_empty() {
@@ -171,8 +172,8 @@ impl Outbox {
         Ok(0)
     }
 
-    /// Bytes of the first chunk, which this is, that can be sent now without waiting for a disk; `None` when a look at the page cache
-    /// does not find the first piece.
+    /// Returns how many bytes of `range`, the first chunk, can be sent without disk I/O. Returns `None` if its first
+    /// piece is not in the page cache.
     fn warm(&mut self, range: &FileRange) -> Option<usize> {
         let now = Instant::now();
         let (from, piece) = (range.position(), range.len().min(PIECE));

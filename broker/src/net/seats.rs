@@ -1,7 +1,7 @@
-//! Which thread serves which connection, and moving connections between threads.
+//! Assigns connections to threads and migrates them between threads.
 //!
-//! A connection looks at its seat whenever it has done something, and leaves for the thread that it is wanted on, with all
-//! that it has read, started and not sent yet. One that does nothing stays where it is: it costs its thread nothing.
+//! A connection checks its assignment after each event and migrates to its target thread together with its buffered
+//! input, in-flight requests and unsent responses. An idle connection stays put, since it costs its thread nothing.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,51 +15,51 @@ use crate::threads::balance::{Balance, Load};
 use crate::threads::idle::idle_time;
 use crate::threads::workers::{Busy, Workers};
 
-/// How often the threads are looked at while there is work.
+/// How often thread load is sampled while there is traffic.
 const PERIOD: Duration = Duration::from_millis(100);
-/// How often while there is none.
+/// How often thread load is sampled while idle.
 const QUIET_PERIOD: Duration = Duration::from_secs(1);
-/// So many looks after its last cold reply a connection still counts as a cold reader.
+/// A connection counts as a catch-up consumer for this many samples after its last cold response.
 const COLD_LOOKS: u32 = 10;
-/// Requests that are larger are no sign of somebody who waits for a quick answer.
+/// Larger requests do not indicate a latency-sensitive client.
 const SMALL: usize = 8 << 10;
-/// With so many small requests a second there are others to think of when somebody is served who is far behind.
+/// Small requests per second at which catch-up consumers are paced to protect other clients.
 const LIVELY: f64 = 500.0;
 
-/// The place of one connection.
+/// The thread assignment of one connection.
 #[derive(Debug)]
 pub(super) struct Seat {
     worker: AtomicUsize,
     wanted: AtomicUsize,
     work: AtomicU64,
     small: AtomicU64,
-    /// It got a reply with data that was on a disk only, since the last look.
+    /// Whether a response needed a disk read since the last sample.
     cold: AtomicBool,
     lively: Arc<AtomicBool>,
 }
 
 impl Seat {
-    /// The connection took a request of so many bytes in.
+    /// Records a request of the given size.
     pub(super) fn worked(&self, bytes: usize) {
-        // Nobody else writes them.
+        // The connection is the only writer of these counters.
         let add =
             |count: &AtomicU64, more| count.store(count.load(Ordering::Relaxed).wrapping_add(more), Ordering::Relaxed);
-        // What a request costs whatever its size is about what sixteen KiB cost.
+        // The fixed cost of a request is about that of 16 KiB of payload.
         add(&self.work, 1 + (bytes / 16_384) as u64);
         add(&self.small, u64::from(bytes <= SMALL));
     }
 
-    /// The connection has a reply to send with data that was on a disk only.
+    /// Records a response whose data had to be read from disk.
     pub(super) fn read_cold(&self) {
         self.cold.store(true, Ordering::Relaxed);
     }
 
-    /// Whether many small requests came over all connections but those of cold readers, at the last look.
+    /// Returns whether the last sample saw many small requests from connections other than catch-up consumers.
     pub(super) fn is_among_lively(&self) -> bool {
         self.lively.load(Ordering::Relaxed)
     }
 
-    /// The thread to leave for; from then on that is where the connection is.
+    /// Returns the thread to migrate to, if any, and records it as the current thread.
     pub(super) fn leave(&self) -> Option<usize> {
         let wanted = self.wanted.load(Ordering::Relaxed);
         if wanted == self.worker() {
@@ -69,13 +69,13 @@ impl Seat {
         Some(wanted)
     }
 
-    /// The thread that serves the connection.
+    /// Returns the thread that serves the connection.
     pub(super) fn worker(&self) -> usize {
         self.worker.load(Ordering::Relaxed)
     }
 }
 
-/// The places of all connections of a server.
+/// The thread assignments of all connections of a server.
 #[derive(Debug)]
 pub(super) struct Seats {
     inner: Mutex<Inner>,
@@ -85,7 +85,7 @@ pub(super) struct Seats {
 struct Inner {
     seats: BTreeMap<u64, Taken>,
     balance: Balance,
-    /// The next connection comes to this one of the threads in use.
+    /// Round-robin cursor over the threads in use.
     next: usize,
     lively: Arc<AtomicBool>,
 }
@@ -93,9 +93,9 @@ struct Inner {
 #[derive(Debug)]
 struct Taken {
     seat: Arc<Seat>,
-    /// What had been done at the last look, and how many small requests had come.
+    /// The work and small-request counters at the last sample.
     seen: (u64, u64),
-    /// Looks for which it still is a cold reader.
+    /// Remaining samples for which the connection counts as a catch-up consumer.
     cold: u32,
 }
 
@@ -104,7 +104,7 @@ impl Seats {
         Self { inner: Mutex::new(Inner::default()) }
     }
 
-    /// A place for a new connection.
+    /// Assigns a new connection to a thread.
     pub(super) fn take(&self, connection: u64) -> Arc<Seat> {
         let mut inner = self.inner.lock();
         let worker = inner.next % inner.balance.used();
@@ -116,12 +116,13 @@ impl Seats {
         seat
     }
 
-    /// The connection is gone.
+    /// Removes a closed connection.
     pub(super) fn free(&self, connection: u64) {
         self.inner.lock().seats.remove(&connection);
     }
 
-    /// Looks at the threads again and again and has connections move. Ends when it is dropped; at once on the runtime of a test.
+    /// Periodically samples thread load and migrates connections. Runs until dropped; returns immediately on a test
+    /// runtime.
     pub(super) async fn keep_balanced(&self, workers: &Workers) {
         if !workers.are_threads() {
             return;
@@ -136,13 +137,13 @@ impl Seats {
         }
     }
 
-    /// Has every connection have done something.
+    /// Marks every connection as active.
     #[cfg(test)]
     pub(super) fn touch(&self) {
         self.inner.lock().seats.values().for_each(|taken| taken.seat.worked(0));
     }
 
-    /// One look, so many seconds after the last one. Whether any connection had done anything since.
+    /// Processes one sample, taken `elapsed` seconds after the previous one. Returns whether any connection was active.
     pub(super) fn tick(&self, elapsed: f64, busy: &[f64], idle_cores: f64) -> bool {
         let mut inner = self.inner.lock();
         let Inner { seats, balance, lively, .. } = &mut *inner;
@@ -152,7 +153,7 @@ impl Seats {
             .map(|(connection, taken)| {
                 let (work, small) = taken.look();
                 requests += if taken.cold > 0 { 0 } else { small };
-                // Where it is about to be counts: who is asked to move is not asked again.
+                // Use the target thread, so that a pending migration is not requested again.
                 let worker = taken.seat.wanted.load(Ordering::Relaxed);
                 Load { connection: *connection, worker, work, cold: taken.cold > 0 }
             })
@@ -169,7 +170,7 @@ impl Seats {
 }
 
 impl Taken {
-    /// The work that was done since the last look, and the small requests among it.
+    /// Returns the work done and the small requests received since the last sample.
     fn look(&mut self) -> (u64, u64) {
         self.cold =
             if self.seat.cold.swap(false, Ordering::Relaxed) { COLD_LOOKS } else { self.cold.saturating_sub(1) };
@@ -179,7 +180,7 @@ impl Taken {
     }
 }
 
-/// Turns times that only grow into shares of the time that passed.
+/// Converts cumulative busy and idle times into utilization.
 struct Watch {
     busy: Busy,
     last: Vec<Duration>,
@@ -192,13 +193,13 @@ impl Watch {
         Self { last: busy.each(), busy, idle: idle_time(), at: Instant::now() }
     }
 
-    /// The seconds since the last look, the share of them that each thread was busy, and how many cores of the machine were idle.
+    /// Returns the seconds since the last sample, each thread's utilization, and the number of idle cores.
     fn look(&mut self) -> (f64, Vec<f64>, f64) {
         let (now, each, idle) = (Instant::now(), self.busy.each(), idle_time());
         let elapsed = now.duration_since(self.at).as_secs_f64().max(1e-6);
         let shares = each.iter().zip(&self.last).map(|(new, old)| new.saturating_sub(*old).as_secs_f64() / elapsed);
         let shares = shares.map(|share| share.min(1.0)).collect();
-        // Where nobody says, there may be one.
+        // If the OS does not report idle time, assume one idle core.
         let idle_cores = idle.zip(self.idle).map_or(1.0, |(new, old)| new.saturating_sub(old).as_secs_f64() / elapsed);
         (self.last, self.idle, self.at) = (each, idle, now);
         (elapsed, shares, idle_cores)
@@ -215,17 +216,17 @@ mod tests {
         let taken: Vec<_> = (0..5).map(|id| seats.take(id)).collect();
         assert!(taken.iter().all(|seat| seat.worker() == 0));
         for _ in 0..3 {
-            assert!(taken.iter().all(|seat| seat.leave().is_none()), "full for a moment only");
+            assert!(taken.iter().all(|seat| seat.leave().is_none()), "a brief overload causes no migration");
             taken[..4].iter().for_each(|seat| seat.worked(100));
             assert!(seats.tick(0.1, &[1.0, 0.0], 1.0));
         }
         let left: Vec<_> = taken.iter().filter_map(|seat| seat.leave()).collect();
         assert_eq!(left, [1, 1]);
         assert_eq!(taken[4].worker(), 0);
-        assert!(taken.iter().all(|seat| seat.leave().is_none()), "who has moved stays");
-        assert!(!seats.tick(0.1, &[0.0, 0.0], 2.0), "nothing was done");
+        assert!(taken.iter().all(|seat| seat.leave().is_none()), "a migrated connection stays");
+        assert!(!seats.tick(0.1, &[0.0, 0.0], 2.0), "no connection was active");
         let workers: Vec<_> = (5..7).map(|id| seats.take(id).worker()).collect();
-        assert_eq!(workers, [1, 0], "new connections come to both threads now");
+        assert_eq!(workers, [1, 0], "new connections now use both threads");
         seats.free(0);
         assert_eq!(seats.inner.lock().seats.len(), 6);
     }

@@ -1,4 +1,4 @@
-//! Listeners and the spreading of connections over runtimes.
+//! Accepts connections and distributes them over the network threads.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -29,33 +29,33 @@ use crate::metrics::network::{ListenerCounts, NetworkMetrics};
 use crate::security::login::Login;
 use crate::threads::workers::Workers;
 
-/// How long the acceptor rests after an error that is not about one connection, such as running out of descriptors.
+/// Backoff after an accept error that is not specific to one connection, such as running out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// The reserve for requests without records is this part of the request budget, beside it.
+/// The reserve for non-produce requests is the request budget divided by this, in addition to that budget.
 const RESERVE: usize = 8;
 
-/// Listening sockets that nobody answers yet: their ports are known before the node says where it can be reached.
+/// Listeners that are bound but not yet accepting, so that their ports are known before the node advertises them.
 #[derive(Debug, Default)]
 pub struct BoundListeners {
     transport: Transport,
     listeners: Vec<(String, Listener, Entrance)>,
 }
 
-/// What those who come to a listener have to do before anything else.
+/// The security requirements of a listener.
 #[derive(Debug, Clone, Default)]
 pub struct Entrance {
-    /// Speak TLS.
+    /// The TLS config, if the listener uses TLS.
     pub tls: Option<Arc<ServerConfig>>,
-    /// Prove who they are.
+    /// Whether clients must authenticate.
     pub login: bool,
 }
 
 /// A listener could not be bound.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "listener {name} cannot bind {address}: {source}. Another node may run here: stop it, or choose another address with \
-     listeners"
+    "listener {name} cannot bind {address}: {source}. Another node may be running here: stop it, or choose \
+     another address with listeners"
 )]
 pub struct BindError {
     name: String,
@@ -64,12 +64,12 @@ pub struct BindError {
     source: io::Error,
 }
 
-/// How the network is set up.
+/// Network settings.
 #[derive(Debug, Clone)]
 pub struct NetConfig {
-    /// Limits of each connection.
+    /// Per-connection limits.
     pub connection: ConnectionConfig,
-    /// Limits on connections.
+    /// Connection count and rate limits.
     pub limits: LimitConfig,
     /// Memory for requests in flight.
     pub request_budget: MemoryBudget,
@@ -79,7 +79,7 @@ pub struct NetConfig {
 pub struct Server {
     state: Arc<State>,
     tracker: TaskTracker,
-    /// Ends connections that draining did not end in time.
+    /// Force-closes connections that do not drain in time.
     kill: CancellationToken,
     addresses: BTreeMap<String, SocketAddr>,
 }
@@ -96,7 +96,7 @@ struct State {
 }
 
 impl BoundListeners {
-    /// None yet, of another network than the system's.
+    /// Creates an empty set of listeners on the given transport.
     pub fn of(transport: Transport) -> Self {
         Self { transport, listeners: Vec::new() }
     }
@@ -119,7 +119,7 @@ impl BoundListeners {
         Ok(bound)
     }
 
-    /// Starts accepting. Connections live on `workers`: on as few of them as keep up.
+    /// Starts accepting. Connections run on as few of the `workers` as can handle the load.
     pub fn serve(
         self,
         config: NetConfig,
@@ -172,24 +172,24 @@ impl BoundListeners {
 }
 
 impl Server {
-    /// Where the listener called `name` listens.
+    /// Returns the bound address of the named listener.
     pub fn address(&self, name: &str) -> Option<SocketAddr> {
         self.addresses.get(name).copied()
     }
 
-    /// Connections open at present.
+    /// Returns the number of open connections.
     pub fn connections(&self) -> usize {
         self.state.limits.lock().open()
     }
 
-    /// Takes new limits for connections to come.
+    /// Updates the limits for future connections.
     pub fn set_limits(&self, limits: LimitConfig) {
         self.state.limits.lock().set_config(limits);
         self.state.slot_freed.notify_waiters();
     }
 
-    /// Stops accepting and reading, answers what was read, and returns when all connections are closed; after `patience`
-    /// the rest is cut. Says how many were cut.
+    /// Stops accepting and reading, completes in-flight requests, and returns when all connections are closed.
+    /// Connections still open after `grace_period` are force-closed; returns their number.
     pub async fn drain(&self, patience: Duration) -> usize {
         self.state.shared.drain.cancel();
         self.tracker.close();
@@ -208,7 +208,7 @@ struct Acceptor {
     tracker: TaskTracker,
     kill: CancellationToken,
     counts: Arc<ListenerCounts>,
-    /// Who comes has to prove who he is.
+    /// Whether clients must authenticate.
     login: bool,
     name: String,
 }
@@ -234,7 +234,7 @@ impl Acceptor {
                 Ok(incoming) => self.admit(incoming),
                 Err(error) => {
                     if let Some(held_back) = self.state.on_line("accept") {
-                        tracing::warn!(listener = self.name, %error, held_back, "accepting a connection failed");
+                        tracing::warn!(listener = self.name, %error, held_back, "failed to accept connection; retrying");
                     }
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
@@ -244,7 +244,7 @@ impl Acceptor {
 
     async fn accept(&self, listener: &Listener) -> io::Result<Incoming> {
         loop {
-            // Made before the look at the limits, so that a slot freed in between is not missed.
+            // Subscribe before checking the limits, so that a slot freed in between is not missed.
             let freed = self.state.slot_freed.notified();
             let accepting = self.state.limits.lock().may_accept(&self.name, self.state.started.elapsed());
             match accepting {
@@ -261,7 +261,7 @@ impl Acceptor {
         if state.limits.lock().on_accept(&self.name, peer.ip()) == Admission::RefuseAddress {
             self.counts.refused.add(1);
             if let Some(held_back) = state.on_line("refused") {
-                tracing::warn!(%peer, listener = self.name, held_back, "refused: too many connections from this address");
+                tracing::warn!(%peer, listener = self.name, held_back, "connection rejected: too many connections from this address (max.connections.per.ip)");
             }
             return;
         }
@@ -287,7 +287,7 @@ impl Acceptor {
     }
 }
 
-/// A connection on its way to a thread.
+/// The handles that accompany a connection to its thread.
 struct Running {
     slot: Slot,
     tracker: TaskTracker,
@@ -295,12 +295,12 @@ struct Running {
 }
 
 impl Running {
-    /// Goes on with a connection on the thread `worker`.
+    /// Runs the connection on thread `worker`.
     fn settle(self, worker: usize, incoming: Incoming, connection: Box<Connection>) {
         let state = Arc::clone(&self.slot.state);
         let flow = state.workers.flow(worker);
         let token = self.tracker.token();
-        // Boxed: the task of a connection that moves starts one of its own kind.
+        // Boxed because the future is recursive: a migrating connection spawns another such task.
         let task: BoxFuture<'static, ()> = Box::pin(async move {
             let _counted = token;
             let info = Arc::clone(connection.info());

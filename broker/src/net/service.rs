@@ -1,4 +1,4 @@
-//! What the network asks of the layer above: it knows frames, the layer above knows what they mean.
+//! The interface between the network layer, which handles frames, and the layer that interprets them.
 
 use std::sync::Arc;
 
@@ -10,49 +10,49 @@ use super::budget::Charge;
 use super::close::CloseReason;
 use super::info::ConnectionInfo;
 
-/// Answers the frames of connections.
+/// Handles request frames.
 pub trait Service: Send + Sync + 'static {
-    /// Whether this request may be started while earlier pipelined ones are unanswered. All others run alone, strictly
-    /// one after another, as in Kafka.
+    /// Returns whether this request may start while earlier pipelined ones are in flight. All other requests run
+    /// strictly one at a time, as in Kafka.
     fn is_pipelined(&self, frame: &[u8]) -> bool;
 
-    /// Starts the request in `frame`. What a pipelined request has to do in the order of arrival happens in here, or in the
-    /// first poll of what is left, which comes at once.
+    /// Starts the request in `frame`. A pipelined request must do its order-sensitive work in this call or in the first
+    /// poll of the returned future, which follows immediately.
     fn call(&self, connection: &Arc<ConnectionInfo>, frame: Bytes) -> Started;
 }
 
 /// A request that was started.
 pub enum Started {
-    /// It had nothing to wait for, and so cost no allocation.
+    /// The request completed synchronously, without allocating a future.
     Done(Outcome),
-    /// It may have to wait.
+    /// The request may have to wait.
     Running(BoxFuture<'static, Outcome>),
-    /// The same, and nothing that comes behind it may start before it has ended.
+    /// Like `Running`, but later requests must not start until this one completes.
     Alone(BoxFuture<'static, Outcome>),
 }
 
 /// How a request ended.
 #[derive(Debug)]
 pub enum Outcome {
-    /// Send this reply.
+    /// Send this response.
     Reply(Reply),
-    /// Nothing is to be sent (`acks=0`).
+    /// Send nothing (`acks=0`).
     NoReply,
-    /// Close the connection without a reply.
+    /// Close the connection without a response.
     Close(CloseReason),
 }
 
 /// A piece of a frame.
 #[derive(Debug)]
 pub enum Chunk {
-    /// In memory; record payloads are the very buffers of the log.
+    /// In-memory bytes; record payloads share the log's buffers.
     Memory(Bytes),
-    /// A part of a log's file.
+    /// A range of a segment file.
     File(FileRange),
 }
 
 impl Chunk {
-    /// Bytes left of it.
+    /// Returns the number of remaining bytes.
     pub fn len(&self) -> usize {
         match self {
             Self::Memory(bytes) => bytes.len(),
@@ -60,7 +60,7 @@ impl Chunk {
         }
     }
 
-    /// Whether none are left.
+    /// Returns whether no bytes remain.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -72,13 +72,13 @@ impl From<Bytes> for Chunk {
     }
 }
 
-/// A whole frame to send.
+/// A complete response frame.
 #[derive(Debug, Default)]
 pub struct Reply {
-    /// The frame with its size in front.
+    /// The frame, including its size prefix.
     pub chunks: Vec<Chunk>,
-    /// What the reply holds of the response budget until it is written.
+    /// The charge against the response budget, held until the response is written.
     pub charge: Option<Charge>,
-    /// Its records had to be read from a disk for somebody who is behind: others come first.
+    /// Whether the records were read from disk for a catch-up consumer, which gives the response lower priority.
     pub cold: bool,
 }

@@ -1,8 +1,8 @@
-//! One timer for everything that the requests of a connection wait for.
+//! One timer for all delayed requests of a connection.
 //!
-//! A long poll of half a second that is answered after a hundred microseconds, thousands of times a second, must not set
-//! and clear a timer each time: setting one may cost a system call to wake the thread's own timer wheel. The timer here
-//! is only ever set earlier; when it goes off too early, it is set again to what is waited for by then.
+//! A 500 ms long poll that completes after 100 µs, thousands of times per second, must not arm and cancel a timer each
+//! time: arming one may cost a system call to wake the thread's timer wheel. This timer is only ever moved earlier. If
+//! it fires too early, it is rearmed for the current deadline.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -10,14 +10,14 @@ use std::task::{Context, Poll};
 use parking_lot::Mutex;
 use tokio::time::{Instant, Sleep, sleep_until};
 
-/// The timer of one connection. Whoever waits is polled by the connection's own task.
+/// The timer of one connection. All waiters are polled by the connection's own task.
 #[derive(Debug, Default)]
 pub struct LazyTimer {
     sleep: Mutex<Option<Pin<Box<Sleep>>>>,
 }
 
 impl LazyTimer {
-    /// Runs `future` until `deadline` at most; `None` when that came first. Cancel-safe if the future is.
+    /// Runs `future`, returning `None` if `deadline` passes first. Cancel-safe if the future is.
     pub async fn limit<T>(&self, deadline: Instant, future: impl Future<Output = T>) -> Option<T> {
         let passed = std::future::poll_fn(|cx| self.poll_until(deadline, cx));
         tokio::select! {
@@ -40,7 +40,7 @@ impl LazyTimer {
             if Instant::now() >= deadline {
                 return Poll::Ready(());
             }
-            // It was set for a request that did not need it.
+            // The timer was armed for an earlier request that has since completed.
             sleep.as_mut().reset(deadline);
         }
         Poll::Pending
@@ -60,14 +60,14 @@ mod tests {
         let timer = LazyTimer::default();
         let begun = Instant::now();
         let never = std::future::pending::<()>;
-        // Answered long before its deadline, which stays set.
+        // Completes long before its deadline; the timer stays armed.
         assert_eq!(timer.limit(begun + 50 * MS, async { 7 }).await, Some(7));
         let soon = timer.limit(begun + 50 * MS, tokio::time::sleep(10 * MS));
         assert_eq!(soon.await, Some(()));
         // A later deadline outlives the earlier one.
         assert_eq!(timer.limit(begun + 400 * MS, never()).await, None);
         assert!((400 * MS..405 * MS).contains(&begun.elapsed()), "{:?}", begun.elapsed());
-        // An earlier one than what is set comes in time.
+        // A deadline earlier than the armed one fires on time.
         assert_eq!(timer.limit(begun + 10_000 * MS, tokio::time::sleep(MS)).await, Some(()));
         assert_eq!(timer.limit(begun + 500 * MS, never()).await, None);
         assert!((500 * MS..505 * MS).contains(&begun.elapsed()), "{:?}", begun.elapsed());

@@ -1,7 +1,7 @@
 //! The only module that touches sockets.
 //!
-//! Everything above sees a [`Listener`] that gives [`Incoming`] sockets and a [`Stream`] with two sides, which come from a
-//! [`Transport`]: the system's, or in simulations a [`Network`] in its place.
+//! Higher layers see a [`Listener`] that yields [`Incoming`] sockets, and a [`Stream`] with a read and a write half.
+//! Both come from a [`Transport`]: the operating system, or a simulated [`Network`].
 
 mod stand_in;
 mod tls;
@@ -25,18 +25,19 @@ use tls::{Session, TlsSocket};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 
-/// A congestion control that every system has and anybody may choose, and which sets no timers while all goes well.
+/// A congestion control algorithm that is always available, needs no privileges, and sets no timers in normal
+/// operation.
 #[cfg(target_os = "linux")]
 const UNPACED: &[u8] = b"reno";
 
-/// What is asked of the kernel for a listener and for the sockets that it accepts.
+/// Socket options for a listener and the sockets it accepts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SocketConfig {
-    /// Connections the kernel may hold that were not accepted yet; it has a limit of its own.
+    /// The listen backlog, which the kernel may cap.
     pub backlog: u32,
-    /// Bytes of the send buffer; None lets the kernel find the size that a connection needs.
+    /// Send buffer size in bytes; `None` lets the kernel autotune it.
     pub send_buffer: Option<usize>,
-    /// Bytes of the receive buffer, likewise.
+    /// Receive buffer size in bytes; `None` lets the kernel autotune it.
     pub receive_buffer: Option<usize>,
 }
 
@@ -46,13 +47,13 @@ impl Default for SocketConfig {
     }
 }
 
-/// Where sockets come from. Clones are the same network.
+/// Creates sockets. Clones refer to the same network.
 #[derive(Debug, Clone, Default)]
 pub enum Transport {
-    /// The system.
+    /// The operating system's network.
     #[default]
     System,
-    /// Another network.
+    /// A simulated network.
     StandIn(Arc<dyn Network>),
 }
 
@@ -61,7 +62,7 @@ pub enum Transport {
 pub struct Listener {
     inner: Listening,
     address: SocketAddr,
-    /// Sockets of the system that it accepts speak TLS.
+    /// The TLS config for accepted OS sockets.
     tls: Option<Arc<ServerConfig>>,
 }
 
@@ -71,7 +72,7 @@ enum Listening {
     Door(Box<dyn Door>),
 }
 
-/// An accepted socket that belongs to no runtime yet.
+/// An accepted socket that is not registered with a runtime yet.
 #[derive(Debug)]
 pub struct Incoming {
     inner: Detached,
@@ -86,7 +87,7 @@ enum Detached {
     Pipe(Pipe),
 }
 
-/// A connected socket on the runtime that runs it.
+/// A connected socket registered with a runtime.
 #[derive(Debug)]
 pub struct Stream {
     inner: Connected,
@@ -99,7 +100,7 @@ enum Connected {
     Pipe(Pipe),
 }
 
-/// The side of a [`Stream`] to read from.
+/// The read half of a [`Stream`].
 pub struct ReadSide<'a>(Reading<'a>);
 
 enum Reading<'a> {
@@ -108,7 +109,7 @@ enum Reading<'a> {
     Pipe(&'a mut PipeReader),
 }
 
-/// The side of a [`Stream`] to write to.
+/// The write half of a [`Stream`].
 pub struct WriteSide<'a>(Writing<'a>);
 
 enum Writing<'a> {
@@ -121,7 +122,7 @@ impl Transport {
     /// Binds `address` and listens. Needs a runtime.
     ///
     /// # Errors
-    /// The address is in use, not of this machine, or not permitted.
+    /// Fails if the address is in use, not local, or not permitted.
     pub fn bind(&self, address: SocketAddr, config: &SocketConfig) -> io::Result<Listener> {
         match self {
             Self::System => Listener::of_system(address, config),
@@ -132,11 +133,11 @@ impl Transport {
         }
     }
 
-    /// Connects to one of the addresses of a host, on the current runtime. Names are looked up anew each time: what runs under
-    /// a name may have moved.
+    /// Connects to one of a host's addresses on the current runtime. Resolves the name on every call, because its
+    /// address may have changed.
     ///
     /// # Errors
-    /// The name has no address, or none of them answers.
+    /// Fails if the name does not resolve or no address is reachable.
     pub async fn connect(&self, host: &str, port: u16) -> io::Result<Stream> {
         match self {
             Self::System => {
@@ -149,11 +150,11 @@ impl Transport {
     }
 }
 
-/// Where the system paces what it sends (BBR), a timer is set for every 64 KiB, even to a peer on this machine, where there is no
-/// path that could be congested.
+/// Disables TCP pacing. With BBR, the kernel sets a timer for every 64 KiB, even on loopback, where there is no
+/// congestion.
 #[cfg(target_os = "linux")]
 fn do_not_pace(socket: &Socket) {
-    // Where that is not allowed things stay as they are.
+    // Best effort: keep the default if this is not permitted.
     let _ = socket.set_tcp_congestion(UNPACED);
 }
 
@@ -184,7 +185,7 @@ fn bind_socket(address: SocketAddr, config: &SocketConfig) -> io::Result<tokio::
     if address.is_ipv6() && address.ip().is_unspecified() {
         socket.set_only_v6(false)?;
     }
-    // Accepted sockets inherit them; after the handshake it would be too late for the size of the window.
+    // Accepted sockets inherit the buffer sizes. Setting them after the handshake would be too late for window scaling.
     if let Some(bytes) = config.send_buffer {
         socket.set_send_buffer_size(bytes)?;
     }
@@ -192,7 +193,7 @@ fn bind_socket(address: SocketAddr, config: &SocketConfig) -> io::Result<tokio::
         socket.set_recv_buffer_size(bytes)?;
     }
     if address.ip().is_loopback() {
-        // For all who come: a socket that was paced once never gets quite rid of it.
+        // Set this on the listener, because a socket that starts out paced never fully stops pacing.
         do_not_pace(&socket);
     }
     socket.bind(&address.into())?;
@@ -206,13 +207,13 @@ impl Listener {
         Ok(Self { inner: Listening::Socket(inner), address, tls: None })
     }
 
-    /// Has those who come speak TLS, if there is something to show them.
+    /// Enables TLS on accepted connections if a config is given.
     #[must_use]
     pub fn with_tls(self, tls: Option<Arc<ServerConfig>>) -> Self {
         Self { tls, ..self }
     }
 
-    /// The bound address, with the port the kernel chose when 0 was asked for.
+    /// Returns the bound address, including the port that the kernel chose for port 0.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -220,7 +221,8 @@ impl Listener {
     /// Waits for the next connection. Cancel-safe.
     ///
     /// # Errors
-    /// The connection broke before it was taken, or descriptors ran out; the listener itself goes on.
+    /// Fails if the connection was reset before it was accepted or file descriptors ran out. The listener remains
+    /// usable.
     pub async fn accept(&self) -> io::Result<Incoming> {
         match &self.inner {
             Listening::Socket(listener) => {
@@ -243,10 +245,10 @@ impl Listener {
 }
 
 impl Incoming {
-    /// Takes the socket over on the current runtime.
+    /// Registers the socket with the current runtime.
     ///
     /// # Errors
-    /// The socket broke, or the runtime cannot register it.
+    /// Fails on a socket error or if the runtime cannot register the socket.
     pub fn attach(self) -> io::Result<Stream> {
         let (stream, session) = match self.inner {
             Detached::Socket(stream) => (stream, None),
@@ -270,10 +272,10 @@ impl Incoming {
 }
 
 impl Stream {
-    /// Takes the socket from its runtime, so that another one can take it over. What was not read stays in it.
+    /// Deregisters the socket so that another runtime can attach it. Unread data is preserved.
     ///
     /// # Errors
-    /// The socket broke.
+    /// Fails on a socket error.
     pub fn detach(self) -> io::Result<Incoming> {
         match self.inner {
             Connected::Socket(stream) => {
@@ -289,19 +291,19 @@ impl Stream {
         }
     }
 
-    /// What was not sent yet is not to arrive any more: when this is dropped, the connection breaks off.
+    /// Makes dropping the stream reset the connection and discard unsent data.
     pub fn abandon(&self) {
         let socket = match &self.inner {
             Connected::Socket(socket) | Connected::Tls(TlsSocket { socket, .. }) => Some(socket),
             Connected::Pipe(_) => None,
         };
         if let Some(socket) = socket {
-            // A socket that takes no options has broken.
+            // If this fails, the socket is already broken.
             let _ = SockRef::from(socket).set_linger(Some(Duration::ZERO));
         }
     }
 
-    /// Both sides, to be used by one task.
+    /// Splits the stream into halves, for use by one task.
     pub fn split(&mut self) -> (ReadSide<'_>, WriteSide<'_>) {
         match &mut self.inner {
             Connected::Socket(socket) => {
@@ -317,10 +319,10 @@ impl Stream {
 }
 
 impl ReadSide<'_> {
-    /// Waits until there is something to read, or the peer has sent its last, without a buffer. Cancel-safe.
+    /// Waits for data or EOF without needing a buffer. Cancel-safe.
     ///
     /// # Errors
-    /// The connection broke.
+    /// Fails on a socket error.
     pub async fn readable(&mut self) -> io::Result<()> {
         match &mut self.0 {
             Reading::Socket(socket) => socket.readable().await,
@@ -329,10 +331,10 @@ impl ReadSide<'_> {
         }
     }
 
-    /// Reads what is there into the room that `buffer` has; 0 means that the peer sends no more. Cancel-safe.
+    /// Reads available data into the spare capacity of `buffer`; 0 means EOF. Cancel-safe.
     ///
     /// # Errors
-    /// The connection broke.
+    /// Fails on a socket error.
     pub async fn read(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         match &mut self.0 {
             Reading::Socket(socket) => socket.read_buf(buffer).await,
@@ -343,11 +345,11 @@ impl ReadSide<'_> {
 }
 
 impl WriteSide<'_> {
-    /// Writes as much of `slices` as the socket takes and says how much that was. Cancel-safe, if who was interrupted comes with the same
-    /// bytes again.
+    /// Writes as much of `slices` as the socket accepts and returns the byte count. Cancel-safe if the caller retries
+    /// with the same bytes.
     ///
     /// # Errors
-    /// The connection broke.
+    /// Fails on a socket error.
     pub async fn write(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         match &mut self.0 {
             Writing::Socket(socket) => socket.write_vectored(slices).await,
@@ -356,11 +358,11 @@ impl WriteSide<'_> {
         }
     }
 
-    /// The same for slices that a part of a file follows at once: the kernel may keep what does not fill a packet until then.
+    /// Writes slices that directly precede file data, letting the kernel hold back a partial packet (`MSG_MORE`).
     /// Cancel-safe.
     ///
     /// # Errors
-    /// The connection broke.
+    /// Fails on a socket error.
     pub async fn write_before_file(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         let Some(socket) = self.socket() else { return self.write(slices).await };
         #[cfg(target_os = "linux")]
@@ -370,10 +372,10 @@ impl WriteSide<'_> {
         socket.async_io(Interest::WRITABLE, || SockRef::from(socket).send_vectored_with_flags(slices, flags)).await
     }
 
-    /// Waits until the socket takes something. Cancel-safe.
+    /// Waits until the socket is writable. Cancel-safe.
     ///
     /// # Errors
-    /// The connection broke.
+    /// Fails on a socket error.
     pub async fn writable(&mut self) -> io::Result<()> {
         match self.socket() {
             Some(socket) => socket.writable().await,
@@ -381,11 +383,11 @@ impl WriteSide<'_> {
         }
     }
 
-    /// Sends up to `len` bytes of a file from `position` on, as much as the socket takes now, without bringing them into this
-    /// process; `None` when it takes nothing. Blocks while the file is read: what is sent should be in the page cache.
+    /// Sends up to `len` bytes of a file from `position` with `sendfile`. Returns `None` if the socket is full. Blocks
+    /// while the file is read, so the data should be in the page cache.
     ///
     /// # Errors
-    /// The connection broke, the file cannot be read or has ended, or this is no socket: what stands in for one sees no files.
+    /// Fails on a socket error, a read error or end of file, or if the stream is not a plain OS socket.
     #[cfg(target_os = "linux")]
     pub fn try_send_file(&self, file: BorrowedFd<'_>, position: u64, len: usize) -> io::Result<Option<usize>> {
         let socket = self.socket().ok_or(io::ErrorKind::Unsupported)?;
@@ -414,10 +416,10 @@ impl WriteSide<'_> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// Says that nothing more will be written.
+    /// Shuts down the write half.
     ///
     /// # Errors
-    /// The connection broke.
+    /// Fails on a socket error.
     pub async fn shut_down(&mut self) -> io::Result<()> {
         match &mut self.0 {
             Writing::Socket(socket) => socket.shutdown().await,
@@ -433,7 +435,7 @@ impl WriteSide<'_> {
         }
     }
 
-    /// Whether [`Self::try_send_file`] can send anything.
+    /// Returns whether this stream supports [`Self::try_send_file`].
     pub fn takes_files(&self) -> bool {
         self.socket().is_some()
     }
@@ -449,10 +451,10 @@ mod tests {
         let listener = Transport::System.bind(SocketAddr::from(([127, 0, 0, 1], 0)), &config).unwrap();
         let client = tokio::net::TcpStream::connect(listener.address()).await.unwrap();
         let accepted = listener.accept().await.unwrap();
-        let Detached::Socket(accepted) = &accepted.inner else { panic!("the system gives sockets") };
+        let Detached::Socket(accepted) = &accepted.inner else { panic!("expected an OS socket") };
         let socket = SockRef::from(accepted);
-        assert!(socket.tcp_congestion().unwrap().starts_with(UNPACED), "nobody on this machine is paced");
-        // Linux doubles what it is asked for.
+        assert!(socket.tcp_congestion().unwrap().starts_with(UNPACED), "loopback connections are not paced");
+        // Linux doubles the requested size.
         assert_eq!(socket.send_buffer_size().unwrap(), 100_000);
         assert_eq!(socket.recv_buffer_size().unwrap(), 80_000);
         drop(client);

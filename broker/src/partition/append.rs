@@ -1,4 +1,4 @@
-//! Appending, and waiting until what was appended counts.
+//! Appends, and waiting for them to become durable or committed.
 
 use std::sync::Arc;
 
@@ -13,40 +13,40 @@ use super::{AppendError, CommitError, InternalAppendError, Partition};
 use crate::purgatory::{OffsetGate, Signal};
 use crate::replication::leader::Leader;
 
-/// What an append did.
+/// The result of an append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Appended {
     /// Offset of the first record of the batch.
     pub base_offset: i64,
     /// Offset of the last record of the batch.
     pub last_offset: i64,
-    /// The broker's time in milliseconds when the topic stamps records itself, else -1.
+    /// The broker's time in milliseconds if the topic uses `LogAppendTime`, else -1.
     pub log_append_time_ms: i64,
     /// First offset of the log at the time of the append.
     pub log_start_offset: i64,
-    /// The leader epoch that it was appended in: to wait for it.
+    /// The leader epoch of the append, needed to wait for it.
     pub leader_epoch: i32,
 }
 
-/// How a client's records are to be appended.
+/// Options for a client append.
 #[derive(Debug, Clone, Copy)]
 pub struct ClientAppend {
-    /// Of its Produce request.
+    /// The Produce request version.
     pub version: i16,
-    /// `acks=all`: enough replicas have to be in sync.
+    /// Whether the request uses `acks=all`, which enforces `min.insync.replicas`.
     pub all_in_sync: bool,
-    /// Leave to begin a transaction.
+    /// Permission to begin a transaction on this partition.
     pub admission: Option<Admission>,
-    /// How much time there is.
+    /// How much time validation may take.
     pub pace: Pace,
 }
 
 impl Partition {
-    /// Appends what a client sent in a Produce request: the first of produce's two stages. Synchronous; what it
-    /// appended counts once [`Self::wait_durable`] (`acks=1`) or [`Self::wait_committed`] (`acks=all`) says so.
+    /// Appends the records of a Produce request, the first of produce's two stages. Synchronous. The append may be
+    /// acknowledged once [`Self::wait_durable`] (`acks=1`) or [`Self::wait_committed`] (`acks=all`) succeeds.
     ///
     /// # Errors
-    /// See [`AppendError`]; nothing was appended then.
+    /// See [`AppendError`]. Nothing is appended on error.
     pub fn append_client(
         &self,
         records: Option<Records>,
@@ -63,7 +63,7 @@ impl Partition {
         let accepted = validate(batch, &config, pace, now_ms)?;
         let header = *accepted.batch.header();
         let bytes = accepted.batch.size() as u64;
-        // Once more: a marker may have come meanwhile.
+        // Check again under the lock: a transaction marker may have been written in the meantime.
         let appended =
             self.append(accepted.batch, Origin::Client, now_ms, || self.check_transaction(&header, admission))?;
         self.counts.messages_in.add(u64::try_from(header.record_count).unwrap_or(0));
@@ -81,7 +81,7 @@ impl Partition {
         if in_sync < wanted { Err(AppendError::NotEnoughReplicas { in_sync, wanted }) } else { Ok(()) }
     }
 
-    /// `permit` is asked while nothing else can be appended.
+    /// Appends a batch. `permit` runs under the leader lock, which excludes other appends.
     pub(super) fn append(
         &self,
         batch: Batch,
@@ -101,7 +101,7 @@ impl Partition {
             self.log_end.advance(self.log().log_end_offset());
         }
         drop(leader);
-        // Without syncing it counts already, and nobody else says so.
+        // A log that does not sync treats the append as durable at once and sends no notification.
         if self.log().durable_end() > appended.last_offset {
             self.on_durable();
         }
@@ -114,11 +114,11 @@ impl Partition {
         })
     }
 
-    /// Appends one whole batch made by this node (a coordinator): offsets and epoch are set here. With an `admission` it may begin a
-    /// transaction. Synchronous; the record counts once [`Self::wait_committed`] says so.
+    /// Appends one batch built by a local coordinator, assigning its offsets and epoch. With an `admission`, the batch
+    /// may begin a transaction. Synchronous; the records are committed once [`Self::wait_committed`] succeeds.
     ///
     /// # Errors
-    /// See [`InternalAppendError`]; nothing was appended then.
+    /// See [`InternalAppendError`]. Nothing is appended on error.
     pub fn append_internal(
         &self,
         batch: Bytes,
@@ -127,14 +127,14 @@ impl Partition {
     ) -> Result<Appended, InternalAppendError> {
         let mut batches = split(&batch);
         let (Some(Ok(batch)), None) = (batches.next(), batches.next()) else {
-            return Err(InternalAppendError::Invalid("not exactly one batch".to_owned()));
+            return Err(InternalAppendError::Invalid("expected exactly one batch".to_owned()));
         };
         let limit = self.config().max_message_bytes;
         if batch.size() > limit {
-            let message = format!("a batch of {} bytes, {limit} are allowed", batch.size());
+            let message = format!("batch of {} bytes exceeds the limit of {limit}", batch.size());
             return Err(InternalAppendError::Invalid(message));
         }
-        // What cannot be committed now would pile up, here and in the state of who wrote it.
+        // Records that cannot be committed would pile up, both in the log and in the coordinator's state.
         self.check_in_sync()?;
         let header = *batch.header();
         Ok(self.append(batch, Origin::Coordinator, now_ms, || self.check_transaction(&header, admission))?)
@@ -157,18 +157,18 @@ impl Partition {
         self.pass(&self.durable, offset, leader_epoch).await
     }
 
-    /// Whether the record at `offset`, which was appended in `leader_epoch`, is committed already.
+    /// Returns whether the record appended at `offset` in `leader_epoch` is committed.
     pub fn is_committed(&self, offset: i64, leader_epoch: i32) -> bool {
         self.high_watermark.reached() > offset && self.leads_in(leader_epoch)
     }
 
-    /// Whether the record at `offset`, which was appended in `leader_epoch`, is on this node's disk already, or counts as if it
+    /// Returns whether the record appended at `offset` in `leader_epoch` is on the local disk, or is treated as if it
     /// were.
     pub fn is_durable(&self, offset: i64, leader_epoch: i32) -> bool {
         self.durable.reached() > offset && self.leads_in(leader_epoch)
     }
 
-    /// Whether too few replicas are in sync for what was appended with `acks=all` before the ISR shrank.
+    /// Returns whether the ISR has become too small for earlier `acks=all` appends.
     pub fn has_too_few_in_sync(&self) -> bool {
         self.leader.lock().as_ref().is_some_and(Leader::has_too_few)
     }
@@ -177,13 +177,13 @@ impl Partition {
         let target = offset.saturating_add(1);
         let signal = Signal::default();
         while let Some(_place) = gate.wait_for(target, &signal, &self.context.commits) {
-            // An epoch that ends now wakes whoever has a place by now.
+            // The waiter is registered, so an epoch change after this check wakes it.
             if !self.leads_in(leader_epoch) {
                 return Err(CommitError::NotLeader);
             }
             signal.woken().await;
         }
-        // In this order: an offset that was reached in a later epoch may be another record.
+        // Check the offset before the epoch: an offset reached in a later epoch may hold a different record.
         let reached = gate.reached() >= target;
         match reached && self.leads_in(leader_epoch) {
             true => Ok(()),

@@ -1,4 +1,4 @@
-//! Why work on a partition fails, one enum per operation. The APIs turn them into error codes.
+//! Partition errors, one enum per operation. The API handlers map them to error codes.
 
 use goatq_storage::error::{AppendError as LogAppendError, LogError, ReadError};
 
@@ -11,71 +11,72 @@ pub enum AppendError {
     /// This node does not lead the partition.
     #[error("this node is not the leader of the partition")]
     NotLeader,
-    /// This node stops, and another one is about to lead.
-    #[error("this node is about to leave the lead of the partition")]
+    /// This node is shutting down and is handing over leadership.
+    #[error("this node is handing over leadership of the partition")]
     HandsOver {
         /// The epoch that is about to end.
         leader_epoch: i32,
     },
     /// Fewer replicas are in sync than the topic demands for `acks=all`.
-    #[error("{in_sync} replicas in sync, {wanted} are needed")]
+    #[error("ISR size is {in_sync}, but min.insync.replicas requires {wanted}")]
     NotEnoughReplicas {
-        /// In sync now.
+        /// The current ISR size.
         in_sync: usize,
         /// `min.insync.replicas`.
         wanted: usize,
     },
-    /// The records break the rules.
+    /// The records failed validation.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// A transactional batch, but the producer has no transaction on this partition: its coordinator has to be asked.
+    /// The batch is transactional, but the producer has no open transaction on this partition. Verify with its
+    /// coordinator.
     #[error("the producer has no ongoing transaction on this partition")]
     NotInTransaction {
-        /// Whose batch.
+        /// The batch's producer.
         producer: ProducerEpoch,
-        /// Sequence of its first record.
+        /// Sequence number of the first record.
         sequence: i32,
     },
-    /// The log refused them or failed.
+    /// The log rejected the records or failed.
     #[error(transparent)]
     Log(#[from] LogAppendError),
 }
 
-/// Why a follower did not append what its leader sent.
+/// Why a follower failed to append the leader's records.
 #[derive(Debug, thiserror::Error)]
 pub enum ReplicaAppendError {
-    /// The batches are damaged.
-    #[error("the leader sent damaged batches: {0}")]
+    /// The batches are corrupt.
+    #[error("the leader sent corrupt batches: {0}")]
     Corrupt(String),
-    /// The log refused them or failed.
+    /// The log rejected the records or failed.
     #[error(transparent)]
     Append(#[from] LogAppendError),
-    /// The log could not begin where the leader's does.
+    /// The log start offset could not be moved to the leader's.
     #[error(transparent)]
     Log(#[from] LogError),
 }
 
-/// Why an append by a coordinator was refused. Nothing was appended.
+/// Why a coordinator's append was rejected. Nothing was appended.
 #[derive(Debug, thiserror::Error)]
 pub enum InternalAppendError {
     /// This node does not lead the partition (any more).
     #[error("this node is not the leader of the partition")]
     NotLeader,
     /// The batch is not one well-formed batch, or larger than the topic allows.
-    #[error("batch refused: {0}")]
+    #[error("batch rejected: {0}")]
     Invalid(String),
-    /// The producer has begun a later epoch, or the transaction has ended.
-    #[error("the producer is known with a later epoch, or the transaction has ended")]
+    /// The producer has a newer epoch, or the transaction has ended.
+    #[error("the producer was fenced by a newer epoch, or the transaction has ended")]
     ProducerFenced,
-    /// A later coordinator has ended a transaction of the producer.
-    #[error("a later coordinator is known")]
+    /// A coordinator with a newer epoch has written a marker for the producer.
+    #[error("fenced by a newer coordinator epoch")]
     CoordinatorFenced,
-    /// The log directory is out of space or poisoned, the write failed, or too few replicas are in sync for it to count.
+    /// The log directory is full or has failed, the write failed, or too few replicas are in sync to commit it.
     #[error("storage failed: {0}")]
     Storage(String),
 }
 
-/// Why waiting for a commit ended without one.
+/// Why a wait for a commit failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CommitError {
     /// Leadership ended or the partition was deleted before the record was committed; it may still survive.
@@ -97,12 +98,12 @@ pub enum PartitionReadError {
         /// End of the log.
         end: i64,
     },
-    /// The bytes on disk are damaged.
+    /// The data on disk is corrupt.
     #[error("{what}")]
     Corrupt {
         /// Base offset of the segment.
         segment: i64,
-        /// What is wrong with them.
+        /// A description of the corruption.
         what: String,
     },
     /// The disk failed.
@@ -110,16 +111,16 @@ pub enum PartitionReadError {
     Storage(String),
 }
 
-/// Why this node cannot answer for the partition.
+/// Why this node cannot serve the partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum LeaderError {
-    /// Another node leads, or none.
+    /// Another node is the leader, or there is no leader.
     #[error("this node is not the leader of the partition")]
     NotLeader,
-    /// The client knows an older epoch.
+    /// The client's leader epoch is older than the broker's.
     #[error("the leader epoch of the request is older than the broker's")]
     Fenced,
-    /// The client knows a newer epoch.
+    /// The client's leader epoch is newer than the broker's.
     #[error("the leader epoch of the request is newer than the broker's")]
     UnknownEpoch,
     /// The log directory failed.

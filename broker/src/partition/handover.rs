@@ -1,14 +1,14 @@
-//! Leaving the lead in order.
+//! Leadership handover during controlled shutdown.
 //!
-//! A replica that has more than the next leader cuts its log, which takes a few syncs, and until that is done what producers sent next to the
-//! next leader is not committed. So a broker that stops takes no more from clients first, and gives up the lead when all replicas in sync have
-//! what it has.
+//! A replica that is ahead of the new leader must truncate, which takes several syncs and delays commits on the new
+//! leader. To avoid that, a stopping broker first rejects client appends, and gives up leadership once all in-sync
+//! replicas have caught up.
 
 use std::sync::atomic::Ordering;
 
 use super::{NONE, Partition};
 
-/// What a leader that takes no more has: to be committed before another one leads.
+/// The last record of a leader that is handing over. It should be committed before the new leader takes over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LastAppend {
     /// Offset of the last record.
@@ -18,8 +18,8 @@ pub struct LastAppend {
 }
 
 impl Partition {
-    /// From now on this leader takes nothing from clients, until its epoch ends or [`Self::lead_on_after_all`]. `None` where there is nobody to
-    /// take over: it leads on.
+    /// Rejects client appends until the epoch ends or [`Self::lead_on_after_all`] is called. Returns `None` and keeps
+    /// accepting appends if no replica can take over.
     pub fn hand_over(&self) -> Option<LastAppend> {
         let leader = self.leader.lock();
         let state = leader.as_ref().filter(|leader| leader.in_sync() > 1)?;
@@ -27,19 +27,20 @@ impl Partition {
         Some(LastAppend { offset: self.log().log_end_offset().saturating_sub(1), leader_epoch: state.epoch() })
     }
 
-    /// Nobody took over.
+    /// Resumes client appends because no other replica took over.
     pub fn lead_on_after_all(&self) {
         self.handing_over.store(NONE, Ordering::Release);
     }
 
-    /// Whether the leader of this epoch takes nothing from clients. Under the leader's lock nothing is appended any more once it is so.
+    /// Returns whether a handover is in progress in this epoch. Checked under the leader lock, so no client append
+    /// follows the start of a handover.
     pub(super) fn hands_over(&self, leader_epoch: i32) -> bool {
         self.handing_over.load(Ordering::Acquire) == leader_epoch
     }
 
-    /// Waits until this leader's epoch is over, however it ends. Cancel-safe.
+    /// Waits until the leader epoch ends for any reason. Cancel-safe.
     pub async fn until_handed_over(&self, leader_epoch: i32) {
-        // No offset is as high.
+        // This offset is never reached, so only the end of the epoch completes the wait.
         let _ = self.wait_committed(i64::MAX, leader_epoch).await;
     }
 }

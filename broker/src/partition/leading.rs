@@ -1,4 +1,4 @@
-//! The partition under its leader: assignments, what followers fetch, who is in sync.
+//! The leader side of a partition: assignments, follower fetches and the ISR.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -15,19 +15,19 @@ use crate::replication::leader::{
     Standing,
 };
 
-/// What the leader of a partition asks of the controller.
+/// An ISR change that a leader proposes to the controller.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionProposal {
     /// Id of the topic.
     pub topic_id: Uuid,
     /// Index of the partition.
     pub index: i32,
-    /// The in-sync replicas that it shall have.
+    /// The proposed ISR.
     pub proposal: IsrProposal,
 }
 
 impl Partition {
-    /// Takes the controller's decision about leadership and replicas. Older epochs are ignored (invariant 3).
+    /// Applies the controller's leader and replica assignment. Ignores older epochs (invariant 3).
     pub fn assign(&self, assignment: Assignment<'_>, now: Duration) {
         let mut follower = self.follower.lock();
         let mut leader = self.leader.lock();
@@ -58,15 +58,16 @@ impl Partition {
             let begun = leads.then(|| Leader::new(self.leader_start(assignment.leader_epoch), replicas, now));
             if leads && assignment.unclean_epoch == assignment.leader_epoch {
                 let end = self.log().log_end_offset();
-                tracing::warn!(partition = ?self, end, "elected unclean: what others have beyond that is lost");
+                tracing::warn!(partition = ?self, end, "became leader in an unclean leader election; records beyond this log's end offset are lost");
             }
             let (new, effects) = begun.unzip();
             *leader = new;
             self.admissions.lock().end_all();
-            // Nobody waits on in an epoch that is over.
+            // Release all waiters of the previous epoch.
             self.log_end.restart(self.log().log_end_offset());
             self.durable.restart(self.log().durable_end());
-            // What is committed stays so; more of it may be published at this moment.
+            // Wake without resetting: committed records stay committed, and a higher watermark may be published
+            // concurrently.
             self.high_watermark.nudge();
             effects
         };
@@ -88,19 +89,19 @@ impl Partition {
         }
     }
 
-    /// Carries out what the leader's state asks for, without its lock.
+    /// Releases the leader lock, then applies the state machine's effects.
     pub(super) fn take(&self, leader: MutexGuard<'_, Option<Leader>>, effects: Option<Effects>) {
         drop(leader);
         let Some(Effects { high_watermark, proposal }) = effects else { return };
         self.publish(high_watermark);
         if let Some(proposal) = proposal {
             let proposal = PartitionProposal { topic_id: self.name.topic_id, index: self.name.index, proposal };
-            // Nobody listens when the node stops.
+            // The receiver is gone during shutdown.
             let _ = self.context.proposals.send(proposal);
         }
     }
 
-    /// An event of the leader that may change who is in sync: if it does, people are told.
+    /// Applies an event to the leader state, and logs and counts any ISR change.
     fn lead_on(&self, leader: &mut Option<Leader>, event: impl FnOnce(&mut Leader) -> Effects) -> Option<Effects> {
         let leader = leader.as_mut()?;
         let before = leader.isr().to_vec();
@@ -111,46 +112,48 @@ impl Partition {
         self.context.counts.isr_shrinks.add(u64::from(shrinks));
         self.context.counts.isr_expands.add(u64::from(expands));
         if shrinks || expands {
-            tracing::info!(partition = ?self, ?before, ?after, leader_epoch = leader.epoch(), "other replicas are in sync");
+            let change = if shrinks { "shrank" } else { "expanded" };
+            tracing::info!(partition = ?self, ?before, ?after, leader_epoch = leader.epoch(), "ISR {change}");
         }
         Some(effects)
     }
 
-    /// Followers in sync that have everything below `offset`: a consumer may read from them (KIP-392).
+    /// Returns the in-sync followers that have all records below `offset`, which consumers may fetch from (KIP-392).
     pub fn readable_followers(&self, offset: i64) -> Vec<FollowerState> {
         self.leader.lock().as_ref().map_or_else(Vec::new, |leader| leader.followers_with(offset).collect())
     }
 
-    /// Whether a follower is in sync as far as this leader knows.
+    /// Returns whether a follower is in this leader's view of the ISR.
     pub fn is_in_sync(&self, node: i32) -> bool {
         self.leader.lock().as_ref().is_some_and(|leader| leader.isr().contains(&node))
     }
 
-    /// Whether a replica is on its way to another broker.
+    /// Returns whether a reassignment is adding replicas.
     pub fn is_moving(&self) -> bool {
         self.moves.load(Ordering::Acquire)
     }
 
-    /// Whether the replica here is on its way.
+    /// Returns whether the local replica is being added by a reassignment.
     pub fn is_arriving(&self) -> bool {
         self.arrives.load(Ordering::Acquire)
     }
 
-    /// Replicas in sync as far as this leader knows; 0 when it does not lead.
+    /// Returns the size of this leader's view of the ISR, or 0 if this node is not the leader.
     pub fn in_sync_replicas(&self) -> usize {
         self.leader.lock().as_ref().map_or(0, Leader::in_sync)
     }
 
-    /// Whether this leader's high watermark has reached the begin of its epoch: until then more may have been committed than it
-    /// knows of (KIP-207).
+    /// Returns whether the high watermark has reached the start of this leader's epoch. Until then, more may be
+    /// committed than the leader knows (KIP-207).
     pub fn knows_what_is_committed(&self) -> bool {
         self.leader.lock().as_ref().is_some_and(|leader| leader.high_watermark() >= leader.epoch_start())
     }
 
-    /// A follower fetches; its position was found to be in this log. `standing` is what the metadata says of its broker.
+    /// Records a follower fetch whose position has been validated against the log. `status` is the follower's broker
+    /// state in the metadata.
     ///
     /// # Errors
-    /// See [`FollowerRefusal`]; a node that does not lead knows no replicas.
+    /// See [`FollowerRefusal`]. A node that is not the leader rejects all followers.
     pub fn on_follower_fetch(
         &self,
         fetch: FollowerFetch,
@@ -168,18 +171,19 @@ impl Partition {
         Ok(())
     }
 
-    /// The first offset that any replica has, of those on brokers that live (KIP-107); `None` where this node does not lead.
+    /// Returns the lowest log start offset among replicas on live brokers (KIP-107), or `None` if this node is not the
+    /// leader.
     pub fn low_watermark(&self, lives: impl Fn(i32) -> bool) -> Option<i64> {
         let log_start = self.log_start_offset();
         self.leader.lock().as_ref().map(|leader| leader.low_watermark(log_start, lives))
     }
 
-    /// Has `signal` woken when a follower says that its log begins elsewhere.
+    /// Registers `signal` to be woken when a follower reports a new log start offset.
     pub fn watch_log_starts(&self, signal: &Signal) -> Option<Place> {
         self.log_starts.wait_for(i64::MAX, signal, &self.context.commits)
     }
 
-    /// Time has passed: followers that lag leave the ISR.
+    /// Runs the periodic check that removes lagging followers from the ISR.
     pub fn on_tick(&self, standing: impl Fn(i32) -> Option<Standing>, now: Duration) {
         let mut leader = self.leader.lock();
         let log_end = self.log().log_end_offset();
@@ -187,7 +191,7 @@ impl Partition {
         self.take(leader, effects);
     }
 
-    /// The controller answered a proposal.
+    /// Handles the controller's response to an ISR proposal.
     pub fn on_isr_answer(&self, asked: &IsrProposal, answer: IsrAnswer) {
         let mut leader = self.leader.lock();
         if answer != IsrAnswer::Unanswered && !matches!(answer, IsrAnswer::Altered { .. }) {
@@ -197,10 +201,10 @@ impl Partition {
         self.take(leader, effects);
     }
 
-    /// The log became durable further than before, or was cut.
+    /// Handles a change of the durable end offset after a sync or a truncation.
     pub(super) fn on_durable(&self) {
         let mut leader = self.leader.lock();
-        // Looked up under the lock: what a cut has undone is not news.
+        // Read the offset under the lock, so that a value invalidated by truncation is not published.
         let durable_end = self.log().durable_end();
         self.durable.advance(durable_end);
         let mut moved = leader.as_mut().and_then(|leader| leader.on_durable(durable_end));

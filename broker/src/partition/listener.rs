@@ -1,4 +1,4 @@
-//! How a partition hears that its log became durable.
+//! Forwards a log's durability and failure events to its partition.
 
 use std::sync::{Arc, Weak};
 
@@ -19,7 +19,11 @@ impl DurableListener for Listener {
 
     fn on_poisoned(&self, reason: &str) {
         if let Some(partition) = self.0.upgrade() {
-            tracing::error!(?partition, reason, "the log directory failed: nothing is acknowledged any more");
+            tracing::error!(
+                ?partition,
+                reason,
+                "partition is offline: its log directory failed, so this replica no longer acknowledges writes"
+            );
             partition.on_poisoned();
         }
     }
@@ -27,6 +31,6 @@ impl DurableListener for Listener {
 
 pub(super) fn listen(partition: &Arc<Partition>) {
     partition.log().set_listener(Arc::new(Listener(Arc::downgrade(partition))));
-    // What became durable before it listened.
+    // Pick up anything that became durable before the listener was attached.
     partition.on_durable();
 }

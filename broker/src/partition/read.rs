@@ -1,4 +1,4 @@
-//! Reading what a reader may see.
+//! Reads, bounded by the isolation level.
 
 use bytes::Bytes;
 use goatq_storage::log::{AbortedTxn, LogSlice};
@@ -7,30 +7,30 @@ use super::replica::Replica;
 use super::{Partition, PartitionReadError};
 use crate::fetch::planner::{Isolation, ReadBounds};
 
-/// What a read found. The records are not in memory yet where they have to come from a disk.
+/// The result of a read. Records on disk have not been loaded yet.
 #[derive(Debug)]
 pub struct PartitionRead {
-    /// High watermark when it was read.
+    /// High watermark at the time of the read.
     pub high_watermark: i64,
-    /// Last stable offset when it was read.
+    /// Last stable offset at the time of the read.
     pub last_stable_offset: i64,
-    /// First offset of the log when it was read.
+    /// Log start offset at the time of the read.
     pub log_start_offset: i64,
-    /// End of the log when it was read.
+    /// Log end offset at the time of the read.
     pub log_end_offset: i64,
-    /// The records; `None` for none.
+    /// The records, if any.
     pub slice: Option<LogSlice>,
 }
 
 impl PartitionRead {
-    /// Bytes of records: the most that loading them gives.
+    /// Returns an upper bound on the size of the loaded records.
     pub fn max_len(&self) -> usize {
         self.slice.as_ref().map_or(0, LogSlice::max_len)
     }
 }
 
 impl Partition {
-    /// End of what a reader may see.
+    /// Returns the end offset visible at this isolation level.
     pub fn end_for(&self, isolation: Isolation) -> i64 {
         match isolation {
             Isolation::LogEnd => self.log().log_end_offset(),
@@ -39,11 +39,11 @@ impl Partition {
         }
     }
 
-    /// Finds whole batches from the one that holds `offset` on, as far as the reader may see and `bounds` allow; `None` reads
-    /// no records but checks the offset all the same. Does not wait for a disk.
+    /// Finds whole batches, starting with the one that contains `offset`, within `isolation` and `bounds`. With no
+    /// bounds, only validates the offset. Does not block on disk.
     ///
     /// # Errors
-    /// See [`PartitionReadError`]. An offset between the end for this reader and the log end is fine: nothing is there yet.
+    /// See [`PartitionReadError`]. An offset between the visible end and the log end is valid and returns no records.
     pub fn read(
         &self,
         offset: i64,
@@ -71,10 +71,10 @@ impl Partition {
         Ok(PartitionRead { high_watermark, last_stable_offset, log_start_offset: start, log_end_offset: end, slice })
     }
 
-    /// Where the newest epoch that is not above `epoch` ends (KIP-320): that epoch and its end. `None` for an epoch that this
+    /// Returns the latest epoch not above `epoch`, with its end offset (KIP-320). Returns `None` for an epoch that this
     /// replica has not seen.
     pub fn end_of_epoch(&self, epoch: i32) -> Option<(i32, i64)> {
-        // Most readers have read what this leader wrote.
+        // Fast path: most readers last fetched from the current epoch.
         if epoch == self.leader_epoch() {
             return Some((epoch, self.log().log_end_offset()));
         }
@@ -84,7 +84,7 @@ impl Partition {
         }
     }
 
-    /// The aborted transactions that a reader of `from..to` has to know.
+    /// Returns the aborted transactions that overlap `from..to`.
     ///
     /// # Errors
     /// See [`PartitionReadError`].
@@ -92,9 +92,9 @@ impl Partition {
         Ok(self.log().aborted_transactions(from, to).await?)
     }
 
-    /// Reads whole batches from the one that holds `offset` up to the high watermark: about `max_bytes`, but at least
-    /// one batch when there is one. The chunks together are whole batches; the first may begin below `offset`.
-    /// An empty answer means `offset` is the high watermark.
+    /// Reads about `max_bytes` of committed batches, starting with the one that contains `offset`, and at least one if
+    /// available. Concatenated, the chunks form whole batches; the first may start below `offset`. An empty result
+    /// means that `offset` is the high watermark.
     ///
     /// # Errors
     /// See [`PartitionReadError`].

@@ -1,4 +1,4 @@
-//! Finds the partitions of this node.
+//! Lookup of the partitions hosted on this node.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use parking_lot::RwLock;
 
 use super::Partition;
 
-/// The partitions of one topic that this node holds. Never changes: the registry replaces it.
+/// The local partitions of one topic. Immutable: the registry replaces it on every change.
 #[derive(Debug)]
 pub struct TopicPartitions {
     name: Arc<str>,
@@ -17,17 +17,17 @@ pub struct TopicPartitions {
 }
 
 impl TopicPartitions {
-    /// Name of the topic.
+    /// Returns the topic name.
     pub fn name(&self) -> &Arc<str> {
         &self.name
     }
 
-    /// Id of the topic.
+    /// Returns the topic id.
     pub fn id(&self) -> Uuid {
         self.id
     }
 
-    /// The partition with this index, if this node holds it.
+    /// Returns the partition with this index, if it is local.
     pub fn get(&self, index: i32) -> Option<&Arc<Partition>> {
         self.partitions.get(&index)
     }
@@ -46,34 +46,34 @@ struct Topics {
 }
 
 impl PartitionRegistry {
-    /// The partitions of the topic called `name`.
+    /// Returns a topic's partitions by topic name.
     pub fn topic(&self, name: &str) -> Option<Arc<TopicPartitions>> {
         self.topics.read().by_name.get(name).cloned()
     }
 
-    /// The partitions of the topic with this id.
+    /// Returns a topic's partitions by topic id.
     pub fn topic_by_id(&self, id: Uuid) -> Option<Arc<TopicPartitions>> {
         self.topics.read().by_id.get(&id).cloned()
     }
 
-    /// The partition `index` of the topic called `topic`, if this node holds it.
+    /// Looks up a local partition by topic name and index.
     pub fn get(&self, topic: &str, index: i32) -> Option<Arc<Partition>> {
         self.topics.read().by_name.get(topic)?.get(index).cloned()
     }
 
-    /// The partition `index` of the topic with this id, if this node holds it.
+    /// Looks up a local partition by topic id and index.
     pub fn get_by_id(&self, topic_id: Uuid, index: i32) -> Option<Arc<Partition>> {
         self.topics.read().by_id.get(&topic_id)?.get(index).cloned()
     }
 
-    /// Every partition of this node, in order of topic name and index (for retention, metrics, DescribeLogDirs).
+    /// Returns all local partitions, ordered by topic name and index (for retention, metrics and DescribeLogDirs).
     pub fn all(&self) -> Vec<Arc<Partition>> {
         let mut topics: Vec<_> = self.topics.read().by_id.values().cloned().collect();
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         topics.iter().flat_map(|topic| topic.partitions.values().cloned()).collect()
     }
 
-    /// Takes a partition in, in place of one with the same topic id and index.
+    /// Adds a partition, replacing any with the same topic id and index.
     pub fn insert(&self, partition: Arc<Partition>) {
         let id = partition.topic_id();
         let mut topics = self.topics.write();
@@ -83,7 +83,7 @@ impl PartitionRegistry {
         topics.set(TopicPartitions { name, id, partitions });
     }
 
-    /// Takes a partition out and closes it: who waits on it is told.
+    /// Removes and closes a partition, waking its waiters.
     pub fn remove(&self, topic_id: Uuid, index: i32) -> Option<Arc<Partition>> {
         let removed = {
             let mut topics = self.topics.write();
@@ -102,7 +102,7 @@ impl PartitionRegistry {
 impl Topics {
     fn set(&mut self, topic: TopicPartitions) {
         let (name, id) = (Arc::clone(&topic.name), topic.id);
-        // A topic that was deleted and made again has the old one's name, but the name leads to the new one only.
+        // A recreated topic has the same name as the deleted one, and the name must resolve to the new topic.
         let owns_name = self.by_name.get(&name).is_none_or(|named| named.id == id || !topic.partitions.is_empty());
         if topic.partitions.is_empty() {
             self.by_id.remove(&id);

@@ -1,4 +1,4 @@
-//! The partition under another node's leadership: what it fetches, and what it does with the answers.
+//! The follower side of a partition: what to fetch and how to apply the leader's responses.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use goatq_storage::log::{AppendOptions, Log, Origin};
 use super::{Partition, ReplicaAppendError};
 use crate::replication::follower::{BatchSpan, FetchPosition, Follower, Halt, Objection, Progress, ReplicaLog, Step};
 
-/// A log as the rules of replication see it.
+/// Adapts a log for the replication state machines.
 pub(crate) struct Replica<'a>(pub(crate) &'a Log);
 
 impl ReplicaLog for Replica<'_> {
@@ -36,7 +36,7 @@ impl ReplicaLog for Replica<'_> {
     }
 }
 
-/// Records that a leader sent, with what it said beside them.
+/// The records and offsets in a leader's fetch response.
 #[derive(Debug, Clone, Default)]
 pub struct LeaderRecords {
     /// Whole batches.
@@ -48,8 +48,8 @@ pub struct LeaderRecords {
 }
 
 impl Partition {
-    /// What to ask the leader for now; `None` while there is nothing to ask: this node follows nobody, pauses after an error, or
-    /// has records that are not durable yet.
+    /// Returns the next fetch position. Returns `None` if this node is not a follower, is backing off after an error,
+    /// or has records that are not durable yet.
     pub fn next_fetch(&self, now: Duration) -> Option<FetchPosition> {
         if self.is_failed() {
             return None;
@@ -57,28 +57,30 @@ impl Partition {
         self.follower.lock().as_ref()?.next_fetch(&Replica(&self.log()), now)
     }
 
-    /// Whether this node follows somebody, and has nothing to ask for because of what an earlier leader sent and is not durable yet.
+    /// Returns whether this follower cannot fetch because records it appended, possibly from an earlier leader, are not
+    /// durable yet.
     pub fn has_undurable(&self) -> bool {
         let log = self.log();
         !self.is_failed() && !self.is_leader() && log.durable_end() < log.log_end_offset()
     }
 
-    /// Committed records of the leader that this follower lacks; `None` when it follows nobody.
+    /// Returns the number of committed records that this follower lacks, or `None` if it is not following a leader.
     pub fn lag(&self) -> Option<i64> {
         let follows = !self.is_leader() && self.leader().0 >= 0;
         let known = self.leaders_high_watermark.load(Ordering::Relaxed);
         follows.then(|| known.saturating_sub(self.log().log_end_offset()).max(0))
     }
 
-    /// When the leader may be asked again, while this follower pauses after an error.
+    /// Returns when this follower's error backoff ends, if it is backing off.
     pub fn fetch_paused_until(&self) -> Option<Duration> {
         self.follower.lock().as_ref().and_then(Follower::paused_until)
     }
 
-    /// Appends what the leader sent, and follows its high watermark and log start. An answer to an older question changes nothing.
+    /// Appends the leader's records and adopts its high watermark and log start offset. Ignores responses to stale
+    /// requests.
     ///
     /// # Errors
-    /// See [`ReplicaAppendError`]; nothing damaged was appended, and the leader is asked again after a pause.
+    /// See [`ReplicaAppendError`]. Corrupt data is never appended, and the fetch is retried after a backoff.
     pub fn on_leader_records(
         &self,
         asked: &FetchPosition,
@@ -110,7 +112,7 @@ impl Partition {
         Ok(())
     }
 
-    /// Whether the answer was to the present question.
+    /// Appends the batches. Returns false if the response is stale.
     fn append_replicated(
         &self,
         follower: &mut Follower,
@@ -130,8 +132,9 @@ impl Partition {
         Ok(true)
     }
 
-    /// Where this node starts over, records may have been deleted up to an offset within a batch, and a leader can send that batch only as
-    /// a whole. Then the log begins with the batch, and what is deleted of it is deleted here, too, when the leader's begin is followed.
+    /// Restarts an empty log at the base offset of the first batch. The leader's log start offset may fall inside a
+    /// batch, which it can only send whole. The deleted records are dropped here too when the follower adopts that
+    /// offset.
     fn begin_with(&self, first: Option<&Batch>) -> Result<(), LogError> {
         let (start, end) = (self.log().log_start_offset(), self.log().log_end_offset());
         let base = first.map(|batch| batch.header().base_offset).filter(|base| (0..end).contains(base));
@@ -141,10 +144,10 @@ impl Partition {
         }
     }
 
-    /// The leader did not send records. Blocks where that means to cut the log.
+    /// Handles an error or a diverging epoch from the leader. Blocks if the log must be truncated.
     ///
     /// # Errors
-    /// When the log could not be cut; the leader is asked again after a pause.
+    /// Fails if the truncation fails; the fetch is retried after a backoff.
     pub fn on_leader_objection(
         &self,
         asked: &FetchPosition,
@@ -159,12 +162,12 @@ impl Partition {
         }
         let cut = match step {
             Step::Truncate(offset) => {
-                tracing::info!(partition = ?self, offset, end = self.log().log_end_offset(), "truncating to the leader's log");
+                tracing::info!(partition = ?self, offset, end = self.log().log_end_offset(), "follower log diverged; truncating to match the leader");
                 self.log().truncate_to(offset)
             }
             Step::CutAfterUnclean { offset, high_watermark } => self.cut_after_unclean(offset, high_watermark),
             Step::StartOver(offset) => {
-                tracing::info!(partition = ?self, offset, "starting over where the leader's log begins");
+                tracing::info!(partition = ?self, offset, "fully truncating the follower log and restarting from the leader's offset");
                 self.log().truncate_fully_and_start_at(offset)
             }
             Step::Stop(halt) => {
@@ -178,7 +181,7 @@ impl Partition {
             return Err(error);
         }
         self.publish(Some(follower.high_watermark()));
-        // Under the lock that publishes what is durable, so that nobody publishes what was there before.
+        // Hold the lock that publishes durability, so that the offset from before the truncation cannot be republished.
         let leader = self.leader.lock();
         self.durable.restart(self.log().durable_end());
         drop(leader);
@@ -198,8 +201,8 @@ impl Partition {
         }
     }
 
-    /// Cuts what the log has beyond that of a leader that was elected unclean: people are told how much, as some of it may have been
-    /// acknowledged. A replica that was killed does not always know what was.
+    /// Truncates records that an uncleanly elected leader lacks. Logs the whole amount, because some may have been
+    /// acknowledged and a replica that was killed does not always know which.
     fn cut_after_unclean(&self, offset: i64, high_watermark: i64) -> Result<(), LogError> {
         let (start, end) = (self.log().log_start_offset(), self.log().log_end_offset());
         let lost = end.saturating_sub(offset.max(start));
@@ -209,14 +212,15 @@ impl Partition {
         }
         tracing::warn!(
             partition = ?self, from = offset, committed = high_watermark, end, lost,
-            "an unclean election: records that its leader lacks are cut here"
+            "unclean leader election: truncating records that the new leader lacks; acknowledged data may be \
+             lost"
         );
         match offset < start {
             true => self.log().truncate_fully_and_start_at(offset),
             false => self.log().truncate_to(offset),
         }?;
         self.context.counts.lost_records.add(u64::try_from(lost).unwrap_or(0));
-        tracing::warn!(partition = ?self, bytes = bytes.saturating_sub(self.log().size()), "they are cut");
+        tracing::warn!(partition = ?self, bytes = bytes.saturating_sub(self.log().size()), "truncated log after unclean leader election");
         if offset < high_watermark {
             self.high_watermark.restart(offset);
             self.last_stable.restart(self.log().last_stable_offset(offset));
@@ -225,14 +229,15 @@ impl Partition {
         Ok(())
     }
 
-    /// Waits until all of the log is durable, or never will be. Cancel-safe.
+    /// Waits until the whole log is durable, or the partition fails or closes. Cancel-safe.
     pub async fn wait_all_durable(&self) {
         self.durable.pass(self.log().log_end_offset(), &self.context.commits).await;
     }
 
-    /// Committed records would be lost (invariant 2): nothing is read from here or written any more.
+    /// Stops all reads and writes, because continuing would lose committed records (invariant 2).
     fn halt(&self, halt: Halt) {
-        tracing::error!(partition = ?self, %halt, "the partition is stopped on this node: its leader lacks committed records");
+        tracing::error!(partition = ?self, %halt, "partition halted on this node: the leader lacks committed records; refusing to truncate below the high \
+         watermark");
         self.failed.store(true, Ordering::Release);
         for gate in self.gates() {
             gate.close();
@@ -249,7 +254,7 @@ fn span(batch: &Batch) -> BatchSpan {
     }
 }
 
-/// Cuts records into batches, none of them damaged.
+/// Splits records into batches and verifies their CRCs.
 fn checked(records: Records) -> Result<Vec<Batch>, ReplicaAppendError> {
     let mut batches = Vec::new();
     for batch in split(&records.into_bytes()) {

@@ -1,4 +1,4 @@
-//! Partitions on the real log, on a simulated disk.
+//! Tests partitions with a real log on a simulated disk.
 
 mod transactions;
 
@@ -85,7 +85,7 @@ fn world(durability: Durability) -> World {
     World { disk, dir, partition }
 }
 
-/// A world whose node leads in epoch 5.
+/// Returns a fixture whose node leads in epoch 5.
 fn leading(durability: Durability) -> World {
     let world = world(durability);
     world.lead(5);
@@ -115,7 +115,7 @@ impl World {
     }
 
     fn sync(&self) {
-        // The simulated disk answers at once.
+        // The simulated disk completes I/O immediately.
         self.dir.commit().turn().now_or_never().expect("no waiting");
     }
 
@@ -175,7 +175,7 @@ fn readers_see_what_their_isolation_allows() {
     world.produce(records.clone()).expect("appended");
     assert_eq!(world.read(0, Isolation::HighWatermark).expect("in range"), 0);
     assert_eq!(world.read(0, Isolation::LogEnd).expect("in range"), records.len());
-    // Between the high watermark and the end there is nothing yet; beyond the end there is an error.
+    // Offsets between the high watermark and the log end return no records; offsets past the end are an error.
     assert_eq!(world.read(1, Isolation::HighWatermark).expect("in range"), 0);
     assert!(matches!(
         world.read(2, Isolation::HighWatermark),
@@ -202,7 +202,7 @@ fn only_the_leader_appends_and_epochs_are_checked() {
     assert_eq!(partition.check_leader(5), Ok(()));
     assert_eq!(partition.check_leader(4), Err(LeaderError::Fenced));
     assert_eq!(partition.check_leader(6), Err(LeaderError::UnknownEpoch));
-    // An older decision that comes late changes nothing.
+    // A stale assignment is ignored.
     world.assign(9, 4);
     assert_eq!(partition.leader(), (NODE, 5));
     world.assign(9, 6);
@@ -232,7 +232,7 @@ fn replicas_in_sync_are_counted_against_what_there_can_be() {
     let world = leading(Durability::Fsync);
     let strict = TopicConfig { min_insync_replicas: 2, ..topic_config(Durability::Fsync) };
     world.partition.set_config(Arc::new(strict));
-    // One replica can never be two.
+    // `min.insync.replicas` is capped at the replication factor.
     assert!(world.produce(batch(&["a"])).is_ok());
     let replicas = &[NODE, 2];
     let assignment = Assignment {
@@ -314,7 +314,7 @@ fn coordinators_append_one_whole_batch() {
     assert_eq!(partition.wait_committed(0, 5).now_or_never(), Some(Ok(())));
 }
 
-/// A waiter on another task is woken by the group commit, not by luck.
+/// The group commit wakes a waiter on another task.
 #[tokio::test]
 async fn waiters_are_woken() {
     let world = leading(Durability::Fsync);
@@ -327,7 +327,7 @@ async fn waiters_are_woken() {
     assert_eq!(waited, Ok(()));
 }
 
-/// What a leader's log would hold: one batch of one record for each epoch, from an offset on.
+/// Builds a leader response with one single-record batch per epoch, starting at `offset`.
 fn from_leader(offset: i64, epochs: &[i32]) -> LeaderRecords {
     let mut bytes = Vec::new();
     for (base_offset, epoch) in (offset..).zip(epochs) {
@@ -357,7 +357,7 @@ fn a_follower_asks_for_what_it_vouches_for() {
     let world = world(Durability::Fsync);
     follow(&world, 3);
     let partition = &world.partition;
-    let first = partition.next_fetch(Duration::ZERO).expect("at once");
+    let first = partition.next_fetch(Duration::ZERO).expect("ready to fetch");
     assert_eq!((first.offset, first.last_epoch, first.leader_epoch), (0, -1, 3));
     let answer = LeaderRecords { high_watermark: 1, ..from_leader(0, &[1, 3]) };
     partition.on_leader_records(&first, answer, Duration::ZERO, NOW).expect("appended");
@@ -366,7 +366,7 @@ fn a_follower_asks_for_what_it_vouches_for() {
     world.sync();
     let next = partition.next_fetch(Duration::ZERO).expect("durable");
     assert_eq!((next.offset, next.last_epoch), (2, 3));
-    // Damaged records are not appended; the leader is asked again after a pause.
+    // Corrupt records are not appended, and the fetch is retried after a backoff.
     let mut damaged = from_leader(2, &[3]).records.into_bytes().to_vec();
     *damaged.last_mut().expect("not empty") ^= 1;
     let damaged = LeaderRecords { records: Bytes::from(damaged).into(), high_watermark: 9, log_start: 0 };
@@ -381,23 +381,23 @@ fn a_follower_gives_way_but_never_below_the_high_watermark() {
     let world = world(Durability::Fsync);
     follow(&world, 3);
     let partition = &world.partition;
-    let asked = partition.next_fetch(Duration::ZERO).expect("at once");
+    let asked = partition.next_fetch(Duration::ZERO).expect("ready to fetch");
     let answer = LeaderRecords { high_watermark: 1, ..from_leader(0, &[1, 2, 3]) };
     partition.on_leader_records(&asked, answer, Duration::ZERO, NOW).expect("appended");
     world.sync();
     follow(&world, 4);
-    let asked = partition.next_fetch(Duration::ZERO).expect("at once");
+    let asked = partition.next_fetch(Duration::ZERO).expect("ready to fetch");
     let parted = Objection::Diverging { epoch: 2, end_offset: 2 };
-    partition.on_leader_objection(&asked, parted, Duration::ZERO).expect("cut");
+    partition.on_leader_objection(&asked, parted, Duration::ZERO).expect("truncated");
     assert_eq!((partition.log_end_offset(), partition.log().durable_end()), (2, 2));
-    // What it appends in an epoch of its own counts when it is durable, not because another record was once.
+    // A new record is not durable just because a truncated record at the same offset was.
     world.lead(5);
     world.produce(batch(&["a"])).expect("appended");
     assert!(!partition.is_durable(2, 5));
     world.sync();
     assert!(partition.is_durable(2, 5) && !partition.is_durable(2, 4));
     follow(&world, 6);
-    let asked = partition.next_fetch(Duration::ZERO).expect("at once");
+    let asked = partition.next_fetch(Duration::ZERO).expect("ready to fetch");
     let parted = Objection::Diverging { epoch: 1, end_offset: 0 };
     partition.on_leader_objection(&asked, parted, Duration::ZERO).expect("nothing to do");
     assert!(partition.is_failed());
@@ -412,7 +412,7 @@ fn who_waits_in_an_epoch_that_ends_is_told() {
     assert_eq!((&mut waiting).now_or_never(), None);
     follow(&world, 6);
     assert_eq!(waiting.now_or_never(), Some(Err(CommitError::NotLeader)));
-    // Committed later, it may be another record.
+    // An offset committed in a later epoch may hold a different record.
     world.lead(7);
     world.sync();
     assert!(world.partition.is_committed(0, 7) && !world.partition.is_committed(0, 5));
@@ -423,10 +423,10 @@ fn a_follower_starts_over_within_a_batch() {
     let world = world(Durability::Fsync);
     follow(&world, 3);
     let partition = &world.partition;
-    let asked = partition.next_fetch(Duration::ZERO).expect("at once");
+    let asked = partition.next_fetch(Duration::ZERO).expect("ready to fetch");
     let gone = Objection::OutOfRange { log_start: 5 };
     partition.on_leader_objection(&asked, gone, Duration::ZERO).expect("started over");
-    let asked = partition.next_fetch(Duration::ZERO).expect("at once");
+    let asked = partition.next_fetch(Duration::ZERO).expect("ready to fetch");
     assert_eq!(asked.offset, 5);
     let options = BatchOptions { base_offset: 3, partition_leader_epoch: 3, ..BatchOptions::default() };
     let mut builder = BatchBuilder::new(options);
@@ -446,28 +446,28 @@ fn a_leader_that_hands_over_takes_nothing_from_clients() {
     let world = world(Durability::Fsync);
     let partition = &world.partition;
     world.lead(5);
-    assert_eq!(partition.hand_over(), None, "nobody could take over");
+    assert_eq!(partition.hand_over(), None, "no replica can take over");
     world.produce(batch(&["a"])).expect("appended");
     world.assign_to(NODE, 6, &[NODE, 2]);
     world.produce(batch(&["b", "c"])).expect("appended");
     assert_eq!(partition.hand_over(), Some(LastAppend { offset: 2, leader_epoch: 6 }));
-    let refused = world.produce(batch(&["d"])).expect_err("it hands over");
+    let refused = world.produce(batch(&["d"])).expect_err("handover in progress");
     assert!(matches!(refused, AppendError::HandsOver { leader_epoch: 6 }), "{refused}");
-    // Groups go on until somebody else has them.
+    // Coordinators keep appending until leadership has moved.
     assert_eq!(partition.append_internal(batch(&["offsets"]), None, NOW).expect("appended").base_offset, 3);
     let mut over = Box::pin(partition.until_handed_over(6));
-    assert!((&mut over).now_or_never().is_none(), "it leads");
+    assert!((&mut over).now_or_never().is_none(), "still the leader");
     world.assign_to(2, 7, &[NODE, 2]);
-    over.now_or_never().expect("another one leads");
-    // The next time that it leads is another matter, and so is it when nobody takes over.
+    over.now_or_never().expect("leadership has moved");
+    // Client appends resume in a later epoch, and after a cancelled handover.
     world.assign_to(NODE, 8, &[NODE, 2]);
     world.produce(batch(&["d"])).expect("appended");
-    partition.hand_over().expect("another one could");
+    partition.hand_over().expect("a follower can take over");
     partition.lead_on_after_all();
     world.produce(batch(&["e"])).expect("appended");
 }
 
-/// While a change of `min.insync.replicas` is put into effect beside one of leaders and replicas, commits take the more of both.
+/// When `min.insync.replicas` changes together with the assignment, commits use the higher value in between.
 #[test]
 fn fewer_replicas_are_enough_only_once_that_is_said() {
     let world = leading(Durability::Fsync);
@@ -482,7 +482,7 @@ fn fewer_replicas_are_enough_only_once_that_is_said() {
         unclean_epoch: -1,
     };
     world.partition.assign(alone, Duration::ZERO);
-    assert!(world.partition.append_internal(batch(&["a"]), None, NOW).is_err(), "it could not be committed");
+    assert!(world.partition.append_internal(batch(&["a"]), None, NOW).is_err(), "too few in-sync replicas to commit");
     world.partition.append_client(Some(batch(&["a"]).into()), produced(false), NOW).expect("appended");
     world.sync();
     world.partition.raise_min_insync(1);

@@ -1,6 +1,6 @@
-//! Transactions as a partition sees them (KIP-98, KIP-890): records begin one only if their producer's coordinator knows of it, and the
-//! coordinator's marker ends it. What the coordinator did not know of it would not end, and readers with `read_committed` would
-//! wait for ever.
+//! Transaction verification and markers on a partition (KIP-98, KIP-890). Records may begin a transaction only if the
+//! producer's coordinator knows about it, and the coordinator's marker ends it. A transaction unknown to the
+//! coordinator would hang and block `read_committed` consumers forever.
 
 use std::collections::BTreeMap;
 
@@ -11,29 +11,29 @@ use goatq_storage::log::Origin;
 
 use super::{AppendError, Appended, InternalAppendError, Partition};
 
-/// Producers of one partition whose coordinators are asked at a time.
+/// Maximum number of producers per partition with verification state.
 const MAX_ADMISSIONS: usize = 10_000;
 
-/// A producer in one of its epochs.
+/// A producer id and epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProducerEpoch {
-    /// Its id.
+    /// The producer id.
     pub id: i64,
-    /// The epoch.
+    /// The producer epoch.
     pub epoch: i16,
 }
 
-/// The end of a transaction, as its coordinator has decided it.
+/// The outcome of a transaction, as decided by its coordinator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TxnEnd {
-    /// Whose transaction.
+    /// The transaction's producer.
     pub producer: ProducerEpoch,
-    /// Committed, or aborted.
+    /// True for a commit, false for an abort.
     pub committed: bool,
     /// Leader epoch of the coordinator's partition.
     pub coordinator_epoch: i32,
-    /// The epoch is later than that of the transaction's records (KIP-890). An end with theirs belongs to the transaction before, and
-    /// comes late (KIP-1228).
+    /// Whether the marker's epoch was bumped past that of the transaction's records (KIP-890). If so, a marker with the
+    /// same epoch as the open transaction is a late one from the previous transaction (KIP-1228).
     pub has_later_epoch: bool,
 }
 
@@ -50,24 +50,24 @@ impl TxnEnd {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Admission(u64);
 
-/// A producer that writes to its transaction.
+/// A producer writing within a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TxnWriter {
-    /// Who it is.
+    /// The producer id and epoch.
     pub producer: ProducerEpoch,
-    /// Leave to begin the transaction here.
+    /// The guard that allows the transaction to begin on this partition.
     pub admission: Option<Admission>,
 }
 
-/// What is known of an admission.
+/// The verification state of one producer.
 #[derive(Debug)]
 struct Admitted {
     admission: Admission,
-    /// The lowest sequence that was to begin with.
+    /// The lowest first sequence that the producer has attempted.
     sequence: i32,
 }
 
-/// Admissions that are not void.
+/// The valid verification guards of a partition.
 #[derive(Debug, Default)]
 pub(super) struct Admissions {
     given: u64,
@@ -82,7 +82,7 @@ impl Admissions {
             return known.admission;
         }
         if self.by_producer.len() >= MAX_ADMISSIONS {
-            // Whoever has the oldest may ask again.
+            // Evict the oldest guard; its producer can retry.
             let oldest = self.by_producer.iter().min_by_key(|(_, known)| known.admission.0).map(|(id, _)| *id);
             oldest.map(|id| self.by_producer.remove(&id));
         }
@@ -92,7 +92,7 @@ impl Admissions {
         admission
     }
 
-    /// The sequence that the producer has to begin with, unless the admission is void.
+    /// Returns the sequence that the producer must start with, or `None` if the guard is invalid.
     fn first_sequence(&self, producer: ProducerEpoch, admission: Admission) -> Option<i32> {
         let known = self.by_producer.get(&(producer.id, producer.epoch))?;
         (known.admission == admission).then_some(known.sequence)
@@ -110,19 +110,19 @@ impl Admissions {
         }
     }
 
-    /// Another leader may have ended any of the transactions.
+    /// Invalidates all guards, because another leader may have ended any of the transactions.
     pub(super) fn end_all(&mut self) {
         self.by_producer.clear();
     }
 }
 
 impl Partition {
-    /// Asks for leave to begin a transaction here with records from a sequence on; to be called before the coordinator is asked.
+    /// Returns a guard for beginning a transaction at `sequence`. Call this before verifying with the coordinator.
     pub fn admit(&self, producer: ProducerEpoch, sequence: i32) -> Admission {
         self.admissions.lock().admit(producer, sequence)
     }
 
-    /// Whether the batch is in no transaction, or in one that is open here or may begin.
+    /// Checks that the batch is non-transactional, belongs to an open transaction, or may begin one.
     pub(super) fn check_transaction(
         &self,
         header: &BatchHeader,
@@ -164,17 +164,17 @@ impl Partition {
         self.log().producer(producer.id).is_some_and(|known| known.producer_epoch > producer.epoch)
     }
 
-    /// The epoch of the producer, if a transaction of it is open here.
+    /// Returns the producer's epoch if it has an open transaction on this partition.
     fn transaction_epoch(&self, producer_id: i64) -> Option<i16> {
         let known = self.log().producer(producer_id)?;
         (known.current_txn_start_offset >= 0).then_some(known.producer_epoch)
     }
 
-    /// Ends a transaction. Synchronous; it counts once [`Self::wait_committed`] says so. Of a transaction that is not open here nothing but
-    /// the producer's epoch is learned.
+    /// Appends a transaction marker. Synchronous; the marker is committed once [`Self::wait_committed`] succeeds. If no
+    /// transaction is open here, it only updates the producer's epoch.
     ///
     /// # Errors
-    /// See [`InternalAppendError`]; nothing was appended then.
+    /// See [`InternalAppendError`]. Nothing is appended on error.
     pub fn end_transaction(&self, end: &TxnEnd, now_ms: i64) -> Result<Appended, InternalAppendError> {
         let TxnEnd { producer, committed, coordinator_epoch, .. } = *end;
         let marker = EndTxnMarker { committed, coordinator_epoch }.to_batch(producer.id, producer.epoch, now_ms);

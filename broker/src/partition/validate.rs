@@ -20,55 +20,55 @@ const INLINE_BYTES: u64 = 4 << 20;
 const INLINE_RATIO: u64 = 32;
 /// Largest decompressed size of a batch that is rewritten in memory, as a multiple of `max.message.bytes`.
 const REWRITE_RATIO: u64 = 128;
-/// Version of Produce from which zstd may be used (KIP-110).
+/// The first Produce version that allows zstd (KIP-110).
 const ZSTD_VERSION: i16 = 7;
 
-/// Why records were refused. Nothing was appended.
+/// Why records were rejected. Nothing was appended.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Refusal {
-    /// What kind of fault it is.
+    /// The kind of failure.
     pub kind: RefusalKind,
-    /// In words, for the client.
+    /// The error message for the client.
     pub message: String,
-    /// The records at fault by their index in the batch, if single ones are, with words for each.
+    /// Per-record errors, if any: the index in the batch and a message.
     pub records: Vec<(i32, String)>,
 }
 
 /// Kinds of [`Refusal`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RefusalKind {
-    /// The bytes are not what the producer wrote: CRC or length.
+    /// The CRC or length check failed.
     Corrupt,
-    /// The batch or a record breaks the rules.
+    /// The batch or one of its records is invalid.
     Invalid,
     /// A message format before v2.
     Magic,
-    /// A codec that does not exist, or not yet in this version of Produce.
+    /// The codec is unknown or not allowed in this Produce version.
     Compression,
-    /// Larger than `max.message.bytes`, or inflates to more than `max.decompressed.message.bytes`.
+    /// The batch exceeds `max.message.bytes`, or decompresses to more than `max.decompressed.message.bytes`.
     TooLarge,
-    /// A time stamp out of range.
+    /// A timestamp is out of range.
     Timestamp,
-    /// It inflates to more than is looked at in passing: to be tried again with [`Pace::Thorough`].
+    /// The batch is too large to decompress inline; retry with [`Pace::Thorough`].
     TakesLong,
 }
 
-/// How much time there is for a batch.
+/// How much decompression work validation may do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Pace {
-    /// Others wait for this thread.
+    /// A limited amount, because validation runs inline on a network thread.
     InPassing,
-    /// Nobody does.
+    /// Up to the topic's limit, because validation runs on a background thread.
     Thorough,
 }
 
 /// A batch that may be appended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Accepted {
-    /// The batch, changed where the topic demands it.
+    /// The batch, modified as the topic config requires.
     pub batch: Batch,
-    /// It had to be compressed again.
+    /// Whether the batch was recompressed.
     pub converted: bool,
 }
 
@@ -85,7 +85,7 @@ impl From<BatchError> for Refusal {
             BatchErrorKind::Invalid => RefusalKind::Invalid,
             BatchErrorKind::UnsupportedMagic => match error {
                 BatchError::UnsupportedMagic { magic: 0 | 1 } => RefusalKind::Magic,
-                // No format that there ever was: these are not the bytes that the producer wrote.
+                // This magic value never existed, so the data must be corrupt.
                 _ => RefusalKind::Corrupt,
             },
             BatchErrorKind::UnsupportedCompression => RefusalKind::Compression,
@@ -100,10 +100,10 @@ impl From<BatchError> for Refusal {
     }
 }
 
-/// Takes the one batch out of what a Produce request of `version` holds for a partition.
+/// Extracts the single batch from a partition's data in a Produce request of `version`.
 ///
 /// # Errors
-/// [`Refusal`]: no or several batches, an old format, a codec that the version does not know.
+/// Returns [`Refusal`] for zero or multiple batches, an old message format, or a codec that the version does not allow.
 pub fn single_batch(records: Option<Records>, version: i16) -> Result<Batch, Refusal> {
     let mut bytes = records.unwrap_or_default().into_bytes();
     let batch = match Batch::read(&mut bytes) {
@@ -119,7 +119,7 @@ pub fn single_batch(records: Option<Records>, version: i16) -> Result<Batch, Ref
         let message = format!("Produce requests with version {version} are not allowed to use ZStandard compression");
         return Err(Refusal::new(RefusalKind::Compression, message));
     }
-    // As Kafka: a tail that is cut short is no batch, so it is not a second one either.
+    // As in Kafka, a truncated tail does not count as a second batch.
     if !matches!(Batch::read(&mut bytes), Err(BatchError::Truncated { .. })) {
         let message = format!(
             "Produce requests with version {version} are only allowed to contain exactly one record batch per partition"
@@ -129,11 +129,10 @@ pub fn single_batch(records: Option<Records>, version: i16) -> Result<Batch, Ref
     Ok(batch)
 }
 
-/// Checks a producer's batch against the rules of its topic and gives it the time stamps and the codec that the topic
-/// demands. `now_ms` is wall time.
+/// Validates a produced batch and applies the topic's timestamp type and codec. `now_ms` is wall time.
 ///
 /// # Errors
-/// [`Refusal`].
+/// Returns [`Refusal`] if the batch is rejected.
 pub fn validate(mut batch: Batch, config: &TopicConfig, pace: Pace, now_ms: i64) -> Result<Accepted, Refusal> {
     if batch.header().base_offset != 0 {
         let message =
@@ -210,7 +209,7 @@ fn check_size(batch: &Batch, config: &TopicConfig) -> Result<(), Refusal> {
     Err(Refusal::new(RefusalKind::TooLarge, message))
 }
 
-/// The codec and level that a batch with `codec` has to be compressed with again, if the topic demands another one.
+/// Returns the codec and level to recompress with, if the topic requires a codec other than `codec`.
 fn target_codec(config: &TopicConfig, codec: Compression) -> Option<(Compression, i32)> {
     let TopicCompression::Fixed { codec: wanted, level } = config.compression else { return None };
     let wanted = u8::try_from(wanted).ok().and_then(|wanted| Compression::from_codec(wanted).ok())?;

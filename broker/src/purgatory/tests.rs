@@ -85,7 +85,7 @@ fn a_nudge_wakes_without_moving() {
     let mut waiting = Box::pin(gate.pass(8, &purgatory));
     assert_eq!((&mut waiting).now_or_never(), None);
     gate.nudge();
-    assert_eq!((&mut waiting).now_or_never(), None, "who waits for the offset goes on waiting");
+    assert_eq!((&mut waiting).now_or_never(), None, "a nudge does not end a wait for an offset");
     gate.advance(8);
     assert_eq!((&mut waiting).now_or_never(), Some(true));
 }
@@ -108,10 +108,14 @@ fn a_watch_names_what_moved_and_keeps_its_other_places() {
         for mark in [7_u16, 700] {
             let gate = &gates[usize::from(mark)];
             assert_eq!(watch.place(mark.into(), gate, round + 1, &purgatory), Watched::Placed);
-            assert_eq!(watch.place(mark.into(), gate, round + 1, &purgatory), Watched::Placed, "as it was");
+            assert_eq!(
+                watch.place(mark.into(), gate, round + 1, &purgatory),
+                Watched::Placed,
+                "registering twice is a no-op"
+            );
         }
     }
-    assert_eq!(purgatory.taken(), 1_020, "two for each of ten rounds, whatever else there is");
+    assert_eq!(purgatory.taken(), 1_020, "two registrations per round, regardless of the other watchers");
     assert_eq!(watch.place(1_000, &OffsetGate::new(0), 1, &purgatory), Watched::Refused, "full");
     watch.leave(3);
     gates[3].advance(1);

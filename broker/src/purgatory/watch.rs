@@ -1,36 +1,36 @@
-//! Places that are kept: for somebody who comes back again and again for what has moved among many.
+//! Long-lived watchers, for callers that repeatedly check which of many offsets have advanced.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{OffsetGate, Place, Purgatory, Signal, Waiter};
 
-/// Places at many gates, each under a mark. Those whose offset was reached are named once and are then given up; the others stay,
-/// however often somebody asks. What that costs follows from what moved, not from how many places there are.
+/// A set of tagged watchers at many gates. A watcher that fires is reported once and removed; the others stay
+/// registered. The cost is proportional to the number that fired, not to the total.
 #[derive(Debug, Default)]
 pub struct Watch {
     signal: Signal,
     places: BTreeMap<u64, Place>,
 }
 
-/// What became of a wish for a place.
+/// The result of registering a watcher.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Watched {
-    /// There is a place now: the mark will be named.
+    /// The watcher is registered, and its tag will be reported when it fires.
     Placed,
-    /// The offset is reached already.
+    /// The target offset has already been reached.
     Reached,
-    /// The gate is closed or the purgatory full: there is nothing to wait for, or no room to.
+    /// The gate is closed or the purgatory is full.
     Refused,
 }
 
 impl Watch {
-    /// What the watcher sleeps on. It may wake although nothing moved.
+    /// Returns the signal to wait on. Spurious wake-ups are possible.
     pub fn signal(&self) -> &Signal {
         &self.signal
     }
 
-    /// Takes a place under `mark`, in place of the one that it has if that is another.
+    /// Registers a watcher under `tag`, replacing any different watcher with that tag.
     pub fn place(&mut self, mark: u64, gate: &Arc<OffsetGate>, target: i64, purgatory: &Arc<Purgatory>) -> Watched {
         let same = |place: &Place| Arc::ptr_eq(&place.gate, gate) && place.key.0 == target;
         if self.places.get(&mark).is_some_and(same) {
@@ -48,18 +48,18 @@ impl Watch {
         }
     }
 
-    /// Gives the place under `mark` up.
+    /// Removes the watcher registered under `tag`.
     pub fn leave(&mut self, mark: u64) {
         self.places.remove(&mark);
     }
 
-    /// Places held.
+    /// Returns the number of watchers.
     pub fn places(&self) -> usize {
         self.places.len()
     }
 
-    /// The marks of the places whose time has come, which are given up with this. A mark may be among them whose place was
-    /// given up, or taken anew, before it was named.
+    /// Removes the watchers that fired and returns their tags. May include tags that were removed or registered again
+    /// after firing.
     pub fn take_woken(&mut self) -> Vec<u64> {
         let marks = self.signal.take_marks();
         for mark in &marks {

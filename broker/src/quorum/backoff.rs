@@ -1,29 +1,29 @@
-//! How long to wait before a node is tried again: pure.
+//! Exponential reconnect backoff with jitter. Does no I/O.
 
 use std::time::Duration;
 
 use crate::backoff::exponential_delay;
 
-/// The first wait.
+/// The initial backoff.
 const FIRST: Duration = Duration::from_millis(50);
-/// The longest. Short, because a node that comes back should be part of the quorum again at once.
+/// The maximum backoff. Short, so that a restarted node rejoins the quorum quickly.
 const LONGEST: Duration = Duration::from_secs(1);
 
-/// Counts failures in a row.
+/// Counts consecutive failures.
 #[derive(Debug, Default)]
 pub(crate) struct Backoff {
     failures: u32,
 }
 
 impl Backoff {
-    /// Another failure: how long to wait now. `chance` (any number) spreads the waits of many nodes over half of each.
+    /// Records a failure and returns the backoff. `jitter`, a random number, scales it to between 50% and 100%.
     pub(crate) fn failed(&mut self, chance: u32) -> Duration {
         let wait = exponential_delay(FIRST, LONGEST, self.failures);
         self.failures = self.failures.saturating_add(1);
         wait / 2 + (wait / 2).mul_f64(f64::from(chance) / f64::from(u32::MAX))
     }
 
-    /// It worked.
+    /// Resets the backoff.
     pub(crate) fn succeeded(&mut self) {
         self.failures = 0;
     }

@@ -1,7 +1,7 @@
-//! Frames between nodes: those of Kafka, with keys of our own that ApiVersions does not tell.
+//! Frames between nodes: Kafka's framing with private API keys that ApiVersions does not advertise.
 //!
-//! Request: size, key (i16), version (i16), correlation id (i32), client id (nullable string, always null), body.
-//! Response: size, correlation id (i32), status (i8: 0 answered, 1 refused with a text), body.
+//! - Request: size, key (i16), version (i16), correlation id (i32), client id (nullable string, always null), body.
+//! - Response: size, correlation id (i32), status (i8: 0 for success, 1 for an error message), body.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use bytestring::ByteString;
@@ -9,24 +9,24 @@ use goatq_controller::raft::wire::RequestKind;
 use goatq_protocol::Uuid;
 use goatq_protocol::wire::Message;
 
-/// The first of our keys; Kafka's are far below.
+/// The first private API key, far above Kafka's.
 const FIRST_KEY: i16 = 30_000;
-/// The version of all of them.
+/// The version of all private APIs.
 const VERSION: i16 = 0;
-/// Bytes of a request's header, without a client id.
+/// Size of a request header with a null client id.
 const HEADER: usize = 10;
 
-/// Longest answer of a node, bytes.
+/// Maximum response size in bytes.
 pub(crate) const MAX_ANSWER: usize = 64 << 20;
-/// Longest request of a node, bytes: one entry of the metadata log, however long, fits.
+/// Maximum request size in bytes. Fits the largest possible metadata log entry.
 pub(crate) const MAX_REQUEST: usize = goatq_controller::raft::entry::MAX_ENTRY + (1 << 20);
 
-/// What is asked.
+/// The request type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Key {
-    /// Who are you? I am ...
+    /// The identity handshake.
     Hello,
-    /// Something of the quorum.
+    /// A quorum request.
     Quorum(RequestKind),
 }
 
@@ -46,34 +46,34 @@ impl Key {
     }
 }
 
-/// Whether a request frame (without its size) is one between nodes.
+/// Returns whether a request frame (without its size prefix) uses a private API key.
 pub(crate) fn is_between_nodes(frame: &[u8]) -> bool {
     frame.first_chunk().is_some_and(|key| i16::from_be_bytes(*key) >= FIRST_KEY)
 }
 
-/// Why a frame is none.
+/// Why a frame is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum FrameFault {
     /// Too short for its header.
-    #[error("a frame between nodes is cut off")]
+    #[error("truncated quorum frame")]
     Short,
     /// A key or version of another release.
-    #[error("key {key} version {version} between nodes is not known")]
+    #[error("unknown quorum API key {key} version {version}")]
     Unknown {
         /// The key.
         key: i16,
         /// The version.
         version: i16,
     },
-    /// An answer to something else.
-    #[error("an answer came out of turn")]
+    /// The response does not match the oldest in-flight request.
+    #[error("response has an unexpected correlation id")]
     OutOfTurn,
-    /// Longer than any answer.
-    #[error("an answer of {0} bytes is too long")]
+    /// The response size is out of range.
+    #[error("invalid response size: {0} bytes")]
     TooLong(i64),
 }
 
-/// A request as it came.
+/// A received request.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Request {
     pub(crate) key: Key,
@@ -81,10 +81,10 @@ pub(crate) struct Request {
     pub(crate) body: Bytes,
 }
 
-/// Reads a request frame without its size.
+/// Decodes a request frame without its size prefix.
 ///
 /// # Errors
-/// It is none, or of another release.
+/// Fails if the frame is truncated or has an unknown key or version.
 pub(crate) fn decode_request(mut frame: Bytes) -> Result<Request, FrameFault> {
     if frame.len() < HEADER {
         return Err(FrameFault::Short);
@@ -100,7 +100,7 @@ pub(crate) fn decode_request(mut frame: Bytes) -> Result<Request, FrameFault> {
     Ok(Request { key, correlation_id, body: frame })
 }
 
-/// Writes a request frame with its size: head and body. `None` when the body is too long for a frame.
+/// Encodes the size prefix and header for `body`. Returns `None` if the body is too large.
 pub(crate) fn encode_request(key: Key, correlation_id: i32, body: &Bytes) -> Option<Bytes> {
     let size = i32::try_from(body.len().checked_add(HEADER)?).ok().filter(|_| body.len() <= MAX_REQUEST)?;
     let mut head = BytesMut::with_capacity(4 + HEADER);
@@ -112,11 +112,11 @@ pub(crate) fn encode_request(key: Key, correlation_id: i32, body: &Bytes) -> Opt
     Some(head.freeze())
 }
 
-/// Writes a response frame with its size: head and body.
+/// Encodes a response as two chunks: the size prefix with the header, and the body.
 pub(crate) fn encode_response(correlation_id: i32, answer: Result<Bytes, &str>) -> [Bytes; 2] {
     let (status, body) = match answer {
         Ok(body) if body.len() <= MAX_ANSWER => (0, body),
-        Ok(_) => (1, Bytes::from_static(b"the answer is too long")),
+        Ok(_) => (1, Bytes::from_static(b"the response is too large")),
         Err(text) => (1, Bytes::copy_from_slice(text.as_bytes())),
     };
     let mut head = BytesMut::with_capacity(9);
@@ -126,13 +126,13 @@ pub(crate) fn encode_response(correlation_id: i32, answer: Result<Bytes, &str>) 
     [head.freeze(), body]
 }
 
-/// An answer as it came: to which request, and the body or why it was refused.
+/// A received response: its correlation id, and its body or error message.
 pub(crate) type Answer = (i32, Result<Bytes, String>);
 
-/// Takes the next whole answer off what was received, if it is there.
+/// Removes and returns the next complete response in the buffer, if any.
 ///
 /// # Errors
-/// What was received is no answer; the connection cannot go on.
+/// Fails if the size prefix is invalid; the connection is then unusable.
 pub(crate) fn next_answer(received: &mut BytesMut) -> Result<Option<Answer>, FrameFault> {
     let Some(prefix) = received.first_chunk() else { return Ok(None) };
     let announced = i32::from_be_bytes(*prefix);
@@ -151,18 +151,18 @@ pub(crate) fn next_answer(received: &mut BytesMut) -> Result<Option<Answer>, Fra
     Ok(Some((correlation_id, answer)))
 }
 
-/// Who asks, and whom it means to ask.
+/// The handshake request, which identifies the sender and the intended receiver.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
 pub(crate) struct HelloRequest {
-    /// The cluster that the node is in.
+    /// The sender's cluster id.
     pub(crate) cluster_id: ByteString,
-    /// The node.
+    /// The sender's node id.
     #[field(default = "-1")]
     pub(crate) node_id: i32,
-    /// The directory of its metadata log.
+    /// The id of the sender's metadata log directory.
     pub(crate) directory_id: Uuid,
-    /// The node that it means; -1 when it does not know.
+    /// The intended receiver's node id, or -1 if unknown.
     #[field(default = "-1")]
     pub(crate) target: i32,
     /// Whether the node probes the other voters before it forms a cluster, and checks histories when it leads.
@@ -170,17 +170,17 @@ pub(crate) struct HelloRequest {
     pub(crate) checks_history: bool,
 }
 
-/// Who answers.
+/// The handshake response, which identifies the responder.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
 pub(crate) struct HelloResponse {
-    /// Why the node that asks is refused; null when it is not.
+    /// Why the sender was rejected; null if it was accepted.
     pub(crate) refused: Option<ByteString>,
-    /// The cluster that the node is in.
+    /// The responder's cluster id.
     pub(crate) cluster_id: ByteString,
-    /// The node.
+    /// The responder's node id.
     #[field(default = "-1")]
     pub(crate) node_id: i32,
-    /// The directory of its metadata log.
+    /// The id of the responder's metadata log directory.
     pub(crate) directory_id: Uuid,
 }

@@ -1,8 +1,8 @@
-//! One connection to one node: requests go out in order, several under way, and answers come back in the same order.
+//! A lane is one connection to one node. Requests are pipelined, and responses return in the same order.
 //!
-//! A task owns the connection. It connects when there is something to send, proves who it is, and closes when an answer is overdue, so
-//! that a node behind a broken network is not waited for by everything that comes later. After a failure it rests for a moment that
-//! grows; what it is asked meanwhile fails at once, because whoever asks has better things to do than to wait in a queue.
+//! A task owns the connection. It connects on demand, performs the handshake, and disconnects when a response is
+//! overdue, so that later requests do not queue up for an unreachable node. After a failure it backs off exponentially;
+//! during the backoff, requests fail immediately instead of queueing.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt::Display;
@@ -25,32 +25,32 @@ use super::frame::{self, HelloRequest, HelloResponse, Key};
 use super::proof::{self, Identity};
 use crate::net::transport::{ReadSide, Stream, Transport, WriteSide};
 
-/// Requests that wait or are under way on one connection.
+/// Maximum queued requests, and maximum in-flight requests, per connection.
 pub(super) const QUEUE: usize = 64;
-/// How long connecting and the proof may take.
+/// Timeout for connecting plus the handshake.
 const CONNECT: Duration = Duration::from_secs(2);
-/// How often it is looked whether a node is there whose connections have ended, and how many times.
+/// The interval and number of liveness probes after a node drops its connections.
 const LOOK_AGAIN: Duration = Duration::from_millis(25);
 const LOOKS: usize = 8;
-/// How long one of these may take.
+/// Timeout for one probe.
 const LOOK: Duration = Duration::from_millis(250);
-/// The same complaint about a node is logged this often.
+/// Minimum interval between identical warnings about a node.
 const REPEAT: Duration = Duration::from_secs(60);
 
-/// Why there is no answer.
+/// Why a request failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct NoAnswer {
-    /// For people.
+    /// A human-readable description.
     pub(super) reason: String,
-    /// Whether the node may have got the request.
+    /// Whether the node may have received the request.
     pub(super) sent: bool,
 }
 
-/// A request with the one who waits for its answer.
+/// A request and the channel for its response.
 pub(super) struct Outgoing {
     pub(super) key: Key,
     pub(super) body: Bytes,
-    /// Where the node is, and its disk, as far as that is known.
+    /// The node's endpoints and directory id, if known.
     pub(super) node: QuorumNode,
     pub(super) deadline: Duration,
     pub(super) reply: oneshot::Sender<Result<Bytes, NoAnswer>>,
@@ -58,21 +58,21 @@ pub(super) struct Outgoing {
 
 impl Outgoing {
     fn fail(self, reason: impl Display, sent: bool) {
-        // Who asked may have gone.
+        // The caller may have stopped waiting.
         self.reply.send(Err(NoAnswer { reason: reason.to_string(), sent })).ok();
     }
 }
 
-/// What the lanes of a node share.
+/// State shared by all lanes of this node.
 pub(super) struct Shared {
     pub(super) own: Identity,
     pub(super) transport: Transport,
-    /// An answer that is overdue for this long closes the connection.
+    /// Minimum time to wait for a response before closing the connection.
     pub(super) overdue: Duration,
     pub(super) chances: Mutex<StdRng>,
-    /// Told of nodes that end connections.
+    /// Notified when a node drops or refuses connections.
     pub(super) losses: OnceLock<LossListener>,
-    /// Nodes that are being looked for.
+    /// Nodes that are currently being probed.
     missed: Mutex<BTreeSet<u64>>,
 }
 
@@ -88,7 +88,7 @@ impl Shared {
         }
     }
 
-    /// Looks a few times in a moment whether somebody takes connections where a node was.
+    /// Probes a node several times in quick succession, reporting each refused connection.
     async fn look_for(self: Arc<Self>, target: u64, node: QuorumNode) {
         if !self.missed.lock().insert(target) {
             return;
@@ -103,7 +103,7 @@ impl Shared {
         self.missed.lock().remove(&target);
     }
 
-    /// Whether nobody takes connections at any of a node's addresses.
+    /// Returns whether all of a node's endpoints refuse connections.
     async fn is_refused(&self, node: &QuorumNode) -> bool {
         for endpoint in &node.endpoints {
             let connected = self.transport.connect(&endpoint.host, endpoint.port).await;
@@ -123,7 +123,7 @@ pub(super) struct Lane {
     pub(super) complaint: Complaint,
 }
 
-/// Says once what is wrong with a node, and again after a while.
+/// Logs connection failures, suppressing repeats for a while.
 #[derive(Debug, Default)]
 pub(super) struct Complaint {
     last: Option<(String, Instant)>,
@@ -134,20 +134,20 @@ impl Complaint {
         let now = Instant::now();
         let said = self.last.as_ref().is_some_and(|(last, at)| last == reason && now.duration_since(*at) < REPEAT);
         if !said {
-            tracing::warn!(node = target, reason, "a node of the quorum is not reached");
+            tracing::warn!(node = target, reason, "quorum node is unreachable; retrying");
             self.last = Some((reason.to_owned(), now));
         }
     }
 
     fn settled(&mut self, target: u64) {
         if self.last.take().is_some() {
-            tracing::info!(node = target, "a node of the quorum is reached again");
+            tracing::info!(node = target, "reconnected to quorum node");
         }
     }
 }
 
 impl Lane {
-    /// Runs until nobody can send any more.
+    /// Runs until all senders are dropped.
     pub(super) async fn run(mut self) {
         let mut backoff = Backoff::default();
         let mut held: Option<Outgoing> = None;
@@ -161,7 +161,7 @@ impl Lane {
             };
             let node = first.node.clone();
             let established = tokio::time::timeout(CONNECT, self.establish(&node)).await;
-            let reason = match established.unwrap_or_else(|_| Err("no connection in time".to_owned())) {
+            let reason = match established.unwrap_or_else(|_| Err("connection attempt timed out".to_owned())) {
                 Ok(stream) => {
                     backoff.succeeded();
                     self.complaint.settled(self.target);
@@ -183,7 +183,7 @@ impl Lane {
         }
     }
 
-    /// Refuses what comes for a while.
+    /// Fails incoming requests for the duration of the backoff.
     async fn rest(&mut self, time: Duration, reason: &str) {
         let until = Instant::now() + time;
         while let Ok(Some(outgoing)) = tokio::time::timeout_at(until, self.queue.recv()).await {
@@ -191,7 +191,7 @@ impl Lane {
         }
     }
 
-    /// The node has ended the connection, or takes none: it may be gone. Who was there a moment ago is looked for.
+    /// Reports that the node closed or refused a connection and may be down. Probes it if it was connected until now.
     fn lost(&self, node: &QuorumNode, loss: Loss) {
         if self.target >= UNKNOWN_NODE {
             return;
@@ -202,9 +202,9 @@ impl Lane {
         }
     }
 
-    /// Connects, and both sides prove who they are.
+    /// Connects and performs the handshake.
     async fn establish(&self, node: &QuorumNode) -> Result<Stream, String> {
-        let mut refusal = "it has no address".to_owned();
+        let mut refusal = "the node has no known endpoint".to_owned();
         for endpoint in &node.endpoints {
             let mut stream = match self.shared.transport.connect(&endpoint.host, endpoint.port).await {
                 Ok(stream) => stream,
@@ -243,12 +243,12 @@ impl Lane {
             }
             received.reserve(512);
             if read.read(&mut received).await.map_err(broken)? == 0 {
-                return Err("it closed the connection when asked who it is".to_owned());
+                return Err("the peer closed the connection during the handshake".to_owned());
             }
         };
         let answer = HelloResponse::from_bytes(answer, 0).map_err(|error| error.to_string())?;
         if let Some(refused) = answer.refused {
-            return Err(format!("it refuses this node: {refused}"));
+            return Err(format!("the peer rejected this node: {refused}"));
         }
         let other = Identity {
             cluster_id: answer.cluster_id.to_string(),
@@ -258,8 +258,8 @@ impl Lane {
         proof::check(own, &other, meant, node.directory_id).map_err(|error| error.to_string())
     }
 
-    /// Sends and receives until something goes wrong, the node is somewhere else, or nobody sends any more. Gives back a request that
-    /// belongs on another connection, or else why this one ended.
+    /// Sends and receives until an error occurs, the node's address changes, or all senders are dropped. Returns a
+    /// request that needs a new connection, or the reason for the failure.
     async fn converse(
         &mut self,
         mut stream: Stream,
@@ -273,7 +273,7 @@ impl Lane {
         let reason = loop {
             if let Some(outgoing) = next.take() {
                 if outgoing.node != node {
-                    talk.fail("the node has moved");
+                    talk.fail("the node's address changed");
                     return (Some(outgoing), None);
                 }
                 talk.push(outgoing, self.shared.overdue);
@@ -284,11 +284,11 @@ impl Lane {
                     Ok(0) => {
                         let idle = talk.waiting.is_empty();
                         self.lost(&node, Loss::Ended);
-                        // It was idle: that is no failure.
+                        // Closing an idle connection is not a failure.
                         if idle {
                             return (None, None);
                         }
-                        break "it closed the connection".to_owned();
+                        break "the peer closed the connection".to_owned();
                     }
                     Ok(_) => if let Err(fault) = talk.take_answers(&mut received) { break fault.to_string() },
                     Err(error) => {
@@ -304,7 +304,7 @@ impl Lane {
                     Some(outgoing) => next = Some(outgoing),
                     None => return (None, None),
                 },
-                () = overdue(talk.waiting.front()) => break "an answer is overdue".to_owned(),
+                () = overdue(talk.waiting.front()) => break "timed out waiting for a response".to_owned(),
             }
         };
         self.complaint.about(self.target, &reason);
@@ -331,7 +331,7 @@ impl Conversation<'_> {
     fn push(&mut self, outgoing: Outgoing, overdue: Duration) {
         let id = self.next_id;
         let Some(head) = frame::encode_request(outgoing.key, id, &outgoing.body) else {
-            return outgoing.fail("the request is too long", false);
+            return outgoing.fail("the request is too large", false);
         };
         self.next_id = self.next_id.wrapping_add(1);
         self.out.push_back(head);

@@ -1,60 +1,62 @@
-//! Who may talk to whom: pure rules on what both sides of a connection say of themselves.
+//! Pure checks of the identities that two nodes exchange in the handshake.
 //!
-//! Cluster id, node id and directory id must fit. Proof by certificate belongs here as well, once there are any.
+//! The cluster id, node id and directory id must match what is expected. Certificate authentication also belongs here,
+//! once it exists.
 
 use goatq_protocol::Uuid;
 
-/// What a node says of itself.
+/// The identity that a node claims.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Identity {
-    /// Its cluster.
+    /// The cluster id.
     pub(crate) cluster_id: String,
     /// `node.id`.
     pub(crate) node_id: i32,
-    /// The directory of its metadata log: a node with another disk is another node.
+    /// The id of the metadata log directory. A node with a different disk counts as a different node.
     pub(crate) directory_id: Uuid,
 }
 
-/// Why two nodes do not talk.
+/// Why the identity check failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ProofError {
-    /// They are of two clusters.
-    #[error("INCONSISTENT_CLUSTER_ID: node {node} is of cluster {given}, this is cluster {expected}")]
+    /// The nodes belong to different clusters.
+    #[error("INCONSISTENT_CLUSTER_ID: node {node} belongs to cluster {given}, but this is cluster {expected}")]
     Cluster {
         /// The other node.
         node: i32,
-        /// Its cluster.
+        /// The other node's cluster id.
         given: String,
-        /// This node's.
+        /// This node's cluster id.
         expected: String,
     },
-    /// They have the same id.
-    #[error("another node has the id {0} of this one: each node needs a node.id of its own")]
+    /// Both nodes have the same id.
+    #[error("another node has the id {0}, the same as this node: each node needs a unique node.id")]
     SameId(i32),
-    /// An address leads to another node than is configured.
-    #[error("node {expected} was expected there, but it is node {given}")]
+    /// The address belongs to a different node than configured.
+    #[error("expected node {expected} at this address, but found node {given}")]
     OtherNode {
-        /// Who was meant.
+        /// The expected node id.
         expected: i32,
-        /// Who answers.
+        /// The actual node id.
         given: i32,
     },
-    /// A disk was swapped, wiped, or put back from a copy of another one.
+    /// The node's disk was swapped, wiped, or restored from a copy of another disk.
     #[error(
-        "INVALID_VOTER_KEY: node {node} is known with log directory {expected}, but comes with {given}: its disk was swapped or wiped"
+        "INVALID_VOTER_KEY: node {node} is registered with log directory {expected}, but presented {given}: its \
+         disk was swapped or wiped"
     )]
     OtherDisk {
         /// The other node.
         node: i32,
-        /// Its directory as the cluster knows it.
+        /// The registered directory id.
         expected: Uuid,
-        /// The one it has.
+        /// The presented directory id.
         given: Uuid,
     },
 }
 
-/// Checks the other side against this one, against who was meant (if that is known), and against the directory that the cluster knows it
-/// by (zero when it does not yet).
+/// Checks the peer's identity against this node's, the expected node id (if known), and the peer's registered directory
+/// id (zero if none).
 ///
 /// # Errors
 /// See [`ProofError`].
@@ -95,10 +97,10 @@ mod tests {
         assert_eq!(said(identity("goats", 2, 1_002), Some(2), known), None);
         assert_eq!(said(identity("goats", 2, 1_009), None, Uuid::ZERO), None);
         for (other, meant, known, why) in [
-            (identity("sheep", 2, 1_002), Some(2), known, "INCONSISTENT_CLUSTER_ID: node 2 is of cluster sheep"),
-            (identity("goats", 3, 1_003), Some(2), known, "node 2 was expected there, but it is node 3"),
+            (identity("sheep", 2, 1_002), Some(2), known, "INCONSISTENT_CLUSTER_ID: node 2 belongs to cluster sheep"),
+            (identity("goats", 3, 1_003), Some(2), known, "expected node 2 at this address, but found node 3"),
             (identity("goats", 1, 1_009), None, Uuid::ZERO, "another node has the id 1"),
-            (identity("goats", 2, 1_009), Some(2), known, "INVALID_VOTER_KEY: node 2 is known with log directory"),
+            (identity("goats", 2, 1_009), Some(2), known, "INVALID_VOTER_KEY: node 2 is registered with log directory"),
         ] {
             assert!(said(other.clone(), meant, known).is_some_and(|said| said.starts_with(why)), "{other:?}");
         }

@@ -1,7 +1,7 @@
-//! Answers other nodes, on the listeners that are theirs; everything else that comes there goes to the service of clients.
+//! Handles quorum requests on the controller listeners and passes all other requests to the client service.
 //!
-//! It serves before the rest of the node does: without it no quorum forms, and without a quorum no node starts. What clients ask in the
-//! meantime waits, as it would in the queue of a listener that is not served yet.
+//! It starts before the rest of the node, because no quorum can form without it and no node can start without a quorum.
+//! Client requests wait in the meantime, as they would in a listener's backlog.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,13 +24,13 @@ use super::proof::{self, Identity};
 use crate::log_limiter::LogLimiter;
 use crate::net::{CloseReason, ConnectionInfo, Outcome, Reply, Service, Started};
 
-/// The service that is to answer clients, once it is there.
+/// Provides the client service once it has started.
 pub(crate) type Ready = watch::Receiver<Option<Arc<dyn Service>>>;
 
-/// Answers nodes and, by another service, clients.
+/// Handles quorum requests and delegates client requests.
 pub(crate) struct PeerService {
     quorum: Arc<Quorum>,
-    /// Listeners on which nodes are answered.
+    /// The listeners that accept quorum requests.
     listeners: BTreeSet<String>,
     clients: Ready,
 }
@@ -45,14 +45,14 @@ struct Quorum {
 }
 
 impl PeerService {
-    /// Answers for the node `own` whose controller is `controller`.
+    /// Creates the service for the local node `own` and its `controller`.
     pub(crate) fn new(own: Identity, controller: Controller, listeners: BTreeSet<String>, clients: Ready) -> Self {
         let (assembly, refusals) = (Mutex::default(), Mutex::default());
         let quorum = Quorum { own, controller, assembly, refusals, started: Instant::now() };
         Self { quorum: Arc::new(quorum), listeners, clients }
     }
 
-    /// Whether the frame is from node to node, where that is permitted.
+    /// Returns whether the frame is a quorum request on a listener that accepts those.
     fn is_for_nodes(&self, frame: &[u8], listener: &str) -> bool {
         frame::is_between_nodes(frame) && self.listeners.contains(listener)
     }
@@ -109,7 +109,7 @@ impl Quorum {
             Key::Quorum(kind) => kind,
         };
         if connection.node.get().is_none() {
-            return invalid("a node asked for something before it said who it is");
+            return invalid("quorum request received before the handshake");
         }
         let request = match wire::decode_request(kind, body) {
             Ok(request) => request,
@@ -139,7 +139,7 @@ impl Quorum {
         if let Err(refused) = &checked {
             let held_back = self.refusals.lock().on_line("refused", self.started.elapsed());
             if let Some(held_back) = held_back {
-                tracing::warn!(peer = %connection.peer, reason = refused, held_back, "a node is refused");
+                tracing::warn!(peer = %connection.peer, reason = refused, held_back, "quorum handshake rejected");
             }
         } else {
             connection.node.set(other.node_id).ok();
@@ -163,7 +163,7 @@ impl Quorum {
         let known = self.controller.member(other.node_id).filter(|(_, voter)| *voter && !checks_history);
         let known = known.map_or(Uuid::ZERO, |(node, _)| node.directory_id);
         if target >= 0 && target != self.own.node_id {
-            return Err(format!("node {target} was meant, this is node {}", self.own.node_id));
+            return Err(format!("the connection was meant for node {target}, but this is node {}", self.own.node_id));
         }
         proof::check(&self.own, other, None, known).map_err(|error| error.to_string())
     }
@@ -173,7 +173,7 @@ impl Quorum {
             WireRequest::Whole(request) => WireResponse::Whole(self.handle(request).await?),
             WireRequest::Piece(piece) => self.take(piece).await?,
         };
-        wire::encode_response(&response).map_err(|fault| format!("the answer to {kind:?} cannot be written: {fault}"))
+        wire::encode_response(&response).map_err(|fault| format!("failed to encode the {kind:?} response: {fault}"))
     }
 
     async fn handle(&self, request: QuorumRequest) -> Result<goatq_controller::raft::network::QuorumResponse, String> {

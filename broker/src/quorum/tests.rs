@@ -1,4 +1,4 @@
-//! Frames as they come, and as nobody should send them.
+//! Tests quorum framing with valid and malformed input.
 
 use bytes::{Buf, Bytes, BytesMut};
 use goatq_controller::raft::wire::RequestKind;
@@ -26,7 +26,7 @@ fn requests_survive_their_frames() {
         let read = decode_request(frame).unwrap();
         assert_eq!((read.key, read.correlation_id, &read.body[..]), (key, 77, &b"body"[..]));
     }
-    // ApiVersions of a client.
+    // A client's ApiVersions request.
     assert!(!is_between_nodes(&[0, 18, 0, 3]));
     assert!(!is_between_nodes(&[0x7f]));
     let mut other = request(Key::Hello, 1, b"").to_vec();

@@ -1,6 +1,6 @@
-//! Carries requests of the controller to other nodes. Answers on a connection come in order, so a request that takes its time holds up those
-//! behind it: Raft has a connection of its own, so have heartbeats, and what else the leader is asked goes over the
-//! one of a few connections on which least is under way.
+//! Sends the controller's requests to other nodes. Responses on a connection are ordered, so a slow request blocks
+//! later ones. Raft and heartbeats therefore each have their own connection, and other requests to the leader use the
+//! least loaded of a small pool.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -25,12 +25,12 @@ use super::lane::{Complaint, Lane, NoAnswer, Outgoing, QUEUE, Shared};
 use super::proof::Identity;
 use crate::net::transport::Transport;
 
-/// Nodes that are talked to at most.
+/// Maximum number of peer nodes.
 const MAX_NODES: usize = 20_000;
-/// How long a piece of a snapshot may take.
+/// Timeout for one snapshot chunk.
 const ONE_PIECE: Duration = Duration::from_secs(30);
 
-/// What a connection is for.
+/// The purpose of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Use {
     Raft,
@@ -38,17 +38,17 @@ enum Use {
     Calls(u8),
 }
 
-/// Connections to a node for what takes its time.
+/// Connections per node for potentially slow calls.
 const CALLS: u8 = 3;
-/// Connections to a node, of any use.
+/// Total connections per node.
 const LANES: usize = 2 + CALLS as usize;
 
 impl Use {
-    /// What a request may go over.
+    /// Returns the lanes that may carry a request.
     fn of(request: &QuorumRequest) -> Vec<Self> {
         match request {
             QuorumRequest::Call(call) if call.is_of_life() => vec![Self::Heartbeats],
-            // Entries on a slow link do not keep a node from hearing that its leader is alive.
+            // On a slow link, log entries must not delay the leader's heartbeats.
             QuorumRequest::Append(append) if append.entries.is_empty() => vec![Self::Heartbeats],
             QuorumRequest::Call(_) => (0..CALLS).map(Self::Calls).collect(),
             _ => vec![Self::Raft],
@@ -56,15 +56,15 @@ impl Use {
     }
 }
 
-/// The way to a connection's task.
+/// A handle to a connection's task.
 #[derive(Clone)]
 struct Entrance {
     sender: mpsc::Sender<Outgoing>,
-    /// Requests that are not answered yet.
+    /// Number of in-flight requests.
     under_way: Arc<AtomicUsize>,
 }
 
-/// A request that is not answered yet.
+/// Counts a request as in flight until dropped.
 struct UnderWay(Arc<AtomicUsize>);
 
 impl UnderWay {
@@ -80,7 +80,7 @@ impl Drop for UnderWay {
     }
 }
 
-/// The way to all other nodes. Connections are made when there is something to send.
+/// The transport to all other nodes. Connects on demand.
 pub(crate) struct Peers {
     inner: Arc<Inner>,
 }
@@ -88,12 +88,12 @@ pub(crate) struct Peers {
 struct Inner {
     shared: Arc<Shared>,
     lanes: Mutex<HashMap<(u64, Use), Entrance>>,
-    /// Where the tasks of connections run.
+    /// The runtime for connection tasks.
     runtime: Handle,
 }
 
 impl Peers {
-    /// A way to other nodes for this one. Must be called within the runtime that connections are to live on.
+    /// Creates the transport. Must be called on the runtime that will run the connections.
     pub(crate) fn new(own: Identity, transport: Transport, overdue: Duration, seed: [u8; 32]) -> Self {
         let shared = Arc::new(Shared::new(own, transport, overdue, seed));
         Self { inner: Arc::new(Inner { shared, lanes: Mutex::default(), runtime: Handle::current() }) }
@@ -101,8 +101,8 @@ impl Peers {
 }
 
 impl Inner {
-    /// The connection of these on which least is under way, and the request that will be: the first one that has nothing to do, also where
-    /// it is not there yet.
+    /// Picks the candidate lane with the fewest in-flight requests, creating it if needed. Returns its sender and a
+    /// guard that counts the new request.
     fn lane(&self, target: u64, uses: &[Use]) -> Option<(mpsc::Sender<Outgoing>, UnderWay)> {
         let mut lanes = self.lanes.lock();
         let under_way = |of: &Use| {
@@ -133,13 +133,13 @@ impl Inner {
         deadline: Duration,
     ) -> Result<WireResponse, NoAnswer> {
         let not_sent = |reason: &str| NoAnswer { reason: reason.to_owned(), sent: false };
-        let (lane, _under_way) = self.lane(target, uses).ok_or_else(|| not_sent("there are too many nodes"))?;
+        let (lane, _under_way) = self.lane(target, uses).ok_or_else(|| not_sent("too many peer nodes"))?;
         let (reply, answer) = oneshot::channel();
         let outgoing = Outgoing { key: Key::Quorum(kind), body, node: node.clone(), deadline, reply };
-        lane.try_send(outgoing).map_err(|_| not_sent("too many requests wait for the node"))?;
+        lane.try_send(outgoing).map_err(|_| not_sent("the request queue for the node is full"))?;
         let lost = |reason: &str| NoAnswer { reason: reason.to_owned(), sent: true };
-        let answer = tokio::time::timeout(deadline, answer).await.map_err(|_| lost("no answer in time"))?;
-        let body = answer.map_err(|_| lost("this node stops"))??;
+        let answer = tokio::time::timeout(deadline, answer).await.map_err(|_| lost("request timed out"))?;
+        let body = answer.map_err(|_| lost("this node is shutting down"))??;
         wire::decode_response(kind, body).map_err(|fault| lost(&fault.to_string()))
     }
 
@@ -150,7 +150,7 @@ impl Inner {
         request: QuorumRequest,
         deadline: Duration,
     ) -> Result<QuorumResponse, NoAnswer> {
-        let strange = |sent| NoAnswer { reason: "it answered something else than it was asked".to_owned(), sent };
+        let strange = |sent| NoAnswer { reason: "the response type does not match the request".to_owned(), sent };
         if let QuorumRequest::Snapshot { vote, meta, data } = request {
             return self.send_snapshot(target, node, (vote, meta, data), deadline).await;
         }
@@ -162,7 +162,7 @@ impl Inner {
         }
     }
 
-    /// Sends a snapshot, piece after piece, from where the other side wants it.
+    /// Sends a snapshot in chunks, continuing from the offset that the receiver requests.
     async fn send_snapshot(
         &self,
         target: u64,
@@ -173,7 +173,7 @@ impl Inner {
         let failed = |reason: String| NoAnswer { reason, sent: true };
         let total = data.len();
         let mut offset = 0;
-        // A piece may be asked for again, but not for ever.
+        // The receiver may request a chunk again, but only a bounded number of times.
         let mut attempts = 16 + 2 * (total / PIECE as u64);
         while attempts > 0 {
             attempts -= 1;
@@ -185,11 +185,11 @@ impl Inner {
                 WireResponse::Whole(response) => return Ok(response),
                 WireResponse::Piece(PieceAnswer::Next(next)) if next < total => offset = next,
                 WireResponse::Piece(PieceAnswer::Next(next)) => {
-                    return Err(failed(format!("it wants byte {next} of a snapshot of {total}")));
+                    return Err(failed(format!("the peer requested offset {next} of a {total}-byte snapshot")));
                 }
             }
         }
-        Err(failed("it asks for the same pieces of a snapshot again and again".to_owned()))
+        Err(failed("snapshot transfer is not progressing: the peer keeps requesting the same chunks".to_owned()))
     }
 }
 
@@ -203,7 +203,7 @@ impl QuorumTransport for Peers {
     }
 
     fn tell_losses(&self, listener: LossListener) {
-        // There is one controller, which says so once.
+        // The node's only controller sets this once.
         self.inner.shared.losses.set(listener).ok();
     }
 }

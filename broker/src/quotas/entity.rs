@@ -1,34 +1,34 @@
-//! Whom a client quota is for.
+//! Client quota entities.
 
 use bytestring::ByteString;
 use goatq_controller::image::{ConfigKind, ConfigResource};
 
-/// By user, by what clients call themselves, or by both. The metadata has an entity as a resource that is configured.
+/// A user, a client id, or both. Stored in the metadata as a config resource.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Entity {
     pub(crate) user: Option<Who>,
     pub(crate) client_id: Option<Who>,
 }
 
-/// A name, or everybody who has no quota by name.
+/// A specific name, or the default for names without their own quota.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Who {
     Default,
     Named(ByteString),
 }
 
-/// Kafka's names for the two parts.
+/// Kafka's entity type names.
 pub(crate) const USER: &str = "user";
 pub(crate) const CLIENT_ID: &str = "client-id";
 
 impl Entity {
-    /// Its parts, by Kafka's names.
+    /// Returns the entity's components with their entity type names.
     pub(crate) fn parts(&self) -> impl Iterator<Item = (&'static str, &Who)> {
         let (user, client_id) = (self.user.as_ref().map(|who| (USER, who)), self.client_id.as_ref());
         user.into_iter().chain(client_id.map(|who| (CLIENT_ID, who)))
     }
 
-    /// Where it is a part by that name.
+    /// Returns the component for an entity type name, or `None` if the type is unknown.
     pub(crate) fn part(&mut self, name: &str) -> Option<&mut Option<Who>> {
         match name {
             USER => Some(&mut self.user),
@@ -37,7 +37,7 @@ impl Entity {
         }
     }
 
-    /// As the metadata has it: `user=ada,client-id` are the clients of Ada without a quota of their own.
+    /// Converts to a config resource. For example, `user=ada,client-id` is the default client id of user ada.
     pub(crate) fn resource(&self) -> ConfigResource {
         let part = |(kind, who): (&str, &Who)| match who {
             Who::Default => kind.to_owned(),
@@ -47,7 +47,7 @@ impl Entity {
         ConfigResource { kind: ConfigKind::ClientQuota, name }
     }
 
-    /// The other way round; `None` for what this version does not know.
+    /// Parses a config resource. Returns `None` if it is not a quota entity that this version knows.
     pub(crate) fn of(resource: &ConfigResource) -> Option<Self> {
         if resource.kind != ConfigKind::ClientQuota {
             return None;

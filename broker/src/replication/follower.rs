@@ -1,74 +1,77 @@
-//! What a follower fetches, and what an answer does to its log.
+//! The follower state machine: what to fetch, and how a response changes the log.
 //!
-//! **Position.** A follower asks for the offset behind its log and tells the epoch of its last record; by that the leader finds out
-//! whether the two logs agree (KIP-320, in the Fetch request itself as in KIP-595). With the offset it vouches for everything
-//! below: it therefore does not ask while something in its log is not durable.
+//! **Position.** A follower fetches from its log end offset and sends the epoch of its last record, which lets the
+//! leader detect divergence (KIP-320, within the Fetch request as in KIP-595). The fetch offset acknowledges all
+//! records below it, so the follower does not fetch until its whole log is durable.
 //!
-//! **Truncation** is by epoch, never to the high watermark (KIP-101): the leader names the newest epoch up to the asked one that it
-//! has, and where that ends. The follower cuts to where both agree, step by step if it does not know that epoch (KIP-279). It never
-//! cuts below the high watermark it knows: a leader that lacks committed records is wrong, and the partition stops here instead
-//! (invariant 2). Only where somebody has elected a leader that may lack some does it cut what its log has of the time before.
+//! **Truncation** is by epoch, never to the high watermark (KIP-101). The leader returns its latest epoch not above the
+//! requested one, and that epoch's end offset. The follower truncates to where the logs agree, in several steps if it
+//! lacks that epoch (KIP-279). It never truncates below its high watermark: a leader that lacks committed records is
+//! faulty, so the local replica halts instead (invariant 2). The only exception is an unclean election, after which
+//! records from before the election may be truncated.
 //!
-//! **High watermark and log start** are the leader's, as far as this log reaches, and only of an answer that proved that the logs agree
-//! (KAFKA-14704).
+//! **High watermark and log start offset** follow the leader's, capped by the local log, and are taken only from
+//! responses that confirm that the logs agree (KAFKA-14704).
 //!
-//! Leader and epoch are those of the newest assignment; answers to what was asked before it are ignored.
+//! The leader and epoch come from the latest assignment; responses to earlier requests are ignored.
 
 use std::ops::Range;
 use std::time::Duration;
 
 use crate::backoff::exponential_delay;
 
-/// First pause after an error; it doubles with each one. Mostly the error is that a new leader has not heard of itself yet, and producers wait until
-/// it is asked again: doubling, what they wait in vain is as long as the leader took, at most.
+/// Initial backoff after an error; doubles with each error. Usually the new leader has just not learned of its election
+/// yet, and producers are waiting for the retry. With doubling, the extra wait is no longer than the leader's own
+/// delay.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
 
-/// The log of a follower, as far as the rules look at it.
+/// The view of a log that the replication state machines need.
 pub trait ReplicaLog {
-    /// First offset.
+    /// Returns the log start offset.
     fn start(&self) -> i64;
-    /// Offset of the next record.
+    /// Returns the log end offset.
     fn end(&self) -> i64;
-    /// End of what is durable.
+    /// Returns the end offset of the durable records.
     fn durable_end(&self) -> i64;
-    /// Leader epoch of the last record.
+    /// Returns the leader epoch of the last record.
     fn last_epoch(&self) -> Option<i32>;
-    /// The newest epoch that is not above `epoch`, and where it ends; `None` when `epoch` is above all.
+    /// Returns the latest epoch not above `epoch`, with its end offset. Returns `None` if `epoch` is newer than all
+    /// epochs in the log.
     fn end_of_epoch(&self, epoch: i32) -> Option<(i32, i64)>;
 }
 
-/// What is asked of the leader.
+/// The position that a follower sends in a fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct FetchPosition {
-    /// The epoch of the leader that is asked.
+    /// The current leader epoch.
     pub leader_epoch: i32,
-    /// End of this log, all of it durable.
+    /// The follower's log end offset. All records below it are durable.
     pub offset: i64,
-    /// Epoch of the record before it, -1 when there is none.
+    /// Epoch of the last record, or -1 if there is none.
     pub last_epoch: i32,
-    /// First offset of this log.
+    /// The follower's log start offset.
     pub log_start: i64,
 }
 
-/// One batch of an answer.
+/// The offset range and epoch of one fetched batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BatchSpan {
-    /// Offset of its first record.
+    /// Returns the offset of the first record.
     pub base_offset: i64,
-    /// Offset behind its last record.
+    /// Offset after its last record.
     pub next_offset: i64,
     /// Leader epoch it was appended under.
     pub epoch: i32,
 }
 
-/// What the leader said beside records.
+/// A fetch response with an error or a diverging epoch instead of records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Objection {
-    /// The logs stop to agree: the newest epoch up to the asked one that the leader has, and where it ends.
+    /// The logs have diverged.
     Diverging {
-        /// That epoch.
+        /// The leader's latest epoch that is not above the requested one.
         epoch: i32,
-        /// Where it ends in the leader's log.
+        /// That epoch's end offset in the leader's log.
         end_offset: i64,
     },
     /// The offset is not in the leader's log, which begins at `log_start`.
@@ -76,64 +79,64 @@ pub enum Objection {
         /// First offset of the leader's log.
         log_start: i64,
     },
-    /// The leader knows a newer epoch: so will this node (FENCED_LEADER_EPOCH).
+    /// The leader has a newer epoch, which this node will learn from the metadata (FENCED_LEADER_EPOCH).
     Fenced,
-    /// Anything else, or no answer at all: try again later.
+    /// Any other error, or no response; retry later.
     Failed,
 }
 
-/// What is to be done.
+/// The action that the caller must apply to the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[must_use = "the log has to follow"]
+#[must_use = "the step must be applied to the log"]
 pub enum Step {
-    /// Nothing: the answer is to an older question, or it is to be asked again after a pause.
+    /// Do nothing: the response is stale, or the fetch will be retried after a backoff.
     Nothing,
-    /// Append these batches of the answer (none, maybe), then call [`Follower::on_appended`].
+    /// Append this (possibly empty) range of the fetched batches, then call [`Follower::on_appended`].
     Append(Range<usize>),
-    /// Cut the log to end at this offset.
+    /// Truncate the log to this offset.
     Truncate(i64),
-    /// Cut the log to end at this offset, or begin there, after an unclean election: what was committed of that, up to the high watermark at
-    /// least, is lost.
+    /// Truncate the log to this offset, or restart it there, after an unclean election. Committed records from this
+    /// offset up to at least the high watermark are lost.
     CutAfterUnclean {
-        /// New end.
+        /// The new log end offset.
         offset: i64,
-        /// What was known to be committed.
+        /// The high watermark before the truncation.
         high_watermark: i64,
     },
-    /// Empty the log; it begins at this offset.
+    /// Truncate the log fully and restart it at this offset.
     StartOver(i64),
-    /// Stop the partition and tell people.
+    /// Halt the partition and log an error.
     Stop(Halt),
 }
 
-/// Why a partition must not go on.
+/// Why a partition must halt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum Halt {
     /// The leader lacks records that were committed.
     #[error("the leader's log ends at {offset}, but everything below {high_watermark} was committed")]
     BelowHighWatermark {
-        /// Where the log would have to end.
+        /// The offset that the log would have to be truncated to.
         offset: i64,
-        /// What is known to be committed.
+        /// The follower's high watermark.
         high_watermark: i64,
     },
 }
 
-/// What changed with an append.
+/// The offset changes after an append.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Progress {
     /// The new high watermark, if it moved.
     pub high_watermark: Option<i64>,
-    /// The log is to begin at this offset.
+    /// The new log start offset, if it moved.
     pub log_start: Option<i64>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Phase {
     Fetching,
-    /// Until the time, after so many failures.
+    /// Backing off until the given time.
     Pausing(Duration),
-    /// The next assignment will say who leads.
+    /// Waiting for the next assignment.
     Fenced,
     Stopped,
 }
@@ -150,25 +153,25 @@ pub struct Follower {
 }
 
 impl Follower {
-    /// Follows the leader of an epoch. `high_watermark` is what this node knows from before; `max_pause` is
+    /// Creates a follower for a leader epoch. `high_watermark` is this node's last known value; `max_backoff` is
     /// `replica.fetch.backoff.ms`.
     pub fn new(leader_epoch: i32, high_watermark: i64, max_pause: Duration) -> Self {
         Self { leader_epoch, unclean_epoch: -1, high_watermark, phase: Phase::Fetching, failures: 0, max_pause }
     }
 
-    /// Somebody has elected the leader of `unclean_epoch` although it might lack committed records; -1 for nobody.
+    /// Sets the epoch of the latest unclean leader election, or -1 if there was none.
     #[must_use]
     pub fn after_unclean(mut self, unclean_epoch: i32) -> Self {
         self.unclean_epoch = unclean_epoch;
         self
     }
 
-    /// What is known to be committed.
+    /// Returns the follower's high watermark.
     pub fn high_watermark(&self) -> i64 {
         self.high_watermark
     }
 
-    /// What to ask the leader for, if it is to be asked now.
+    /// Returns the position to fetch, or `None` if the follower must not fetch now.
     pub fn next_fetch(&self, log: &impl ReplicaLog, now: Duration) -> Option<FetchPosition> {
         let ready = match self.phase {
             Phase::Fetching => true,
@@ -184,7 +187,7 @@ impl Follower {
         })
     }
 
-    /// When it may be asked again, if it pauses.
+    /// Returns the end of the current backoff, if any.
     pub fn paused_until(&self) -> Option<Duration> {
         match self.phase {
             Phase::Pausing(until) => Some(until),
@@ -192,20 +195,20 @@ impl Follower {
         }
     }
 
-    /// The leader sent batches: the logs agree up to the asked offset.
+    /// Handles batches from the leader, which confirm that the logs agree up to the fetch offset.
     pub fn on_records(&mut self, asked: &FetchPosition, batches: &[BatchSpan], log: &impl ReplicaLog) -> Step {
         if !self.is_current(asked, log) {
             return Step::Nothing;
         }
         (self.phase, self.failures) = (Phase::Fetching, 0);
-        // The batch at the begin may be one that this log has; one of a newer leader is none of this leader's business.
+        // Skip leading batches that the log already has, and stop at batches from a newer leader epoch.
         let first = batches.partition_point(|batch| batch.next_offset <= asked.offset);
         let usable = batches[first..].iter().take_while(|batch| batch.epoch <= self.leader_epoch);
         let last = first + usable.count();
         Step::Append(first..last)
     }
 
-    /// The batches of the last answer are appended; with it came the leader's high watermark and log start.
+    /// Applies the leader's high watermark and log start offset after the fetched batches have been appended.
     pub fn on_appended(&mut self, high_watermark: i64, log_start: i64, log: &impl ReplicaLog) -> Progress {
         let known = high_watermark.min(log.end());
         let moved = known > self.high_watermark;
@@ -214,7 +217,7 @@ impl Follower {
         Progress { high_watermark: moved.then_some(known), log_start: (log_start > log.start()).then_some(log_start) }
     }
 
-    /// The leader objected.
+    /// Handles an error or a diverging epoch from the leader.
     pub fn on_objection(
         &mut self,
         asked: &FetchPosition,
@@ -240,16 +243,16 @@ impl Follower {
         }
     }
 
-    /// Work on this node failed (an append, a truncation): it is tried again.
+    /// Backs off after a local append or truncation failed.
     pub fn on_failure(&mut self, now: Duration) {
         let _ = self.pause(now);
     }
 
     fn diverged(&mut self, epoch: i32, end_offset: i64, log: &impl ReplicaLog, now: Duration) -> Step {
         let agreed = match log.end_of_epoch(epoch) {
-            // Both have that epoch: they agree up to where the shorter one ends.
+            // Both logs have this epoch, so they agree up to the lower of its two end offsets.
             Some((own, own_end)) if own == epoch => own_end.min(end_offset),
-            // Not that one but an older one: what is behind it goes, and the leader is asked for that one.
+            // This log has only an older epoch: truncate to its end, then fetch with that epoch.
             Some((_, own_end)) => own_end,
             None => end_offset,
         };
@@ -258,7 +261,8 @@ impl Follower {
             return self.pause(now);
         }
         let high_watermark = self.high_watermark;
-        // A log that has followed the leader of that epoch, or one after it, knows what has been committed since.
+        // The exception does not apply to a log with records from the unclean epoch or later: its high watermark
+        // reflects commits after the election.
         let is_older = log.last_epoch().is_some_and(|last| last < self.unclean_epoch);
         if is_older {
             self.high_watermark = high_watermark.min(offset);

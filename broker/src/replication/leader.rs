@@ -1,19 +1,23 @@
-//! What the leader of a partition knows of its replicas, and what follows for the high watermark and the in-sync replicas.
+//! The leader state machine: tracks the replicas and derives the high watermark and the ISR.
 //!
-//! **High watermark.** The least durable end over the *maximal* ISR: what the controller decided plus what this leader has asked it
-//! to add and may have been added already (KIP-497). It never goes back (invariant 3), stands still while fewer replicas than
-//! `min.insync.replicas` are in sync (KIP-966: so replicas that were in sync last still have all of it), and waits for
-//! replicas that keep up and are about to join, or they never could. A topic that opted out of syncing by
-//! `durability=page-cache` counts as durable what is appended: its log says so, nothing differs here.
+//! **High watermark.** The minimum durable end offset over the *maximal* ISR: the committed ISR plus any replica that
+//! this leader has proposed to add, which the controller may already have accepted (KIP-497). It never decreases
+//! (invariant 3). It does not advance while the ISR is smaller than `min.insync.replicas`, so the last in-sync replicas
+//! still have all committed records (KIP-966). It also waits for replicas that keep up and are about to join, which
+//! otherwise never could. With `durability=page-cache` the log reports appends as durable immediately; nothing differs
+//! here.
 //!
-//! **ISR.** A replica that has not caught up for `replica.lag.time.max.ms` leaves; one that has reached the high watermark and the
-//! begin of this leader's epoch joins, if the controller would have it: not fenced, not stopping, and the same process that fetched
-//! (KIP-903). Both are proposals: what counts is what the controller answers. See `isr.rs`. Who alone holds up all others leaves sooner, if
-//! they are enough: a replica, the leader or a follower, that takes a quarter of that time to sync what all others in sync have. Where it is
-//! the leader, one of them leads then. The high watermark waits for nobody to join who takes a fifteenth of that time to catch up:
-//! who left because of a slow disk would hold up the others all the same.
+//! **ISR.** A replica leaves if it has not caught up within `replica.lag.time.max.ms`. It joins once it has reached
+//! both the high watermark and the start of this leader's epoch, provided that it is not fenced, not shutting down, and
+//! fetched with its current broker epoch (KIP-903). Both changes are proposals, which the controller decides; see
+//! `isr.rs`.
 //!
-//! A leader lives for one leader epoch. Whoever is deposed drops it, and with it everybody who waits for it.
+//! A single slow replica leaves sooner if enough others remain: a leader or follower is removed if it takes a quarter
+//! of the lag time to sync what all other ISR members have. If it is the leader, one of the others takes over. The high
+//! watermark does not wait for a joining replica that needs more than a fifteenth of the lag time to catch up;
+//! otherwise a replica removed for a slow disk would still delay commits.
+//!
+//! The state lives for one leader epoch. A deposed leader drops it, which fails all its waiters.
 
 mod isr;
 
@@ -24,36 +28,36 @@ use super::follower::ReplicaLog;
 pub use isr::{IsrAnswer, IsrProposal};
 use isr::{IsrState, Pending};
 
-/// Whether the log of a reader that is at `offset`, behind a record of `last_epoch`, has parted from one in which the newest epoch up
-/// to `last_epoch` is `epoch` and ends at `end_offset` (KIP-320).
+/// Returns whether a fetcher at `offset`, whose last record has `last_epoch`, has diverged from the local log
+/// (KIP-320). `epoch` is the latest local epoch not above `last_epoch`, and `end_offset` is its end.
 pub fn has_diverged(offset: i64, last_epoch: i32, (epoch, end_offset): (i32, i64)) -> bool {
     epoch < last_epoch || end_offset < offset
 }
 
-/// Broker epoch of a replica that did not say which process it is.
+/// Sentinel for a replica that has not reported its broker epoch.
 pub(crate) const UNKNOWN_EPOCH: i64 = -1;
 
-/// What the metadata says of a broker.
+/// A broker's state in the metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Standing {
-    /// The epoch of its registration.
+    /// The broker epoch.
     pub epoch: i64,
-    /// It is neither fenced nor about to stop.
+    /// Whether the broker is neither fenced nor in controlled shutdown.
     pub may_join: bool,
 }
 
-/// Where a leader starts from.
+/// The initial state of a leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaderStart {
     /// This node.
     pub node: i32,
     /// The leader epoch.
     pub epoch: i32,
-    /// End of its log: its epoch begins there.
+    /// The log end offset, at which the new epoch starts.
     pub log_end: i64,
-    /// End of what is durable in it.
+    /// The end offset of the durable records.
     pub durable_end: i64,
-    /// What it knows from before, at most the end of the log.
+    /// The last known high watermark, which must not exceed the log end offset.
     pub high_watermark: i64,
     /// `min.insync.replicas`.
     pub min_insync: usize,
@@ -61,48 +65,48 @@ pub struct LeaderStart {
     pub max_lag: Duration,
 }
 
-/// What the controller decided about the replicas of a partition.
+/// A partition's replicas and ISR, as decided by the controller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Replicas<'a> {
-    /// Grows with each decision.
+    /// Incremented on every change to the partition.
     pub partition_epoch: i32,
     /// All replicas.
     pub replicas: &'a [i32],
-    /// Those in sync.
+    /// The in-sync replicas.
     pub isr: &'a [i32],
 }
 
-/// A follower asks for records.
+/// A fetch from a follower.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FollowerFetch {
     /// The follower.
     pub node: i32,
-    /// The epoch of its registration, -1 if it did not say.
+    /// The follower's broker epoch, or -1 if not sent.
     pub broker_epoch: i64,
-    /// The offset it asks for: it vouches for everything below.
+    /// The fetch offset, which acknowledges all records below it.
     pub offset: i64,
-    /// Where its log begins, -1 if it did not say.
+    /// The follower's log start offset, or -1 if not sent.
     pub log_start: i64,
 }
 
-/// Why a follower is not served.
+/// Why a follower's fetch is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum FollowerRefusal {
-    /// It is not one of the replicas, as far as this leader knows.
-    #[error("the fetching broker is no replica of the partition")]
+    /// The broker is not in this leader's replica list.
+    #[error("the fetching broker is not a replica of the partition")]
     NotAReplica,
-    /// It was registered anew since it sent this (KIP-903).
-    #[error("the fetching broker has been registered anew")]
+    /// The broker has registered again since it sent the fetch (KIP-903).
+    #[error("the fetch has a stale broker epoch")]
     StaleBroker,
 }
 
-/// What an event brings about.
+/// The effects of an event, which the caller must apply.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[must_use = "who waits for the high watermark has to be told, and proposals have to be sent"]
+#[must_use = "the high watermark must be published and the proposal must be sent"]
 pub struct Effects {
     /// The new high watermark, if it moved.
     pub high_watermark: Option<i64>,
-    /// To be sent to the controller; its answer goes to [`Leader::on_isr_answer`].
+    /// A proposal to send to the controller. Pass the response to [`Leader::on_isr_answer`].
     pub proposal: Option<IsrProposal>,
 }
 
@@ -112,31 +116,32 @@ impl Effects {
     }
 }
 
-/// How far a follower is, for others.
+/// A snapshot of a follower's progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FollowerState {
     /// The broker.
     pub node: i32,
-    /// End of what it vouches for.
+    /// The follower's acknowledged end offset.
     pub end: i64,
-    /// When it had last caught up; `None` for never.
+    /// When the follower was last caught up, if ever.
     pub caught_up: Option<Duration>,
 }
 
-/// What the leader knows of one follower.
+/// The leader's state for one follower.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Follower {
-    /// End of what it vouches for; `None` before its first fetch in this epoch.
+    /// The acknowledged end offset; `None` before the first fetch in this epoch.
     end: Option<i64>,
-    /// Where its log begins, -1 if that is not known.
+    /// The follower's log start offset, or -1 if unknown.
     log_start: i64,
     broker_epoch: i64,
-    /// When it fetched last, and where this leader's log ended then: who asks for that offset next time had caught up then.
+    /// The time of the last fetch and the leader's log end offset at that time. If the next fetch reaches that offset,
+    /// the follower was caught up as of then.
     fetched: Duration,
     fetched_log_end: i64,
-    /// When it had last caught up; `None` for never.
+    /// When the follower was last caught up, if ever.
     caught_up: Option<Duration>,
-    /// Not in sync yet, but keeping up: the high watermark waits for it.
+    /// Whether the follower is outside the ISR but keeping up, so that the high watermark waits for it.
     joining: bool,
 }
 
@@ -164,12 +169,12 @@ impl Follower {
         (self.fetched, self.fetched_log_end) = (now, log_end);
     }
 
-    /// Whether it keeps up: is at the end of the log, or was within `max_lag`.
+    /// Returns whether the follower is at the log end or was caught up within `max_lag`.
     fn keeps_up(&self, log_end: i64, max_lag: Duration, now: Duration) -> bool {
         self.end == Some(log_end) || self.caught_up.is_some_and(|at| now.saturating_sub(at) <= max_lag)
     }
 
-    /// Whether it is the process that the controller knows, and may join.
+    /// Returns whether the follower has the registered broker epoch and may join the ISR.
     fn is_eligible(&self, standing: Option<Standing>) -> bool {
         standing.is_some_and(|standing| standing.may_join && standing.epoch == self.broker_epoch)
     }
@@ -187,26 +192,27 @@ pub struct Leader {
     max_lag: Duration,
     followers: BTreeMap<i32, Follower>,
     isr: IsrState,
-    /// Who held up all others when that was looked at last.
+    /// The replica that alone held back the high watermark at the last check.
     behind: Option<Behind>,
 }
 
-/// A replica in sync that has not synced what all others in sync have.
+/// An ISR member that has not synced the records that all other members have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Behind {
     node: i32,
-    /// The others had synced up to here.
+    /// The offset that the other members had synced.
     goal: i64,
     since: Duration,
 }
 
-/// In this part of `replica.lag.time.max.ms` a replica syncs what all others in sync have synced, or leaves.
+/// A straggler leaves the ISR after `replica.lag.time.max.ms` divided by this.
 const SLOW: u32 = 4;
-/// In this part of it a replica that is to join catches up, or is not waited for.
+/// The high watermark waits for a joining replica only if it catches up within `replica.lag.time.max.ms` divided by
+/// this.
 const JOINS: u32 = 15;
 
 impl Leader {
-    /// Becomes leader of `replicas`, whose ends are unknown until they fetch.
+    /// Becomes the leader of `replicas`, whose end offsets are unknown until they fetch.
     pub fn new(start: LeaderStart, replicas: Replicas<'_>, now: Duration) -> (Self, Effects) {
         let mut leader = Self {
             node: start.node,
@@ -225,37 +231,37 @@ impl Leader {
         (leader, Effects::moved(moved))
     }
 
-    /// The leader epoch.
+    /// Returns the leader epoch.
     pub fn epoch(&self) -> i32 {
         self.epoch
     }
 
-    /// End of the log when this node became leader: its own epoch begins there.
+    /// Returns the start offset of this epoch: the log end offset when this node became leader.
     pub fn epoch_start(&self) -> i64 {
         self.epoch_start
     }
 
-    /// The high watermark.
+    /// Returns the high watermark.
     pub fn high_watermark(&self) -> i64 {
         self.high_watermark
     }
 
-    /// Whether there are no followers.
+    /// Returns whether the partition has no followers.
     pub fn is_alone(&self) -> bool {
         self.followers.is_empty()
     }
 
-    /// Replicas that the controller knows to be in sync, the leader included.
+    /// Returns the size of the committed ISR, including the leader.
     pub fn in_sync(&self) -> usize {
         self.isr.committed().len()
     }
 
-    /// Those replicas.
+    /// Returns the committed ISR.
     pub fn isr(&self) -> &[i32] {
         self.isr.committed()
     }
 
-    /// Followers in sync that vouched for everything below `offset`.
+    /// Returns the in-sync followers that have acknowledged all records below `offset`.
     pub fn followers_with(&self, offset: i64) -> impl Iterator<Item = FollowerState> + '_ {
         let in_sync = self.followers.iter().filter(|(id, _)| self.isr().contains(id));
         in_sync.filter_map(move |(id, follower)| {
@@ -264,31 +270,31 @@ impl Leader {
         })
     }
 
-    /// Where a follower's log begins, as far as it said.
+    /// Returns the log start offset that a follower last reported.
     pub fn log_start_of(&self, node: i32) -> Option<i64> {
         self.followers.get(&node).map(|follower| follower.log_start)
     }
 
-    /// The first offset that any replica has (KIP-107), of this node's log, which begins at `log_start`, and of those on brokers that live.
+    /// Returns the minimum of the leader's `log_start` and the log start offsets of followers on live brokers
+    /// (KIP-107).
     pub fn low_watermark(&self, log_start: i64, lives: impl Fn(i32) -> bool) -> i64 {
         let others = self.followers.iter().filter(|(id, _)| lives(**id));
         others.map(|(_, follower)| follower.log_start).fold(log_start, i64::min)
     }
 
-    /// In-sync replicas that an append with `acks=all` needs: `min.insync.replicas`, but no more than there are replicas, or a
-    /// topic with fewer could never be written.
+    /// Returns the ISR size that `acks=all` requires: `min.insync.replicas`, capped at the replica count so that a
+    /// topic with fewer replicas stays writable.
     pub fn needed_in_sync(&self) -> usize {
         self.min_insync.min(1 + self.followers.len())
     }
 
-    /// Whether what was committed was committed by too few: the ISR has shrunk since the append, even with those that may
-    /// have joined by now.
+    /// Returns whether even the maximal ISR is below the required size, that is, it has shrunk since the append.
     pub fn has_too_few(&self) -> bool {
         self.isr.maximal_len() < self.needed_in_sync()
     }
 
-    /// Where the newest epoch that is not above `epoch` ends in this leader's log: that epoch and its end. The leader's own epoch
-    /// begins where it became leader, also before its first record. `None` for an epoch that is not known yet.
+    /// Returns the latest epoch not above `epoch`, with its end offset. The leader's own epoch starts at its election,
+    /// even before its first record. Returns `None` for an unknown epoch.
     pub fn end_of_epoch(&self, epoch: i32, log: &impl ReplicaLog) -> Option<(i32, i64)> {
         if epoch == self.epoch {
             return Some((epoch, log.end()));
@@ -303,7 +309,7 @@ impl Leader {
         }
     }
 
-    /// The controller decided anew, in the same leader epoch. An older decision than the known one changes nothing.
+    /// Applies a replica or ISR change within the same leader epoch. Ignores stale partition epochs.
     pub fn on_replicas(&mut self, replicas: Replicas<'_>, now: Duration) -> Effects {
         if self.isr.decided(replicas.partition_epoch, replicas.isr) {
             self.set_followers(replicas, now);
@@ -321,23 +327,23 @@ impl Leader {
         }
     }
 
-    /// The topic's `min.insync.replicas` changed.
+    /// Applies a change of `min.insync.replicas`.
     pub fn on_min_insync(&mut self, min_insync: usize) -> Effects {
         self.min_insync = min_insync;
         Effects::moved(self.advance())
     }
 
-    /// Records became durable here.
+    /// Records the leader's durable end offset. Returns the high watermark if it advanced.
     pub fn on_durable(&mut self, durable_end: i64) -> Option<i64> {
         self.durable_end = self.durable_end.max(durable_end);
         self.advance()
     }
 
-    /// A follower asks for records. It must have been checked before that its log is a prefix of this one's (KIP-320): no
-    /// diverging epoch, an offset within the log, which ends at `log_end`.
+    /// Handles a follower fetch. The caller must have checked that the follower's log is a prefix of the leader's
+    /// (KIP-320): no diverging epoch, and an offset within the log, which ends at `log_end`.
     ///
     /// # Errors
-    /// See [`FollowerRefusal`]; nothing changed then.
+    /// See [`FollowerRefusal`]. The state is unchanged on error.
     pub fn on_fetch(
         &mut self,
         fetch: FollowerFetch,
@@ -364,7 +370,7 @@ impl Leader {
         Ok(Effects { high_watermark, proposal })
     }
 
-    /// Time has passed: who lags leaves. To be called several times in `replica.lag.time.max.ms`.
+    /// Proposes removing lagging replicas from the ISR. Call several times per `replica.lag.time.max.ms`.
     pub fn on_tick(&mut self, log_end: i64, standing: impl Fn(i32) -> Option<Standing>, now: Duration) -> Effects {
         for (id, follower) in &mut self.followers {
             let waited_for =
@@ -385,7 +391,7 @@ impl Leader {
         Effects { high_watermark: self.advance(), proposal }
     }
 
-    /// The replica in sync that has not synced for long what all others in sync have, if those are enough.
+    /// Returns the ISR member that has trailed all others for too long, if enough others would remain.
     fn slow(&mut self, in_sync: &[i32], now: Duration) -> Option<i32> {
         let mut ends: Vec<(i64, i32)> = in_sync.iter().map(|id| (self.synced(*id), *id)).collect();
         ends.sort_unstable();
@@ -403,7 +409,7 @@ impl Leader {
         }
     }
 
-    /// How far a replica is known to have synced.
+    /// Returns a replica's known durable end offset.
     fn synced(&self, id: i32) -> i64 {
         if id == self.node {
             return self.durable_end;
@@ -411,7 +417,7 @@ impl Leader {
         self.followers.get(&id).and_then(|follower| follower.end).unwrap_or(-1)
     }
 
-    /// Whether a replica may lead, as far as this node knows.
+    /// Returns whether a replica is eligible to lead, as far as this node knows.
     fn may_lead(&self, id: i32, standing: Option<Standing>) -> bool {
         id == self.node || self.followers.get(&id).is_some_and(|follower| follower.is_eligible(standing))
     }
@@ -422,7 +428,7 @@ impl Leader {
         self.isr.propose(self.epoch, Pending { isr, added, attempt: 1 })
     }
 
-    /// The controller answered a proposal, or did not in time.
+    /// Handles the controller's response to a proposal, or its timeout.
     pub fn on_isr_answer(&mut self, asked: &IsrProposal, answer: IsrAnswer) -> Effects {
         if asked.leader_epoch != self.epoch {
             return Effects::default();

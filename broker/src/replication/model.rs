@@ -1,11 +1,12 @@
-//! An exhaustive model of one partition's replication: the real rules of leader, follower and controller, on logs that crash and in
-//! a network that delays, repeats, reorders and loses. See [`world`] for what can happen and [`search`] for how all of it is tried.
+//! An exhaustive model check of one partition's replication. It runs the real leader, follower and controller logic on
+//! logs that crash and a network that delays, duplicates, reorders and drops messages. [`world`] defines the events and
+//! [`search`] explores them.
 //!
-//! The search is our own: a crate such as stateright brings its own notion of actors, an HTTP explorer and threads, and what is
-//! needed here is a queue and a set of hashes.
+//! The search is hand-written: a crate such as stateright brings its own actor model, HTTP explorer and threads, while
+//! this needs only a queue and a set of hashes.
 //!
-//! What makes it worth anything is [`world::Fault`]: each breaks one rule, by lying to the rules or by passing them over, and the
-//! model has to notice. A fault that it does not notice means that it does not look.
+//! [`world::Fault`] validates the checker itself. Each fault breaks one rule, by feeding it false input or bypassing
+//! it, and the model must detect that. An undetected fault reveals a blind spot.
 
 mod controller;
 mod log;
@@ -17,14 +18,14 @@ pub(super) use log::{ModelLog, Record, spans};
 use search::{Found, search, walk};
 use world::{Budget, Disks, Fault, Fetches, Scope, World};
 
-/// States of an exhaustive search at most: no scope may outgrow the time tests have.
+/// Maximum states per exhaustive search, to bound the test time.
 const MAX_STATES: usize = 100_000;
 
 const ONCE: Budget = Budget { appends: 1, crashes: 0, fences: 0, ticks: 0, retries: 0, repeats: 0 };
 
-/// Sees all states, none of which may break anything; there must be at least so many, or the scope is not what it seems.
+/// Checks every reachable state. Requires `at_least` states, to catch a scope that is smaller than intended.
 fn exhaustive(min_insync: usize, nodes: i32, fetches: Fetches, budget: Budget, at_least: usize) {
-    // Without crashes nobody has anything to remember.
+    // High watermark checkpoints only matter with crashes.
     let remembering: &[bool] = if budget.crashes > 0 { &[false, true] } else { &[false] };
     for &remembers in remembering {
         search_all(
@@ -45,7 +46,7 @@ fn search_all(scope: Scope, at_least: usize) {
     }
 }
 
-/// A node crashes with records that only it, or only another, has on its disk; requests and answers are late.
+/// A node crashes while records are on only one of the disks; requests and responses are delayed.
 #[test]
 fn crashes_with_late_requests() {
     exhaustive(1, 2, Fetches::Late, Budget { crashes: 1, ..ONCE }, 1_000);
@@ -57,7 +58,7 @@ fn crashes_and_fencing() {
     exhaustive(2, 2, Fetches::AtOnce, Budget { crashes: 2, ..ONCE }, 1_000);
 }
 
-/// Leaders are deposed and come back; their records do not.
+/// Leaders are deposed and re-elected; their truncated records must not reappear.
 #[test]
 fn leader_changes() {
     exhaustive(1, 2, Fetches::LateAnswers, Budget { fences: 2, ..ONCE }, 1_000);
@@ -69,7 +70,7 @@ fn leader_changes_with_late_requests() {
     exhaustive(1, 2, Fetches::Late, Budget { fences: 1, repeats: 1, ..ONCE }, 1_000);
 }
 
-/// Replicas leave and join the ISR under proposals that are late, sent again and outdated.
+/// Replicas leave and join the ISR through delayed, resent and stale proposals.
 #[test]
 fn proposals() {
     exhaustive(1, 2, Fetches::AtOnce, Budget { appends: 2, ticks: 1, retries: 1, ..ONCE }, 1_000);
@@ -86,7 +87,7 @@ fn three_replicas() {
     exhaustive(2, 3, Fetches::AtOnce, Budget { fences: 1, ..ONCE }, 1_000);
 }
 
-/// `min.insync.replicas` less one may come back without records that they had acknowledged.
+/// Up to `min.insync.replicas` - 1 replicas may restart without records that they acknowledged.
 #[test]
 fn lossy_crashes() {
     for disks in [Disks::Cached, Disks::Replaced] {
@@ -101,7 +102,7 @@ fn lossy_crashes() {
     }
 }
 
-/// Deep rather than everything: long random histories with plenty of everything.
+/// Trades exhaustiveness for depth: long random histories with many events of every kind.
 #[test]
 fn long_histories() {
     let budget = Budget { appends: 6, crashes: 5, fences: 5, ticks: 8, retries: 5, repeats: 6 };
@@ -118,15 +119,15 @@ fn long_histories() {
     }
 }
 
-/// Each planted fault is found.
+/// The model detects every injected fault.
 #[test]
 fn planted_faults_are_found() {
     let mut missed = Vec::new();
     for fault in Fault::ALL {
         match search(World::new(fault.scope()), MAX_STATES) {
             Found::Violation { .. } => {}
-            Found::Nothing { states } => missed.push(format!("{fault:?}: not in {states} states")),
-            Found::TooMany => missed.push(format!("{fault:?}: not in {MAX_STATES} states")),
+            Found::Nothing { states } => missed.push(format!("{fault:?}: not detected in {states} states")),
+            Found::TooMany => missed.push(format!("{fault:?}: not detected in {MAX_STATES} states")),
         }
     }
     assert!(missed.is_empty(), "{missed:#?}");

@@ -1,35 +1,37 @@
-//! Whether a log that was opened still has what its replica had acknowledged.
+//! Checks whether a reopened log still has every record that its replica acknowledged.
 //!
-//! After a crash a log ends where its batches stop to be whole. Mostly nobody was told of what is behind that. Three things say otherwise: what was
-//! known to be committed, what was proven to be on the disk (both for certain), and whole batches behind the damage (a suspicion).
+//! After a crash, a log ends at its first incomplete or corrupt batch. Usually nothing after that point was
+//! acknowledged. Three signs indicate otherwise: a checkpointed high watermark past the end, a checkpointed durable
+//! offset past the end (both certain), and intact batches after the corruption (suspected).
 
 use goatq_storage::log::Loss;
 
-/// A log, and what is known of the time before it was opened.
+/// A reopened log and the evidence about its earlier state.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Opened {
-    /// Where it ends.
+    /// The log end offset.
     pub end: i64,
-    /// The high watermark that was remembered.
+    /// The checkpointed high watermark.
     pub committed: Option<i64>,
-    /// What recovery could not keep.
+    /// The data that recovery had to discard.
     pub loss: Option<Loss>,
-    /// The process before did not end in order.
+    /// Whether the previous shutdown was unclean.
     pub after_crash: bool,
-    /// What it acknowledges is in the page cache (`durability=page-cache`): a crash may take it, and the controller knows.
+    /// Whether the topic uses `durability=page-cache`, for which the controller expects a crash to lose acknowledged
+    /// records.
     pub page_cache: bool,
 }
 
-/// What a log lacks.
+/// The records missing from a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lack {
-    /// Maybe something of what it acknowledged.
+    /// Acknowledged records may be missing.
     Suspected,
-    /// Everything from its end up to this offset, for certain.
+    /// The records from the log end up to this offset are certainly missing.
     Until(i64),
 }
 
-/// What the replica has to tell of; `None` when it has all that it acknowledged, or everybody expects it to lack something.
+/// Returns the loss that the replica must report, or `None` if nothing acknowledged is missing or the loss is expected.
 pub fn lack(log: &Opened) -> Option<Lack> {
     let may_lose = log.after_crash && log.page_cache;
     let committed = log.committed.filter(|_| !may_lose);
@@ -61,7 +63,7 @@ mod tests {
         assert_eq!(lack(&Opened { loss: proven(12), ..AFTER_CRASH }), Some(Lack::Until(12)));
         assert_eq!(lack(&Opened { committed: Some(14), loss: proven(12), ..AFTER_CRASH }), Some(Lack::Until(14)));
         assert_eq!(lack(&Opened { committed: Some(11), loss: SUSPECTED, ..AFTER_CRASH }), Some(Lack::Until(11)));
-        // Also where the process ended in order: a file was cut, or lost.
+        // This also applies after a clean shutdown: a file was truncated or lost.
         let in_order = Opened { committed: Some(11), after_crash: false, page_cache: true, ..AFTER_CRASH };
         assert_eq!(lack(&in_order), Some(Lack::Until(11)));
     }
@@ -70,7 +72,7 @@ mod tests {
     fn whole_batches_behind_the_end_are_a_suspicion() {
         assert_eq!(lack(&Opened { loss: SUSPECTED, ..AFTER_CRASH }), Some(Lack::Suspected));
         assert_eq!(lack(&Opened { loss: SUSPECTED, committed: Some(9), ..AFTER_CRASH }), Some(Lack::Suspected));
-        // It is known from an earlier start, and the log has grown since, but nobody was told.
+        // An earlier startup recorded the loss and the log has grown since, but the loss was never reported.
         let noted = Some(Loss { until: Some(9) });
         assert_eq!(lack(&Opened { loss: noted, ..AFTER_CRASH }), Some(Lack::Suspected));
     }

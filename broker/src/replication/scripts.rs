@@ -1,5 +1,5 @@
-//! Runs `testdata/replication/*.txt`: what happens to a leader (`lead`, ...) and to a follower (`log`, `follow`, ...), one line per
-//! event, and what comes of it. `REWRITE=1 cargo test` writes what happens into the scripts.
+//! Runs `testdata/replication/*.txt`: one leader event (`lead`, ...) or follower event (`log`, `follow`, ...) per line,
+//! with the expected results. `REWRITE=1 cargo test` regenerates the expected output.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ fn scripts() {
 #[derive(Default)]
 struct Script {
     leader: Option<Leader>,
-    /// End of the leader's log, where it matters that it has one.
+    /// The leader's log, for the events that need one.
     leader_log: ModelLog,
     proposal: Option<IsrProposal>,
     follower: Option<Follower>,
@@ -33,7 +33,7 @@ struct Script {
     now: Duration,
 }
 
-/// The log that a line describes.
+/// Builds the log that a line describes.
 fn log(args: &Args) -> ModelLog {
     let records: Vec<Record> = args.list("epochs").into_iter().map(|epoch| Record { epoch, value: 0 }).collect();
     ModelLog { start: args.or("start", 0), durable: args.or("durable", records.len()), records }
@@ -168,7 +168,7 @@ impl Script {
     }
 
     fn answer(&mut self, what: &str, args: &Args) -> String {
-        let asked = self.asked.expect("something was asked");
+        let asked = self.asked.expect("a fetch was sent");
         let follower = self.follower.as_mut().expect("a follower");
         let objection = match what {
             "records" => return self.records(&asked, args),

@@ -1,48 +1,48 @@
-//! How fast replicas may be copied (KIP-73): a rate, measured over the last seconds.
+//! Replication throttling (KIP-73), based on a rate measured over a sliding window.
 //!
-//! What counts is traffic of partitions that are marked as throttled for this node, and what waits is replicas that are not in sync. A
-//! rate is checked before records are read and counted after they were sent, so one answer may exceed it; the next ones then wait until
-//! the average is below it again.
+//! All traffic of partitions marked as throttled on this node is counted, but only out-of-sync replicas are delayed.
+//! The rate is checked before reading and updated after sending, so one response may exceed it; later responses then
+//! wait until the average is back below the limit.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
-/// The limit of a throttle that does not limit.
+/// The rate that disables a throttle.
 pub const UNLIMITED: u64 = i64::MAX.unsigned_abs();
 
-/// How traffic is measured.
+/// A rate limit and its measurement windows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ThrottleConfig {
-    /// Bytes a second.
+    /// Bytes per second.
     pub rate: u64,
-    /// `replication.quota.window.num`: windows that are looked at, the present one included.
+    /// `replication.quota.window.num`: the number of windows, including the current one.
     pub windows: usize,
     /// `replication.quota.window.size.seconds`.
     pub window: Duration,
 }
 
-/// Traffic of one direction.
+/// Measures and limits traffic in one direction.
 #[derive(Debug, Clone)]
 pub struct Throttle {
     config: ThrottleConfig,
-    /// When each window began, and the bytes in it; at most `windows` of them.
+    /// The start time and byte count of up to `windows` windows.
     samples: VecDeque<(Duration, u64)>,
 }
 
 impl Throttle {
-    /// No traffic yet.
+    /// Creates a throttle with no recorded traffic.
     pub fn new(config: ThrottleConfig) -> Self {
         Self { config, samples: VecDeque::new() }
     }
 
-    /// Another limit; what was measured stays.
+    /// Changes the limit, keeping existing measurements.
     pub fn set_rate(&mut self, rate: u64) {
         self.config.rate = rate;
     }
 
-    /// Bytes have been sent or received.
+    /// Records bytes sent or received.
     pub fn record(&mut self, bytes: u64, now: Duration) {
         self.forget(now);
         match self.samples.back_mut() {
@@ -54,7 +54,7 @@ impl Throttle {
         }
     }
 
-    /// Bytes a second over the windows, at least one.
+    /// Returns bytes per second, averaged over at least one window.
     pub fn rate(&self, now: Duration) -> u64 {
         let Some((first, bytes)) = self.counted(now) else { return 0 };
         let elapsed = now.saturating_sub(first).max(self.config.window).max(Duration::from_millis(1));
@@ -90,12 +90,12 @@ impl Throttle {
         (bytes.into(), elapsed_ms.max(full_windows_ms + elapsed_ms % self.config.window.as_millis().max(1)))
     }
 
-    /// Whether replicas have to wait.
+    /// Returns whether the rate exceeds the limit.
     pub fn is_exceeded(&self, now: Duration) -> bool {
         self.config.rate < UNLIMITED && self.rate(now) > self.config.rate
     }
 
-    /// When the first of the windows began that count, and the bytes in all of them.
+    /// Returns the start of the oldest unexpired window and the total bytes since then.
     fn counted(&self, now: Duration) -> Option<(Duration, u64)> {
         let oldest = self.oldest(now);
         let mut counted = self.samples.iter().filter(|(begun, _)| *begun >= oldest);
@@ -103,7 +103,7 @@ impl Throttle {
         Some((first, counted.map(|(_, bytes)| *bytes).fold(bytes, u64::saturating_add)))
     }
 
-    /// All windows.
+    /// Returns the total length of all windows.
     fn span(&self) -> Duration {
         self.config.window.saturating_mul(u32::try_from(self.config.windows).unwrap_or(u32::MAX).max(1))
     }
@@ -120,8 +120,7 @@ impl Throttle {
     }
 }
 
-/// The throttles of a node: of what it sends as a leader, of what it asks for as a follower, and of what it copies from one log directory to
-/// another.
+/// A node's throttles for leader traffic, follower traffic and moves between log directories.
 #[derive(Debug)]
 pub struct Throttles {
     leader: Mutex<Throttle>,
@@ -130,23 +129,23 @@ pub struct Throttles {
 }
 
 impl Throttles {
-    /// No traffic yet.
+    /// Creates the throttles with no recorded traffic.
     pub fn new(leader: ThrottleConfig, follower: ThrottleConfig, moves: ThrottleConfig) -> Self {
         let [leader, follower, moves] = [leader, follower, moves].map(|config| Mutex::new(Throttle::new(config)));
         Self { leader, follower, moves }
     }
 
-    /// What the node copies between log directories.
+    /// Locks the throttle for moves between log directories.
     pub fn moves(&self) -> MutexGuard<'_, Throttle> {
         self.moves.lock()
     }
 
-    /// What the node sends.
+    /// Locks the throttle for bytes sent as a leader.
     pub fn leader(&self) -> MutexGuard<'_, Throttle> {
         self.leader.lock()
     }
 
-    /// What the node asks for.
+    /// Locks the throttle for bytes fetched as a follower.
     pub fn follower(&self) -> MutexGuard<'_, Throttle> {
         self.follower.lock()
     }
@@ -171,7 +170,7 @@ mod tests {
         throttle.record(3_000, at(0));
         assert_eq!((throttle.rate(at(500)), throttle.rate(at(2_000))), (3_000, 1_500));
         assert!(throttle.is_exceeded(at(2_900)) && !throttle.is_exceeded(at(3_000)));
-        // What is long ago does not count.
+        // Expired windows do not count.
         assert_eq!(throttle.rate(at(12_000)), 0);
         throttle.record(500, at(12_000));
         assert_eq!(throttle.rate(at(12_500)), 500);
@@ -183,7 +182,7 @@ mod tests {
     }
 
     proptest! {
-        /// Whoever sends only while the rate is not exceeded stays below it but for his last answer.
+        /// A sender that respects the throttle stays below the rate, except for its last response.
         #[test]
         fn who_obeys_is_as_fast_as_allowed(answers in prop::collection::vec(1..5_000_u64, 1..200), pause in 1..400_u64) {
             let mut throttle = Throttle::new(CONFIG);
@@ -191,13 +190,13 @@ mod tests {
             for bytes in answers {
                 while throttle.is_exceeded(at(now)) {
                     now += pause;
-                    prop_assert!(now < 10_000_000, "it never goes on");
+                    prop_assert!(now < 10_000_000, "throttled forever");
                 }
                 throttle.record(bytes, at(now));
                 sent += bytes;
                 largest = largest.max(bytes);
                 let allowed = CONFIG.rate * (now + 1_000) / 1_000 + largest;
-                // The average forgets what is older than its windows, and an answer at a time.
+                // Allow some slack: old traffic expires from the average a whole response at a time.
                 prop_assert!(sent <= allowed + allowed / 10 + largest, "{} bytes by {} ms", sent, now);
             }
             prop_assert!(throttle.samples.len() <= 11);

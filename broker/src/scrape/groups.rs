@@ -15,12 +15,12 @@ use crate::metrics::encode::Metric;
 use crate::metrics::lag::GroupSnapshot;
 use crate::metrics::lag::history::{LagHistory, PartitionKey};
 
-/// Groups that are looked at.
+/// Maximum groups per scrape.
 pub(super) const MAX_GROUPS: usize = 5_000;
 /// Committed offsets that get series of their own, over all groups. The same limit applies to sums by topic.
 const MAX_OFFSETS: usize = 50_000;
 
-/// The high watermarks of this and earlier scrapes, and when this one is.
+/// The high watermark history and the time of this scrape.
 struct Watermarks<'a> {
     history: &'a LagHistory,
     now: Duration,
@@ -29,7 +29,7 @@ struct Watermarks<'a> {
 /// How far a committed offset is behind the high watermark.
 struct Behind {
     records: i64,
-    /// As far as that is known.
+    /// The lag in seconds, if known.
     seconds: Option<f64>,
 }
 
@@ -83,7 +83,7 @@ impl View {
         self.lag_gauges(encoder, &Watermarks { history, now })
     }
 
-    /// Notes the high watermarks that lag is counted from, of no more partitions than get series.
+    /// Samples the high watermarks used for lag, within the series limit.
     fn note(&self, history: &mut LagHistory, now: Duration) {
         let mut partitions = BTreeMap::new();
         for (topic, index, _) in self.groups.iter().flat_map(|group| &group.offsets) {
@@ -141,7 +141,7 @@ impl View {
         }
         sums.retain(|(_, sums)| sums.unknown == 0);
         let name = "kafka_consumergroup_group_max_lag_seconds";
-        let mut metric = Metric::gauge(encoder, name, "The longest of these times over the group.")?;
+        let mut metric = Metric::gauge(encoder, name, "Maximum lag in seconds over the group's partitions.")?;
         for (group, sums) in &sums {
             let Some(seconds) = sums.max_seconds else { continue };
             metric.value(&[("group", group)], seconds)?;
@@ -160,7 +160,7 @@ impl View {
         Ok(())
     }
 
-    /// Committed offsets of whole groups, as long as the bound has room for them.
+    /// Returns the committed offsets of as many whole groups as fit in the series limit.
     fn lags<'a>(&self, groups: &'a [GroupSnapshot], watermarks: &Watermarks<'_>) -> Vec<Lag<'a>> {
         let mut lags = Vec::new();
         for group in groups {

@@ -1,4 +1,4 @@
-//! Logs and the directories they lie in.
+//! Log and log directory metrics.
 
 use std::fmt;
 use std::path::Path;
@@ -22,9 +22,9 @@ impl View {
         let partitions = &self.partitions;
         let size = |p: &Partition| i64::try_from(p.log().size()).unwrap_or(i64::MAX);
         by_partition(encoder, "kafka_log_log_size", "Bytes on disk.", partitions, size)?;
-        let (name, help) = ("kafka_log_log_logstartoffset", "First offset.");
+        let (name, help) = ("kafka_log_log_logstartoffset", "Log start offset.");
         by_partition(encoder, name, help, partitions, Partition::log_start_offset)?;
-        let (name, help) = ("kafka_log_log_logendoffset", "Offset of the next record.");
+        let (name, help) = ("kafka_log_log_logendoffset", "Log end offset.");
         by_partition(encoder, name, help, partitions, Partition::log_end_offset)?;
         let segments = |p: &Partition| count(p.log().segment_count());
         by_partition(encoder, "kafka_log_log_numlogsegments", "Segments.", partitions, segments)
@@ -38,8 +38,12 @@ impl View {
         gauges(
             encoder,
             &[
-                ("kafka_log_logmanager_offlinelogdirectorycount", "Directories that failed.", count(failed)),
-                ("goatq_log_dirs_without_room", "Directories whose reserve is reached: no produce.", count(full)),
+                ("kafka_log_logmanager_offlinelogdirectorycount", "Offline log directories.", count(failed)),
+                (
+                    "goatq_log_dirs_without_room",
+                    "Log directories that reject produce requests because the disk is full up to the reserve.",
+                    count(full),
+                ),
                 ("goatq_format_level", "The cluster's format level.", self.node.image().features.format_level().into()),
                 (
                     "goatq_format_level_supported",
@@ -60,7 +64,7 @@ impl View {
         let mut metric = Metric::gauge(
             encoder,
             "kafka_log_logcleanermanager_uncleanable_partitions_count",
-            "Logs that are not compacted any more because data in them cannot be read.",
+            "Logs that are no longer compacted because they contain unreadable data.",
         )?;
         for dir in dirs {
             let path = dir.path().display().to_string();
@@ -74,14 +78,15 @@ impl View {
         for (dir, space) in &spaces {
             metric.whole(&[("dir", dir)], i64::try_from(space.total).unwrap_or(i64::MAX))?;
         }
-        let mut metric = Metric::gauge(encoder, "goatq_log_dir_available_bytes", "Free space on it.")?;
+        let mut metric =
+            Metric::gauge(encoder, "goatq_log_dir_available_bytes", "Free space on the directory's disk.")?;
         for (dir, space) in &spaces {
             metric.whole(&[("dir", dir)], i64::try_from(space.available).unwrap_or(i64::MAX))?;
         }
         Ok(())
     }
 
-    /// Where readers found records.
+    /// Writes the bytes read by source, and the recycled segment count.
     fn reads(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let counts: Vec<_> = self.node.directories.open().iter().map(|dir| dir.resources().read_counts()).collect();
         let help = "Bytes of records read: from memory, sent from the page cache, loaded from files.";
@@ -94,7 +99,7 @@ impl View {
         Metric::counter(encoder, "goatq_log_segments_recycled", help)?.count(&[], recycled)
     }
 
-    /// Syncs to disk: `commits / turns` logs shared a turn.
+    /// Writes disk sync metrics. `commits / turns` is the average number of logs per commit round.
     fn commits(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let stats: Vec<_> = self.node.directories.open().iter().map(|dir| dir.commit().stats()).collect();
         let counters = [
@@ -103,15 +108,15 @@ impl View {
                 "Files synced to disk.",
                 stats.iter().map(|stats| stats.syncs).sum::<u64>(),
             ),
-            ("goatq_group_commit_turns", "Turns of group commit.", stats.iter().map(|stats| stats.turns).sum()),
+            ("goatq_group_commit_turns", "Group commit rounds.", stats.iter().map(|stats| stats.turns).sum()),
             (
                 "goatq_group_commit_commits",
-                "Times a log became durable further.",
+                "Times that a log's durable offset advanced.",
                 stats.iter().map(|stats| stats.commits).sum(),
             ),
             (
                 "goatq_group_commit_journaled",
-                "How many of these by the journal.",
+                "Log commits made durable through the journal.",
                 stats.iter().map(|stats| stats.journaled).sum(),
             ),
             (
@@ -119,15 +124,19 @@ impl View {
                 "Frames written to the journal.",
                 stats.iter().map(|stats| stats.journal.frames).sum(),
             ),
-            ("goatq_journal_bytes", "Bytes of them.", stats.iter().map(|stats| stats.journal.bytes).sum()),
+            (
+                "goatq_journal_bytes",
+                "Bytes written to the journal.",
+                stats.iter().map(|stats| stats.journal.bytes).sum(),
+            ),
             (
                 "goatq_journal_checkpoints",
-                "Times that room was made in the journal.",
+                "Journal checkpoints, which free journal space.",
                 stats.iter().map(|stats| stats.journal.checkpoints).sum(),
             ),
             (
                 "goatq_journal_synced_files",
-                "Files synced to make room in the journal.",
+                "Files synced by journal checkpoints.",
                 stats.iter().map(|stats| stats.journal.files).sum(),
             ),
         ];

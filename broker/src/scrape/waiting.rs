@@ -1,4 +1,4 @@
-//! Operations that wait, fetch sessions, and how far replicas are behind.
+//! Metrics for delayed operations, fetch sessions and replica lag.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use crate::metrics::encode::Metric;
 impl View {
     pub(super) fn waiting(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let name = "kafka_server_delayedoperationpurgatory_purgatorysize";
-        let mut size = Metric::gauge(encoder, name, "Operations that wait.")?;
+        let mut size = Metric::gauge(encoder, name, "Delayed operations in the purgatory.")?;
         let rebalancing = self.groups.iter().filter(|group| group.state == "PreparingRebalance").count();
         let kinds = [
             ("Produce", count(self.node.waiting.places())),
@@ -34,17 +34,17 @@ impl View {
         let evicted = format!("{cache}_incrementalfetchsessionevictions");
         Metric::counter(encoder, &evicted, "Fetch sessions evicted.")?.count(&[], sessions.evictions)?;
         let looks = self.node.fetch.looks();
-        Metric::counter(encoder, "goatq_fetch_partition_looks", "Looks of fetches at partitions.")?
+        Metric::counter(encoder, "goatq_fetch_partition_looks", "Times that a fetch checked a partition for data.")?
             .count(&[], looks)?;
         let unclean = "kafka_controller_controllerstats_uncleanleaderelections";
-        Metric::counter(encoder, unclean, "Leaders elected out of sync by themselves.")?.count(&[], 0)?;
+        Metric::counter(encoder, unclean, "Automatic unclean leader elections; always 0.")?.count(&[], 0)?;
         self.followers(encoder)
     }
 
-    /// What is to come of what leaders have committed, and how fast throttled replicas are copied.
+    /// Writes follower lag and throttled replication rates.
     fn followers(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let name = "kafka_server_fetcherlagmetrics_consumerlag";
-        let mut lags = Metric::gauge(encoder, name, "Committed records that a follower here lacks.")?;
+        let mut lags = Metric::gauge(encoder, name, "Committed records that the local follower has yet to fetch.")?;
         let mut most = 0;
         for (at, partition) in self.partitions.iter().enumerate() {
             let Some(lag) = partition.lag() else { continue };
@@ -56,10 +56,11 @@ impl View {
             }
         }
         let name = "kafka_server_replicafetchermanager_maxlag";
-        Metric::gauge(encoder, name, "The most of them.")?.whole(&[("clientId", "Replica")], most)?;
+        Metric::gauge(encoder, name, "Maximum lag of any local follower, in records.")?
+            .whole(&[("clientId", "Replica")], most)?;
         let (throttles, now) = (&self.node.throttles, self.node.clock.monotonic());
         let (sent, asked) = (throttles.leader().rate(now), throttles.follower().rate(now));
-        let help = "Bytes a second that throttled replicas are copied with.";
+        let help = "Throttled replication traffic, in bytes per second.";
         for (name, rate) in
             [("kafka_server_leaderreplication_byte_rate", sent), ("kafka_server_followerreplication_byte_rate", asked)]
         {

@@ -1,7 +1,7 @@
-//! Who may do what (KIP-11, KIP-290), decided as Kafka's `StandardAuthorizer` does.
+//! ACL authorization (KIP-11, KIP-290), with the semantics of Kafka's `StandardAuthorizer`.
 //!
-//! What is denied stays denied whatever else is allowed; what no rule allows is denied. Super users may do everything. Reading, writing, deleting and
-//! altering imply asking about a resource, altering its configuration implies asking about that: where it is allowed, not where it is denied.
+//! Deny overrides allow, and anything not allowed is denied. Super users may do everything. Read, Write, Delete and
+//! Alter imply Describe, and AlterConfigs implies DescribeConfigs; these implications apply only to allow rules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -12,14 +12,14 @@ use bytestring::ByteString;
 use goatq_controller::image::{Acl, AclOperation, AclsImage, PatternType, ResourceType};
 use parking_lot::RwLock;
 
-/// Everybody.
+/// Matches every principal.
 const ANYBODY: &str = "User:*";
-/// Every resource of a type, every address.
+/// Matches every resource of a type, or every host.
 const ANY: &str = "*";
-/// No resource has such a name.
+/// A name that no resource has.
 const NOBODYS: &str = "\u{10ffff}";
 
-/// What is configured: `authorizer.class.name` is set.
+/// Authorizer settings, present if `authorizer.class.name` is set.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AccessConfig {
     /// `super.users`.
@@ -28,22 +28,22 @@ pub struct AccessConfig {
     pub open_without_rules: bool,
 }
 
-/// Who asks.
+/// The principal and address of a client.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Asker<'a> {
-    /// As `Type:name`.
+    /// In the form `Type:name`.
     pub(crate) principal: &'a str,
     pub(crate) address: IpAddr,
 }
 
-/// See the module.
+/// Authorizes operations against the ACLs.
 #[derive(Debug, Default)]
 pub(crate) struct Access {
     config: AccessConfig,
     rules: RwLock<Arc<Rules>>,
 }
 
-/// The rules by what they are about.
+/// ACLs indexed by resource type and name.
 #[derive(Debug, Default)]
 struct Rules {
     literal: BTreeMap<ResourceType, BTreeMap<ByteString, Vec<Rule>>>,
@@ -53,14 +53,14 @@ struct Rules {
 #[derive(Debug)]
 struct Rule {
     principal: ByteString,
-    /// `None` for all.
+    /// `None` matches any host.
     address: Option<IpAddr>,
     operation: AclOperation,
     allows: bool,
 }
 
 impl Rule {
-    /// Whether it says something of this.
+    /// Returns whether the rule applies to this client and operation.
     fn is_about(&self, asker: Asker<'_>, operation: AclOperation) -> bool {
         let is_for = &*self.principal == asker.principal || &*self.principal == ANYBODY;
         is_for && self.address.is_none_or(|address| address == asker.address) && self.covers(operation)
@@ -81,7 +81,7 @@ impl Rules {
     fn new(acls: &AclsImage) -> Self {
         let mut rules = Self::default();
         for acl in acls.iter() {
-            // Nobody comes from what is no address.
+            // A host that is not a valid IP address matches no client.
             let address = if &*acl.host == ANY { None } else { acl.host.parse().ok() };
             if address.is_none() && &*acl.host != ANY {
                 continue;
@@ -104,7 +104,7 @@ impl Rules {
         types.entry(acl.resource_type).or_default()
     }
 
-    /// Calls `visit` with each rule about a resource, until it says that this is enough.
+    /// Calls `visit` for each rule that matches the resource, until it returns true.
     fn about(&self, kind: ResourceType, name: &str, mut visit: impl FnMut(&Rule) -> bool) {
         let literal = self.literal.get(&kind);
         let named = [name, ANY].into_iter().filter_map(|name| literal?.get(name));
@@ -112,7 +112,7 @@ impl Rules {
             return;
         }
         let Some(prefixes) = self.prefixed.get(&kind) else { return };
-        // Downwards from the name; what it does not begin with is jumped over.
+        // Scan backwards from the name, skipping entries that are not prefixes of it.
         let mut end = name;
         while let Some((prefix, rules)) = prefixes.range::<str, _>((Bound::Unbounded, Bound::Included(end))).next_back()
         {
@@ -121,7 +121,7 @@ impl Rules {
                 if rules.iter().any(&mut visit) || prefix.is_empty() {
                     return;
                 }
-                // The next one is shorter.
+                // The next matching prefix must be shorter.
                 end = &name[..common - prefix.chars().next_back().map_or(0, char::len_utf8)];
             } else {
                 end = &name[..common];
@@ -131,17 +131,17 @@ impl Rules {
 }
 
 impl Access {
-    /// No rules yet.
+    /// Creates an authorizer with no ACLs.
     pub(crate) fn new(config: AccessConfig) -> Self {
         Self { config, rules: RwLock::default() }
     }
 
-    /// The rules are those of the metadata from now on.
+    /// Replaces the ACLs with those in the metadata.
     pub(crate) fn learn(&self, acls: &AclsImage) {
         *self.rules.write() = Arc::new(Rules::new(acls));
     }
 
-    /// Whether somebody may do this with a resource.
+    /// Returns whether the client may perform the operation on the resource.
     pub(crate) fn allows(&self, asker: Asker<'_>, operation: AclOperation, kind: ResourceType, name: &str) -> bool {
         if self.config.super_users.contains(asker.principal) {
             return true;
@@ -159,11 +159,11 @@ impl Access {
         !denied && (allowed || (!has_rules && self.config.open_without_rules))
     }
 
-    /// Whether there is any resource of this type, be it there or not, with which somebody may do this.
+    /// Returns whether the client may perform the operation on any resource of this type, existing or not.
     pub(crate) fn allows_any(&self, asker: Asker<'_>, operation: AclOperation, kind: ResourceType) -> bool {
         let rules = Arc::clone(&self.rules.read());
         let literal = rules.literal.get(&kind).into_iter().flatten().map(|(name, _)| name.to_string());
-        // Behind a prefix stands what no rule names.
+        // Test each prefix with a suffix that no rule names.
         let prefixed = rules.prefixed.get(&kind).into_iter().flatten().map(|(name, _)| format!("{name}{NOBODYS}"));
         let mut names = literal.chain(prefixed).chain([NOBODYS.to_owned()]);
         names.any(|name| self.allows(asker, operation, kind, &name))
@@ -202,7 +202,7 @@ mod tests {
         access
     }
 
-    /// The rules as they are written down, one after the other.
+    /// A straightforward reference implementation that scans all ACLs.
     fn oracle(acls: &[Acl], open: bool, who: &str, from: &str, operation: AclOperation, name: &str) -> bool {
         let about = |acl: &&Acl| match acl.pattern_type {
             PatternType::Literal => &*acl.resource_name == name || &*acl.resource_name == "*",
@@ -254,7 +254,7 @@ mod tests {
                     }
                     let any = access.allows_any(asker, operation, ResourceType::Topic);
                     let some = ["*", "a", "ab", "abc", "abd", "b", "ba", "é", "éz", "z"].into_iter().any(wanted);
-                    prop_assert!(!some || any, "{} may {:?} something", who, operation);
+                    prop_assert!(!some || any, "{} should be allowed to {:?} some resource", who, operation);
                 }
             }
         }

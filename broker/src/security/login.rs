@@ -1,6 +1,6 @@
-//! What the peer of a connection has proved so far.
+//! The authentication state of a connection.
 //!
-//! On a listener with SASL nothing is answered before it is over but ApiVersions, and what belongs to it.
+//! On a SASL listener, only ApiVersions and the SASL APIs are served until authentication completes.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,13 +10,13 @@ use parking_lot::Mutex;
 
 use super::users::Exchange;
 
-/// Longest request of a peer that has yet to say who it is, bytes: Kafka's `sasl.server.max.receive.size`.
+/// Maximum request size in bytes before authentication: Kafka's `sasl.server.max.receive.size`.
 const LONGEST: usize = 512 << 10;
 
-/// See the module.
+/// The authentication state of one connection.
 #[derive(Debug)]
 pub struct Login {
-    /// There once it is proved.
+    /// Set once the peer has authenticated.
     principal: OnceLock<String>,
     step: Mutex<Step>,
     /// The client used SaslHandshake v0, so its tokens have no request header.
@@ -25,19 +25,19 @@ pub struct Login {
 
 #[derive(Debug)]
 enum Step {
-    /// The peer has to name a mechanism.
+    /// Waiting for the peer to choose a mechanism.
     Handshake,
-    /// It has, and goes by it.
+    /// The SASL exchange is in progress.
     Exchange(Exchange),
-    /// It has proved who it is, or failed to.
+    /// Authentication has succeeded or failed.
     Over,
 }
 
 impl Login {
-    /// The principal of a peer that nobody asks who it is.
+    /// The principal on listeners without authentication.
     pub const ANONYMOUS: &str = "User:ANONYMOUS";
 
-    /// The peer may be anybody, or has to prove who it is.
+    /// Creates the state of a new connection, which is anonymous unless authentication is required.
     pub fn new(is_required: bool) -> Self {
         let (principal, step) = match is_required {
             true => (OnceLock::new(), Step::Handshake),
@@ -46,12 +46,12 @@ impl Login {
         Self { principal, step: Mutex::new(step), raw_tokens: AtomicBool::new(false) }
     }
 
-    /// Who it is, as `Type:name`; empty until it is proved.
+    /// Returns the principal as `Type:name`, or an empty string before authentication.
     pub fn principal(&self) -> &str {
         self.principal.get().map_or("", String::as_str)
     }
 
-    /// Whether the peer may ask for what it wants.
+    /// Returns whether the peer has authenticated or does not need to.
     pub fn is_done(&self) -> bool {
         self.principal.get().is_some()
     }
@@ -71,12 +71,12 @@ impl Login {
         !self.is_done() && self.raw_tokens.load(Ordering::Relaxed)
     }
 
-    /// Longest request that is taken, of `most` bytes that others may send.
+    /// Returns this connection's maximum request size, given the `limit` for authenticated clients.
     pub(crate) fn longest_request(&self, most: usize) -> usize {
         if self.is_done() { most } else { most.min(LONGEST) }
     }
 
-    /// Whether a request may be answered now.
+    /// Returns whether this API is allowed in the current state.
     pub(crate) fn admits(&self, key: ApiKey) -> bool {
         self.is_done()
             || match *self.step.lock() {
@@ -86,7 +86,8 @@ impl Login {
             }
     }
 
-    /// The peer has named a mechanism; without one that is served it gets no second chance.
+    /// Starts or continues a SASL exchange. `None`, as for an unsupported mechanism, ends authentication with no second
+    /// attempt.
     pub(crate) fn begin(&self, exchange: Option<Exchange>) {
         *self.step.lock() = exchange.map_or(Step::Over, Step::Exchange);
     }
@@ -100,7 +101,7 @@ impl Login {
         }
     }
 
-    /// The peer is this user.
+    /// Marks the peer as authenticated as `user`.
     pub(crate) fn prove(&self, user: &str) {
         self.principal.get_or_init(|| format!("User:{user}"));
     }

@@ -1,7 +1,7 @@
-//! SCRAM (RFC 5802, RFC 7677): the client proves that it knows a password, and the broker that it has seen it before, without either saying it.
+//! SCRAM (RFC 5802, RFC 7677): mutual authentication without transmitting the password.
 //!
-//! Pure: nonces and salts are arguments. Whoever names a user that there is not is led through the whole exchange with a salt that is always the same
-//! for that name, and refused at its end like somebody with a wrong password.
+//! The module is pure: nonces and salts are passed in. An unknown user goes through the full exchange with a salt that
+//! is stable for that name, and is then rejected in the same way as a wrong password.
 
 use std::num::NonZeroU32;
 use std::str;
@@ -10,7 +10,7 @@ use aws_lc_rs::{digest, hmac, pbkdf2};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
-/// Fewest and most rounds of hashing, as in Kafka.
+/// The allowed iteration counts, as in Kafka.
 pub(crate) const ITERATIONS: std::ops::RangeInclusive<i32> = 4_096..=16_384;
 
 /// The hash function that a mechanism is named after.
@@ -23,10 +23,10 @@ pub enum Hash {
 }
 
 impl Hash {
-    /// Both.
+    /// All supported hash functions.
     pub(crate) const ALL: [Self; 2] = [Self::Sha256, Self::Sha512];
 
-    /// Name of the mechanism.
+    /// Returns the mechanism name.
     pub fn mechanism(self) -> &'static str {
         match self {
             Self::Sha256 => "SCRAM-SHA-256",
@@ -34,7 +34,7 @@ impl Hash {
         }
     }
 
-    /// Kafka's number of the mechanism.
+    /// Returns Kafka's numeric id for the mechanism.
     pub(crate) fn id(self) -> i8 {
         match self {
             Self::Sha256 => 1,
@@ -42,7 +42,7 @@ impl Hash {
         }
     }
 
-    /// The hash function of Kafka's number.
+    /// Looks up a hash function by Kafka's mechanism id.
     pub(crate) fn from_id(id: i8) -> Option<Self> {
         Self::ALL.into_iter().find(|hash| hash.id() == id)
     }
@@ -63,7 +63,7 @@ impl Hash {
         hmac::sign(&hmac::Key::new(algorithm, key), data).as_ref().to_vec()
     }
 
-    /// The password, hashed with the salt so often.
+    /// Derives the salted password with PBKDF2.
     fn salted(self, password: &str, salt: &[u8], iterations: NonZeroU32) -> Vec<u8> {
         let (algorithm, length) = match self {
             Self::Sha256 => (pbkdf2::PBKDF2_HMAC_SHA256, digest::SHA256_OUTPUT_LEN),
@@ -75,7 +75,7 @@ impl Hash {
     }
 }
 
-/// What a broker keeps of a password. Nobody can log in with it.
+/// The credential that the broker stores. It cannot be used to log in.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Credential {
     pub(crate) salt: Vec<u8>,
@@ -85,31 +85,31 @@ pub(crate) struct Credential {
 }
 
 impl Credential {
-    /// From a password that the client has hashed.
+    /// Derives a credential from a password that the client has already salted.
     pub(crate) fn of_salted(hash: Hash, salted_password: &[u8], salt: Vec<u8>, iterations: i32) -> Self {
         let stored_key = hash.digest(&hash.sign(salted_password, b"Client Key"));
         Self { salt, iterations, stored_key, server_key: hash.sign(salted_password, b"Server Key") }
     }
 
-    /// From a password, hashed as little as Kafka does by default.
+    /// Derives a credential from a plaintext password, with Kafka's default (minimum) iteration count.
     pub(crate) fn of_password(hash: Hash, password: &str, salt: Vec<u8>) -> Self {
         let iterations = NonZeroU32::new(ITERATIONS.start().unsigned_abs()).unwrap_or(NonZeroU32::MIN);
         let salted = hash.salted(password, &salt, iterations);
         Self::of_salted(hash, &salted, salt, *ITERATIONS.start())
     }
 
-    /// One that nobody has the password of.
+    /// Creates a credential that matches no password.
     pub(crate) fn of_nobody(salt: Vec<u8>) -> Self {
         Self { salt, iterations: *ITERATIONS.start(), stored_key: Vec::new(), server_key: Vec::new() }
     }
 
-    /// As it is kept in the metadata.
+    /// Encodes the credential for storage in the metadata.
     pub(crate) fn to_text(&self) -> String {
         let [salt, stored, server] = [&self.salt, &self.stored_key, &self.server_key].map(|part| BASE64.encode(part));
         format!("salt={salt},stored_key={stored},server_key={server},iterations={}", self.iterations)
     }
 
-    /// Reads what [`Self::to_text`] wrote.
+    /// Parses the output of [`Self::to_text`].
     pub(crate) fn from_text(text: &str) -> Option<Self> {
         let part = |name: &str| text.split(',').find_map(|part| part.strip_prefix(name)?.strip_prefix('='));
         let bytes = |name| part(name).and_then(|encoded| BASE64.decode(encoded).ok());
@@ -122,36 +122,36 @@ impl Credential {
     }
 }
 
-/// What the client said does not prove anything.
+/// Why SCRAM authentication failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ScramError {
-    /// Not what the mechanism demands.
-    #[error("not a message of SCRAM")]
+    /// The message is not valid SCRAM.
+    #[error("malformed SCRAM message")]
     Malformed,
-    /// The client wants to act for somebody else.
-    #[error("a client may act for itself only")]
+    /// The client tried to act as a different user.
+    #[error("the authorization id differs from the user name")]
     Authorization,
-    /// There is no such user, or the password is another one.
+    /// The user is unknown or the password is wrong.
     #[error("unknown user or wrong password")]
     Wrong,
 }
 
-/// The client has said who it is, and was told what to prove it with.
+/// The exchange state after the server-first message, while awaiting the client's proof.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Offer {
     hash: Hash,
     user: String,
-    /// What the client's first message began with, and has to be repeated.
+    /// The GS2 header of the client-first message, which the client-final message must repeat.
     header: String,
     nonce: String,
-    /// Both first messages, without that.
+    /// The start of the AuthMessage: client-first-message-bare and server-first-message.
     said: String,
     credential: Credential,
 }
 
 impl Offer {
-    /// Takes the client's first message. `find` gives what is kept of a user's password; `nonce` is random. The offer comes with what the client is
-    /// answered.
+    /// Processes the client-first message. `find` looks up the user's credential; `nonce` must be random. Returns the
+    /// exchange state and the server-first message.
     ///
     /// # Errors
     /// See [`ScramError`].
@@ -184,7 +184,7 @@ impl Offer {
         Ok((Self { hash, user, header, nonce, said: format!("{bare},{answer}"), credential }, answer))
     }
 
-    /// Takes the client's last message: the user that it has proved to be, and what proves to it that the broker knows it.
+    /// Verifies the client-final message. Returns the authenticated user and the server-final message.
     ///
     /// # Errors
     /// See [`ScramError`].
@@ -196,7 +196,8 @@ impl Offer {
         let header = header.and_then(|header| BASE64.decode(header).ok()).ok_or(ScramError::Malformed)?;
         let nonce = attributes.next().and_then(|nonce| nonce.strip_prefix("r="));
         let proof = BASE64.decode(proof).map_err(|_| ScramError::Malformed)?;
-        // Another nonce is an old message (CVE-2024-56128). librdkafka before 2.6.1 puts its own part in front of it once more.
+        // A different nonce indicates a replay (CVE-2024-56128). librdkafka before 2.6.1 prepends the client nonce a
+        // second time.
         let again = nonce.and_then(|nonce| nonce.strip_suffix(self.nonce.as_str()));
         if header != self.header.as_bytes() || !again.is_some_and(|again| self.nonce.starts_with(again)) {
             return Err(ScramError::Wrong);
@@ -215,13 +216,13 @@ impl Offer {
     }
 }
 
-/// Whether both are equal, in a time that does not tell where they differ.
+/// Compares two values without leaking, through timing, where they differ.
 fn is_same(a: &[u8], b: &[u8]) -> bool {
     let key = hmac::Key::new(hmac::HMAC_SHA256, b"compare");
     hmac::verify(&key, a, hmac::sign(&key, b).as_ref()).is_ok()
 }
 
-/// A name as it was before commas and equals signs were written as `=2C` and `=3D`.
+/// Decodes the `=2C` and `=3D` escapes for commas and equals signs in a user name.
 fn unescape(name: &str) -> Option<String> {
     let mut parts = name.split('=');
     let mut plain = parts.next()?.to_owned();

@@ -1,6 +1,7 @@
-//! The key and the certificates that listeners with TLS show.
+//! The private key and certificate chain of TLS listeners.
 //!
-//! A file of them is read again when it has changed, so that certificates are renewed without a restart: connections that are open keep theirs.
+//! A keystore file is reloaded when it changes, so certificates can be renewed without a restart. Open connections are
+//! unaffected.
 
 use std::fs;
 use std::io;
@@ -20,19 +21,19 @@ use tokio_util::sync::CancellationToken;
 use super::Secret;
 use crate::threads::offload::Offload;
 
-/// How often it is looked whether the file has changed.
+/// How often the file is checked for changes.
 const PERIOD: Duration = Duration::from_secs(10);
 
-/// Where key and certificates are, as PEM.
+/// The source of the PEM key and certificates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum KeyStore {
     /// `ssl.keystore.location`: both in one file.
     File(PathBuf),
-    /// `ssl.keystore.key` and `ssl.keystore.certificate.chain`, one after the other.
+    /// `ssl.keystore.key` and `ssl.keystore.certificate.chain`, concatenated.
     Text(Secret),
 }
 
-/// Why there is nothing to show.
+/// Why the keystore could not be loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// The file cannot be read.
@@ -40,18 +41,21 @@ pub enum TlsError {
     Read {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying I/O error.
         source: io::Error,
     },
-    /// Not what PEM files are.
-    #[error("ssl.keystore: {0}. It has to have a private key that is not encrypted, and its certificates, as PEM")]
+    /// The contents are not valid PEM.
+    #[error(
+        "ssl.keystore: {0}. The keystore must contain an unencrypted private key and its certificate chain in PEM \
+     format"
+    )]
     Pem(rustls::pki_types::pem::Error),
-    /// Key and certificates do not go together, or are of a kind that is not served.
+    /// The key and the certificate do not match, or their type is unsupported.
     #[error("ssl.keystore: {0}")]
     Key(#[from] rustls::Error),
 }
 
-/// What is shown, and where it comes from.
+/// The current server certificate and its source.
 #[derive(Debug)]
 pub(crate) struct Shown {
     store: KeyStore,
@@ -66,7 +70,7 @@ impl ResolvesServerCert for Shown {
 }
 
 impl Shown {
-    /// Reads key and certificates. Blocks for it.
+    /// Loads the key and certificates. Blocks.
     ///
     /// # Errors
     /// See [`TlsError`].
@@ -76,17 +80,17 @@ impl Shown {
         Ok(Arc::new(Self { store, provider, state }))
     }
 
-    /// What listeners are served with: TLS 1.2 and 1.3.
+    /// Builds the listeners' TLS config, for TLS 1.2 and 1.3.
     ///
     /// # Errors
-    /// The versions of TLS do not fit the provider of its ciphers.
+    /// Fails if the crypto provider does not support these versions.
     pub(crate) fn server_config(self: &Arc<Self>) -> Result<Arc<ServerConfig>, TlsError> {
         let config = ServerConfig::builder_with_provider(Arc::clone(&self.provider));
         let config = config.with_safe_default_protocol_versions()?.with_no_client_auth();
         Ok(Arc::new(config.with_cert_resolver(Arc::<Self>::clone(self))))
     }
 
-    /// Reads the file again whenever it has changed. What is wrong with it is told, and what was shown before stays.
+    /// Reloads the file whenever it changes. On failure, logs the error and keeps the previous certificates.
     pub(crate) async fn follow(self: Arc<Self>, offload: Offload, cancel: CancellationToken) {
         while cancel.run_until_cancelled(tokio::time::sleep(PERIOD)).await.is_some() {
             let shown = Arc::clone(&self);
@@ -101,11 +105,11 @@ impl Shown {
         }
         match read(&self.store, &self.provider) {
             Ok(key) => {
-                tracing::info!("certificates were read again");
+                tracing::info!("reloaded TLS certificates");
                 *self.state.lock() = (key, changed);
             }
             Err(error) => {
-                tracing::error!(%error, "new certificates cannot be used: the old ones stay");
+                tracing::error!(%error, "failed to reload TLS certificates; keeping the previous ones");
                 self.state.lock().1 = changed;
             }
         }

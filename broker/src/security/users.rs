@@ -1,7 +1,7 @@
-//! Whom the node knows, and how they prove it.
+//! User credentials and SASL authentication.
 //!
-//! Users of SCRAM are in the metadata, so all nodes know them (`kafka-configs.sh --entity-type users`); those of PLAIN are in the configuration of each
-//! node.
+//! SCRAM users are stored in the metadata and shared by all nodes (`kafka-configs.sh --entity-type users`). PLAIN users
+//! come from each node's config.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,52 +20,52 @@ use super::scram::{Credential, Hash, Offer, ScramError};
 use super::{Mechanism, Secret, SecurityConfig};
 use crate::log_limiter::LogLimiter;
 
-/// Random bytes of a nonce.
+/// Random bytes per nonce.
 const NONCE: usize = 18;
-/// Bytes of a salt.
+/// Salt length in bytes.
 const SALT: usize = 16;
 
-/// What a connection has said of itself by a mechanism.
+/// The state of a SASL exchange.
 #[derive(Debug)]
 pub(crate) enum Exchange {
-    /// Nothing yet.
+    /// Waiting for the client's first message.
     Begun(Mechanism),
-    /// Its name; the proof is to come.
+    /// Waiting for the client's SCRAM proof.
     Offered(Offer),
 }
 
-/// What the client is answered.
+/// The result of one SASL step.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Heard {
-    /// What it is told.
+    /// The bytes to send to the client.
     pub(crate) answer: Bytes,
-    /// Who it is, if it has proved it.
+    /// The user, once authenticated.
     pub(crate) user: Option<String>,
 }
 
-/// It has proved nothing. What is wrong is for the log, not for the client.
+/// Why authentication failed. The details are logged but not sent to the client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Unproven {
-    /// By SCRAM.
+    /// The SCRAM exchange failed.
     #[error(transparent)]
     Scram(#[from] ScramError),
-    /// Not three texts with zeros between them.
-    #[error("not a message of PLAIN")]
+    /// The message is not three NUL-separated strings.
+    #[error("malformed SASL/PLAIN message")]
     Malformed,
-    /// There is no such user, or the password is another one.
+    /// The user is unknown or the password is wrong.
     #[error("unknown user or wrong password")]
     Wrong,
 }
 
-/// See the module.
+/// Authenticates clients against the known users.
 #[derive(Debug)]
 pub(crate) struct Users {
     pub(crate) mechanisms: Vec<Mechanism>,
-    /// How long who fails waits for the answer.
+    /// How long to delay the response after a failed authentication.
     pub(crate) failure_delay: Duration,
-    /// Users of PLAIN, with their passwords hashed.
+    /// PLAIN users and their password hashes.
     plain: BTreeMap<String, hmac::Tag>,
-    /// What they are hashed with, of this process only.
+    /// The HMAC key for those hashes, generated per process.
     key: hmac::Key,
     chances: Mutex<StdRng>,
     refusals: Mutex<LogLimiter>,
@@ -88,7 +88,8 @@ impl Users {
         }
     }
 
-    /// Takes what the client says next. What is left of the exchange is `None` once that is over.
+    /// Processes the client's next token. Returns the result and the next exchange state, which is `None` on
+    /// completion.
     ///
     /// # Errors
     /// See [`Unproven`].
@@ -111,12 +112,12 @@ impl Users {
         Ok((Heard { answer: answer.into(), user: Some(user) }, None))
     }
 
-    /// Somebody was refused: how many such lines were held back, if there is to be one now.
+    /// Rate-limits the logging of failures. Returns the number of suppressed lines if this one should be logged.
     pub(crate) fn on_refusal(&self, now: Duration) -> Option<u64> {
         self.refusals.lock().on_line("login", now)
     }
 
-    /// A salt for a new password.
+    /// Generates a salt for a new password.
     pub(crate) fn salt(&self) -> Vec<u8> {
         self.random::<SALT>().to_vec()
     }
@@ -136,7 +137,7 @@ impl Users {
         let token = std::str::from_utf8(token).map_err(|_| Unproven::Malformed)?;
         let parts: Vec<&str> = token.split('\0').collect();
         let [act_for, user, password] = parts[..] else { return Err(Unproven::Malformed) };
-        // Whoever is not known takes as long.
+        // Do the same work for an unknown user, so that timing reveals nothing.
         let unknown = hmac::sign(&self.key, &[]);
         let known = self.plain.get(user).filter(|_| !password.is_empty());
         let is_right = hmac::verify(&self.key, password.as_bytes(), known.unwrap_or(&unknown).as_ref()).is_ok();
@@ -145,18 +146,18 @@ impl Users {
     }
 }
 
-/// The resource in the metadata that holds a user's credentials, by mechanism.
+/// Returns the config resource that holds a user's credentials, keyed by mechanism.
 pub(crate) fn resource(user: &str) -> ConfigResource {
     ConfigResource { kind: ConfigKind::ScramUser, name: user.to_owned() }
 }
 
-/// Keeps a password from now on.
+/// Builds the config change that stores a credential.
 pub(crate) fn keep(hash: Hash, credential: &Credential) -> ConfigChange {
     let value = Some(credential.to_text().into());
     ConfigChange { key: hash.mechanism().into(), operation: ConfigOperation::Set, value }
 }
 
-/// What is kept of a user's password.
+/// Looks up a user's stored credential.
 pub(crate) fn credential(image: &MetadataImage, hash: Hash, user: &str) -> Option<Credential> {
     Credential::from_text(image.configs.value(&resource(user), hash.mechanism())?)
 }

@@ -1,4 +1,4 @@
-//! A partition as a group has it, on the node that leads it: the rules of `partition` with their way to the share coordinator.
+//! A share partition loaded on its leader: connects the `partition` state machine to the share coordinator.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,21 +18,22 @@ use crate::coordinator::share::state::ShareKey;
 use crate::partition::Partition;
 use crate::purgatory::OffsetGate;
 
-/// Whether what a member said is remembered.
+/// The result of persisting share state.
 type Remembered = Result<(), ShareStateError>;
 
-/// See the module.
+/// One group's state for a partition that this node leads.
 pub(crate) struct Led {
     key: ShareKey,
     partition: Arc<Partition>,
     state: Mutex<State>,
-    /// Grows whenever somebody who found nothing may find something.
+    /// Advances whenever records may have become available.
     news: Arc<OffsetGate>,
-    /// Somebody reads for the group: what two would read at the same time only one could have.
+    /// Whether a fetch is reading for the group. Concurrent reads would find the same records, which only one could
+    /// acquire.
     is_read: AtomicBool,
-    /// Somebody wanted to meanwhile.
+    /// Whether another fetch tried to read in the meantime.
     passed_by: AtomicBool,
-    /// Another leader has come, or the group has begun anew: what is known here does not count any more.
+    /// Set when a newer leader or state epoch has invalidated this state.
     is_fenced: AtomicBool,
 }
 
@@ -40,11 +41,11 @@ struct State {
     rules: SharePartition,
     /// The group's configuration at the latest request. It applies when a connection closes.
     config: ShareRules,
-    /// Members who wait for a save. As many as requests are under way.
+    /// Acknowledgements waiting for a save, by save number. Bounded by the number of requests in flight.
     waiting: BTreeMap<u64, Vec<oneshot::Sender<Remembered>>>,
 }
 
-/// Nobody else reads for the group as long as this is there.
+/// Excludes other fetches of the group from reading until dropped.
 pub(crate) struct Reading<'a>(&'a Led);
 
 impl Drop for Reading<'_> {
@@ -56,17 +57,17 @@ impl Drop for Reading<'_> {
     }
 }
 
-/// Why what a member said does not count.
+/// Why an acknowledgement failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SettleError {
-    /// It was not for the member to say.
+    /// The acknowledgement is invalid.
     Refused(VerdictError),
-    /// It could not be remembered: the member still has the records.
+    /// The state could not be persisted, so the member still holds the records.
     Forgotten(ShareStateError),
 }
 
 impl Led {
-    /// Asks what is known of a partition that this node leads.
+    /// Loads the state of a partition that this node leads from the share coordinator.
     pub(super) async fn load(
         shares: &Arc<Shares>,
         key: ShareKey,
@@ -91,18 +92,18 @@ impl Led {
         Ok(led)
     }
 
-    /// Whether it is about this partition, in the epoch in which this node leads it now.
+    /// Returns whether this state is unfenced and belongs to `partition` in its current leader epoch.
     pub(super) fn is_current(&self, partition: &Arc<Partition>) -> bool {
         let same = Arc::ptr_eq(&self.partition, partition);
         same && !self.is_fenced.load(Ordering::Acquire)
             && self.state.lock().rules.leader_epoch() == partition.leader_epoch()
     }
 
-    /// `None` while somebody else reads: that is news when it is over.
+    /// Takes the fetch lock. Returns `None` if another fetch holds it; waiters are then notified on release.
     pub(crate) fn begin_reading(&self) -> Option<Reading<'_>> {
         if self.is_read.swap(true, Ordering::SeqCst) {
             self.passed_by.store(true, Ordering::SeqCst);
-            // It may have been over before it was told of.
+            // Try again: the holder may have released the lock before the flag was set.
             if self.is_read.swap(true, Ordering::SeqCst) {
                 return None;
             }
@@ -110,12 +111,12 @@ impl Led {
         Some(Reading(self))
     }
 
-    /// Moves when there may be more to be had.
+    /// Returns the gate that advances when more records may be available.
     pub(crate) fn news(&self) -> &Arc<OffsetGate> {
         &self.news
     }
 
-    /// Where to read for somebody, if there may be something to be had.
+    /// Returns the next offset to read, if records may be available.
     pub(crate) fn next_offset(self: &Arc<Self>, shares: &Arc<Shares>, rules: &ShareRules) -> Option<i64> {
         let now = shares.clock.monotonic();
         let (locks_expired, offset) = {
@@ -130,19 +131,19 @@ impl Led {
         offset
     }
 
-    /// When the next record that somebody has is free again, if nothing is heard of it.
+    /// Returns when the next acquisition lock expires.
     pub(crate) fn next_expiry(&self) -> Option<Duration> {
         self.state.lock().rules.next_expiry()
     }
 
-    /// Gives a member records of what was found in the log.
+    /// Acquires records for a member from the batches that were read.
     pub(crate) fn take(self: &Arc<Self>, shares: &Arc<Shares>, wish: &Wish<'_>, rules: &ShareRules) -> Vec<Got> {
         let got = self.state.lock().rules.take(wish, rules, shares.clock.monotonic());
         self.save(shares, *rules);
         got
     }
 
-    /// A member says what became of records. Returns once that is remembered.
+    /// Applies a member's acknowledgements and waits until they are persisted.
     pub(crate) async fn settle(
         self: &Arc<Self>,
         shares: &Arc<Shares>,
@@ -186,12 +187,12 @@ impl Led {
         self.state.lock().rules.is_saving()
     }
 
-    /// Somebody who waits is to look again.
+    /// Wakes delayed share fetches.
     pub(crate) fn tell(&self) {
         self.news.advance(self.news.reached() + 1);
     }
 
-    /// Has the share coordinator remember what has changed, as long as something has.
+    /// Writes changes to the share coordinator in the background until none are left.
     fn save(self: &Arc<Self>, node: &Arc<Shares>, rules: ShareRules) {
         let next = {
             let mut state = self.state.lock();
@@ -215,7 +216,7 @@ impl Led {
         node.tasks.spawn(async move { cancel.run_until_cancelled(saving).await });
     }
 
-    /// Takes note of a save; the next one, if there is something to be saved.
+    /// Handles the result of a save and returns the next save, if any.
     fn on_saved(
         &self,
         shares: &Shares,
@@ -223,7 +224,7 @@ impl Led {
         rules: &ShareRules,
     ) -> Option<(u64, crate::coordinator::share::state::StateChange)> {
         if let Err(error) = saved {
-            tracing::debug!(partition = %self.key.text(), %error, "what members of a share group said is not remembered");
+            tracing::debug!(partition = %self.key.text(), %error, "failed to persist share partition state; pending acknowledgements are rolled back");
         }
         let is_over = matches!(
             saved,
@@ -236,11 +237,11 @@ impl Led {
             let mut state = self.state.lock();
             state.rules.on_saved(save, saved.is_ok(), rules, shares.clock.monotonic());
             let told = state.waiting.remove(&save).unwrap_or_default();
-            // After a failure it is tried again when something happens, or for those who wait already.
+            // After a failure, retry at once only if acknowledgements are waiting; otherwise on the next event.
             let goes_on = !is_over && (saved.is_ok() || !state.waiting.is_empty());
             (told, if goes_on { state.rules.next_save() } else { None })
         };
-        // Who has gone away does not need to know.
+        // The waiter may have been cancelled.
         for waiting in told {
             let _ = waiting.send(saved);
         }
@@ -253,7 +254,7 @@ impl Led {
     }
 }
 
-/// Where a group begins with a partition.
+/// Returns the initial start offset of a group on a partition.
 async fn begin(shares: &Shares, partition: &Partition, rules: &ShareRules) -> i64 {
     let latest = partition.high_watermark();
     match rules.start {
@@ -265,7 +266,7 @@ async fn begin(shares: &Shares, partition: &Partition, rules: &ShareRules) -> i6
             match partition.log().offset_for_timestamp(since).await {
                 Ok(found) => found.map_or(latest, |found| found.offset.min(latest)),
                 Err(error) => {
-                    tracing::warn!(?partition, %error, "looking up an offset failed: a share group begins at the start");
+                    tracing::warn!(?partition, %error, "offset lookup by timestamp failed; the share group starts from the earliest offset");
                     partition.log_start_offset()
                 }
             }

@@ -1,8 +1,8 @@
-//! A partition as one group has it: who has which record, and what became of the others. Pure: time comes in with each question.
+//! The share partition state machine: record acquisition and delivery state for one group. Pure: time is passed in.
 //!
-//! Records from `start` on are known one by one, though mostly in runs: nobody has them, somebody has them until some time, or they are done with. What
-//! members say counts once the share coordinator has it: until then such records are *settling*. `start` passes what is done with, so that little is
-//! ever remembered.
+//! Records from `start` onwards are tracked individually, stored as ranges. Each is available, acquired until a
+//! deadline, or done. An acknowledgement takes effect once the share coordinator has persisted it; until then its
+//! records are *acknowledging*. `start` advances past done records, which keeps the state small.
 
 use std::time::Duration;
 
@@ -12,20 +12,20 @@ use super::runs::{Run, Runs};
 use crate::config::group::ShareRules;
 use crate::coordinator::share::state::{Delivery, Fate, Standing, StateChange};
 
-/// What a record is to the group.
+/// The state of a record for the group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Hold {
-    /// Anybody may have it.
+    /// Any member may acquire the record.
     Free,
-    /// A member has it until then.
+    /// A member holds the acquisition lock until the given time.
     Taken { member: ByteString, until: Duration },
-    /// The member has said this, and the share coordinator is being told in the save of this number.
+    /// The member has acknowledged the record, and the outcome is being persisted in the given save.
     Settling { fate: Fate, save: u64, member: ByteString, until: Duration },
-    /// Nobody gets it any more. [`Fate::Available`] is [`Hold::Free`].
+    /// The record will not be delivered again. [`Fate::Available`] is represented as [`Hold::Free`].
     Done(Fate),
 }
 
-/// A record, and how often it was given to somebody.
+/// A record's state and delivery count.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Record {
     count: i16,
@@ -33,7 +33,7 @@ struct Record {
 }
 
 const UNTOUCHED: Record = Record { count: 0, hold: Hold::Free };
-/// There is no such record.
+/// The state of an offset without a deliverable record.
 const NOTHING: Record = Record { count: 0, hold: Hold::Done(Fate::Archived) };
 
 impl Record {
@@ -41,12 +41,12 @@ impl Record {
         matches!(self.hold, Hold::Done(_))
     }
 
-    /// Whether it will be done with if what is being saved is.
+    /// Returns whether the record is done, or will be once the pending save succeeds.
     fn is_ending(&self) -> bool {
         self.is_done() || matches!(self.hold, Hold::Settling { fate, .. } if fate != Fate::Available)
     }
 
-    /// Nobody has it any more. Who has been given it often enough gives it up for all.
+    /// Returns the state after the lock expires: available, or archived at the delivery limit.
     fn freed(count: i16, rules: &ShareRules) -> Self {
         let hold = if count >= rules.max_deliveries { Hold::Done(Fate::Archived) } else { Hold::Free };
         Self { count, hold }
@@ -63,82 +63,82 @@ impl Record {
     }
 }
 
-/// Records of the log that lie side by side.
+/// The offset range of a batch in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Batch {
     pub(crate) first: i64,
     pub(crate) last: i64,
-    /// Whether the group may read them: no marker, and not of an aborted transaction.
+    /// Whether the group may read the batch: it is neither a control batch nor part of an aborted transaction.
     pub(crate) is_readable: bool,
 }
 
-/// What a member would like to have.
+/// A member's request to acquire records.
 #[derive(Debug, Clone)]
 pub(crate) struct Wish<'a> {
     pub(crate) member: &'a ByteString,
-    /// Records at most; whole batches may exceed it, unless it is `exact`.
+    /// Maximum records. Unless `exact` is set, this may be exceeded to reach a batch boundary.
     pub(crate) records: i64,
     pub(crate) exact: bool,
-    /// Records that are told together, about.
+    /// Approximate number of records per acquired range in the response.
     pub(crate) batch_size: i64,
-    /// The offset that was read from.
+    /// The offset at which the read started.
     pub(crate) from: i64,
-    /// What was found there.
+    /// The batches that were read.
     pub(crate) found: &'a [Batch],
 }
 
-/// Records that a member has got, and how often they were given to somebody.
+/// A range of acquired records and their delivery count.
 pub(crate) type Got = Run<i16>;
 
-/// What a member says of records.
+/// A member's acknowledgement type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// Nobody is to have them again, or everybody may.
+    /// Accept, release or reject the records.
     Settle(Fate),
-    /// It needs more time.
+    /// Extend the acquisition lock.
     Renew,
 }
 
-/// Why nothing of what a member said counts.
+/// Why a set of acknowledgements was rejected as a whole.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum VerdictError {
-    /// It does not have one of the records, or not any more.
-    #[error("The member does not have one of the records.")]
+    /// The member does not hold the acquisition lock on one of the records.
+    #[error("One of the records is not currently acquired by this member.")]
     NotHeld,
-    /// One was not given to anybody yet.
-    #[error("One of the records was not given to anybody.")]
+    /// One of the records has not been delivered yet.
+    #[error("One of the records has not been delivered to any member.")]
     Beyond,
-    /// The group's configuration does not have it.
-    #[error("Members of this group cannot ask for more time.")]
+    /// The group config does not allow renewal.
+    #[error("Renewing acquisition locks is not enabled for this group.")]
     NoRenewal,
 }
 
-/// See the module.
+/// The delivery state of one partition for one share group.
 #[derive(Debug)]
 pub(crate) struct SharePartition {
     leader_epoch: i32,
     state_epoch: i32,
-    /// The first record that is not done with.
+    /// The share-partition start offset: the first record that is not done.
     start: i64,
-    /// Behind the last record that was looked at. All between `start` and `end` are in `records`.
+    /// The offset after the last tracked record. `records` covers every offset from `start` to `end`.
     end: i64,
     records: Runs<Record>,
-    /// Numbers of the save that gathers, and of the one under way.
+    /// The number of the next save, which collects new changes, and of the save in flight.
     gathering: u64,
     saving: Option<u64>,
-    /// The last `start` that the share coordinator was told of.
+    /// The last `start` sent to the share coordinator.
     told_start: i64,
-    /// There is something that it does not know.
+    /// Whether there are unsaved changes.
     is_due: bool,
 }
 
 impl SharePartition {
-    /// As the share coordinator knows it. A group that begins does so at `begin`.
+    /// Restores the state stored by the share coordinator. A new group starts at `initial_offset`.
     pub(crate) fn new(known: &Standing, begin: i64, leader_epoch: i32) -> Self {
         let start = if known.start_offset < 0 { begin } else { known.start_offset };
         let end = known.records.iter().last().map_or(start, |run| run.last + 1).max(start);
         let mut records = Runs::default();
-        // What is not known of was given to somebody who has said nothing.
+        // Offsets missing from the stored state were delivered but never acknowledged.
         records.set(start, end - 1, UNTOUCHED);
         for run in known.records.within(start, end - 1) {
             let hold = if run.value.fate == Fate::Available { Hold::Free } else { Hold::Done(run.value.fate) };
@@ -153,7 +153,7 @@ impl SharePartition {
             gathering: 0,
             saving: None,
             told_start: known.start_offset,
-            // Where the group begins is not to be found out again by another leader.
+            // Persist the initial offset, so that a later leader does not compute a different one.
             is_due: known.start_offset < 0,
         };
         partition.pass_done();
@@ -164,20 +164,20 @@ impl SharePartition {
         self.leader_epoch
     }
 
-    /// Where to read for somebody, if there may be something to be had.
+    /// Returns the next offset to read, if records may be available.
     pub(crate) fn next_offset(&mut self, rules: &ShareRules, now: Duration) -> Option<i64> {
         self.expire(rules, now);
         let free = self.records.iter().find(|run| run.value.hold == Hold::Free).map(|run| run.first);
         free.or_else(|| (self.end - self.start < rules.max_records).then_some(self.end))
     }
 
-    /// When the next record that somebody has is free again, if nothing is heard of it.
+    /// Returns when the next acquisition lock expires.
     pub(crate) fn next_expiry(&self) -> Option<Duration> {
         let until = |record: &Record| if let Hold::Taken { until, .. } = record.hold { Some(until) } else { None };
         self.records.iter().filter_map(|run| until(run.value)).min()
     }
 
-    /// The log begins later than it did, or ends earlier: records are gone.
+    /// Drops the state of records that deletion or truncation has removed from the log.
     pub(crate) fn fit(&mut self, log_start: i64, log_end: i64) {
         if log_end < self.end {
             (self.start, self.end) = (self.start.min(log_end), log_end);
@@ -191,7 +191,7 @@ impl SharePartition {
         }
     }
 
-    /// Gives a member records of what was found in the log.
+    /// Acquires records for a member from the batches that were read.
     pub(crate) fn take(&mut self, wish: &Wish<'_>, rules: &ShareRules, now: Duration) -> Vec<Got> {
         self.expire(rules, now);
         self.learn(wish, rules);
@@ -202,7 +202,8 @@ impl SharePartition {
             .filter(|run| run.value.hold == Hold::Free)
             .map(|run| Run { first: run.first, last: run.last, value: run.value.count })
             .collect();
-        // Records that were given out so often may be what makes members fail: fewer and fewer of them go together, the last time each alone.
+        // Frequently redelivered records may be poison messages. Deliver them in ever smaller groups, and individually
+        // on the last attempt.
         let often = i16::midpoint(rules.max_deliveries, 1).max(2);
         let (mut got, mut left) = (Vec::new(), wish.records);
         for run in free {
@@ -218,7 +219,7 @@ impl SharePartition {
             };
             let mut last = run.first + most.min(left) - 1;
             if !wish.exact && !is_suspect && last < run.last {
-                // Whole batches are cheaper to tell and to acknowledge.
+                // Whole batches are cheaper to send and to acknowledge.
                 let whole = wish.found.iter().find(|batch| batch.last >= last).map_or(last, |batch| batch.last);
                 last = whole.min(run.last);
             }
@@ -253,7 +254,7 @@ impl SharePartition {
         }
     }
 
-    /// There is nothing for the group at these offsets.
+    /// Archives offsets that have no deliverable records.
     fn archive(&mut self, first: i64, last: i64) {
         let first = first.max(self.start);
         if last < first {
@@ -268,7 +269,7 @@ impl SharePartition {
         self.pass_done();
     }
 
-    /// A member says what became of records: all of it counts, or nothing. The number of the save that it has to wait for, if any.
+    /// Applies a member's acknowledgements atomically. Returns the number of the save to wait for, if any.
     pub(crate) fn settle(
         &mut self,
         member: &ByteString,
@@ -279,7 +280,7 @@ impl SharePartition {
         self.expire(rules, now);
         for run in verdicts {
             if run.last >= self.end {
-                // As Kafka: the one only where anything is under way.
+                // As in Kafka, report `Beyond` only if some records are in flight.
                 return Err(if self.start < self.end { VerdictError::Beyond } else { VerdictError::NotHeld });
             }
             if run.value == Verdict::Renew && !rules.renews {
@@ -287,7 +288,7 @@ impl SharePartition {
             }
             let is_held =
                 |record: &Record| matches!(&record.hold, Hold::Taken { member: holder, .. } if holder == member);
-            // What the log has lost meanwhile needs no verdict.
+            // Ignore records that have since been deleted from the log.
             if !self.records.within(run.first.max(self.start), run.last).all(|run| is_held(run.value)) {
                 return Err(VerdictError::NotHeld);
             }
@@ -299,7 +300,7 @@ impl SharePartition {
                 let Hold::Taken { member, until } = record.hold.clone() else { return None };
                 let hold = match run.value {
                     Verdict::Renew => Hold::Taken { member, until: renewed },
-                    // Given back for the last time.
+                    // The record was released at the delivery limit.
                     Verdict::Settle(Fate::Available) if record.count >= rules.max_deliveries => {
                         Hold::Settling { fate: Fate::Archived, save, member, until }
                     }
@@ -349,14 +350,14 @@ impl SharePartition {
         self.saving.is_some()
     }
 
-    /// What the share coordinator is to be told now, and the number of that save. One is under way at a time: what comes meanwhile goes together with
-    /// the next. All is told each time, so that nothing is missing after a save that failed.
+    /// Returns the number and contents of the next save. One save is in flight at a time, and changes made meanwhile go
+    /// into the next. Each save carries the full state, so a failed one loses nothing.
     pub(crate) fn next_save(&mut self) -> Option<(u64, StateChange)> {
         if self.saving.is_some() || !self.is_due {
             return None;
         }
         let save = self.gathering;
-        // Once this is saved, the group has passed what it ends.
+        // The saved start offset already skips the records that this save completes.
         let ending = self.records.iter().take_while(|run| run.value.is_ending()).last();
         let start_offset = ending.map_or(self.start, |run| run.last + 1);
         let behind = || self.records.iter().filter(|run| run.first >= start_offset);
@@ -376,7 +377,7 @@ impl SharePartition {
         Some((save, change))
     }
 
-    /// The share coordinator has a save, or does not: then members still have what they had.
+    /// Handles the result of a save. On failure, its records revert to acquired.
     pub(crate) fn on_saved(&mut self, save: u64, is_saved: bool, rules: &ShareRules, now: Duration) {
         self.saving = None;
         self.is_due |= !is_saved;
@@ -403,14 +404,14 @@ impl SharePartition {
         let passed = self.records.iter().take_while(|run| run.value.is_done()).last().map(|run| run.last + 1);
         if let Some(start) = passed {
             self.start = start;
-            // What nobody can have is passed too: the group would seem to lag behind.
+            // Also persist a start offset that only skipped undeliverable records, or the group would appear to lag.
             self.is_due |= start > self.told_start;
             self.records.forget_below(start);
         }
     }
 }
 
-/// Cuts what a member got where batches of the log begin, as soon as enough is together.
+/// Splits an acquired range at batch boundaries into parts of about the requested batch size.
 fn cut(run: Got, wish: &Wish<'_>) -> Vec<Got> {
     let mut parts = Vec::new();
     let mut first = run.first;

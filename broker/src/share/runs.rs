@@ -1,14 +1,14 @@
-//! Offsets and what is known of them, where many that lie side by side mostly have the same told of them.
+//! A run-length encoded map from offsets to values.
 
 use rangemap::RangeInclusiveMap;
 
-/// Values by ranges of offsets, which do not overlap. Ranges that touch and have equal values are one.
+/// Maps non-overlapping offset ranges to values. Adjacent ranges with equal values are merged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Runs<T: Clone + PartialEq> {
     runs: RangeInclusiveMap<i64, T>,
 }
 
-/// Offsets from `first` to `last`, and what is known of all of them.
+/// The inclusive offset range from `first` to `last`, and its value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Run<T> {
     pub(crate) first: i64,
@@ -31,17 +31,17 @@ impl<T: Clone + PartialEq> FromIterator<Run<T>> for Runs<T> {
 }
 
 impl<T: Clone + PartialEq> Runs<T> {
-    /// How many ranges there are.
+    /// Returns the number of ranges.
     pub(crate) fn len(&self) -> usize {
         self.runs.len()
     }
 
-    /// All ranges, in order.
+    /// Iterates over the ranges in order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = Run<&T>> {
         self.runs.iter().map(|(range, value)| Run { first: *range.start(), last: *range.end(), value })
     }
 
-    /// What lies between `first` and `last`, cut at both.
+    /// Iterates over the ranges that overlap `first..=last`, clipped to it.
     pub(crate) fn within(&self, first: i64, last: i64) -> impl Iterator<Item = Run<&T>> {
         self.runs.overlapping(first..=last).map(move |(range, value)| Run {
             first: first.max(*range.start()),
@@ -50,12 +50,12 @@ impl<T: Clone + PartialEq> Runs<T> {
         })
     }
 
-    /// Has all offsets from `first` to `last` say this, whatever they said.
+    /// Sets the value of all offsets in `first..=last`.
     pub(crate) fn set(&mut self, first: i64, last: i64, value: T) {
         self.runs.insert(first..=last, value);
     }
 
-    /// Has offsets between `first` and `last` that say something say something else, where `change` gives it.
+    /// Replaces the existing values in `first..=last` for which `change` returns `Some`.
     pub(crate) fn change(&mut self, first: i64, last: i64, change: impl Fn(&T) -> Option<T>) {
         let changed: Vec<Run<T>> = self
             .within(first, last)
@@ -64,14 +64,14 @@ impl<T: Clone + PartialEq> Runs<T> {
         changed.into_iter().for_each(|run| self.set(run.first, run.last, run.value));
     }
 
-    /// Forgets what lies below `start`.
+    /// Removes all offsets below `start`.
     pub(crate) fn forget_below(&mut self, start: i64) {
         if let Some(last) = start.checked_sub(1) {
             self.runs.remove(i64::MIN..=last);
         }
     }
 
-    /// Forgets what lies at `end` and behind.
+    /// Removes all offsets at or above `end`.
     pub(crate) fn forget_from(&mut self, end: i64) {
         self.runs.remove(end..=i64::MAX);
     }
@@ -125,7 +125,7 @@ mod tests {
                 let are_apart = all.windows(2).all(|two| {
                     two[0].last < two[1].first && (two[0].last + 1 < two[1].first || two[0].value != two[1].value)
                 });
-                prop_assert!(are_apart, "neighbours of one value are one run");
+                prop_assert!(are_apart, "adjacent equal ranges must be merged");
                 let seen: BTreeMap<i64, u8> = runs
                     .within(first, last)
                     .flat_map(|run| (run.first..=run.last).map(|offset| (offset, *run.value)))

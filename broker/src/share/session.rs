@@ -1,4 +1,4 @@
-//! Share sessions: a member says once which partitions it fetches from, then what has changed.
+//! Share sessions: a member lists its partitions once, and afterwards sends only changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,14 +7,14 @@ use goatq_protocol::Uuid;
 
 use crate::coordinator::own::own;
 
-/// Epoch of the request that begins a session.
+/// Epoch of the request that opens a session.
 pub(crate) const FIRST: i32 = 0;
-/// Epoch of the request that ends it.
+/// Epoch of the request that closes a session.
 pub(crate) const FINAL: i32 = -1;
 /// Partitions of one session.
 const MAX_PARTITIONS: usize = 100_000;
 
-/// Why a request does not belong to a session.
+/// Why a request's session was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum SessionError {
     #[error("The share session was not found.")]
@@ -27,32 +27,32 @@ pub(crate) enum SessionError {
     TooManyPartitions,
 }
 
-/// A member and its group.
+/// A group id and a member id.
 type Member = (ByteString, ByteString);
-/// Partitions of topics.
+/// Topic ids with partition indexes.
 type Places = Vec<(Uuid, i32)>;
 
-/// What a request says about its session.
+/// The session-related fields of a request.
 #[derive(Debug)]
 pub(crate) struct Opened<'a> {
     pub(crate) group: &'a ByteString,
     pub(crate) member: &'a ByteString,
     pub(crate) epoch: i32,
     pub(crate) connection: u64,
-    /// Partitions that are in it from now on.
+    /// Partitions to add.
     pub(crate) partitions: Places,
-    /// Partitions that are not.
+    /// Partitions to remove.
     pub(crate) forgotten: Places,
 }
 
 #[derive(Debug)]
 struct Session {
-    /// The epoch that the next request has to have.
+    /// The epoch expected in the next request.
     epoch: i32,
     connection: u64,
     /// In the order in which they came. At most [`MAX_PARTITIONS`].
     partitions: Places,
-    /// Where the next look begins, so that each partition is first now and then.
+    /// Rotates the read order, so that each partition is sometimes read first.
     turn: usize,
 }
 
@@ -126,17 +126,17 @@ impl Sessions {
         Ok(())
     }
 
-    /// Whether there was one.
+    /// Closes a session and returns whether it existed.
     pub(crate) fn end(&mut self, group: &ByteString, member: &ByteString) -> bool {
         self.all.remove(&(group.clone(), member.clone())).is_some()
     }
 
-    /// The sessions that end with a connection.
+    /// Closes the sessions of a connection and returns their members.
     pub(crate) fn hang_up(&mut self, connection: u64) -> Vec<Member> {
         self.all.extract_if(.., |_, session| session.connection == connection).map(|(member, _)| member).collect()
     }
 
-    /// Whether anybody in a group has a session.
+    /// Returns whether any member of the group has a session.
     pub(crate) fn has_members(&self, group: &ByteString) -> bool {
         let first = (group.clone(), ByteString::new());
         self.all.range(first..).next().is_some_and(|((of, _), _)| of == group)

@@ -1,4 +1,4 @@
-//! Scripts for every rule of a partition, and random members that have to get every record.
+//! Scripted tests for each share partition rule, and randomized tests that every record is delivered.
 
 mod chaos;
 mod scripts;
@@ -22,7 +22,7 @@ const RULES: ShareRules = ShareRules {
     renews: true,
 };
 
-/// A partition with its log, and what the share coordinator knows.
+/// A share partition with its log and the share coordinator's stored state.
 struct World {
     rules: ShareRules,
     log: Vec<Batch>,
@@ -57,7 +57,7 @@ impl World {
         self.partition.settle(member, verdicts, &self.rules, self.now)
     }
 
-    /// Tells the share coordinator what there is to be told, unless that is being done.
+    /// Starts a save unless one is in flight.
     fn save(&mut self) -> Option<&StateChange> {
         if self.saving.is_none() {
             self.saving = self.partition.next_save();
@@ -65,7 +65,8 @@ impl World {
         self.saving.as_ref().map(|(_, change)| change)
     }
 
-    /// It has it, or the partition is told so.
+    /// Completes the save. `persisted` is whether the coordinator applied it; `confirmed` is whether the partition sees
+    /// success.
     fn saved(&mut self, reached: bool, told: bool) {
         let Some((save, change)) = self.saving.take() else { return };
         if reached {
@@ -74,7 +75,7 @@ impl World {
         self.partition.on_saved(save, told, &self.rules, self.now);
     }
 
-    /// Another node leads the partition.
+    /// Simulates a leader change.
     fn elect(&mut self) {
         self.known.leader_epoch += 1;
         self.saving = None;
@@ -82,7 +83,7 @@ impl World {
     }
 }
 
-/// How often each of these records was given out.
+/// Returns the delivery count of each acquired record.
 fn counts(got: &[Got]) -> BTreeMap<i64, i16> {
     got.iter().flat_map(|run| (run.first..=run.last).map(|offset| (offset, run.value))).collect()
 }

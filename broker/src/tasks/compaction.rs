@@ -22,7 +22,7 @@ pub(super) async fn run(parts: TaskParts) {
         () = parts.cancel.cancelled() => return,
         () = tokio::time::sleep(delay) => {}
     }
-    // The number of workers follows the configuration at start; what each may use is read anew for each log.
+    // The worker count is fixed at startup; the other cleaner settings are reread for each log.
     let workers = parts.config.current().cleaner.threads;
     futures_util::future::join_all((0..workers).map(|worker| work(&parts, &busy, worker as u64))).await;
 }
@@ -47,7 +47,7 @@ async fn work(parts: &TaskParts, busy: &Busy, worker: u64) {
         match result {
             Ok(done) => report(&name, &done),
             Err(error) => {
-                tracing::warn!(log = name, %error, "compaction failed");
+                tracing::warn!(log = name, %error, "log compaction failed; the cleaner resumes after a backoff");
                 tokio::select! {
                     () = parts.cancel.cancelled() => return,
                     () = tokio::time::sleep(Duration::from_secs(15)) => {}
@@ -69,7 +69,7 @@ fn report(log: &str, done: &Compacted) {
     );
 }
 
-/// The log that needs compaction most and that nobody else compacts; it counts as busy from now on.
+/// Picks the dirtiest log that is not already being compacted, and marks it as busy.
 fn choose(parts: &TaskParts, busy: &Busy) -> Option<Arc<Partition>> {
     let now_ms = parts.clock.wall_ms();
     let mut busy = busy.lock();
@@ -107,22 +107,22 @@ fn compact(
         throttle: &mut throttle,
     });
     if let Err(LogError::Damaged(ReadError::Corrupt { segment, .. })) = &compacted {
-        // Soon: the longer other replicas go on compacting, the less they have of what is damaged here.
+        // Repair promptly: the longer other replicas keep compacting, the less of this segment they retain.
         partition.report_damage(*segment);
     }
     compacted
 }
 
-/// Keeps bytes a second below a limit.
+/// Limits the cleaner's bytes per second.
 struct Rate {
     limit: f64,
     start: Duration,
     bytes: f64,
 }
 
-/// Pauses shorter than this are saved up.
+/// Shorter pauses are deferred until they add up.
 const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
-/// A pause never keeps a node from stopping for longer than this.
+/// Caps each pause so that it cannot delay shutdown for longer.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 impl Rate {
@@ -130,7 +130,7 @@ impl Rate {
         Self { limit, start: now, bytes: 0.0 }
     }
 
-    /// How long to wait before more is read or written.
+    /// Records I/O and returns how long to pause before doing more.
     fn on_bytes(&mut self, bytes: u64, now: Duration) -> Duration {
         self.bytes += bytes as f64;
         let due = Duration::try_from_secs_f64(self.bytes / self.limit.max(1.0)).unwrap_or(LONGEST_PAUSE);

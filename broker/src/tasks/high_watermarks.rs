@@ -1,4 +1,4 @@
-//! Writes down what is known to be committed, so that a node that starts again knows it before it hears of it from others.
+//! Checkpoints high watermarks, so that a restarted node knows them before it contacts other replicas.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use goatq_storage::log_dir::LogDir;
 use super::TaskParts;
 use crate::partition::PartitionRegistry;
 
-/// Between two looks, at least.
+/// Minimum interval between checks.
 const SHORTEST: Duration = Duration::from_millis(100);
 
 pub(super) async fn run(parts: TaskParts) {
@@ -24,14 +24,15 @@ pub(super) async fn run(parts: TaskParts) {
         .await;
 }
 
-/// How many there are, and all of them together: high watermarks only grow, so that any change shows.
+/// Returns the count and the sum of the high watermarks. They only increase, so any change alters the result.
 fn state(partitions: &PartitionRegistry) -> (usize, i64) {
     let all = partitions.all();
     let replicated = all.iter().filter(|partition| partition.is_replicated());
     replicated.fold((0, 0), |(count, sum), partition| (count + 1, sum.wrapping_add(partition.high_watermark())))
 }
 
-/// Notes the high watermarks of partitions that have replicas elsewhere. One without has no need of it: what is durable is committed.
+/// Records the high watermarks of replicated partitions. Unreplicated ones need no checkpoint, because all their
+/// durable records are committed.
 pub(crate) fn note<'a>(partitions: &PartitionRegistry, dirs: impl Iterator<Item = &'a LogDir>) {
     let all = partitions.all();
     let replicated = all.iter().filter(|partition| partition.is_replicated());

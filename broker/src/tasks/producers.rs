@@ -1,4 +1,4 @@
-//! Forgets producers that have not written for `producer.id.expiration.ms`.
+//! Expires the state of producers that have not written for `producer.id.expiration.ms`.
 
 use super::TaskParts;
 
@@ -11,6 +11,6 @@ async fn turn(parts: &TaskParts) {
     let now_ms = parts.clock.wall_ms();
     let expired: usize = parts.partitions.all().iter().map(|partition| partition.log().expire_producers(now_ms)).sum();
     if expired > 0 {
-        tracing::debug!(expired, "idle producers forgotten");
+        tracing::debug!(expired, "expired idle producer ids");
     }
 }

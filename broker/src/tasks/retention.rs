@@ -1,4 +1,4 @@
-//! Deletes segments that are too old or too many (`log.retention.check.interval.ms`).
+//! Deletes segments that exceed the time or size retention, every `log.retention.check.interval.ms`.
 
 use super::TaskParts;
 
@@ -31,7 +31,9 @@ fn retain(parts: &TaskParts) -> (usize, u64) {
                 segments += removed.segments;
                 bytes += removed.bytes;
             }
-            Err(error) => tracing::warn!(log = partition.log().name(), %error, "retention failed"),
+            Err(error) => {
+                tracing::warn!(log = partition.log().name(), %error, "failed to apply log retention; retrying at the next check")
+            }
         }
         if let Err(error) = partition.log().expire_truncated() {
             tracing::warn!(log = partition.log().name(), %error, "cannot remove expired copies of truncated records");

@@ -1,5 +1,5 @@
-//! What directories and logs need about once a second: free space, checkpoints, files of deleted segments and logs,
-//! `flush.ms`; and the look-out for failed disks.
+//! Log and directory maintenance, about once per second: free space checks, checkpoints, removal of deleted segments
+//! and logs, `flush.ms`, and disk failure detection.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,7 +10,7 @@ use goatq_storage::log_dir::{LogDir, MaintenanceError};
 use super::TaskParts;
 use crate::health::Phase;
 
-/// The longest pause; `log.flush.scheduler.interval.ms` may make it shorter.
+/// The maximum interval; `log.flush.scheduler.interval.ms` may shorten it.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(parts: TaskParts) {
@@ -19,7 +19,7 @@ pub(super) async fn run(parts: TaskParts) {
     parts.every(interval, interval, || turn(&parts, &told)).await;
 }
 
-/// `told` is how many directories had failed the last time.
+/// Runs one maintenance pass. `reported` is the number of failed directories already reported.
 async fn turn(parts: &TaskParts, told: &AtomicUsize) {
     let work = parts.clone();
     parts.offload.run(move || upkeep(&work)).await;
@@ -30,7 +30,8 @@ async fn turn(parts: &TaskParts, told: &AtomicUsize) {
     };
     let data = parts.dirs.iter().filter(|dir| !Arc::ptr_eq(dir, &parts.metadata_dir));
     let is_last = failed.len() == parts.dirs.len() || (failed.len() == data.count() && !parts.metadata_has_partitions);
-    // As Kafka does: the node goes on with the other directories, and ends with the last one or that of the metadata.
+    // As in Kafka, the node continues on the remaining directories, and stops when the last one or the metadata
+    // directory fails.
     if parts.metadata_dir.health().is_poisoned() || is_last {
         let cause = if parts.metadata_dir.health().is_poisoned() { &parts.metadata_dir } else { *first };
         parts.health.enter(Phase::Failed(why(cause)));
@@ -38,7 +39,7 @@ async fn turn(parts: &TaskParts, told: &AtomicUsize) {
     }
     if told.swap(failed.len(), Ordering::Relaxed) < failed.len() {
         for dir in failed {
-            tracing::error!(failure = %why(dir), "this log directory is offline, the node goes on without it");
+            tracing::error!(failure = %why(dir), "log directory failed and is offline; continuing with the remaining directories");
         }
         parts.controller.want_heartbeat();
     }
@@ -55,7 +56,7 @@ fn upkeep(parts: &TaskParts) {
             log.flush();
         }
         if let Err(error) = log.purge(now_ms) {
-            tracing::warn!(log = log.name(), %error, "removing files of deleted segments failed");
+            tracing::warn!(log = log.name(), %error, "failed to remove the files of deleted segments");
         }
     }
 }
@@ -63,6 +64,6 @@ fn upkeep(parts: &TaskParts) {
 fn maintain(dir: &LogDir, now_ms: i64) {
     match dir.maintain(now_ms) {
         Ok(()) | Err(MaintenanceError::Poisoned) => {}
-        Err(error) => tracing::warn!(dir = %dir.path().display(), %error, "upkeep of a log directory failed"),
+        Err(error) => tracing::warn!(dir = %dir.path().display(), %error, "log directory maintenance failed; retrying"),
     }
 }

@@ -1,48 +1,48 @@
-//! On how many threads connections are served, and on which: pure.
+//! A pure policy for how many threads serve connections, and which thread serves each.
 //!
-//! Few threads are better than many as long as they keep up. A producer and a consumer that live on one thread hand
-//! records over without waking another core, and a turn of the thread serves more requests with fewer system calls.
-//! So connections gather on the first thread, spread over one more when the threads in use are full for some time and the
-//! machine has some of a core to spare for it, and gather again when one less has been enough for longer. A thread for which no
-//! core has time only takes turns with those that it is to help.
+//! Fewer threads are better as long as they keep up. A producer and a consumer on one thread exchange records without
+//! waking another core, and each wake-up serves more requests with fewer system calls. Connections therefore start on
+//! the first thread. Another thread is added when the active ones stay saturated and the machine has spare CPU, and is
+//! removed when one fewer has sufficed for a longer time. Without spare CPU, an extra thread only competes with those
+//! it should help.
 //!
-//! Who reads what is on a disk only sends megabytes at a time. As long as there is a thread that nobody else uses, that happens there: the system
-//! then interrupts it for those who wait for small answers.
+//! Catch-up consumers, which read from disk, receive megabytes at a time. They are moved to an unused thread if there
+//! is one, so that the OS can preempt them in favour of latency-sensitive clients.
 
-/// Share of time that the threads in use may be busy before one more is used.
+/// Utilization of the active threads above which another thread is added.
 const SPREAD_ABOVE: f64 = 0.85;
-/// So many looks in a row.
+/// Consecutive samples required to add a thread.
 const SPREAD_AFTER: u32 = 3;
-/// Idle cores without which one more thread is of no use.
+/// Minimum idle cores for another thread to help.
 const SPARE: f64 = 0.2;
-/// One thread less is used when the remaining ones would be busy for less than this.
+/// A thread is removed if the utilization of the remaining ones would be below this.
 const GATHER_BELOW: f64 = 0.60;
-/// So many looks in a row.
+/// Consecutive samples required to remove a thread.
 const GATHER_AFTER: u32 = 10;
-/// Threads may differ by this much of their time before connections move between them.
+/// Utilization difference between threads above which connections move.
 const UNEVEN: f64 = 0.20;
-/// What a move between threads in use has to take off the fuller one's lead, at least.
+/// Minimum reduction in peak utilization that a move between active threads must achieve.
 const GAIN: f64 = 0.05;
 
-/// What a connection did since the last look.
+/// A connection's load since the last sample.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Load {
-    /// Which connection.
+    /// The connection id.
     pub connection: u64,
     /// The thread that serves it.
     pub worker: usize,
-    /// How much work it was, in a measure that is the same for all connections.
+    /// The work done, in units that are comparable across connections.
     pub work: u64,
-    /// It read what was on a disk only.
+    /// Whether the connection read data from disk.
     pub cold: bool,
 }
 
-/// A connection is to be served by another thread.
+/// A decision to migrate a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Move {
-    /// Which connection.
+    /// The connection id.
     pub connection: u64,
-    /// The thread that is to serve it.
+    /// The target thread.
     pub to: usize,
 }
 
@@ -50,9 +50,9 @@ pub struct Move {
 #[derive(Debug, Clone)]
 pub struct Balance {
     used: usize,
-    /// Looks in a row at which one more thread was called for.
+    /// Consecutive samples that called for another thread.
     full: u32,
-    /// Looks in a row at which one less would have done.
+    /// Consecutive samples in which one thread fewer would have sufficed.
     slack: u32,
 }
 
@@ -63,13 +63,12 @@ impl Default for Balance {
 }
 
 impl Balance {
-    /// Threads that connections are to be put on: the first ones.
+    /// Returns the number of active threads, which are the lowest-numbered ones.
     pub fn used(&self) -> usize {
         self.used
     }
 
-    /// Looks at what happened since the last look: the share of time that each thread was busy, how many cores of the machine
-    /// were idle, and what the connections did. Says which connections are to move.
+    /// Processes a sample of thread utilization, idle cores and connection load. Returns the connections to migrate.
     pub fn on_tick(&mut self, busy: &[f64], idle_cores: f64, loads: &[Load]) -> Vec<Move> {
         let threads = busy.len().max(1);
         self.used = self.used.min(threads);
@@ -112,7 +111,7 @@ impl Balance {
             let share = busy[load.worker] * load.work as f64 / work[load.worker] as f64;
             let from = load.worker;
             let unused = from >= self.used;
-            // Only if that leaves the two clearly closer together than they are: what merely swaps them would do so for ever.
+            // Move only if it clearly narrows the gap; a move that merely reverses it would oscillate forever.
             let uneven = level[from] - level[to] > UNEVEN && level[to] + share < level[from] - GAIN;
             if from != to && (unused || uneven) {
                 level[from] -= share;
@@ -124,7 +123,7 @@ impl Balance {
     }
 }
 
-/// The thread for cold readers, if there are any and one is not in use.
+/// Returns the thread for catch-up consumers, if there are any and a thread is unused.
 fn apart(used: usize, threads: usize, loads: &[Load]) -> Option<usize> {
     (used < threads && loads.iter().any(|load| load.cold)).then(|| threads - 1)
 }
@@ -149,7 +148,7 @@ mod tests {
         loads
     }
 
-    /// The same measurement again and again: the first moves that come of it, and how many looks that took.
+    /// Repeats a sample until it causes moves. Returns the sample count and the moves.
     fn looks(balance: &mut Balance, busy: &[f64], idle: f64, loads: &[Load]) -> (usize, Vec<Move>) {
         let tick = |count| (count, balance.on_tick(busy, idle, loads));
         (1..50).map(tick).find(|(_, moves)| !moves.is_empty()).unwrap_or_default()
@@ -180,7 +179,7 @@ mod tests {
     fn one_connection_that_fills_a_thread_has_nowhere_better_to_go() {
         let mut balance = Balance::default();
         assert_eq!(looks(&mut balance, &[1.0, 0.0], 1.0, &loads(&[&[10], &[]])), (0, vec![]));
-        // With others beside it, it gets a thread of its own.
+        // If it shares the thread with other connections, it gets its own.
         let moves = balance.on_tick(&[1.0, 0.0], 1.0, &loads(&[&[90, 5, 5], &[]]));
         assert_eq!(moves, [Move { connection: 0, to: 1 }]);
     }
@@ -190,11 +189,11 @@ mod tests {
         let mut balance = Balance { used: 2, ..Balance::default() };
         assert_eq!(looks(&mut balance, &[0.4, 0.3], 1.0, &loads(&[&[3], &[2]])), (0, vec![]), "not yet");
         let (ticks, moves) = looks(&mut balance, &[0.3, 0.2], 1.0, &loads(&[&[3, 0], &[2, 0]]));
-        assert_eq!(moves, [Move { connection: 2, to: 0 }], "those that do nothing stay");
+        assert_eq!(moves, [Move { connection: 2, to: 0 }], "idle connections stay");
         assert_eq!((ticks, balance.used()), (10, 1));
     }
 
-    /// Lets steady load move until it should have come to rest.
+    /// Asserts that migrations stop under a steady load.
     fn comes_to_rest_with(works: &[u64], cold: usize, threads: usize, scale: f64) {
         let mut balance = Balance::default();
         let total: u64 = works.iter().sum::<u64>().max(1);
@@ -224,11 +223,11 @@ mod tests {
         assert_eq!(
             looks(&mut balance, &[0.6, 0.0, 0.6], 1.0, &loads),
             (0, vec![]),
-            "that is not counted for the others"
+            "the catch-up thread's load is not counted"
         );
         loads[1].cold = false;
         assert_eq!(balance.on_tick(&[0.6, 0.0, 0.1], 1.0, &loads), [Move { connection: 1, to: 0 }]);
-        // None is left when all are needed.
+        // No thread is set aside when all are needed.
         let mut balance = Balance { used: 3, ..Balance::default() };
         loads[1].cold = true;
         assert_eq!(balance.on_tick(&[0.9, 0.9, 0.9], 0.0, &loads), []);
@@ -242,7 +241,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-        /// Whatever was measured: connections go to threads in use, and steady load comes to rest.
+        /// For any load, connections move only to active threads (or the catch-up thread), and a steady load converges.
         #[test]
         fn comes_to_rest(
             works in prop::collection::vec(0_u64..100, 0..40),

@@ -1,11 +1,11 @@
-//! How much of the machine is idle, as the kernel counts it.
+//! The machine's idle CPU time, as reported by the kernel.
 
 use std::time::Duration;
 
 /// The kernel counts in hundredths of a second.
 const TICK_MS: u64 = 10;
 
-/// Time that the cores of the machine were idle since it was started, summed over them. `None` where the kernel does not say.
+/// Returns the idle time since boot, summed over all cores, or `None` if it is unavailable.
 pub(crate) fn idle_time() -> Option<Duration> {
     parse(&std::fs::read_to_string("/proc/stat").ok()?)
 }
@@ -13,7 +13,7 @@ pub(crate) fn idle_time() -> Option<Duration> {
 fn parse(stat: &str) -> Option<Duration> {
     let mut fields = stat.lines().next()?.strip_prefix("cpu ")?.split_ascii_whitespace();
     let idle: u64 = fields.nth(3)?.parse().ok()?;
-    // A core that waits for a disk is free, too.
+    // Time in iowait also counts as idle.
     let waiting: u64 = fields.next()?.parse().ok()?;
     TICK_MS.checked_mul(idle.checked_add(waiting)?).map(Duration::from_millis)
 }

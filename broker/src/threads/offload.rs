@@ -1,18 +1,18 @@
-//! Work that blocks: on threads of its own, or at once where everything has to be repeatable.
+//! Runs blocking work on dedicated threads, or inline when execution must be deterministic.
 
 use tokio::sync::Semaphore;
 
 /// Where blocking work runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Offload {
-    /// On tokio's threads for blocking calls.
+    /// On tokio's blocking thread pool.
     Threads,
-    /// Within the caller: in simulations, where the disk never really blocks.
+    /// In the caller. For simulations, where the disk never really blocks.
     Inline,
 }
 
 impl Offload {
-    /// Runs `work` to its end, also when the caller stops waiting for it. A panic in it goes on in the caller.
+    /// Runs `work` to completion, even if the caller is cancelled. A panic propagates to the caller.
     pub async fn run<T: Send + 'static>(self, work: impl FnOnce() -> T + Send + 'static) -> T {
         match self {
             Self::Inline => work(),
@@ -20,7 +20,7 @@ impl Offload {
                 Ok(result) => result,
                 Err(error) => match error.try_into_panic() {
                     Ok(panic) => std::panic::resume_unwind(panic),
-                    // Only a runtime that is shutting down refuses such work; nobody polls the caller then.
+                    // The task is cancelled only at runtime shutdown, after which the caller is not polled again.
                     Err(_) => std::future::pending().await,
                 },
             },

@@ -1,114 +1,113 @@
-//! When who is woken thousands of times a second rests a little before looking for work again: pure.
+//! A pure policy for adaptive batching delays on threads that wake thousands of times per second.
 //!
-//! A request that comes alone costs little itself, but waking a thread for it, and a peer for its answer, costs as much as
-//! several requests that come together. Where small requests come thick and their senders do not wait for each answer, a
-//! rest of half a millisecond lets one wake-up serve several of them, their answers and the fetches that wait for
-//! them. Network cards moderate their interrupts for the same reason.
+//! A single request is cheap, but waking a thread for it, and the peer for its response, costs as much as handling
+//! several requests together. When small requests arrive at a high rate from clients that do not wait for each
+//! response, a 0.5 ms delay lets one wake-up serve several requests, their responses and the fetches waiting for them.
+//! Network cards coalesce interrupts for the same reason.
 //!
-//! Who waits for an answer before sending on, or has only so many requests under way, would be slowed down by that, so what gets
-//! done is watched: a thread goes without rests from time to time, and rests only as long as that makes no difference. Where
-//! long rests do make one, shorter ones may not. Nor does a thread rest on which requests wait for a disk: they have waited
-//! long enough.
+//! Delays would slow clients that wait for each response or limit their in-flight requests, so throughput is monitored.
+//! A thread periodically runs without delays, and keeps using them only if they make no difference. If the long delay
+//! hurts, it tries a shorter one. A thread never delays while its requests are waiting for a disk.
 //!
-//! The disk is spared by the same rule (`turns`): for it, a wake-up is a write and a flush.
+//! Group commit uses the same policy (`commit_pace`); there, a wake-up is a write and a flush.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// How long to rest: the first, as long as that does no harm.
+/// The candidate delays. The first is preferred unless it reduces throughput.
 #[derive(Debug, Clone, Copy)]
 pub struct Rests(pub [Duration; 2]);
 
-/// Those of a thread.
+/// The delays for a network thread.
 impl Default for Rests {
     fn default() -> Self {
         Self([Duration::from_micros(500), Duration::from_micros(300)])
     }
 }
 
-/// So long everything is counted before it is judged.
+/// The measurement window.
 const WINDOW: Duration = Duration::from_millis(100);
-/// When it is not known yet that rests do no harm, the first look comes so soon: a backlog takes time to be worked off.
+/// The first window for an unvalidated delay. Short, because any backlog takes time to clear.
 const TRIAL: Duration = Duration::from_millis(20);
-/// A run of rests lasts so many windows at most; then comes one without.
+/// Maximum consecutive windows with delays, after which one window runs without.
 const RUN: u32 = 50;
-/// The same when it is not known yet that they do no harm.
+/// The same limit for an unvalidated delay.
 const FIRST_RUN: u32 = 5;
-/// Fewer requests a second are served one by one as they come.
+/// Requests per second below which no delay is used.
 const REQUESTS: f64 = 3_000.0;
-/// Who is woken less often has company for most requests already,
+/// Wake-ups per second below which most requests are already batched.
 const WAKES: f64 = 1_500.0;
-/// and so has who finds so many at a time.
+/// Requests per wake-up at which batching is already sufficient.
 const COMPANY: f64 = 8.0;
-/// Requests and answers that are larger, on average, are work enough for a wake-up.
+/// Average bytes per request, including its response, above which a request justifies its own wake-up.
 const BYTES: f64 = 8_192.0;
-/// So many bytes sent in one piece are bulk.
+/// A single write of this size or more counts as bulk traffic.
 const BULK: u64 = 64 << 10;
-/// A thread that took in so many small requests without a pause has more to do than it can do at once.
+/// A thread that receives this many small requests without parking is saturated.
 const CROWD: u64 = 32;
-/// With rests, at least this share of what is done without them has to be done.
+/// The fraction of baseline throughput that must be sustained with delays.
 const KEPT: f64 = 0.95;
-/// A window in which less is done ends the run at once.
+/// A window below this fraction of baseline throughput ends the run immediately.
 const LOST: f64 = 0.75;
-/// How long a thread goes without rests of a length after they slowed it down; twice as long each time. Short at first, since a machine that
-/// stood still for a moment looks the same.
+/// How long a delay is disabled after it reduced throughput; doubles each time. Starts short, because a brief machine
+/// stall looks the same.
 const PATIENCE: Duration = Duration::from_millis(250);
-/// It never takes longer than this.
+/// The upper bound for that backoff.
 const MOST_PATIENCE: Duration = Duration::from_secs(60);
 
-/// What the connections of one thread did since it was started. Only that thread adds to it; waits may end on another one.
+/// Cumulative traffic counters of one thread. Only that thread increments them, but a wait may end on another thread.
 #[derive(Debug, Default)]
 pub struct Flow {
     requests: AtomicU64,
     pipelined: AtomicU64,
     bytes: AtomicU64,
-    /// Of these, answers that went out in large pieces.
+    /// The part of `bytes` sent in bulk writes.
     bulk: AtomicU64,
     waiting: AtomicU64,
-    /// Small requests since the thread last had nothing to do.
+    /// Small requests since the thread last parked.
     run: AtomicU64,
 }
 
-/// A request that waits for a disk or for replicas, counted until it is dropped.
+/// Counts a request as waiting for a disk or for replicas, until dropped.
 #[derive(Debug)]
 pub struct Wait(Arc<Flow>);
 
-/// A [`Flow`] at one time.
+/// A snapshot of a [`Flow`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Done {
     /// Requests of all kinds.
     pub requests: u64,
-    /// Those that were not asked for by an answer: a long poll follows the one before it, so there are fewer the more each
-    /// of them brings.
+    /// Pipelined requests, which are not triggered by a response. Long polls are excluded: each follows the previous
+    /// one, so their rate falls as batching improves.
     pub pipelined: u64,
-    /// Bytes of requests and of answers.
+    /// Request and response bytes.
     pub bytes: u64,
-    /// Those of answers that went out in large pieces.
+    /// Response bytes sent in bulk writes.
     pub bulk: u64,
 }
 
-/// Decides about rests of one thread, or of one disk.
+/// Chooses the batching delay for one thread or one disk.
 #[derive(Debug, Default)]
 pub struct Pace {
     rests: Rests,
     begun: Duration,
     at_begin: Done,
     wakes: u32,
-    /// The run of rests, if there is one.
+    /// The current run of windows with delays, if any.
     run: Option<Run>,
-    /// What was done in the last window without rests.
+    /// The throughput of the last window without delays.
     freely: Rates,
-    /// What was done in the last run, and with which rests, until it is judged.
+    /// The delay index and throughput of the last run, until it is evaluated.
     rested: Option<(usize, Rates)>,
-    /// What is known of each of the rests.
+    /// The history of each candidate delay.
     known: [Known; 2],
 }
 
-/// What came of rests of one length.
+/// The history of one candidate delay.
 #[derive(Debug, Default)]
 struct Known {
-    /// The last run did no harm.
+    /// Whether the last run sustained throughput.
     proven: bool,
     not_before: Duration,
     patience: Option<Duration>,
@@ -116,14 +115,14 @@ struct Known {
 
 #[derive(Debug)]
 struct Run {
-    /// Which of the rests.
+    /// Index of the delay in use.
     rests: usize,
     begun: Duration,
     at_begin: Done,
     windows: u32,
 }
 
-/// Per second.
+/// Per-second rates.
 #[derive(Debug, Clone, Copy, Default)]
 struct Rates {
     requests: f64,
@@ -133,7 +132,7 @@ struct Rates {
 }
 
 impl Flow {
-    /// A request of so many bytes was taken in.
+    /// Records a request of the given size.
     pub fn took(&self, bytes: usize, pipelined: bool) {
         Self::add(&self.requests, 1);
         Self::add(&self.pipelined, u64::from(pipelined));
@@ -141,18 +140,18 @@ impl Flow {
         Self::add(&self.run, u64::from(bytes as f64 <= BYTES));
     }
 
-    /// The thread has nothing to do.
+    /// Records that the thread ran out of work.
     pub fn parked(&self) {
         self.run.store(0, Ordering::Relaxed);
     }
 
-    /// Whether small requests come faster than the thread serves them: then answers may wait for those of the requests that come
-    /// while others have their turn.
+    /// Returns whether small requests are arriving faster than the thread serves them. A connection may then yield
+    /// before writing, to coalesce more responses.
     pub fn is_crowded(&self) -> bool {
         self.run.load(Ordering::Relaxed) >= CROWD
     }
 
-    /// So many bytes of answers were sent.
+    /// Records response bytes sent.
     pub fn sent(&self, bytes: u64) {
         Self::add(&self.bytes, bytes);
         if bytes >= BULK {
@@ -160,7 +159,7 @@ impl Flow {
         }
     }
 
-    /// What the threads of all these did together.
+    /// Sums the counters of several threads.
     pub fn done_by(flows: &[Arc<Self>]) -> Done {
         flows.iter().map(|flow| flow.done()).fold(Done::default(), |all, one| Done {
             requests: all.requests.wrapping_add(one.requests),
@@ -170,7 +169,7 @@ impl Flow {
         })
     }
 
-    /// All of it so far.
+    /// Returns a snapshot of the counters.
     pub fn done(&self) -> Done {
         let load = |count: &AtomicU64| count.load(Ordering::Relaxed);
         Done {
@@ -181,19 +180,19 @@ impl Flow {
         }
     }
 
-    /// A pipelined request begins to wait for its acknowledgement.
+    /// Records that a pipelined request has started waiting for its acknowledgement.
     pub fn wait(self: &Arc<Self>) -> Wait {
         self.waiting.fetch_add(1, Ordering::Relaxed);
         Wait(Arc::clone(self))
     }
 
-    /// Whether any request waits for its acknowledgement.
+    /// Returns whether any request is waiting for its acknowledgement.
     pub fn is_awaited(&self) -> bool {
         self.waiting.load(Ordering::Relaxed) > 0
     }
 
     fn add(count: &AtomicU64, more: u64) {
-        // Nobody else writes it.
+        // This thread is the only writer.
         count.store(count.load(Ordering::Relaxed).wrapping_add(more), Ordering::Relaxed);
     }
 }
@@ -220,21 +219,21 @@ impl Rates {
         self.pipelined >= share * of.pipelined && self.bytes >= share * of.bytes
     }
 
-    /// Whether there are many requests, and small ones on average, with their answers. What goes out in bulk beside them is no reason to
-    /// wake for each of them.
+    /// Returns whether requests are frequent and, with their responses, small on average. Bulk writes are excluded,
+    /// since they are no reason to wake for each small request.
     fn are_many_and_small(&self) -> bool {
         self.requests >= REQUESTS && self.bytes - self.bulk <= BYTES * self.requests
     }
 }
 
 impl Pace {
-    /// With these rests.
+    /// Creates a policy with these candidate delays.
     pub fn with(rests: Rests) -> Self {
         Self { rests, ..Self::default() }
     }
 
-    /// The thread has nothing to do at `now` (monotonic), having done `done` since it was started. How long it is to rest
-    /// before it waits for work.
+    /// Called when the thread runs out of work at `now` (monotonic), with its cumulative counters. Returns how long to
+    /// sleep before waiting for work.
     pub fn on_park(&mut self, now: Duration, done: Done) -> Option<Duration> {
         self.wakes = self.wakes.saturating_add(1);
         let elapsed = now.saturating_sub(self.begun);
@@ -261,7 +260,7 @@ impl Pace {
             return;
         }
         if let Some((rests, rested)) = self.rested.take() {
-            // Load comes and goes: what was done both before and after the run could have been done during it.
+            // Load fluctuates, so blame the delay only if throughput was higher both before and after the run.
             let harmless = rested.reach(KEPT, &rates) || rested.reach(KEPT, &self.freely);
             self.known[rests].learn(harmless, now);
         }
@@ -293,20 +292,20 @@ mod tests {
     const MICRO: Duration = Duration::from_micros(1);
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// Who sends requests to the thread.
+    /// The simulated clients.
     struct Senders {
-        /// Requests a second that come whatever happens.
+        /// Open-loop requests per second.
         open: f64,
-        /// As long as so many of them are not answered, the others wait.
+        /// Maximum open-loop requests in flight.
         in_flight: u64,
-        /// Senders that wait for each answer, and for how long they then think.
+        /// The number of closed-loop clients, which wait for each response, and their think time.
         closed: u64,
         think: Duration,
         bytes: u64,
     }
 
-    /// Lets a thread serve them, which takes it some time for each request; the shares of time and of wake-ups with a rest,
-    /// and the requests served a second.
+    /// Simulates a thread with a fixed cost per request. Returns the fraction of time spent in delays and the requests
+    /// served per second.
     fn serve(senders: &Senders, for_each: Duration, time: Duration) -> (f64, f64) {
         let (mut pace, mut now, mut done) = (Pace::default(), Duration::ZERO, Done::default());
         let (mut rests, mut arrived) = (Duration::ZERO, 0_u64);
@@ -351,7 +350,7 @@ mod tests {
             let senders = Senders { open: 0.0, in_flight: u64::MAX, closed, think: 60 * MICRO, bytes: 1_200 };
             let (rested, _) = serve(&senders, 20 * MICRO, 60 * SECOND);
             assert!(rested < 0.02, "{rested}");
-            // Nor beside a stream.
+            // The same holds alongside an open-loop stream.
             let beside = Senders { open: 3_000.0, ..senders };
             let (rested, _) = serve(&beside, 20 * MICRO, 60 * SECOND);
             assert!(rested < 0.02, "{rested}");
@@ -393,7 +392,7 @@ mod tests {
     fn shorter_rests_soon_give_way_to_longer_ones() {
         let (mut pace, mut done, mut rests) = (Pace::default(), Done::default(), Vec::new());
         for at in 0..20_000_u32 {
-            // The machine stands still while the longest rests are first tried.
+            // The machine stalls during the first trial of the long delay.
             let stalls = (550..700).contains(&at);
             done.requests += u64::from(!stalls);
             done.pipelined += u64::from(!stalls);

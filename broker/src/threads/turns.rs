@@ -1,8 +1,8 @@
-//! How soon a disk is asked again to make something durable.
+//! Paces group commit rounds.
 //!
-//! One small record a turn costs the disk, and the machine behind a virtual one, as much as ten. Where thousands of them come a second and
-//! nobody sends less for it ([`Pace`] finds out), turns begin at least 0.7 ms apart. Disks that are sold by operations a second last longer that
-//! way, too.
+//! A round with one small record costs the disk, and the host of a virtual disk, as much as a round with ten. When
+//! thousands of records arrive per second and throughput does not suffer ([`Pace`] checks this), rounds start at least
+//! 0.7 ms apart. This also conserves the IOPS budget of provisioned disks.
 
 use std::io;
 use std::sync::Arc;
@@ -19,27 +19,27 @@ use tokio::time::Instant;
 
 use super::pace::{Flow, Pace, Rests};
 
-/// From the beginning of a turn to that of the next one.
+/// The candidate intervals between the starts of two rounds.
 const RESTS: Rests = Rests([Duration::from_micros(700), Duration::from_micros(400)]);
 
-/// The pace of one log directory's group commit.
+/// Paces the group commit of one log directory.
 #[derive(Debug)]
 pub(crate) struct TurnPace {
     flows: Vec<Arc<Flow>>,
     pace: Pace,
     made: Instant,
-    /// When the last turn began, since then.
+    /// The start of the last round, relative to `created_at`.
     last: Duration,
-    /// A timer of the kernel, from which eight bytes can be read when it has rung: tokio's own know whole milliseconds only.
+    /// A timerfd, which yields eight bytes on expiry. tokio's timers only have millisecond resolution.
     #[cfg(target_os = "linux")]
     timer: Receiver,
 }
 
 impl TurnPace {
-    /// For a directory that the requests of these threads write to. Must be called within a runtime.
+    /// Creates a pacer for a directory that these threads write to. Must be called within a runtime.
     ///
     /// # Errors
-    /// The system gives no more descriptors.
+    /// Fails if the process is out of file descriptors.
     pub(crate) fn new(flows: Vec<Arc<Flow>>) -> io::Result<Self> {
         #[cfg(target_os = "linux")]
         let timer = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
@@ -83,7 +83,7 @@ impl Pacing for TurnPace {
         let rest = self.pace.on_park(now, Flow::done_by(&self.flows)).unwrap_or_default();
         let early = (self.last + rest).saturating_sub(now);
         if !early.is_zero() {
-            // Without a timer the turn begins at once.
+            // If the timer fails, start the round immediately.
             let _ = self.sleep(early).await;
         }
         self.last = self.made.elapsed();
@@ -102,7 +102,7 @@ mod tests {
             turns.sleep(Duration::from_micros(300)).await.unwrap();
             assert!(begun.elapsed() >= Duration::from_micros(300));
         }
-        // Nobody asked for anything.
+        // There is no traffic, so there is no delay.
         turns.rest().await;
         assert!(turns.last >= Duration::from_micros(900));
     }

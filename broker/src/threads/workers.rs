@@ -14,18 +14,18 @@ use tokio_util::sync::CancellationToken;
 use super::pace::{Flow, Pace};
 use super::turns::TurnPace;
 
-/// Where connections are put: a list of runtimes.
+/// The runtimes that serve connections.
 ///
-/// In a test or in the simulator it is the one runtime that everything runs on.
+/// In tests and the simulator, this is the single runtime that runs everything.
 #[derive(Debug)]
 pub struct Workers {
     handles: Vec<Handle>,
     flows: Vec<Arc<Flow>>,
-    /// Whether they have threads of their own.
+    /// Whether the runtimes have dedicated threads.
     threaded: bool,
 }
 
-/// The threads behind [`Workers`], to be ended with the process.
+/// The threads of [`Workers`], to be joined at shutdown.
 #[derive(Debug)]
 pub struct WorkerThreads {
     stop: CancellationToken,
@@ -33,18 +33,18 @@ pub struct WorkerThreads {
 }
 
 impl Workers {
-    /// Everything on the runtime of the caller.
+    /// Runs everything on the caller's runtime.
     ///
     /// # Panics
-    /// When called outside a runtime.
+    /// Panics if called outside a runtime.
     pub fn current() -> Self {
         Self { handles: vec![Handle::current()], flows: vec![Arc::default()], threaded: false }
     }
 
-    /// `count` threads (at least one), each with a runtime of its own and resting as [`Pace`] says.
+    /// Starts `count` threads (at least one), each with its own runtime and with batching delays chosen by [`Pace`].
     ///
     /// # Errors
-    /// The system gives no more threads or no more descriptors.
+    /// Fails if the process is out of threads or file descriptors.
     pub fn start(count: usize) -> io::Result<(Self, WorkerThreads)> {
         let stop = CancellationToken::new();
         let (mut handles, mut flows, mut threads) = (Vec::new(), Vec::new(), Vec::new());
@@ -60,40 +60,40 @@ impl Workers {
         Ok((Self { handles, flows, threaded: true }, WorkerThreads { stop, threads }))
     }
 
-    /// How many runtimes there are.
+    /// Returns the number of runtimes.
     pub fn count(&self) -> usize {
         self.handles.len()
     }
 
-    /// Whether they are threads, and not the one runtime of a test.
+    /// Returns whether these are dedicated threads rather than a test's runtime.
     pub(crate) fn are_threads(&self) -> bool {
         self.threaded
     }
 
-    /// To be asked how busy they are.
+    /// Returns a handle for measuring busy time.
     pub(crate) fn busy(&self) -> Busy {
         Busy(self.handles.clone())
     }
 
-    /// Where the connections on thread `worker`, modulo the number of threads, say what they do.
+    /// Returns the traffic counters of thread `worker`, modulo the thread count.
     pub(crate) fn flow(&self, worker: usize) -> Arc<Flow> {
         Arc::clone(&self.flows[worker % self.flows.len()])
     }
 
-    /// The pace of a disk that their requests write to. `None` on the runtime of a test, whose time may be another one, and where the system
-    /// gives no timer. Must be called within a runtime.
+    /// Creates a pacer for a disk that these threads write to. Returns `None` on a test runtime, whose clock may be
+    /// simulated, or if no timer is available. Must be called within a runtime.
     pub(crate) fn turn_pace(&self) -> Option<TurnPace> {
         self.threaded.then(|| TurnPace::new(self.flows.clone()).ok()).flatten()
     }
 
-    /// Runs a future on one runtime: number `worker`, modulo their count. The future must make what depends on a runtime
-    /// (sockets, timers) itself, inside.
+    /// Spawns a future on runtime `worker`, modulo the runtime count. The future must create its own runtime-bound
+    /// resources (sockets, timers).
     pub fn spawn_on(&self, worker: usize, future: impl Future<Output = ()> + Send + 'static) {
         self.handles[worker % self.handles.len()].spawn(future);
     }
 }
 
-/// What a thread does before it waits for work.
+/// Builds the hook that applies the batching delay before a thread parks.
 fn rest(flow: Arc<Flow>) -> impl Fn() + Send + Sync + 'static {
     let (begun, pace) = (Instant::now(), Mutex::new(Pace::default()));
     move || {
@@ -102,24 +102,24 @@ fn rest(flow: Arc<Flow>) -> impl Fn() + Send + Sync + 'static {
         if let Some(rest) = rest.filter(|_| !flow.is_awaited()) {
             #[expect(
                 clippy::disallowed_methods,
-                reason = "nothing is ready, and what comes meanwhile is to come together"
+                reason = "no task is ready, and the delay batches the requests that arrive meanwhile"
             )]
             std::thread::sleep(rest);
         }
     }
 }
 
-/// How long the runtimes of [`Workers`] were busy.
+/// Measures the busy time of the runtimes of [`Workers`].
 #[derive(Debug, Clone)]
 pub(crate) struct Busy(Vec<Handle>);
 
 impl Busy {
-    /// Time that all of them worked, since they were made.
+    /// Returns the total busy time since startup.
     pub(crate) fn total(&self) -> Duration {
         self.each().iter().sum()
     }
 
-    /// Time that each of them worked.
+    /// Returns the busy time of each runtime.
     pub(crate) fn each(&self) -> Vec<Duration> {
         let of = |handle: &Handle| {
             let metrics = handle.metrics();
@@ -128,19 +128,19 @@ impl Busy {
         self.0.iter().map(of).collect()
     }
 
-    /// How many there are.
+    /// Returns the number of runtimes.
     pub(crate) fn threads(&self) -> usize {
         self.0.len()
     }
 }
 
 impl WorkerThreads {
-    /// Ends the threads; what still runs on them is dropped.
+    /// Stops and joins the threads, dropping any tasks still running on them.
     pub fn join(self) {
         self.stop.cancel();
         for thread in self.threads {
             if thread.join().is_err() {
-                tracing::error!("a network thread had panicked");
+                tracing::error!("a network thread panicked");
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Topics that come into being because somebody asked for them: on first use by a client, and internal ones.
+//! Creates client topics and internal topics on first use.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use crate::config::{BrokerConfig, LiveConfig};
 use crate::metadata::applied::Applied;
 
-/// A topic that the broker keeps its own records in.
+/// A topic that stores the broker's own state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum InternalTopic {
     /// `__consumer_offsets`.
@@ -26,7 +26,7 @@ pub(crate) enum InternalTopic {
 }
 
 impl InternalTopic {
-    /// The topic's name.
+    /// Returns the topic name.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::ConsumerOffsets => "__consumer_offsets",
@@ -35,14 +35,14 @@ impl InternalTopic {
         }
     }
 
-    /// The internal topic of this name.
+    /// Looks up an internal topic by name.
     pub(crate) fn from_name(name: &str) -> Option<Self> {
         [Self::ConsumerOffsets, Self::TransactionState, Self::ShareGroupState]
             .into_iter()
             .find(|topic| topic.name() == name)
     }
 
-    /// What it is created with: small segments, because all of it is read when a coordinator loads.
+    /// Builds the creation request. Segments are small because a coordinator reads the whole partition when it loads.
     fn new_topic(self, config: &BrokerConfig, image: &MetadataImage) -> NewTopic {
         match self {
             Self::ConsumerOffsets => {
@@ -72,8 +72,8 @@ impl InternalTopic {
         }
     }
 
-    /// A topic whose records may not be lost with one replica. Kafka asks for three replicas, and for two in sync; with fewer replicas there are
-    /// fewer to ask for.
+    /// Builds a state topic that must survive the loss of a replica. Kafka requires three replicas with two in sync;
+    /// here the minimum ISR is capped at the replication factor.
     fn of_states(
         self,
         partitions: i32,
@@ -96,12 +96,12 @@ impl InternalTopic {
     }
 }
 
-/// The value of a config.
+/// Wraps a config value.
 fn text(text: &str) -> Option<ByteString> {
     Some(text.into())
 }
 
-/// The compression type of Kafka's codec id.
+/// Maps Kafka's codec id to a `compression.type`.
 fn codec(id: i8) -> &'static str {
     match id {
         1 => "gzip",
@@ -112,8 +112,8 @@ fn codec(id: i8) -> &'static str {
     }
 }
 
-/// As many as there are brokers, at most three. A broker that is down counts, and so does one that a starting cluster is still to have, by
-/// this node's configuration: a topic that is made a moment too early would have too few replicas for ever.
+/// Returns the broker count, capped at three. Includes brokers that are down and those that this node's config expects
+/// to join; otherwise a topic created during cluster startup would permanently have too few replicas.
 fn usual_replicas(config: &BrokerConfig, image: &MetadataImage) -> i16 {
     usual(image.brokers.iter().count(), config.quorum.peers())
 }
@@ -123,7 +123,7 @@ fn usual(registered: usize, expected: usize) -> i16 {
     i16::try_from(registered.max(expected).clamp(1, MOST)).unwrap_or(1)
 }
 
-/// Replicas of a topic that is created without a number: what was configured, else as many as there are brokers, at most three.
+/// Returns the configured default replication factor, or else the broker count capped at three.
 pub(crate) fn default_replication_factor(config: &BrokerConfig, image: &MetadataImage) -> i16 {
     config.topics.default_replication_factor.unwrap_or_else(|| usual_replicas(config, image))
 }
@@ -131,13 +131,13 @@ pub(crate) fn default_replication_factor(config: &BrokerConfig, image: &Metadata
 /// Why a topic was not created.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AutoCreateError {
-    /// The topic itself is not possible.
+    /// The controller rejected the topic.
     #[error(transparent)]
     Refused(#[from] CreateTopicError),
-    /// The controller cannot act now; later it may.
+    /// The controller is unavailable; the caller may retry.
     #[error(transparent)]
     Unavailable(#[from] SubmitError),
-    /// It exists, but its partitions were not open in time.
+    /// The topic exists, but its partitions did not open in time.
     #[error("the partitions of the topic are not open yet")]
     NotOpen,
 }
@@ -147,22 +147,23 @@ pub(crate) struct AutoCreate {
     controller: Controller,
     config: Arc<LiveConfig>,
     applied: Applied,
-    /// Why an internal topic could not be created last: said once, not to each client that asks again.
+    /// The last error from creating an internal topic, kept so that it is logged once rather than on every client
+    /// retry.
     refused: Mutex<Option<String>>,
 }
 
 impl AutoCreate {
-    /// Creates topics by `controller`; `applied` tells how far its image was put into effect on this node.
+    /// Creates the helper. `applied` tracks how much of the controller's metadata this node has applied.
     pub(crate) fn new(controller: Controller, config: Arc<LiveConfig>, applied: Applied) -> Self {
         Self { controller, config, applied, refused: Mutex::default() }
     }
 
-    /// Creates a topic that a client named, with the broker's defaults, unless it exists already. Waits until its
-    /// partitions are open, so that the client's next request finds them. Whether the client may
-    /// (`auto.create.topics.enable`, its own flag) is the caller's question.
+    /// Creates a client's topic with the broker defaults, unless it exists. Waits until its partitions are open, so
+    /// that the client's next request finds them. The caller must check `auto.create.topics.enable` and the request's
+    /// own flag.
     ///
     /// # Errors
-    /// See [`AutoCreateError`]; `api/create_topics` has the codes.
+    /// See [`AutoCreateError`]; `api/create_topics` maps it to error codes.
     pub(crate) async fn topic(&self, name: &str) -> Result<Uuid, AutoCreateError> {
         let (config, image) = (self.config.current(), self.controller.image());
         let topic = NewTopic {
@@ -173,8 +174,7 @@ impl AutoCreate {
         self.create(&image, topic).await
     }
 
-    /// Creates an internal topic unless it exists, with the partitions, replication factor and configuration that
-    /// its own keys ask for, and waits as [`Self::topic`] does.
+    /// Creates an internal topic from its own config keys, unless it exists, and waits as [`Self::topic`] does.
     ///
     /// # Errors
     /// See [`AutoCreateError`].
@@ -184,7 +184,11 @@ impl AutoCreate {
         let reason = created.as_ref().err().map(ToString::to_string);
         let mut refused = self.refused.lock();
         if let Some(reason) = reason.as_ref().filter(|_| *refused != reason) {
-            tracing::warn!(topic = topic.name(), reason, "cannot be created");
+            tracing::warn!(
+                topic = topic.name(),
+                reason,
+                "failed to create internal topic; retrying on the next request that needs it"
+            );
         }
         *refused = reason;
         created
@@ -198,11 +202,11 @@ impl AutoCreate {
         }
         let response = self.controller.submit(CreateTopics { topics: vec![topic], validate_only: false }).await?;
         let created = response.topics.into_iter().next().map(|(_, result)| result);
-        // Whoever was quicker made the same topic.
+        // A concurrent request may have created the same topic.
         let image = self.controller.image();
         let id = match created {
             Some(Ok(created)) => {
-                tracing::info!(topic = %name, partitions = created.partitions, "topic created on demand");
+                tracing::info!(topic = %name, partitions = created.partitions, "auto-created topic");
                 created.id
             }
             Some(Err(error)) => match image.topics.by_name(&name) {
@@ -226,9 +230,9 @@ mod tests {
     #[test]
     fn a_cluster_that_starts_does_not_pass_for_a_small_one() {
         assert_eq!([usual(0, 1), usual(1, 1), usual(2, 1), usual(5, 1)], [1, 1, 2, 3]);
-        // A broker of three asks before the others have registered.
+        // One broker of three creates a topic before the others have registered.
         assert_eq!([usual(1, 3), usual(2, 3), usual(3, 3), usual(1, 5)], [3, 3, 3, 3]);
-        // Controllers of their own say nothing of how many brokers there will be.
+        // Dedicated controllers give no indication of the broker count.
         assert_eq!(usual(2, 0), 2);
     }
 }

@@ -1,22 +1,22 @@
-//! Histograms as text.
+//! Text rendering of histograms.
 
 use std::fmt;
 
 use crate::Histogram;
 
-/// Histograms with names, shown one on a line.
+/// Named histograms, displayed one per line.
 #[derive(Debug, Clone, Default)]
 pub struct AsciiChart {
     series: Vec<(String, Histogram)>,
 }
 
 impl AsciiChart {
-    /// An empty chart.
+    /// Creates an empty chart.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The chart with one more line.
+    /// Adds a histogram to the chart.
     #[must_use]
     pub fn add(mut self, name: impl Into<String>, histogram: Histogram) -> Self {
         self.series.push((name.into(), histogram));

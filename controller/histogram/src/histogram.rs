@@ -1,12 +1,12 @@
-//! Counts of values by powers of two.
+//! A histogram with power-of-two buckets.
 
 use std::fmt;
 use std::marker::PhantomData;
 
-/// Zero, and one bucket for each length of a number in bits.
+/// One bucket for zero and one per bit length.
 const BUCKETS: usize = u64::BITS as usize + 1;
 
-/// How often values of each power of two were recorded. `T` only has to be there: openraft names it.
+/// Counts values in power-of-two buckets. `T` is unused and exists only because openraft specifies it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Histogram<T = ()> {
     counts: [u64; BUCKETS],
@@ -20,7 +20,7 @@ impl<T> Default for Histogram<T> {
 }
 
 impl<T> Histogram<T> {
-    /// An empty histogram.
+    /// Creates an empty histogram.
     pub fn new() -> Self {
         Self { counts: [0; BUCKETS], kind: PhantomData }
     }
@@ -38,12 +38,12 @@ impl<T> Histogram<T> {
         }
     }
 
-    /// How many values were recorded.
+    /// Returns the number of recorded values.
     pub fn total(&self) -> u64 {
         self.counts.iter().fold(0, |sum, count| sum.saturating_add(*count))
     }
 
-    /// The largest value that the bucket of a percentile (0 to 1) can hold; 0 when nothing was recorded.
+    /// Returns the upper bound of the bucket that contains a percentile (0 to 1), or 0 if the histogram is empty.
     pub fn percentile(&self, percentile: f64) -> u64 {
         let rank = ((self.total() as f64 * percentile).ceil() as u64).max(1);
         let mut seen = 0_u64;
@@ -55,7 +55,7 @@ impl<T> Histogram<T> {
         1_u64.checked_shl(u32::try_from(bits).unwrap_or(u64::BITS)).map_or(u64::MAX, |power| power - 1)
     }
 
-    /// The percentiles that are shown.
+    /// Returns the standard set of percentiles.
     pub fn percentile_stats(&self) -> PercentileStats {
         PercentileStats {
             samples: self.total(),
@@ -74,30 +74,30 @@ impl<T> Histogram<T> {
 /// Percentiles of a histogram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PercentileStats {
-    /// How many values were recorded.
+    /// The number of recorded values.
     pub samples: u64,
-    /// 0.1 % of the values are at most this.
+    /// The 0.1th percentile.
     pub p0_1: u64,
-    /// 1 %.
+    /// The 1st percentile.
     pub p1: u64,
-    /// 5 %.
+    /// The 5th percentile.
     pub p5: u64,
-    /// 10 %.
+    /// The 10th percentile.
     pub p10: u64,
-    /// Half of them.
+    /// The median.
     pub p50: u64,
-    /// 90 %.
+    /// The 90th percentile.
     pub p90: u64,
-    /// 99 %.
+    /// The 99th percentile.
     pub p99: u64,
-    /// 99.9 %.
+    /// The 99.9th percentile.
     pub p99_9: u64,
 }
 
 impl fmt::Display for PercentileStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { samples, p50, p90, p99, p99_9, .. } = self;
-        write!(f, "{samples} values, half up to {p50}, 90 % {p90}, 99 % {p99}, 99.9 % {p99_9}")
+        write!(f, "{samples} samples, p50 {p50}, p90 {p90}, p99 {p99}, p99.9 {p99_9}")
     }
 }
 
@@ -117,6 +117,6 @@ mod tests {
         let stats = histogram.percentile_stats();
         assert_eq!((stats.p1, stats.p10, stats.p50, stats.p90), (0, 0, 7, 7));
         assert_eq!((stats.p99, stats.p99_9), (127, u64::MAX));
-        assert!(stats.to_string().starts_with("100 values, half up to 7"));
+        assert!(stats.to_string().starts_with("100 samples, p50 7"));
     }
 }

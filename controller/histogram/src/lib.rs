@@ -1,8 +1,8 @@
-//! The part of `base2histogram` that openraft uses, in a few hundred bytes for each histogram.
+//! A replacement for the part of `base2histogram` that openraft uses, at a few hundred bytes per histogram.
 //!
-//! openraft counts sizes of batches for statistics that nobody here reads. The crate that it uses for this makes tables for
-//! sixteen resolutions at the first use of any of them: 26 MiB that stay resident, and most of the time of a start. Here a
-//! bucket holds a power of two, so there is no table at all.
+//! openraft records batch sizes for statistics that goatQ does not read. The original crate builds tables for sixteen
+//! resolutions on first use, which costs 26 MiB of resident memory and most of the startup time. Power-of-two buckets
+//! need no table.
 
 mod chart;
 mod histogram;

@@ -1,4 +1,4 @@
-//! Making brokers even.
+//! Balances replica counts, bytes and preferred leaders across brokers.
 
 use std::{
     cmp::Reverse,
@@ -7,12 +7,12 @@ use std::{
 
 use super::{Reason, state::State};
 
-/// Two brokers of which one has more than the other, with what they have.
+/// A more loaded and a less loaded broker, each with its count.
 type Pair = ((i32, usize), (i32, usize));
-/// A partition, which of two brokers hands it on, and to which.
+/// A transfer: the partition, the source broker and the target broker.
 type Step = (usize, i32, i32);
 
-/// Pairs of members that differ by more than is left alone, the most different ones first.
+/// Returns the broker pairs whose difference exceeds the tolerance, largest difference first.
 fn uneven(state: &State<'_>, members: &[i32], count: impl Fn(&State<'_>, i32) -> usize) -> Vec<Pair> {
     let counts: Vec<(i32, usize)> = members.iter().map(|broker| (*broker, count(state, *broker))).collect();
     let total: usize = counts.iter().map(|(_, count)| count).sum();
@@ -27,8 +27,8 @@ fn uneven(state: &State<'_>, members: &[i32], count: impl Fn(&State<'_>, i32) ->
     pairs
 }
 
-/// The shortest way from one broker to another along which each hands something to the next. `step` says what one can hand to another.
-/// Where there is none, all brokers to which there is one.
+/// Finds the shortest chain of transfers from one broker to another. `step` returns a partition that one broker can
+/// transfer to another. If there is no chain, returns the set of reachable brokers.
 fn way(
     members: &[i32],
     from: i32,
@@ -39,7 +39,7 @@ fn way(
     let mut seen = BTreeSet::from([from]);
     let mut queue = VecDeque::from([from]);
     while let Some(here) = queue.pop_front() {
-        // The end is looked for first: most ways have one step.
+        // Try the destination first: most paths have one step.
         let others = std::iter::once(to).chain(members.iter().copied());
         for next in others {
             if seen.contains(&next) {
@@ -64,10 +64,10 @@ fn way(
     Err(seen)
 }
 
-/// The way between the most different brokers that have one.
+/// Returns the path for the most imbalanced pair of brokers that has one.
 ///
-/// What a broker can hand to another is looked up once: that goes through all it has. Where racks differ in size, brokers of the small ones have
-/// more than the others for good, and no way leads there: that is found out once for each.
+/// Results of `step` are cached, because it scans all of a broker's partitions. Reachability is also cached per broker:
+/// with unequal racks, brokers in small racks permanently hold more replicas and have no path to the others.
 fn best(
     state: &State<'_>,
     members: &[i32],
@@ -89,8 +89,8 @@ fn best(
     None
 }
 
-/// Has brokers hand on to others until each has about as much as the others of what `count` counts. `step` says what one can hand to
-/// another; `take` takes all the steps of a way or, where that cannot be, none.
+/// Transfers between brokers until `count` is roughly equal on all of them. `step` returns a possible transfer; `apply`
+/// applies all steps of a path, or none.
 fn level(
     state: &mut State<'_>,
     count: impl Fn(&State<'_>, i32) -> usize,
@@ -106,7 +106,7 @@ fn level(
     }
 }
 
-/// Brokers get about as many replicas as one another.
+/// Balances replica counts.
 pub(super) fn replicas(state: &mut State<'_>) {
     level(
         state,
@@ -125,8 +125,8 @@ pub(super) fn replicas(state: &mut State<'_>) {
     );
 }
 
-/// The replica that a broker hands to another: of the topic of which it has most more, rather not one that it leads, and one whose size
-/// brings them closest.
+/// Picks the replica to move. Prefers the topic with the largest surplus on the source, then followers over leaders,
+/// then the size that best balances the two brokers.
 fn replica_to_move(state: &State<'_>, from: i32, to: i32) -> Option<usize> {
     if !state.may_receive(to) {
         return None;
@@ -146,7 +146,7 @@ fn signed(count: usize) -> i64 {
     i64::try_from(count).unwrap_or(i64::MAX)
 }
 
-/// Brokers get about as many bytes as one another, without another number of replicas.
+/// Balances bytes without changing replica counts.
 pub(super) fn bytes(state: &mut State<'_>) {
     let members = state.members();
     while state.has_room(1) {
@@ -173,10 +173,10 @@ pub(super) fn bytes(state: &mut State<'_>) {
     }
 }
 
-/// Sizes that are looked at on either side for each partition of the other.
+/// Swap candidates examined on each side of the ideal size.
 const NEIGHBOURS: usize = 8;
 
-/// A partition of one broker and a smaller one of another which, when they change places, bring the brokers closest.
+/// Finds the swap of a larger and a smaller partition that best narrows the gap between two brokers.
 fn exchange_of_sizes(state: &State<'_>, from: i32, to: i32, gap: u64) -> Option<(usize, usize)> {
     let by_size = |broker: i32, other: i32| {
         let held = state.held.get(&broker)?;
@@ -196,7 +196,7 @@ fn exchange_of_sizes(state: &State<'_>, from: i32, to: i32, gap: u64) -> Option<
         let around = small.iter().skip(near.saturating_sub(NEIGHBOURS)).take(2 * NEIGHBOURS);
         for (other_bytes, other) in around {
             let difference = bytes.saturating_sub(*other_bytes);
-            // What is gained has to be worth it, or sizes that grow could have replicas move for ever.
+            // Require a minimum gain, or growing partitions could keep replicas moving forever.
             if difference < gap / 20 + 1 || difference > gap - gap / 20 {
                 continue;
             }
@@ -209,7 +209,7 @@ fn exchange_of_sizes(state: &State<'_>, from: i32, to: i32, gap: u64) -> Option<
     best.map(|(_, large, small)| (large, small))
 }
 
-/// Brokers become the preferred leaders of about as many partitions as one another.
+/// Balances preferred leader counts.
 pub(super) fn leaders(state: &mut State<'_>) {
     level(
         state,
@@ -224,7 +224,7 @@ pub(super) fn leaders(state: &mut State<'_>) {
     );
 }
 
-/// The partition that a broker lets another lead, which has it and is in sync.
+/// Picks a partition whose preferred leadership can move to `to`, which must be an in-sync replica.
 fn leader_to_move(state: &State<'_>, from: i32, to: i32) -> Option<usize> {
     let preferred = state.preferred.get(&from)?;
     let able = |at: &usize| {

@@ -1,11 +1,11 @@
-//! Replicas that must not stay where they are.
+//! Moves replicas off lost and drained brokers, and fixes rack placement.
 
 use std::collections::BTreeSet;
 
 use super::{Reason, Standing, state::State};
 
-/// Replicas go from brokers that are lost, or shall have none, to those that have fewest, in a rack that the partition is not in yet if
-/// there is one. They take the place in the order of preference.
+/// Moves replicas from lost and drained brokers to the brokers with the fewest replicas, preferring a rack that the
+/// partition does not use yet. The new replica takes the old one's position in the preference order.
 pub(super) fn leave_brokers(state: &mut State<'_>) {
     for at in 0..state.replicas.len() {
         for replica in state.replicas[at].clone() {
@@ -17,14 +17,14 @@ pub(super) fn leave_brokers(state: &mut State<'_>) {
             if !state.has_room(1) {
                 return;
             }
-            // Without a leader a new replica has nobody to catch up with.
+            // Without a leader, a new replica cannot catch up.
             if state.partition(at).leader < 0 {
                 state.stuck(at, reason);
                 continue;
             }
             let able = state.members().into_iter().filter(|broker| state.can_have(*broker, at));
             let racks: Vec<(usize, i32)> = able.map(|to| (state.racks_after(at, replica, to), to)).collect();
-            // A broker that is busy is waited for if the others are in no rack as good.
+            // Wait for a busy broker rather than accept a worse rack.
             let most_racks = racks.iter().map(|(racks, _)| *racks).max();
             let ready = racks.iter().filter(|(racks, to)| Some(*racks) == most_racks && state.may_receive(*to));
             let best = ready
@@ -33,14 +33,14 @@ pub(super) fn leave_brokers(state: &mut State<'_>) {
             match best {
                 Some(target) => state.exchange(at, replica, target, reason),
                 None if racks.is_empty() => state.stuck(at, reason),
-                // Its turn comes when others have arrived.
+                // A later plan moves it, once other moves have completed.
                 None => {}
             }
         }
     }
 }
 
-/// Partitions that could be in more racks get there.
+/// Spreads partitions over more racks where possible.
 pub(super) fn spread_over_racks(state: &mut State<'_>) {
     let members = state.members();
     let racks: BTreeSet<_> = members.iter().map(|broker| state.rack(*broker)).collect();
@@ -55,7 +55,7 @@ pub(super) fn spread_over_racks(state: &mut State<'_>) {
         if now >= racks.len().min(state.replicas[at].len()) || !state.may_change(at) {
             continue;
         }
-        // The last in order of preference goes first.
+        // Move the least preferred replica first.
         let found = state.replicas[at].iter().rev().find_map(|replica| {
             let better = |broker: &i32| {
                 state.can_have(*broker, at)

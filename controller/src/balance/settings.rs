@@ -1,20 +1,20 @@
-//! What the balancer is told: by the node's configuration, and for the whole cluster at run time, which counts more.
+//! Balancer settings. Dynamic cluster-wide config overrides the node's static config.
 
 use std::{collections::BTreeSet, str::FromStr, time::Duration};
 
 use crate::image::{ConfigResource, ConfigsImage};
 
-/// The configuration with the ids of brokers that shall have no replicas, set at run time for the whole cluster.
+/// The dynamic cluster-wide config key that lists the ids of brokers to drain.
 pub const DRAIN: &str = "balancer.drain";
 
-/// How much the balancer does by itself.
+/// What the balancer does automatically.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum BalanceMode {
     /// Nothing.
     Off,
-    /// It replaces what a lost broker held, and empties brokers that are drained.
+    /// Replaces the replicas of lost brokers and empties drained brokers.
     Repair,
-    /// It keeps brokers even besides.
+    /// Also keeps the brokers balanced.
     #[default]
     Even,
 }
@@ -27,27 +27,27 @@ impl FromStr for BalanceMode {
             "off" => Ok(BalanceMode::Off),
             "repair" => Ok(BalanceMode::Repair),
             "even" => Ok(BalanceMode::Even),
-            other => Err(format!("{other:?} is none of off, repair and even")),
+            other => Err(format!("invalid balancer mode {other:?}: expected off, repair or even")),
         }
     }
 }
 
-/// What the balancer is told.
+/// The balancer's settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BalanceSettings {
     /// `balancer.mode`.
     pub mode: BalanceMode,
-    /// `balancer.repair.delay.ms`: a broker that is away for longer is lost.
+    /// `balancer.repair.delay.ms`: a broker that is down for longer counts as lost.
     pub repair_delay: Duration,
-    /// `balancer.interval.ms`: how often the balancer looks whether brokers are even.
+    /// `balancer.interval.ms`: how often the balancer checks for imbalance.
     pub interval: Duration,
-    /// `balancer.moves.per.broker`: replicas that one broker gets at a time.
+    /// `balancer.moves.per.broker`: the maximum concurrent incoming replicas per broker.
     pub moves_per_broker: usize,
-    /// `balancer.drain`: brokers that shall have no replicas.
+    /// `balancer.drain`: the brokers to drain of all replicas.
     pub drain: BTreeSet<i32>,
-    /// `auto.leader.rebalance.enable`: whether preferred leaders get back what they led.
+    /// `auto.leader.rebalance.enable`: whether leadership returns to preferred replicas.
     pub restore_leaders: bool,
-    /// `leader.imbalance.check.interval.seconds`: how often.
+    /// `leader.imbalance.check.interval.seconds`: how often preferred leaders are restored.
     pub leader_interval: Duration,
 }
 
@@ -66,7 +66,7 @@ impl Default for BalanceSettings {
 }
 
 impl BalanceSettings {
-    /// These, but for what is set at run time. What was set and cannot be read does not count.
+    /// Returns these settings with dynamic overrides applied. Ignores values that do not parse.
     #[must_use]
     pub fn at_run_time(&self, configs: &ConfigsImage) -> Self {
         let value = |key| configs.value(&ConfigResource::all_brokers(), key);
@@ -87,7 +87,7 @@ impl BalanceSettings {
     }
 }
 
-/// Brokers that shall have no replicas, as set at run time.
+/// Returns the brokers that the dynamic config marks for draining.
 pub fn drained(configs: &ConfigsImage) -> BTreeSet<i32> {
     let value = configs.value(&ConfigResource::all_brokers(), DRAIN).unwrap_or_default();
     value.split(',').filter_map(|id| id.trim().parse().ok()).collect()

@@ -1,4 +1,4 @@
-//! Who has what while a plan is being made.
+//! The replica placement that the planner updates while building a plan.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,18 +6,18 @@ use bytestring::ByteString;
 
 use super::{Limits, Load, PartitionLoad, Plan, Reason, ReplicaChange, Standing};
 
-/// A cluster as it will be when the plan is carried out.
+/// The cluster as it will be after the plan is executed.
 pub(super) struct State<'a> {
     pub(super) load: &'a Load,
     pub(super) limits: &'a Limits,
     /// Replicas of each partition.
     pub(super) replicas: Vec<Vec<i32>>,
-    /// Partitions that each broker has.
+    /// The partitions hosted by each broker.
     pub(super) held: BTreeMap<i32, BTreeSet<usize>>,
-    /// Partitions whose preferred leader each broker is.
+    /// The partitions for which each broker is the preferred leader.
     pub(super) preferred: BTreeMap<i32, BTreeSet<usize>>,
     bytes: BTreeMap<i32, u64>,
-    /// Of each topic, by number.
+    /// The topic number of each partition.
     topics: Vec<usize>,
     held_of: BTreeMap<(i32, usize), usize>,
     preferred_of: BTreeMap<(i32, usize), usize>,
@@ -90,7 +90,7 @@ impl<'a> State<'a> {
         &self.load.partitions[at]
     }
 
-    /// Brokers that are kept even.
+    /// Returns the brokers that take part in balancing.
     pub(super) fn members(&self) -> Vec<i32> {
         let serving = self.load.brokers.iter().filter(|(_, broker)| broker.standing == Standing::Serving);
         serving.map(|(id, _)| *id).collect()
@@ -108,51 +108,52 @@ impl<'a> State<'a> {
         self.bytes.get(&broker).copied().unwrap_or(0)
     }
 
-    /// Replicas that a broker has of the topic of a partition.
+    /// Returns how many replicas of this partition's topic the broker hosts.
     pub(super) fn held_of(&self, broker: i32, at: usize) -> usize {
         self.held_of.get(&(broker, self.topics[at])).copied().unwrap_or(0)
     }
 
-    /// Partitions of the topic of a partition whose preferred leader a broker is.
+    /// Returns how many preferred leaderships of this partition's topic the broker has.
     pub(super) fn preferred_of(&self, broker: i32, at: usize) -> usize {
         self.preferred_of.get(&(broker, self.topics[at])).copied().unwrap_or(0)
     }
 
-    /// Whether there is room for so many more changes.
+    /// Returns whether the plan can take `more` further changes.
     pub(super) fn has_room(&self, more: usize) -> bool {
         self.changed.len().saturating_add(more) <= self.limits.changes
     }
 
-    /// Whether a partition may change to make brokers even: nothing happens to it already, and it is whole enough to go on meanwhile.
+    /// Returns whether a partition may be changed for balance: it has a leader and is neither being reassigned nor
+    /// already in the plan.
     pub(super) fn may_change(&self, at: usize) -> bool {
         let partition = self.partition(at);
         !partition.moving && partition.leader >= 0 && !self.changed.contains_key(&at)
     }
 
-    /// Whether a broker may get a replica now.
+    /// Returns whether a broker is below its limit of incoming replicas.
     pub(super) fn may_receive(&self, broker: i32) -> bool {
         self.receiving.get(&broker).copied().unwrap_or(0) < self.limits.per_broker
     }
 
-    /// Whether a broker can have a replica at all.
+    /// Returns whether a broker is eligible to host a new replica of the partition.
     pub(super) fn can_have(&self, broker: i32, at: usize) -> bool {
         let Some(load) = self.load.brokers.get(&broker) else { return false };
         let room = load.free_bytes.is_none_or(|free| free > self.partition(at).bytes);
         load.standing == Standing::Serving && room && !self.replicas[at].contains(&broker)
     }
 
-    /// Racks that a partition is in when `to` takes the place of `from`.
+    /// Returns the partition's rack count if `to` replaces `from`.
     pub(super) fn racks_after(&self, at: usize, from: i32, to: i32) -> usize {
         let after = self.replicas[at].iter().map(|replica| if *replica == from { to } else { *replica });
         after.map(|replica| self.rack(replica)).collect::<BTreeSet<_>>().len()
     }
 
-    /// Racks that a partition is in.
+    /// Returns the partition's current rack count.
     pub(super) fn racks_now(&self, at: usize) -> usize {
         self.replicas[at].iter().map(|replica| self.rack(*replica)).collect::<BTreeSet<_>>().len()
     }
 
-    /// Whether a replica may go from one broker to another to make them even.
+    /// Returns whether a replica may move between the two brokers for balance.
     pub(super) fn may_move(&self, at: usize, from: i32, to: i32) -> bool {
         self.may_change(at)
             && self.can_have(to, at)
@@ -160,7 +161,7 @@ impl<'a> State<'a> {
             && self.racks_after(at, from, to) >= self.racks_now(at)
     }
 
-    /// `to` takes the place of `from`.
+    /// Replaces replica `from` with `to`.
     pub(super) fn exchange(&mut self, at: usize, from: i32, to: i32, reason: Reason) {
         let Some(place) = self.replicas[at].iter().position(|replica| *replica == from) else { return };
         self.prefer_no_more(at);
@@ -172,7 +173,7 @@ impl<'a> State<'a> {
         self.changed.entry(at).or_insert(reason);
     }
 
-    /// Another of the replicas becomes the preferred leader.
+    /// Makes replica `to` the preferred leader.
     pub(super) fn lead(&mut self, at: usize, to: i32, reason: Reason) {
         let Some(place) = self.replicas[at].iter().position(|replica| *replica == to) else { return };
         self.prefer_no_more(at);

@@ -31,7 +31,7 @@ fn at<'a>(load: &'a mut Load, change: &ReplicaChange) -> &'a mut PartitionLoad {
     load.partitions.iter_mut().find(same).unwrap()
 }
 
-/// A change begins: the image says at once what the partition will have.
+/// Starts a reassignment; as in the image, the target replicas are visible immediately.
 fn begin(load: &mut Load, change: &ReplicaChange) {
     assert_eq!(change.from.len(), change.to.len(), "{change:?}");
     assert_eq!(change.to.iter().collect::<BTreeSet<_>>().len(), change.to.len(), "{change:?}");
@@ -49,7 +49,7 @@ fn end(partition: &mut PartitionLoad) {
     partition.moving = false;
 }
 
-/// Plans and carries out until there is nothing left; how many replicas were moved.
+/// Plans and executes until no changes remain. Returns the number of replicas moved.
 fn settle(load: &mut Load, limits: &Limits) -> usize {
     let mut moved = 0;
     for _ in 0..10_000 {
@@ -64,7 +64,7 @@ fn settle(load: &mut Load, limits: &Limits) -> usize {
             end(at(load, change));
         }
     }
-    panic!("replicas move for ever: {load:?}");
+    panic!("balancing did not converge: {load:?}");
 }
 
 fn racks_of(load: &Load, replicas: &[i32]) -> usize {
@@ -72,7 +72,7 @@ fn racks_of(load: &Load, replicas: &[i32]) -> usize {
     replicas.iter().map(rack).collect::<BTreeSet<_>>().len()
 }
 
-/// Least and most of what brokers have.
+/// Returns the minimum and maximum per-broker total.
 fn ends(load: &Load, members: &[i32], count: impl Fn(&PartitionLoad, i32) -> u64) -> (u64, u64) {
     let of = |id: &i32| load.partitions.iter().map(|partition| count(partition, *id)).sum::<u64>();
     let counts: Vec<u64> = members.iter().map(of).collect();
@@ -89,7 +89,7 @@ fn prefers(partition: &PartitionLoad, id: i32) -> u64 {
 
 const EXACT: Limits = Limits { changes: 7, per_broker: 3, spread_percent: 0, bytes_percent: 20, bytes_floor: 1_000 };
 
-/// Brokers with racks and standings, and partitions anywhere on them.
+/// Generates brokers with random racks and statuses, and randomly placed partitions.
 fn clusters() -> impl Strategy<Value = Load> {
     let standing = prop_oneof![
         8 => Just(Standing::Serving),
@@ -129,7 +129,8 @@ proptest! {
                 let has = |id: &&i32| load.brokers[*id].standing == standing;
                 partition.replicas.iter().filter(has).copied().collect::<BTreeSet<_>>()
             };
-            // Who gets nothing new got nothing new, who is to have nothing has nothing unless nobody else can have it.
+            // Only serving brokers gain replicas. Lost and drained brokers end up empty, unless no other broker can
+            // take a replica.
             for standing in [Standing::Cordoned, Standing::Away, Standing::Lost, Standing::Drained] {
                 prop_assert!(of(new, standing).is_subset(&of(old, standing)), "{:?} -> {:?}", old, new);
             }
@@ -183,7 +184,7 @@ proptest! {
         prop_assert!(most - least <= 1, "{} to {} replicas", least, most);
     }
 
-    /// Moves end in any order and some never, brokers come and go meanwhile; then it is quiet, and the cluster settles.
+    /// Moves complete in any order or not at all while brokers come and go. Once that stops, the cluster converges.
     #[test]
     fn nothing_that_happens_meanwhile_leads_astray(
         mut load in clusters(),
@@ -226,7 +227,7 @@ fn an_empty_broker_gets_its_share_of_each_topic() {
     };
     let mut load = load(&[None; 4], [of("a", 24), of("b", 12)].concat());
     let moved = settle(&mut load, &Limits { changes: 5, ..EXACT });
-    assert_eq!(moved, 18, "no more replicas move than the empty broker is to have");
+    assert_eq!(moved, 18, "only the empty broker's share of replicas moves");
     for (topic, share) in [("a", 12), ("b", 6)] {
         let of_topic = load.partitions.iter().filter(|partition| *partition.topic == *topic);
         assert_eq!(of_topic.filter(|partition| partition.replicas.contains(&4)).count(), share);
@@ -247,7 +248,7 @@ fn a_drained_broker_is_empty_in_the_end_and_a_lost_one_too() {
         settle(&mut load, &EXACT);
         assert_eq!(ends(&load, &[1, 2, 3, 4], holds), (15, 15));
     }
-    // One that was unregistered is lost at once.
+    // An unregistered broker counts as lost immediately.
     load.brokers.remove(&3);
     settle(&mut load, &EXACT);
     assert_eq!(ends(&load, &[1, 2, 4], holds), (20, 20));
@@ -325,7 +326,7 @@ mod turns {
         assert_eq!(
             (first.goals, first.leaders),
             (Some(Goals::Repair), false),
-            "a new leader does not know what was left"
+            "a new controller checks for unfinished repairs"
         );
         turns.planned(&image, &settings, 0, false, s(1));
         fence(&mut image, 2, 1);
@@ -334,7 +335,7 @@ mod turns {
         assert_eq!(turns.look(&image, &settings, s(69)), Look::default());
         let lost = turns.look(&image, &settings, s(70));
         assert_eq!((lost.lost.clone(), lost.goals), (BTreeSet::from([2]), Some(Goals::Repair)));
-        // Work goes on while there is some, then it rests until something changes.
+        // The balancer keeps planning while there is work, then idles until the metadata changes.
         turns.planned(&image, &settings, 3, false, s(70));
         assert_eq!(turns.wake(&settings, s(70)), s(70) + Turns::PACE);
         assert_eq!(turns.look(&image, &settings, s(71)), lost);
@@ -344,7 +345,7 @@ mod turns {
         assert_eq!(turns.look(&image, &settings, s(100)).goals, None);
         image.changed_index += 1;
         assert_eq!(turns.look(&image, &settings, s(101)), lost);
-        // Who comes back is not lost, and has all the time again.
+        // A returning broker is no longer lost, and its repair delay resets.
         fence(&mut image, 2, -1);
         assert_eq!(turns.look(&image, &settings, s(110)), Look::default());
         fence(&mut image, 2, 1);

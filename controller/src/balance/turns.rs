@@ -1,4 +1,4 @@
-//! When the balancer has something to do: pure, time is an argument (monotonic, since any fixed moment).
+//! Decides when the balancer runs. Pure: time is an argument (monotonic, from any fixed origin).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,45 +8,46 @@ use std::{
 use super::{BalanceMode, BalanceSettings, Goals};
 use crate::image::MetadataImage;
 
-/// Between two looks at a cluster that is being put right.
+/// Interval between plans while a repair or rebalance is in progress.
 const PACE: Duration = Duration::from_millis(250);
-/// Between two looks at a cluster in which something is lost, where all that can be done is done.
+/// Minimum interval after a plan that found nothing more to do.
 const REST: Duration = Duration::from_secs(5);
 
-/// What is to be done now.
+/// The balancing work that is due now.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Look {
-    /// Brokers that have been away for too long.
+    /// Brokers that have been fenced for longer than the repair delay.
     pub lost: BTreeSet<i32>,
-    /// What a plan is to be made for.
+    /// The goals to plan for, if a plan is due.
     pub goals: Option<Goals>,
-    /// Whether preferred leaders get back what they led.
+    /// Whether to run preferred leader elections.
     pub leaders: bool,
 }
 
-/// The leader's memory of when things happened. A new leader begins with a new one: whoever is away then has all of the delay.
+/// The active controller's balancing timers. They reset on failover, so a broker that is fenced at that time gets the
+/// full repair delay again.
 #[derive(Debug, Default)]
 pub struct Turns {
     away: BTreeMap<i32, Duration>,
     known: BTreeSet<i32>,
-    /// When evenness is looked at next; `None` before the first look.
+    /// Time of the next balance check; `None` before the first poll.
     next_even: Option<Duration>,
     next_leaders: Option<Duration>,
-    /// Brokers are being made even until there is nothing left to do.
+    /// A rebalance is in progress. It continues until a plan finds nothing to do.
     evening: bool,
-    /// Something may be on brokers that are not registered any more.
+    /// Unregistered brokers may still have replicas assigned.
     left: bool,
-    /// Not before.
+    /// Earliest time of the next plan.
     next_look: Duration,
-    /// The metadata that was looked at last and who was lost, if nothing had to be done.
+    /// The metadata index and lost brokers of the last plan, if it found nothing to do.
     idle_at: Option<(i64, BTreeSet<i32>)>,
     lost: BTreeSet<i32>,
-    /// There is something to be done, now or at the next look.
+    /// Work is pending, now or at the next poll.
     working: bool,
 }
 
 impl Turns {
-    /// What there is to do now.
+    /// Returns the work that is due now.
     pub fn look(&mut self, image: &MetadataImage, settings: &BalanceSettings, now: Duration) -> Look {
         let away = image.brokers.iter().filter(|broker| broker.fenced).map(|broker| broker.id);
         let before = std::mem::take(&mut self.away);
@@ -55,7 +56,7 @@ impl Turns {
         self.left |= self.next_even.is_none() || !known.is_superset(&self.known);
         self.known = known;
         let next_even = *self.next_even.get_or_insert(now.saturating_add(settings.interval));
-        // A shorter interval counts at once.
+        // A shortened interval takes effect immediately.
         let next_even = next_even.min(now.saturating_add(settings.interval));
         self.next_even = Some(next_even);
         self.evening |= next_even <= now;
@@ -79,7 +80,7 @@ impl Turns {
         Look { lost, goals, leaders }
     }
 
-    /// A plan was made, of so many changes, while replicas were being moved or not.
+    /// Records that a plan with `changes` changes was made. `moving` is whether reassignments were in progress.
     pub fn planned(
         &mut self,
         image: &MetadataImage,
@@ -101,7 +102,7 @@ impl Turns {
         }
     }
 
-    /// When to look again if nothing changes until then. What changes in between can wait for [`Turns::PACE`].
+    /// Returns when to poll again if nothing changes. A change before then can wait for [`Turns::PACE`].
     pub fn wake(&self, settings: &BalanceSettings, now: Duration) -> Duration {
         let ends = self.away.values().map(|since| since.saturating_add(settings.repair_delay));
         let lost = ends.filter(|end| *end > now).min();
@@ -111,6 +112,6 @@ impl Turns {
         next.unwrap_or(now.saturating_add(settings.interval)).max(now.saturating_add(PACE))
     }
 
-    /// How long a change of the metadata may wait before it is looked at.
+    /// Maximum delay before the balancer reacts to a metadata change.
     pub const PACE: Duration = PACE;
 }

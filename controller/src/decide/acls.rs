@@ -1,4 +1,4 @@
-//! Making and deleting access rules.
+//! Creating and deleting ACLs.
 
 use std::collections::BTreeSet;
 
@@ -14,58 +14,58 @@ use crate::{
 /// Most matches in one DeleteAcls response. An ACL counts once for each filter that matches it.
 const MAX_MATCHES: usize = 10 * MAX_CONFIGS_PER_REQUEST;
 
-/// Asks for access rules to be made. What is there already stays.
+/// Creates ACLs. Existing ones are left unchanged.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct CreateAcls {
-    /// The rules.
+    /// The ACLs to create.
     pub acls: Vec<Acl>,
 }
 
-/// Asks for the rules to be deleted that one of the filters matches.
+/// Deletes every ACL that matches any of the filters.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct DeleteAcls {
     /// The filters.
     pub filters: Vec<AclFilter>,
 }
 
-/// The request would make too many changes: none was made.
+/// The request exceeds the limit on changes, so none was made.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-#[error("A request may change {MAX_CONFIGS_PER_REQUEST} access rules at most.")]
+#[error("A request may change at most {MAX_CONFIGS_PER_REQUEST} ACLs.")]
 pub struct TooManyAcls;
 
-/// Which rules are meant; `None` leaves a part open.
+/// Selects ACLs. A `None` field matches any value.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AclFilter {
-    /// What they are about.
+    /// The resource type.
     pub resource_type: Option<ResourceType>,
     /// Name of the resource.
     pub resource_name: Option<ByteString>,
-    /// How the name is meant.
+    /// How the resource name is matched.
     pub pattern: NamePattern,
-    /// For whom they are.
+    /// The principal.
     pub principal: Option<ByteString>,
-    /// From which address.
+    /// The client address.
     pub host: Option<ByteString>,
-    /// What may be done.
+    /// The operation.
     pub operation: Option<AclOperation>,
-    /// Whether it may, or may not.
+    /// The permission type: `true` for ALLOW, `false` for DENY.
     pub allows: Option<bool>,
 }
 
 /// How the name of an [`AclFilter`] is compared.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NamePattern {
-    /// With the names of rules of any pattern.
+    /// Compares it with ACLs of any pattern type.
     #[default]
     Any,
-    /// All rules that hold for a resource of that name.
+    /// Matches all literal, wildcard and prefixed ACLs that apply to a resource with that name.
     Match,
-    /// With the names of rules of this pattern.
+    /// Compares it only with ACLs of this pattern type.
     Only(PatternType),
 }
 
 impl AclFilter {
-    /// Whether a rule is meant.
+    /// Whether the filter matches `acl`.
     pub fn matches(&self, acl: &Acl) -> bool {
         fn is<T: PartialEq>(wanted: &Option<T>, given: &T) -> bool {
             wanted.as_ref().is_none_or(|wanted| wanted == given)
@@ -83,7 +83,7 @@ impl AclFilter {
     }
 }
 
-/// Whether a rule is about a resource of this name.
+/// Whether `acl` applies to a resource with this name.
 fn holds_for(acl: &Acl, name: &str) -> bool {
     match acl.pattern_type {
         PatternType::Literal => *acl.resource_name == *name || &*acl.resource_name == "*",
@@ -104,7 +104,7 @@ impl Command for CreateAcls {
 }
 
 impl Command for DeleteAcls {
-    /// The rules that each filter matched.
+    /// The ACLs that each filter matched.
     type Response = Result<Vec<Vec<Acl>>, TooManyAcls>;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {

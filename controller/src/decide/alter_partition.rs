@@ -1,5 +1,5 @@
-//! A leader reports who is in sync with it. A reassignment ends with the report that all replicas are that it waits for. A leader may
-//! report that it is not in sync itself, because its disk is slow: then another one leads.
+//! ISR changes requested by partition leaders. A reassignment completes with the change that brings all its target
+//! replicas into the ISR. A leader with a slow disk may remove itself from the ISR, which elects another leader.
 
 use std::borrow::Cow;
 
@@ -16,33 +16,33 @@ use crate::{
     record::{MetadataRecord, PartitionChangeRecord},
 };
 
-/// A leader asks for the in-sync replicas of its partitions to be changed; each succeeds or fails by itself.
+/// A leader's request to change the ISR of its partitions. Each partition succeeds or fails independently.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct AlterPartition {
     /// The leader.
     pub broker_id: i32,
-    /// The epoch of its registration.
+    /// The leader's broker epoch.
     pub broker_epoch: i64,
     /// The partitions.
     pub partitions: Vec<NewIsr>,
 }
 
-/// The in-sync replicas that a partition shall have.
+/// The proposed ISR of a partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewIsr {
     /// The topic.
     pub topic_id: Uuid,
-    /// Number of the partition.
+    /// The partition index.
     pub partition: i32,
-    /// The epoch under which the broker leads it.
+    /// The leader epoch known to the broker.
     pub leader_epoch: i32,
-    /// The epoch of the partition that the broker knows.
+    /// The partition epoch known to the broker.
     pub partition_epoch: i32,
-    /// In-sync replicas, each with the epoch of the registration that fetched (KIP-903); -1 for one that is not known.
+    /// The in-sync replicas, each with the broker epoch from its fetch requests (KIP-903), or -1 if unknown.
     pub isr: Vec<(i32, i64)>,
 }
 
-/// Why the ISR of a partition stays as it is.
+/// A per-partition AlterPartition error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum AlterPartitionError {
     /// No such topic.
@@ -51,27 +51,28 @@ pub enum AlterPartitionError {
     /// No such partition.
     #[error("The topic has no such partition.")]
     UnknownPartition,
-    /// The broker does not lead it any more.
-    #[error("The leader epoch is {0}.")]
+    /// The broker's leader epoch is stale.
+    #[error("Stale leader epoch; the current one is {0}.")]
     FencedLeaderEpoch(i32),
-    /// The broker knows an epoch that this controller does not: it is not the active one.
+    /// The broker has a newer epoch than this controller, which therefore is not the active one.
     #[error("The broker knows a newer epoch than this controller.")]
     NewerEpoch,
-    /// The partition has changed meanwhile.
-    #[error("The partition epoch is {0}.")]
+    /// The broker's partition epoch is stale.
+    #[error("Stale partition epoch; the current one is {0}.")]
     InvalidUpdateVersion(i32),
-    /// The broker is not the leader, or the ISR is not one.
+    /// The broker is not the leader, or the ISR is invalid.
     #[error("{0}")]
     Invalid(Cow<'static, str>),
-    /// A replica of the new ISR is fenced, about to stop, or was registered anew.
-    #[error("Replica {0} is not eligible.")]
+    /// A replica in the new ISR is fenced, in controlled shutdown, or has re-registered.
+    #[error("Replica {0} is not eligible to join the ISR.")]
     Ineligible(i32),
-    /// The change was made, and ended a reassignment or a leadership: there is another leader, or the same under a new epoch.
-    #[error("The change was made, and there is a new leader epoch.")]
+    /// The change was applied and bumped the leader epoch, because a reassignment completed or the leader resigned. The
+    /// leader may be the same broker.
+    #[error("The ISR change was applied and started a new leader epoch.")]
     NewLeaderElected,
 }
 
-/// What a partition looks like after a change of its ISR.
+/// The state of a partition after an ISR change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlteredPartition {
     /// Its leader.
@@ -84,7 +85,7 @@ pub struct AlteredPartition {
     pub partition_epoch: i32,
 }
 
-/// Topic and number of each partition of the request, in its order, with what became of it.
+/// The topic id, index and result of each partition, in request order.
 pub type AlteredPartitions = Vec<(Uuid, i32, Result<AlteredPartition, AlterPartitionError>)>;
 
 impl Command for AlterPartition {
@@ -108,7 +109,7 @@ impl Command for AlterPartition {
                 let change = Change::of(partition, cx.min_insync(&topic.name)).in_sync(isr, may_lead);
                 let change = change.completed(may_lead);
                 let (isr, leads_anew) = (change.isr().to_vec(), change.leads_anew());
-                // A new partition epoch in any case: what was proposed before is outdated.
+                // Always bump the partition epoch, which invalidates earlier proposals.
                 let same = PartitionChangeRecord {
                     topic_id: new.topic_id,
                     partition_id: new.partition,
@@ -147,7 +148,7 @@ fn check<'a>(image: &'a MetadataImage, broker: i32, new: &NewIsr) -> Result<Foun
     Ok((topic, partition))
 }
 
-/// Whether a partition may get the ISR that `broker` asks for. `epoch_of` says the broker epoch of each broker that may lead.
+/// Validates the ISR that `broker` proposes. `epoch_of` returns the broker epoch of each broker that may lead.
 ///
 /// # Errors
 /// See [`AlterPartitionError`].
@@ -172,13 +173,15 @@ pub fn check_isr(
     let gives_up = !new.isr.iter().any(|(replica, _)| *replica == partition.leader);
     if gives_up && (new.isr.is_empty() || new.isr.iter().any(|(replica, _)| !partition.isr.contains(replica))) {
         return Err(AlterPartitionError::Invalid(
-            "The ISR must have the leader in it, or others that were in it before.".into(),
+            "The ISR must contain the leader or be a non-empty subset of the current ISR.".into(),
         ));
     }
     let mut seen = std::collections::BTreeSet::new();
     for (replica, epoch) in &new.isr {
         if !seen.insert(replica) || !partition.replicas.contains(replica) {
-            return Err(AlterPartitionError::Invalid("The ISR must consist of replicas, each once.".into()));
+            return Err(AlterPartitionError::Invalid(
+                "The ISR must contain only assigned replicas, without duplicates.".into(),
+            ));
         }
         if epoch_of(*replica).is_none_or(|known| *epoch != -1 && *epoch != known) {
             return Err(AlterPartitionError::Ineligible(*replica));

@@ -1,4 +1,4 @@
-//! Brokers that come, go, and are let serve.
+//! Broker registration, fencing, controlled shutdown and unregistration.
 
 use std::collections::BTreeMap;
 
@@ -19,22 +19,22 @@ use crate::{
 /// No broker is registered with that id and epoch.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum UnknownBroker {
-    /// Not at all.
+    /// The broker id is not registered.
     #[error("Broker {0} is not registered.")]
     NotRegistered(i32),
-    /// It was registered anew.
+    /// The broker has re-registered with another epoch.
     #[error("Broker {id} is registered with epoch {current}, not {given}.")]
     StaleEpoch {
         /// The broker.
         id: i32,
-        /// The epoch given.
+        /// The epoch in the request.
         given: i64,
-        /// The epoch it has.
+        /// The registered epoch.
         current: i64,
     },
 }
 
-/// The registration of a broker with that epoch.
+/// Returns the broker's registration if it has the given epoch.
 pub(crate) fn registered(image: &MetadataImage, id: i32, epoch: i64) -> Result<&BrokerImage, UnknownBroker> {
     let broker = image.brokers.get(id).ok_or(UnknownBroker::NotRegistered(id))?;
     match broker.epoch == epoch {
@@ -43,85 +43,85 @@ pub(crate) fn registered(image: &MetadataImage, id: i32, epoch: i64) -> Result<&
     }
 }
 
-/// A broker's process announces itself. Whatever it led before it stopped it leads no longer; where it is the only one that can
-/// lead, it leads again under a new leader epoch.
+/// Registers a broker incarnation. The broker loses any leadership it held before the restart. Where it is the only
+/// eligible replica, it is re-elected with a new leader epoch.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct RegisterBroker {
     /// `node.id`.
     pub id: i32,
-    /// The cluster that it believes to be in; `None` when it does not know yet.
+    /// The broker's cluster id, or `None` if it has none yet.
     pub cluster_id: Option<ByteString>,
-    /// An id that the process made up when it started. Registering twice with the same one is one registration.
+    /// A random id generated at process start. Registration is idempotent for the same id.
     pub incarnation: Uuid,
-    /// The epoch of the registration whose place it takes, as far as the process knows: that of the last life of the broker, -1 for
-    /// none. What an earlier life sent may come late, and must not take the place of the one that lives. `None`: whatever there is.
+    /// The broker epoch that this registration expects to replace, or -1 for none. This stops a delayed request from an
+    /// earlier incarnation from replacing the live one. `None` replaces any registration.
     pub replaces: Option<i64>,
-    /// Where it is reached.
+    /// The advertised endpoints.
     pub endpoints: Vec<Endpoint>,
     /// `broker.rack`.
     pub rack: Option<ByteString>,
     /// Feature levels that it supports: name to (min, max).
     pub features: BTreeMap<ByteString, (i16, i16)>,
-    /// Ids of its log directories that are in order.
+    /// Ids of the online log directories.
     pub log_dirs: Vec<Uuid>,
-    /// What each of its directories that is not new says of the processes before this one.
+    /// The incarnation history of each previously used log directory.
     pub before: Vec<EarlierLives>,
-    /// Replicas that are known to have less than they had acknowledged. A broker whose logs are opened behind its registration says so later
-    /// ([`super::losses::ReportLosses`]), before it may lead.
+    /// Replicas known to have lost acknowledged records. A broker that opens its logs after registering reports them
+    /// later ([`super::losses::ReportLosses`]), before it may lead.
     pub losses: Vec<ShortReplica>,
-    /// Whether it starts fenced, to be let serve by [`ChangeBroker`] once it has caught up. A node that has the metadata log
-    /// itself has caught up when this is answered and may start at once.
+    /// Whether the broker starts fenced, to be unfenced by [`ChangeBroker`] once it has caught up. A node that holds
+    /// the metadata log itself has caught up by the time of the response and may start unfenced.
     pub fenced: bool,
 }
 
-/// What a log directory of a broker says of the processes that used it (KIP-966). Kafka tells the broker epoch that the last one wrote down
-/// when it ended in order. Names that processes make up, and write down before they register with them, can be told from one
-/// another after a crash, too.
+/// The broker incarnations that have used a log directory (KIP-966). Kafka sends the broker epoch saved at the last
+/// clean shutdown. Incarnation ids are persisted before registration, so they identify the previous process after a
+/// crash as well.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EarlierLives {
     /// The directory.
     pub directory: Uuid,
-    /// Incarnations that it knows.
+    /// Incarnation ids recorded in the directory.
     pub incarnations: Vec<Uuid>,
-    /// Whether the last process that used it ended in order.
+    /// Whether the last incarnation shut down cleanly.
     pub ended_in_order: bool,
 }
 
-/// Why a broker is not registered.
+/// Why a broker registration was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum RegisterBrokerError {
     /// A negative id.
-    #[error("{0} cannot be the id of a broker.")]
+    #[error("{0} is not a valid broker id.")]
     Id(i32),
-    /// It was to take the place of another registration than there is: it is late, or the process knows too little and has to
-    /// register again with what it learns from this.
-    #[error("Another process of broker {id} is registered, with epoch {current}.")]
+    /// The request expected to replace a different registration. Either it was delayed, or the broker has stale
+    /// information and must retry with the epoch in this error.
+    #[error("Another incarnation of broker {id} is registered with epoch {current}.")]
     Duplicate {
         /// The broker.
         id: i32,
-        /// The epoch of the registration that there is.
+        /// The currently registered epoch.
         current: i64,
     },
-    /// Of another cluster.
+    /// The broker belongs to another cluster.
     #[error("This is cluster {expected}; the broker belongs to {given}.")]
     Cluster {
         /// The id of this cluster.
         expected: ByteString,
-        /// The id that the broker has.
+        /// The broker's cluster id.
         given: ByteString,
     },
-    /// No directory, a reserved directory id, or one twice.
-    #[error("A broker needs log directories, each with an id of its own: {0}")]
+    /// The directory list is empty, or has a reserved or duplicate id.
+    #[error("A broker needs at least one log directory, each with a unique id: {0}")]
     Directories(String),
     /// Another broker has this directory: a disk was moved or copied.
-    #[error("Broker {other} has the log directory {directory} already.")]
+    #[error("Log directory {directory} is already registered by broker {other}.")]
     ForeignDirectory {
         /// The directory.
         directory: Uuid,
-        /// Who has it.
+        /// The broker that registered it.
         other: i32,
     },
-    /// It does not support what the cluster has agreed on.
+    /// The broker does not support a finalized feature level.
     #[error("The cluster has {feature} at level {level}, which the broker does not support.")]
     Feature {
         /// The feature.
@@ -132,7 +132,7 @@ pub enum RegisterBrokerError {
 }
 
 impl Command for RegisterBroker {
-    /// The epoch of the registration.
+    /// The broker epoch.
     type Response = Result<i64, RegisterBrokerError>;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<Self::Response> {
@@ -179,7 +179,11 @@ impl RegisterBroker {
         directories.sort_unstable();
         directories.dedup();
         if directories.is_empty() || directories.len() != self.log_dirs.len() {
-            return Err(RegisterBrokerError::Directories(format!("{} of {}", directories.len(), self.log_dirs.len())));
+            return Err(RegisterBrokerError::Directories(format!(
+                "{} of {} are unique",
+                directories.len(),
+                self.log_dirs.len()
+            )));
         }
         if let Some(reserved) = directories.iter().find(|directory| directory.is_reserved()) {
             return Err(RegisterBrokerError::Directories(format!("{reserved} is reserved")));
@@ -189,7 +193,7 @@ impl RegisterBroker {
                 return Err(RegisterBrokerError::ForeignDirectory { directory: *directory, other: other.id });
             }
         }
-        // kraft.version is an affair of controllers.
+        // kraft.version concerns only controllers.
         for (feature, level) in image.features.iter().filter(|(feature, _)| ***feature != *KRAFT_VERSION) {
             let supported = self.features.get(&**feature).is_some_and(|(min, max)| (*min..=*max).contains(&level));
             if !supported {
@@ -199,23 +203,23 @@ impl RegisterBroker {
         Ok(())
     }
 
-    /// What the broker still has of a replica in `directory` of what the last process registered under its id had of it; `None` if
-    /// it has not got the directory.
+    /// Returns how much of the previous incarnation's data a replica in `directory` still has, or `None` if the broker
+    /// no longer has that directory.
     fn returning(&self, image: &MetadataImage, directory: Uuid) -> Option<Returning> {
         let last = image.brokers.get(self.id);
         let registered: &[Uuid] = last.map_or(&[], |last| &last.log_dirs);
         let back = |directory: &&Uuid| !registered.contains(directory) && self.lives(**directory).is_some();
         let concerned: Vec<Uuid> = match directory {
-            // It may be in any that the last process had.
+            // Unassigned: the replica may be in any directory of the previous incarnation.
             Uuid::ZERO => registered.to_vec(),
-            // It was in one that failed, and may be in any that is there again.
+            // Its directory had failed, so it may be in any directory that is back online.
             LOST_DIRECTORY => self.log_dirs.iter().filter(back).copied().collect(),
             known => self.log_dirs.iter().filter(|has| **has == known).copied().collect(),
         };
         if concerned.is_empty() && !directory.is_zero() {
             return None;
         }
-        // Who was unregistered may have an older copy of its disk: nothing says which process was the last to use it.
+        // An unregistered broker may have an old copy of its disk: its last incarnation is no longer known.
         let Some(last) = last else { return Some(Returning::Unknown) };
         let known =
             |directory: &Uuid| self.lives(*directory).filter(|lives| lives.incarnations.contains(&last.incarnation));
@@ -227,7 +231,7 @@ impl RegisterBroker {
         })
     }
 
-    /// What a replica comes back with as far as its own log says.
+    /// Returns the state of a replica according to the reported log losses.
     fn lost(&self, place: (Uuid, i32)) -> Returning {
         let short = self.losses.iter().find(|short| (short.topic_id, short.partition) == place);
         short.map_or(Returning::Complete, ShortReplica::returning)
@@ -260,25 +264,25 @@ impl RegisterBroker {
     }
 }
 
-/// Fences a broker, lets it serve, or notes that it is about to stop.
+/// Fences or unfences a broker, or starts its controlled shutdown.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct ChangeBroker {
     /// The broker.
     pub id: i32,
-    /// The epoch of its registration.
+    /// The broker epoch.
     pub epoch: i64,
-    /// What is to happen.
+    /// The requested transition.
     pub change: BrokerChange,
 }
 
-/// What is to happen to a broker.
+/// A broker state transition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BrokerChange {
-    /// It gives up what it leads and is shown to no client.
+    /// The broker loses its leaderships and is hidden from clients.
     Fence,
-    /// It may lead.
+    /// The broker may lead partitions.
     Unfence,
-    /// It gives up what others can lead, before it stops.
+    /// The broker hands over its leaderships before it stops.
     ControlledShutdown,
 }
 
@@ -313,7 +317,7 @@ impl Command for ChangeBroker {
     }
 }
 
-/// Forgets a broker that will not come back. Its replicas stay assigned to it.
+/// Unregisters a decommissioned broker. Its replicas stay assigned to it.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct UnregisterBroker {
     /// The broker.
@@ -336,7 +340,8 @@ impl Command for UnregisterBroker {
     }
 }
 
-/// What changes in the partitions that have a replica on a broker; `change` is told the topic's name, and which partition it is.
+/// Applies `change` to every partition with a replica on `broker` and returns the resulting records. `change` receives
+/// the topic name, topic id and partition index.
 pub(super) fn changes(
     cx: &Context<'_>,
     broker: i32,

@@ -1,14 +1,14 @@
-//! Forming a cluster: the first records of its metadata.
+//! Cluster bootstrap: the first metadata records.
 
 use bytestring::ByteString;
 
 use super::{Command, Context, Decision};
 use crate::record::{ClusterRecord, FeatureLevelRecord, MetadataRecord};
 
-/// Gives a new cluster its id and its feature levels; checks the id of one that has it.
+/// Sets the id and feature levels of a new cluster, or verifies the id of an existing one.
 #[derive(Debug, Clone)]
 pub struct FormCluster {
-    /// The id; `None` to take the one that is there, or a new one.
+    /// The cluster id; `None` keeps the existing id or generates one.
     pub cluster_id: Option<ByteString>,
 }
 

@@ -1,4 +1,4 @@
-//! Changing configuration at run time.
+//! Dynamic config changes.
 
 use std::{
     borrow::Cow,
@@ -14,45 +14,45 @@ use crate::{
     record::{ConfigRecord, MetadataRecord, PartitionChangeRecord},
 };
 
-/// Longest value in bytes: what a string of the wire protocol can hold.
+/// Maximum value length in bytes, which is the limit of a protocol string.
 pub const MAX_VALUE: usize = i16::MAX as usize;
 
-/// A configuration and its value. Clients can send null, which is refused.
+/// A config key and value. Clients can send a null value, which is rejected.
 pub type ConfigPair = (ByteString, Option<ByteString>);
 
-/// Asks for the configuration of resources to be replaced; each succeeds or fails by itself.
+/// Replaces the dynamic config of resources. Each resource succeeds or fails independently.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct AlterConfigs {
-    /// Resources, each with everything that shall be set for it afterwards.
+    /// The resources, each with its complete new config.
     pub resources: Vec<(ConfigResource, Vec<ConfigPair>)>,
-    /// Only check.
+    /// Validate without applying.
     pub validate_only: bool,
 }
 
-/// Asks for single values of resources to be changed; each resource succeeds or fails by itself.
+/// Changes individual config values. Each resource succeeds or fails independently.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct IncrementalAlterConfigs {
     /// Resources, each with its changes.
     pub resources: Vec<(ConfigResource, Vec<ConfigChange>)>,
-    /// Only check.
+    /// Validate without applying.
     pub validate_only: bool,
 }
 
-/// What to do with one value, with Kafka's numbers.
+/// An IncrementalAlterConfigs operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ConfigOperation {
-    /// Set it.
+    /// Sets the value.
     Set,
-    /// Go back to the default.
+    /// Reverts to the default.
     Delete,
-    /// Add to a list what is not yet in it.
+    /// Adds items to a list, skipping those already present.
     Append,
-    /// Take out of a list.
+    /// Removes items from a list.
     Subtract,
 }
 
 impl ConfigOperation {
-    /// The operation of Kafka's number.
+    /// Converts from Kafka's numeric id.
     pub fn from_id(id: i8) -> Option<Self> {
         Some(match id {
             0 => ConfigOperation::Set,
@@ -64,18 +64,18 @@ impl ConfigOperation {
     }
 }
 
-/// The change of one value.
+/// A change to one config value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigChange {
-    /// The configuration.
+    /// The config key.
     pub key: ByteString,
-    /// What to do.
+    /// The operation.
     pub operation: ConfigOperation,
-    /// With what; not looked at for [`ConfigOperation::Delete`].
+    /// The operand; ignored for [`ConfigOperation::Delete`].
     pub value: Option<ByteString>,
 }
 
-/// Why the configuration of a resource stays as it is.
+/// Why a config change was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum AlterConfigError {
     /// The topic does not exist.
@@ -84,41 +84,41 @@ pub enum AlterConfigError {
     /// The broker is not registered.
     #[error("Broker {0} is not registered.")]
     UnknownBroker(i32),
-    /// Not the number of a node.
-    #[error("A broker is named by its id, a number; {0:?} is none.")]
+    /// The resource name is not a node id.
+    #[error("A broker resource name must be a numeric broker id, not {0:?}.")]
     NotANode(String),
     /// A name is needed for this kind of resource.
-    #[error("A {0} resource needs a name: there is no default for all of them.")]
+    #[error("A {0} resource needs a name: this type has no default resource.")]
     NoName(ConfigKind),
     /// The request names the resource more than once.
-    #[error("The request has this resource more than once.")]
+    #[error("The request contains this resource more than once.")]
     DuplicateResource,
     /// The request names a configuration more than once.
-    #[error("The request has {0} more than once.")]
+    #[error("The request contains {0} more than once.")]
     DuplicateKey(ByteString),
     /// A value is missing.
     #[error("{0} cannot be null.")]
     NullValue(ByteString),
-    /// Appending to or subtracting from something that is no list.
-    #[error("{operation} works on lists only; {key} is none.")]
+    /// APPEND or SUBTRACT on a config that is not a list.
+    #[error("Cannot {operation}: {key} is not a list.")]
     NotAList {
-        /// Kafka's word for the operation.
+        /// Kafka's name for the operation.
         operation: Cow<'static, str>,
-        /// The configuration.
+        /// The config key.
         key: ByteString,
     },
-    /// Not legal.
+    /// Validation failed.
     #[error(transparent)]
     Config(#[from] InvalidConfig),
     /// More changes than one request may make.
-    #[error("A request may make {MAX_CONFIGS_PER_REQUEST} configuration changes at most.")]
+    #[error("A request may make at most {MAX_CONFIGS_PER_REQUEST} configuration changes.")]
     TooMany,
 }
 
-/// Each resource of the request once, in its order.
+/// One result per distinct resource, in request order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlterConfigsResponse {
-    /// Resources and what became of them.
+    /// The resources and their results.
     pub resources: Vec<(ConfigResource, Result<(), AlterConfigError>)>,
 }
 
@@ -161,7 +161,7 @@ impl Command for IncrementalAlterConfigs {
     }
 }
 
-/// Decides resource by resource. `after` says what would be set for a resource that can be configured.
+/// Decides each resource independently. `after` computes the new config of a valid resource.
 fn decide_each<C>(
     resources: Vec<(ConfigResource, Vec<C>)>,
     validate_only: bool,
@@ -196,8 +196,8 @@ fn decide_each<C>(
     Decision { records, response: AlterConfigsResponse { resources: answers } }
 }
 
-/// Who is eligible to lead follows from the `min.insync.replicas` that was in force. With another one nobody can tell, so whoever
-/// is not in sync is no longer eligible from the very image on in which the leaders see the new value (KIP-966).
+/// Clears the ELRs affected by a change of `min.insync.replicas`. ELR membership holds only under the old value, so it
+/// must end in the same image in which leaders see the new one (KIP-966).
 fn outdated_elrs(cx: &Context<'_>, changes: &[MetadataRecord]) -> Vec<MetadataRecord> {
     let changed = |record: &MetadataRecord| match record {
         MetadataRecord::Config(record) if *record.key == *MIN_INSYNC_REPLICAS => Some(record.resource_name.clone()),
@@ -231,7 +231,7 @@ fn check_resource(cx: &Context<'_>, resource: &ConfigResource) -> Result<(), Alt
         },
         (ConfigKind::Broker, name) => {
             let id: i32 = name.parse().map_err(|_| AlterConfigError::NotANode(name.to_owned()))?;
-            // "+1" and "01" are numbers, but not the name under which the broker would look.
+            // "+1" and "01" parse as numbers, but the broker would never look up its config under those names.
             match cx.image.brokers.get(id) {
                 Some(_) if id.to_string() == name => Ok(()),
                 Some(_) => Err(AlterConfigError::NotANode(name.to_owned())),
@@ -304,7 +304,7 @@ fn apply(
     Ok(())
 }
 
-/// The records that lead from what is set for a resource to `after`.
+/// Returns the records that change a resource's current config to `after`.
 fn difference(cx: &Context<'_>, resource: &ConfigResource, after: &BTreeMap<String, String>) -> Vec<MetadataRecord> {
     let empty = BTreeMap::new();
     let before = cx.image.config(resource).unwrap_or(&empty);

@@ -1,8 +1,8 @@
-//! Log directories of brokers: which are in order, which get nothing new, and which replica is in which (KIP-858, KIP-1066).
+//! Log directory state: online and cordoned directories, and replica-to-directory assignments (KIP-858, KIP-1066).
 //!
-//! A broker with one directory needs none of this: its replicas are there. One with several chooses where a new replica goes and says so
-//! ([`AssignDirectories`]). When a directory fails ([`ReportDirectories`]), its replicas count as gone, and the broker goes on with the others;
-//! they stay lost until the broker says that it has them in a directory that is in order.
+//! A broker with one directory needs none of this. A broker with several chooses a directory for each new replica and
+//! reports it ([`AssignDirectories`]). When a directory fails ([`ReportDirectories`]), its replicas go offline and the
+//! broker continues with the other directories. They stay offline until the broker assigns them to an online directory.
 
 use std::collections::BTreeSet;
 
@@ -19,21 +19,22 @@ use crate::{
     record::{BrokerChangeRecord, MetadataRecord},
 };
 
-/// A broker says how its log directories are.
+/// A broker's report of its log directory state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReportDirectories {
     /// The broker.
     pub id: i32,
-    /// The epoch of its registration.
+    /// The broker epoch.
     pub epoch: i64,
-    /// Directories that are in order. One that was not when the broker registered cannot come back before it does so again.
+    /// The online directories. A directory that was offline at registration cannot return until the broker
+    /// re-registers.
     pub online: Vec<Uuid>,
-    /// Those of them that get no new replicas.
+    /// The online directories that accept no new replicas.
     pub cordoned: Vec<Uuid>,
 }
 
 impl ReportDirectories {
-    /// Whether it says anything new.
+    /// Whether the report changes the broker's registration.
     pub fn is_news(&self, broker: &BrokerImage) -> bool {
         broker.log_dirs.iter().any(|known| !self.online.contains(known)) || broker.cordoned_dirs != self.cordoned
     }
@@ -69,27 +70,29 @@ impl Command for ReportDirectories {
     }
 }
 
-/// A broker says in which of its directories replicas are.
+/// A broker's assignment of replicas to its log directories.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AssignDirectories {
     /// The broker.
     pub id: i32,
-    /// The epoch of its registration.
+    /// The broker epoch.
     pub epoch: i64,
-    /// Those above 10,000 are left for the next time, partitions that the broker does not have are passed over.
+    /// The assignments. Entries past the first 10,000 must be sent again; partitions not assigned to the broker are
+    /// ignored.
     pub replicas: Vec<PlacedReplica>,
 }
 
-/// In which directory of its broker a replica is.
+/// The log directory assignment of one replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlacedReplica {
     /// The topic.
     pub topic_id: Uuid,
-    /// Number of the partition.
+    /// The partition index.
     pub partition: i32,
     /// The directory.
     pub directory: Uuid,
-    /// Whether the broker made the log there, because it found none. Where the replica's directory was lost, it has lost all records.
+    /// Whether the broker created an empty log because it found none. If the replica's previous directory failed, it
+    /// has lost all its records.
     pub anew: bool,
 }
 

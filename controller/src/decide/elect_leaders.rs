@@ -1,4 +1,4 @@
-//! Elections that somebody asks for.
+//! Leader elections triggered by ElectLeaders.
 
 use bytestring::ByteString;
 use serde::{Deserialize, Serialize};
@@ -10,26 +10,26 @@ use crate::{
     record::MetadataRecord,
 };
 
-/// Asks for leaders to be elected anew; each partition succeeds or fails by itself.
+/// Runs leader elections. Each partition succeeds or fails independently.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct ElectLeaders {
-    /// What is wanted.
+    /// The election type.
     pub election: Election,
     /// Topics with their partitions; `None` for every partition where the election changes something.
     pub partitions: Option<Vec<(ByteString, Vec<i32>)>>,
 }
 
-/// Which leader is wanted, with Kafka's numbers.
+/// Kafka's election type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Election {
     /// The first replica, if it is in sync.
     Preferred,
-    /// Any that is alive, where nobody leads. What it lacks of the acknowledged records is lost.
+    /// Any live replica, if the partition has no leader. Acknowledged records that it lacks are lost.
     Unclean,
 }
 
 impl Election {
-    /// The election of Kafka's number.
+    /// Converts from Kafka's numeric id.
     pub fn from_id(id: i8) -> Option<Self> {
         match id {
             0 => Some(Election::Preferred),
@@ -39,14 +39,14 @@ impl Election {
     }
 }
 
-/// Why a partition keeps the leader it has, or none.
+/// Why an election did not change the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum ElectLeadersError {
     /// No such topic or partition.
     #[error("No such topic or partition.")]
     Unknown,
-    /// The preferred replica leads, or, for an unclean election, somebody does.
-    #[error("The partition has the leader that it should have.")]
+    /// The preferred replica already leads or, for an unclean election, the partition has a leader.
+    #[error("The partition does not need a leader election.")]
     NotNeeded,
     /// The preferred replica is not alive or not in sync.
     #[error("The preferred leader is not available.")]
@@ -55,22 +55,22 @@ pub enum ElectLeadersError {
     #[error("No replica is available.")]
     NoneAvailable,
     /// More elections than one request may hold.
-    #[error("A request may elect {MAX_PARTITIONS_PER_REQUEST} leaders at most.")]
+    #[error("A request may elect at most {MAX_PARTITIONS_PER_REQUEST} leaders.")]
     TooMany,
 }
 
-/// Who was elected.
+/// The result of a successful election.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ElectedLeader {
     /// The leader.
     pub leader: i32,
-    /// Nobody knows whether it has all that was acknowledged.
+    /// Whether the leader may lack acknowledged records.
     pub is_unclean: bool,
-    /// After an unclean election: the replicas that had all that was acknowledged. What only they have is lost.
+    /// After an unclean election, the replicas that had all acknowledged records. Records that only they hold are lost.
     pub at_risk: Vec<i32>,
 }
 
-/// Topic and number of each partition, with what became of it.
+/// The topic name, index and result of each partition.
 pub type ElectedLeaders = Vec<(ByteString, i32, Result<ElectedLeader, ElectLeadersError>)>;
 
 impl Command for ElectLeaders {

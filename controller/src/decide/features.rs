@@ -12,30 +12,30 @@ use crate::{
     record::{FeatureLevelRecord, FormatLevelRecord, MetadataRecord},
 };
 
-/// Asks for feature levels to be changed, all or none.
+/// Updates feature levels atomically.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct UpdateFeatures {
     /// The changes.
     pub updates: Vec<FeatureUpdate>,
-    /// Only check.
+    /// Validate without applying.
     pub validate_only: bool,
 }
 
-/// In which direction a level may go, with Kafka's numbers.
+/// Kafka's upgrade type: the direction in which a level may change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UpgradeType {
-    /// A number that means nothing.
+    /// An unrecognized id.
     Unknown,
-    /// Up.
+    /// Upgrade only.
     Upgrade,
-    /// Down, if nothing is lost.
+    /// Downgrade only if no metadata is lost.
     SafeDowngrade,
-    /// Down, whatever is lost.
+    /// Downgrade even if metadata is lost.
     UnsafeDowngrade,
 }
 
 impl UpgradeType {
-    /// The type of Kafka's number.
+    /// Converts from Kafka's numeric id.
     pub fn from_id(id: i8) -> Self {
         match id {
             1 => UpgradeType::Upgrade,
@@ -46,62 +46,62 @@ impl UpgradeType {
     }
 }
 
-/// The change of one level.
+/// An update of one feature level.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FeatureUpdate {
     /// The feature.
     pub name: ByteString,
-    /// The level it shall have; 0 to have it no more.
+    /// The new level; 0 disables the feature.
     pub level: i16,
-    /// In which direction it may go.
+    /// The permitted direction.
     pub upgrade_type: UpgradeType,
 }
 
-/// Why no level was changed. Kafka answers all of them with the code of an invalid update version.
+/// Why the update was rejected. Kafka returns `INVALID_UPDATE_VERSION` for every reason.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 #[error("Feature {feature} cannot be set to level {level}. {reason}")]
 pub struct UpdateFeaturesError {
     /// The feature whose update was refused.
     pub feature: ByteString,
-    /// The level asked for.
+    /// The requested level.
     pub level: i16,
-    /// Why.
+    /// The reason.
     pub reason: FeatureRefusal,
 }
 
 /// Why a level was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum FeatureRefusal {
-    /// Not an upgrade type.
-    #[error("That is no upgrade type.")]
+    /// The upgrade type is unknown.
+    #[error("Unknown upgrade type.")]
     UpgradeType,
-    /// Below 0.
+    /// The level is negative.
     #[error("A level cannot be negative.")]
     Negative,
-    /// Not known to the controller.
+    /// The controller does not know the feature.
     #[error("The controller does not support the feature.")]
     Unsupported,
-    /// Not a level the controller knows.
+    /// The level is outside the controller's supported range.
     #[error("The controller supports levels {min} to {max}.")]
     OutOfRange {
-        /// Lowest.
+        /// The lowest supported level.
         min: i16,
-        /// Highest.
+        /// The highest supported level.
         max: i16,
     },
     /// A broker does not know the level; for the format level, any node that did not report it.
     #[error("Broker {0} does not support it.")]
     Broker(i32),
-    /// Down without saying so.
-    #[error("This would be a downgrade: ask for a safe or an unsafe one.")]
+    /// A lower level was requested as an upgrade.
+    #[error("This is a downgrade: set the upgrade type to a safe or unsafe downgrade.")]
     NotADowngrade,
-    /// Up as a downgrade.
-    #[error("This would be an upgrade, and a downgrade was asked for.")]
+    /// A higher level was requested as a downgrade.
+    #[error("A downgrade was requested, but the level is higher than the current one.")]
     NotAnUpgrade,
-    /// Down where there is no way down.
+    /// The feature cannot be downgraded.
     #[error("Refusing to downgrade from {0}: metadata might be lost.")]
     NoWayDown(i16),
-    /// Named more than once.
+    /// The request names the feature more than once.
     #[error("The request names the feature more than once.")]
     Duplicate,
 }
@@ -163,7 +163,7 @@ fn check(update: &FeatureUpdate, cx: &Context<'_>) -> Result<(), FeatureRefusal>
         Some((min, max)) => !(*min..=*max).contains(&update.level),
         None => update.level > implicit_level(&update.name),
     };
-    // kraft.version is an affair of controllers; brokers do not register it.
+    // kraft.version concerns only controllers; brokers do not register it.
     if *update.name != *KRAFT_VERSION
         && let Some(broker) = cx.image.brokers.iter().find(|broker| lacks(&broker.features))
     {

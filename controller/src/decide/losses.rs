@@ -1,8 +1,9 @@
-//! A broker that came back says of which replicas it has less than they had acknowledged.
+//! Reports from a restarted broker about replicas that lost acknowledged records.
 //!
-//! With its registration a broker says what each directory knows ([`super::brokers::EarlierLives`]): that decides for all replicas in it. Of single
-//! logs it knows more once they are open: one may end before what its replica had acknowledged, for instance where a bit has flipped
-//! and the process was killed. Such a replica has not come back with all that it had. A broker says so while it is fenced, before it may lead.
+//! At registration, a broker sends each directory's incarnation history ([`super::brokers::EarlierLives`]), which
+//! applies to all replicas in that directory. Opening the logs can reveal more: a log may end before its acknowledged
+//! offset, for example after a bit flip followed by a crash. The broker reports such replicas while it is still fenced,
+//! before it may lead.
 
 use std::collections::BTreeSet;
 
@@ -18,32 +19,33 @@ use crate::{
     record::MetadataRecord,
 };
 
-/// A replica whose log ends before what it had acknowledged, or may do so.
+/// A replica whose log ends, or may end, before the offset it acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ShortReplica {
     /// The topic.
     pub topic_id: Uuid,
-    /// Number of the partition.
+    /// The partition index.
     pub partition: i32,
-    /// It had more, for certain.
+    /// Whether records are known to be lost.
     pub certain: bool,
 }
 
 impl ShortReplica {
-    /// What it comes back with.
+    /// Returns the replica's state after the restart.
     pub fn returning(&self) -> Returning {
         if self.certain { Returning::Unknown } else { Returning::Torn }
     }
 }
 
-/// A broker says which of its replicas are short.
+/// A broker's report of replicas that lost records.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReportLosses {
     /// The broker.
     pub id: i32,
-    /// The epoch of its registration.
+    /// The broker epoch.
     pub epoch: i64,
-    /// Those above 10,000 are left for the next time, partitions that the broker does not have are passed over.
+    /// The replicas. Entries past the first 10,000 must be sent again; partitions not assigned to the broker are
+    /// ignored.
     pub replicas: Vec<ShortReplica>,
 }
 

@@ -14,63 +14,63 @@ use crate::{
     record::{MetadataRecord, PartitionRecord},
 };
 
-/// Asks for topics to be given more partitions; each succeeds or fails by itself.
+/// Adds partitions to topics. Each topic succeeds or fails independently.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct CreatePartitions {
     /// The topics.
     pub topics: Vec<MorePartitions>,
-    /// Only check.
+    /// Validate without applying.
     pub validate_only: bool,
 }
 
-/// How many partitions a topic shall have.
+/// The requested partition count of a topic.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MorePartitions {
     /// The topic.
     pub name: ByteString,
-    /// Partitions afterwards, the present ones included.
+    /// The new total, including existing partitions.
     pub count: i32,
-    /// Replicas of each new partition, chosen by hand; `None` to have them chosen.
+    /// The manual assignment of each new partition; `None` for automatic placement.
     pub assignments: Option<Vec<Vec<i32>>>,
 }
 
-/// Why a topic gets no more partitions.
+/// Why partitions could not be added.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum CreatePartitionsError {
     /// No such topic.
     #[error("There is no topic of that name.")]
     UnknownTopic,
-    /// It has as many already.
+    /// The topic already has that many partitions.
     #[error("Topic already has {0} partition(s).")]
     SameCount(i32),
-    /// It has more already.
-    #[error("Topic {name} has {current} partition(s) now; {wanted} would be fewer.")]
+    /// The topic already has more partitions.
+    #[error("Topic {name} has {current} partition(s); the count cannot be reduced to {wanted}.")]
     NoIncrease {
         /// The topic.
         name: ByteString,
-        /// Partitions that it has.
+        /// The current count.
         current: i32,
-        /// Partitions asked for.
+        /// The requested count.
         wanted: i32,
     },
     /// The request names it more than once.
-    #[error("The request has this topic more than once.")]
+    #[error("The request contains this topic more than once.")]
     Duplicate,
-    /// The assignment is not legal.
+    /// The assignment is invalid.
     #[error(transparent)]
     Assignment(#[from] AssignmentError),
     /// Too few brokers for the topic's replication factor.
     #[error(transparent)]
     ReplicationFactor(#[from] PlacementError),
-    /// The request as a whole asks for too much.
-    #[error("A request may create {MAX_PARTITIONS_PER_REQUEST} partitions at most.")]
+    /// The request exceeds the partition limit.
+    #[error("A request may create at most {MAX_PARTITIONS_PER_REQUEST} partitions.")]
     TooManyPartitions,
 }
 
-/// Each topic of the request once, in its order.
+/// One result per distinct topic, in request order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreatePartitionsResponse {
-    /// Names and what became of them.
+    /// The topic names and their results.
     pub topics: Vec<(ByteString, Result<(), CreatePartitionsError>)>,
 }
 
@@ -144,8 +144,9 @@ fn add(
         .collect()
 }
 
-/// A partition as it starts: led by the first of its replicas that is alive, with all that are alive in sync. Where these are fewer than
-/// `min_insync`, nothing can be committed yet, and the others, which have all of that, are eligible to lead (KIP-966).
+/// Builds the record for a new partition. The live replicas form the ISR and the first of them leads. If they are fewer
+/// than `min_insync`, nothing can be committed yet, so the other replicas miss no committed data and form the ELR
+/// (KIP-966).
 pub(super) fn new_partition(
     image: &MetadataImage,
     (topic_id, partition_id): (Uuid, i32),

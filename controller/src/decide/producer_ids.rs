@@ -1,4 +1,4 @@
-//! Handing out producer ids in blocks.
+//! Producer id block allocation.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,14 +8,14 @@ use crate::record::ProducerIdsRecord;
 /// Ids in a block, as in Kafka.
 pub const PRODUCER_ID_BLOCK: u32 = 1_000;
 
-/// Asks for a block of producer ids that nobody else will get. What a broker does not use of it is lost when it stops.
+/// Allocates an exclusive block of producer ids. Ids still unused when the broker stops are never reused.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct AllocateProducerIds {
-    /// The broker that asks.
+    /// The requesting broker.
     pub broker_id: i32,
-    /// The epoch of its registration.
+    /// The broker epoch.
     pub broker_epoch: i64,
-    /// How many; [`PRODUCER_ID_BLOCK`] is usual.
+    /// The block size, normally [`PRODUCER_ID_BLOCK`].
     pub count: u32,
 }
 
@@ -24,18 +24,18 @@ pub struct AllocateProducerIds {
 pub struct ProducerIdBlock {
     /// The first id.
     pub first: i64,
-    /// How many follow one another from it.
+    /// The number of consecutive ids.
     pub count: u32,
 }
 
-/// Why no ids were given.
+/// Why the allocation failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum AllocateProducerIdsError {
-    /// The broker is not registered like that.
+    /// The broker is not registered with that epoch.
     #[error(transparent)]
     Broker(#[from] UnknownBroker),
-    /// All are given out.
-    #[error("All producer ids have been given out: {0} are left.")]
+    /// The id space is exhausted.
+    #[error("Producer ids are exhausted: only {0} are left.")]
     Exhausted(i64),
 }
 

@@ -1,12 +1,13 @@
-//! Moving replicas to other brokers (KIP-455).
+//! Partition reassignment (KIP-455).
 //!
-//! A reassignment has three steps. First the partition gets the replicas that it shall have beside those that it has, and the image
-//! says which come and which go. Then the new ones catch up and join the ISR, as replicas do. With the report of the last of them those that
-//! go are taken out ([`Change::completed`]), and the partition is what it should be. What has nothing to wait for is done at once.
+//! A reassignment has three steps. First, the target replicas are added to the current ones, and the image lists the
+//! adding and removing replicas. Next, the new replicas catch up and join the ISR. When the last one joins, the
+//! removing replicas are dropped ([`Change::completed`]). A reassignment with nothing to wait for completes
+//! immediately.
 //!
-//! Where this differs from Kafka: a reassignment that takes the place of another one drops at once what that was adding and is not wanted
-//! any more, so that taking it back always leads to what there was before the first (Kafka keeps such a replica for good then); and
-//! taking back never elects an unclean leader, whatever `unclean.leader.election.enable` says.
+//! There are two differences from Kafka. A reassignment that replaces another immediately drops adding replicas that
+//! are no longer in the target, so cancelling always restores the original assignment (Kafka keeps such replicas
+//! permanently). And cancelling never elects an unclean leader, regardless of `unclean.leader.election.enable`.
 
 use std::collections::BTreeSet;
 
@@ -21,50 +22,50 @@ use crate::{
     record::PartitionChangeRecord,
 };
 
-/// Asks for replicas to be moved; each partition succeeds or fails by itself.
+/// Starts or cancels reassignments. Each partition succeeds or fails independently.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct AlterPartitionReassignments {
-    /// Topics with what their partitions shall have.
+    /// The topics, with the target of each partition.
     pub topics: Vec<(ByteString, Vec<Target>)>,
-    /// Whether a partition may get more or fewer replicas than it has (KIP-860).
+    /// Whether the replication factor may change (KIP-860).
     pub allow_factor_change: bool,
 }
 
-/// Number of a partition, and the replicas that it shall have in order of preference; `None` takes back what is under way.
+/// A partition index and its target replicas in preference order. `None` cancels the reassignment in progress.
 pub type Target = (i32, Option<Vec<i32>>);
 
-/// Why the replicas of a partition stay as they are.
+/// Why a reassignment was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum ReassignError {
     /// No such topic or partition.
     #[error("There is no such topic or partition.")]
     Unknown,
-    /// There is nothing to take back.
+    /// There is no reassignment to cancel.
     #[error("No partition reassignment is in progress.")]
     NotInProgress,
-    /// The replicas are not legal.
+    /// The assignment is invalid.
     #[error(transparent)]
     Assignment(#[from] AssignmentError),
-    /// The number of replicas would be another, and must not be.
+    /// The replication factor would change, which the request disallows.
     #[error("The replication factor would change from {from} to {to}.")]
     FactorChanges {
-        /// Replicas that the partition has, or shall have when what is under way is done.
+        /// The current replication factor, or the target of the reassignment in progress.
         from: usize,
-        /// Replicas asked for.
+        /// The requested replication factor.
         to: usize,
     },
     /// The only replicas in sync are those that would be dropped.
-    #[error("Only replicas that would be dropped are in sync: acknowledged records could be lost.")]
+    #[error("All in-sync replicas would be removed, which could lose acknowledged records.")]
     NobodyInSync,
     /// The request names the partition more than once.
     #[error("The request names the partition more than once.")]
     Duplicate,
-    /// The request as a whole asks for too much.
-    #[error("A request may reassign {MAX_PARTITIONS_PER_REQUEST} partitions at most.")]
+    /// The request exceeds the partition limit.
+    #[error("A request may reassign at most {MAX_PARTITIONS_PER_REQUEST} partitions.")]
     TooMany,
 }
 
-/// The topics of the request with the numbers of their partitions and what became of them, in its order.
+/// The result of each partition, grouped by topic, in request order.
 pub type Reassignments = Vec<(ByteString, Vec<(i32, Result<(), ReassignError>)>)>;
 
 impl Command for AlterPartitionReassignments {

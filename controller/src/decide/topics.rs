@@ -23,12 +23,12 @@ use crate::{
     topic_name::{self, METADATA_TOPIC, TopicNameError},
 };
 
-/// Asks for topics to be created; each succeeds or fails by itself.
+/// Creates topics. Each topic succeeds or fails independently.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct CreateTopics {
     /// The topics.
     pub topics: Vec<NewTopic>,
-    /// Only check and say what would be created.
+    /// Validate and return the result without creating anything.
     pub validate_only: bool,
 }
 
@@ -39,16 +39,16 @@ pub struct NewTopic {
     pub name: ByteString,
     /// Number of partitions, -1 for the default. Must be -1 with assignments.
     pub partitions: i32,
-    /// Number of replicas of each, -1 for the default. Must be -1 with assignments.
+    /// The replication factor, or -1 for the default. Must be -1 with assignments.
     pub replication_factor: i16,
-    /// Replicas chosen by hand; empty to have them chosen.
+    /// The manual replica assignment; empty for automatic placement.
     pub assignments: Vec<ManualAssignment>,
-    /// Configuration to start with; a null value is refused.
+    /// The initial config. Null values are rejected.
     pub configs: Vec<(ByteString, Option<ByteString>)>,
 }
 
 impl NewTopic {
-    /// A topic with everything chosen by default.
+    /// Describes a topic with default settings.
     pub fn named(name: impl Into<ByteString>) -> Self {
         NewTopic {
             name: name.into(),
@@ -60,67 +60,67 @@ impl NewTopic {
     }
 }
 
-/// The replicas of one partition, chosen by hand.
+/// The manual replica assignment of one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ManualAssignment {
-    /// Number of the partition.
+    /// The partition index.
     pub partition: i32,
     /// Brokers in order of preference.
     pub brokers: Vec<i32>,
 }
 
-/// What was created, or would be.
+/// A topic that was created or validated.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreatedTopic {
-    /// Its id; of a topic that was only validated, one that will not be used.
+    /// The topic id. With `validate_only`, it is never used.
     pub id: Uuid,
     /// Number of partitions.
     pub partitions: i32,
-    /// Number of replicas of each.
+    /// The replication factor.
     pub replication_factor: i16,
     /// The configuration that was set.
     pub configs: BTreeMap<String, String>,
 }
 
-/// Why a topic is not created.
+/// Why a topic could not be created.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum CreateTopicError {
-    /// There is one of that name.
+    /// The topic already exists.
     #[error("Topic '{0}' already exists.")]
     Exists(ByteString),
-    /// The name is not legal.
+    /// The name is invalid.
     #[error(transparent)]
     Name(#[from] TopicNameError),
     /// The request names it more than once.
-    #[error("The request has this topic more than once.")]
+    #[error("The request contains this topic more than once.")]
     Duplicate,
-    /// The name of the metadata topic.
+    /// The name is reserved for the metadata topic.
     #[error("{METADATA_TOPIC} is the metadata log: it cannot be created.")]
     MetadataTopic,
-    /// 0 partitions or fewer.
+    /// The partition count is not positive.
     #[error("The number of partitions must be at least 1, or -1 for the default.")]
     Partitions,
-    /// The replication factor cannot be had.
+    /// The replication factor cannot be satisfied.
     #[error(transparent)]
     ReplicationFactor(#[from] PlacementError),
-    /// Both an assignment and a count.
-    #[error("With an assignment the {0} must be -1: it follows from the assignment.")]
+    /// Both a manual assignment and a count were given.
+    #[error("The {0} must be -1 when a manual assignment is given.")]
     CountAndAssignment(Cow<'static, str>),
-    /// The assignment is not legal.
+    /// The assignment is invalid.
     #[error(transparent)]
     Assignment(#[from] AssignmentError),
-    /// The configuration is not legal.
+    /// The config is invalid.
     #[error(transparent)]
     Config(#[from] InvalidConfig),
-    /// The request as a whole asks for too much.
-    #[error("A request may create {MAX_PARTITIONS_PER_REQUEST} partitions at most.")]
+    /// The request exceeds the partition limit.
+    #[error("A request may create at most {MAX_PARTITIONS_PER_REQUEST} partitions.")]
     TooManyPartitions,
 }
 
-/// Each topic of the request once, in its order; a name that came twice, once.
+/// One result per distinct topic name, in request order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateTopicsResponse {
-    /// Names and what became of them.
+    /// The topic names and their results.
     pub topics: Vec<(ByteString, Result<CreatedTopic, CreateTopicError>)>,
 }
 
@@ -138,7 +138,7 @@ impl Command for CreateTopics {
         for topic in &self.topics {
             *times.entry(topic.name.clone()).or_default() += 1;
         }
-        // Names of this request as metrics would show them, so that no two of them collide either.
+        // Names as normalized for metrics, to detect collisions within this request too.
         let mut folded = BTreeMap::new();
         for topic in self.topics {
             let result = match times.remove(&topic.name) {
@@ -159,7 +159,8 @@ impl Command for CreateTopics {
     }
 }
 
-/// Partitions that a request asks for, without overflow. A topic counts as one at least, so this bounds topics too.
+/// Counts the requested partitions, saturating. Each topic counts as at least one, so this also bounds the number of
+/// topics.
 fn requested_partitions(topics: &[NewTopic], default: i32) -> usize {
     topics.iter().fold(0, |sum: usize, topic| {
         let count = if !topic.assignments.is_empty() {
@@ -251,7 +252,7 @@ fn checked_configs(topic: &NewTopic, cx: &Context<'_>) -> Result<BTreeMap<String
     Ok(configs)
 }
 
-/// The replicas of every partition of a new topic.
+/// Returns the replicas of every partition of a new topic.
 fn replicas(topic: &NewTopic, cx: &mut Context<'_>) -> Result<Vec<Vec<i32>>, CreateTopicError> {
     if !topic.assignments.is_empty() {
         return assigned(topic, cx);
@@ -300,7 +301,7 @@ fn unused_id(cx: &mut Context<'_>) -> Uuid {
     }
 }
 
-/// Asks for topics to be deleted; each succeeds or fails by itself.
+/// Deletes topics. Each topic succeeds or fails independently.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct DeleteTopics {
     /// The topics, by name or by id.
@@ -317,18 +318,18 @@ pub struct TopicReference {
 }
 
 impl TopicReference {
-    /// By name.
+    /// Refers to a topic by name.
     pub fn name(name: impl Into<ByteString>) -> Self {
         TopicReference { name: Some(name.into()), id: Uuid::ZERO }
     }
 
-    /// By id.
+    /// Refers to a topic by id.
     pub fn id(id: Uuid) -> Self {
         TopicReference { name: None, id }
     }
 }
 
-/// Why a topic is not deleted.
+/// Why a topic could not be deleted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum DeleteTopicError {
     /// No topic of that name.
@@ -338,20 +339,20 @@ pub enum DeleteTopicError {
     #[error("There is no topic with that id.")]
     UnknownId,
     /// Named more than once.
-    #[error("The request has this topic more than once, by {0}.")]
+    #[error("The request contains this topic {0} more than once.")]
     Duplicate(Cow<'static, str>),
     /// Neither name nor id.
-    #[error("Neither the name nor the id of a topic is given.")]
+    #[error("Neither a topic name nor a topic id was specified.")]
     Neither,
     /// Both name and id.
-    #[error("Give the name or the id of a topic, not both.")]
+    #[error("Specify either a topic name or a topic id, not both.")]
     Both,
 }
 
-/// Each topic of the request once, in its order.
+/// One result per distinct topic, in request order.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteTopicsResponse {
-    /// What was asked for (completed with name and id where the topic exists) and what became of it.
+    /// Each requested topic and its result. Both name and id are filled in if the topic exists.
     pub topics: Vec<(TopicReference, Result<(), DeleteTopicError>)>,
 }
 
@@ -375,7 +376,7 @@ impl Command for DeleteTopics {
                 (Some(times), None) if times > 1 => Err(DeleteTopicError::Duplicate("id".into())),
                 _ => find(cx, &reference),
             };
-            // Once by name and once by id is twice as well.
+            // A topic given once by name and once by id is also a duplicate.
             let found = found.and_then(|topic| match deleted.insert(topic.id) {
                 true => Ok(topic),
                 false => Err(DeleteTopicError::Duplicate("id".into())),

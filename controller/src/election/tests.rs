@@ -40,7 +40,7 @@ fn only_replicas_in_sync_lead_without_loss() {
     assert_eq!(elect(&of, |id| id != 2, Wanted::Any).leader, 3);
     assert_eq!(elect(&of, |id| id == 1, Wanted::Any).leader, NO_LEADER);
     assert_eq!(elect(&of, |id| id == 1, Wanted::Unclean), Elected { leader: 1, unclean: true });
-    // Who was in sync last and lost its disk leads only where there is nobody else.
+    // A last ISR member that lost its disk is elected only as a last resort.
     let lost = PartitionImage { last_known_elr: vec![1], ..partition(NO_LEADER, &[1, 2, 3], &[], &[]) };
     assert_eq!(elect(&lost, all, Wanted::Unclean), Elected { leader: 2, unclean: true });
     assert_eq!(elect(&lost, |id| id == 1, Wanted::Unclean), Elected { leader: 1, unclean: true });
@@ -73,7 +73,7 @@ fn who_was_in_sync_last_stays_eligible() {
     for lossy in [Returning::Torn, Returning::Unknown] {
         assert_eq!((restarted(lossy).isr, restarted(lossy).elr), (Some(vec![1]), None));
     }
-    // With one replica in sync being enough, the others are nothing special.
+    // With min.insync.replicas=1 the ELR stays empty.
     let enough = Change::of(&of, 1).gone(2, |id| id != 2).record(Uuid::ZERO, 0).unwrap();
     assert_eq!((enough.isr, enough.elr), (Some(vec![1]), None));
 }
@@ -110,7 +110,8 @@ fn nothing_changes_for_a_follower_that_was_out_already() {
 }
 
 proptest! {
-    /// Whatever comes and goes: the leader is alive and in sync, and the ISR never becomes empty nor gains what was not in sync.
+    /// After any failure or return, the leader is alive and in sync, and the ISR never becomes empty or gains an
+    /// out-of-sync replica.
     #[test]
     fn leaders_are_alive_and_in_sync(
         isr in proptest::sample::subsequence(vec![1, 2, 3, 4], 1..=4),
@@ -146,17 +147,17 @@ fn the_last_one_in_sync_comes_back() {
         let record = change.record(Uuid::ZERO, 0).unwrap();
         (record.leader, record.isr, record.elr, record.last_known_elr)
     };
-    // It leads as before while it has everything, or nobody is known to have more.
+    // It is re-elected if its log is complete or no replica is known to have more.
     let eligible = partition(NO_LEADER, &[1, 2, 3], &[1], &[2]);
     let alone = partition(NO_LEADER, &[1, 2, 3], &[1], &[]);
     assert_eq!(restart(&eligible, Returning::Complete), (1, None, None, None));
     assert_eq!(restart(&alone, Returning::Complete), (1, None, None, None));
     assert_eq!(restart(&alone, Returning::Torn), (1, None, None, None));
     assert_eq!(restart(&partition(NO_LEADER, &[1], &[1], &[]), Returning::Unknown), (1, None, None, None));
-    // Who is eligible takes its place; nobody leads before that one is back.
+    // An ELR member replaces it, and the partition has no leader until that member returns.
     for lossy in [Returning::Torn, Returning::Unknown] {
         assert_eq!(restart(&eligible, lossy), (NO_LEADER_CHANGE, Some(vec![2]), Some(vec![]), None));
     }
-    // An empty disk must not make the others cut what they have.
+    // An empty disk must not make the other replicas truncate their logs.
     assert_eq!(restart(&alone, Returning::Unknown), (NO_LEADER_CHANGE, Some(vec![]), None, Some(vec![1])));
 }

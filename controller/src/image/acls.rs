@@ -1,4 +1,4 @@
-//! Access rules in the image: who may, or may not, do what (KIP-11, KIP-290).
+//! ACLs in the metadata image (KIP-11, KIP-290).
 
 use std::fmt;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ordered::OrderedMap;
 
-/// Makes an enum of things that Kafka numbers.
+/// Defines an enum with Kafka's numeric ids.
 macro_rules! numbered {
     ($(#[$doc:meta])* $name:ident { $($(#[$variant_doc:meta])* $id:literal $variant:ident),+ $(,)? }) => {
         $(#[$doc])*
@@ -17,12 +17,12 @@ macro_rules! numbered {
         }
 
         impl $name {
-            /// Kafka's number for it.
+            /// Returns Kafka's numeric id.
             pub fn id(self) -> i8 {
                 match self { $($name::$variant => $id),+ }
             }
 
-            /// What has Kafka's number.
+            /// Converts from Kafka's numeric id.
             pub fn from_id(id: i8) -> Option<Self> {
                 match id { $($id => Some($name::$variant),)+ _ => None }
             }
@@ -31,7 +31,7 @@ macro_rules! numbered {
 }
 
 numbered! {
-    /// What an access rule is about.
+    /// The type of resource that an ACL applies to.
     ResourceType {
         /// A topic, by name.
         2 Topic,
@@ -49,65 +49,65 @@ numbered! {
 }
 
 numbered! {
-    /// Which names a rule is about.
+    /// How an ACL matches resource names.
     PatternType {
-        /// The very name, or all if that is `*`.
+        /// The exact name, or any name for `*`.
         3 Literal,
-        /// All that begin so.
+        /// Any name with this prefix.
         4 Prefixed,
     }
 }
 
 numbered! {
-    /// What may be done.
+    /// An operation that an ACL allows or denies.
     AclOperation {
-        /// Everything.
+        /// All operations.
         2 All,
-        /// Reading.
+        /// Read from the resource.
         3 Read,
-        /// Writing.
+        /// Write to the resource.
         4 Write,
-        /// Making it.
+        /// Create the resource.
         5 Create,
-        /// Deleting it.
+        /// Delete the resource.
         6 Delete,
-        /// Changing it.
+        /// Alter the resource.
         7 Alter,
-        /// Asking about it.
+        /// Describe the resource.
         8 Describe,
-        /// What only nodes of the cluster do.
+        /// Inter-broker and controller requests.
         9 ClusterAction,
-        /// Asking about its configuration.
+        /// Describe the resource's config.
         10 DescribeConfigs,
-        /// Changing its configuration.
+        /// Alter the resource's config.
         11 AlterConfigs,
-        /// Writing with a producer id.
+        /// Produce with a producer id.
         12 IdempotentWrite,
-        /// Making tokens for somebody else.
+        /// Create delegation tokens for another user.
         13 CreateTokens,
-        /// Asking about tokens of somebody else.
+        /// Describe another user's delegation tokens.
         14 DescribeTokens,
-        /// Transactions that somebody else commits.
+        /// Take part in externally coordinated transactions.
         15 TwoPhaseCommit,
     }
 }
 
-/// One access rule. The order keeps those of a resource together.
+/// One ACL binding. The sort order groups ACLs by resource.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Acl {
-    /// What it is about.
+    /// The resource type.
     pub resource_type: ResourceType,
-    /// Name of the resource, or how it begins.
+    /// The resource name or prefix.
     pub resource_name: ByteString,
-    /// Which of both.
+    /// Whether the name is literal or a prefix.
     pub pattern_type: PatternType,
-    /// For whom it is, as `Type:name`; `User:*` for everybody.
+    /// The principal as `Type:name`; `User:*` matches all users.
     pub principal: ByteString,
-    /// From which address; `*` for all.
+    /// The client address; `*` matches all.
     pub host: ByteString,
-    /// What may be done.
+    /// The operation.
     pub operation: AclOperation,
-    /// Whether it may, or may not.
+    /// The permission type: `true` for ALLOW, `false` for DENY.
     pub allows: bool,
 }
 
@@ -119,24 +119,24 @@ impl fmt::Display for Acl {
     }
 }
 
-/// All access rules.
+/// All ACLs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AclsImage {
     acls: OrderedMap<Acl, ()>,
 }
 
 impl AclsImage {
-    /// All of them, in order.
+    /// Iterates over the ACLs in sort order.
     pub fn iter(&self) -> impl Iterator<Item = &Acl> + '_ {
         self.acls.keys()
     }
 
-    /// Whether there is this very rule.
+    /// Whether this exact ACL exists.
     pub fn contains(&self, acl: &Acl) -> bool {
         self.acls.contains_key(acl)
     }
 
-    /// Whether a rule was made or deleted between this image and a later one.
+    /// Whether any ACL was created or deleted between this image and `after`.
     pub fn differs(&self, after: &AclsImage) -> bool {
         let mut differs = false;
         self.acls.diff(&after.acls, |_, before, now| differs |= before != now);

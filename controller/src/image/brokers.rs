@@ -8,13 +8,13 @@ use serde::{Deserialize, Serialize};
 
 use super::ordered::OrderedMap;
 
-/// How a listener is secured, with Kafka's ids.
+/// A listener's security protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum SecurityProtocol {
     /// Neither encryption nor authentication.
     #[default]
     Plaintext,
-    /// TLS, identity by certificate if at all.
+    /// TLS, with optional client certificate authentication.
     Ssl,
     /// SASL over plain TCP.
     SaslPlaintext,
@@ -23,7 +23,7 @@ pub enum SecurityProtocol {
 }
 
 impl SecurityProtocol {
-    /// Kafka's number for it.
+    /// Returns Kafka's numeric id.
     pub fn id(self) -> i16 {
         match self {
             SecurityProtocol::Plaintext => 0,
@@ -33,17 +33,17 @@ impl SecurityProtocol {
         }
     }
 
-    /// Whether what is said is hidden.
+    /// Whether traffic is encrypted.
     pub fn has_tls(self) -> bool {
         matches!(self, SecurityProtocol::Ssl | SecurityProtocol::SaslSsl)
     }
 
-    /// Whether clients prove who they are.
+    /// Whether clients authenticate with SASL.
     pub fn has_sasl(self) -> bool {
         matches!(self, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl)
     }
 
-    /// The protocol of Kafka's number.
+    /// Converts from Kafka's numeric id.
     pub fn from_id(id: i16) -> Option<Self> {
         Some(match id {
             0 => SecurityProtocol::Plaintext,
@@ -54,7 +54,7 @@ impl SecurityProtocol {
         })
     }
 
-    /// Kafka's name for it.
+    /// Returns Kafka's name for the protocol.
     pub fn name(self) -> &'static str {
         match self {
             SecurityProtocol::Plaintext => "PLAINTEXT",
@@ -82,7 +82,7 @@ impl FromStr for SecurityProtocol {
     }
 }
 
-/// Where a node is reached.
+/// An advertised endpoint of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Endpoint {
     /// Name of the listener.
@@ -91,7 +91,7 @@ pub struct Endpoint {
     pub host: ByteString,
     /// Advertised port.
     pub port: u16,
-    /// How it is secured.
+    /// The security protocol.
     pub security: SecurityProtocol,
 }
 
@@ -100,23 +100,23 @@ pub struct Endpoint {
 pub struct BrokerImage {
     /// `node.id`.
     pub id: i32,
-    /// The epoch of this registration: greater than that of every earlier registration of any broker.
+    /// The broker epoch, which is greater than that of every earlier registration of any broker.
     pub epoch: i64,
-    /// The id that the broker's process made up when it started.
+    /// The random id that the broker generated at startup.
     pub incarnation: Uuid,
-    /// Where clients and other brokers reach it.
+    /// The endpoints advertised to clients and other brokers.
     pub endpoints: Vec<Endpoint>,
     /// `broker.rack`.
     pub rack: Option<ByteString>,
-    /// A fenced broker leads nothing and is shown to no client.
+    /// A fenced broker leads no partitions and is hidden from clients.
     pub fenced: bool,
-    /// Whether it said that it is about to stop; it gets no new leadership.
+    /// Whether the broker is shutting down, which excludes it from elections.
     pub in_controlled_shutdown: bool,
     /// Feature levels that it supports: name to (min, max).
     pub features: BTreeMap<ByteString, (i16, i16)>,
-    /// Ids of its log directories that are in order.
+    /// Ids of the online log directories.
     pub log_dirs: Vec<Uuid>,
-    /// Those of its log directories that get no new replicas (KIP-1066).
+    /// Log directories that accept no new replicas (KIP-1066).
     pub cordoned_dirs: Vec<Uuid>,
 }
 
@@ -126,12 +126,12 @@ impl BrokerImage {
         !self.fenced && !self.in_controlled_shutdown
     }
 
-    /// Whether it gets no new replicas: all of its log directories are cordoned.
+    /// Whether all log directories are cordoned, so that the broker accepts no new replicas.
     pub fn is_cordoned(&self) -> bool {
         !self.cordoned_dirs.is_empty() && self.log_dirs.iter().all(|directory| self.cordoned_dirs.contains(directory))
     }
 
-    /// The endpoint of a listener.
+    /// Returns the endpoint of a listener.
     pub fn endpoint(&self, listener: &str) -> Option<&Endpoint> {
         self.endpoints.iter().find(|endpoint| endpoint.listener == *listener)
     }
@@ -144,17 +144,17 @@ pub struct BrokersImage {
 }
 
 impl BrokersImage {
-    /// A broker by its id.
+    /// Looks up a broker by id.
     pub fn get(&self, id: i32) -> Option<&Arc<BrokerImage>> {
         self.by_id.get(&id)
     }
 
-    /// All brokers in order of their ids, fenced ones too.
+    /// Iterates over all brokers in id order, including fenced ones.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<BrokerImage>> + '_ {
         self.by_id.values()
     }
 
-    /// Brokers that clients may see.
+    /// Iterates over the brokers visible to clients.
     pub fn unfenced(&self) -> impl Iterator<Item = &Arc<BrokerImage>> + '_ {
         self.iter().filter(|broker| !broker.fenced)
     }
@@ -169,7 +169,7 @@ impl BrokersImage {
         self.by_id.len()
     }
 
-    /// Whether there are none.
+    /// Whether no broker is registered.
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
     }

@@ -1,4 +1,4 @@
-//! Run-time configuration in the image: only what was set, no defaults.
+//! Dynamic configs in the image. Only overrides are stored, not defaults.
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
@@ -9,7 +9,7 @@ use super::ordered::OrderedMap;
 /// Names of deleted SCRAM users that an image keeps.
 const MAX_DELETED_USERS: usize = 10_000;
 
-/// What kind of thing a configuration belongs to, with Kafka's resource ids.
+/// The type of a config resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ConfigKind {
     /// A topic, by name.
@@ -20,14 +20,14 @@ pub enum ConfigKind {
     ClientMetrics,
     /// A group, by id.
     Group,
-    /// Clients that have a quota: no resource that Kafka's APIs of configurations know.
+    /// A client quota entity. Not exposed through Kafka's config APIs.
     ClientQuota,
-    /// A user that proves by SCRAM who it is, with what is kept of its passwords; none of them either.
+    /// A user's SCRAM credentials. Not exposed through Kafka's config APIs.
     ScramUser,
 }
 
 impl ConfigKind {
-    /// Kafka's number for it.
+    /// Returns the numeric resource type id.
     pub fn id(self) -> i8 {
         match self {
             ConfigKind::Topic => 2,
@@ -39,12 +39,12 @@ impl ConfigKind {
         }
     }
 
-    /// Whether Kafka's APIs of configurations know it.
+    /// Whether Kafka's config APIs expose this type.
     pub fn is_public(self) -> bool {
         !matches!(self, ConfigKind::ClientQuota | ConfigKind::ScramUser)
     }
 
-    /// The kind of Kafka's number; `None` for kinds that have nothing stored in metadata (8 is loggers).
+    /// Converts from the numeric id. Returns `None` for types not stored in metadata, such as broker loggers (8).
     pub fn from_id(id: i8) -> Option<Self> {
         Some(match id {
             2 => ConfigKind::Topic,
@@ -71,32 +71,32 @@ impl fmt::Display for ConfigKind {
     }
 }
 
-/// Something that can be configured.
+/// A configurable resource.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ConfigResource {
-    /// What it is.
+    /// The resource type.
     pub kind: ConfigKind,
-    /// Its name; empty with [`ConfigKind::Broker`] for the default of all brokers.
+    /// The resource name. With [`ConfigKind::Broker`], an empty name means the cluster-wide default.
     pub name: String,
 }
 
 impl ConfigResource {
-    /// A topic.
+    /// Returns the resource for a topic.
     pub fn topic(name: impl Into<String>) -> Self {
         ConfigResource { kind: ConfigKind::Topic, name: name.into() }
     }
 
-    /// One broker.
+    /// Returns the resource for one broker.
     pub fn broker(id: i32) -> Self {
         ConfigResource { kind: ConfigKind::Broker, name: id.to_string() }
     }
 
-    /// The default of all brokers.
+    /// Returns the resource for cluster-wide broker defaults.
     pub fn all_brokers() -> Self {
         ConfigResource { kind: ConfigKind::Broker, name: String::new() }
     }
 
-    /// A group.
+    /// Returns the resource for a group.
     pub fn group(id: impl Into<String>) -> Self {
         ConfigResource { kind: ConfigKind::Group, name: id.into() }
     }
@@ -111,7 +111,7 @@ impl fmt::Display for ConfigResource {
     }
 }
 
-/// All run-time configuration by resource. A resource without any is not in it.
+/// All dynamic configs by resource. Resources without overrides have no entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConfigsImage {
     by_resource: OrderedMap<ConfigResource, Arc<BTreeMap<String, String>>>,
@@ -120,22 +120,22 @@ pub struct ConfigsImage {
 }
 
 impl ConfigsImage {
-    /// What was set for a resource; `None` when nothing is.
+    /// Returns a resource's overrides, or `None` if it has none.
     pub fn get(&self, resource: &ConfigResource) -> Option<&BTreeMap<String, String>> {
         self.by_resource.get(resource).map(|found| &**found)
     }
 
-    /// One value.
+    /// Returns one override.
     pub fn value(&self, resource: &ConfigResource, key: &str) -> Option<&str> {
         self.get(resource)?.get(key).map(String::as_str)
     }
 
-    /// All resources that have something set, in order.
+    /// Iterates over the resources with overrides, in sort order.
     pub fn iter(&self) -> impl Iterator<Item = (&ConfigResource, &BTreeMap<String, String>)> + '_ {
         self.by_resource.iter().map(|(resource, values)| (resource, &**values))
     }
 
-    /// Number of resources that have something set.
+    /// Returns the number of resources with overrides.
     pub fn len(&self) -> usize {
         self.by_resource.len()
     }
@@ -159,7 +159,7 @@ impl ConfigsImage {
         &self.by_resource
     }
 
-    /// Sets a value, or takes it out with `None`.
+    /// Sets a value, or removes it if `value` is `None`.
     pub(crate) fn set(&mut self, resource: &ConfigResource, key: &str, value: Option<&str>) {
         if resource.kind == ConfigKind::ScramUser && value.is_none() && self.deleted_users.len() < MAX_DELETED_USERS {
             self.deleted_users.insert(resource.clone(), ());
@@ -182,7 +182,7 @@ impl ConfigsImage {
         }
     }
 
-    /// Forgets a resource.
+    /// Removes all overrides of a resource.
     pub(crate) fn remove(&mut self, resource: &ConfigResource) {
         self.by_resource.remove(resource);
     }

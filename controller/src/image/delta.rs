@@ -1,4 +1,4 @@
-//! What differs between two images.
+//! The difference between two images.
 
 use std::sync::Arc;
 
@@ -7,28 +7,28 @@ use goatq_protocol::Uuid;
 
 use super::{ConfigResource, MetadataImage, TopicImage};
 
-/// One topic that is not the same in two images.
+/// A topic that differs between two images.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicChange {
     /// The topic's id.
     pub id: Uuid,
     /// The topic's name.
     pub name: ByteString,
-    /// As it was; `None` for a new topic.
+    /// The old state; `None` for a new topic.
     pub before: Option<Arc<TopicImage>>,
-    /// As it is; `None` for a deleted topic.
+    /// The new state; `None` for a deleted topic.
     pub after: Option<Arc<TopicImage>>,
-    /// Numbers of the partitions that are new or differ, in order; of a deleted topic, all.
+    /// Indexes of new or changed partitions, in order. For a deleted topic, all its partitions.
     pub partitions: Vec<i32>,
 }
 
-/// What differs between two images, found in time that follows what changed and not what there is.
+/// The difference between two images, computed in time proportional to the changes rather than the image size.
 ///
-/// It serves any two images: who was slow and missed images in between gets the sum. A topic that was deleted and made again
-/// under the same name is two changes, one for each id.
+/// It works for any two images, so a subscriber that skipped some gets the combined changes. A topic that was deleted
+/// and recreated under the same name appears as two changes, one per id.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MetadataDelta {
-    /// Topics that were made, deleted or changed, deleted ones first.
+    /// Created, deleted or changed topics, deleted ones first.
     pub topics: Vec<TopicChange>,
     /// Ids of brokers that were registered, changed or unregistered.
     pub brokers: Vec<i32>,
@@ -36,12 +36,12 @@ pub struct MetadataDelta {
     pub configs: Vec<ConfigResource>,
     /// Whether some feature level changed.
     pub features: bool,
-    /// Whether some access rule was made or deleted.
+    /// Whether any ACL was created or deleted.
     pub acls: bool,
 }
 
 impl MetadataDelta {
-    /// What happened from `before` to `after`.
+    /// Computes the changes from `before` to `after`.
     pub fn between(before: &MetadataImage, after: &MetadataImage) -> MetadataDelta {
         let (features, acls) = (before.features != after.features, before.acls.differs(&after.acls));
         let mut delta = MetadataDelta { features, acls, ..MetadataDelta::default() };
@@ -83,7 +83,7 @@ fn topic_change(id: Uuid, old: Option<&Arc<TopicImage>>, new: Option<&Arc<TopicI
     Some(TopicChange { id, name, before: old.cloned(), after: new.cloned(), partitions })
 }
 
-/// Partitions never go away, so what is in the new topic is all there is.
+/// Returns the changed partitions. Partitions are never removed, so scanning the new topic is enough.
 fn changed_partitions(old: &TopicImage, new: &TopicImage) -> Vec<i32> {
     let same = |partition: i32| match (old.partition(partition), new.partition(partition)) {
         (Some(old), Some(new)) => std::ptr::eq(old, new) || old == new,

@@ -6,14 +6,14 @@ use bytestring::ByteString;
 
 use crate::format::{BASE_FORMAT_LEVEL, FORMAT_FEATURE};
 
-/// Feature levels that the whole cluster has agreed on. Level 0 is the same as not being there.
+/// The cluster's finalized feature levels. Level 0 is equivalent to absent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FeaturesImage {
     levels: Arc<BTreeMap<ByteString, i16>>,
 }
 
 impl FeaturesImage {
-    /// The level of a feature, 0 when it is not finalized.
+    /// Returns a feature's level, or 0 if it is not finalized.
     pub fn level(&self, name: &str) -> i16 {
         self.levels.get(name).copied().unwrap_or(0)
     }
@@ -23,13 +23,13 @@ impl FeaturesImage {
         self.level(FORMAT_FEATURE).max(BASE_FORMAT_LEVEL)
     }
 
-    /// All finalized features with their levels, in order of their names. Their epoch, as ApiVersions shows it, is the
-    /// image's applied index.
+    /// Iterates over the finalized features in name order. ApiVersions reports the image's applied index as their
+    /// epoch.
     pub fn iter(&self) -> impl Iterator<Item = (&ByteString, i16)> + '_ {
         self.levels.iter().map(|(name, level)| (name, *level))
     }
 
-    /// Sets a level; 0 takes the feature out.
+    /// Sets a level; 0 removes the feature.
     pub(crate) fn set(&mut self, name: &ByteString, level: i16) {
         let levels = Arc::make_mut(&mut self.levels);
         if level == 0 {

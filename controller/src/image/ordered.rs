@@ -1,12 +1,12 @@
-//! An ordered map whose copies share their content.
+//! An ordered map with structural sharing.
 //!
-//! The metadata image is immutable and replaced on every change, with 100,000 entries and more in it. A plain ordered map would
-//! be copied whole each time. This one is a sorted list of small sorted chunks, all behind `Arc`: a copy costs one count, a
-//! change copies one chunk and the list of chunks, and comparing two versions skips the chunks they share.
+//! The metadata image is immutable, is replaced on every change and can hold over 100,000 entries. A plain ordered map
+//! would be copied in full each time. This map is a sorted list of small sorted chunks, all in `Arc`s: a clone
+//! increments one reference count, a change copies one chunk and the chunk list, and a diff skips shared chunks.
 
 use std::{borrow::Borrow, cmp::Ordering, sync::Arc};
 
-/// Entries in a full chunk; a chunk that grows beyond is cut in two.
+/// Maximum entries per chunk; a larger chunk is split.
 const CHUNK: usize = 64;
 
 type Chunk<K, V> = Arc<Vec<(K, V)>>;
@@ -45,7 +45,7 @@ impl<K, V> OrderedMap<K, V> {
         self.len
     }
 
-    /// Whether there are none.
+    /// Whether the map is empty.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -67,7 +67,7 @@ impl<K, V> OrderedMap<K, V> {
 }
 
 impl<K: Ord, V> OrderedMap<K, V> {
-    /// The chunk that holds the key if any does.
+    /// Returns the index of the chunk that would hold the key.
     fn chunk_of<Q: Ord + ?Sized>(&self, key: &Q) -> usize
     where
         K: Borrow<Q>,
@@ -82,7 +82,7 @@ impl<K: Ord, V> OrderedMap<K, V> {
         chunk.binary_search_by(|(candidate, _)| candidate.borrow().cmp(key))
     }
 
-    /// The value of a key.
+    /// Returns the value for a key.
     pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
@@ -92,7 +92,7 @@ impl<K: Ord, V> OrderedMap<K, V> {
         chunk.get(position).map(|(_, value)| value)
     }
 
-    /// Whether the key is there.
+    /// Whether the map contains the key.
     pub fn contains_key<Q: Ord + ?Sized>(&self, key: &Q) -> bool
     where
         K: Borrow<Q>,
@@ -113,7 +113,7 @@ impl<K: Ord, V> OrderedMap<K, V> {
 }
 
 impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
-    /// The value of a key, to be changed.
+    /// Returns a mutable reference to the value for a key.
     pub fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
@@ -124,11 +124,11 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
         chunk.get_mut(position).map(|(_, value)| value)
     }
 
-    /// Sets the value of a key; the value it had.
+    /// Inserts a value and returns the previous one.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let chunks = Arc::make_mut(&mut self.chunks);
         let at = chunks.partition_point(|chunk| chunk.last().is_some_and(|(last, _)| *last < key));
-        // Behind the last key: the last chunk grows.
+        // A key past the end goes into the last chunk.
         let at = at.min(chunks.len().saturating_sub(1));
         let Some(chunk) = chunks.get_mut(at) else {
             chunks.push(Arc::new(vec![(key, value)]));
@@ -142,7 +142,7 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
                 entries.insert(position, (key, value));
                 self.len += 1;
                 if entries.len() > CHUNK {
-                    // Keys often come in order: a full left chunk wastes least then.
+                    // Keys often arrive in order; keeping the left chunk full then wastes the least space.
                     let cut = if position + 1 == entries.len() { CHUNK } else { CHUNK / 2 };
                     let right = entries.split_off(cut);
                     chunks.insert(at + 1, Arc::new(right));
@@ -152,7 +152,7 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
         }
     }
 
-    /// Takes a key out; the value it had.
+    /// Removes a key and returns its value.
     pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,

@@ -1,4 +1,4 @@
-//! An image as the records that build it: the content of a snapshot.
+//! Converts an image to records, for snapshots.
 
 use bytestring::ByteString;
 

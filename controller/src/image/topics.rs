@@ -11,17 +11,17 @@ use crate::topic_name;
 /// The leader of a partition that has none.
 pub const NO_LEADER: i32 = -1;
 
-/// The directory of a replica whose broker lost it to a failure of the disk, or never had it (KIP-858).
+/// The directory id of a replica whose log directory failed or is unknown to its broker (KIP-858).
 pub const LOST_DIRECTORY: Uuid = Uuid::from_u128(1);
 
-/// One partition: who has it, who leads it, who is in sync.
+/// A partition's replicas, leader and ISR.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionImage {
     /// Id of the leading broker, [`NO_LEADER`] when no replica can lead.
     pub leader: i32,
-    /// Grows by one with every change of leader, and when the leader was restarted.
+    /// Incremented on every leader change and when the leader restarts.
     pub leader_epoch: i32,
-    /// Grows by one with every change of the partition.
+    /// Incremented on every change to the partition.
     pub partition_epoch: i32,
     /// All replicas in order of preference; never empty.
     pub replicas: Vec<i32>,
@@ -31,7 +31,7 @@ pub struct PartitionImage {
     pub elr: Vec<i32>,
     /// The last ISR member before the ISR became empty, at most one (KIP-966).
     pub last_known_elr: Vec<i32>,
-    /// The newest leader epoch that began with an unclean election, -1 for none: what was acknowledged before it may be lost.
+    /// The latest leader epoch that began with an unclean election, or -1. Records acknowledged before it may be lost.
     pub unclean_epoch: i32,
     /// The log directory of each replica, in the order of `replicas`.
     pub directories: Vec<Uuid>,
@@ -42,23 +42,24 @@ pub struct PartitionImage {
 }
 
 impl PartitionImage {
-    /// Whether some replica leads.
+    /// Whether the partition has a leader.
     pub fn has_leader(&self) -> bool {
         self.leader != NO_LEADER
     }
 
-    /// The log directory of a replica; the zero id while its broker has not said.
+    /// Returns a replica's log directory, which is the zero id until its broker assigns one.
     pub fn directory(&self, replica: i32) -> Option<Uuid> {
         let at = self.replicas.iter().position(|other| *other == replica)?;
         self.directories.get(at).copied()
     }
 
-    /// Whether the log directory of a replica failed: it cannot lead or be in sync, whatever its broker does.
+    /// Whether a replica's log directory failed. Such a replica cannot lead or join the ISR, even if its broker is
+    /// alive.
     pub fn is_lost(&self, replica: i32) -> bool {
         self.directory(replica) == Some(LOST_DIRECTORY)
     }
 
-    /// The replica that should lead when all are alive.
+    /// Returns the preferred leader, which is the first replica.
     pub fn preferred_leader(&self) -> i32 {
         self.replicas.first().copied().unwrap_or(NO_LEADER)
     }
@@ -68,12 +69,12 @@ impl PartitionImage {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
     }
 
-    /// The replicas without those that a reassignment is removing: what it shall have, in order of preference.
+    /// Returns the reassignment target in preference order: all replicas except those being removed.
     pub fn target_replicas(&self) -> Vec<i32> {
         self.replicas.iter().copied().filter(|replica| !self.removing_replicas.contains(replica)).collect()
     }
 
-    /// The replicas without those that a reassignment is adding: what it had before one began, in some order.
+    /// Returns the replicas from before the reassignment, in unspecified order: all except those being added.
     pub fn assigned_replicas(&self) -> Vec<i32> {
         self.replicas.iter().copied().filter(|replica| !self.adding_replicas.contains(replica)).collect()
     }
@@ -82,21 +83,21 @@ impl PartitionImage {
 /// One topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicImage {
-    /// Never the zero id, never used again after deletion.
+    /// The topic id. Never zero, and never reused after deletion.
     pub id: Uuid,
-    /// Its name; see [`crate::topic_name`] for what names there are.
+    /// The topic name; see [`crate::topic_name`] for the naming rules.
     pub name: ByteString,
     /// Partition `i` is at position `i`.
     pub partitions: Vec<Arc<PartitionImage>>,
 }
 
 impl TopicImage {
-    /// A partition by its number.
+    /// Looks up a partition by index.
     pub fn partition(&self, partition: i32) -> Option<&PartitionImage> {
         self.partitions.get(usize::try_from(partition).ok()?).map(|found| &**found)
     }
 
-    /// Number of partitions, as the protocol counts them.
+    /// Returns the partition count as the protocol's `i32`.
     pub fn partition_count(&self) -> i32 {
         i32::try_from(self.partitions.len()).unwrap_or(i32::MAX)
     }
@@ -107,34 +108,34 @@ impl TopicImage {
 pub struct TopicsImage {
     by_id: OrderedMap<Uuid, Arc<TopicImage>>,
     by_name: OrderedMap<ByteString, Uuid>,
-    /// Names with a dot or an underscore, under what metrics make of them. See [`crate::topic_name::fold`].
+    /// Names containing a dot or underscore, keyed by their normalized metric form. See [`crate::topic_name::fold`].
     by_folded: OrderedMap<ByteString, ByteString>,
     partitions: usize,
     removals: RemovalHistory,
 }
 
 impl TopicsImage {
-    /// A topic by its id.
+    /// Looks up a topic by id.
     pub fn by_id(&self, id: &Uuid) -> Option<&Arc<TopicImage>> {
         self.by_id.get(id)
     }
 
-    /// A topic by its name.
+    /// Looks up a topic by name.
     pub fn by_name(&self, name: &str) -> Option<&Arc<TopicImage>> {
         self.by_id.get(self.by_name.get(name)?)
     }
 
-    /// The id of a name.
+    /// Returns the id of the named topic.
     pub fn id_of(&self, name: &str) -> Option<Uuid> {
         self.by_name.get(name).copied()
     }
 
-    /// All topics in order of their names.
+    /// Iterates over all topics in name order.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<TopicImage>> + '_ {
         self.by_name.values().filter_map(|id| self.by_id.get(id))
     }
 
-    /// Topics whose name is `name` or sorts behind it, in order of their names.
+    /// Iterates over the topics in name order, starting at `name`.
     pub fn iter_from(&self, name: &str) -> impl Iterator<Item = &Arc<TopicImage>> + '_ {
         self.by_name.range_from(name).filter_map(|(_, id)| self.by_id.get(id))
     }
@@ -144,7 +145,7 @@ impl TopicsImage {
         self.by_id.len()
     }
 
-    /// Whether there are none.
+    /// Whether there are no topics.
     pub fn is_empty(&self) -> bool {
         self.by_id.is_empty()
     }
@@ -167,12 +168,12 @@ impl TopicsImage {
         &self.by_id
     }
 
-    /// The name of another topic that metrics could not tell from one of this name.
+    /// Returns another topic whose name collides with `name` in metrics.
     pub fn colliding(&self, name: &str) -> Option<&ByteString> {
         self.by_folded.get(&*topic_name::fold(name)?).filter(|other| &***other != name)
     }
 
-    /// Takes a topic in; one of that id or name must not be there.
+    /// Adds a topic. Its id and name must be unused.
     pub(crate) fn add(&mut self, topic: TopicImage) {
         self.partitions += topic.partitions.len();
         self.by_name.insert(topic.name.clone(), topic.id);
@@ -182,7 +183,7 @@ impl TopicsImage {
         self.by_id.insert(topic.id, Arc::new(topic));
     }
 
-    /// Takes a topic out.
+    /// Removes a topic.
     pub(crate) fn remove(&mut self, id: &Uuid) -> Option<Arc<TopicImage>> {
         let topic = self.by_id.remove(id)?;
         self.by_name.remove(&*topic.name);
@@ -193,7 +194,7 @@ impl TopicsImage {
         Some(topic)
     }
 
-    /// Adds the partition that comes next.
+    /// Appends a partition to a topic.
     pub(crate) fn push_partition(&mut self, id: &Uuid, partition: PartitionImage) {
         if let Some(topic) = self.by_id.get_mut(id) {
             Arc::make_mut(topic).partitions.push(Arc::new(partition));
@@ -201,7 +202,7 @@ impl TopicsImage {
         }
     }
 
-    /// A partition to be changed.
+    /// Returns a mutable reference to a partition.
     pub(crate) fn partition_mut(&mut self, id: &Uuid, partition: usize) -> Option<&mut PartitionImage> {
         let topic = Arc::make_mut(self.by_id.get_mut(id)?);
         topic.partitions.get_mut(partition).map(Arc::make_mut)

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// Brokers by rack and whether they are fenced.
+/// Builds brokers from (rack, fenced) pairs.
 fn brokers(of: &[(Option<u8>, bool)]) -> BrokersImage {
     let mut brokers = BrokersImage::default();
     for (id, (rack, fenced)) in (1..).zip(of) {
@@ -62,12 +62,12 @@ proptest! {
             prop_assert_eq!(replicas.len(), factor);
             prop_assert_eq!(check_assignment(&brokers, &[], replicas, Some(factor)), Ok(()));
             prop_assert!(!brokers.get(replicas[0]).unwrap().fenced, "a fenced broker leads");
-            // A fenced broker gets what no other of its rack can.
+            // A fenced broker is used only if its rack has no other broker left.
             for fenced in replicas.iter().filter(|id| brokers.get(**id).unwrap().fenced) {
                 let free = brokers.unfenced().find(|other| other.rack == rack_of(*fenced) && !replicas.contains(&other.id));
-                prop_assert!(free.is_none(), "{fenced} has it and not {free:?}");
+                prop_assert!(free.is_none(), "fenced broker {fenced} was chosen over {free:?}");
             }
-            // No rack has two replicas more than another that still had a broker to give.
+            // No rack has two more replicas than a rack that still has an unused broker.
             let used = count(replicas.iter().map(|id| rack_of(*id)));
             let most = used.values().max().copied().unwrap_or(0);
             for (rack, size) in &sizes {
@@ -80,7 +80,7 @@ proptest! {
     }
 
     #[test]
-    fn equal_racks_lead_and_hold_the_same(
+    fn leaders_are_balanced_over_equal_racks(
         racks in 1..4usize, per_rack in 1..4usize, rounds in 1..4usize, factor in 1..4usize, seed: u64,
     ) {
         let of: Vec<_> = (0..racks * per_rack).map(|at| (Some((at % racks) as u8), false)).collect();
@@ -93,7 +93,7 @@ proptest! {
 
 proptest! {
     #[test]
-    fn brokers_lead_the_same_whatever_racks_they_are_in(
+    fn leaders_are_balanced_regardless_of_racks(
         of in proptest::collection::vec((proptest::option::of(0..4u8), Just(false)), 1..12),
         partitions in 1..60usize, factor in 1..4usize, seed: u64,
     ) {
@@ -104,7 +104,7 @@ proptest! {
     }
 
     #[test]
-    fn brokers_of_equal_racks_hold_the_same(
+    fn replicas_are_balanced_over_equal_racks(
         racks in 1..5usize, per_rack in 1..5usize, partitions in 1..60usize, factor in 1..5usize, seed: u64,
     ) {
         let of: Vec<_> = (0..racks * per_rack).map(|at| (Some((at % racks) as u8), false)).collect();
@@ -115,7 +115,7 @@ proptest! {
     }
 
     #[test]
-    fn who_is_cordoned_or_to_be_emptied_gets_nothing(
+    fn cordoned_and_draining_brokers_get_no_replicas(
         standing in proptest::collection::vec(0..3u8, 1..10), factor in 1..5usize, seed: u64,
     ) {
         let mut brokers = brokers(&vec![(None, false); standing.len()]);

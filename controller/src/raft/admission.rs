@@ -8,24 +8,24 @@ use serde::{Deserialize, Serialize};
 
 use super::{Membership, QuorumNode};
 
-/// Nodes without a vote that a quorum takes at most.
+/// Maximum number of observers (Raft learners).
 pub const MAX_LEARNERS: usize = 10_000;
 
-/// What is to be done about a node that says where it is and what its directory is.
+/// The action for a node that announces its endpoints and directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Admission {
-    /// All of it is known.
+    /// The membership is already up to date.
     Known,
-    /// It is new: it gets the metadata, and no vote.
+    /// Add the node as an observer.
     Add,
-    /// It is known, but not like that.
+    /// Update the node's endpoints or directory.
     Update,
 }
 
-/// Why a node is not taken.
+/// Why a node was not admitted.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum Refusal {
-    /// A voter with another disk.
+    /// A voter has a different disk.
     #[error(
         "voter {node} has log directory {expected}, but this node uses the same node.id with log directory {given}. Give \
          it a node.id of its own; to replace the voter, stop the voter and start this node with the controller role"
@@ -33,26 +33,26 @@ pub enum Refusal {
     SwappedDisk {
         /// The node.
         node: i32,
-        /// The directory that it had.
+        /// The directory id in the membership.
         expected: Uuid,
-        /// The directory that it has.
+        /// The directory id that the node presented.
         given: Uuid,
     },
-    /// A disk that is another node's.
-    #[error("node {node} comes with log directory {directory}, which is that of node {other}")]
+    /// The disk belongs to another node.
+    #[error("node {node} presented log directory {directory}, which belongs to node {other}")]
     ForeignDisk {
         /// The node.
         node: i32,
         /// The directory.
         directory: Uuid,
-        /// Whose it is.
+        /// The node that owns the directory.
         other: i32,
     },
-    /// An id that is none.
-    #[error("{0} cannot be the id of a node")]
+    /// The node id is negative.
+    #[error("{0} is not a valid node id")]
     Id(i32),
-    /// There are too many.
-    #[error("the quorum has {MAX_LEARNERS} nodes without a vote already")]
+    /// The observer limit was reached.
+    #[error("the quorum already has the maximum of {MAX_LEARNERS} observers")]
     TooMany,
 }
 
@@ -60,7 +60,7 @@ fn number(id: u64) -> i32 {
     i32::try_from(id).unwrap_or(i32::MAX)
 }
 
-/// What to do about node `id`, which says that it is `node`.
+/// Decides how to admit node `id`, which announced itself as `node`.
 ///
 /// # Errors
 /// See [`Refusal`].

@@ -1,13 +1,14 @@
-//! An entry of the metadata log as one record batch of one record.
+//! Encodes each metadata log entry as a batch with a single record.
 //!
 //! | entry | batch | key | value |
 //! |---|---|---|---|
-//! | change of metadata | data | none | version (i16, 0), `based_on` (i64), records |
+//! | metadata change | data | none | version (i16, 0), `based_on` (i64), records |
 //! | first of a term | control | `LEADER_CHANGE` | empty |
 //! | membership | control | `KRAFT_VOTERS` | [`super::membership`] |
 //!
-//! The index is the offset and the term is the leader epoch of the batch, so one batch holds one record whatever it carries: offsets
-//! count entries. Everything that serves partition logs serves this one as well: CRC, recovery, truncation, `log dump`.
+//! The Raft index is the offset and the term is the batch's leader epoch. Because offsets count entries, a batch always
+//! holds exactly one record. All partition log machinery also works on this log: CRCs, recovery, truncation and `log
+//! dump`.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use goatq_protocol::record::{
@@ -22,7 +23,7 @@ const DATA_VERSION: i16 = 0;
 /// Bytes of a data value before its records.
 const DATA_HEAD: usize = 10;
 
-/// Largest entry in bytes of encoded records. Far above what decisions make, far below what a batch can hold.
+/// Maximum size of an entry's encoded records. Far above what decisions produce, and far below the batch size limit.
 pub const MAX_ENTRY: usize = 256 << 20;
 
 /// Why an entry cannot be written or read.
@@ -36,33 +37,33 @@ pub enum EntryError {
         /// The index.
         index: u64,
     },
-    /// Not written.
+    /// Encoding failed.
     #[error("entry {index} cannot be written: {reason}")]
     Write {
         /// The index.
         index: u64,
-        /// Why.
+        /// The reason.
         reason: String,
     },
-    /// The batch is damaged.
+    /// The batch is corrupt.
     #[error("entry at offset {offset}: {source}")]
     Batch {
         /// Its offset.
         offset: i64,
-        /// What is wrong.
+        /// The cause.
         source: BatchError,
     },
-    /// The batch is in order but no entry.
+    /// The batch is intact but is not a valid entry.
     #[error("entry at offset {offset}: {reason}")]
     Content {
         /// Its offset.
         offset: i64,
-        /// What is wrong.
+        /// The reason.
         reason: String,
     },
 }
 
-/// Writes an entry.
+/// Encodes an entry.
 pub fn encode(entry: &Entry) -> Result<Batch, EntryError> {
     let (term, index) = (entry.log_id.leader_id.term, entry.log_id.index);
     let position = EntryError::Position { term, index };
@@ -95,7 +96,7 @@ fn encode_data(data: &EntryData) -> Bytes {
     value.freeze()
 }
 
-/// Reads an entry. The batch's CRC is checked here.
+/// Decodes an entry and verifies the batch CRC.
 pub fn decode(batch: &Batch) -> Result<Entry, EntryError> {
     let header = batch.header();
     let offset = header.base_offset;
@@ -118,10 +119,10 @@ pub fn decode(batch: &Batch) -> Result<Entry, EntryError> {
                 let membership = membership::decode(value).map_err(|error| content(&error.to_string()))?;
                 EntryPayload::Membership(membership)
             }
-            other => return Err(content(&format!("control record {other:?} is not known"))),
+            other => return Err(content(&format!("unknown control record {other:?}"))),
         }
     } else {
-        EntryPayload::Normal(decode_data(value).ok_or_else(|| content("its value is of an unknown version"))?)
+        EntryPayload::Normal(decode_data(value).ok_or_else(|| content("its value has an unknown version"))?)
     };
     Ok(Entry { log_id: log_id(term, index), payload })
 }

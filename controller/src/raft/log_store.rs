@@ -1,8 +1,8 @@
-//! The metadata log under openraft: entries in a partition log, vote and purge mark beside it.
+//! Openraft's log store: entries in a partition log, with the vote and purge point in a separate file.
 //!
-//! Appends are written to the page cache at once and completed by the directory's group commit, in order, so that a metadata change
-//! shares its sync with whatever else the node appends. Votes, truncation and purging wait until all appends before them are durable:
-//! writes of this store never overtake one another.
+//! Appends go to the page cache immediately and are completed in order by the directory's group commit, so a metadata
+//! change shares its sync with the node's other appends. Votes, truncation and purging wait until all earlier appends
+//! are durable, so writes are never reordered.
 
 use std::{
     collections::VecDeque,
@@ -37,13 +37,13 @@ use crate::service::MetadataStorage;
 
 /// Directory of the metadata log within its log directory.
 pub const DIRECTORY: &str = "__cluster_metadata-0";
-/// File beside it which says that there has been one.
+/// Marker file next to that directory, recording that a metadata log was created.
 const MARK: &str = ".goatq-metadata";
 
-/// Bytes of entries that one read brings at a time.
+/// Bytes of entries per read.
 const READ: usize = 1 << 20;
 
-/// How the metadata log is kept: small segments, so that purged ones go soon; nothing removed but by purging.
+/// Returns the metadata log config. Segments are small so that purged ones are deleted soon, and retention is off.
 fn log_config() -> LogConfig {
     LogConfig {
         segment_bytes: 16 << 20,
@@ -54,13 +54,13 @@ fn log_config() -> LogConfig {
         cleanup_policy: CleanupPolicy::DELETE,
         file_delete_delay_ms: 0,
         durability: Durability::Fsync,
-        // A node with a full disk stays in the quorum: what decides who leads in its place is not to wait for room.
+        // A node with a full disk must stay in the quorum, so that moving its leaderships does not wait for free space.
         preallocate: true,
         ..LogConfig::default()
     }
 }
 
-/// How far the log is proven is kept in the state of the quorum, and lowered by [`LogStore`] before it truncates.
+/// No-op checkpoints: the recovery point is kept in the quorum state, and [`LogStore`] lowers it before truncating.
 #[derive(Debug)]
 struct NoCheckpoints;
 
@@ -74,7 +74,7 @@ impl Checkpoints for NoCheckpoints {
     }
 }
 
-/// How far the log is durable, and the appends that wait for it.
+/// The durable end offset and the appends waiting for it.
 struct Flushing {
     waiting: Mutex<VecDeque<(i64, IOFlushed<MetadataRaft>)>>,
     durable: watch::Sender<Durable>,
@@ -117,7 +117,7 @@ impl DurableListener for Flushing {
     }
 }
 
-/// What store and readers share.
+/// State shared by the store and its readers.
 #[derive(Debug)]
 struct Shared {
     log: Arc<Log>,
@@ -125,7 +125,7 @@ struct Shared {
     vote: Mutex<Option<VoteOf<MetadataRaft>>>,
 }
 
-/// The log as openraft writes it. One per node.
+/// Openraft's write handle to the log. One per node.
 #[derive(Debug)]
 pub struct LogStore {
     shared: Arc<Shared>,
@@ -133,13 +133,13 @@ pub struct LogStore {
     state: QuorumStateFile,
 }
 
-/// The log as openraft reads it. Any number of them.
+/// A read handle to the log. There can be many.
 #[derive(Clone, Debug)]
 pub struct LogReader {
     shared: Arc<Shared>,
 }
 
-/// The directory of the metadata log.
+/// Returns the directory of the metadata log.
 pub fn directory(storage: &MetadataStorage) -> PathBuf {
     storage.log_dir.join(DIRECTORY)
 }
@@ -148,7 +148,7 @@ fn other(error: impl fmt::Display) -> io::Error {
     io::Error::other(error.to_string())
 }
 
-/// The error of the disk, where it is one.
+/// Converts an append error, preserving any underlying I/O error.
 fn append_error(error: AppendError) -> io::Error {
     match error {
         AppendError::OutOfSpace => io::Error::new(io::ErrorKind::StorageFull, error.to_string()),
@@ -157,7 +157,7 @@ fn append_error(error: AppendError) -> io::Error {
     }
 }
 
-/// As [`append_error`].
+/// Like [`append_error`], for log errors.
 fn log_error(error: LogError) -> io::Error {
     match error {
         LogError::Io(error) => error,
@@ -166,7 +166,7 @@ fn log_error(error: LogError) -> io::Error {
 }
 
 impl LogStore {
-    /// Opens the log and the state of the quorum, makes them when there are none. Blocks.
+    /// Opens the log and quorum state, creating them if absent. Blocks.
     pub fn open(storage: &MetadataStorage, node_id: u32, directory_id: Uuid) -> io::Result<LogStore> {
         let dir = directory(storage);
         let mark = storage.log_dir.join(MARK);
@@ -202,14 +202,14 @@ impl LogStore {
                 "the metadata log ends at {end}, but was durable up to {proven}: entries are lost"
             )));
         }
-        // What the quorum relies on is there; nobody else has to be told.
+        // Everything the quorum relies on is present, so there is no loss to report.
         log.forget_loss().map_err(other)?;
         flushing.durable.send_modify(|durable| durable.end = log.durable_end());
         let vote = Mutex::new(state.state().vote);
         Ok(LogStore { shared: Arc::new(Shared { log, flushing, vote }), storage: storage.clone(), state })
     }
 
-    /// The log itself, for its size and its closing.
+    /// Returns the underlying log, for reading its size and closing it.
     pub fn log(&self) -> &Arc<Log> {
         &self.shared.log
     }
@@ -239,7 +239,7 @@ impl LogStore {
         }
     }
 
-    /// The first index that is not durable.
+    /// Returns the first index that is not durable.
     fn proven(&self) -> u64 {
         u64::try_from(self.shared.flushing.durable.borrow().end).unwrap_or(0)
     }
@@ -249,7 +249,8 @@ impl LogStore {
         self.poisoned(saved)
     }
 
-    /// After a failed write nothing in the directory can be trusted any more, and without room the quorum cannot be told the truth.
+    /// Fails the log directory if `result` is an error. After a failed write the directory cannot be trusted, and with
+    /// a full disk the node cannot keep its Raft guarantees.
     fn poisoned<T>(&self, result: io::Result<T>) -> io::Result<T> {
         if let Err(error) = &result {
             self.storage.commit.health().fail(&format!("metadata log: {error}"), is_refusal(error));
@@ -257,7 +258,7 @@ impl LogStore {
         result
     }
 
-    /// Runs a call on the log that blocks.
+    /// Runs a blocking operation on the log.
     async fn blocking<T: Send + 'static>(
         &self,
         call: impl FnOnce(&Log) -> io::Result<T> + Send + 'static,
@@ -277,31 +278,35 @@ impl LogStore {
         };
         let (first, end) = (offset(first.log_id.index), offset(last.log_id.index).saturating_add(1));
         if first != log.log_end_offset() {
-            // After a snapshot from the leader the log starts anew behind it.
+            // After installing a snapshot from the leader, the log restarts at the next index.
             if log.log_start_offset() != log.log_end_offset() {
-                return Err(other(format!("entry {first} would leave a hole behind {}", log.log_end_offset())));
+                return Err(other(format!(
+                    "entry {first} would leave a gap after log end offset {}",
+                    log.log_end_offset()
+                )));
             }
             log.truncate_fully_and_start_at(first).map_err(log_error)?;
         }
         let batches = entries.iter().map(entry::encode).collect::<Result<Vec<_>, _>>().map_err(other)?;
-        // Registered first: the sync may be done before the append returns.
+        // Register first: the sync may finish before the append returns.
         self.shared.flushing.waiting.lock().push_back((end, callback));
         let options = AppendOptions { leader_epoch: 0, origin: Origin::Replication, now_ms: 0 };
         log.append(batches, options).map(|_| ()).map_err(append_error)
     }
 }
 
-/// Why a node does not begin with an empty log once more.
+/// Explains why the node refuses to start with an empty metadata log.
 fn lost(dir: &Path, mark: &Path) -> String {
     format!(
-        "{} is gone, and with it what this node promised the quorum: a node with a vote must not begin anew. Put the folder back, or take the \
-         node's vote and format its log directory. If it has no vote, remove {} to let it fetch the metadata once more",
+        "{} is missing, including this node's votes and acknowledged entries: a voter must not restart with an \
+         empty metadata log. Restore the directory, or remove the node from the voters and format its log \
+         directory. If the node is not a voter, delete {} so that it fetches the metadata again",
         dir.display(),
         mark.display()
     )
 }
 
-/// Makes the directory of the log, durably.
+/// Creates the log's directory durably.
 fn create(storage: &MetadataStorage, dir: &Path) -> io::Result<()> {
     if storage.disk.exists(dir)? {
         return Ok(());
@@ -310,7 +315,7 @@ fn create(storage: &MetadataStorage, dir: &Path) -> io::Result<()> {
     storage.disk.sync_dir(&storage.log_dir)
 }
 
-/// An index as an offset. Indexes count entries: they do not reach 2^63.
+/// Converts an index to an offset. Indexes count entries and never reach 2^63.
 fn offset(index: u64) -> i64 {
     i64::try_from(index).unwrap_or(i64::MAX)
 }
@@ -340,7 +345,7 @@ impl RaftLogStorage<MetadataRaft> for LogStore {
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogIdOf<MetadataRaft>>> {
-        // It was written without a sync, and so was perhaps the entry it names: of the two, only it may have survived.
+        // The commit index is written without a sync, so it may have survived a crash that lost the entry it refers to.
         Ok(self.state.state().committed.min(self.last_log_id()))
     }
 
@@ -375,7 +380,8 @@ impl RaftLogStorage<MetadataRaft> for LogStore {
         if self.purged().is_some_and(|purged| purged.index >= log_id.index) {
             return Ok(());
         }
-        // First the mark, then the entries: entries below the mark are ignored, a missing mark could not be made up.
+        // Save the purge point before deleting entries: leftover entries below it are ignored, but a lost purge point
+        // cannot be reconstructed.
         let proven = self.proven();
         self.save(QuorumState { purged: Some(log_id), proven, ..*self.state.state() }).await?;
         let start = offset(log_id.index + 1);
@@ -408,7 +414,7 @@ impl LogReader {
         Some(log_id(term, u64::try_from(end - 1).ok()?))
     }
 
-    /// Entries of a range of indexes, as far as the log has them; at least one, and about `max_bytes` of them.
+    /// Reads the available entries in an index range: at least one, and up to about `max_bytes`.
     async fn read(&self, from: i64, upper: i64, max_bytes: usize) -> io::Result<Vec<Entry>> {
         let slice = self.shared.log.read(from, max_bytes, upper, true).map_err(other)?;
         let chunks = slice.load().await.map_err(other)?;
@@ -423,7 +429,7 @@ impl LogReader {
         Ok(entries)
     }
 
-    /// The part of a range of indexes that the log has, as offsets.
+    /// Clamps an index range to the offsets in the log.
     fn present(&self, range: &impl RangeBounds<u64>) -> (i64, i64) {
         let from = match range.start_bound() {
             Bound::Included(from) => offset(*from),
@@ -440,7 +446,7 @@ impl LogReader {
     }
 }
 
-/// Chunks as one piece, which batches can be cut from.
+/// Concatenates chunks so that batches can be sliced from one buffer.
 fn join(chunks: Vec<Bytes>) -> Bytes {
     if let [only] = chunks.as_slice() {
         return only.clone();

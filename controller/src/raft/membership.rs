@@ -1,4 +1,4 @@
-//! Who is in the quorum, and how that is written into entries and snapshots.
+//! Quorum membership and its encoding in entries and snapshots.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,17 +20,17 @@ use crate::{
 pub struct QuorumNode {
     /// Id of the log directory that holds its metadata log; zero when it is not known yet.
     pub directory_id: Uuid,
-    /// Where its controller listener is.
+    /// The controller listener endpoints.
     pub endpoints: Vec<Endpoint>,
 }
 
-/// Why bytes are not a membership.
+/// Why a membership could not be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipFault {
-    /// Not the message.
+    /// The message is malformed.
     #[error(transparent)]
     Decode(#[from] DecodeError),
-    /// The message says something impossible.
+    /// The message has invalid content.
     #[error("{0}")]
     Invalid(String),
 }
@@ -54,7 +54,7 @@ struct NodePart {
     endpoints: Vec<EndpointPart>,
 }
 
-/// Writes a membership.
+/// Encodes a membership.
 pub fn encode(membership: &Membership) -> Result<Bytes, EncodeError> {
     let configs = membership
         .get_joint_config()
@@ -72,7 +72,7 @@ pub fn encode(membership: &Membership) -> Result<Bytes, EncodeError> {
     MembershipValue { configs, nodes }.to_bytes(0)
 }
 
-/// Reads what [`encode`] wrote.
+/// Decodes the output of [`encode`].
 pub fn decode(bytes: Bytes) -> Result<Membership, MembershipFault> {
     let value = MembershipValue::from_bytes(bytes, 0)?;
     let configs: Vec<BTreeSet<u64>> =
@@ -95,9 +95,8 @@ fn endpoint_part(endpoint: &Endpoint) -> EndpointPart {
 }
 
 fn endpoint(part: EndpointPart) -> Result<Endpoint, MembershipFault> {
-    let security = SecurityProtocol::from_id(part.security_protocol).ok_or_else(|| {
-        MembershipFault::Invalid(format!("security protocol {} is not known", part.security_protocol))
-    })?;
-    // The names are copied: they would keep the whole entry or snapshot in memory.
+    let security = SecurityProtocol::from_id(part.security_protocol)
+        .ok_or_else(|| MembershipFault::Invalid(format!("unknown security protocol {}", part.security_protocol)))?;
+    // Copy the strings; slices would keep the whole entry or snapshot in memory.
     Ok(Endpoint { listener: (&*part.listener).into(), host: (&*part.host).into(), port: part.port, security })
 }

@@ -1,8 +1,8 @@
-//! How the nodes of the quorum talk.
+//! Communication between quorum nodes.
 //!
-//! [`QuorumTransport`] is the seam: it carries one [`QuorumRequest`] to a node and brings the [`QuorumResponse`]. What is on the wire,
-//! who may connect and how a peer proves who it is are affairs of the one who implements it. The receiving side hands the request
-//! to [`crate::Controller::handle`].
+//! [`QuorumTransport`] delivers one [`QuorumRequest`] to a node and returns its [`QuorumResponse`]. Framing, access
+//! control and authentication are up to the implementation. The receiver passes the request to
+//! [`crate::Controller::handle`].
 
 use std::{collections::BTreeMap, future::Future, pin::Pin, sync::Arc, time::Duration};
 
@@ -28,123 +28,124 @@ use super::{
 };
 use crate::{image::Endpoint, service::SubmitError, service::calls::is_of_life};
 
-/// Bytes of records from which a request takes no more entries.
+/// Soft limit on the record bytes in one append request.
 const APPEND_BYTES: usize = 1 << 20;
-/// How long a node has to take entries in, beside the time that they are on their way.
+/// Time allowed for a node to append entries, excluding transfer time.
 const APPEND_TIME: Duration = Duration::from_secs(1);
-/// What the slowest link carries that a quorum is to work over.
+/// Throughput of the slowest supported link.
 const BYTES_PER_MS: u64 = 100;
 
-/// What one node of the quorum asks of another.
+/// A request between quorum nodes.
 #[derive(Debug)]
 pub enum QuorumRequest {
-    /// Take these entries, or just hear that the leader is alive.
+    /// Appends entries, or acts as a leader heartbeat if there are none.
     Append(AppendEntriesRequest<MetadataRaft>),
-    /// Vote for the sender.
+    /// Requests a vote for the sender.
     Vote(VoteRequest<MetadataRaft>),
-    /// Would you vote for the sender?
+    /// Checks whether the receiver would vote for the sender.
     PreVote(VoteRequest<MetadataRaft>),
-    /// Take this snapshot in place of entries that are gone.
+    /// Installs a snapshot in place of purged entries.
     Snapshot {
         /// The vote of the leader that sends it.
         vote: Vote,
-        /// What it holds.
+        /// The snapshot metadata.
         meta: SnapshotMeta,
-        /// Its bytes, to be read piece by piece.
+        /// The snapshot data, read in chunks.
         data: SnapshotData,
     },
-    /// Become the leader.
+    /// Transfers leadership.
     TransferLeader(TransferLeaderRequest<MetadataRaft>),
-    /// Do this as the leader of the quorum, or pass it on to whoever is.
+    /// A request for the quorum leader. Other nodes forward it.
     Call(LeaderCall),
 }
 
-/// Something only the leader can do: [`crate::service::calls`] knows what there is.
+/// A request that only the leader can handle; see [`crate::service::calls`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaderCall {
-    /// What to do.
+    /// The request name.
     pub name: ByteString,
-    /// With what, as JSON.
+    /// The JSON body.
     pub body: Bytes,
-    /// How long it may take.
+    /// The timeout.
     pub deadline: Duration,
-    /// Whether a node passed it on already; then the next one does not.
+    /// Whether the request was already forwarded. It is forwarded at most once.
     pub relayed: bool,
 }
 
 impl LeaderCall {
-    /// Whether it says, or asks, who is alive: it takes no time, and waits for nothing that does.
+    /// Whether this is a heartbeat or heartbeat probe. These are fast and must not queue behind slow calls.
     pub fn is_of_life(&self) -> bool {
         is_of_life(&self.name)
     }
 }
 
-/// The answer to a [`LeaderCall`].
+/// The response to a [`LeaderCall`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CallAnswer {
-    /// What was answered, as JSON, or why nothing was done.
+    /// The JSON response or the error.
     pub result: Result<Bytes, SubmitError>,
-    /// How far the metadata log was applied where it was answered: who has seen as much sees what was done.
+    /// The responder's applied index. A node that has applied this index sees the effect of the call.
     pub applied: i64,
 }
 
-/// What a node of the quorum answers.
+/// A response from a quorum node.
 #[derive(Debug)]
 pub enum QuorumResponse {
-    /// To [`QuorumRequest::Append`].
+    /// Response to [`QuorumRequest::Append`].
     Append(AppendEntriesResponse<MetadataRaft>),
-    /// To [`QuorumRequest::Vote`] and [`QuorumRequest::PreVote`].
+    /// Response to [`QuorumRequest::Vote`] and [`QuorumRequest::PreVote`].
     Vote(VoteResponse<MetadataRaft>),
-    /// To [`QuorumRequest::Snapshot`].
+    /// Response to [`QuorumRequest::Snapshot`].
     Snapshot(SnapshotResponse<MetadataRaft>),
-    /// To [`QuorumRequest::TransferLeader`].
+    /// Response to [`QuorumRequest::TransferLeader`].
     TransferLeader(TransferLeaderResponse<MetadataRaft>),
-    /// To [`QuorumRequest::Call`].
+    /// Response to [`QuorumRequest::Call`].
     Call(CallAnswer),
 }
 
-/// Why no answer came.
+/// A request that got no response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("node {target} of the quorum cannot be reached: {reason}")]
+#[error("quorum node {target} is unreachable: {reason}")]
 pub struct TransportError {
     /// The node.
     pub target: u64,
-    /// Why.
+    /// The reason.
     pub reason: String,
-    /// Whether the node may have got the request all the same.
+    /// Whether the node may still have received the request.
     pub sent: bool,
 }
 
-/// The answer to a request, to come.
+/// A future response.
 pub type QuorumReply = Pin<Box<dyn Future<Output = Result<QuorumResponse, TransportError>> + Send>>;
 
 /// Carries requests to other nodes of the quorum.
 pub trait QuorumTransport: Send + Sync + 'static {
-    /// Sends a request to a node and brings its answer. Gives up with an error after `deadline`. Requests to one node need not
-    /// arrive in order.
+    /// Sends a request and returns the response, or fails after `deadline`. Requests to one node may arrive out of
+    /// order.
     fn send(&self, target: u64, node: &QuorumNode, request: QuorumRequest, deadline: Duration) -> QuorumReply;
 
-    /// From now on `listener` is told of each node that closes, resets or refuses a connection: its process may have ended. It must not
-    /// block. A transport that cannot know tells nothing; then silence alone counts.
+    /// Registers `listener`, which is called whenever a node closes, resets or refuses a connection, since its process
+    /// may have exited. The listener must not block. By default nothing is reported, and failures are detected only by
+    /// timeouts.
     fn tell_losses(&self, listener: LossListener) {
         drop(listener);
     }
 }
 
-/// What became of a connection.
+/// How a connection failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
     /// The node closed or reset it.
     Ended,
-    /// Nobody is there to take it.
+    /// The connection was refused.
     Refused,
 }
 
-/// Told of a node, by its id, that a connection to it has ended, or could not be made. A transport that looks several times in a moment
-/// whether somebody is there again proves to its listener that nobody is.
+/// Called with a node id when a connection to it closes or cannot be established. Repeated refusals in quick succession
+/// confirm that the node is down.
 pub type LossListener = Box<dyn Fn(u64, Loss) + Send + Sync>;
 
-/// The transport of a quorum of one: there is nobody to talk to.
+/// The transport of a single-node quorum. Every send fails.
 #[derive(Debug, Default)]
 pub struct NoTransport;
 
@@ -156,11 +157,12 @@ impl QuorumTransport for NoTransport {
     }
 }
 
-/// The nodes of the quorum as the applied log has them. Openraft may go on with what it knew of a node when it began to talk to it.
+/// The quorum nodes according to the applied log. Needed because openraft may keep using the address that a node had
+/// when replication began.
 #[derive(Clone, Debug, Default)]
 pub struct Members {
     nodes: Arc<RwLock<BTreeMap<u64, QuorumNode>>>,
-    /// Where this node was told that others are. That counts more: a cluster whose nodes have all moved would not find together again.
+    /// Configured endpoints. They take precedence, or a cluster whose nodes all changed address could never reconnect.
     configured: Arc<BTreeMap<u64, Vec<Endpoint>>>,
 }
 
@@ -182,7 +184,7 @@ impl Members {
     }
 }
 
-/// Makes openraft's clients of a transport.
+/// Creates openraft clients on top of a transport.
 #[derive(Clone)]
 pub(crate) struct Network {
     transport: Arc<dyn QuorumTransport>,
@@ -204,7 +206,7 @@ impl RaftNetworkFactory<MetadataRaft> for Network {
     }
 }
 
-/// One other node, as openraft sees it.
+/// Openraft's client for one peer.
 pub(crate) struct Peer {
     target: u64,
     node: QuorumNode,
@@ -219,9 +221,9 @@ fn unreachable(error: &TransportError) -> Unreachable<MetadataRaft> {
     Unreachable::new(error)
 }
 
-/// A peer that answers something else than it was asked is as good as unreachable.
+/// Treats a peer that sends the wrong response type as unreachable.
 fn confused() -> Unreachable<MetadataRaft> {
-    Unreachable::new(&AnyError::error("the node answered something else than it was asked"))
+    Unreachable::new(&AnyError::error("the response type does not match the request"))
 }
 
 impl Peer {
@@ -260,7 +262,7 @@ fn size(entry: &Entry) -> usize {
     if let EntryPayload::Normal(data) = &entry.payload { data.records.len() } else { 0 }
 }
 
-/// How many entries fit a request: one at least, however long it is.
+/// Returns how many entries fit in a request: at least one, however large.
 fn entries_within(entries: &[Entry], limit: usize) -> usize {
     let mut bytes = 0_usize;
     let fit = entries.iter().take_while(|entry| {
@@ -271,8 +273,8 @@ fn entries_within(entries: &[Entry], limit: usize) -> usize {
     fit.count()
 }
 
-/// How long an append may take. Openraft gives it the time of a heartbeat; but if the answer to entries came after nobody waits for it any
-/// more, they would be sent again and again, and a slow link would never get them.
+/// Returns the timeout of an append. Openraft allows only one heartbeat interval, so on a slow link large appends would
+/// time out and be resent forever.
 fn append_time(entries: &[Entry], heartbeat: Duration) -> Duration {
     let bytes: u64 = entries.iter().map(|entry| size(entry) as u64).sum();
     if entries.is_empty() { heartbeat } else { APPEND_TIME + Duration::from_millis(bytes / BYTES_PER_MS) }

@@ -1,68 +1,68 @@
-//! A snapshot on its way from node to node, in pieces. Pure: who sends and receives is elsewhere.
+//! Chunked snapshot transfer. Pure: the transport does the sending and receiving.
 
 use bytes::{Bytes, BytesMut};
 
 use super::{SnapshotMeta, Vote, snapshot::MAX_SNAPSHOT};
 
-/// Bytes of a piece at most.
+/// Maximum chunk size in bytes.
 pub const PIECE: usize = 1 << 20;
 
-/// One piece.
+/// One chunk of a snapshot.
 #[derive(Clone, Debug)]
 pub struct Piece {
     /// The vote of the leader that sends it.
     pub vote: Vote,
-    /// What the snapshot holds.
+    /// The snapshot metadata.
     pub meta: SnapshotMeta,
-    /// Where in the snapshot the piece begins.
+    /// The chunk's byte offset in the snapshot.
     pub offset: u64,
-    /// Bytes of the whole snapshot.
+    /// The snapshot size in bytes.
     pub total: u64,
-    /// The piece.
+    /// The chunk data.
     pub bytes: Bytes,
 }
 
-/// The answer to every piece but the last, which is answered as the whole snapshot is.
+/// The response to every chunk except the last, which gets the snapshot response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PieceAnswer {
-    /// The piece that begins here is wanted next.
+    /// The offset of the next expected chunk.
     Next(u64),
 }
 
-/// Puts the pieces of one snapshot together. A piece of another snapshot, or of another leader, begins anew; so one is in memory at
-/// most, and of it only what has arrived.
+/// Reassembles a snapshot. A chunk from another snapshot or leader restarts the assembly, so memory holds only the
+/// received part of one snapshot.
 #[derive(Debug, Default)]
 pub struct Assembly {
     begun: Option<(Vote, SnapshotMeta, u64)>,
     bytes: BytesMut,
 }
 
-/// What a piece came to.
+/// The result of adding a chunk.
 #[derive(Debug)]
 pub enum Assembled {
-    /// More is needed, from here on.
+    /// More data is needed, starting at this offset.
     Next(u64),
-    /// The snapshot is whole.
+    /// The snapshot is complete.
     Whole(Bytes),
 }
 
-/// A piece that cannot be right.
+/// An invalid chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the piece from {offset} with {len} bytes is none of a snapshot of {total} bytes")]
+#[error("invalid chunk of {len} bytes at offset {offset} for a snapshot of {total} bytes")]
 pub struct WrongPiece {
-    /// Where it begins.
+    /// The chunk offset.
     pub offset: u64,
-    /// Its bytes.
+    /// The chunk size.
     pub len: usize,
-    /// Bytes of the snapshot.
+    /// The snapshot size.
     pub total: u64,
 }
 
 impl Assembly {
-    /// Takes a piece.
+    /// Adds a chunk.
     ///
     /// # Errors
-    /// It is longer than pieces are, or does not lie within its snapshot.
+    /// Fails if the chunk is too large or lies outside its snapshot.
     pub fn take(&mut self, piece: &Piece) -> Result<Assembled, WrongPiece> {
         let len = piece.bytes.len();
         let wrong = WrongPiece { offset: piece.offset, len, total: piece.total };
@@ -79,7 +79,7 @@ impl Assembly {
             self.begun = Some((piece.vote, piece.meta.clone(), piece.total));
         }
         if piece.offset != self.bytes.len() as u64 {
-            // A piece that came twice, or one whose predecessors were lost with another connection.
+            // A duplicate, or earlier chunks were lost with a previous connection.
             return Ok(Assembled::Next(self.bytes.len() as u64));
         }
         self.bytes.extend_from_slice(&piece.bytes);
@@ -104,7 +104,7 @@ mod tests {
     fn next(assembled: Result<Assembled, WrongPiece>) -> u64 {
         match assembled.unwrap() {
             Assembled::Next(next) => next,
-            Assembled::Whole(bytes) => panic!("whole with {} bytes", bytes.len()),
+            Assembled::Whole(bytes) => panic!("snapshot unexpectedly complete at {} bytes", bytes.len()),
         }
     }
 
@@ -118,9 +118,11 @@ mod tests {
         let newer = Piece { vote: Vote::new_committed(2, 3), ..piece(4, 6, b"ef") };
         assert_eq!(next(assembly.take(&newer)), 0);
         let newer = Piece { vote: Vote::new_committed(2, 3), ..piece(0, 3, b"xyz") };
-        let Assembled::Whole(bytes) = assembly.take(&newer).unwrap() else { panic!("not whole") };
+        let Assembled::Whole(bytes) = assembly.take(&newer).unwrap() else { panic!("snapshot is incomplete") };
         assert_eq!(bytes, "xyz");
-        let Assembled::Whole(empty) = assembly.take(&piece(0, 0, b"")).unwrap() else { panic!("not whole") };
+        let Assembled::Whole(empty) = assembly.take(&piece(0, 0, b"")).unwrap() else {
+            panic!("snapshot is incomplete")
+        };
         assert!(empty.is_empty());
     }
 

@@ -1,10 +1,11 @@
-//! The file `quorum-state.bin`: the vote, and how far the log is committed, proven and purged.
+//! The `quorum-state.bin` file: the vote, commit index, recovery point and purge point.
 //!
-//! Two slots of one disk sector each. A slot holds magic, version, a sequence number, the values and a CRC; the newer valid
-//! one counts. Every write goes to the slot that does not hold the last synced state, so a write that is lost or torn leaves that state.
+//! The file has two slots of one disk sector each. A slot holds a magic number, version, sequence number, the values
+//! and a CRC; the newer valid slot wins. Every write goes to the slot that does not hold the last synced state, so that
+//! state survives a lost or torn write.
 //!
-//! Vote and purge mark are synced before they count. How far the log is committed and proven is written without a sync: losing it
-//! costs a scan and a replay, nothing else.
+//! The vote and purge point are synced before they take effect. The commit index and recovery point are written without
+//! a sync, because losing them costs only a scan and a replay.
 
 use std::{
     io::{self, IoSlice},
@@ -24,24 +25,24 @@ pub const FILE_NAME: &str = "quorum-state.bin";
 const SLOT: usize = 512;
 const MAGIC: u32 = 0x6751_5354;
 const VERSION: u16 = 1;
-/// Bytes of a slot that have a meaning, the CRC at their end included.
+/// Bytes used in a slot, including the trailing CRC.
 const USED: usize = 4 + 2 + 8 + 4 + 16 + 18 + 17 + 17 + 8 + 4;
 
-/// What the file holds.
+/// The contents of the file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct QuorumState {
-    /// Which node this is; another number in the file means that a disk was swapped.
+    /// The node id. A mismatch means that a disk was swapped.
     pub node_id: u32,
-    /// The log directory; as above.
+    /// The log directory id, checked in the same way.
     pub directory_id: Uuid,
     /// The last vote given or leader accepted.
     pub vote: Option<Vote>,
-    /// Everything up to here was committed, at least.
+    /// A lower bound on the last committed entry.
     pub committed: Option<LogId>,
-    /// Everything up to here was removed from the log because snapshots have it.
+    /// The last entry purged from the log because a snapshot covers it.
     pub purged: Option<LogId>,
-    /// Entries below this index were durable: damage there is bit rot, and the end of the log does not lie there. A truncation
-    /// lowers it first.
+    /// The recovery point. Entries below this index were durable, so corruption there is bit rot and not a torn tail.
+    /// It is lowered before truncation.
     pub proven: u64,
 }
 
@@ -56,7 +57,7 @@ pub struct QuorumStateFile {
 }
 
 impl QuorumStateFile {
-    /// Opens the file, or makes one with the given identity. Blocks. Syncs only when it makes it.
+    /// Opens the file, or creates it with the given identity. Blocks.
     pub fn open(disk: &dyn Disk, dir: &Path, node_id: u32, directory_id: Uuid) -> io::Result<QuorumStateFile> {
         let path = dir.join(FILE_NAME);
         let exists = disk.exists(&path)?;
@@ -72,18 +73,18 @@ impl QuorumStateFile {
             .filter_map(|slot| Some((slot, decode(slots.get(slot * SLOT..(slot + 1) * SLOT)?)?)))
             .max_by_key(|(_, (sequence, _))| *sequence);
         let Some((slot, (sequence, state))) = newest else {
-            let reason = format!("{} holds no valid state: both copies are damaged", path.display());
+            let reason = format!("{} holds no valid state: both copies are corrupt", path.display());
             return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
         };
         check_identity(&state, node_id, directory_id)?;
-        // The newer copy may be the unsynced one of a process that was killed: it is synced before anything is built on it.
+        // A killed process may have left the newer copy unsynced. Sync it before relying on it.
         if exists {
             file.sync_now()?;
         }
         Ok(QuorumStateFile { file, state, sequence, synced_slot: slot })
     }
 
-    /// The present state.
+    /// Returns the current state.
     pub fn state(&self) -> &QuorumState {
         &self.state
     }
@@ -94,18 +95,18 @@ impl QuorumStateFile {
         let slot = self.write()?;
         self.file.sync().await?;
         self.synced_slot = slot;
-        // The other copy follows without a sync, so that soon a damaged sector cannot bring an older vote back.
+        // Update the other slot without a sync. Once that reaches disk, a corrupt sector cannot restore an older vote.
         self.write().map(|_| ())
     }
 
-    /// Writes how far the log is committed and proven, without a sync.
+    /// Writes the commit index and recovery point without a sync.
     pub fn note(&mut self, committed: Option<LogId>, proven: u64) -> io::Result<()> {
         self.state.committed = committed;
         self.state.proven = proven;
         self.write().map(|_| ())
     }
 
-    /// Writes the state to the slot that is not the last synced one; the slot.
+    /// Writes the state to the slot that was not synced last, and returns that slot.
     fn write(&mut self) -> io::Result<usize> {
         let slot = 1 - self.synced_slot;
         self.sequence += 1;
@@ -120,7 +121,8 @@ fn check_identity(state: &QuorumState, node_id: u32, directory_id: Uuid) -> io::
         return Ok(());
     }
     let reason = format!(
-        "the state of the quorum belongs to node {} with log directory {}, this is node {node_id} with log directory {directory_id}",
+        "the quorum state belongs to node {} with log directory {}, but this is node {node_id} with log \
+         directory {directory_id}",
         state.node_id, state.directory_id
     );
     Err(io::Error::new(io::ErrorKind::InvalidData, reason))
@@ -151,7 +153,7 @@ fn encode(sequence: u64, state: &QuorumState) -> [u8; SLOT] {
     slot
 }
 
-/// Sequence number and state of a slot; `None` when it does not hold one.
+/// Decodes a slot's sequence number and state, or returns `None` if it is invalid.
 fn decode(slot: &[u8]) -> Option<(u64, QuorumState)> {
     let (mut bytes, mut crc) = slot.get(..USED)?.split_at_checked(USED - 4)?;
     if crc.get_u32() != crc32c::crc32c(bytes) || bytes.get_u32() != MAGIC || bytes.get_u16() != VERSION {

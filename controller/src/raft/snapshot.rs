@@ -1,14 +1,14 @@
 //! Snapshot files: the whole image at one index.
 //!
-//! `<index, 20 digits>-<term, 10 digits>.checkpoint` in the directory of the metadata log. A file is a sequence of blocks, each a length
-//! (u32), a CRC-32C (u32) and that many bytes:
+//! Files are named `<index, 20 digits>-<term, 10 digits>.checkpoint` and live in the metadata log directory. A file is
+//! a sequence of blocks, each with a length (u32), a CRC-32C (u32) and a payload:
 //!
-//! 1. header: magic, version, log id, membership, the image's indexes;
-//! 2. any number of blocks of encoded metadata records that build the image from nothing;
-//! 3. footer: magic and the number of records.
+//! 1. header: magic, version, log id, membership and the image's indexes;
+//! 2. any number of blocks of encoded metadata records that rebuild the image;
+//! 3. footer: magic and the record count.
 //!
-//! It is written under a `.tmp` name, synced, renamed, and the directory is synced. The two newest are kept, and the log is kept back to
-//! the older one, so that a damaged file costs a replay and no metadata.
+//! A snapshot is written under a `.tmp` name, synced and renamed, and then the directory is synced. The two newest are
+//! retained, along with the log back to the older one, so a corrupt file costs a replay but loses no metadata.
 
 use std::{
     io::{self, IoSlice},
@@ -31,16 +31,16 @@ const FOOTER_MAGIC: u32 = 0x6751_5346;
 const VERSION: u16 = 1;
 /// A block of records is closed once it has this many bytes.
 const BLOCK: usize = 64 << 10;
-/// No block is longer; a record is far shorter.
+/// Maximum block size, far above that of any record.
 const MAX_BLOCK: usize = 16 << 20;
-/// Snapshots that are kept.
+/// Number of snapshots to retain.
 const KEPT: usize = 2;
 const SUFFIX: &str = ".checkpoint";
 
-/// Longest snapshot that is read or received, in bytes.
+/// Maximum size in bytes of a snapshot that is read or received.
 pub const MAX_SNAPSHOT: u64 = 4 << 30;
 
-/// A snapshot to be read: a file, or what another node sent.
+/// Snapshot data from a file or from another node.
 #[derive(Clone, Debug)]
 pub enum SnapshotData {
     /// In memory.
@@ -63,12 +63,12 @@ impl SnapshotData {
         }
     }
 
-    /// Whether there is nothing in it.
+    /// Whether the snapshot is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Some of its bytes; fewer than `len` at the end only.
+    /// Reads `len` bytes at `offset`, or fewer at the end.
     pub async fn read(&self, offset: u64, len: usize) -> io::Result<Bytes> {
         match self {
             SnapshotData::Memory(bytes) => {
@@ -80,19 +80,19 @@ impl SnapshotData {
     }
 }
 
-/// What a snapshot holds.
+/// The decoded contents of a snapshot.
 #[derive(Clone, Debug)]
 pub struct SnapshotContent {
-    /// The last entry that is in it; `None` while nothing was applied.
+    /// The last included entry; `None` if nothing was applied.
     pub last: Option<LogId>,
-    /// Who was in the quorum.
+    /// The quorum membership.
     pub membership: StoredMembership,
     /// The image.
     pub image: MetadataImage,
 }
 
 impl SnapshotContent {
-    /// What openraft wants to know of it.
+    /// Returns openraft's snapshot metadata.
     pub fn meta(&self) -> SnapshotMeta {
         SnapshotMeta { last_log_id: self.last, last_membership: self.membership.clone() }
     }
@@ -102,7 +102,7 @@ fn invalid(reason: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason.into())
 }
 
-/// Puts the blocks of a snapshot together.
+/// Assembles the blocks of a snapshot.
 struct Writer {
     out: BytesMut,
     block: BytesMut,
@@ -114,14 +114,14 @@ impl Writer {
             return;
         }
         let block = self.block.split().freeze();
-        // A block is a few MiB at most: records are bounded by the codec's strings and arrays.
+        // A block is at most a few MiB, because the codec limits strings and arrays.
         self.out.put_u32(u32::try_from(block.len()).unwrap_or(u32::MAX));
         self.out.put_u32(crc32c::crc32c(&block));
         self.out.put_slice(&block);
     }
 
     fn push(&mut self, record: &MetadataRecord) -> io::Result<()> {
-        record.encode(&mut self.block).map_err(|error| invalid(format!("a record cannot be written: {error}")))?;
+        record.encode(&mut self.block).map_err(|error| invalid(format!("cannot encode a record: {error}")))?;
         if self.block.len() >= BLOCK {
             self.seal();
         }
@@ -129,7 +129,7 @@ impl Writer {
     }
 }
 
-/// Writes a snapshot into memory. Lets other tasks run in between.
+/// Encodes a snapshot in memory, yielding periodically to other tasks.
 pub async fn encode(content: &SnapshotContent) -> io::Result<Bytes> {
     let mut writer = Writer { out: BytesMut::new(), block: BytesMut::new() };
     encode_header(content, &mut writer.block)?;
@@ -177,19 +177,19 @@ struct Reader {
 impl Reader {
     fn block(&mut self) -> io::Result<Bytes> {
         if self.rest.len() < 8 {
-            return Err(invalid("the snapshot ends within a block"));
+            return Err(invalid("the snapshot is truncated inside a block"));
         }
         let (length, crc) = (self.rest.get_u32(), self.rest.get_u32());
         let length = usize::try_from(length).ok().filter(|length| *length <= MAX_BLOCK.min(self.rest.len()));
         let block = self.rest.split_to(length.ok_or_else(|| invalid("a block is longer than the snapshot"))?);
         if crc32c::crc32c(&block) != crc {
-            return Err(invalid("a block is damaged: its CRC does not match"));
+            return Err(invalid("corrupt snapshot block: CRC mismatch"));
         }
         Ok(block)
     }
 }
 
-/// Reads what [`encode`] wrote.
+/// Decodes the output of [`encode`].
 pub fn decode(bytes: Bytes) -> io::Result<SnapshotContent> {
     let mut reader = Reader { rest: bytes };
     let mut content = decode_header(reader.block()?)?;
@@ -199,7 +199,7 @@ pub fn decode(bytes: Bytes) -> io::Result<SnapshotContent> {
         let mut block = reader.block()?;
         if reader.rest.is_empty() {
             if block.len() != 12 || block.get_u32() != FOOTER_MAGIC || block.get_u64() != count {
-                return Err(invalid("the snapshot has no footer, or not the one that belongs to it"));
+                return Err(invalid("the snapshot footer is missing or does not match"));
             }
             break;
         }
@@ -217,11 +217,11 @@ pub fn decode(bytes: Bytes) -> io::Result<SnapshotContent> {
 fn decode_header(mut block: Bytes) -> io::Result<SnapshotContent> {
     const FIXED: usize = 4 + 2 + 17 + 17 + 8 + 8 + 4;
     if block.len() < FIXED || block.get_u32() != HEADER_MAGIC {
-        return Err(invalid("this is no metadata snapshot"));
+        return Err(invalid("not a metadata snapshot"));
     }
     let version = block.get_u16();
     if version != VERSION {
-        return Err(invalid(format!("snapshot version {version} is not known: written by a newer release?")));
+        return Err(invalid(format!("unknown snapshot version {version}: written by a newer release?")));
     }
     let mut position = || {
         let (present, term, index) = (block.get_u8() != 0, block.get_u64(), block.get_u64());
@@ -230,7 +230,7 @@ fn decode_header(mut block: Bytes) -> io::Result<SnapshotContent> {
     let (last, membership_id) = (position(), position());
     let (applied_index, changed_index) = (block.get_i64(), block.get_i64());
     if block.get_u32() as usize != block.len() {
-        return Err(invalid("the membership of the snapshot is cut off"));
+        return Err(invalid("the snapshot's membership is truncated"));
     }
     let members = membership::decode(block).map_err(|error| invalid(error.to_string()))?;
     let image = MetadataImage { applied_index, changed_index, ..MetadataImage::default() };
@@ -242,12 +242,12 @@ fn decode_header(mut block: Bytes) -> io::Result<SnapshotContent> {
 pub struct SnapshotStore {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
-    /// The newest one that is whole.
+    /// The newest intact snapshot.
     current: Option<(SnapshotMeta, PathBuf)>,
 }
 
 impl SnapshotStore {
-    /// Looks for snapshots and reads the newest one that is whole. Removes what an interrupted write left. Blocks.
+    /// Loads the newest intact snapshot and removes temporary files left by interrupted writes. Blocks.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path) -> io::Result<(SnapshotStore, Option<SnapshotContent>)> {
         let mut store = SnapshotStore { disk, dir: dir.to_owned(), current: None };
         for (name, _) in store.names(&format!("{SUFFIX}.tmp"))? {
@@ -261,14 +261,14 @@ impl SnapshotStore {
                     return Ok((store, Some(content)));
                 }
                 Err(error) => {
-                    tracing::error!(snapshot = %path.display(), %error, "metadata snapshot cannot be read, trying the one before");
+                    tracing::error!(snapshot = %path.display(), %error, "failed to read metadata snapshot; trying the previous one");
                 }
             }
         }
         Ok((store, None))
     }
 
-    /// Names and lengths of the files with a suffix, oldest first.
+    /// Lists the names and sizes of files with `suffix`, oldest first.
     fn names(&self, suffix: &str) -> io::Result<Vec<(String, u64)>> {
         let files =
             self.disk.list(&self.dir)?.into_iter().filter(|entry| !entry.is_dir && entry.name.ends_with(suffix));
@@ -277,16 +277,16 @@ impl SnapshotStore {
 
     fn load(&self, path: &Path, len: u64) -> io::Result<SnapshotContent> {
         if len > MAX_SNAPSHOT {
-            return Err(invalid(format!("it has {len} bytes, more than {MAX_SNAPSHOT}")));
+            return Err(invalid(format!("the snapshot has {len} bytes; the limit is {MAX_SNAPSHOT}")));
         }
-        let len = usize::try_from(len).map_err(|_| invalid("it does not fit the memory"))?;
+        let len = usize::try_from(len).map_err(|_| invalid("the snapshot does not fit in memory"))?;
         let mut bytes = vec![0; len];
         let read = self.disk.open(path, OpenMode::Read)?.read_at(&mut bytes, 0)?;
         bytes.truncate(read);
         decode(bytes.into())
     }
 
-    /// The newest snapshot.
+    /// Opens the newest snapshot.
     pub fn current(&self) -> io::Result<Option<(SnapshotMeta, SnapshotData)>> {
         let Some((meta, path)) = &self.current else { return Ok(None) };
         let file = self.disk.open(path, OpenMode::Read)?;
@@ -294,10 +294,10 @@ impl SnapshotStore {
         Ok(Some((meta.clone(), SnapshotData::File { file, len })))
     }
 
-    /// Keeps a snapshot: it is durable when this returns. Older ones but one are removed.
+    /// Saves a snapshot durably and removes all but the two newest.
     pub async fn save(&mut self, meta: SnapshotMeta, bytes: &Bytes) -> io::Result<SnapshotData> {
         let Some(last) = meta.last_log_id else {
-            // Of nothing; there is no need to keep that.
+            // An empty snapshot need not be saved.
             return Ok(SnapshotData::Memory(bytes.clone()));
         };
         let name = format!("{:020}-{:010}{SUFFIX}", last.index, last.leader_id.term);
@@ -313,7 +313,7 @@ impl SnapshotStore {
         file.sync().await?;
         self.disk.rename(&temporary, &path)?;
         self.disk.open_dir(&self.dir)?.sync().await?;
-        // One that was being made when a later one came from the leader is done after that.
+        // A local snapshot can finish after a newer one was received from the leader.
         if self.current.as_ref().is_none_or(|(current, _)| current.last_log_id < meta.last_log_id) {
             self.current = Some((meta, path));
         }

@@ -21,7 +21,7 @@ use crate::{
     replay::replay,
 };
 
-/// Keeps the image. One per node.
+/// Owns the image. One per node.
 pub struct StateMachine {
     image: MetadataImage,
     applied: Option<LogId>,
@@ -38,7 +38,7 @@ impl fmt::Debug for StateMachine {
 }
 
 impl StateMachine {
-    /// Starts from a snapshot, or from nothing.
+    /// Starts from a snapshot or an empty image.
     pub fn new(
         snapshots: SnapshotStore,
         content: Option<SnapshotContent>,
@@ -92,7 +92,7 @@ impl RaftStateMachine<MetadataRaft> for StateMachine {
     where
         Strm: Stream<Item = Result<EntryResponder<MetadataRaft>, io::Error>> + Unpin + OptionalSend,
     {
-        // Answered once the image is out: who is answered finds his change in it.
+        // Respond only after publishing the image, so that callers see their own changes.
         let mut answers = Vec::new();
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
@@ -127,13 +127,13 @@ impl RaftStateMachine<MetadataRaft> for StateMachine {
         snapshot: SnapshotData,
     ) -> io::Result<()> {
         if snapshot.len() > snapshot::MAX_SNAPSHOT {
-            return Err(io::Error::new(io::ErrorKind::FileTooLarge, "the snapshot is too long"));
+            return Err(io::Error::new(io::ErrorKind::FileTooLarge, "the snapshot is too large"));
         }
         let len = usize::try_from(snapshot.len()).map_err(io::Error::other)?;
         let bytes = snapshot.read(0, len).await?;
         let content = snapshot::decode(bytes.clone())?;
         if content.meta() != *meta {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "the snapshot is not the one that was announced"));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "the snapshot content does not match its metadata"));
         }
         self.snapshots.lock().await.save(meta.clone(), &bytes).await?;
         self.image = content.image;
@@ -150,7 +150,7 @@ impl RaftStateMachine<MetadataRaft> for StateMachine {
     }
 }
 
-/// Writes a snapshot of the image as it was when this was made.
+/// Writes a snapshot of the image as of this builder's creation.
 #[derive(Debug)]
 pub struct SnapshotBuilder {
     content: SnapshotContent,

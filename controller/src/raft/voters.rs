@@ -1,7 +1,8 @@
-//! Who votes in the quorum: rules on changes of the membership, pure (KIP-853).
+//! Pure rules for changing the voter set (KIP-853).
 //!
-//! Voters are told by node id and log directory: a vote was given by a disk. A node becomes a voter after it has followed the log for a while
-//! without a vote, one at a time, so that any majority of the old voters and any of the new ones have a node in common.
+//! A voter is identified by node id and log directory, because its votes are stored on that disk. A node must catch up
+//! as an observer before it becomes a voter. Voters change one at a time, so any old majority overlaps any new
+//! majority.
 
 use std::collections::BTreeSet;
 
@@ -11,10 +12,10 @@ use serde::{Deserialize, Serialize};
 
 use super::Membership;
 
-/// Why the voters stay as they are.
+/// Why a voter change was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum VoterError {
-    /// Another cluster is meant.
+    /// The request is for another cluster.
     #[error("The given id {given:?} does not match the cluster id {expected:?}.")]
     Cluster {
         /// The id of this cluster.
@@ -22,29 +23,30 @@ pub enum VoterError {
         /// The id given.
         given: ByteString,
     },
-    /// The voters of this cluster are fixed.
+    /// The cluster has a static voter set.
     #[error("The voters cannot be changed because the feature kraft.version is 0.")]
     Unsupported,
-    /// A negative id, or no directory.
-    #[error("A voter has an id of at least 0 and the id of its log directory.")]
+    /// The node id is negative or the directory id is missing.
+    #[error("A voter needs a non-negative node id and a valid log directory id.")]
     Invalid,
-    /// The id votes already.
-    #[error("Node {0} has a vote already.")]
+    /// The node is already a voter.
+    #[error("Node {0} is already a voter.")]
     Duplicate(i32),
-    /// It does not vote, or not with that directory.
-    #[error("Node {id} with log directory {directory} has no vote.")]
+    /// No voter has that node id and directory id.
+    #[error("Node {id} with log directory {directory} is not a voter.")]
     NotFound {
         /// The node.
         id: i32,
         /// The directory.
         directory: Uuid,
     },
-    /// Nobody would be left.
-    #[error("Node {0} has the only vote.")]
+    /// The last voter cannot be removed.
+    #[error("Node {0} is the only voter and cannot be removed.")]
     Last(i32),
-    /// It does not follow the log, or is behind.
+    /// The node is not an observer or has not caught up.
     #[error(
-        "Node {id} with log directory {directory} does not follow the metadata log, or is behind: it must run before it gets a vote."
+        "Node {id} with log directory {directory} has not caught up with the metadata log: it must be running as \
+         an observer before it can become a voter."
     )]
     Lagging {
         /// The node.
@@ -52,14 +54,14 @@ pub enum VoterError {
         /// The directory.
         directory: Uuid,
     },
-    /// Another change is under way.
-    #[error("Another change of the voters is under way.")]
+    /// Another change is in progress.
+    #[error("Another voter change is in progress.")]
     Busy,
     /// There is no such node.
-    #[error("Node {0} is not known.")]
+    #[error("Node {0} is not a member of the quorum.")]
     Unknown(i32),
-    /// It runs, or votes.
-    #[error("Node {0} has a vote or is still running: take its vote and stop it first.")]
+    /// The node is still running or is a voter.
+    #[error("Node {0} is a voter or is still running: remove it from the voters and stop it first.")]
     InUse(i32),
 }
 
@@ -75,10 +77,10 @@ fn votes(membership: &Membership, id: u64) -> bool {
     membership.voter_ids().any(|voter| voter == id)
 }
 
-/// Whether node `id` may get a vote. `has_all` says whether it has all that is committed.
+/// Checks that node `id` may become a voter. `caught_up` is whether it has all committed entries.
 ///
 /// # Errors
-/// [`VoterError::Lagging`] may pass with time, the others do not.
+/// Only [`VoterError::Lagging`] is retriable.
 pub fn add(membership: &Membership, id: i32, directory: Uuid, has_all: bool) -> Result<u64, VoterError> {
     let own = valid(id, directory)?;
     if votes(membership, own) {
@@ -88,7 +90,7 @@ pub fn add(membership: &Membership, id: i32, directory: Uuid, has_all: bool) -> 
     if follows && has_all { Ok(own) } else { Err(VoterError::Lagging { id, directory }) }
 }
 
-/// Whether the vote of node `id` may be taken.
+/// Checks that voter `id` may be removed.
 ///
 /// # Errors
 /// See [`VoterError`].
@@ -101,7 +103,7 @@ pub fn remove(membership: &Membership, id: i32, directory: Uuid) -> Result<u64, 
     if membership.voter_ids().count() > 1 { Ok(own) } else { Err(VoterError::Last(id)) }
 }
 
-/// Whether node `id`, which has no vote, may be forgotten. `heard` says whether it was heard lately: then it needs the metadata.
+/// Checks that observer `id` may be removed. A `recently_active` node still needs the metadata and cannot be.
 ///
 /// # Errors
 /// See [`VoterError`].
@@ -113,7 +115,8 @@ pub fn forget(membership: &Membership, id: i32, heard: bool) -> Result<u64, Vote
     if heard || votes(membership, own) { Err(VoterError::InUse(id)) } else { Ok(own) }
 }
 
-/// Whether nodes that are configured as voters and do not vote could form a quorum of their own, if they know as little as it seems.
+/// Whether the configured voters that are not actual voters form a majority of the config, and so could bootstrap a
+/// second quorum.
 pub fn could_split(known: &BTreeSet<u64>, configured: &BTreeSet<u64>) -> bool {
     !known.is_empty() && configured.difference(known).count() * 2 > configured.len()
 }
@@ -129,7 +132,7 @@ mod tests {
         Uuid::from_u128(1_000 + id)
     }
 
-    /// These vote, and 8 and 9 follow.
+    /// Builds a membership with these voters and observers 8 and 9.
     fn membership(voters: &[u64]) -> Membership {
         let node = |id: u64| (id, QuorumNode { directory_id: directory(id.into()), endpoints: Vec::new() });
         let nodes: BTreeMap<_, _> = voters.iter().copied().chain([8, 9]).map(node).collect();

@@ -1,7 +1,7 @@
-//! Requests and answers of the quorum as bytes, for transports that leave the process.
+//! The wire encoding of quorum requests and responses, for transports between processes.
 //!
-//! Everything here may come from a stranger: numbers are checked, lengths are bounded by the bytes that are there, entries carry the CRC
-//! of their batch. A snapshot travels in pieces, see [`super::pieces`].
+//! All input is untrusted: numbers are range-checked, lengths are bounded by the bytes received, and entries carry
+//! their batch CRC. Snapshots are sent in chunks; see [`super::pieces`].
 
 use bytes::{Bytes, BytesMut};
 use goatq_protocol::{
@@ -29,7 +29,7 @@ use schema::{
     TransferAnswer, TransferValue, VoteAnswer, VotePart, VoteValue,
 };
 
-/// What a request is, as a number of the wire.
+/// The request type on the wire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestKind {
     /// [`QuorumRequest::Append`].
@@ -47,7 +47,7 @@ pub enum RequestKind {
 }
 
 impl RequestKind {
-    /// Its number.
+    /// Returns the numeric id.
     pub fn id(self) -> i16 {
         match self {
             RequestKind::Append => 1,
@@ -59,7 +59,7 @@ impl RequestKind {
         }
     }
 
-    /// The kind with that number.
+    /// Converts from the numeric id.
     pub fn from_id(id: i16) -> Option<Self> {
         Some(match id {
             1 => RequestKind::Append,
@@ -73,52 +73,52 @@ impl RequestKind {
     }
 }
 
-/// A request as it travels.
+/// A request on the wire.
 #[derive(Debug)]
 pub enum WireRequest {
-    /// Whole.
+    /// A complete request.
     Whole(QuorumRequest),
-    /// A part of a snapshot.
+    /// A snapshot chunk.
     Piece(Piece),
 }
 
-/// An answer as it travels.
+/// A response on the wire.
 #[derive(Debug)]
 pub enum WireResponse {
-    /// To [`WireRequest::Whole`].
+    /// Response to [`WireRequest::Whole`].
     Whole(QuorumResponse),
-    /// To [`WireRequest::Piece`].
+    /// Response to [`WireRequest::Piece`].
     Piece(PieceAnswer),
 }
 
-/// Why something cannot be written or read.
+/// An encoding or decoding error.
 #[derive(Debug, thiserror::Error)]
 pub enum WireFault {
-    /// The bytes are not the message.
+    /// The message is malformed.
     #[error(transparent)]
     Decode(#[from] DecodeError),
-    /// The message cannot be written.
+    /// The message cannot be encoded.
     #[error(transparent)]
     Encode(#[from] EncodeError),
-    /// An entry is damaged or cannot be written.
+    /// An entry is corrupt or cannot be encoded.
     #[error(transparent)]
     Entry(#[from] EntryError),
-    /// The batch of an entry is none.
+    /// An entry's batch is malformed.
     #[error(transparent)]
     Batch(#[from] BatchError),
-    /// The membership is damaged.
+    /// The membership is corrupt.
     #[error(transparent)]
     Membership(#[from] MembershipFault),
-    /// An error that travels as JSON is none.
+    /// A JSON-encoded error is malformed.
     #[error(transparent)]
     Json(#[from] serde_json::Error),
-    /// Says something impossible.
+    /// The message has invalid content.
     #[error("{0}")]
     Invalid(&'static str),
 }
 
 fn signed(number: u64) -> Result<i64, WireFault> {
-    i64::try_from(number).map_err(|_| WireFault::Invalid("a number is beyond 2^63"))
+    i64::try_from(number).map_err(|_| WireFault::Invalid("a number does not fit in a signed 64-bit integer"))
 }
 
 fn unsigned(number: i64) -> Result<u64, WireFault> {
@@ -149,10 +149,10 @@ fn joined(batch: &Batch) -> Bytes {
     out.freeze()
 }
 
-/// Writes a request; a snapshot is written piece by piece, by [`encode_piece`].
+/// Encodes a request. Use [`encode_piece`] for snapshots.
 ///
 /// # Errors
-/// A number or a list is larger than the wire can carry.
+/// Fails if a number or list exceeds the limits of the wire format.
 pub fn encode_request(request: &QuorumRequest) -> Result<(RequestKind, Bytes), WireFault> {
     Ok(match request {
         QuorumRequest::Append(request) => {
@@ -167,7 +167,7 @@ pub fn encode_request(request: &QuorumRequest) -> Result<(RequestKind, Bytes), W
         }
         QuorumRequest::Vote(request) => (RequestKind::Vote, encode_vote(request)?),
         QuorumRequest::PreVote(request) => (RequestKind::PreVote, encode_vote(request)?),
-        QuorumRequest::Snapshot { .. } => return Err(WireFault::Invalid("a snapshot travels in pieces")),
+        QuorumRequest::Snapshot { .. } => return Err(WireFault::Invalid("a snapshot must be sent in chunks")),
         QuorumRequest::TransferLeader(request) => {
             let value = TransferValue {
                 from: vote_part(request.from_leader())?,
@@ -197,10 +197,10 @@ fn encode_vote(request: &VoteRequest<MetadataRaft>) -> Result<Bytes, WireFault> 
     Ok(value.to_bytes(0)?)
 }
 
-/// Writes a piece of a snapshot.
+/// Encodes a snapshot chunk.
 ///
 /// # Errors
-/// A number is larger than the wire can carry.
+/// Fails if a number exceeds the limits of the wire format.
 pub fn encode_piece(piece: &Piece) -> Result<Bytes, WireFault> {
     let stored = &piece.meta.last_membership;
     let value = PieceValue {
@@ -215,7 +215,7 @@ pub fn encode_piece(piece: &Piece) -> Result<Bytes, WireFault> {
     Ok(value.to_bytes(0)?)
 }
 
-/// Reads what [`encode_request`] and [`encode_piece`] wrote.
+/// Decodes the output of [`encode_request`] or [`encode_piece`].
 ///
 /// # Errors
 /// See [`WireFault`].
@@ -257,7 +257,7 @@ fn decode_append(bytes: Bytes) -> Result<AppendEntriesRequest<MetadataRaft>, Wir
         }
         let entry = entry::decode(&batch)?;
         if entry.log_id.index != next {
-            return Err(WireFault::Invalid("entries do not follow one another"));
+            return Err(WireFault::Invalid("entry indexes are not consecutive"));
         }
         next = next.saturating_add(1);
         entries.push(entry);
@@ -286,10 +286,10 @@ fn decode_piece(bytes: Bytes) -> Result<Piece, WireFault> {
     })
 }
 
-/// Writes an answer.
+/// Encodes a response.
 ///
 /// # Errors
-/// A number is larger than the wire can carry.
+/// Fails if a number exceeds the limits of the wire format.
 pub fn encode_response(response: &WireResponse) -> Result<Bytes, WireFault> {
     Ok(match response {
         WireResponse::Whole(QuorumResponse::Append(response)) => append_answer(response)?.to_bytes(0)?,
@@ -343,7 +343,7 @@ fn append_answer(response: &AppendEntriesResponse<MetadataRaft>) -> Result<Appen
     })
 }
 
-/// Reads the answer to a request of that kind.
+/// Decodes the response to a request of type `kind`.
 ///
 /// # Errors
 /// See [`WireFault`].
@@ -356,7 +356,7 @@ pub fn decode_response(kind: RequestKind, bytes: Bytes) -> Result<WireResponse, 
                 (1, _) => AppendEntriesResponse::PartialSuccess(log(value.last.as_ref())?),
                 (2, _) => AppendEntriesResponse::Conflict,
                 (3, Some(higher)) => AppendEntriesResponse::HigherVote(vote(higher)?),
-                _ => return Err(WireFault::Invalid("an answer to an append has no meaning")),
+                _ => return Err(WireFault::Invalid("invalid outcome in append response")),
             })
         }
         RequestKind::Vote | RequestKind::PreVote => {
@@ -393,7 +393,7 @@ fn decode_transfer(value: TransferAnswer) -> Result<QuorumResponse, WireFault> {
             expected: log(value.expected_log.as_ref())?,
             actual: log(value.actual_log.as_ref())?,
         }),
-        _ => return Err(WireFault::Invalid("an answer to a transfer has no meaning")),
+        _ => return Err(WireFault::Invalid("invalid outcome in leadership transfer response")),
     }))
 }
 

@@ -1,26 +1,26 @@
-//! Records about access rules.
+//! ACL records.
 
 use bytestring::ByteString;
 use goatq_protocol::wire::Message;
 
-/// Makes an access rule, or deletes it.
+/// Creates or deletes an ACL.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
 pub struct AclRecord {
-    /// Number of the kind of resource, as in Kafka.
+    /// Kafka's resource type id.
     pub resource_type: i8,
-    /// Name of the resource, or how it begins.
+    /// The resource name or prefix.
     pub resource_name: ByteString,
-    /// Which of both, with Kafka's numbers.
+    /// Kafka's pattern type id.
     pub pattern_type: i8,
-    /// For whom it is.
+    /// The principal.
     pub principal: ByteString,
-    /// From which address.
+    /// The client address.
     pub host: ByteString,
-    /// Number of the operation, as in Kafka.
+    /// Kafka's operation id.
     pub operation: i8,
-    /// Whether it is allowed or denied.
+    /// The permission type: `true` for ALLOW, `false` for DENY.
     pub allows: bool,
-    /// Whether there is no such rule any more.
+    /// Whether this record deletes the ACL.
     pub removed: bool,
 }

@@ -9,11 +9,11 @@ use goatq_protocol::{Uuid, wire::Message};
 pub struct RegisterBrokerRecord {
     /// `node.id`.
     pub broker_id: i32,
-    /// The id that the process made up when it started.
+    /// The random id that the broker generated at startup.
     pub incarnation_id: Uuid,
-    /// The epoch of this registration; greater than all before.
+    /// The broker epoch, greater than all earlier ones.
     pub broker_epoch: i64,
-    /// Where it is reached.
+    /// The advertised endpoints.
     pub endpoints: Vec<EndpointPart>,
     /// Feature levels that it supports.
     pub features: Vec<FeaturePart>,
@@ -22,11 +22,11 @@ pub struct RegisterBrokerRecord {
     /// Whether it starts fenced.
     #[field(default = "true")]
     pub fenced: bool,
-    /// Whether it is about to stop; only a snapshot has a registration of such a broker.
+    /// Whether the broker is in controlled shutdown. Set only in snapshots.
     pub in_controlled_shutdown: bool,
-    /// Ids of its log directories that are in order.
+    /// Ids of the online log directories.
     pub log_dirs: Vec<Uuid>,
-    /// Those of them that get no new replicas; a broker says so after it has registered, only a snapshot has them here.
+    /// Directories that accept no new replicas. Set only in snapshots, because a broker reports them after registering.
     #[field(tag = 0)]
     pub cordoned_dirs: Vec<Uuid>,
 }
@@ -40,7 +40,7 @@ pub struct EndpointPart {
     pub host: ByteString,
     /// Advertised port.
     pub port: u16,
-    /// Number of its security protocol.
+    /// Kafka's security protocol id.
     pub security_protocol: i16,
 }
 
@@ -55,7 +55,7 @@ pub struct FeaturePart {
     pub max: i16,
 }
 
-/// Changes a registration. What is null stays as it is.
+/// Updates a registration. Null fields are unchanged.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
 pub struct BrokerChangeRecord {
@@ -63,26 +63,26 @@ pub struct BrokerChangeRecord {
     pub broker_id: i32,
     /// The epoch of the registration that is changed.
     pub broker_epoch: i64,
-    /// -1 unfences it, 1 fences it, 0 leaves it.
+    /// -1 unfences the broker, 1 fences it, and 0 means no change.
     #[field(tag = 0, default = "0")]
     pub fenced: i8,
-    /// 1 says that it is about to stop, 0 leaves it.
+    /// 1 starts a controlled shutdown, and 0 means no change.
     #[field(tag = 1, default = "0")]
     pub in_controlled_shutdown: i8,
-    /// Its log directories that are in order, when that changed.
+    /// The online log directories, if changed.
     #[field(tag = 2)]
     pub log_dirs: Option<Vec<Uuid>>,
-    /// Its log directories that get no new replicas, when that changed.
+    /// The cordoned log directories, if changed.
     #[field(tag = 3)]
     pub cordoned_dirs: Option<Vec<Uuid>>,
 }
 
-/// Forgets a broker.
+/// Unregisters a broker.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
 pub struct UnregisterBrokerRecord {
     /// The broker.
     pub broker_id: i32,
-    /// The epoch of its registration.
+    /// The broker epoch.
     pub broker_epoch: i64,
 }

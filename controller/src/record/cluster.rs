@@ -3,7 +3,7 @@
 use bytestring::ByteString;
 use goatq_protocol::wire::Message;
 
-/// Names the cluster. The first record of every metadata log.
+/// Sets the cluster id. The first record of every metadata log.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
 pub struct ClusterRecord {
@@ -17,11 +17,11 @@ pub struct ClusterRecord {
 pub struct FeatureLevelRecord {
     /// The feature.
     pub name: ByteString,
-    /// Its level; 0 is as if it had never been finalized.
+    /// The level; 0 is equivalent to never finalized.
     pub level: i16,
 }
 
-/// Hands out a block of producer ids.
+/// Allocates a block of producer ids.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
 pub struct ProducerIdsRecord {
@@ -31,11 +31,12 @@ pub struct ProducerIdsRecord {
     /// The epoch of that broker.
     #[field(default = "-1")]
     pub broker_epoch: i64,
-    /// The first id behind the block.
+    /// The first id after the block.
     pub next_producer_id: i64,
 }
 
-/// Says which broker epoch comes next. In a log each registration moves it; a snapshot has no history, so it says it.
+/// Sets the next broker epoch. In the log each registration advances it, but a snapshot has no history and must store
+/// it.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
 pub struct BrokerEpochRecord {

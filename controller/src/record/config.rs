@@ -1,4 +1,4 @@
-//! Records about run-time configuration.
+//! Dynamic config records.
 
 use bytestring::ByteString;
 use goatq_protocol::wire::Message;
@@ -7,11 +7,11 @@ use goatq_protocol::wire::Message;
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
 pub struct ConfigRecord {
-    /// Number of the kind of resource, as in Kafka.
+    /// Kafka's resource type id.
     pub resource_type: i8,
     /// The resource.
     pub resource_name: ByteString,
-    /// The configuration.
+    /// The config key.
     pub key: ByteString,
     /// Its value; null removes it.
     pub value: Option<ByteString>,

@@ -85,10 +85,10 @@ fn records_of_every_kind_round_trip() {
     let records = every_kind();
     assert_eq!(MetadataRecord::decode_all(encoded(&records)).unwrap(), records);
     let kinds: std::collections::BTreeSet<u16> = records.iter().map(MetadataRecord::kind).collect();
-    assert!(kinds.into_iter().eq(1..=15), "a kind is missing here");
+    assert!(kinds.into_iter().eq(1..=15), "every_kind() is missing a record type");
 }
 
-/// The bytes of version 0 of every record. They are on disks: a change of them needs a new version.
+/// Pins the version 0 encoding of every record. It is stored on disk, so any change needs a new version.
 #[test]
 fn records_keep_their_bytes() {
     let mut out = String::new();
@@ -107,7 +107,7 @@ fn a_cut_list_is_noticed() {
     for len in 0..bytes.len() {
         whole += usize::from(MetadataRecord::decode_all(bytes.slice(..len)).is_ok());
     }
-    // Only where a record ends, or nothing was there.
+    // Decoding succeeds only for empty input or at a record boundary.
     assert_eq!(whole, every_kind().len());
 }
 
@@ -123,7 +123,7 @@ fn what_is_not_known_is_an_error() {
 
 proptest! {
     #[test]
-    fn anything_can_be_read(bytes in proptest::collection::vec(any::<u8>(), 0..200), kind in 0..17u16) {
+    fn arbitrary_bytes_do_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200), kind in 0..17u16) {
         let mut framed = BytesMut::new();
         framed.put_u16(kind);
         framed.put_i16(0);

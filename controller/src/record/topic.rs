@@ -3,7 +3,7 @@
 use bytestring::ByteString;
 use goatq_protocol::{Uuid, wire::Message};
 
-/// In [`PartitionChangeRecord::leader`]: the leader stays, and so does the leader epoch.
+/// Value of [`PartitionChangeRecord::leader`] that leaves the leader and leader epoch unchanged.
 pub const NO_LEADER_CHANGE: i32 = -2;
 
 /// Creates a topic. Its partitions follow, in order.
@@ -16,13 +16,13 @@ pub struct TopicRecord {
     pub topic_id: Uuid,
 }
 
-/// Adds a partition to a topic: the next one of the log, or as it was when it comes from a snapshot.
+/// Appends a partition to a topic, with its initial state in the log or its current state in a snapshot.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
 pub struct PartitionRecord {
     /// The topic.
     pub topic_id: Uuid,
-    /// Number of the partition: the count of partitions before it.
+    /// The partition index, which must equal the topic's current partition count.
     pub partition_id: i32,
     /// Replicas in order of preference.
     pub replicas: Vec<i32>,
@@ -54,21 +54,22 @@ pub struct PartitionRecord {
     pub unclean_epoch: i32,
 }
 
-/// Changes a partition and raises its partition epoch by one. What is not given stays as it is.
+/// Changes a partition and increments its partition epoch. Absent fields are unchanged.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
 pub struct PartitionChangeRecord {
     /// The topic.
     pub topic_id: Uuid,
-    /// Number of the partition.
+    /// The partition index.
     pub partition_id: i32,
-    /// The new leader, which raises the leader epoch by one even if it is the old one; [`NO_LEADER_CHANGE`] leaves both.
+    /// The new leader. Setting it increments the leader epoch even for the same broker; [`NO_LEADER_CHANGE`] leaves
+    /// both unchanged.
     #[field(tag = 0, default = "-2")]
     pub leader: i32,
     /// Replicas in sync.
     #[field(tag = 1)]
     pub isr: Option<Vec<i32>>,
-    /// All replicas; `directories` comes with it.
+    /// All replicas. If set, `directories` is set too.
     #[field(tag = 2)]
     pub replicas: Option<Vec<i32>>,
     /// The log directory of each replica.
@@ -86,7 +87,7 @@ pub struct PartitionChangeRecord {
     /// The last member of the ISR before it became empty.
     #[field(tag = 7)]
     pub last_known_elr: Option<Vec<i32>>,
-    /// Whether the new leader may lack what was acknowledged: somebody has elected it all the same.
+    /// Whether the election was unclean, so that the new leader may lack acknowledged records.
     #[field(tag = 8)]
     pub unclean: bool,
 }

@@ -1,5 +1,5 @@
-//! What the leader does to keep brokers even: it looks now and then, and when something changes, plans ([`crate::balance`]), and carries out
-//! what was planned as anybody would who moves replicas.
+//! The active controller's balancer task. Periodically and after metadata changes, it makes a plan ([`crate::balance`])
+//! and submits it as ordinary reassignments.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -19,25 +19,25 @@ use crate::{
     image::SharedImage,
 };
 
-/// Changes of one plan that are written to the log of the process; of the others there is a count.
+/// Maximum changes logged individually per plan. The remainder is logged as a count.
 const TOLD: usize = 20;
 
-/// What a broker says now and then of its disks and of the partitions that it leads.
+/// A broker's periodic report of its free space and the sizes of the partitions it leads.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BrokerReport {
     /// `node.id`.
     pub id: i32,
-    /// Bytes that its disks can take.
+    /// Free disk space in bytes.
     pub free_bytes: u64,
-    /// Topics with numbers and bytes of partitions that it leads; small ones may be left out.
+    /// The index and size in bytes of each led partition, by topic. Small ones may be omitted.
     pub partitions: Vec<(Uuid, Vec<(i32, u64)>)>,
 }
 
-/// What brokers have said last.
+/// The latest report of each broker.
 #[derive(Debug, Default)]
 pub(super) struct Reports {
     free_bytes: BTreeMap<i32, u64>,
-    /// By topic, the size of partitions by their leaders' word.
+    /// Partition sizes, by reporting broker.
     sizes: BTreeMap<i32, BTreeMap<(Uuid, i32), u64>>,
 }
 
@@ -52,15 +52,15 @@ impl Reports {
 }
 
 impl Controller {
-    /// Tells the leader how large the partitions are that this node's broker leads.
+    /// Sends the local broker's report to the active controller.
     ///
     /// # Errors
-    /// The leader was not reached; nothing is lost, the next report says all of it again.
+    /// Fails if the controller is unreachable. This is harmless, because every report is complete.
     pub async fn report(&self, report: BrokerReport) -> Result<(), SubmitError> {
         self.call(report).await
     }
 
-    /// Takes a report, if this node leads.
+    /// Stores a report if this node is the leader.
     pub(super) fn take_report(&self, report: BrokerReport) -> Result<(), SubmitError> {
         if !self.running.leads() {
             return Err(self.not_leader());
@@ -69,7 +69,7 @@ impl Controller {
         Ok(())
     }
 
-    /// Keeps brokers even while this node leads.
+    /// Runs the balancer whenever this node is the leader.
     pub(super) async fn keep_even(self, settings: BalanceSettings) {
         let mut stop = self.running.stop.subscribe();
         let (mut images, mut metrics) = (self.watch(), self.running.raft.server_metrics());
@@ -92,7 +92,7 @@ impl Controller {
                 changed = metrics.changed() => if changed.is_err() { return },
                 () = sleep_until(until) => {}
             }
-            // What changes in quick succession is looked at once.
+            // Debounce bursts of changes.
             if turns.is_some() {
                 tokio::select! {
                     _ = stop.wait_for(|stop| *stop) => return,
@@ -113,7 +113,8 @@ impl Controller {
         turns.planned(image, settings, carried_out, moving, self.running.started.elapsed());
     }
 
-    /// A plan, and whether replicas are being moved already. Large clusters take a while: that is nothing for the thread that serves.
+    /// Returns a plan and whether reassignments are already in progress. Planning is slow for large clusters, so it
+    /// runs off the serving thread.
     async fn make_plan(
         &self,
         image: &SharedImage,
@@ -140,17 +141,20 @@ impl Controller {
         }
     }
 
-    /// How many changes were made.
+    /// Submits a plan and returns the number of accepted changes.
     async fn carry_out(&self, plan: &Plan) -> usize {
         if plan.changes.is_empty() {
             return 0;
         }
         for change in plan.changes.iter().take(TOLD) {
             let ReplicaChange { topic, partition, from, to, reason, .. } = change;
-            tracing::info!(%topic, partition, ?from, ?to, %reason, "balancer: replicas change");
+            tracing::info!(%topic, partition, ?from, ?to, %reason, "balancer is reassigning partition");
         }
         if plan.changes.len() > TOLD {
-            tracing::info!(more = plan.changes.len() - TOLD, "balancer: and others");
+            tracing::info!(
+                more = plan.changes.len() - TOLD,
+                "balancer is reassigning more partitions than are logged individually"
+            );
         }
         let mut topics: BTreeMap<ByteString, Vec<Target>> = BTreeMap::new();
         for change in &plan.changes {
@@ -160,7 +164,7 @@ impl Controller {
         let answers = match self.submit_here(command).await {
             Ok(answers) => answers,
             Err(error) => {
-                tracing::debug!(%error, "balancer: nothing was changed");
+                tracing::debug!(%error, "balancer failed to submit reassignments");
                 return 0;
             }
         };
@@ -169,7 +173,9 @@ impl Controller {
             for (partition, answer) in partitions {
                 match answer {
                     Ok(()) => done += 1,
-                    Err(error) => tracing::warn!(%topic, partition, %error, "balancer: the replicas stay"),
+                    Err(error) => {
+                        tracing::warn!(%topic, partition, %error, "balancer reassignment rejected; the partition keeps its replicas")
+                    }
                 }
             }
         }
@@ -177,7 +183,7 @@ impl Controller {
         done
     }
 
-    /// Preferred leaders get back what they led: of these partitions, or of all.
+    /// Runs preferred leader elections for these partitions, or for all if `None`.
     async fn restore_leaders(&self, partitions: Option<Vec<(ByteString, Vec<i32>)>>) {
         if partitions.as_ref().is_some_and(Vec::is_empty) {
             return;
@@ -186,15 +192,15 @@ impl Controller {
             Ok(answers) => {
                 let elected = answers.iter().filter(|(_, _, answer)| answer.is_ok()).count();
                 if elected > 0 {
-                    tracing::info!(partitions = elected, "preferred leaders lead again");
+                    tracing::info!(partitions = elected, "elected preferred leaders");
                 }
             }
-            Err(error) => tracing::debug!(%error, "no leader was elected"),
+            Err(error) => tracing::debug!(%error, "preferred leader election failed"),
         }
     }
 }
 
-/// Partitions of which only the order of replicas changes: they can be led by another one at once.
+/// Returns the partitions whose replicas are only reordered. Their leader can change immediately.
 fn reordered(plan: &Plan) -> Vec<(ByteString, Vec<i32>)> {
     let mut topics: BTreeMap<ByteString, Vec<i32>> = BTreeMap::new();
     for change in plan.changes.iter().filter(|change| change.is_order()) {

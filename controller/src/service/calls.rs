@@ -1,8 +1,8 @@
-//! What only the leader can do, from any node: the request goes to whoever leads, and what was done is in this node's image when the
-//! answer is there.
+//! Request forwarding. Any node can submit a request: it goes to the quorum leader, and the call returns once the local
+//! image includes its effect.
 //!
-//! A request that may have reached a leader and was not answered is never sent again: it may have been carried out, and the answer is
-//! [`SubmitError::Unknown`]. One that a node refused because it does not lead goes to the next.
+//! A request that may have reached a leader but got no response is never resent, because it may have been applied. It
+//! fails with [`SubmitError::Unknown`]. A request rejected by a non-leader is retried on the next node.
 
 use std::time::Duration;
 
@@ -41,12 +41,12 @@ use crate::{
     },
 };
 
-/// Between two attempts to find the leader.
+/// Backoff between attempts to find the leader.
 const PAUSE: Duration = Duration::from_millis(50);
-/// How long one node may take to answer, at most.
+/// Timeout of a request to one node.
 const ONE_NODE: Duration = Duration::from_secs(10);
 
-/// A node says where it is, and gets the metadata from then on.
+/// Registers a node's endpoints with the leader, which then replicates metadata to it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Announce {
     pub(crate) node_id: i32,
@@ -56,22 +56,22 @@ pub(crate) struct Announce {
     pub(crate) is_controller: bool,
 }
 
-/// Asks a node, whether it leads or not, for a heartbeat of its broker to the leader.
+/// Prompts any node to send its broker's heartbeat to the leader immediately.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct WantHeartbeat;
 
-/// Asks how the quorum is.
+/// Requests the quorum status.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Describe;
 
-/// Something that the leader answers, whichever node is asked: most commands, and what else only the leader knows.
+/// A request that is forwarded to the leader: most commands, and queries of leader-only state.
 pub trait LeaderRequest: Clone + Send + Sync + Serialize + DeserializeOwned + 'static {
-    /// Its name between nodes.
+    /// The request name on the wire.
     const NAME: &'static str;
-    /// What it is answered.
+    /// The response type.
     type Answer: Serialize + DeserializeOwned + Send;
 
-    /// Answers it on this node, if it leads.
+    /// Handles the request locally if this node is the leader.
     fn answer(self, controller: &Controller) -> impl Future<Output = Result<Self::Answer, SubmitError>> + Send;
 }
 
@@ -90,7 +90,7 @@ impl LeaderRequest for BrokerHeartbeat {
     type Answer = Result<HeartbeatAnswer, UnknownBroker>;
 
     async fn answer(self, controller: &Controller) -> Result<Self::Answer, SubmitError> {
-        controller.beat(self).await
+        controller.handle_heartbeat(self).await
     }
 }
 
@@ -123,7 +123,7 @@ impl LeaderRequest for Describe {
     }
 }
 
-/// Whether a call of this name says, or asks, who is alive.
+/// Whether the named call is a heartbeat or heartbeat probe.
 pub(crate) fn is_of_life(name: &str) -> bool {
     [BrokerHeartbeat::NAME, WantHeartbeat::NAME, ProbeLog::NAME].contains(&name)
 }
@@ -135,7 +135,7 @@ macro_rules! calls {
             type Answer = <$command as Command>::Response;
 
             async fn answer(self, controller: &Controller) -> Result<Self::Answer, SubmitError> {
-                // A new leader of a new quorum gives the cluster its id first.
+                // The first leader of a new quorum must set the cluster id before anything else.
                 if controller.image().cluster_id.is_empty() {
                     return Err(controller.not_leader());
                 }
@@ -143,7 +143,7 @@ macro_rules! calls {
             }
         })*
 
-        /// Answers a call of another node, if this node leads.
+        /// Dispatches another node's call by name.
         async fn answer_named(controller: &Controller, call: &LeaderCall) -> Result<Bytes, SubmitError> {
             match &*call.name {
                 $(<$command as LeaderRequest>::NAME => answer_one::<$command>(controller, &call.body).await,)*
@@ -152,7 +152,7 @@ macro_rules! calls {
                 <super::deposed::Decree as LeaderRequest>::NAME => {
                     answer_one::<super::deposed::Decree>(controller, &call.body).await
                 }
-                other => Err(SubmitError::Defect(format!("{other:?} is nothing that the leader can be asked"))),
+                other => Err(SubmitError::Defect(format!("unknown controller request {other:?}"))),
             }
         }
     };
@@ -172,21 +172,21 @@ async fn answer_one<C: LeaderRequest>(controller: &Controller, body: &[u8]) -> R
 }
 
 fn strange(error: serde_json::Error) -> SubmitError {
-    SubmitError::Defect(format!("a request between nodes is not understood: {error}"))
+    SubmitError::Defect(format!("malformed controller message: {error}"))
 }
 
-/// What became of a request that was sent to another node.
+/// The outcome of sending a request to another node.
 enum Asked {
-    /// It was answered.
+    /// A response arrived.
     Answer(CallAnswer),
-    /// No node got it.
+    /// The request was not delivered.
     NotSent,
-    /// A node may have got it.
+    /// The request may have been delivered.
     Lost,
 }
 
 impl Controller {
-    /// Answers a call, here or wherever the leader is.
+    /// Handles a call locally or forwards it to the leader.
     pub(crate) async fn call<C: LeaderRequest>(&self, call: C) -> Result<C::Answer, SubmitError> {
         let mut body = None;
         let deadline = Instant::now() + self.running.patience;
@@ -211,7 +211,7 @@ impl Controller {
                     return Ok(answer);
                 }
                 Asked::Answer(CallAnswer { result: Err(SubmitError::NotLeader { .. }), .. }) | Asked::NotSent => {}
-                // Whether a leader that stopped wrote something is not known.
+                // A leader that stopped may or may not have written the change.
                 Asked::Answer(CallAnswer { result: Err(SubmitError::Stopped), .. }) | Asked::Lost => {
                     return Err(SubmitError::Unknown);
                 }
@@ -224,13 +224,13 @@ impl Controller {
         }
     }
 
-    /// Answers a call of another node, or passes it on to the leader, once.
+    /// Handles another node's call, or forwards it to the leader at most once.
     pub(super) async fn answer_call(&self, call: LeaderCall) -> CallAnswer {
         let here = tokio::time::timeout(call.deadline, answer_named(self, &call)).await;
         let result = here.unwrap_or(Err(SubmitError::Unknown));
         let own = *self.running.raft.node_id();
-        // A leader that has not formed its cluster yet refuses, too: asking another one in its place, which would ask this one again,
-        // has both wait for each other.
+        // A leader that has not bootstrapped the cluster also returns NotLeader. Forwarding then would send the call
+        // back here, and the two nodes would wait for each other.
         if let Err(SubmitError::NotLeader { leader: Some(leader) }) = result
             && !call.relayed
             && u64::try_from(leader) != Ok(own)
@@ -244,12 +244,12 @@ impl Controller {
         CallAnswer { result, applied: self.image().applied_index }
     }
 
-    /// Asks the leader, or when none is known one of the nodes that were configured, in turn.
+    /// Sends a call to the leader or, if none is known, to the next bootstrap node in round-robin order.
     async fn ask(&self, call: LeaderCall) -> Asked {
         let (own, leader) = (*self.running.raft.node_id(), self.running.leader());
         let known = leader.filter(|leader| *leader != own);
         let node = known.and_then(|id| Some((id, self.running.members.get(id)?)));
-        // A leader that has told nobody where it is can still be one of those that were configured.
+        // A leader with no announced endpoints may still be one of the bootstrap nodes.
         let reachable = node.filter(|(_, node)| !node.endpoints.is_empty() || self.running.servers.is_empty());
         let Some((target, node)) = reachable.or_else(|| self.running.next_server()) else { return Asked::NotSent };
         let deadline = call.deadline;
@@ -258,20 +258,21 @@ impl Controller {
             Ok(_) => Asked::Lost,
             Err(error) if error.sent => Asked::Lost,
             Err(error) => {
-                tracing::debug!(%error, "the leader was not asked");
+                tracing::debug!(%error, "failed to forward request to the active controller");
                 Asked::NotSent
             }
         }
     }
 
-    /// Waits until the image has everything up to an index, or until the deadline.
+    /// Waits until the image reaches `index` or the deadline passes.
     async fn until_applied(&self, index: i64, deadline: Instant) {
         let mut images = self.watch();
         let reached = images.wait_for(|image| image.applied_index >= index);
         tokio::time::timeout_at(deadline, reached).await.ok();
     }
 
-    /// Waits a little, or until another leader is known. Where Raft has ended, because its disk let it down, none ever will be.
+    /// Waits for the backoff or a leader change. Fails if Raft has stopped, for example after a disk failure, since no
+    /// leader will ever be found.
     async fn pause(&self) -> Result<(), SubmitError> {
         let mut stop = self.running.stop.subscribe();
         let mut metrics = self.running.raft.server_metrics();
@@ -291,7 +292,7 @@ impl Controller {
         }
     }
 
-    /// The error of a node that does not lead.
+    /// Builds a `NotLeader` error with the current leader.
     pub(super) fn not_leader(&self) -> SubmitError {
         SubmitError::NotLeader { leader: self.running.leader().and_then(|id| i32::try_from(id).ok()) }
     }

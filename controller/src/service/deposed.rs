@@ -1,4 +1,4 @@
-//! A defect that is planted on purpose: what a deposed controller decided is put into effect by the next one, as it is.
+//! A deliberate defect: the new controller applies a stale controller's decisions unchanged.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,7 @@ use crate::{
     record::MetadataRecord,
 };
 
-/// Records that were decided somewhere else.
+/// Records decided by a stale controller.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Decree(Vec<u8>);
 
@@ -32,12 +32,12 @@ impl LeaderRequest for Decree {
     }
 }
 
-/// Has the next controller carry out what comes.
+/// Spawns a task that submits the received records to the current controller.
 pub(super) fn insist(controller: Controller, mut decided: mpsc::UnboundedReceiver<Bytes>) {
     tokio::spawn(async move {
         while let Some(records) = decided.recv().await {
             let sent = controller.submit(Decree(records.to_vec())).await;
-            tracing::warn!(?sent, "decided before another controller was elected, and insisted on");
+            tracing::warn!(?sent, "planted defect: resubmitted a stale controller's decision");
         }
     });
 }

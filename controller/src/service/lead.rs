@@ -1,5 +1,5 @@
-//! What the leader of the quorum does beside deciding: it takes in nodes, hears brokers, and fences those that fall silent; and how a
-//! node makes itself known to it.
+//! The quorum leader's duties other than commands: admitting nodes, handling heartbeats and fencing silent brokers.
+//! Also covers how a node announces itself to the leader.
 
 use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
 
@@ -16,18 +16,18 @@ use crate::{
     raft::admission::{Admission, Refusal, admit},
 };
 
-/// A voter that was heard this many milliseconds ago at most can be handed the leadership.
+/// A voter contacted within this many milliseconds is a candidate for leadership transfer.
 pub(super) const HEARD_LATELY: u64 = 2_000;
-/// Between two attempts to be taken in.
+/// Backoff before retrying an announcement or a failed fencing.
 const ANNOUNCE_AGAIN: Duration = Duration::from_millis(500);
-/// A node that hears of no leader for so long makes itself known again.
+/// A node announces itself again after this long without leader contact.
 const SILENCE: Duration = Duration::from_secs(5);
 
 impl Controller {
-    /// Tells the leader that a broker is alive, and what of it is to change.
+    /// Sends a broker heartbeat to the active controller.
     ///
     /// # Errors
-    /// The leader was not reached; a broker asks again. [`UnknownBroker`]: it has to register anew.
+    /// Fails if the controller is unreachable; the broker should retry. On [`UnknownBroker`] it must re-register.
     pub async fn heartbeat(
         &self,
         beat: BrokerHeartbeat,
@@ -35,16 +35,16 @@ impl Controller {
         self.call(beat).await
     }
 
-    /// How the quorum is, as its leader sees it.
+    /// Returns the leader's view of the quorum.
     ///
     /// # Errors
-    /// No leader was reached.
+    /// Fails if no leader is reachable.
     pub async fn describe(&self) -> Result<QuorumStatus, SubmitError> {
         self.call(super::calls::Describe).await
     }
 
-    /// Hands the leadership of the quorum to the voter that has most of the log, if this node leads and another voter is there; returns
-    /// when another one leads, or after `patience`. A node that stops in order so spares the others an election.
+    /// Transfers quorum leadership to the most up-to-date live voter, if this node leads and there is one. Returns when
+    /// another node leads or after `timeout`. On a clean shutdown, this saves the others an election timeout.
     pub async fn resign(&self, patience: Duration) {
         let status = self.status();
         if !self.running.leads() {
@@ -66,12 +66,12 @@ impl Controller {
             }
         };
         if tokio::time::timeout(patience, handed_over).await.is_err() {
-            tracing::debug!("no other voter leads yet");
+            tracing::debug!("quorum leadership transfer timed out");
         }
     }
 
-    /// Hears a broker, if this node leads.
-    pub(super) async fn beat(
+    /// Handles a broker heartbeat if this node is the leader.
+    pub(super) async fn handle_heartbeat(
         &self,
         beat: BrokerHeartbeat,
     ) -> Result<Result<HeartbeatAnswer, UnknownBroker>, SubmitError> {
@@ -80,7 +80,7 @@ impl Controller {
         }
         let mut image = self.image();
         if registered(&image, beat.id, beat.epoch).is_err() {
-            // A leader that is new, or was deposed and has not heard of it, may know less than the broker does.
+            // A new leader, or one that was replaced without noticing, may have older metadata than the broker.
             self.be_certain().await?;
             image = self.image();
         }
@@ -99,7 +99,7 @@ impl Controller {
                 broker = beat.id,
                 online = report.online.len(),
                 cordoned = report.cordoned.len(),
-                "log directories"
+                "broker reported a change in its log directories"
             );
             if let Err(unknown) = self.submit_here(report).await? {
                 return Ok(Err(unknown));
@@ -108,7 +108,7 @@ impl Controller {
         }
         let Some(broker) = image.brokers.get(beat.id) else { return Ok(Err(UnknownBroker::NotRegistered(beat.id))) };
         let mut next = change(broker, self.is_needed(&image, &beat), &beat);
-        // It gives up what it leads, then it is fenced: there is no third change.
+        // At most two transitions: controlled shutdown, then fencing.
         for _ in 0..2 {
             let Some(change_now) = next else { break };
             let command = ChangeBroker { id: beat.id, epoch: beat.epoch, change: change_now };
@@ -125,8 +125,8 @@ impl Controller {
         Ok(Ok(HeartbeatAnswer { fenced, may_shut_down }))
     }
 
-    /// Whether a broker that wants to stop has to stay: it leads something, or others have not heard that it does not, and would send
-    /// clients to it.
+    /// Whether a shutting-down broker must stay unfenced: it still leads partitions, or other brokers have not seen the
+    /// handover and would route clients to it.
     fn is_needed(&self, image: &MetadataImage, beat: &BrokerHeartbeat) -> bool {
         if leads_any(image, beat.id) {
             return true;
@@ -141,18 +141,18 @@ impl Controller {
         known.map_err(|behind| self.ask_for_heartbeats(behind.into_iter())).is_err()
     }
 
-    /// Makes sure that this node leads, and that its image has all that was committed until now.
+    /// Confirms that this node is the leader and has applied all committed entries.
     pub(super) async fn be_certain(&self) -> Result<(), SubmitError> {
         let certain = self.running.raft.ensure_linearizable(ReadPolicy::ReadIndex).await;
         certain.map(drop).map_err(|_| self.not_leader())
     }
 
-    /// Takes a node into the quorum, or takes note of where it is now, if this node leads.
+    /// Adds a node to the quorum or updates its endpoints, if this node is the leader.
     pub(super) async fn admit(&self, announce: Announce) -> Result<Result<(), Refusal>, SubmitError> {
         if !self.running.leads() {
             return Err(self.not_leader());
         }
-        // Memberships change one after the other: who comes in between asks again.
+        // Membership changes are serialized. A node that arrives during one retries.
         let Ok(_turn) = self.running.admitting.try_lock() else { return Err(self.not_leader()) };
         let Announce { node_id, node, .. } = announce;
         let raft = &self.running.raft;
@@ -166,22 +166,22 @@ impl Controller {
         let id = u64::try_from(node_id).unwrap_or_default();
         let written = match admission {
             Err(refusal) => {
-                tracing::error!(%refusal, "a node is refused");
+                tracing::error!(%refusal, "rejected a node's request to join the quorum");
                 return Ok(Err(refusal));
             }
             Ok(Admission::Known) => return Ok(Ok(())),
             Ok(Admission::Add) => {
-                tracing::info!(node = node_id, directory = %node.directory_id, "a node joins the quorum, without a vote");
+                tracing::info!(node = node_id, directory = %node.directory_id, "adding node to the quorum as an observer");
                 raft.add_learner(id, node, false).await
             }
             Ok(Admission::Update) => {
-                tracing::info!(node = node_id, directory = %node.directory_id, "a node comes from elsewhere, or anew");
+                tracing::info!(node = node_id, directory = %node.directory_id, "updating a quorum node's endpoints or directory id");
                 raft.change_membership(ChangeMembers::SetNodes(BTreeMap::from([(id, node)])), true).await
             }
         };
         match written {
             Ok(_) => Ok(Ok(())),
-            // Another change of the membership is under way: the node asks again.
+            // Another membership change is in progress; the node will retry.
             Err(error) => Err(match submit_error(error) {
                 SubmitError::Defect(_) => self.not_leader(),
                 other => other,
@@ -189,8 +189,7 @@ impl Controller {
         }
     }
 
-    /// Makes this node known to the leader; without it a node that has no vote gets no metadata.
-    /// Tells whether that succeeded.
+    /// Announces this node to the leader and returns whether it was admitted. An observer gets no metadata until then.
     pub(super) async fn announce(&self, node: QuorumNode) -> bool {
         let node_id = i32::try_from(*self.running.raft.node_id()).unwrap_or(i32::MAX);
         let mut stop = self.running.stop.subscribe();
@@ -204,12 +203,12 @@ impl Controller {
             match answer {
                 Ok(Ok(())) => return true,
                 Ok(Err(refusal)) => {
-                    tracing::error!(%refusal, "the quorum refuses this node");
+                    tracing::error!(%refusal, "the quorum leader rejected this node");
                     self.running.refused.send_replace(Some(refusal));
                     return false;
                 }
                 Err(SubmitError::Stopped) => return false,
-                Err(error) => tracing::debug!(%error, "the leader does not know this node yet"),
+                Err(error) => tracing::debug!(%error, "failed to announce this node to the quorum leader; retrying"),
             }
             tokio::select! {
                 () = tokio::time::sleep(ANNOUNCE_AGAIN) => {}
@@ -218,8 +217,9 @@ impl Controller {
         }
     }
 
-    /// Ends when no leader was heard for so long that the quorum may have forgotten this node: what changed the membership while it was cut
-    /// off, a vote taken from it, is not in its own log, and will never be sent to it. `false` when this node stops.
+    /// Waits until the leader has been silent for so long that this node may have been removed from the quorum. A
+    /// removal during a network partition is not in the node's own log and is never sent to it. Returns `false` on
+    /// shutdown.
     pub(super) async fn until_silence(&self) -> bool {
         let mut stop = self.running.stop.subscribe();
         loop {
@@ -239,7 +239,7 @@ impl Controller {
         }
     }
 
-    /// Fences brokers that fall silent while this node leads. Sleeps until something changes or a session ends.
+    /// Fences silent brokers whenever this node is the leader. Sleeps until something changes or a session expires.
     pub(super) async fn keep_sessions(self) {
         let mut stop = self.running.stop.subscribe();
         let (mut images, mut metrics) = (self.watch(), self.running.raft.server_metrics());
@@ -256,7 +256,7 @@ impl Controller {
         }
     }
 
-    /// One look; when the next one is due at the latest.
+    /// Checks the sessions once and returns the deadline for the next check.
     async fn look_after_sessions(&self) -> Option<Instant> {
         let running = &self.running;
         if !running.leads() {
@@ -278,19 +278,19 @@ impl Controller {
         };
         self.ask_for_heartbeats(asked.iter().map(|(id, _)| *id));
         for (id, epoch) in &gone {
-            tracing::warn!(broker = id, epoch, "fenced: its connections have ended, and it is not heard");
+            tracing::warn!(broker = id, epoch, "fencing broker: its connections closed and it sent no heartbeat");
         }
         for (id, epoch) in &expired {
-            tracing::warn!(broker = id, epoch, "fenced: it was not heard within its session");
+            tracing::warn!(broker = id, epoch, "fencing broker: its heartbeat session expired");
         }
         expired.extend(gone);
         for (id, epoch) in &expired {
             let fence = ChangeBroker { id: *id, epoch: *epoch, change: BrokerChange::Fence };
             if let Err(error) = self.submit_here(fence).await {
-                tracing::debug!(broker = id, %error, "not fenced yet");
+                tracing::debug!(broker = id, %error, "failed to fence broker; retrying");
             }
         }
-        // What was not carried out is tried again; what was changes the image, which wakes this up.
+        // Failed fencings are retried. Successful ones change the image, which wakes this task.
         let again = running.started + running.started.elapsed() + ANNOUNCE_AGAIN;
         if expired.is_empty() { next.map(|next| running.started + next) } else { Some(again) }
     }

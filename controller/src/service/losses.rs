@@ -1,8 +1,8 @@
-//! What connections that break off mean: a process that ends is noticed by them, long before its silence is.
+//! Fast failure detection: closed connections reveal a dead process long before a timeout does.
 //!
-//! The leader asks brokers that are lost for a heartbeat and fences those of which none comes within a short lease. Voters watch the leader
-//! in the same way: if its connections break off and it is not heard for that lease, they elect another one without waiting for the
-//! election timeout. Either may be wrong about a node that lives; that costs a change of leadership, and no record.
+//! The leader probes disconnected brokers and fences those that send no heartbeat within a short lease. Voters watch
+//! the leader in the same way: if it disconnects and stays silent for that lease, they elect another without waiting
+//! for the election timeout. A false positive costs a leader change but loses no records.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,23 +13,23 @@ use tokio::{sync::watch, time::Instant};
 use super::{Controller, calls::LeaderRequest, calls::WantHeartbeat};
 use crate::raft::network::{LeaderCall, QuorumRequest};
 
-/// How often a lost broker is asked, and how much later each voter calls an election than the one before it.
+/// Interval between probes of a disconnected broker, and the stagger between voters starting an election.
 pub(super) const ASK_AGAIN: Duration = Duration::from_millis(100);
-/// How long a node may take to take note of being asked for a heartbeat.
+/// Timeout of a heartbeat probe.
 const ASKED: Duration = Duration::from_secs(1);
 
 impl Controller {
-    /// Counts how often the leader has asked for a heartbeat of this node's broker, which is due at once then.
+    /// Subscribes to a counter that increments whenever the local broker should send a heartbeat immediately.
     pub fn heartbeats_wanted(&self) -> watch::Receiver<u64> {
         self.running.beats_wanted.subscribe()
     }
 
-    /// Has this node's broker send a heartbeat now.
+    /// Triggers an immediate heartbeat from the local broker.
     pub fn want_heartbeat(&self) {
         self.running.beats_wanted.send_modify(|count| *count = count.wrapping_add(1));
     }
 
-    /// Begins to hear of connections that break off.
+    /// Subscribes to the transport's disconnect events.
     pub(super) fn hear_losses(&self) {
         let running = Arc::downgrade(&self.running);
         self.running.transport.tell_losses(Box::new(move |node, loss| {
@@ -41,7 +41,7 @@ impl Controller {
         }));
     }
 
-    /// The leader of the quorum was heard.
+    /// Records contact from the quorum leader.
     pub(super) fn heard_leader(&self, leader: Option<u64>) {
         if let Some(leader) = leader.and_then(|leader| i32::try_from(leader).ok()) {
             self.running.lost.lock().heard(leader);
@@ -49,7 +49,7 @@ impl Controller {
         }
     }
 
-    /// Asks brokers for heartbeats. Each asks for itself in the background, for a second at most.
+    /// Requests heartbeats from brokers. Each probe runs in its own task, with a one-second timeout.
     pub(super) fn ask_for_heartbeats(&self, brokers: impl Iterator<Item = i32>) {
         let own = *self.running.raft.node_id();
         for target in brokers.filter_map(|broker| u64::try_from(broker).ok()) {
@@ -63,14 +63,14 @@ impl Controller {
             let asked = self.running.transport.send(target, &node, QuorumRequest::Call(call), ASKED);
             tokio::spawn(async move {
                 if let Err(error) = asked.await {
-                    tracing::debug!(%error, "a broker was not asked for a heartbeat");
+                    tracing::debug!(%error, "failed to send heartbeat probe to broker");
                 }
             });
         }
     }
 
-    /// On a node that does not lead: if the leader's process has ended, and this node has a vote, it calls an election when its turn has
-    /// come. When to look again.
+    /// On a following voter, starts an election after this voter's stagger delay if the leader is dead. Returns when to
+    /// check again.
     pub(super) async fn succeed_leader(&self) -> Option<Duration> {
         let running = &self.running;
         let leader = running.leader().and_then(|leader| i32::try_from(leader).ok());
@@ -90,11 +90,11 @@ impl Controller {
         if now < end {
             return Some(end);
         }
-        tracing::warn!(leader, "the leader of the quorum is gone: calling an election");
-        // As if it had handed over to this node: nobody has to wait until its lease is over.
+        tracing::warn!(leader, "quorum leader disconnected; starting an election");
+        // Act as if the leader had transferred leadership, so that voters need not wait for its lease to expire.
         let handed_over = TransferLeaderRequest::new(vote, *running.raft.node_id(), None);
         if let Err(error) = running.raft.handle_transfer_leader(handed_over).await {
-            tracing::debug!(%error, "no election");
+            tracing::debug!(%error, "failed to start a quorum election");
         }
         Some(now.saturating_add(running.election_timeout))
     }

@@ -1,4 +1,4 @@
-//! Starting the controller: opening what is on disk, forming the quorum, becoming its leader.
+//! Controller startup: opening storage, bootstrapping the quorum and becoming leader.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -117,7 +117,7 @@ pub(super) async fn start(
 
 type Overtaken = (Option<mpsc::UnboundedSender<Bytes>>, Option<mpsc::UnboundedReceiver<Bytes>>);
 
-/// How decisions that another controller has overtaken come to that one: not at all, but for a defect that is planted.
+/// Creates the channel that forwards a stale controller's decisions. It exists only with the planted defect.
 fn ways_of_the_deposed(config: &ClusterConfig) -> Overtaken {
     config.planted.is_some_and(Planted::obeys_the_deposed).then(mpsc::unbounded_channel).unzip()
 }
@@ -136,7 +136,7 @@ fn raft_error(error: impl std::fmt::Display) -> StartError {
     StartError::Raft(error.to_string())
 }
 
-/// What a node does besides in a quorum of several: it makes itself known, and when it leads it keeps an eye on brokers.
+/// Spawns the tasks of a multi-node quorum: announcing this node and, while it leads, monitoring and balancing brokers.
 fn attend(controller: &Controller, config: &ClusterConfig) {
     if controller.running.in_quorum() || !config.endpoints.is_empty() {
         let node = QuorumNode { directory_id: config.directory_id, endpoints: config.endpoints.clone() };
@@ -151,7 +151,7 @@ fn attend(controller: &Controller, config: &ClusterConfig) {
     }
 }
 
-/// Makes a node known to the quorum, and if it shall vote there, gets it a vote. Does the former again when the node may have been forgotten.
+/// Announces this node and, with `auto_join`, adds it as a voter. Announces it again whenever it may have been removed.
 async fn attend_quorum(controller: Controller, node: QuorumNode, auto_join: bool) {
     let directory_id = node.directory_id;
     if controller.announce(node.clone()).await && auto_join {
@@ -168,7 +168,7 @@ async fn attend_quorum(controller: Controller, node: QuorumNode, auto_join: bool
     }
 }
 
-/// Whom to ask when the leader is not known: the configured voters, or the servers whose ids are not known.
+/// Returns the nodes to contact when the leader is unknown: the configured voters and bootstrap servers.
 fn servers(config: &ClusterConfig) -> Vec<(u64, QuorumNode)> {
     let voters = config.voters.iter().filter(|(id, _)| **id != config.node_id);
     let voters = voters.filter_map(|(id, node)| Some((u64::try_from(*id).ok()?, node.clone())));
@@ -178,7 +178,7 @@ fn servers(config: &ClusterConfig) -> Vec<(u64, QuorumNode)> {
     voters.chain(unknown).collect()
 }
 
-/// The voters of a new quorum.
+/// Returns the initial voters of a new quorum.
 fn voters(config: &ClusterConfig, node_id: u64) -> Result<BTreeMap<u64, QuorumNode>, StartError> {
     let mut voters = BTreeMap::new();
     for (id, node) in &config.voters {
@@ -190,7 +190,7 @@ fn voters(config: &ClusterConfig, node_id: u64) -> Result<BTreeMap<u64, QuorumNo
     }
     let joins = !voters.contains_key(&node_id);
     if (voters.len() > 1 || joins) && config.cluster_id.is_none() {
-        return Err(StartError::Config("a quorum of several nodes needs a cluster id that all of them know".into()));
+        return Err(StartError::Config("a multi-node quorum needs the same cluster.id on every node".into()));
     }
     Ok(voters)
 }
@@ -225,8 +225,7 @@ pub(crate) fn open_storage(
         && reached.is_none_or(|reached| reached < purged.index)
     {
         let reason = format!(
-            "entries up to {} were removed from the metadata log because a snapshot had them, but no snapshot that reaches so \
-             far can be read",
+            "the metadata log was purged up to index {}, but no readable snapshot covers that index",
             purged.index
         );
         return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
@@ -247,7 +246,8 @@ fn raft_config(config: &ClusterConfig) -> Result<Config, StartError> {
         election_timeout_min: election_timeout,
         election_timeout_max: election_timeout.saturating_mul(2),
         enable_pre_vote: Some(true),
-        // Every life leads under a term of its own: what of it is applied proves that everything before is.
+        // Each incarnation leads in a new term, so applying an entry of that term proves that all earlier entries are
+        // applied.
         enable_leader_restore: Some(false),
         // A wiped or restored follower has fewer entries than it acknowledged; without this option the leader never
         // resends them. The option only affects replication. The danger is that node's vote, which `guard` restricts.
@@ -255,7 +255,7 @@ fn raft_config(config: &ClusterConfig) -> Result<Config, StartError> {
         install_snapshot_timeout: 60_000,
         max_payload_entries: 64,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(timing.snapshot_every),
-        // Back to the snapshot before the last, and some more, as snapshots are not made at once.
+        // Keep the log back to the previous snapshot, plus slack because snapshots are asynchronous.
         max_in_snapshot_log_to_keep: timing.snapshot_every.saturating_mul(2),
         replication_lag_threshold: timing.snapshot_every.saturating_mul(2),
         ..Config::default()
@@ -264,7 +264,8 @@ fn raft_config(config: &ClusterConfig) -> Result<Config, StartError> {
     .map_err(|error| StartError::Config(error.to_string()))
 }
 
-/// Makes a new quorum of what is configured. A quorum of one is led when this returns, and its image is complete.
+/// Bootstraps a new quorum from the config. In a single-node quorum, returns once this node leads and its image is
+/// complete.
 async fn form(
     controller: &Controller,
     config: &ClusterConfig,
@@ -280,14 +281,14 @@ async fn form(
         raft.initialize(voters.clone()).await.map_err(raft_error)?;
     }
     tokio::spawn(controller.clone().find_quorum(voters));
-    // Asked of Raft itself: the metrics may still show a node without voters.
+    // Query Raft directly: the metrics may still show no voters.
     let id = *raft.node_id();
     let alone = raft.with_raft_state(move |state| state.membership_state.effective().voter_ids().eq([id])).await;
     let alone = alone.map_err(raft_error)? && !controller.is_disk_replaced();
     let form = FormCluster { cluster_id: config.cluster_id.clone() };
     if alone {
-        // Nobody else can win, so there is nothing to wait for. A new quorum has called its election already; another one would
-        // interrupt the leadership that it gives.
+        // No other node can win, so skip the election timeout. A new quorum has already started an election, and a
+        // second would interrupt that term.
         if !new {
             raft.trigger().elect(false).await.map_err(raft_error)?;
         }
@@ -300,7 +301,8 @@ async fn form(
     Ok(())
 }
 
-/// A quorum that exists knows its voters. Starting one of them for another quorum would make two clusters of one.
+/// Checks the configured voters against the log. Starting a node with a different quorum could split the cluster in
+/// two.
 async fn check_voters(raft: &MetadataQuorum, configured: &BTreeMap<u64, QuorumNode>) -> Result<(), StartError> {
     let membership = raft.with_raft_state(|state| state.membership_state.effective().membership().clone());
     let membership = membership.await.map_err(raft_error)?;
@@ -309,16 +311,17 @@ async fn check_voters(raft: &MetadataQuorum, configured: &BTreeMap<u64, QuorumNo
     let configured: BTreeSet<_> = configured.keys().copied().collect();
     if could_split(&known, &configured) {
         return Err(StartError::Config(format!(
-            "the voters of the metadata log are nodes {known:?}, but nodes {configured:?} are configured: the voters of a quorum cannot \
-             be changed by configuration; if some have lost their votes since, take them out of it"
+            "the voters of the metadata log are nodes {known:?}, but nodes {configured:?} are configured: voters \
+             cannot be changed by configuration; if some were removed from the quorum, remove them from \
+             controller.quorum.voters too"
         )));
     }
-    // A node without a vote may know fewer voters than there are, and may have been told none.
+    // An observer may have an outdated voter set, or none configured.
     if known.contains(raft.node_id()) && known != configured && configured.len() > 1 {
         tracing::warn!(
             ?known,
             ?configured,
-            "the voters have changed since they were configured: those of the metadata log count"
+            "controller.quorum.voters is out of date; using the voters in the metadata log"
         );
     }
     Ok(())
@@ -339,7 +342,7 @@ async fn lead(raft: &MetadataQuorum) -> Result<(), StartError> {
     }
 }
 
-/// In a quorum of several whoever leads first gives the cluster its id. Ends once it has one.
+/// Sets the cluster id if this node is the first leader of a multi-node quorum. Returns once the cluster has an id.
 async fn form_when_leading(controller: Controller, form: FormCluster) {
     let mut images = controller.watch();
     let mut metrics = controller.running.raft.metrics();
@@ -351,7 +354,9 @@ async fn form_when_leading(controller: Controller, form: FormCluster) {
         let leads = metrics.borrow_watched().state.is_leader();
         if leads {
             match controller.form_cluster(form.clone()).await {
-                Ok(Err(wrong)) => return tracing::error!(error = %wrong, "this node is of another cluster"),
+                Ok(Err(wrong)) => {
+                    return tracing::error!(error = %wrong, "cluster id mismatch; check this node's cluster.id");
+                }
                 Err(SubmitError::Stopped) => return,
                 Ok(Ok(_)) | Err(_) => {}
             }

@@ -1,4 +1,4 @@
-//! What openraft says of itself, in this project's terms. Its figures come a little late; `applied_index` is the image's.
+//! Converts openraft's metrics to a quorum status. The metrics lag slightly, so `applied_index` comes from the image.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Voters that come and go while the quorum works (KIP-853): one change at a time, and only when the one before is committed.
+//! Dynamic voter changes (KIP-853). They run one at a time, each after the previous one is committed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,37 +19,37 @@ use crate::{
     },
 };
 
-/// How long a change waits for the node, or for the change before it. Less than what a node may take to answer another.
+/// How long a change waits for the node or the previous change. Shorter than the timeout of a forwarded request.
 const PATIENCE: Duration = Duration::from_secs(8);
-/// How long a leader that is to lose its vote tries to hand over.
+/// Timeout of the leadership transfer before the leader is removed as a voter.
 const HAND_OVER: Duration = Duration::from_secs(4);
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
-/// Between two attempts of a node to get a vote for itself.
+/// Backoff between auto-join attempts.
 const JOIN_AGAIN: Duration = Duration::from_secs(1);
 
-/// Gives a node a vote, once it follows the log and has all of it.
+/// Promotes an observer to voter once it has caught up.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct AddVoter {
-    /// The cluster that is meant, if that is said.
+    /// The expected cluster id, if given.
     pub cluster_id: Option<ByteString>,
     /// The node.
     pub id: i32,
-    /// The directory of its metadata log.
+    /// The id of the responder's metadata log directory.
     pub directory_id: Uuid,
 }
 
-/// Takes the vote of a node, which follows the log without one from then on if it still runs.
+/// Removes a voter. If it is still running, it becomes an observer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RemoveVoter {
-    /// The cluster that is meant, if that is said.
+    /// The expected cluster id, if given.
     pub cluster_id: Option<ByteString>,
     /// The node.
     pub id: i32,
-    /// The directory of its metadata log.
+    /// The id of the responder's metadata log directory.
     pub directory_id: Uuid,
 }
 
-/// Forgets a node without a vote that is gone for good.
+/// Removes a decommissioned observer.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ForgetNode {
     /// The node.
@@ -78,13 +78,13 @@ impl LeaderRequest for AddVoter {
             };
             match allowed {
                 Ok(node) => {
-                    tracing::info!(node = id, directory = %directory_id, "a node gets a vote in the quorum");
+                    tracing::info!(node = id, directory = %directory_id, "adding voter to the quorum");
                     return controller.change_members(ChangeMembers::AddVoterIds(BTreeSet::from([node])), true).await;
                 }
                 Err(VoterError::Busy | VoterError::Lagging { .. }) if Instant::now() + LOOK_AGAIN < deadline => {}
                 Err(error) => return Ok(Err(error)),
             }
-            // The node may be about to make itself known, for which it needs its turn.
+            // Release the lock: the node may need it to announce itself.
             drop(_turn);
             sleep(LOOK_AGAIN).await;
         }
@@ -109,13 +109,13 @@ impl LeaderRequest for RemoveVoter {
             Err(error) => return Ok(Err(error)),
         };
         if node == *controller.running.raft.node_id() {
-            // Whoever leads then takes the vote: the caller asks there.
+            // The caller retries on the new leader, which removes this voter.
             controller.resign(HAND_OVER).await;
             if !controller.running.leads() {
                 return Err(controller.not_leader());
             }
         }
-        tracing::info!(node = id, directory = %directory_id, "a node loses its vote in the quorum");
+        tracing::info!(node = id, directory = %directory_id, "removing voter from the quorum");
         controller.change_members(ChangeMembers::RemoveVoters(BTreeSet::from([node])), runs).await
     }
 }
@@ -139,13 +139,13 @@ impl LeaderRequest for ForgetNode {
 type Changed = Result<Result<(), VoterError>, SubmitError>;
 
 impl Controller {
-    /// Whether this node has the only vote: then it decides alone, and has all of the log.
+    /// Whether this node is the only voter, and so commits alone and has the whole log.
     pub fn votes_alone(&self) -> bool {
         let now = self.running.server();
         now.membership_config.voter_ids().eq([now.id]) && !self.is_disk_replaced()
     }
 
-    /// Whether this node may change the voters of the cluster that is meant.
+    /// Checks that this node may change the voters of the given cluster.
     fn may_change_voters(&self, cluster_id: Option<ByteString>) -> Changed {
         let image = self.image();
         if !self.running.leads() || image.cluster_id.is_empty() {
@@ -160,14 +160,14 @@ impl Controller {
         })
     }
 
-    /// The membership, and the right to change it; `None` if other changes do not end.
+    /// Locks and returns the membership, or `None` if another change is still in progress.
     async fn turn_to_change(&self) -> Result<Option<(MutexGuard<'_, ()>, Membership)>, SubmitError> {
         let turn = timeout(PATIENCE, self.running.admitting.lock()).await.ok();
         let membership = self.settled_membership()?;
         Ok(turn.zip(membership))
     }
 
-    /// The membership, if this node leads and no change is under way.
+    /// Returns the membership if this node leads and no change is in progress.
     pub(super) fn settled_membership(&self) -> Result<Option<Membership>, SubmitError> {
         if !self.running.leads() {
             return Err(self.not_leader());
@@ -178,13 +178,14 @@ impl Controller {
         Ok(settled.then(|| now.membership_config.membership().clone()))
     }
 
-    /// Whether the leader heard a node lately.
+    /// Whether the leader had recent contact with a node.
     fn was_heard(&self, id: i32) -> bool {
         let status = self.status();
         status.node_id == id || status.heard_ms.get(&id).is_some_and(|ago| *ago < HEARD_LATELY)
     }
 
-    /// Whether a node runs. Who leads only now has heard nobody yet: it waits before it takes silence for an answer.
+    /// Whether a node is running. A new leader has had no contact with any node yet, so this waits before concluding
+    /// that it is down.
     async fn runs(&self, id: i32) -> bool {
         if !self.was_heard(id) {
             sleep(Duration::from_millis(HEARD_LATELY)).await;
@@ -202,8 +203,8 @@ impl Controller {
         }
     }
 
-    /// While this node leads, ends the change of voters that a leader before it did not live to end: until then the old and the new voters have
-    /// to agree to everything, and nothing else about them can change.
+    /// Whenever this node leads, completes any voter change that a previous leader left unfinished. Until then, commits
+    /// need majorities of both old and new voters, and no other voter change is possible.
     pub(super) async fn end_changes(self) {
         let (mut stop, mut metrics) = (self.running.stop.subscribe(), self.running.raft.server_metrics());
         loop {
@@ -221,13 +222,13 @@ impl Controller {
     async fn end_change(&self) {
         while self.is_half_done() {
             let turn = self.running.admitting.lock().await;
-            // Who had the turn may have been in the middle of it.
+            // The previous lock holder may have just completed the change.
             if self.is_half_done() {
-                tracing::info!("a change of voters that another leader began is carried on");
+                tracing::info!("completing a voter change started by a previous quorum leader");
                 let ended = self.change_members(ChangeMembers::AddVoterIds(BTreeSet::new()), true).await;
-                // Who has only just been elected may not change anything yet.
+                // A newly elected leader may not be allowed to change the membership yet.
                 if !matches!(ended, Ok(Ok(()))) {
-                    tracing::warn!(?ended, "the change of voters is not ended yet");
+                    tracing::warn!(?ended, "failed to complete the voter change; retrying");
                 }
             }
             drop(turn);
@@ -235,7 +236,7 @@ impl Controller {
         }
     }
 
-    /// Whether this node leads, and two sets of voters are in force for good.
+    /// Whether this node leads and a joint configuration is committed.
     fn is_half_done(&self) -> bool {
         let now = self.running.server();
         now.state.is_leader()
@@ -243,7 +244,7 @@ impl Controller {
             && now.membership_config.membership().get_joint_config().len() > 1
     }
 
-    /// Gets this node a vote, however long that takes (KIP-1186). For a node that has made itself known.
+    /// Adds this node as a voter, retrying indefinitely (KIP-1186). The node must have announced itself.
     pub(super) async fn join_voters(self, directory_id: Uuid) {
         let id = i32::try_from(*self.running.raft.node_id()).unwrap_or(i32::MAX);
         let mut stop = self.running.stop.subscribe();
@@ -256,11 +257,11 @@ impl Controller {
             match answer {
                 Ok(Ok(()) | Err(VoterError::Duplicate(_))) => return,
                 Ok(Err(error @ (VoterError::Unsupported | VoterError::Invalid))) => {
-                    return tracing::error!(%error, "this node cannot vote in the quorum");
+                    return tracing::error!(%error, "quorum auto-join failed; this node remains an observer");
                 }
                 Err(SubmitError::Stopped) => return,
-                Ok(Err(error)) => tracing::debug!(%error, "this node has no vote yet"),
-                Err(error) => tracing::debug!(%error, "this node has no vote yet"),
+                Ok(Err(error)) => tracing::debug!(%error, "quorum auto-join was rejected; retrying"),
+                Err(error) => tracing::debug!(%error, "quorum auto-join request failed; retrying"),
             }
             tokio::select! {
                 () = sleep(JOIN_AGAIN) => {}

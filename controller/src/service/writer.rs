@@ -1,7 +1,7 @@
-//! The single writer: takes commands from the queue, decides them in turn, and proposes what they change, many in one entry.
+//! The single writer, which decides queued commands in order and proposes their records in batches.
 //!
-//! While one entry is being written the queue fills, and what has gathered makes the next entry. So decisions are always made against
-//! the image that contains all decisions before them, and the cost of a sync is shared.
+//! Commands that arrive while one entry is being written form the next entry. Every decision therefore sees all earlier
+//! ones, and commands share the cost of a sync.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -24,21 +24,21 @@ use crate::{
     replay::replay,
 };
 
-/// Commands that wait at most; more make their senders wait.
+/// Maximum queued commands. Senders wait when the queue is full.
 pub(crate) const QUEUE: usize = 1_024;
-/// Commands in one entry at most.
+/// Maximum commands per entry.
 const BATCH: usize = 256;
-/// Bytes of records from which an entry takes no more commands.
+/// An entry accepts no more commands once its records reach this size.
 const BATCH_BYTES: usize = 1 << 20;
-/// How often a decision is made anew because the image changed under it. That takes a change of leader each time.
+/// Maximum attempts to decide a command when the image changes underneath it. Each retry implies a leader change.
 const ATTEMPTS: usize = 16;
 
-/// A command in the queue, with the one who waits for its answer.
+/// A queued command and its reply channel.
 pub(crate) trait Job: Send {
     /// Decides the command. May be called again when the image has changed.
     fn decide(&mut self, cx: &mut Context<'_>) -> Vec<MetadataRecord>;
 
-    /// Answers: what was decided last, or the error.
+    /// Replies with the latest decision or the error.
     fn complete(self: Box<Self>, outcome: Result<(), SubmitError>);
 }
 
@@ -65,12 +65,12 @@ impl<C: Command> Job for Submission<C> {
     fn complete(self: Box<Self>, outcome: Result<(), SubmitError>) {
         let Submission { response, reply, .. } = *self;
         let answer = outcome.and_then(|()| response.ok_or(SubmitError::Stopped));
-        // Who asked may have gone away.
+        // The caller may have stopped waiting.
         reply.send(answer).ok();
     }
 }
 
-/// What the writer decides with.
+/// The writer's decision inputs other than the image.
 pub(crate) struct Rules {
     pub(crate) validator: Arc<dyn ConfigValidator>,
     pub(crate) defaults: TopicDefaults,
@@ -85,11 +85,11 @@ pub(crate) struct Writer {
     pub(crate) images: watch::Receiver<SharedImage>,
     pub(crate) stop: watch::Receiver<bool>,
     pub(crate) rules: Rules,
-    /// Where decisions go that another controller has overtaken; nowhere, but for a defect that is planted.
+    /// Receives decisions that failed to commit. Set only with the planted stale-controller defect.
     pub(crate) overtaken: Option<mpsc::UnboundedSender<Bytes>>,
 }
 
-/// What a batch of commands came to, before it is proposed.
+/// A batch of decided commands, ready to propose.
 struct Decided {
     jobs: Vec<Box<dyn Job>>,
     based_on: i64,
@@ -97,7 +97,8 @@ struct Decided {
 }
 
 impl Writer {
-    /// Runs until it is stopped or nobody can send any more. Commands left in the queue are dropped, which tells their senders.
+    /// Runs until stopped or all senders are gone. Commands left in the queue are dropped, which notifies their
+    /// callers.
     pub(crate) async fn run(mut self) {
         let mut waiting: VecDeque<Box<dyn Job>> = VecDeque::new();
         loop {
@@ -119,7 +120,7 @@ impl Writer {
         }
     }
 
-    /// Carries out commands from the front of the queue, one at least.
+    /// Executes at least one command from the front of the queue.
     async fn write_some(&mut self, waiting: &mut VecDeque<Box<dyn Job>>) {
         for _ in 0..ATTEMPTS {
             if let Err(error) = self.lead().await {
@@ -133,7 +134,7 @@ impl Writer {
             let data = EntryData { based_on: decided.based_on, records: decided.records };
             match self.raft.client_write(data).await {
                 Ok(written) if written.data == Applied::Done => return complete_all(decided.jobs, Ok(())),
-                // Decided against an image that another leader has changed: back to the front of the queue.
+                // Another leader changed the image after the decision: requeue at the front.
                 Ok(_) => decided.jobs.into_iter().rev().for_each(|job| waiting.push_front(job)),
                 Err(error) => {
                     if let Some(overtaken) = &self.overtaken {
@@ -146,8 +147,8 @@ impl Writer {
         complete_all(waiting.drain(..), Err(SubmitError::NotLeader { leader: None }));
     }
 
-    /// Waits until this node, which leads, has applied everything from before its leadership. An error if another node may lead;
-    /// the only voter always comes to lead, once its vote is on disk.
+    /// Waits until this node leads and has applied all entries of earlier terms. Fails if another node may be the
+    /// leader. A sole voter always becomes leader once its vote is on disk.
     async fn lead(&self) -> Result<(), SubmitError> {
         let mut metrics = self.raft.metrics();
         loop {
@@ -191,7 +192,7 @@ impl Writer {
         Decided { jobs, based_on, records: out.freeze() }
     }
 
-    /// Decides one command: its records go to `out`, the image that they lead to is returned.
+    /// Decides one command, appends its records to `out` and returns the resulting image.
     fn decide_one(
         &mut self,
         job: &mut dyn Job,

@@ -1,4 +1,4 @@
-//! How answers, records and images are written into scripts.
+//! Formats responses, records and images for script output.
 
 use std::{
     collections::HashMap,
@@ -20,7 +20,7 @@ use goatq_controller::{
 };
 use goatq_protocol::Uuid;
 
-/// An answer that can be printed, a line for each item.
+/// A response that prints one line per item.
 pub(crate) trait Answer {
     fn print(&self) -> String;
 }
@@ -135,7 +135,7 @@ fn name(image: &MetadataImage, before: &MetadataImage, id: &Uuid) -> String {
     found.map_or_else(|| id.to_string(), |topic| topic.name.to_string())
 }
 
-/// A record in one line; `image` is the one that it led to.
+/// Formats a record on one line. `image` is the state after applying it.
 pub(crate) fn record(image: &MetadataImage, before: &MetadataImage, record: &MetadataRecord) -> String {
     let topic = |id: &Uuid| name(image, before, id);
     let text = match record {
@@ -200,7 +200,7 @@ pub(crate) fn record(image: &MetadataImage, before: &MetadataImage, record: &Met
     format!("  > {text}\n")
 }
 
-/// Parts of an image.
+/// Formats the selected parts of an image.
 pub(crate) fn show(image: &MetadataImage, args: &HashMap<String, Vec<String>>) -> String {
     let mut out = String::new();
     if args.contains_key("topics") {

@@ -1,4 +1,4 @@
-//! Random commands: what a decision answers is what its records do, and a snapshot gives the image back.
+//! Property tests: each response matches the effect of its records, and snapshots restore the image.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ enum Step {
     Register { id: i32, fenced: bool, rack: u8, same_disk: bool },
     Change { id: i32, change: u8 },
     Unregister { id: i32 },
-    Create { name: u8, partitions: i32, factor: i16, by_hand: Vec<i32> },
+    Create { name: u8, partitions: i32, factor: i16, manual: Vec<i32> },
     Delete { name: u8 },
     Grow { name: u8, count: i32 },
     Reassign { name: u8, partition: i32, to: Option<Vec<i32>>, same_factor: bool },
@@ -45,7 +45,7 @@ fn step() -> impl Strategy<Value = Step> {
         3 => (0..5i32, 0..3u8).prop_map(|(id, change)| Step::Change { id, change }),
         1 => (0..5i32).prop_map(|id| Step::Unregister { id }),
         4 => (0..6u8, -1..4i32, -1..4i16, proptest::collection::vec(0..5i32, 0..4))
-            .prop_map(|(name, partitions, factor, by_hand)| Step::Create { name, partitions, factor, by_hand }),
+            .prop_map(|(name, partitions, factor, manual)| Step::Create { name, partitions, factor, manual }),
         2 => (0..6u8).prop_map(|name| Step::Delete { name }),
         2 => (0..6u8, -1..7i32).prop_map(|(name, count)| Step::Grow { name, count }),
         3 => (0..6u8, 0..2i32, proptest::option::of(proptest::collection::vec(0..5i32, 0..4)), any::<bool>())
@@ -80,7 +80,7 @@ fn name(number: u8) -> bytestring::ByteString {
     format!("topic-{number}").into()
 }
 
-/// An image, and everything that ever happened to it.
+/// An image and its full record history.
 struct World {
     image: MetadataImage,
     history: Vec<MetadataRecord>,
@@ -127,7 +127,7 @@ impl World {
                 assert_eq!(self.run(UnregisterBroker { id }).is_ok(), known);
                 assert!(self.image.brokers.get(id).is_none());
             }
-            Step::Create { name, partitions, factor, by_hand } => self.create(name, partitions, factor, by_hand),
+            Step::Create { name, partitions, factor, manual } => self.create(name, partitions, factor, manual),
             Step::Delete { name: number } => {
                 let known = self.image.topics.by_name(&name(number)).is_some();
                 let response = self.run(DeleteTopics { topics: vec![TopicReference::name(name(number))] });
@@ -193,11 +193,11 @@ impl World {
         assert_eq!((broker.epoch, broker.fenced), (next, fenced));
     }
 
-    fn create(&mut self, number: u8, partitions: i32, factor: i16, by_hand: Vec<i32>) {
+    fn create(&mut self, number: u8, partitions: i32, factor: i16, manual: Vec<i32>) {
         let existed = self.image.topics.by_name(&name(number)).is_some();
-        let assignments = match by_hand.is_empty() {
+        let assignments = match manual.is_empty() {
             true => Vec::new(),
-            false => vec![ManualAssignment { partition: 0, brokers: by_hand }],
+            false => vec![ManualAssignment { partition: 0, brokers: manual }],
         };
         let (partitions, replication_factor) = if assignments.is_empty() { (partitions, factor) } else { (-1, -1) };
         let topic = NewTopic { partitions, replication_factor, assignments, ..NewTopic::named(name(number)) };
@@ -239,13 +239,13 @@ impl World {
                     let mut assigned = assigned;
                     kept.sort_unstable();
                     assigned.sort_unstable();
-                    assert_eq!(kept, assigned, "what there was before can be gone back to");
+                    assert_eq!(kept, assigned, "cancelling must restore the original replicas");
                 }
             }
         }
     }
 
-    /// The leader of a partition reports who is in sync.
+    /// Submits an ISR change as the partition leader.
     fn in_sync(&mut self, number: u8, partition: i32, isr: Vec<i32>) {
         let Some(topic) = self.image.topics.by_name(&name(number)).cloned() else { return };
         let Some(found) = topic.partition(partition) else { return };
@@ -269,7 +269,7 @@ impl World {
             Err(AlterPartitionError::NewLeaderElected) => {
                 assert!(after.leader_epoch > found.leader_epoch);
                 assert!(found.is_reassigning() && !after.is_reassigning() || gives_up);
-                assert!(!gives_up || after.leader != broker_id, "who is not in sync leads no more");
+                assert!(!gives_up || after.leader != broker_id, "a leader that left the ISR must be replaced");
             }
             Err(_) => assert_eq!(found, after),
         }
@@ -291,14 +291,14 @@ impl World {
         }
     }
 
-    /// What must hold whatever happened.
+    /// Checks the invariants.
     fn check(&self) {
         let mut rebuilt = MetadataImage::default();
         records(&self.image).for_each(|record| replay(&mut rebuilt, &record).unwrap());
-        assert_eq!(rebuilt, self.image, "a snapshot does not give the image back");
+        assert_eq!(rebuilt, self.image, "the snapshot does not restore the image");
         let mut replayed = MetadataImage::default();
         self.history.iter().for_each(|record| replay(&mut replayed, record).unwrap());
-        assert_eq!(replayed, self.image, "the log does not give the image back");
+        assert_eq!(replayed, self.image, "replaying the log does not restore the image");
         for topic in self.image.topics.iter() {
             for partition in &topic.partitions {
                 assert!(!partition.replicas.is_empty());
@@ -313,7 +313,7 @@ impl World {
                 assert!(moving.iter().all(|replica| partition.replicas.contains(replica)));
                 assert!(partition.adding_replicas.iter().all(|replica| !partition.removing_replicas.contains(replica)));
                 let reached = partition.target_replicas().iter().all(|replica| partition.isr.contains(replica));
-                assert!(moving.is_empty() || !reached, "a reassignment does not end: {partition:?}");
+                assert!(moving.is_empty() || !reached, "the reassignment should have completed: {partition:?}");
                 if partition.has_leader() {
                     assert!(partition.isr.contains(&partition.leader));
                     assert!(self.image.brokers.may_lead(partition.leader), "a dead broker leads {}", topic.name);
@@ -328,16 +328,16 @@ impl World {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
     #[test]
-    fn decisions_do_what_they_say(seed: u64, steps in proptest::collection::vec(step(), 1..60)) {
-        let mut world = World {
+    fn responses_match_the_effect_of_records(seed: u64, steps in proptest::collection::vec(step(), 1..60)) {
+        let mut harness = World {
             image: MetadataImage::default(),
             history: Vec::new(),
             entropy: Entropy::from_number(seed),
             incarnations: 0,
         };
         for step in steps {
-            world.step(step);
-            world.check();
+            harness.step(step);
+            harness.check();
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A small language for metadata: one directive a step, one item a line.
+//! A small script language for metadata tests: one directive per step, one item per line.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -28,7 +28,7 @@ use goatq_protocol::Uuid;
 
 use crate::print;
 
-/// A key table of five keys.
+/// A validator that knows a few config keys.
 #[derive(Debug)]
 pub(crate) struct Keys;
 
@@ -202,7 +202,7 @@ impl World {
                 .collect(),
             "alter-partition" => self.alter_partition(&case.args, &lines),
             "show" => print::show(&self.image, &case.args),
-            other => panic!("{other} is no directive"),
+            other => panic!("unknown directive: {other}"),
         }
     }
 
@@ -229,11 +229,11 @@ impl World {
         out
     }
 
-    /// What must hold after every step.
+    /// Checks the invariants after a step.
     fn check(&self, before: &MetadataImage) {
         let mut rebuilt = MetadataImage::default();
         records(&self.image).for_each(|record| replay(&mut rebuilt, &record).unwrap());
-        assert_eq!(rebuilt, self.image, "a snapshot does not give the image back");
+        assert_eq!(rebuilt, self.image, "the snapshot does not restore the image");
         let delta = MetadataDelta::between(before, &self.image);
         assert_eq!(
             delta.is_empty(),
@@ -337,7 +337,7 @@ impl World {
         self.run(ReportLosses { id, epoch: line.number("epoch", epoch), replicas })
     }
 
-    /// Replicas of partitions by name, between commas.
+    /// Parses a comma-separated list of partition names.
     fn short(&self, names: &str, certain: bool) -> Vec<ShortReplica> {
         let replica = |name: &str| {
             let (topic, number) = name.rsplit_once('-').unwrap();
@@ -460,7 +460,7 @@ fn feature(line: &Line) -> FeatureUpdate {
     FeatureUpdate { name: line.first.as_str().into(), level: line.number("level", 0), upgrade_type }
 }
 
-/// Ids of directories, as numbers.
+/// Parses numeric directory ids.
 fn uuids(text: &str) -> Vec<Uuid> {
     let ids = text.split(',').filter(|dir| !dir.is_empty());
     ids.map(|dir| Uuid::from_u128(dir.parse().unwrap())).collect()

@@ -1,4 +1,4 @@
-//! What any node can ask, whoever leads: commands, heartbeats of brokers, how the quorum is; and who is taken into it.
+//! Tests requests forwarded to the leader (commands, heartbeats, quorum status) and quorum admission.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -50,7 +50,7 @@ async fn a_command_waits_for_the_next_leader() {
     loop {
         match other.submit(set(2)).await {
             Ok(_) => break,
-            // It was on its way to the old leader: whether it arrived is not known.
+            // The request was sent to the old leader, so its outcome is unknown.
             Err(SubmitError::Unknown | SubmitError::NotLeader { .. }) if lost < 10 => lost += 1,
             Err(error) => panic!("{error}"),
         }
@@ -79,7 +79,7 @@ async fn a_node_without_a_vote_gets_the_metadata_and_is_shown() {
     assert_eq!(status.voters.keys().copied().collect::<Vec<_>>(), [1, 2, 3]);
     assert_eq!(status.learners[&4].directory_id, directory_id(4));
     assert!(status.heard_ms.contains_key(&4));
-    // It may come back with nothing, and gets all of it again.
+    // An observer may restart with an empty disk and replicates everything again.
     quorum.crash(4).await;
     quorum.wipe(4);
     quorum.set(3).await;
@@ -163,7 +163,7 @@ async fn brokers_serve_as_long_as_they_are_heard() {
     let leaders: BTreeSet<_> = partitions(&follower).iter().map(|partition| partition.leader).collect();
     assert_eq!(leaders, BTreeSet::from([7, 8]));
 
-    // 8 falls silent, also while the leader of the quorum changes.
+    // Broker 8 stops sending heartbeats.
     let old = quorum.leader().await;
     while !follower.image().brokers.get(8).unwrap().fenced {
         assert!(!beat(&follower, 7, false).await.fenced);
@@ -178,7 +178,7 @@ async fn brokers_serve_as_long_as_they_are_heard() {
     assert!(partitions(&follower).iter().all(|partition| partition.leader == partition.replicas[0]));
     assert_eq!(quorum.leader().await, old);
 
-    // 7 stops in order, when 8 knows.
+    // Broker 7 may shut down once broker 8 has seen the handover.
     assert!(!beat(&follower, 7, true).await.may_shut_down);
     beat(&follower, 8, false).await;
     assert!(beat(&follower, 7, true).await.may_shut_down);
@@ -195,7 +195,7 @@ async fn a_leader_that_stops_hands_over() {
     quorum.set(1).await;
     let old = quorum.leader().await;
     let term = quorum.node(old).status().term;
-    // A leader knows of its followers only once it has heard them.
+    // The leader transfers only to followers that have responded to it.
     while quorum.node(old).status().heard_ms.len() < 2 {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }

@@ -57,7 +57,7 @@ async fn suite_on_a_real_disk() {
     Suite::test_store(&builder).await.unwrap();
 }
 
-/// What a voter promised would be gone with the log.
+/// A voter would lose its votes and acknowledged entries along with the log.
 #[tokio::test]
 async fn a_node_whose_metadata_log_is_gone_does_not_begin_anew() {
     let disk = SimDisk::new(1);
@@ -69,5 +69,5 @@ async fn a_node_whose_metadata_log_is_gone_does_not_begin_anew() {
         disk.remove_file(&dir.join(entry.name)).unwrap();
     }
     let refused = LogStore::open(&storage, 1, support::directory_id(1)).unwrap_err();
-    assert!(refused.to_string().contains("must not begin anew"), "{refused}");
+    assert!(refused.to_string().contains("must not restart with an empty metadata log"), "{refused}");
 }

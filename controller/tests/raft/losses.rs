@@ -1,4 +1,4 @@
-//! Nodes whose connections end: those that have gone are replaced at once, those that live stay what they are.
+//! Tests disconnect handling: dead nodes are replaced quickly, and live ones keep their roles.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::quorum::{NODES, Quorum, number};
 
-/// Far less than an election timeout, and than a session.
+/// Shorter than both the election timeout and the session timeout.
 const SOON: Duration = Duration::from_millis(700);
 
 fn others(node: u64) -> [u64; 2] {
@@ -29,7 +29,7 @@ async fn beat(controller: &Controller, broker: u64) {
     controller.heartbeat(beat).await.unwrap().unwrap();
 }
 
-/// Registers the broker of a node, which serves then.
+/// Registers and unfences a node's broker.
 async fn serve(quorum: &Quorum, node: u64) {
     let controller = quorum.node(node);
     let command = RegisterBroker {
@@ -53,7 +53,7 @@ async fn serve(quorum: &Quorum, node: u64) {
     assert!(!is_fenced(&controller, node));
 }
 
-/// From now on it takes less than [`SOON`] until a node sees that a broker is fenced.
+/// Asserts that a node sees the broker fenced within [`SOON`].
 async fn fenced_soon(sees: &Controller, broker: u64) {
     let ended = Instant::now();
     while !is_fenced(sees, broker) {

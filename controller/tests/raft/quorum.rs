@@ -1,6 +1,6 @@
-//! Three voters over a network in memory: what a quorum of one cannot show, and that the seam for a real network suffices.
+//! Tests three voters on an in-memory network, covering multi-node behavior and the transport interface.
 //!
-//! Time is tokio's paused clock: it jumps to the next timer whenever all tasks wait.
+//! The tests use tokio's paused clock, which jumps to the next timer whenever all tasks are idle.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,21 +24,21 @@ use goatq_storage::io::sim::SimDisk;
 use openraft::EntryPayload;
 use parking_lot::Mutex;
 
-/// Everybody's way to everybody, and who is cut off.
+/// A fully connected network in which nodes can be isolated.
 #[derive(Clone, Default)]
 pub(crate) struct Wires {
     pub(crate) nodes: Arc<Mutex<BTreeMap<u64, Controller>>>,
     pub(crate) cut_off: Arc<Mutex<BTreeSet<u64>>>,
-    /// The disks that are in the nodes: as on a real network, nobody talks Raft to a node with another one than he knows of.
+    /// Each node's directory id. As in the real transport, Raft requests to a node with an unexpected directory fail.
     disks: Arc<Mutex<BTreeMap<u64, Uuid>>>,
-    /// Who is told of connections that end.
+    /// Each node's disconnect listener.
     listeners: Arc<Mutex<BTreeMap<u64, LossListener>>>,
-    /// Bytes of entries that the wires carry in a millisecond, if that counts.
+    /// Optional bandwidth limit for entries.
     pub(crate) pace: Arc<Mutex<Option<usize>>>,
 }
 
 impl Wires {
-    /// How long a request is on its way.
+    /// Returns the transfer time of a request.
     fn way(&self, request: &QuorumRequest) -> Duration {
         let (Some(pace), QuorumRequest::Append(append)) = (*self.pace.lock(), request) else {
             return Duration::from_millis(1);
@@ -48,14 +48,14 @@ impl Wires {
         Duration::from_millis(1 + (bytes / pace) as u64)
     }
 
-    /// All connections of a node end, and the others are told.
+    /// Notifies all other nodes that this node's connections closed.
     pub(crate) fn hang_up(&self, node: u64) {
         let listeners = self.listeners.lock();
         listeners.iter().filter(|(other, _)| **other != node).for_each(|(_, listener)| listener(node, Loss::Ended));
     }
 }
 
-/// The wires as one node sees them.
+/// One node's handle to the network.
 struct Plug {
     from: u64,
     wires: Wires,
@@ -71,7 +71,7 @@ impl QuorumTransport for Plug {
         let known = node.directory_id;
         let other_disk = wires.disks.lock().get(&target).is_some_and(|disk| *disk != known) && !known.is_zero();
         if other_disk && !matches!(request, QuorumRequest::Call(_)) {
-            let reason = "it has another disk".to_owned();
+            let reason = "directory id mismatch".to_owned();
             return Box::pin(async move { Err(TransportError { target, reason, sent: false }) });
         }
         let open = move |wires: &Wires| wires.cut_off.lock().is_disjoint(&BTreeSet::from([from, target]));
@@ -81,23 +81,23 @@ impl QuorumTransport for Plug {
             tokio::time::sleep(way.min(deadline)).await;
             let node = wires.nodes.lock().get(&target).cloned();
             if way > deadline {
-                // It arrives all the same.
+                // The request still arrives after the timeout.
                 tokio::spawn(async move {
                     tokio::time::sleep(way - deadline).await;
                     if let Some(node) = node {
                         drop(node.handle(request).await);
                     }
                 });
-                return Err(lost("no answer in time"));
+                return Err(lost("request timed out"));
             }
             let Some(node) = node.filter(|_| open(&wires)) else {
                 tokio::time::sleep(deadline).await;
-                return Err(lost("no answer"));
+                return Err(lost("no response"));
             };
             let answer = tokio::time::timeout(deadline, node.handle(request)).await;
-            let answer = answer.map_err(|_| lost("no answer in time"))?.map_err(|error| lost(&error.to_string()))?;
+            let answer = answer.map_err(|_| lost("request timed out"))?.map_err(|error| lost(&error.to_string()))?;
             tokio::time::sleep(Duration::from_millis(1)).await;
-            if open(&wires) { Ok(answer) } else { Err(lost("the answer was lost")) }
+            if open(&wires) { Ok(answer) } else { Err(lost("the response was lost")) }
         })
     }
 }
@@ -128,14 +128,14 @@ impl Quorum {
         self.start_with(node, directory_id(number(node))).await;
     }
 
-    /// Starts a node with a log directory; one that is none of [`NODES`] has no vote.
+    /// Starts a node with the given directory id. Nodes outside [`NODES`] are observers.
     pub(crate) async fn start_with(&mut self, node: u64, directory: Uuid) {
         self.lives += 1;
         let voter = |node| QuorumNode { directory_id: directory_id(number(node)), endpoints: Vec::new() };
         let config = ClusterConfig {
             cluster_id: Some("three-three-three-thre".into()),
             voters: NODES.into_iter().map(|node| (number(node), voter(node))).collect(),
-            // The others know where voters are.
+            // Voter endpoints are already known to the other nodes.
             endpoints: if NODES.contains(&node) { Vec::new() } else { vec![Endpoint::default()] },
             timing: QuorumTiming { snapshot_every: 20, ..QuorumTiming::default() },
             ..ClusterConfig::single(number(node), directory, [self.lives; 32])
@@ -147,7 +147,7 @@ impl Quorum {
         self.wires.nodes.lock().insert(node, controller);
     }
 
-    /// Cuts the power of a node.
+    /// Simulates a power loss on a node.
     pub(crate) async fn crash(&mut self, node: u64) {
         let controller = self.wires.nodes.lock().remove(&node).unwrap();
         let disk = self.disks[&node].crash();
@@ -155,17 +155,17 @@ impl Quorum {
         self.disks.insert(node, disk);
     }
 
-    /// A copy of what a power cut would leave of a node's disk now.
+    /// Returns the disk state that a power loss would leave now.
     pub(crate) fn copy(&self, node: u64) -> SimDisk {
         self.disks[&node].crash_image()
     }
 
-    /// Puts a disk into a node that does not run.
+    /// Replaces the disk of a stopped node.
     pub(crate) fn put(&mut self, node: u64, disk: SimDisk) {
         self.disks.insert(node, disk);
     }
 
-    /// Puts an empty disk into a node that does not run.
+    /// Gives a stopped node an empty disk.
     pub(crate) fn wipe(&mut self, node: u64) {
         self.disks.insert(node, SimDisk::new(node + 100));
     }
@@ -174,7 +174,7 @@ impl Quorum {
         self.wires.nodes.lock()[&node].clone()
     }
 
-    /// Waits until a node that is not cut off leads, and the cluster has its id.
+    /// Waits until a connected node leads and the cluster has an id.
     pub(crate) async fn leader(&self) -> u64 {
         loop {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -188,7 +188,7 @@ impl Quorum {
         }
     }
 
-    /// Sets a value through whoever leads.
+    /// Sets a config value through the current leader.
     pub(crate) async fn set(&self, value: u32) {
         loop {
             let leader = self.node(self.leader().await);
@@ -249,7 +249,7 @@ async fn long_entries_pass_a_slow_link() {
     let values = (0..40).map(|number| (format!("long.{number}").into(), long()));
     let change = AlterConfigs { resources: vec![(resource(), values.collect())], validate_only: false };
     let changed = tokio::time::timeout(Duration::from_secs(20), leader.submit(change)).await;
-    assert_eq!(changed.expect("it is sent again and again").unwrap().resources[0].1, Ok(()));
+    assert_eq!(changed.expect("the append keeps timing out and being resent").unwrap().resources[0].1, Ok(()));
 }
 
 #[tokio::test(start_paused = true)]
@@ -268,7 +268,7 @@ async fn a_voter_goes_on_with_an_older_copy_of_its_log() {
     quorum.put(voter, older);
     quorum.start_node(voter).await;
     let agreed = tokio::time::timeout(Duration::from_secs(20), quorum.agree_on(7)).await;
-    assert!(agreed.is_ok(), "it never gets what it lacks");
+    assert!(agreed.is_ok(), "the voter never caught up");
 }
 
 #[tokio::test(start_paused = true)]
@@ -277,7 +277,7 @@ async fn another_leads_when_the_leader_is_cut_off() {
     quorum.set(1).await;
     let old = quorum.leader().await;
     quorum.wires.cut_off.lock().insert(old);
-    // The old leader does not know yet. What it is asked may not happen.
+    // The old leader has not noticed yet. Commands sent to it must not take effect.
     let asked = tokio::spawn({
         let old = quorum.node(old);
         async move { old.submit_here(set(99)).await }

@@ -1,4 +1,4 @@
-//! The running controller of a quorum of one: start, work, restart, crash, faults.
+//! Tests a single-node controller: startup, commands, restarts, crashes and disk faults.
 
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
@@ -58,7 +58,7 @@ async fn create(controller: &Controller, name: &str) -> Result<bool, SubmitError
     }
 }
 
-/// A disk on which a controller has lived that was only ever asked for three topics.
+/// Starts a controller and creates three topics.
 async fn with_three_topics(disk: &SimDisk) -> Controller {
     let controller = start(disk, single(1)).await.unwrap();
     controller.submit(broker(1)).await.unwrap().unwrap();
@@ -110,7 +110,7 @@ async fn commands_at_the_same_time_see_each_other() {
     let before = controller.status().last_index;
     let requests = (0..100).map(|number| {
         let controller = controller.clone();
-        // Two ask for each name.
+        // Each name is requested twice.
         tokio::spawn(async move { create(&controller, &format!("t{}", number / 2)).await.unwrap() })
     });
     let mut created = 0;
@@ -120,7 +120,7 @@ async fn commands_at_the_same_time_see_each_other() {
     assert_eq!(created, 50);
     assert_eq!(controller.image().topics.len(), 53);
     let entries = controller.status().last_index - before;
-    assert!(entries < 50, "100 commands took {entries} entries: they were not gathered");
+    assert!(entries < 50, "100 commands took {entries} entries: they were not batched");
 }
 
 #[tokio::test]
@@ -140,7 +140,7 @@ async fn a_restart_finds_everything() {
     for life in 2..5 {
         let disk = disk.restart();
         let controller = start(&disk, single(life)).await.unwrap();
-        assert!(controller.image().same_content(&before), "life {life}");
+        assert!(controller.image().same_content(&before), "incarnation {life}");
         assert_eq!(controller.status().term, i32::from(life));
         controller.shutdown().await;
     }
@@ -158,7 +158,7 @@ async fn a_restarted_broker_leads_under_a_new_epoch() {
     }
 }
 
-/// Power cuts at every stage: what was answered is there again, in whole, and what was not is there in whole or not at all.
+/// After a power loss at any stage, acknowledged changes are intact and unacknowledged ones are all or nothing.
 #[tokio::test]
 async fn a_power_cut_loses_nothing_that_was_answered() {
     for seed in 0..60 {
@@ -173,7 +173,7 @@ async fn a_power_cut_loses_nothing_that_was_answered() {
                 assert!(create(&controller, &name).await.unwrap());
                 answered.insert(name.clone(), controller.image().topics.id_of(&name).unwrap());
             }
-            // One more is under way when the power goes.
+            // One more request is in flight when the power fails.
             let asked = {
                 let controller = controller.clone();
                 tokio::spawn(async move { create(&controller, "last").await })
@@ -199,7 +199,7 @@ async fn a_power_cut_loses_nothing_that_was_answered() {
     }
 }
 
-/// Snapshots are made, the log behind them is purged, and a restart stands on them.
+/// Snapshots are taken, the log they cover is purged, and a restart loads them.
 #[tokio::test]
 async fn snapshots_shorten_the_log() {
     let disk = SimDisk::new(1);
@@ -228,7 +228,7 @@ async fn snapshots_shorten_the_log() {
     assert!(controller.image().same_content(&before));
     controller.shutdown().await;
 
-    // The newest snapshot is damaged: the one before it and the log give the same.
+    // With the newest snapshot corrupt, the previous one plus the log gives the same image.
     let newest = std::path::Path::new("/data/__cluster_metadata-0").join(&snapshots[1].name);
     let disk = disk.restart();
     disk.flip_bit(&newest, snapshots[1].len / 2, 3).unwrap();
@@ -236,7 +236,7 @@ async fn snapshots_shorten_the_log() {
     assert!(controller.image().same_content(&before));
     controller.shutdown().await;
 
-    // Both are: that is said, and nothing is made up.
+    // With both corrupt, startup fails with an error.
     let disk = disk.restart();
     for file in disk.list(std::path::Path::new("/data/__cluster_metadata-0")).unwrap() {
         if file.name.ends_with(".checkpoint") {
@@ -284,7 +284,7 @@ async fn a_failed_sync_stops_the_controller() {
     assert!(controller.image().topics.by_name("d").is_none());
     assert!(controller.status().failure.is_some());
     controller.shutdown().await;
-    // What was answered before is there.
+    // Acknowledged changes survive.
     let controller = start(&disk.crash(), single(2)).await.unwrap();
     assert!(controller.image().topics.len() >= 3);
 }
@@ -297,10 +297,11 @@ async fn a_full_disk_stops_the_controller_until_there_is_room() {
     let mut made = 0;
     while create(&controller, &format!("d{made}")).await.is_ok() {
         made += 1;
-        assert!(made < 10_000, "there is still room");
+        assert!(made < 10_000, "the disk never filled up");
     }
     assert!(controller.status().failure.is_some());
-    // The disk is only full: with room again, even before the process has ended, the next one starts, and nobody has to tidy up.
+    // A full disk is not a failed disk. Once space is freed, even before this process exits, the next start needs no
+    // manual cleanup.
     disk.set_capacity(1 << 40);
     controller.shutdown().await;
     assert!(!disk.exists(&Path::new("/data").join(POISON_MARKER)).unwrap());
@@ -309,7 +310,7 @@ async fn a_full_disk_stops_the_controller_until_there_is_room() {
     assert!(create(&controller, "e").await.unwrap());
 }
 
-/// Syncs are what a start and a change cost: none more than needed.
+/// Syncs dominate the cost of startup and of each change, so their number is bounded.
 #[tokio::test]
 async fn syncs_are_counted() {
     let disk = SimDisk::new(1);
@@ -318,7 +319,7 @@ async fn syncs_are_counted() {
     let started = count(&disk);
     assert!(started <= 12, "the first start took {started} syncs");
     controller.submit(broker(1)).await.unwrap().unwrap();
-    assert_eq!(count(&disk) - started, 1, "for one change");
+    assert_eq!(count(&disk) - started, 1, "one change must take one sync");
     controller.shutdown().await;
     let disk = disk.restart();
     let before = count(&disk);

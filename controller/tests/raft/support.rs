@@ -16,7 +16,7 @@ use goatq_storage::{
     log_dir::health::{DirHealth, Reserve},
 };
 
-/// A key table that knows everything.
+/// A validator that accepts any config.
 #[derive(Debug)]
 pub(crate) struct AnyConfig;
 
@@ -62,7 +62,7 @@ pub(crate) fn directory_id(node: i32) -> Uuid {
     Uuid::from_u128(1_000 + u128::from(node.unsigned_abs()))
 }
 
-/// A quorum of node 1 alone.
+/// Returns the config of a single-node quorum with node 1.
 pub(crate) fn single(seed: u8) -> ClusterConfig {
     ClusterConfig::single(1, directory_id(1), [seed; 32])
 }

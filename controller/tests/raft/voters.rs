@@ -1,4 +1,4 @@
-//! Voters that come and go while the quorum works.
+//! Tests dynamic voter changes.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -20,7 +20,7 @@ fn remove(node: u64) -> RemoveVoter {
     RemoveVoter { cluster_id: None, id: number(node), directory_id: directory_id(number(node)) }
 }
 
-/// Who votes and who follows, as the leader sees it.
+/// Returns the voters and observers according to the leader.
 async fn members(quorum: &Quorum) -> (Vec<i32>, Vec<i32>) {
     let status = quorum.node(quorum.leader().await).status();
     (status.voters.keys().copied().collect(), status.learners.keys().copied().collect())
@@ -31,7 +31,7 @@ async fn a_node_gets_a_vote_and_another_loses_it() {
     let mut quorum = Quorum::start().await;
     quorum.set(1).await;
     let asked = quorum.node(2);
-    // Before it runs, it gets none.
+    // A node that is not running cannot become a voter.
     let lagging = VoterError::Lagging { id: 4, directory: directory_id(4) };
     assert_eq!(asked.submit(add(4)).await, Ok(Err(lagging)));
     quorum.start_node(4).await;
@@ -41,7 +41,7 @@ async fn a_node_gets_a_vote_and_another_loses_it() {
     let other = AddVoter { cluster_id: Some("another".into()), ..add(4) };
     assert!(matches!(asked.submit(other).await, Ok(Err(VoterError::Cluster { .. }))));
 
-    // The leader goes: it hands over, and follows.
+    // A removed leader transfers leadership and becomes an observer.
     let old = quorum.leader().await;
     assert_eq!(asked.submit(remove(old)).await, Ok(Ok(())));
     assert_ne!(quorum.leader().await, old);
@@ -53,12 +53,12 @@ async fn a_node_gets_a_vote_and_another_loses_it() {
     assert_eq!(asked.submit(remove(old)).await, Ok(Err(gone)));
     assert_eq!(asked.submit(ForgetNode { id: number(old) }).await, Ok(Err(VoterError::InUse(number(old)))));
 
-    // It has no vote any more: with one of the others away, the rest decides, and not with two.
+    // The observer must not become leader, even with two voters isolated.
     let leader = quorum.leader().await;
     let others: Vec<u64> = [1, 2, 3, 4].into_iter().filter(|node| ![old, leader].contains(node)).collect();
     quorum.wires.cut_off.lock().extend(&others);
     tokio::time::sleep(Duration::from_secs(10)).await;
-    assert!(quorum.node(old).status().leader.is_none_or(|id| id != number(old)), "who has no vote leads");
+    assert!(quorum.node(old).status().leader.is_none_or(|id| id != number(old)), "an observer became leader");
     quorum.wires.cut_off.lock().clear();
     quorum.set(3).await;
     quorum.agree_on(3).await;
@@ -87,7 +87,7 @@ async fn a_dead_voter_is_replaced_by_one_with_an_empty_disk() {
     quorum.set(2).await;
     quorum.agree_on(2).await;
 
-    // Configured as before, all start again.
+    // All nodes restart with their original config.
     for node in NODES {
         quorum.crash(node).await;
     }
@@ -115,7 +115,7 @@ async fn a_voter_that_lost_its_vote_while_it_was_cut_off_follows_again() {
     assert_eq!((voters.contains(&number(victim)), learners), (false, vec![]));
     quorum.set(1).await;
 
-    // It runs on, takes itself for a voter, and nobody sends it anything.
+    // The node still considers itself a voter, and the leader sends it nothing.
     quorum.wires.cut_off.lock().clear();
     quorum.agree_on(1).await;
     assert_eq!(members(&quorum).await.1, vec![number(victim)]);
@@ -143,7 +143,7 @@ async fn a_change_of_voters_is_ended_whenever_its_leader_goes() {
             }
         };
         let settled = tokio::time::timeout(Duration::from_secs(60), settled).await;
-        assert!(settled.is_ok(), "the leader went after {after} ms");
+        assert!(settled.is_ok(), "the change did not complete when the leader was isolated after {after} ms");
         assert_eq!(members(&quorum).await, (vec![1, 2, 3, 4], vec![]));
         begun.abort();
     }

@@ -1,4 +1,4 @@
-//! `goatq-faults`: the fault matrix on real processes, each row in namespaces of its own.
+//! `goatq-faults`: runs the fault matrix against real processes, each row in its own namespaces.
 
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
@@ -17,7 +17,7 @@ use goatq_integration::faults::rows::{ROWS, numbered};
 use goatq_integration::faults::site::Site;
 use goatq_integration::node;
 
-/// Faults on real processes.
+/// Inject faults into real broker processes.
 #[derive(Parser)]
 #[command(name = "goatq-faults")]
 struct Cli {
@@ -27,29 +27,29 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Says which rows there are.
+    /// List the rows of the fault matrix.
     List,
-    /// Runs rows, and prints a table of what came of them.
+    /// Run rows and print a table of results.
     Run(Many),
-    /// Ends leaders again and again, and says how long clients of librdkafka missed them.
+    /// Stop or kill leaders repeatedly and measure the outage seen by librdkafka clients.
     Gaps(Ends),
-    /// Runs one row in this process, which has to be alone in its namespaces.
+    /// Run one row in this process, which must already be in its own namespaces.
     #[command(hide = true)]
     Inside(One),
-    /// As `gaps`, in this process.
+    /// Run `gaps` in this process.
     #[command(hide = true)]
     GapsInside(Ends),
 }
 
 #[derive(Args)]
 struct Many {
-    /// Numbers of rows; all without.
+    /// Row numbers to run (default: all).
     #[arg(long, value_delimiter = ',')]
     rows: Vec<u8>,
-    /// Ways of keeping what is written.
+    /// Values of `log.durability` to test.
     #[arg(long, value_delimiter = ',', default_value = "fsync,page-cache", value_parser = durability)]
     durability: Vec<&'static str>,
-    /// Rows at a time.
+    /// Number of rows to run in parallel.
     #[arg(long, default_value_t = 1)]
     jobs: usize,
     #[command(flatten)]
@@ -67,48 +67,48 @@ struct One {
 
 #[derive(Args, Clone)]
 struct Ends {
-    /// How many leaders are killed.
+    /// Number of leaders to kill.
     #[arg(long, default_value_t = 50)]
     kills: usize,
-    /// How many stop in order.
+    /// Number of leaders to shut down cleanly.
     #[arg(long, default_value_t = 50)]
     stops: usize,
     /// `log.durability`.
     #[arg(long, default_value = "fsync", value_parser = durability)]
     durability: &'static str,
-    /// A file that each gap is added to, and of which everything is summed up: several short runs make a long one.
+    /// File to append measurements to. The summary covers the whole file, so short runs accumulate.
     #[arg(long)]
     book: PathBuf,
-    /// Prints what the consumer did about each end.
+    /// Print the consumer's activity during each failover.
     #[arg(long)]
     loud: bool,
-    /// A script that starts a node of Kafka, which then takes the place of goatq.
+    /// Script that starts an Apache Kafka node to test instead of goatq.
     #[arg(long)]
     kafka: Option<PathBuf>,
 }
 
 #[derive(Args, Clone)]
 struct How {
-    /// For how long faults strike in each row.
+    /// Duration of fault injection per row.
     #[arg(long, default_value_t = 120)]
     seconds: u64,
-    /// The begin of all chances.
+    /// Random seed.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// A script that starts a node of Kafka, which then takes the place of goatq.
+    /// Script that starts an Apache Kafka node to test instead of goatq.
     #[arg(long)]
     kafka: Option<PathBuf>,
-    /// Where the data of nodes lies while a row runs.
+    /// Directory for node data while a row runs.
     #[arg(long)]
     folder: Option<PathBuf>,
-    /// Prints what happens.
+    /// Print events as they happen.
     #[arg(long)]
     loud: bool,
 }
 
 fn durability(name: &str) -> Result<&'static str, String> {
     let known = ["fsync", "page-cache"];
-    known.into_iter().find(|known| *known == name).ok_or_else(|| format!("one of {}", known.join(", ")))
+    known.into_iter().find(|known| *known == name).ok_or_else(|| format!("must be one of {}", known.join(", ")))
 }
 
 fn main() -> anyhow::Result<ExitCode> {
@@ -168,7 +168,7 @@ fn run(many: &Many) -> anyhow::Result<bool> {
         if many.rows.is_empty() { ROWS.iter().map(|row| row.number).collect() } else { many.rows.clone() };
     let mut left: Vec<_> = rows.iter().flat_map(|row| many.durability.iter().map(|kind| (*row, *kind))).collect();
     left.reverse();
-    // Made now, and not by the first of them.
+    // Build the binary now instead of in the first worker.
     node::binary()?;
     let (left, lines) = (Mutex::new(left), Mutex::new(Vec::new()));
     std::thread::scope(|scope| {
@@ -197,7 +197,8 @@ fn run(many: &Many) -> anyhow::Result<bool> {
     let mut lines = lines.into_inner()?;
     lines.sort();
     println!(
-        "\n| row | fault | durability | strikes | acknowledged, ours + librdkafka | longest gap, s | resumed within, s | |"
+        "\n| row | fault | durability | injections | acknowledged, ours + librdkafka | longest gap, s | resumed \
+         within, s | |"
     );
     println!("|---|---|---|---|---|---|---|---|");
     lines.iter().for_each(|(_, line, _)| println!("{line}"));
@@ -205,7 +206,7 @@ fn run(many: &Many) -> anyhow::Result<bool> {
     Ok(lines.iter().all(|(.., good)| *good))
 }
 
-/// Ends leaders, and adds what clients noticed to the book.
+/// Stops or kills leaders and appends the outages seen by clients to the results file.
 fn gaps(ends: &Ends) -> anyhow::Result<bool> {
     let lasts = Duration::ZERO;
     let plan = Plan { durability: ends.durability, lasts, seed: 1, kafka: ends.kafka.clone(), loud: true };
@@ -220,8 +221,8 @@ fn gaps(ends: &Ends) -> anyhow::Result<bool> {
         for _ in 0..count {
             let gap = gaps.end(&mut sites, how)?;
             let line = format!("{name} {word} {:.1} {:.1}", millis(gap.producer), millis(gap.consumer));
-            let whom = if gap.controller { ", which led the quorum" } else { "" };
-            println!("{line} (another leader after {:.1} ms{whom})", millis(gap.elected));
+            let whom = if gap.controller { "; the old one was the active controller" } else { "" };
+            println!("{line} (new leader after {:.1} ms{whom})", millis(gap.elected));
             writeln!(book, "{line}")?;
         }
     }
@@ -232,7 +233,7 @@ fn millis(time: Duration) -> f64 {
     time.as_secs_f64() * 1_000.0
 }
 
-/// A table of all that is in a book.
+/// Prints a summary table of a results file.
 fn sum_up(book: &Path) -> anyhow::Result<bool> {
     let mut found: BTreeMap<(String, String), [Vec<Duration>; 2]> = BTreeMap::new();
     for line in std::fs::read_to_string(book)?.lines() {
@@ -243,7 +244,8 @@ fn sum_up(book: &Path) -> anyhow::Result<bool> {
         }
     }
     println!(
-        "\n| leader | times | producer: median, p99, most (ms) | consumer: median, p99, most (ms) |\n|---|---|---|---|"
+        "\n| leader | samples | producer: median, p99, max (ms) | consumer: median, p99, max (ms) \
+         |\n|---|---|---|---|"
     );
     for ((how, name), mut times) in found {
         let count = times[0].len();
@@ -254,7 +256,8 @@ fn sum_up(book: &Path) -> anyhow::Result<bool> {
     Ok(true)
 }
 
-/// This program once more, in namespaces in which whatever it makes ends with it, however it ends.
+/// Builds a command that reruns this program in new namespaces, so that everything it creates is cleaned up however it
+/// exits.
 fn alone() -> anyhow::Result<Command> {
     let mut command = Command::new("unshare");
     command.args(["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "--"]);

@@ -1,4 +1,4 @@
-//! `goatq-sim`: simulated worlds, each in a process of its own.
+//! `goatq-sim`: runs deterministic simulations, each in its own process.
 
 use std::io::IsTerminal;
 use std::process::{Command, ExitCode, Output, Stdio};
@@ -12,11 +12,11 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
-/// CPU seconds that one world may take: most take a second or two, a debug build ten times as long. One that goes round in circles ends,
-/// killed, and counts as bad.
+/// CPU time limit per simulation. Most take a second or two, or ten times that in a debug build. A livelocked run is
+/// killed and counts as a failure.
 const WORLD_SECONDS: u64 = 300;
 
-/// The whole node in simulated worlds.
+/// Run whole nodes in a deterministic simulation.
 #[derive(Parser)]
 #[command(name = "goatq-sim")]
 struct Cli {
@@ -29,53 +29,53 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Task {
-    /// Runs the worlds of many seeds, and says how to run again what went wrong.
+    /// Run many seeds and print how to replay each failure.
     Run(Many),
-    /// Runs the world of one seed, in this process.
+    /// Run one seed in this process.
     Replay {
         /// The seed.
         seed: u64,
-        /// Prints everything that happens.
+        /// Print every event.
         #[arg(long)]
         loud: bool,
-        /// What is wrong in it on purpose.
+        /// Deliberate defect to enable.
         #[arg(long, value_parser = Defect::named)]
         defect: Option<Defect>,
     },
-    /// Runs worlds with a defect until one of them shows it.
+    /// Run simulations with a deliberate defect until one detects it.
     Hunt {
-        /// Which one.
+        /// The defect.
         #[arg(value_parser = Defect::named)]
         defect: Defect,
-        /// Worlds that may miss it.
+        /// Maximum number of seeds to try.
         #[arg(long, default_value_t = 200)]
         within: u64,
         /// The first seed.
         #[arg(long, default_value_t = 1)]
         first: u64,
     },
-    /// Runs one world after the other until something goes wrong.
+    /// Run consecutive seeds until one fails.
     Soak {
         /// The first seed.
         #[arg(long, default_value_t = 1)]
         first: u64,
-        /// Worlds at a time.
+        /// Number of simulations to run in parallel.
         #[arg(long, default_value_t = 2)]
         jobs: usize,
     },
-    /// Runs each world twice: both have to be the same, event for event.
+    /// Check determinism: run each seed twice and require identical events.
     Meta(Many),
 }
 
 #[derive(Args)]
 struct Many {
-    /// How many worlds.
+    /// Number of seeds.
     #[arg(long, default_value_t = 100)]
     seeds: u64,
     /// The first seed.
     #[arg(long, default_value_t = 1)]
     first: u64,
-    /// Worlds at a time.
+    /// Number of simulations to run in parallel.
     #[arg(long, default_value_t = 2)]
     jobs: usize,
 }
@@ -93,7 +93,7 @@ fn main() -> anyhow::Result<ExitCode> {
     Ok(if good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// The world of a seed, in this process: everything random in it is drawn from the seed.
+/// Runs one simulation in this process. All randomness derives from the seed.
 fn replay(seed: u64, operator: bool, options: Options) -> ExitCode {
     mad_turmoil::rand::set_rng(StdRng::seed_from_u64(seed));
     tracing_subscriber::fmt()
@@ -109,14 +109,14 @@ fn replay(seed: u64, operator: bool, options: Options) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     if !options.loud {
-        println!("The last that happened:");
+        println!("Last events:");
         lines.iter().for_each(|line| println!("{line}"));
     }
     violations.iter().for_each(|what| println!("VIOLATION {what}"));
     ExitCode::FAILURE
 }
 
-/// A world in a process of its own.
+/// Runs one simulation in a child process.
 fn once(seed: u64, operator: bool) -> anyhow::Result<bool> {
     let output = child(seed, operator, None)?;
     let text = String::from_utf8_lossy(&output.stdout);
@@ -136,25 +136,28 @@ fn twice(seed: u64, operator: bool) -> anyhow::Result<bool> {
     let line = String::from_utf8_lossy(&first.stdout);
     print!(
         "{}: {}",
-        if same { "the same twice" } else { "NOT THE SAME TWICE" },
-        line.lines().next().unwrap_or("no answer")
+        if same { "deterministic" } else { "NOT DETERMINISTIC" },
+        line.lines().next().unwrap_or("no output")
     );
     println!();
     Ok(same)
 }
 
-/// Whether a defect shows itself.
+/// Returns whether any simulation detects the defect.
 fn hunt(defect: Defect, first: u64, within: u64) -> anyhow::Result<bool> {
     for seed in (first..).zip(0..within).map(|(seed, _)| seed) {
         let output = child(seed, defect.needs_operator(), Some(defect))?;
         if !output.status.success() {
             let text = String::from_utf8_lossy(&output.stdout);
-            let shown = text.lines().find(|line| line.starts_with("VIOLATION")).unwrap_or("it ended otherwise");
+            let shown = text
+                .lines()
+                .find(|line| line.starts_with("VIOLATION"))
+                .unwrap_or("failed without reporting a violation");
             println!("{}: found with seed {seed}: {shown}", defect.name());
             return Ok(true);
         }
     }
-    println!("{}: not found in {within} worlds", defect.name());
+    println!("{}: not found in {within} simulations", defect.name());
     Ok(false)
 }
 
@@ -165,21 +168,21 @@ fn child(seed: u64, operator: bool, defect: Option<Defect>) -> anyhow::Result<Ou
         command.args(["--defect", defect.name()]);
     }
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let world = command.spawn().context("a process for the world")?;
+    let world = command.spawn().context("failed to spawn the simulation process")?;
     let limit = Rlimit { current: Some(WORLD_SECONDS), maximum: Some(WORLD_SECONDS) };
-    // If it is at its end by now, it needs none.
+    // Ignore errors: the process may have exited already.
     let _ = prlimit(Pid::from_raw(i32::try_from(world.id())?), Resource::Cpu, limit);
-    world.wait_with_output().context("the end of a world")
+    world.wait_with_output().context("failed to wait for the simulation process")
 }
 
-/// Whether more worlds are begun after one that was bad.
+/// Whether to start more simulations after one fails.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Patience {
     None,
     ToTheEnd,
 }
 
-/// Works through seeds, some at a time; whether all went well.
+/// Runs seeds in parallel and returns whether all passed.
 fn many(
     first: u64,
     seeds: u64,
@@ -206,6 +209,6 @@ fn many(
         others.into_iter().try_for_each(|other| other.join().map_err(|_| anyhow::anyhow!("a worker panicked"))?)
     })?;
     let bad = bad.into_inner();
-    println!("{bad} bad");
+    println!("{bad} failed");
     Ok(bad == 0)
 }

@@ -1,4 +1,4 @@
-//! What a node has promised, and in which order that became known.
+//! The ordered history of a node's acknowledgements.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -9,35 +9,35 @@ use goatq_protocol::Uuid;
 /// A partition: topic id and index.
 pub type Place = (Uuid, i32);
 
-/// A point in the order of what was asked and promised.
+/// A position in the order of requests and acknowledgements.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Moment(u64);
 
-/// What takes records out of a topic.
+/// The mechanism that removes records from a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Trims {
-    /// Nothing.
+    /// Records are never removed.
     Never,
     /// DeleteRecords.
     Cut,
-    /// Retention by size, whenever the node finds the time.
+    /// Size-based retention, at unpredictable times.
     Aged,
     /// Compaction.
     Compacted,
 }
 
-/// A topic: one life of it, if others have had its name.
+/// One incarnation of a topic name.
 #[derive(Debug)]
 pub struct Topic {
-    /// Its number among all topics.
+    /// A number that is unique among all topics.
     pub serial: u32,
     /// Its name.
     pub name: String,
-    /// What takes records out of it.
+    /// How its records are removed.
     pub trims: Trims,
     /// When its creation was acknowledged.
     pub created: Moment,
-    /// When its deletion was asked for.
+    /// When its deletion was requested.
     pub deletion_asked: Option<Moment>,
     /// When its deletion was acknowledged.
     pub deleted: Option<Moment>,
@@ -46,43 +46,43 @@ pub struct Topic {
 /// A batch that the node acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Acked {
-    /// Who sent it.
+    /// The producer.
     pub producer: u32,
-    /// Its number among the batches of that producer for that partition.
+    /// The batch number within that producer and partition.
     pub batch: u32,
-    /// Its records.
+    /// The record count.
     pub records: u32,
     /// When the acknowledgement came.
     pub at: Moment,
 }
 
-/// The promises about one partition.
+/// The history of one partition.
 #[derive(Debug, Default)]
 pub struct Promises {
     /// Batches by their first offset.
     pub acked: BTreeMap<i64, Acked>,
     /// The last batch of each producer that was acknowledged, and its first offset.
     pub last: BTreeMap<u32, (Bytes, i64)>,
-    /// DeleteRecords: when it was asked for, and up to where.
+    /// The time and offset of each DeleteRecords request.
     pub cuts: Vec<(Moment, i64)>,
-    /// The largest log start that was found in an image, all of which are later than those before.
+    /// The highest log start offset seen in any image. Images are checked in chronological order.
     pub start_found: i64,
     bases: HashMap<(u32, u32), i64>,
 }
 
 impl Promises {
-    /// Where this batch was said to be.
+    /// Returns the base offset at which a batch was acknowledged.
     pub fn base_of(&self, producer: u32, batch: u32) -> Option<i64> {
         self.bases.get(&(producer, batch)).copied()
     }
 
-    /// End of the last acknowledged batch.
+    /// Returns the end offset of the last acknowledged batch.
     pub fn end(&self) -> i64 {
         self.acked.last_key_value().map_or(0, |(base, acked)| base + i64::from(acked.records))
     }
 }
 
-/// Everything promised by one node.
+/// Everything that one node acknowledged.
 #[derive(Debug, Default)]
 pub struct Book {
     events: u64,
@@ -90,31 +90,31 @@ pub struct Book {
     pub topics: BTreeMap<Uuid, Topic>,
     /// Partitions that were written to.
     pub logs: BTreeMap<Place, Promises>,
-    /// Offset commits of one group: the number that was sent, and when.
+    /// The send time and offset of each commit by the test group.
     pub commits_asked: Vec<(Moment, i64)>,
-    /// Those that were acknowledged.
+    /// The acknowledged commits.
     pub commits: Vec<(Moment, i64)>,
     /// Bytes of the batches that were acknowledged.
     pub bytes: u64,
-    /// Their number.
+    /// The number of acknowledged batches.
     pub batches: u64,
 }
 
 impl Book {
-    /// Now; no two events have the same moment.
+    /// Advances and returns the logical time, which is unique per event.
     pub fn now(&mut self) -> Moment {
         self.events += 1;
         Moment(self.events)
     }
 
-    /// A topic was created.
+    /// Records a topic creation.
     pub fn created(&mut self, id: Uuid, serial: u32, name: &str, trims: Trims) {
         let created = self.now();
         let topic = Topic { serial, name: name.to_owned(), trims, created, deletion_asked: None, deleted: None };
         self.topics.insert(id, topic);
     }
 
-    /// A topic is about to be deleted.
+    /// Records that a topic deletion is about to be requested.
     pub fn asks_deletion(&mut self, id: Uuid) {
         let now = self.now();
         if let Some(topic) = self.topics.get_mut(&id) {
@@ -122,7 +122,7 @@ impl Book {
         }
     }
 
-    /// It is.
+    /// Records an acknowledged topic deletion.
     pub fn deleted(&mut self, id: Uuid) {
         let now = self.now();
         if let Some(topic) = self.topics.get_mut(&id) {
@@ -130,14 +130,14 @@ impl Book {
         }
     }
 
-    /// A batch was acknowledged at `base`.
+    /// Records that a batch was acknowledged at `base`.
     ///
     /// # Errors
-    /// The node contradicts what it said before.
+    /// Fails if this contradicts an earlier acknowledgement.
     pub fn acked(&mut self, place: Place, base: i64, batch: Acked, bytes: &Bytes) -> anyhow::Result<()> {
         let promises = self.logs.entry(place).or_default();
         if let Some(before) = promises.bases.insert((batch.producer, batch.batch), base) {
-            ensure!(before == base, "{place:?}: {batch:?} was acknowledged at {before}, and sent again at {base}");
+            ensure!(before == base, "{place:?}: {batch:?} was acknowledged at {before}, but its retry at {base}");
             return Ok(());
         }
         if let Some(before) = promises.acked.insert(base, batch) {
@@ -149,7 +149,7 @@ impl Book {
         Ok(())
     }
 
-    /// Records below `offset` are about to be deleted.
+    /// Records that DeleteRecords up to `offset` is about to be requested.
     pub fn asks_cut(&mut self, place: Place, offset: i64) {
         let now = self.now();
         self.logs.entry(place).or_default().cuts.push((now, offset));

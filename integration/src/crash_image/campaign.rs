@@ -1,4 +1,4 @@
-//! One node under load on one image, and its copies.
+//! Runs one node under load on one image, and checks copies of that image.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ use super::reading::{self, Reading};
 use crate::node::Node;
 use crate::peer::Peer;
 
-/// Of the node under load: background work as often as it gets.
+/// Settings of the node under load: background tasks run as often as possible.
 const BUSY: &[&str] = &[
     "auto.create.topics.enable=false",
     "log.cleaner.backoff.ms=100",
@@ -24,7 +24,7 @@ const BUSY: &[&str] = &[
     "log.retention.check.interval.ms=300",
     "offsets.topic.num.partitions=4",
 ];
-/// Of a node on a crash image: what it finds is to stay as it is.
+/// Settings of a node on a crash image: background tasks must not change the recovered data.
 const STILL: &[&str] = &[
     "auto.create.topics.enable=false",
     "log.cleaner.enable=false",
@@ -32,53 +32,54 @@ const STILL: &[&str] = &[
     "log.initial.task.delay.ms=600000",
     "offsets.topic.num.partitions=4",
 ];
-/// Most batches between two images.
+/// Maximum batches between two images.
 const BATCHES: u64 = 1_000;
-/// How long they may take.
+/// Timeout for producing those batches.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What to do.
+/// The parameters of a campaign.
 #[derive(Debug, Clone)]
 pub struct Plan {
     /// The file system.
     pub kind: Kind,
     /// How many images to take.
     pub images: usize,
-    /// Partitions of the topic with many.
+    /// Partition count of the wide topic.
     pub many: i32,
     /// `log.durability` of the node.
     pub durability: &'static str,
-    /// Decides what is sent, and when images are taken as far as sleeping can.
+    /// Seeds the workload and, as far as sleeps allow, the timing of the images.
     pub seed: u64,
-    /// Where images are left that broke a promise.
+    /// Directory in which to save failing images.
     pub keep: Option<PathBuf>,
 }
 
-/// What came of it.
+/// The results of a campaign.
 #[derive(Debug, Default)]
 pub struct Outcome {
-    /// Images that were taken and judged.
+    /// Number of images checked.
     pub images: usize,
-    /// Those of them that were crashed once more while a node recovered on them.
+    /// Number of images crashed a second time during recovery.
     pub twice: usize,
-    /// How often the node under load was killed or ended.
+    /// Number of times the node under load was killed or stopped.
     pub restarts: usize,
     /// Batches acknowledged.
     pub batches: u64,
-    /// Records that had to be there, over all images.
+    /// Records required to be present, summed over all images.
     pub demanded: u64,
-    /// Those that were not.
+    /// Required records that were missing.
     pub lost: u64,
-    /// Images in which anything was lost or any other promise was broken, with what.
+    /// A description of each image with lost records or other violations.
     pub broken: Vec<String>,
-    /// What took how long: copying, starting on copies, judging.
+    /// Time spent copying, recovering and verifying.
     pub spent: [Duration; 3],
 }
 
 /// Runs `plan` in `folder`.
 ///
 /// # Errors
-/// What is needed is not there, or the node under load misbehaves. What is wrong with an image is part of the outcome.
+/// Fails if a prerequisite is missing or the node under load misbehaves. Problems with images are reported in the
+/// outcome.
 pub fn run(folder: &Path, plan: &Plan) -> anyhow::Result<Outcome> {
     let shelf = Shelf::make(folder)?;
     let image = shelf.format("live", plan.kind)?;
@@ -90,7 +91,7 @@ pub fn run(folder: &Path, plan: &Plan) -> anyhow::Result<Outcome> {
     let rng = StdRng::seed_from_u64(plan.seed);
     std::thread::scope(|scope| {
         load.spawn(scope, plan.seed);
-        // Whatever happens, the threads end.
+        // Stop the threads on every exit path.
         let _stop = StopAtEnd(&load);
         let outcome = Outcome::default();
         let mut campaign =
@@ -99,7 +100,7 @@ pub fn run(folder: &Path, plan: &Plan) -> anyhow::Result<Outcome> {
             campaign.step(number).with_context(|| format!("image {number}, {plan:?}"))?;
         }
         campaign.outcome.batches = load.book().batches;
-        // The node has to let go of the mount before the mount goes.
+        // Stop the node before unmounting.
         let Campaign { outcome, node, .. } = campaign;
         drop(node);
         Ok(outcome)
@@ -126,7 +127,7 @@ struct Campaign<'a> {
 }
 
 impl Campaign<'_> {
-    /// Some load, an image, a verdict.
+    /// Applies some load, takes an image and verifies it.
     fn step(&mut self, number: usize) -> anyhow::Result<()> {
         self.load.go();
         self.work()?;
@@ -144,7 +145,7 @@ impl Campaign<'_> {
         self.outcome.images += 1;
         let verdict = match self.judge(&copy, taken, &live) {
             Ok(verdict) => verdict,
-            // It cannot be mounted, or no node starts on it, or the node says nothing.
+            // The image does not mount, or the node does not start or respond.
             Err(error) => Verdict { broken: 1, told: vec![format!("{error:#}")], ..Verdict::default() },
         };
         self.outcome.demanded += verdict.demanded;
@@ -155,7 +156,7 @@ impl Campaign<'_> {
                 copy.keep(folder, &name)?;
             }
             self.outcome.broken.push(format!(
-                "{name}: {} of {} records lost, {} other promises broken:\n  {}",
+                "{name}: {} of {} records lost, {} other violations:\n  {}",
                 verdict.lost,
                 verdict.demanded,
                 verdict.broken,
@@ -170,7 +171,11 @@ impl Campaign<'_> {
         let wanted = self.load.book().batches + self.rng.random_range(1..BATCHES);
         let begun = Instant::now();
         while self.load.book().batches < wanted && !self.load.gave_up() {
-            ensure!(begun.elapsed() < PATIENCE, "{wanted} batches take long, {} are there", self.load.book().batches);
+            ensure!(
+                begun.elapsed() < PATIENCE,
+                "timed out waiting for {wanted} batches; got {}",
+                self.load.book().batches
+            );
             std::thread::sleep(Duration::from_millis(1));
         }
         std::thread::sleep(Duration::from_micros(self.rng.random_range(0..10_000)));
@@ -184,7 +189,7 @@ impl Campaign<'_> {
         self.work()
     }
 
-    /// A copy at this moment. Now and then the kernel is just writing back what nobody asked it to.
+    /// Copies the image now, sometimes during writeback of unsynced data.
     fn copy(&mut self, name: &str) -> anyhow::Result<(Image, Taken)> {
         let (writes_back, lead) = (self.rng.random_bool(0.3), self.rng.random_range(0..4_000));
         std::thread::scope(|scope| {
@@ -196,13 +201,13 @@ impl Campaign<'_> {
             let copy = self.shelf.copy(self.image, name)?;
             let after = self.load.book().now();
             if let Some(writing) = writing {
-                writing.join().map_err(|_| anyhow::anyhow!("writing back panicked"))??;
+                writing.join().map_err(|_| anyhow::anyhow!("the writeback thread panicked"))??;
             }
             Ok((copy, Taken { before, after }))
         })
     }
 
-    /// A node starts on the copy, and the power goes again in the midst of it.
+    /// Starts a node on the copy and simulates another power loss during recovery.
     fn crash_again(&mut self, copy: Image, number: usize) -> anyhow::Result<Image> {
         self.outcome.twice += 1;
         let mounted = copy.mount()?;
@@ -218,7 +223,7 @@ impl Campaign<'_> {
         })
     }
 
-    /// Where the logs of the live node begin by now.
+    /// Reads the live node's current log start offsets.
     fn live_starts(&self) -> anyhow::Result<Reading> {
         let topics = reading::topics(&mut Peer::connect(self.node.address())?)?;
         Ok(Reading { topics, committed: -1 })
@@ -240,9 +245,10 @@ impl Campaign<'_> {
                 let now = live.topics.get(id).and_then(|topic| topic.logs.get(index)).map(|log| log.start);
                 if now.is_none_or(|now| now < log.start) {
                     verdict.broken += 1;
-                    verdict
-                        .told
-                        .push(format!("{}-{index} begins at {}, later still at {now:?}", topic.name, log.start));
+                    verdict.told.push(format!(
+                        "{}-{index} starts at {} in the image, but at {now:?} on the live node",
+                        topic.name, log.start
+                    ));
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! File systems in files, and copies of them.
+//! File system images on loop devices, and copies of them.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -8,27 +8,27 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use rustix::fs::ioctl_ficlone;
 
-/// The smallest file system that mkfs.xfs makes has 300 MiB. The files are sparse.
+/// mkfs.xfs needs at least 300 MiB. The files are sparse.
 const IMAGE_BYTES: u64 = 640 << 20;
 const SHELF_BYTES: u64 = 12 << 30;
-/// Direct I/O on files with reflinks is by blocks of the file system: all sectors are as large.
+/// Direct I/O on reflinked files must be block-aligned, so sectors are as large as file system blocks.
 const SECTORS: [&str; 2] = ["-s", "size=4096"];
-/// How often an unmount is tried: a process that was just killed may hold the mount for a moment.
+/// Unmounting is retried because a just-killed process may briefly hold the mount.
 const UNMOUNTS: usize = 100;
 
-/// A file system that a broker's data may lie on.
+/// A file system type for broker data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// ext4, made and mounted as usual.
+    /// ext4 with default options.
     Ext4,
-    /// ext4 that does not sync by itself what is renamed over another file (`noauto_da_alloc`).
+    /// ext4 without the implicit flush on replace-by-rename (`noauto_da_alloc`).
     Ext4Strict,
     /// XFS.
     Xfs,
 }
 
 impl Kind {
-    /// Its name.
+    /// Returns the display name.
     pub fn name(self) -> &'static str {
         match self {
             Self::Ext4 => "ext4",
@@ -42,7 +42,7 @@ impl Kind {
         run(Command::new(program).arg("-q").args(sectors).arg(file)).map(drop)
     }
 
-    /// A crash image has the identity of its original, which is mounted at the same time.
+    /// Returns the mount options. XFS needs `nouuid` because a copy and its original are mounted at the same time.
     pub(crate) fn options(self) -> &'static str {
         match self {
             Self::Ext4 => "noatime",
@@ -59,21 +59,21 @@ pub struct Mounted {
 }
 
 impl Mounted {
-    /// Mounts `file` on the folder `place`, which is made if need be. Journals are replayed.
+    /// Mounts `file`, creating the mount point if needed. Mounting replays the journal.
     ///
     /// # Errors
-    /// What `losetup` or `mount` say.
+    /// Fails if `losetup` or `mount` fails.
     pub fn new(file: &Path, place: &Path, options: &str) -> anyhow::Result<Self> {
         std::fs::create_dir_all(place)?;
         let attach = |direct: &str| {
             let direct = format!("--direct-io={direct}");
             run(Command::new("losetup").args(["--find", "--show", "--sector-size=4096", &direct]).arg(file))
         };
-        // Not every file system under the shelf knows direct I/O.
+        // The host file system may not support direct I/O.
         let device = attach("on").or_else(|_| attach("off"))?;
         let device = device.trim();
         let mounted = run(Command::new("mount").args(["-o", options, device]).arg(place));
-        // From now on the kernel detaches it with the last use: also when this process is killed and its mounts with it.
+        // The kernel now detaches the device after its last use, even if this process is killed.
         let detached = run(Command::new("losetup").args(["--detach", device]));
         mounted?;
         let mounted = Self { place: place.to_owned() };
@@ -81,15 +81,15 @@ impl Mounted {
         Ok(mounted)
     }
 
-    /// Where it is mounted.
+    /// Returns the mount point.
     pub fn place(&self) -> &Path {
         &self.place
     }
 
-    /// Hands everything that is dirty to the device, as the kernel does by itself now and then.
+    /// Flushes all dirty data to the device, like the kernel's periodic writeback.
     ///
     /// # Errors
-    /// The device fails.
+    /// Fails on a device error.
     pub fn write_back(&self) -> anyhow::Result<()> {
         Ok(rustix::fs::syncfs(File::open(&self.place)?)?)
     }
@@ -104,11 +104,11 @@ impl Drop for Mounted {
             std::thread::sleep(Duration::from_millis(20));
         }
         let last = run(Command::new("umount").arg("--lazy").arg(&self.place));
-        eprintln!("{} stays busy; detached lazily: {last:?}", self.place.display());
+        eprintln!("{} is still busy; unmounted lazily: {last:?}", self.place.display());
     }
 }
 
-/// The file system that images lie on: it copies by reflink.
+/// The reflink-capable file system that holds the images.
 #[derive(Debug)]
 pub struct Shelf {
     mounted: Mounted,
@@ -117,10 +117,10 @@ pub struct Shelf {
 }
 
 impl Shelf {
-    /// Makes an empty one in `folder`, whose file has no name any more once it is mounted.
+    /// Creates an empty store in `folder`. Its backing file is unlinked once mounted.
     ///
     /// # Errors
-    /// No root, no loop devices, no room, no xfsprogs: what the programs say.
+    /// Fails without root, loop devices, free space or xfsprogs.
     pub fn make(folder: &Path) -> anyhow::Result<Self> {
         let folder = tempfile::Builder::new().prefix("goatq-crash-").tempdir_in(folder)?;
         let file = folder.path().join("shelf");
@@ -131,10 +131,10 @@ impl Shelf {
         Ok(Self { mounted, folder })
     }
 
-    /// A new, empty file system.
+    /// Creates an image with an empty file system.
     ///
     /// # Errors
-    /// What the programs say.
+    /// Fails if creating or formatting the file fails.
     pub fn format(&self, name: &str, kind: Kind) -> anyhow::Result<Image> {
         let file = self.mounted.place().join(name);
         File::create(&file)?.set_len(IMAGE_BYTES)?;
@@ -143,15 +143,15 @@ impl Shelf {
         Ok(image)
     }
 
-    /// A copy of `image` as its device is now: what a power cut would have left.
+    /// Copies the current device contents of `image`, which is what a power loss would leave.
     ///
     /// # Errors
-    /// The shelf is full.
+    /// Fails if the store is full.
     pub fn copy(&self, image: &Image, name: &str) -> anyhow::Result<Image> {
         let file = self.mounted.place().join(name);
         let copy = File::create(&file)?;
         let copied = Image { file, place: self.folder.path().join(format!("on-{name}")), kind: image.kind };
-        ioctl_ficlone(&copy, File::open(&image.file)?).context("no reflink")?;
+        ioctl_ficlone(&copy, File::open(&image.file)?).context("reflink copy failed")?;
         Ok(copied)
     }
 }
@@ -165,18 +165,18 @@ pub struct Image {
 }
 
 impl Image {
-    /// Mounts it on a folder of its own.
+    /// Mounts the image on its own directory.
     ///
     /// # Errors
-    /// What the programs say: a crash image that no longer mounts is a finding.
+    /// Fails if mounting fails, which for a crash image is a test failure.
     pub fn mount(&self) -> anyhow::Result<Mounted> {
         Mounted::new(&self.file, &self.place, self.kind.options())
     }
 
-    /// Leaves a copy of it in `folder`, holes and all.
+    /// Saves a sparse copy in `folder`.
     ///
     /// # Errors
-    /// No room.
+    /// Fails if the disk is full.
     pub fn keep(&self, folder: &Path, name: &str) -> anyhow::Result<()> {
         std::fs::create_dir_all(folder)?;
         run(Command::new("cp").arg("--sparse=always").arg(&self.file).arg(folder.join(name))).map(drop)
@@ -190,7 +190,7 @@ impl Drop for Image {
     }
 }
 
-/// Runs a program to its end; its standard output.
+/// Runs a program to completion and returns its standard output.
 pub(crate) fn run(command: &mut Command) -> anyhow::Result<String> {
     let name = format!("{command:?}");
     let output = command.stdin(Stdio::null()).output().with_context(|| name.clone())?;

@@ -1,4 +1,4 @@
-//! Who makes a node promise: producers, deletions, topics that come and go, offset commits.
+//! The workload: producers, record deletions, topic churn and offset commits.
 
 mod gate;
 mod topics;
@@ -25,17 +25,17 @@ use super::book::{Book, Trims};
 use super::producer::Producer;
 use crate::peer::Peer;
 
-/// The group that commits.
+/// The group that commits offsets.
 pub const GROUP: &str = "readers";
-/// Its topic.
+/// The topic that the group commits offsets for.
 pub const COMMITTED: &str = "few";
 const DELETE_RECORDS: i16 = 2;
 const FIND_COORDINATOR: i16 = 4;
 const OFFSET_COMMIT: i16 = 8;
 const PRODUCERS: u32 = 4;
-/// Topics of the thread that makes and deletes them; the oldest goes first, before its name comes again.
+/// Maximum live transient topics. The oldest is deleted first, before its name is reused.
 const PASSING: usize = topics::NAMES - 1;
-/// How long an answer may be missing: longer than any start of a node takes.
+/// Request attempts; enough to outlast any node restart.
 const ATTEMPTS: u32 = 6_000;
 const PAUSE: Duration = Duration::from_millis(5);
 
@@ -44,15 +44,15 @@ const PAUSE: Duration = Duration::from_millis(5);
 pub struct Target {
     /// Topic id.
     pub topic: Uuid,
-    /// Number of the topic.
+    /// The topic's serial number.
     pub serial: u32,
-    /// Index.
+    /// The partition index.
     pub partition: i32,
     /// Whether records have keys.
     pub keyed: bool,
 }
 
-/// What runs against one node.
+/// The workload against one node.
 #[derive(Debug)]
 pub struct Load {
     address: SocketAddr,
@@ -63,10 +63,10 @@ pub struct Load {
 }
 
 impl Load {
-    /// Makes the topics that last. `many` is the number of partitions of the one with many.
+    /// Creates the permanent topics, including a wide one with the given partition count.
     ///
     /// # Errors
-    /// The node refuses.
+    /// Fails if the node rejects a request.
     pub fn new(address: SocketAddr, many: i32) -> anyhow::Result<Self> {
         let (book, serials) = (Mutex::default(), AtomicU32::new(0));
         let mut load = Self { address, book, gate: Gate::default(), serials, lasting: Vec::new() };
@@ -74,7 +74,7 @@ impl Load {
             let (id, serial) = load.create(&style)?;
             load.lasting.push((style, id, serial));
         }
-        // The topic of the groups comes with the first who looks for it.
+        // The first FindCoordinator request creates the offsets topic.
         let request =
             FindCoordinatorRequest { coordinator_keys: vec![GROUP.into()], ..FindCoordinatorRequest::default() };
         let answer = load.ask(&request, FIND_COORDINATOR)?;
@@ -83,17 +83,17 @@ impl Load {
         Ok(load)
     }
 
-    /// Where the node listens.
+    /// Returns the node's address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// What was promised so far.
+    /// Locks the acknowledgement history.
     pub fn book(&self) -> MutexGuard<'_, Book> {
         self.book.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Starts everybody in `scope`; they wait for [`Load::go`].
+    /// Spawns all workers in `scope`. They wait for [`Load::go`].
     pub fn spawn<'s>(&'s self, scope: &'s std::thread::Scope<'s, '_>, seed: u64) {
         let rng = |n: u32| StdRng::seed_from_u64(seed.wrapping_add(u64::from(n)));
         for number in 0..PRODUCERS {
@@ -119,34 +119,34 @@ impl Load {
         });
     }
 
-    /// Everybody works.
+    /// Lets the workers run.
     pub fn go(&self) {
         self.gate.set(Mode::Go);
     }
 
-    /// Nobody begins anything new; returns when everything under way is answered.
+    /// Pauses the workers and waits for all in-flight requests.
     ///
     /// # Errors
-    /// Somebody failed, or got no answer.
+    /// Fails if a worker failed or timed out.
     pub fn rest(&self) -> anyhow::Result<()> {
         self.gate.set(Mode::Rest);
         self.gate.settled()
     }
 
-    /// Everybody ends, answered or not.
+    /// Stops the workers without waiting for responses.
     pub fn stop(&self) {
         self.gate.set(Mode::Stop);
     }
 
-    /// Whether nobody needs an answer any more.
+    /// Whether the workload has stopped.
     pub fn gave_up(&self) -> bool {
         self.gate.mode() == Mode::Stop
     }
 
-    /// Asks until there is an answer.
+    /// Retries a request until it gets a response.
     ///
     /// # Errors
-    /// There is none in a long time, or the load has ended.
+    /// Fails if the attempts run out or the workload stops.
     pub fn ask<R: Request>(&self, request: &R, version: i16) -> anyhow::Result<R::Response> {
         for _ in 0..ATTEMPTS {
             let answer =
@@ -154,10 +154,10 @@ impl Load {
             if let Some(answer) = answer {
                 return Ok(answer);
             }
-            ensure!(!self.gave_up(), "the load has ended");
+            ensure!(!self.gave_up(), "the workload has stopped");
             std::thread::sleep(PAUSE);
         }
-        anyhow::bail!("no answer to {}", R::KEY.name())
+        anyhow::bail!("no response to {}", R::KEY.name())
     }
 
     fn create(&self, style: &Style) -> anyhow::Result<(Uuid, u32)> {
@@ -182,7 +182,7 @@ impl Load {
                     }
                     None => true,
                 })
-                .context("weights add up")?;
+                .context("the draw must be below the total weight")?;
             let targets = style.draw(*topic, *serial, rng);
             producer.send(&targets, rng)?;
             if rng.random_bool(0.5) {
@@ -192,7 +192,7 @@ impl Load {
         Ok(())
     }
 
-    /// Makes topics, writes to them, deletes them. Names are used twice.
+    /// Creates, writes to and deletes topics, reusing names.
     fn come_and_go(&self, number: u32, rng: &mut StdRng) -> anyhow::Result<()> {
         let mut producer = Producer::new(self, number)?;
         let mut living: Vec<Uuid> = Vec::new();
@@ -228,7 +228,7 @@ impl Load {
                     let mut book = self.book();
                     let end = book.logs.get(&place).map_or(0, |log| log.end());
                     let begin = book.logs.get(&place).and_then(|log| log.cuts.last()).map_or(0, |(_, cut)| *cut);
-                    // Small steps, so that most of what is acknowledged can be looked for.
+                    // Delete in small steps, so that most acknowledged records remain checkable.
                     let offset = rng.random_range(begin..=begin.max(begin + (end - begin) / 4));
                     book.asks_cut(place, offset);
                     offset
@@ -244,7 +244,7 @@ impl Load {
         Ok(())
     }
 
-    /// Commits one number after the other.
+    /// Commits consecutive offsets.
     fn commit(&self, rng: &mut StdRng) -> anyhow::Result<()> {
         let mut number = 0;
         while self.gate.pass(|| Ok(()))? {

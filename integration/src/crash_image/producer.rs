@@ -1,4 +1,4 @@
-//! An idempotent producer with a few requests under way, that sends again what was not answered.
+//! An idempotent producer that pipelines a few requests and resends unacknowledged ones.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -19,9 +19,10 @@ use crate::peer::Peer;
 
 const PRODUCE: i16 = 13;
 const INIT_PRODUCER_ID: i16 = 4;
-/// A producer's state remembers five batches: with four under way the last acknowledged one is always among them.
+/// The broker remembers five batches per producer, so with four in flight the last acknowledged one is always among
+/// them.
 const WINDOW: usize = 4;
-/// How often a request is sent again before the test gives up.
+/// Maximum attempts per request before the test fails.
 const ATTEMPTS: u32 = 2_000;
 const PAUSE: Duration = Duration::from_millis(5);
 
@@ -35,7 +36,7 @@ struct Part {
 
 struct Flight {
     parts: Vec<Part>,
-    /// Its number on the connection it was sent on, if it was sent on the one that is open.
+    /// The correlation id, if the request was sent on the current connection.
     sent: Option<i32>,
     attempts: u32,
 }
@@ -46,7 +47,7 @@ pub struct Producer<'a> {
     number: u32,
     id: i64,
     epoch: i16,
-    /// Next sequence, next number of a batch.
+    /// The next sequence number and batch number of each partition.
     next: HashMap<Place, (i32, u32)>,
     window: VecDeque<Flight>,
     connection: Option<Peer>,
@@ -55,24 +56,24 @@ pub struct Producer<'a> {
 }
 
 impl<'a> Producer<'a> {
-    /// A producer with an id of its own.
+    /// Creates a producer with a new producer id.
     ///
     /// # Errors
-    /// The node gives none.
+    /// Fails if InitProducerId fails.
     pub fn new(load: &'a Load, number: u32) -> anyhow::Result<Self> {
         let request = InitProducerIdRequest { transaction_timeout_ms: 60_000, ..InitProducerIdRequest::default() };
         let given = load.ask(&request, INIT_PRODUCER_ID)?;
-        anyhow::ensure!(given.error_code == 0, "no producer id: {}", given.error_code);
+        anyhow::ensure!(given.error_code == 0, "InitProducerId failed: {}", given.error_code);
         let (id, epoch) = (given.producer_id, given.producer_epoch);
         let (next, window) = (HashMap::new(), VecDeque::new());
         Ok(Self { load, number, id, epoch, next, window, connection: None, correlation: 0, last_error: None })
     }
 
-    /// Sends one request of batches for `targets`, with the sizes of their records. Waits for answers only if too many requests
-    /// are under way.
+    /// Sends one request with a batch of the given record sizes per target. Waits for responses only if too many
+    /// requests are in flight.
     ///
     /// # Errors
-    /// The node refuses for good.
+    /// Fails on a non-retriable error.
     pub fn send(&mut self, targets: &[(Target, Vec<u32>)], rng: &mut StdRng) -> anyhow::Result<()> {
         let now_ms = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())?;
         let mut parts = Vec::with_capacity(targets.len());
@@ -97,12 +98,12 @@ impl<'a> Producer<'a> {
     /// Waits until everything sent is acknowledged.
     ///
     /// # Errors
-    /// The node refuses for good.
+    /// Fails on a non-retriable error.
     pub fn drain(&mut self) -> anyhow::Result<()> {
         self.settle(1)
     }
 
-    /// Sends what waits, and takes answers until less than `limit` requests are under way.
+    /// Sends queued requests and reads responses until fewer than `limit` are in flight.
     fn settle(&mut self, limit: usize) -> anyhow::Result<()> {
         loop {
             let usable = self.transmit()?;
@@ -112,7 +113,7 @@ impl<'a> Producer<'a> {
             if usable && self.take_answer()? {
                 continue;
             }
-            // The connection is of no use any more: everything under way goes again, in order, on the next one.
+            // The connection is unusable: resend all in-flight requests, in order, on a new one.
             self.connection = None;
             self.window.iter_mut().for_each(|flight| flight.sent = None);
             if self.load.gave_up() {
@@ -122,7 +123,7 @@ impl<'a> Producer<'a> {
         }
     }
 
-    /// Whether all requests are on their way.
+    /// Sends all unsent requests. Returns `false` if it cannot connect.
     fn transmit(&mut self) -> anyhow::Result<bool> {
         let connection = match &mut self.connection {
             Some(connection) => connection,
@@ -135,7 +136,7 @@ impl<'a> Producer<'a> {
             flight.attempts += 1;
             if flight.attempts > ATTEMPTS {
                 let places: Vec<_> = flight.parts.iter().map(|part| (part.place, part.batch)).collect();
-                bail!("no success with {places:?} after {ATTEMPTS} attempts; the last error is {:?}", self.last_error);
+                bail!("failed to produce {places:?} after {ATTEMPTS} attempts; last error: {:?}", self.last_error);
             }
             let correlation = self.correlation;
             self.correlation = self.correlation.wrapping_add(1) & i32::MAX;
@@ -145,11 +146,11 @@ impl<'a> Producer<'a> {
         Ok(true)
     }
 
-    /// Takes the answer to the oldest request; whether the connection can be used further.
+    /// Reads the response to the oldest request. Returns whether the connection is still usable.
     fn take_answer(&mut self) -> anyhow::Result<bool> {
         let (Some(flight), Some(connection)) = (self.window.front(), &mut self.connection) else { return Ok(true) };
-        let correlation = flight.sent.context("sent before its answer is awaited")?;
-        // A node that is killed closes between frames, or within one.
+        let correlation = flight.sent.context("the request was not sent yet")?;
+        // A killed node may close the connection between frames or inside one.
         let Ok(Some(response)) = connection.answer::<ProduceResponse>(correlation, PRODUCE) else { return Ok(false) };
         let answers = response
             .responses
@@ -159,7 +160,7 @@ impl<'a> Producer<'a> {
         let mut book = self.load.book();
         let mut again = false;
         for part in &flight.parts {
-            let answer = answers.get(&part.place).with_context(|| format!("no answer for {:?}", part.place))?;
+            let answer = answers.get(&part.place).with_context(|| format!("no result for {:?}", part.place))?;
             match answer.error_code {
                 0 => {
                     let at = book.now();
@@ -182,7 +183,7 @@ impl<'a> Producer<'a> {
     }
 }
 
-/// Errors of a node that is starting or ending.
+/// Whether the error is expected while a node starts or stops.
 fn passes(code: i16) -> bool {
     let passing = [
         ErrorCode::UnknownTopicOrPartition,
@@ -196,7 +197,7 @@ fn passes(code: i16) -> bool {
     passing.iter().any(|error| error.code() == code)
 }
 
-/// A request for these batches.
+/// Builds a Produce request for these batches.
 fn request(parts: &[Part]) -> ProduceRequest {
     let mut topics: Vec<TopicProduceData> = Vec::new();
     for part in parts {
@@ -216,15 +217,16 @@ fn push(topics: &mut Vec<TopicProduceData>, (topic_id, index): Place, bytes: Byt
     }
 }
 
-/// Sends one batch on a connection that nothing else uses; error code and first offset.
+/// Sends one batch on an idle connection and returns the error code and base offset.
 ///
 /// # Errors
-/// No answer.
+/// Fails if there is no response.
 pub fn send_once(peer: &mut Peer, (topic, partition): (Uuid, i32), bytes: Bytes) -> anyhow::Result<(i16, i64)> {
     let mut topics = Vec::new();
     push(&mut topics, (topic, partition), bytes);
     let request = ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data: topics, ..ProduceRequest::default() };
     let response = peer.ask(&request, PRODUCE)?.context("closed")?;
-    let answer = response.responses.first().and_then(|topic| topic.partition_responses.first()).context("no answer")?;
+    let answer =
+        response.responses.first().and_then(|topic| topic.partition_responses.first()).context("empty response")?;
     Ok((answer.error_code, answer.base_offset))
 }

@@ -1,4 +1,4 @@
-//! Everything that a node holds, as a client reads it.
+//! Reads a node's full contents as a client.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ const FETCH: i16 = 17;
 const OFFSET_FETCH: i16 = 8;
 const FETCH_BYTES: i32 = 16 << 20;
 const PARTITION_BYTES: i32 = 4 << 20;
-/// Answers without a record in a row before a reader gives up.
+/// Consecutive empty responses before the reader gives up.
 const EMPTY_ANSWERS: usize = 50;
 
 /// A partition.
@@ -32,9 +32,9 @@ pub struct Log {
     pub start: i64,
     /// High watermark.
     pub end: i64,
-    /// The records from `start` to `end`, or to what cannot be read.
+    /// The records from `start` to `end`, or up to the first unreadable one.
     pub records: Vec<Record>,
-    /// What stopped the reading.
+    /// The error that stopped reading, if any.
     pub unreadable: Option<String>,
 }
 
@@ -52,15 +52,15 @@ pub struct Topic {
 pub struct Reading {
     /// The topics.
     pub topics: BTreeMap<Uuid, Topic>,
-    /// What the group has committed; -1 for nothing.
+    /// The group's committed offset, or -1.
     pub committed: i64,
 }
 
 impl Reading {
-    /// Reads everything.
+    /// Reads all topics and the committed offset.
     ///
     /// # Errors
-    /// The node does not answer, or answers no sense. What it says it cannot read is part of the reading.
+    /// Fails if a response is missing or invalid. Partition read errors are recorded in the result instead.
     pub fn of(peer: &mut Peer) -> anyhow::Result<Self> {
         let mut reading = Self { topics: topics(peer)?, committed: committed(peer)? };
         for (id, topic) in &mut reading.topics {
@@ -70,15 +70,15 @@ impl Reading {
     }
 }
 
-/// The topics with the bounds of their logs.
+/// Lists the topics with their log start and end offsets.
 ///
 /// # Errors
-/// No answer, or a partition without a leader.
+/// Fails if there is no response or a partition has no leader.
 pub fn topics(peer: &mut Peer) -> anyhow::Result<BTreeMap<Uuid, Topic>> {
     let answer = peer.ask(&MetadataRequest { topics: None, ..MetadataRequest::default() }, METADATA)?;
     let mut topics = BTreeMap::new();
     for topic in answer.context("closed")?.topics.into_iter().filter(|topic| !topic.is_internal) {
-        let name = topic.name.context("a topic without name")?.to_string();
+        let name = topic.name.context("topic has no name")?.to_string();
         ensure!(topic.error_code == 0, "{name}: error {}", topic.error_code);
         let mut logs = BTreeMap::new();
         for partition in topic.partitions {
@@ -100,7 +100,7 @@ pub fn topics(peer: &mut Peer) -> anyhow::Result<BTreeMap<Uuid, Topic>> {
             let answer = peer.ask(&request, LIST_OFFSETS)?.context("closed")?;
             for partition in answer.topics.into_iter().flat_map(|topic| topic.partitions) {
                 ensure!(partition.error_code == 0, "{}: {partition:?}", topic.name);
-                let log = topic.logs.get_mut(&partition.partition_index).context("asked for another partition")?;
+                let log = topic.logs.get_mut(&partition.partition_index).context("unexpected partition in response")?;
                 *(if is_start { &mut log.start } else { &mut log.end }) = partition.offset;
             }
         }
@@ -123,7 +123,7 @@ fn committed(peer: &mut Peer) -> anyhow::Result<i64> {
         let partition = group.topics.first().and_then(|topic| topic.partitions.first());
         match (group.error_code, partition) {
             (0, Some(partition)) if partition.error_code == 0 => return Ok(partition.committed_offset),
-            // The coordinator loads.
+            // The coordinator is still loading.
             _ => std::thread::sleep(std::time::Duration::from_millis(20)),
         }
     }
@@ -153,7 +153,7 @@ fn read(peer: &mut Peer, topic_id: Uuid, topic: &mut Topic) -> anyhow::Result<()
         let mut progress = false;
         for data in answer.responses.into_iter().flat_map(|topic| topic.partitions) {
             let Some(offset) = next.get_mut(&data.partition_index) else { continue };
-            let log = topic.logs.get_mut(&data.partition_index).context("asked for another partition")?;
+            let log = topic.logs.get_mut(&data.partition_index).context("unexpected partition in response")?;
             let before = *offset;
             if let Err(error) = take(data, offset, log) {
                 log.unreadable = Some(format!("at {offset}: {error:#}"));
@@ -166,8 +166,8 @@ fn read(peer: &mut Peer, topic_id: Uuid, topic: &mut Topic) -> anyhow::Result<()
         empty = if progress { 0 } else { empty + 1 };
         if empty > EMPTY_ANSWERS {
             for (index, offset) in &next {
-                let log = topic.logs.get_mut(index).context("one of the partitions")?;
-                log.unreadable = Some(format!("nothing comes from {offset} on, below the end {}", log.end));
+                let log = topic.logs.get_mut(index).context("unknown partition")?;
+                log.unreadable = Some(format!("no records returned at offset {offset}, below end offset {}", log.end));
             }
             break;
         }
@@ -175,13 +175,13 @@ fn read(peer: &mut Peer, topic_id: Uuid, topic: &mut Topic) -> anyhow::Result<()
     Ok(())
 }
 
-/// Takes the records of an answer, from `offset` on, and moves it behind them.
+/// Appends the fetched records at or after `offset` and advances it past them.
 fn take(data: PartitionData, offset: &mut i64, log: &mut Log) -> anyhow::Result<()> {
     ensure!(data.error_code == 0, "error {}", data.error_code);
     let bytes: Bytes = data.records.unwrap_or_default().into_bytes();
     let mut batches = split(&bytes);
     for batch in batches.by_ref() {
-        // A last batch that was cut off by the size of the answer comes whole with the next one.
+        // A last batch truncated by the size limit arrives in full with the next fetch.
         let Ok(batch) = batch else { break };
         batch.verify_crc()?;
         for record in batch.records(Limits::default()) {

@@ -1,4 +1,4 @@
-//! Records that tell who they are.
+//! Self-identifying records.
 
 use bytes::Bytes;
 use goatq_protocol::record::{BatchBuilder, BatchOptions, Compression, NewRecord, Record, RecordHeader};
@@ -6,15 +6,15 @@ use goatq_protocol::record::{BatchBuilder, BatchOptions, Compression, NewRecord,
 /// Name of the header that holds the [`Id`].
 const HEADER: &[u8] = b"id";
 const ID_LEN: usize = 24;
-/// Keys of a partition of a compacted topic.
+/// Distinct keys per partition of a compacted topic.
 const KEYS: u64 = 40;
-/// One record in so many of a compacted topic has no value.
+/// One in this many records of a compacted topic is a tombstone.
 const TOMBSTONES: u64 = 9;
 
-/// Which record it is. Key and value follow from it.
+/// A record's identity, from which its key and value are derived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Id {
-    /// Number of the topic among all that were ever created, so that an old one of the same name is told from a new one.
+    /// The topic's serial number, which distinguishes a recreated topic from an earlier one of the same name.
     pub topic: u32,
     /// The partition.
     pub partition: i32,
@@ -24,7 +24,7 @@ pub struct Id {
     pub batch: u32,
     /// Number of the record in the batch.
     pub index: u32,
-    /// Bytes of the value.
+    /// The value size in bytes.
     pub size: u32,
 }
 
@@ -50,7 +50,7 @@ impl Id {
         scatter(scatter(scatter(a) ^ b) ^ c)
     }
 
-    /// Which of the keys of its partition it has.
+    /// Returns the record's key.
     pub fn key(self) -> u64 {
         self.hash() % KEYS
     }
@@ -70,7 +70,7 @@ impl Id {
         value
     }
 
-    /// What a record that was found says it is; the text is what is wrong with it.
+    /// Extracts a record's id and verifies its key and value. The error describes the mismatch.
     pub fn of(record: &Record, keyed: bool) -> Result<Self, String> {
         let header = record.headers.iter().find(|header| header.key == HEADER);
         let id = header.and_then(|header| header.value.as_deref()?.try_into().ok());
@@ -81,7 +81,7 @@ impl Id {
         }
         let value = (!keyed || !id.is_tombstone()).then(|| id.value());
         if record.value.as_deref() != value.as_deref() {
-            return Err(format!("{id:?} has another value"));
+            return Err(format!("{id:?} has the wrong value"));
         }
         Ok(id)
     }
@@ -95,7 +95,7 @@ fn scatter(state: u64) -> u64 {
     z ^ (z >> 31)
 }
 
-/// What a producer puts into its batches besides the records.
+/// The batch header fields that the producer sets.
 #[derive(Debug, Clone, Copy)]
 pub struct Stamp {
     /// Producer id.
@@ -110,10 +110,10 @@ pub struct Stamp {
     pub codec: Compression,
 }
 
-/// A batch of records with consecutive indexes from that of `first` (0), of these sizes.
+/// Builds a batch of records with the given sizes, indexed from 0.
 ///
 /// # Errors
-/// The batch would be too large.
+/// Fails if the batch is too large.
 pub fn batch(first: Id, sizes: &[u32], keyed: bool, stamp: Stamp) -> anyhow::Result<Bytes> {
     let mut builder = BatchBuilder::new(BatchOptions {
         compression: stamp.codec,
@@ -167,7 +167,7 @@ mod tests {
         let mut value = record.value.unwrap().to_vec();
         value[250] ^= 1;
         record.value = Some(value.into());
-        assert!(Id::of(&record, false).unwrap_err().contains("another value"));
+        assert!(Id::of(&record, false).unwrap_err().contains("wrong value"));
         let mut record = records(true).swap_remove(0);
         record.key = Some(Bytes::from_static(b"else"));
         assert!(Id::of(&record, true).unwrap_err().contains("has key"));

@@ -1,4 +1,4 @@
-//! One row, from begin to end.
+//! Runs one row of the fault matrix.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -17,13 +17,13 @@ use super::watch::Watch;
 use crate::diary;
 use crate::traffic::verdict;
 
-/// Within which writes have to go on once a fault is healed.
+/// Writes must resume within this time after a fault is healed.
 pub const RESUME: Duration = Duration::from_secs(10);
-/// How long a cluster without faults may take for anything.
+/// Timeout for any operation on a fault-free cluster.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Peace before a fault strikes.
+/// Pause before each fault.
 const PEACE: Duration = Duration::from_secs(1);
-/// The number of the first controller where they are processes of their own.
+/// Node id of the first dedicated controller.
 const FIRST_CONTROLLER: i32 = 11;
 
 /// How to run a row.
@@ -31,35 +31,35 @@ const FIRST_CONTROLLER: i32 = 11;
 pub struct Plan {
     /// `log.durability`.
     pub durability: &'static str,
-    /// For how long faults strike.
+    /// How long to keep injecting faults.
     pub lasts: Duration,
-    /// The begin of all chances.
+    /// The random seed.
     pub seed: u64,
-    /// A script that starts Kafka, which then takes the place of goatq.
+    /// A script that starts Kafka, to test it instead of goatq.
     pub kafka: Option<PathBuf>,
-    /// Prints what happens.
+    /// Whether to print events.
     pub loud: bool,
 }
 
-/// What came of it.
+/// The results of a row.
 #[derive(Debug, Default)]
 pub struct Outcome {
-    /// Faults that struck.
+    /// Number of faults injected.
     pub strikes: usize,
-    /// Records that were acknowledged, to our clients and to librdkafka's.
+    /// Records acknowledged to the built-in clients and to librdkafka.
     pub acked: (usize, usize),
     /// The longest time without an acknowledgement of a partition.
     pub gap: Duration,
     /// The longest time from healing to an acknowledgement of every partition.
     pub resumed: Duration,
-    /// What must not be.
+    /// Invariant violations.
     pub violations: Vec<String>,
 }
 
-/// Runs a row in `folder`. Everything that it starts is to be alone in its namespaces.
+/// Runs a row in `folder`. The process must be in its own namespaces.
 ///
 /// # Errors
-/// It cannot be begun. What goes wrong later is part of the outcome.
+/// Fails if setup fails. Later failures are reported in the outcome.
 pub fn run(row: &Row, plan: &Plan, folder: &Path) -> anyhow::Result<Outcome> {
     let mut fault = (row.fault)();
     let (ground, mut sites) = lay_out(row.ground, row.split, plan, folder)?;
@@ -73,8 +73,8 @@ pub fn run(row: &Row, plan: &Plan, folder: &Path) -> anyhow::Result<Outcome> {
     addresses.insert(GUEST, (ground.address(GUEST), PORT).into());
     let watch = Watch::start(brokers, addresses, plan.seed);
     let field = Field::new(sites, ground, watch, plan);
-    field.until_acked(Duration::ZERO, PATIENCE).context("the cluster starts")?;
-    until("a topic", PATIENCE, || field::create_topic(&field.sites[0], TOPIC, PARTITIONS).ok())?;
+    field.until_acked(Duration::ZERO, PATIENCE).context("the cluster failed to start")?;
+    until("topic creation", PATIENCE, || field::create_topic(&field.sites[0], TOPIC, PARTITIONS).ok())?;
     field.until_whole(PATIENCE)?;
     let second = Second::start(&bootstrap.join(","))?;
     let mut campaign = Campaign { field, fault, plan, outcome: Outcome::default() };
@@ -84,10 +84,10 @@ pub fn run(row: &Row, plan: &Plan, folder: &Path) -> anyhow::Result<Outcome> {
     Ok(campaign.judge(second))
 }
 
-/// A network, and places on it.
+/// Creates the network and the nodes, without starting them.
 ///
 /// # Errors
-/// There can be no network.
+/// Fails if the network cannot be created.
 pub fn lay_out(kind: Kind, split: bool, plan: &Plan, folder: &Path) -> anyhow::Result<(Ground, Vec<Site>)> {
     let ids: Vec<i32> =
         if split { (1..=3).chain(FIRST_CONTROLLER..FIRST_CONTROLLER + 3).collect() } else { (1..=3).collect() };
@@ -146,10 +146,10 @@ impl Campaign<'_> {
             self.fault.heal(&mut self.field).with_context(|| what.clone())?;
             let resumed = self.field.until_acked(self.field.healed, PATIENCE).with_context(|| what.clone())?;
             let gap = self.field.watch.progress().gap;
-            self.say(&format!("{what}; healed, and written to within {resumed:.3?}, longest gap so far {gap:.3?}"));
+            self.say(&format!("{what}; writes resumed {resumed:.3?} after healing, longest gap so far {gap:.3?}"));
             self.outcome.resumed = self.outcome.resumed.max(resumed);
             if resumed > RESUME {
-                self.violation(format!("writes go on: {resumed:.1?} after healing: {what}"));
+                self.violation(format!("writes resumed too late, {resumed:.1?} after healing: {what}"));
             }
             self.field.until_whole(PATIENCE).with_context(|| what.clone())?;
             self.fault.look(&mut self.field).with_context(|| what.clone())?;
@@ -159,17 +159,16 @@ impl Campaign<'_> {
         Ok(())
     }
 
-    /// Everybody comes to an end, and all that they know is held together.
+    /// Stops the clients and nodes, and checks the history against the logs.
     fn judge(mut self, second: Second) -> Outcome {
         // After a violation something may still be broken.
         let healed = self.fault.heal(&mut self.field).and_then(|()| self.field.ground.heal());
         if let Err(error) = healed {
-            self.violation(format!("healing: {error:#}"));
+            self.violation(format!("failed to heal the fault: {error:#}"));
         }
         self.field.watch.drain();
-        let drained = until("every client comes to its end", PATIENCE, || {
-            (self.field.watch.progress().working == Some(0)).then_some(())
-        });
+        let drained =
+            until("all clients to finish", PATIENCE, || (self.field.watch.progress().working == Some(0)).then_some(()));
         let finished = second.finish();
         match drained.and(finished) {
             Ok(acked) => self.outcome.acked.1 = acked,
@@ -201,7 +200,7 @@ impl Campaign<'_> {
         }
         if let Some(shelf) = diary::shelf() {
             field.sites.iter().for_each(|site| {
-                // For who looks; nothing hangs on it.
+                // Best effort: these logs are only for debugging.
                 let _ = std::fs::write(shelf.join(format!("node-{}", site.id)), site.whole_log());
             });
         }
@@ -211,7 +210,7 @@ impl Campaign<'_> {
         outcome
     }
 
-    /// Stops the nodes one after the other, controllers that are nothing else last.
+    /// Stops the nodes one by one, dedicated controllers last.
     fn stop(&mut self) -> anyhow::Result<()> {
         self.field.sites.iter_mut().try_for_each(|site| if site.is_running() { site.terminate() } else { Ok(()) })
     }

@@ -1,4 +1,4 @@
-//! Everything that a fault can strike: nodes, network, disks; and questions to the cluster.
+//! The nodes, network and clients that faults act on, and helpers for querying the cluster.
 
 use std::time::{Duration, Instant};
 
@@ -21,49 +21,49 @@ use super::watch::Watch;
 use crate::peer::Peer;
 use crate::traffic::LOAD;
 
-/// A node that comes and goes: its id.
+/// The id of the guest, an extra node that joins temporarily.
 pub const GUEST: i32 = 4;
-/// How long an answer may take, while some nodes cannot be reached.
+/// Request timeout, kept short because some nodes may be unreachable.
 const ANSWER: Duration = Duration::from_secs(3);
 const LOOK_AGAIN: Duration = Duration::from_millis(20);
 
-/// Where a campaign takes place.
+/// The cluster and clients of a campaign.
 pub struct Field {
     /// The nodes.
     pub sites: Vec<Site>,
     /// The network.
     pub ground: Ground,
-    /// Clients at work.
+    /// The running clients.
     pub watch: Watch,
     /// `log.durability` of the nodes.
     pub durability: &'static str,
     /// How long the row lasts.
     pub lasts: Duration,
-    /// Since when the fault is over, by the clock of the clients.
+    /// When the last fault ended, on the clients' clock.
     pub healed: Duration,
-    /// Chances.
+    /// The random number generator.
     pub rng: StdRng,
 }
 
 impl Field {
-    /// A field with chances of its own.
+    /// Creates a testbed seeded from `plan`.
     pub fn new(sites: Vec<Site>, ground: Ground, watch: Watch, plan: &Plan) -> Self {
         let Plan { durability, lasts, seed, .. } = *plan;
         Self { sites, ground, watch, durability, lasts, healed: Duration::ZERO, rng: StdRng::seed_from_u64(seed) }
     }
 
-    /// The place of a node.
+    /// Returns the node with this id.
     ///
     /// # Panics
-    /// There is no such node.
+    /// Panics if there is no such node.
     pub fn site(&mut self, id: i32) -> &mut Site {
-        self.sites.iter_mut().find(|site| site.id == id).expect("ids come from the sites")
+        self.sites.iter_mut().find(|site| site.id == id).expect("unknown node id")
     }
 
-    /// A place for one more node, which asks the quorum who it is.
+    /// Creates the guest node, which finds the quorum through bootstrap servers.
     ///
     /// # Errors
-    /// It cannot be put on the network.
+    /// Fails if it cannot be added to the network.
     pub fn guest(&mut self, role: Role) -> anyhow::Result<Site> {
         self.ground.add(GUEST)?;
         let first = self.sites.first().context("no nodes")?;
@@ -73,7 +73,7 @@ impl Field {
         Ok(guest)
     }
 
-    /// The first answer of a node.
+    /// Tries each running broker and returns the first response.
     pub fn ask_any<R: Request>(&self, request: &R, version: i16, within: Duration) -> Option<R::Response> {
         let mut running = self.sites.iter().filter(|site| site.is_broker() && site.pid().is_some());
         running.find_map(|site| ask_within(site, request, version, within).ok())
@@ -89,105 +89,105 @@ impl Field {
         self.sites.iter().filter(|site| site.role != Role::Broker).map(|site| site.id).collect()
     }
 
-    /// The fault is over: from now on the cluster's own time counts. What it took to mount or replace a disk does not.
+    /// Starts the recovery timer now, excluding the time spent mounting or replacing disks.
     pub fn is_healed_now(&mut self) {
         self.healed = self.watch.now();
     }
 
-    /// The fault is over, and these nodes, which do not run, start, all at once. Each has so long to serve.
+    /// Marks the fault as healed and starts these stopped nodes together. Each must open its port within `timeout`.
     pub fn start_again(&mut self, nodes: &[i32], within: Duration) -> anyhow::Result<()> {
         self.is_healed_now();
         nodes.iter().try_for_each(|id| self.site(*id).spawn())?;
         nodes.iter().try_for_each(|id| self.site(*id).until_open(within))
     }
 
-    /// Lets a fault last: as long as it wants to, where the row has so much time.
+    /// Sleeps while a fault is active, for at most a quarter of the row's duration.
     pub fn hold(&self, wanted: Duration) {
         std::thread::sleep(wanted.min(self.lasts / 4));
     }
 
-    /// A broker of chance.
+    /// Returns a random broker.
     pub fn any_broker(&mut self) -> i32 {
         let brokers = self.brokers();
         brokers[self.rng.random_range(0..brokers.len())]
     }
 
-    /// Who leads a partition of the load.
+    /// Returns the leader of a load partition.
     ///
     /// # Errors
-    /// Nobody does, for long.
+    /// Fails if no leader appears in time.
     pub fn leader(&self, partition: i32) -> anyhow::Result<i32> {
         until("a leader", Duration::from_secs(30), || {
             self.sites.iter().filter(|site| site.is_broker()).find_map(|site| ask_who_leads(site, LOAD, partition))
         })
     }
 
-    /// A broker that does not lead a partition of the load.
+    /// Returns a broker that does not lead the given load partition.
     ///
     /// # Errors
-    /// As [`Field::leader`].
+    /// See [`Field::leader`].
     pub fn follower(&self, partition: i32) -> anyhow::Result<i32> {
         let leader = self.leader(partition)?;
-        self.brokers().into_iter().find(|id| *id != leader).context("one node only")
+        self.brokers().into_iter().find(|id| *id != leader).context("the cluster has only one broker")
     }
 
-    /// Who leads the quorum, and its epoch.
+    /// Returns the active controller and its epoch.
     ///
     /// # Errors
-    /// Nobody does, for long.
+    /// Fails if none appears in time.
     pub fn controller(&self) -> anyhow::Result<(i32, i32)> {
-        until("a leader of the quorum", Duration::from_secs(30), || {
+        until("an active controller", Duration::from_secs(30), || {
             self.sites.iter().filter(|site| site.is_broker()).find_map(|site| quorum(site).ok())
         })
     }
 
-    /// Waits until all partitions have all their replicas in sync and leaders that run, as every broker tells it.
+    /// Waits until every broker reports a leader and a full ISR for every partition.
     ///
     /// # Errors
-    /// It does not come to that.
+    /// Fails on timeout.
     pub fn until_whole(&self, within: Duration) -> anyhow::Result<()> {
-        until("every partition has all its replicas in sync", within, || {
+        until("a full ISR on every partition", within, || {
             let brokers = self.sites.iter().filter(|site| site.is_broker() && site.pid().is_some());
             brokers.into_iter().all(is_whole).then_some(())
         })
     }
 
-    /// Whether a partition of the load has acknowledged something lately.
+    /// Whether a load partition acknowledged a write within the last `window`.
     pub fn acked_within(&self, partition: i32, lately: Duration) -> bool {
         let (now, progress) = (self.watch.now(), self.watch.progress());
         let at = progress.acked_at.get(&(LOAD.to_owned(), partition));
         at.is_some_and(|at| now.saturating_sub(*at) <= lately)
     }
 
-    /// Waits until each partition of the load has acknowledged something since.
+    /// Waits until every load partition has acknowledged a write after `since`, and returns how long that took.
     ///
     /// # Errors
-    /// It does not come to that; how long it took otherwise.
+    /// Fails on timeout.
     pub fn until_acked(&self, since: Duration, within: Duration) -> anyhow::Result<Duration> {
-        until("all partitions acknowledge", within, || self.watch.all_acked_since(since).then_some(()))?;
+        until("an acknowledgement from every partition", within, || self.watch.all_acked_since(since).then_some(()))?;
         Ok(self.watch.now().saturating_sub(since))
     }
 }
 
-/// Waits for something.
+/// Polls until the closure returns a value.
 ///
 /// # Errors
-/// It never comes.
+/// Fails on timeout.
 pub fn until<T>(what: &str, within: Duration, mut look: impl FnMut() -> Option<T>) -> anyhow::Result<T> {
     let begun = Instant::now();
     loop {
         if let Some(found) = look() {
             return Ok(found);
         }
-        anyhow::ensure!(begun.elapsed() < within, "in {within:?} it never came to this: {what}");
+        anyhow::ensure!(begun.elapsed() < within, "timed out after {within:?} waiting for {what}");
         std::thread::sleep(LOOK_AGAIN);
     }
 }
 
-/// One request on a connection of its own.
+/// Sends one request on a new connection.
 ///
 /// # Errors
-/// There is no answer.
+/// Fails if there is no response.
 pub fn ask<R: Request>(site: &Site, request: &R, version: i16) -> anyhow::Result<R::Response> {
     ask_within(site, request, version, ANSWER)
 }
@@ -197,15 +197,15 @@ fn ask_within<R: Request>(site: &Site, request: &R, version: i16, within: Durati
     peer.ask(request, version)?.context("the node closed the connection")
 }
 
-/// All that a node tells clients of the cluster.
+/// Fetches the full cluster metadata from a node.
 ///
 /// # Errors
-/// There is no answer.
+/// Fails if there is no response.
 pub fn metadata(site: &Site) -> anyhow::Result<MetadataResponse> {
     ask(site, &MetadataRequest { topics: None, ..MetadataRequest::default() }, 12)
 }
 
-/// Who leads a partition, as a node tells it.
+/// Returns a partition's leader according to one node.
 pub fn ask_who_leads(site: &Site, topic: &str, partition: i32) -> Option<i32> {
     let answer = metadata(site).ok()?;
     let topic = answer.topics.into_iter().find(|found| found.name.as_deref() == Some(topic))?;
@@ -213,26 +213,26 @@ pub fn ask_who_leads(site: &Site, topic: &str, partition: i32) -> Option<i32> {
     Some(found.leader_id).filter(|leader| *leader > 0)
 }
 
-/// Whether all partitions have all their replicas in sync, as a node tells it.
+/// Whether a node reports a leader and a full ISR for every partition.
 pub fn is_whole(site: &Site) -> bool {
     let Ok(answer) = metadata(site) else { return false };
     let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
     partitions.all(|partition| partition.leader_id > 0 && partition.isr_nodes.len() == partition.replica_nodes.len())
 }
 
-/// Leader and epoch of the quorum.
+/// Returns the quorum leader and epoch.
 ///
 /// # Errors
-/// It does not know, or there is no answer.
+/// Fails if the node knows no leader or does not respond.
 pub fn quorum(site: &Site) -> anyhow::Result<(i32, i32)> {
     let partition = describe_quorum(site)?;
     Ok((partition.leader_id, partition.leader_epoch))
 }
 
-/// The quorum as a node tells it.
+/// Describes the quorum through a node.
 ///
 /// # Errors
-/// As above.
+/// Fails if the node knows no leader or does not respond.
 pub fn describe_quorum(site: &Site) -> anyhow::Result<DescribeQuorumPartition> {
     let partitions = vec![DescribeQuorumRequestPartition { partition_index: 0 }];
     let topics = vec![DescribeQuorumRequestTopic { topic_name: "__cluster_metadata".into(), partitions }];
@@ -243,10 +243,10 @@ pub fn describe_quorum(site: &Site) -> anyhow::Result<DescribeQuorumPartition> {
     Ok(partition)
 }
 
-/// Makes a topic with three replicas.
+/// Creates a topic with three replicas.
 ///
 /// # Errors
-/// It is refused, or there is no answer.
+/// Fails if the request is rejected or there is no response.
 pub fn create_topic(site: &Site, name: &str, partitions: i32) -> anyhow::Result<()> {
     let topic = CreatableTopic {
         name: name.into(),
@@ -255,7 +255,7 @@ pub fn create_topic(site: &Site, name: &str, partitions: i32) -> anyhow::Result<
         ..CreatableTopic::default()
     };
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 15_000, ..CreateTopicsRequest::default() };
-    let result = ask(site, &request, 7)?.topics.into_iter().next().context("no answer about the topic")?;
+    let result = ask(site, &request, 7)?.topics.into_iter().next().context("the response has no topic result")?;
     let made = [0, ErrorCode::TopicAlreadyExists.code()].contains(&result.error_code);
     anyhow::ensure!(made, "{:?}", result.error_message);
     Ok(())

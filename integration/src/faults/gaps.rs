@@ -1,8 +1,8 @@
-//! How long clients of librdkafka miss a leader that is killed, or stops in order.
+//! Measures the outage that librdkafka clients see when a leader is killed or shut down cleanly.
 //!
-//! A producer with `acks=all` sends a record a millisecond to the one partition of a topic with three replicas, and a consumer reads it.
-//! The gap is the longest time from one acknowledgement to the next, and from one record that is read to the next, in the time from the
-//! end of the leader until three seconds after the next one has acknowledged. Everything goes over loopback.
+//! An `acks=all` producer sends one record per millisecond to a single partition with three replicas, and a consumer
+//! reads it. The gap is the longest interval between two acknowledgements, or two consumed records, from when the
+//! leader stops until three seconds after the new leader acknowledges. All traffic uses loopback.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,12 +21,12 @@ use crate::diary::Diary;
 use crate::workload::Writer;
 
 const TOPIC: &str = "gaps";
-/// How long anything may take.
+/// Timeout for each step.
 const PATIENCE: Duration = Duration::from_secs(90);
-/// How long is looked on once the next leader has acknowledged.
+/// How long to keep measuring after the new leader acknowledges.
 const AFTER: Duration = Duration::from_secs(3);
 
-/// How a leader ends.
+/// How a leader is stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum End {
     /// kill -9.
@@ -35,44 +35,45 @@ pub enum End {
     Stop,
 }
 
-/// What clients noticed of one end of a leader.
+/// The measurements of one failover.
 #[derive(Debug, Clone, Copy)]
 pub struct Gap {
-    /// The producer.
+    /// The producer's longest gap.
     pub producer: Duration,
-    /// The consumer.
+    /// The consumer's longest gap.
     pub consumer: Duration,
-    /// From the signal until a node told of another leader.
+    /// Time from the signal until a node reported a new leader.
     pub elected: Duration,
-    /// Whether the one that ended led the quorum, too.
+    /// Whether the stopped node was also the active controller.
     pub controller: bool,
 }
 
-/// A client's backoffs are the same for whoever is measured, and short: what is left is the cluster's.
+/// Returns the client config. Backoffs are short and the same for every system, so the gap reflects the cluster.
 fn config(sites: &[Site]) -> ClientConfig {
     let addresses: Vec<_> = sites.iter().map(|site| site.listener().to_string()).collect();
     let mut config = client::config_at(&addresses.join(","));
     config.set("retry.backoff.ms", "10").set("retry.backoff.max.ms", "50");
     config.set("topic.metadata.refresh.fast.interval.ms", "10");
-    // A question that was about to go to a node that has just ended is asked there again and again: then this is when another is asked.
+    // A metadata request queued for a node that just stopped keeps being retried there. Only the periodic refresh tries
+    // another node.
     config.set("topic.metadata.refresh.interval.ms", "100");
     config
 }
 
-/// Clients at work on a cluster that runs.
+/// The measuring producer and consumer.
 pub struct Gaps {
     writer: Writer,
     reader: Reader,
 }
 
 impl Gaps {
-    /// Makes the topic and starts the clients. `loud`: what the consumer did about each end of a leader is printed.
+    /// Creates the topic and starts the clients. With `loud`, prints the consumer's log after each failover.
     ///
     /// # Errors
-    /// The cluster does not serve.
+    /// Fails if the cluster is unavailable.
     pub fn start(sites: &[Site], loud: bool) -> anyhow::Result<Self> {
         let first = sites.first().context("no nodes")?;
-        until("a topic", PATIENCE, || field::create_topic(first, TOPIC, 1).ok())?;
+        until("topic creation", PATIENCE, || field::create_topic(first, TOPIC, 1).ok())?;
         until_whole(sites)?;
         let mut writing = config(sites);
         let diary = loud.then(|| Diary::of("writer", &mut writing, "broker,metadata,topic,msg"));
@@ -82,10 +83,10 @@ impl Gaps {
         Ok(Self { writer, reader })
     }
 
-    /// Ends the leader, and starts it again.
+    /// Stops the leader, measures the gap and restarts the node.
     ///
     /// # Errors
-    /// Nobody takes its place.
+    /// Fails if no new leader is elected.
     pub fn end(&mut self, sites: &mut [Site], how: End) -> anyhow::Result<Gap> {
         until_whole(sites)?;
         let leader = until("a leader", PATIENCE, || sites.iter().find_map(|site| ask_who_leads(site, TOPIC, 0)))?;
@@ -93,9 +94,9 @@ impl Gaps {
         self.writer.longest_gap();
         self.reader.longest_gap();
         let controller = sites.iter().find_map(|site| field::quorum(site).ok()).is_some_and(|(id, _)| id == leader);
-        let site = sites.iter_mut().find(|site| site.id == leader).context("a stranger leads")?;
+        let site = sites.iter_mut().find(|site| site.id == leader).context("the leader is an unknown node")?;
         let note = |text: &str| self.reader.diary.iter().for_each(|diary| diary.note(text));
-        note("the leader ends now");
+        note("stopping the leader");
         let begun = Instant::now();
         match how {
             End::Kill => site.kill()?,
@@ -105,20 +106,20 @@ impl Gaps {
             let mut others = sites.iter().filter(|site| site.id != leader);
             others.find_map(|site| ask_who_leads(site, TOPIC, 0)).filter(|next| *next != leader)
         };
-        until("another leader", PATIENCE, next)?;
+        until("a new leader", PATIENCE, next)?;
         let elected = begun.elapsed();
         self.writer.until_more(100)?;
-        note("another one has acknowledged");
+        note("the new leader has acknowledged");
         std::thread::sleep(AFTER);
         let (producer, consumer) = (self.writer.longest_gap(), self.reader.longest_gap());
         let gap = Gap { producer, consumer, elected, controller };
         self.reader.diary.iter().for_each(Diary::print);
-        sites.iter_mut().find(|site| site.id == leader).context("it was there")?.start()?;
+        sites.iter_mut().find(|site| site.id == leader).context("the old leader is an unknown node")?.start()?;
         Ok(gap)
     }
 }
 
-/// Reads on, and notes the longest time from one record to the next.
+/// A consumer that tracks the longest interval between records.
 struct Reader {
     told: Arc<Mutex<(Option<Instant>, Duration)>>,
     diary: Option<Diary>,
@@ -166,10 +167,10 @@ impl Drop for Reader {
 }
 
 fn until_whole(sites: &[Site]) -> anyhow::Result<()> {
-    until("all replicas are in sync", PATIENCE, || sites.iter().all(field::is_whole).then_some(()))
+    until("a full ISR", PATIENCE, || sites.iter().all(field::is_whole).then_some(()))
 }
 
-/// The least time that so many of a hundred do not exceed.
+/// Returns the nearest-rank percentile.
 pub fn percentile(times: &mut [Duration], percent: usize) -> Duration {
     times.sort();
     let rank = (times.len() * percent).div_ceil(100).max(1);

@@ -1,12 +1,13 @@
-//! The network of a campaign: addresses that nobody else has, in namespaces that end with the process.
+//! A campaign's private network, in namespaces that disappear with the process.
 //!
 //! ```text
-//!  clients 10.77.0.1 ── bridge ─┬─ veth ── node 1, 10.77.0.11, a namespace of its own
+//!  clients 10.77.0.1 ── bridge ─┬─ veth ── node 1, 10.77.0.11, in its own namespace
 //!                               ├─ veth ── node 2, 10.77.0.12
 //!                               └─ ...
 //! ```
 //!
-//! Or all of them in one namespace, on 127.0.1.x. Packets are dropped by iptables, in the namespace of the node that is to miss them.
+//! Alternatively, all nodes share one namespace on 127.0.1.x. Packets are dropped with iptables in the receiving node's
+//! namespace.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
@@ -14,13 +15,13 @@ use std::process::Command;
 
 use crate::crash_image::disk::run;
 
-/// Where namespaces have their names.
+/// The directory of named network namespaces.
 const NAMES: &str = "/run/netns";
 
 /// How nodes are connected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Each has a namespace, and a wire to a bridge.
+    /// Each node has its own namespace and a veth link to a bridge.
     Bridge,
     /// They share the loopback device, with an address each.
     Loopback,
@@ -34,10 +35,10 @@ pub struct Ground {
 }
 
 impl Ground {
-    /// Lays the network out, in the network namespace of this process, which is nobody else's.
+    /// Creates the network in this process's network namespace, which must be private.
     ///
     /// # Errors
-    /// What `ip` says.
+    /// Fails if `ip` fails.
     pub fn lay(kind: Kind, nodes: &[i32]) -> anyhow::Result<Self> {
         shell("ip link set lo up")?;
         let ground = Self { kind, nodes: nodes.to_vec() };
@@ -50,10 +51,10 @@ impl Ground {
         Ok(ground)
     }
 
-    /// A place for one more node, if it has none.
+    /// Attaches a node unless it is already attached.
     ///
     /// # Errors
-    /// What `ip` says.
+    /// Fails if `ip` fails.
     pub fn add(&mut self, node: i32) -> anyhow::Result<()> {
         if !self.nodes.contains(&node) {
             self.nodes.push(node);
@@ -82,7 +83,7 @@ impl Ground {
         .into()
     }
 
-    /// What a command has to begin with to run at a node's place.
+    /// Returns the command prefix that enters a node's namespace.
     pub fn entrance(&self, node: i32) -> Vec<String> {
         match self.kind {
             Kind::Bridge => vec!["nsenter".to_owned(), format!("--net={NAMES}/g{node}"), "--".to_owned()],
@@ -97,75 +98,75 @@ impl Ground {
         run(Command::new(program).args(words)).map(drop)
     }
 
-    /// Adds a rule to a chain at a node.
+    /// Appends an iptables rule in a node's namespace.
     fn rule(&self, node: i32, rule: &str) -> anyhow::Result<()> {
         let words: Vec<_> = ["iptables", "-w", "-A"].into_iter().chain(rule.split(' ')).collect();
         self.at(node, &words)
     }
 
-    /// What `from` sends does not arrive at `at`; the other direction works.
+    /// Drops packets from `from` to `to`. The other direction still works.
     ///
     /// # Errors
-    /// What `iptables` says, here and below.
+    /// Fails if `iptables` fails.
     pub fn deafen(&self, at: i32, from: i32) -> anyhow::Result<()> {
         self.rule(at, &format!("INPUT -s {} -j DROP", self.address(from)))
     }
 
-    /// Nothing passes between two nodes.
+    /// Drops all packets between two nodes.
     ///
     /// # Errors
-    /// As above.
+    /// Fails if `iptables` fails.
     pub fn cut(&self, one: i32, other: i32) -> anyhow::Result<()> {
         self.deafen(one, other)?;
         self.deafen(other, one)
     }
 
-    /// Nothing passes between a node and the others; clients still reach it.
+    /// Partitions a node from the other nodes. Clients can still reach it.
     ///
     /// # Errors
-    /// As above.
+    /// Fails if `iptables` fails.
     pub fn cut_off(&self, node: i32) -> anyhow::Result<()> {
         self.others(node).try_for_each(|other| self.cut(node, other))
     }
 
-    /// Nothing passes between a node and anybody.
+    /// Isolates a node from all nodes and clients.
     ///
     /// # Errors
-    /// As above.
+    /// Fails if `iptables` fails.
     pub fn isolate(&self, node: i32) -> anyhow::Result<()> {
         self.rule(node, "INPUT ! -i lo -j DROP")?;
         self.rule(node, "OUTPUT ! -o lo -j DROP")
     }
 
-    /// Whatever is sent to the address of a node is dropped: the light variant, where all share a namespace.
+    /// Drops all packets sent to a node's address. For use when the nodes share a namespace.
     ///
     /// # Errors
-    /// As above.
+    /// Fails if `iptables` fails.
     pub fn drop_to(&self, node: i32) -> anyhow::Result<()> {
         self.rule(node, &format!("OUTPUT -d {} -j DROP", self.address(node)))
     }
 
-    /// Connections to a node are refused, and those that are there are reset.
+    /// Refuses new connections to a node and resets existing ones.
     ///
     /// # Errors
-    /// As above.
+    /// Fails if `iptables` fails.
     pub fn reset(&self, node: i32) -> anyhow::Result<()> {
         self.rule(node, "INPUT ! -i lo -p tcp -j REJECT --reject-with tcp-reset")
     }
 
-    /// Everything passes again.
+    /// Removes all rules.
     ///
     /// # Errors
-    /// As above.
+    /// Fails if `iptables` fails.
     pub fn heal(&self) -> anyhow::Result<()> {
         let nodes = if self.kind == Kind::Bridge { self.nodes.as_slice() } else { &self.nodes[..1] };
         nodes.iter().try_for_each(|node| self.at(*node, &["iptables", "-w", "-F"]))
     }
 
-    /// Takes the wire of a node down, or up.
+    /// Sets a node's link up or down.
     ///
     /// # Errors
-    /// What `ip` says.
+    /// Fails if `ip` fails.
     pub fn wire(&self, node: i32, up: bool) -> anyhow::Result<()> {
         let how = if up { "up" } else { "down" };
         shell(&format!("ip link set v{node} {how}"))
@@ -177,12 +178,12 @@ impl Ground {
     }
 }
 
-/// Whether all that this needs is there.
+/// Checks for root, network namespaces and the required tools.
 ///
 /// # Errors
-/// What is missing.
+/// Names the missing prerequisite.
 pub fn needs() -> anyhow::Result<()> {
-    anyhow::ensure!(rustix::process::geteuid().is_root(), "this is not root");
+    anyhow::ensure!(rustix::process::geteuid().is_root(), "not running as root");
     shell("command -v ip iptables nsenter unshare >/dev/null")?;
     anyhow::ensure!(Path::new("/proc/self/ns/net").exists(), "the kernel has no network namespaces");
     shell("unshare --net --mount --pid --fork --mount-proc -- iptables -w -A INPUT -s 10.77.0.1 -j DROP")

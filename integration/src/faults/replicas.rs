@@ -1,4 +1,4 @@
-//! What the replicas of stopped nodes have, read from their files.
+//! Reads replicas from the files of stopped nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -10,13 +10,13 @@ use super::site::Site;
 use crate::traffic::LOAD;
 use crate::traffic::verdict::{Replica, Replicas};
 
-/// Kafka's file of high watermarks.
+/// Kafka's high watermark checkpoint file.
 const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
 
-/// Reads the partitions of clients at all brokers.
+/// Reads the workload's partitions on all brokers.
 ///
 /// # Errors
-/// A file is missing or damaged.
+/// Fails if a file is missing or corrupt.
 pub fn read(sites: &[Site]) -> anyhow::Result<Replicas> {
     let mut replicas = Replicas::new();
     for site in sites.iter().filter(|site| site.is_broker()) {
@@ -38,15 +38,15 @@ pub fn read(sites: &[Site]) -> anyhow::Result<Replicas> {
     Ok(replicas)
 }
 
-/// Partitions whose segments are not the same at all brokers that have them, byte for byte.
+/// Reports partitions whose replicas are not byte-identical.
 ///
 /// # Errors
-/// A file cannot be read.
+/// Fails if a file cannot be read.
 pub fn unequal(sites: &[Site]) -> anyhow::Result<Vec<String>> {
     let mut first = BTreeMap::new();
     let mut wrong = Vec::new();
     for site in sites.iter().filter(|site| site.is_broker()) {
-        // Internal topics are compacted by each node in its own time.
+        // Skip internal topics, which each node compacts independently.
         for (topic, index, folder) in
             folders(&site.system.logs(site))?.into_iter().filter(|(topic, ..)| !topic.starts_with("__"))
         {
@@ -56,7 +56,8 @@ pub fn unequal(sites: &[Site]) -> anyhow::Result<Vec<String>> {
                 let same = expected.iter().zip(&bytes).take_while(|(left, right)| left == right).count();
                 let lengths = (expected.len(), bytes.len());
                 wrong.push(format!(
-                    "equal replicas: {topic}-{index}: {node} and {} differ at byte {same} of {lengths:?}",
+                    "replicas diverged: {topic}-{index}: nodes {node} and {} differ at byte {same} of \
+                     {lengths:?}",
                     site.id
                 ));
             }
@@ -65,7 +66,7 @@ pub fn unequal(sites: &[Site]) -> anyhow::Result<Vec<String>> {
     Ok(wrong)
 }
 
-/// The folders of partitions, each with topic and index.
+/// Lists the partition directories with their topic and index.
 fn folders(logs: &Path) -> anyhow::Result<Vec<(String, i32, PathBuf)>> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(logs).with_context(|| logs.display().to_string())? {
@@ -81,7 +82,7 @@ fn folders(logs: &Path) -> anyhow::Result<Vec<(String, i32, PathBuf)>> {
     Ok(found)
 }
 
-/// The segments of a partition, one behind the other.
+/// Concatenates a partition's segments.
 fn bytes_of(folder: &Path) -> anyhow::Result<Bytes> {
     let files = std::fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<anyhow::Result<Vec<_>>>()?;
     let segments: BTreeSet<_> =

@@ -12,33 +12,33 @@ pub mod power;
 use super::field::Field;
 use super::site::Site;
 
-/// A fault that strikes again and again.
+/// A fault that is injected repeatedly.
 pub trait Fault {
-    /// Changes the places before anything runs on them.
+    /// Configures the nodes before they start.
     ///
     /// # Errors
-    /// Something is missing.
+    /// Fails if a prerequisite is missing.
     fn prepare(&mut self, sites: &mut [Site]) -> anyhow::Result<()> {
         let _ = sites;
         Ok(())
     }
 
-    /// Strikes for the time number `round`, and returns when the fault has lasted for long enough; what it was.
+    /// Injects the fault for `round`, holds it and returns its description.
     ///
     /// # Errors
-    /// The fault cannot be made, or has an effect that it must not have.
+    /// Fails if the fault cannot be injected or has a forbidden effect.
     fn strike(&mut self, field: &mut Field, round: usize) -> anyhow::Result<String>;
 
-    /// Ends the fault. Writes have to go on within ten seconds from the moment when this begins, or from when it says that the fault is over.
+    /// Ends the fault. Writes must resume within ten seconds of this call, or of a later `mark_healed`.
     ///
     /// # Errors
-    /// As above.
+    /// Fails if the fault cannot be removed or has a forbidden effect.
     fn heal(&mut self, field: &mut Field) -> anyhow::Result<()>;
 
-    /// Looks at what is special about the fault, when all is whole again.
+    /// Runs fault-specific checks once the cluster has recovered.
     ///
     /// # Errors
-    /// An expectation is not met.
+    /// Fails if a check does.
     fn look(&mut self, field: &mut Field) -> anyhow::Result<()> {
         let _ = field;
         Ok(())

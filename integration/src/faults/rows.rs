@@ -1,4 +1,4 @@
-//! The table of rows.
+//! The fault matrix.
 
 use super::ground::Kind;
 use super::row::clocks::Jump;
@@ -17,16 +17,16 @@ use super::volume;
 pub struct Row {
     /// Its number.
     pub number: u8,
-    /// What strikes.
+    /// A description of the fault.
     pub name: &'static str,
-    /// What is expected besides what is expected of all: nothing acknowledged is lost, nothing is there twice, replicas are equal, clients
-    /// recover, writes go on within ten seconds of healing.
+    /// Expectations beyond the common ones: no acknowledged record lost, no duplicates, identical replicas, clients
+    /// recover, and writes resume within ten seconds of healing.
     pub expects: &'static str,
     /// How nodes are connected.
     pub ground: Kind,
-    /// Brokers and controllers are processes of their own.
+    /// Whether brokers and controllers run as separate processes.
     pub split: bool,
-    /// Whether this machine has what the fault is made with.
+    /// Checks that this machine can inject the fault.
     pub needs: fn() -> anyhow::Result<()>,
     /// The fault.
     pub fault: fn() -> Box<dyn Fault>,
@@ -38,12 +38,12 @@ const fn row(number: u8, name: &'static str, expects: &'static str, fault: fn() 
 
 /// All rows.
 pub const ROWS: &[Row] = &[
-    row(1, "kill -9: leader, follower, leader of the quorum, all", "", || Box::<Kill>::default()),
-    row(2, "SIGTERM, rolling restart", "processes end in order", || Box::<Stop>::default()),
+    row(1, "kill -9: leader, follower, active controller, all", "", || Box::<Kill>::default()),
+    row(2, "SIGTERM, rolling restart", "clean shutdowns", || Box::<Stop>::default()),
     row(3, "pause: 5, 14 and 60 s", "", || Box::<Pause>::default()),
     row(4, "partitions: isolated, ring, all", "", || Box::<Cut>::default()),
-    row(5, "one-way partitions", "at most 3 terms of the quorum each", || Box::<OneWay>::default()),
-    Row { ground: Kind::Loopback, ..row(6, "an address that leads nowhere", "", || Box::<DropTo>::default()) },
+    row(5, "one-way partitions", "at most 3 quorum terms each", || Box::<OneWay>::default()),
+    Row { ground: Kind::Loopback, ..row(6, "blackholed address", "", || Box::<DropTo>::default()) },
     row(7, "connections reset and refused", "", || Box::<Reset>::default()),
     row(10, "link flaps", "", || Box::<Flap>::default()),
     Row {
@@ -54,54 +54,54 @@ pub const ROWS: &[Row] = &[
     Row {
         split: true,
         needs: volume::needs,
-        ..row(14, "a device without room: syncs fail once", "the broker ends, others lead", || {
+        ..row(14, "thin device exhausted: sync fails once", "the broker exits, leadership moves", || {
             Box::new(Broken::new(Failure::Thin))
         })
     },
     Row {
         split: true,
         needs: volume::needs,
-        ..row(15, "what was written cannot be read", "", || Box::new(Broken::new(Failure::Read)))
+        ..row(15, "disk read errors", "", || Box::new(Broken::new(Failure::Read)))
     },
     Row {
         needs: volume::needs,
-        ..row(16, "no room on the disk: one, all", "no process ends", || Box::<Full>::default())
+        ..row(16, "disk full: one node, all nodes", "no process exits", || Box::<Full>::default())
     },
     Row {
         split: true,
         needs: volume::needs,
-        ..row(17, "writes fail: limit on the size of files", "the broker ends, others lead", || {
+        ..row(17, "write errors: file size limit", "the broker exits, leadership moves", || {
             Box::new(Broken::new(Failure::Limit))
         })
     },
     Row {
         needs: || volume::needs().and_then(|()| disks::can_be_slow()),
-        ..row(18, "a slow disk: 256 KiB/s", "who is held up by it hands over within 30 s", || Box::<Slow>::default())
+        ..row(18, "a slow disk: 256 KiB/s", "a stalled leader hands over within 30 s", || Box::<Slow>::default())
     },
-    row(20, "indexes and checkpoints gone, too long, old", "", || Box::<Derived>::default()),
+    row(20, "indexes and checkpoints missing, padded, stale", "", || Box::<Derived>::default()),
     Row {
         split: true,
-        ..row(21, "disks swapped, empty, older", "swapped ones are refused", || Box::<Wrong>::default())
+        ..row(21, "disks swapped, empty, older", "swapped disks are rejected", || Box::<Wrong>::default())
     },
     Row {
         needs: clocks::can_jump,
-        ..row(22, "wall clocks jump: an hour, back, a day", "no election", || Box::<Jump>::default())
+        ..row(22, "wall clock jumps: +1 hour, -1 hour, +1 day", "no election", || Box::<Jump>::default())
     },
     Row {
         needs: limits::can_limit_memory,
-        ..row(23, "192 MiB of memory, 500 slow consumers", "no process ends", || Box::<Memory>::default())
+        ..row(23, "192 MiB of memory, 500 slow consumers", "no process exits", || Box::<Memory>::default())
     },
-    row(24, "512 open files, 1,000 connections", "no process ends", || Box::<Files>::default()),
+    row(24, "512 open files, 1,000 connections", "no process exits", || Box::<Files>::default()),
     Row {
         needs: limits::can_refuse_calls,
-        ..row(25, "no io_uring, with kill -9", "nodes say so", || Box::<NoRing>::default())
+        ..row(25, "no io_uring, with kill -9", "nodes log the fallback", || Box::<NoRing>::default())
     },
-    row(28, "membership: brokers and voters come, go, are replaced", "one change at a time", || {
+    row(28, "membership: brokers and voters added, removed, replaced", "one change at a time", || {
         Box::<Members>::default()
     }),
 ];
 
-/// The row of a number.
+/// Looks up a row by number.
 pub fn numbered(number: u8) -> Option<&'static Row> {
     ROWS.iter().find(|row| row.number == number)
 }

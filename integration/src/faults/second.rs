@@ -1,4 +1,4 @@
-//! Clients that are not ours, on a topic of their own: a producer of librdkafka with several requests under way, and a group's member.
+//! Independent librdkafka clients on their own topic: a pipelining producer and a group consumer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,14 +19,14 @@ use crate::workload::{Writer, read_all, value};
 pub const TOPIC: &str = "copies";
 /// Its partitions.
 pub const PARTITIONS: i32 = 3;
-/// How long a reader may take to the end.
+/// Time allowed for the consumer to reach the end.
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(100);
 
-/// A member that says nothing of itself for so long, heartbeats included, stands still in itself.
+/// A consumer that logs nothing for this long, not even heartbeats, is deadlocked.
 const SILENCE: Duration = Duration::from_secs(30);
 
-/// What a reader saw, how far it is, and what cannot be.
+/// The records, positions and violations that the consumer saw.
 #[derive(Debug, Default)]
 struct Seen {
     content: BTreeMap<Place, u64>,
@@ -34,7 +34,7 @@ struct Seen {
     wrong: Vec<String>,
 }
 
-/// Clients of librdkafka at work.
+/// The running librdkafka clients.
 pub struct Second {
     bootstrap: String,
     writer: Writer,
@@ -44,10 +44,10 @@ pub struct Second {
 }
 
 impl Second {
-    /// Starts them.
+    /// Starts the producer and consumer.
     ///
     /// # Errors
-    /// A client does not start.
+    /// Fails if a client cannot be created.
     pub fn start(bootstrap: &str) -> anyhow::Result<Self> {
         let (until, goal) = (Arc::<AtomicBool>::default(), Arc::<parking_lot::Mutex<BTreeMap<i32, i64>>>::default());
         let (consumer, diary) = member(bootstrap)?;
@@ -66,10 +66,10 @@ impl Second {
         self.writer.acknowledged()
     }
 
-    /// Ends them, and reads everything once more.
+    /// Stops the clients, rereads the topic and verifies it.
     ///
     /// # Errors
-    /// A client gave up, something is lost, there twice, in another order or missed by the reader.
+    /// Fails if a client gave up, or a record was lost, duplicated, reordered or skipped by the consumer.
     pub fn finish(self) -> anyhow::Result<usize> {
         let acknowledged = self.writer.finish()?;
         let mut ends = BTreeMap::new();
@@ -80,14 +80,18 @@ impl Second {
         *self.goal.lock() = ends;
         self.until.store(true, Ordering::Relaxed);
         let seen = self.reader.join().map_err(|_| anyhow::anyhow!("the reader panicked"))??;
-        ensure!(seen.wrong.is_empty(), "the reader saw what cannot be: {:?}", seen.wrong);
+        ensure!(seen.wrong.is_empty(), "the consumer saw violations: {:?}", seen.wrong);
         let all = read_all(&client::config_at(&self.bootstrap), TOPIC, PARTITIONS)?;
         let there: BTreeSet<_> = all.iter().map(|((partition, _), value)| (*partition, *value)).collect();
         let mut ledger = Ledger::default();
         for &(value, place) in &acknowledged {
-            // An answer that was lost, and then that to a later batch: librdkafka knows that the record is there, and not where.
+            // If a response is lost and a later batch is acknowledged, librdkafka reports success without an offset.
             if place.1 < 0 {
-                ensure!(there.contains(&(place.0, value)), "{value} was acknowledged in {}, and is not there", place.0);
+                ensure!(
+                    there.contains(&(place.0, value)),
+                    "{value} was acknowledged in partition {} but is missing",
+                    place.0
+                );
                 continue;
             }
             let found = seen.content.get(&place);
@@ -115,9 +119,9 @@ fn member(bootstrap: &str) -> anyhow::Result<(BaseConsumer<Diary>, Diary)> {
     Ok((consumer, diary))
 }
 
-/// Reads with one member, or, where that stands still in itself, with another one from where the group is. librdkafka 2.12 locks a
-/// partition and itself in both orders when it takes down a broker while OffsetForLeaderEpoch fails (librdkafka#5476): with any broker its threads
-/// then wait for each other for good, and closing it never ends.
+/// Consumes with one group member, and replaces it if it deadlocks. librdkafka 2.12 has a lock order inversion when it
+/// decommissions a broker while OffsetForLeaderEpoch fails (librdkafka#5476). This can happen with any broker, and
+/// closing the client then hangs too.
 fn read_all_the_time(
     bootstrap: &str,
     (consumer, diary): (BaseConsumer<Diary>, Diary),
@@ -130,7 +134,7 @@ fn read_all_the_time(
     let stands_still = diary.main_is_silent_for() >= SILENCE;
     std::mem::forget(consumer);
     ensure!(stands_still, error);
-    println!("reader: stands still in itself, another one takes its place: {error:#}");
+    println!("reader: librdkafka deadlocked; starting a new consumer: {error:#}");
     let (consumer, diary) = member(bootstrap)?;
     let read = read(&consumer, until, goal, &mut seen);
     if read.is_err() {
@@ -140,7 +144,7 @@ fn read_all_the_time(
     read.map(|()| seen)
 }
 
-/// Reads until it is told where the end is and has got there.
+/// Consumes until the end offsets are set and reached.
 fn read(
     consumer: &BaseConsumer<Diary>,
     until: &AtomicBool,
@@ -158,15 +162,15 @@ fn read(
             let since = *ending.get_or_insert_with(Instant::now);
             ensure!(since.elapsed() < PATIENCE, "the reader is at {next:?}, the end is {goal:?}");
         }
-        // What librdkafka reports besides records it recovers from by itself, or the reader does not get to the end.
+        // Ignore errors: either librdkafka recovers, or the consumer fails to reach the end.
         let Some(Ok(message)) = consumer.poll(POLL) else { continue };
         let (place, value) = ((message.partition(), message.offset()), value(&message)?);
         if let Some(before) = seen.content.insert(place, value).filter(|before| *before != value) {
-            seen.wrong.push(format!("{place:?} was {before} and is {value}"));
+            seen.wrong.push(format!("{place:?} changed from {before} to {value}"));
         }
         let next = next.entry(place.0).or_insert(0);
         if place.1 > *next {
-            seen.wrong.push(format!("partition {} goes from {next} to {}", place.0, place.1));
+            seen.wrong.push(format!("partition {} skipped from offset {next} to {}", place.0, place.1));
         }
         *next = (*next).max(place.1 + 1);
     }

@@ -1,4 +1,4 @@
-//! A place for a node: its folder, its address, and the process that runs there, life after life.
+//! A test node: its directory, address and process, across restarts.
 
 use std::fs::OpenOptions;
 use std::net::{IpAddr, SocketAddr, TcpStream};
@@ -15,42 +15,42 @@ use super::system::System;
 pub const PORT: u16 = 9092;
 /// The port for controllers.
 pub const CONTROLLER_PORT: u16 = 9093;
-/// How long a process may take to open its port or to end.
+/// Time allowed for a process to open its port or exit.
 const PATIENCE: Duration = Duration::from_secs(40);
 const LOOK_AGAIN: Duration = Duration::from_millis(5);
 const CONNECT_WITHIN: Duration = Duration::from_millis(500);
 
-/// What a node is.
+/// A node's process roles.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// Broker and controller.
+    /// Combined broker and controller.
     Both,
-    /// Only broker.
+    /// Broker only.
     Broker,
-    /// Only controller.
+    /// Controller only.
     Controller,
 }
 
-/// A place for a node.
+/// A node that can be started, stopped and restarted.
 #[derive(Debug)]
 pub struct Site {
     /// `node.id`.
     pub id: i32,
-    /// What it is.
+    /// The node's roles.
     pub role: Role,
     /// Its address.
     pub address: IpAddr,
-    /// Where its files are that are no data.
+    /// The working directory, for files other than data.
     pub folder: PathBuf,
-    /// Where its data is.
+    /// The data directory.
     pub data: PathBuf,
-    /// It finds the quorum without being named one of its voters, and asks for a vote if it is a controller.
+    /// Whether the node finds the quorum through bootstrap servers and, as a controller, auto-joins it.
     pub joins: bool,
-    /// `key=value`, besides those that every node has.
+    /// Extra `key=value` settings.
     pub settings: Vec<String>,
-    /// What the command begins with.
+    /// The command prefix that enters the node's network namespace.
     pub entrance: Vec<String>,
-    /// Between that and the program: another program that runs it.
+    /// An optional wrapper command between the prefix and the program.
     pub wrapper: Vec<String>,
     /// Environment of the process.
     pub environment: Vec<(String, String)>,
@@ -62,12 +62,12 @@ pub struct Site {
 #[derive(Debug)]
 struct Process {
     pid: Pid,
-    /// Is there for a process that this one started itself.
+    /// Set if the process is a direct child.
     child: Option<Child>,
 }
 
 impl Site {
-    /// A place where nothing runs.
+    /// Creates a node without starting it.
     pub fn new(id: i32, role: Role, address: IpAddr, folder: PathBuf, system: System) -> Self {
         let data = folder.join("data");
         Self {
@@ -91,20 +91,20 @@ impl Site {
         (self.address, PORT).into()
     }
 
-    /// Where it answers first.
+    /// Returns the address to probe for readiness.
     fn door(&self) -> SocketAddr {
         if self.role == Role::Controller { (self.address, CONTROLLER_PORT).into() } else { self.listener() }
     }
 
-    /// Whether clients reach it.
+    /// Whether the node has the broker role.
     pub fn is_broker(&self) -> bool {
         self.role != Role::Controller
     }
 
-    /// Starts the process.
+    /// Spawns the process without waiting for it to be ready.
     ///
     /// # Errors
-    /// It cannot be started. Whether it goes on is seen later.
+    /// Fails if it cannot be spawned.
     pub fn spawn(&mut self) -> anyhow::Result<()> {
         std::fs::create_dir_all(&self.folder)?;
         let log = OpenOptions::new().create(true).append(true).open(self.log_path())?;
@@ -112,7 +112,7 @@ impl Site {
         let words: Vec<_> = self.entrance.iter().chain(&self.wrapper).chain(&words).collect();
         let mut command = Command::new(words.first().context("no program")?);
         command.args(&words[1..]).current_dir(&self.folder).stdin(Stdio::null()).stderr(log.try_clone()?);
-        // What steers the tests is no configuration of the node.
+        // Do not let the test's GOATQ_ variables configure the node.
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("GOATQ_")) {
             command.env_remove(name);
         }
@@ -123,54 +123,54 @@ impl Site {
             let pid = text.split_whitespace().last().and_then(|word| word.parse().ok()).and_then(Pid::from_raw);
             self.process = Some(Process { pid: pid.with_context(|| self.log())?, child: None });
         } else {
-            let child = command.stdout(log).spawn().context("the program does not start")?;
+            let child = command.stdout(log).spawn().context("failed to spawn the node")?;
             self.process = Some(Process { pid: Pid::from_child(&child), child: Some(child) });
         }
         Ok(())
     }
 
-    /// Starts the process and waits until its port answers.
+    /// Starts the process and waits until its port is open.
     ///
     /// # Errors
-    /// It never does.
+    /// Fails on timeout or if the process exits.
     pub fn start(&mut self) -> anyhow::Result<()> {
         self.spawn()?;
         self.until_open(PATIENCE)
     }
 
-    /// Waits until the port answers.
+    /// Waits until the port accepts connections.
     ///
     /// # Errors
-    /// It never does, or the process ended.
+    /// Fails on timeout or if the process exits.
     pub fn until_open(&mut self, within: Duration) -> anyhow::Result<()> {
         let begun = Instant::now();
         while TcpStream::connect_timeout(&self.door(), CONNECT_WITHIN).is_err() {
             let ended = self.has_ended();
             if ended || begun.elapsed() > within {
-                bail!("node {} does not serve (ended: {ended}):\n{}", self.id, self.log());
+                bail!("node {} is not listening (exited: {ended}):\n{}", self.id, self.log());
             }
             std::thread::sleep(LOOK_AGAIN);
         }
         Ok(())
     }
 
-    /// The process, while there is one.
+    /// Returns the process id, if there is a process.
     pub fn pid(&self) -> Option<Pid> {
         self.process.as_ref().map(|process| process.pid)
     }
 
-    /// Whether it has a process that goes on.
+    /// Whether the process is running.
     pub fn is_running(&mut self) -> bool {
         self.process.is_some() && !self.has_ended()
     }
 
-    /// Whether its process came to an end, of whatever kind.
+    /// Whether the process has exited, for any reason.
     pub fn has_ended(&mut self) -> bool {
         let Some(process) = &mut self.process else { return false };
         if let Some(child) = &mut process.child {
             return child.try_wait().is_ok_and(|status| status.is_some());
         }
-        // Nobody waits for processes of other parents: one that has ended may stay as a zombie.
+        // A process that is not our child is never reaped, and may remain a zombie.
         let state = std::fs::read_to_string(format!("/proc/{}/stat", process.pid.as_raw_nonzero()));
         state.map_or(true, |text| text.rsplit(')').next().is_some_and(|rest| rest.trim_start().starts_with('Z')))
     }
@@ -178,15 +178,15 @@ impl Site {
     /// Sends a signal.
     ///
     /// # Errors
-    /// There is no process.
+    /// Fails if there is no process.
     pub fn signal(&self, signal: Signal) -> anyhow::Result<()> {
         Ok(kill_process(self.pid().context("no process")?, signal)?)
     }
 
-    /// kill -9, and waits until the process is gone.
+    /// Sends SIGKILL and waits for the process to exit.
     ///
     /// # Errors
-    /// There is none, or it stays.
+    /// Fails if there is no process or it does not exit.
     pub fn kill(&mut self) -> anyhow::Result<()> {
         if !self.has_ended() {
             self.signal(Signal::KILL)?;
@@ -194,24 +194,24 @@ impl Site {
         self.until_ended(PATIENCE)
     }
 
-    /// SIGTERM, and waits until the process is gone.
+    /// Sends SIGTERM and waits for the process to exit.
     ///
     /// # Errors
-    /// There is none, or it stays.
+    /// Fails if there is no process or it does not exit.
     pub fn terminate(&mut self) -> anyhow::Result<()> {
         self.signal(Signal::TERM)?;
         self.until_ended(PATIENCE)
     }
 
-    /// Waits until the process is gone.
+    /// Waits for the process to exit.
     ///
     /// # Errors
-    /// It stays.
+    /// Fails on timeout.
     pub fn until_ended(&mut self, within: Duration) -> anyhow::Result<()> {
         let begun = Instant::now();
         while !self.has_ended() {
             if begun.elapsed() > within {
-                bail!("node {} does not end:\n{}", self.id, self.log());
+                bail!("node {} did not exit:\n{}", self.id, self.log());
             }
             std::thread::sleep(LOOK_AGAIN);
         }
@@ -219,12 +219,12 @@ impl Site {
         Ok(())
     }
 
-    /// All that it wrote to its standard output and error.
+    /// Returns all of the node's standard output and error.
     pub fn whole_log(&self) -> String {
         std::fs::read_to_string(self.log_path()).unwrap_or_default()
     }
 
-    /// The last of that.
+    /// Returns the last 40 lines of output.
     pub fn log(&self) -> String {
         let text = self.whole_log();
         let lines: Vec<_> = text.lines().collect();

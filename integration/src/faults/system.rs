@@ -1,4 +1,4 @@
-//! What runs on the nodes of a campaign: goatq, or Kafka.
+//! The system under test: goatq or Kafka.
 
 use std::path::{Path, PathBuf};
 
@@ -6,7 +6,7 @@ use super::site::{CONTROLLER_PORT, PORT, Role, Site};
 use crate::cluster::CLUSTER_ID;
 use crate::node;
 
-/// Of every node, of whichever kind.
+/// Settings for every node of either system.
 const COMMON: &[&str] = &[
     "auto.create.topics.enable=false",
     "default.replication.factor=3",
@@ -16,7 +16,7 @@ const COMMON: &[&str] = &[
     "offsets.topic.replication.factor=3",
 ];
 
-/// What runs on the nodes.
+/// The program that the nodes run.
 #[derive(Debug, Clone)]
 pub enum System {
     /// goatq.
@@ -36,10 +36,10 @@ pub enum System {
 }
 
 impl System {
-    /// Program and arguments.
+    /// Returns the program and its arguments.
     ///
     /// # Errors
-    /// There is no program.
+    /// Fails if the binary is unavailable.
     pub fn command(&self, site: &Site) -> anyhow::Result<Vec<String>> {
         match self {
             Self::Goatq { durability, voters } => goatq(site, durability, voters),
@@ -47,10 +47,10 @@ impl System {
         }
     }
 
-    /// Environment of the program; writes what it is to find.
+    /// Returns the program's environment and writes any config file that it refers to.
     ///
     /// # Errors
-    /// The folder cannot be written to.
+    /// Fails if the file cannot be written.
     pub fn environment(&self, site: &Site) -> anyhow::Result<Vec<(&'static str, String)>> {
         let Self::Kafka { voters, .. } = self else { return Ok(Vec::new()) };
         let extra = site.folder.join("extra.properties");
@@ -71,12 +71,12 @@ impl System {
         ])
     }
 
-    /// Whether its program ends and leaves a process behind.
+    /// Whether the command exits and leaves the node running in the background.
     pub fn leaves_a_process(&self) -> bool {
         matches!(self, Self::Kafka { .. })
     }
 
-    /// Where the partitions of a node are.
+    /// Returns a node's log directory.
     pub fn logs(&self, site: &Site) -> PathBuf {
         match self {
             Self::Goatq { .. } => site.data.clone(),

@@ -1,4 +1,4 @@
-//! A file system of a node's own, in a file: it can lose power, fill up, lie and be replaced.
+//! A per-node file system image that can lose power, fill up, fail or be replaced.
 
 use std::fs::{File, OpenOptions};
 use std::path::{Path, PathBuf};
@@ -11,12 +11,12 @@ use rustix::io::Errno;
 use super::site::Site;
 use crate::crash_image::disk::{Kind, Mounted, run};
 
-/// The smallest file system that mkfs.xfs makes has 300 MiB. The files are sparse.
+/// mkfs.xfs needs at least 300 MiB. The files are sparse.
 const BYTES: u64 = 640 << 20;
-/// In which pieces room is taken.
+/// Allocation size when filling a volume.
 const PIECE: u64 = 16 << 20;
 const SMALLEST_PIECE: u64 = 64 << 10;
-/// What must be free in memory to hold them there.
+/// Free space required to keep volumes in `/dev/shm`.
 const ROOM: u64 = 4 << 30;
 
 /// A file system in a file, for the data of one node.
@@ -31,10 +31,10 @@ pub struct Volume {
 }
 
 impl Volume {
-    /// Makes a file system in `folder`, mounts it at the place of a node, and puts the node's data there.
+    /// Creates an image in `folder`, mounts it and points the node's data directory at it.
     ///
     /// # Errors
-    /// What the programs say.
+    /// Fails if formatting or mounting fails.
     pub fn make(site: &mut Site, folder: &Path, kind: Kind) -> anyhow::Result<Self> {
         std::fs::create_dir_all(folder)?;
         let file = folder.join(format!("volume-{}", site.id));
@@ -45,67 +45,67 @@ impl Volume {
         Ok(volume)
     }
 
-    /// For each node one: ext4 and XFS in turn.
+    /// Creates one volume per broker, alternating between ext4 and XFS.
     ///
     /// # Errors
-    /// As above.
+    /// Fails if formatting or mounting fails.
     pub fn for_all(sites: &mut [Site], folder: &Path) -> anyhow::Result<Vec<Self>> {
         let kinds = [Kind::Ext4, Kind::Xfs, Kind::Ext4Strict];
         let brokers = sites.iter_mut().filter(|site| site.is_broker());
         brokers.zip(kinds.into_iter().cycle()).map(|(site, kind)| Self::make(site, folder, kind)).collect()
     }
 
-    /// Makes it anew, empty.
+    /// Recreates the volume empty.
     ///
     /// # Errors
-    /// As above.
+    /// Fails if formatting fails.
     pub fn format(&mut self) -> anyhow::Result<()> {
         self.unmount();
-        // What was there may have lost its end.
+        // The old image may have been truncated.
         let _ = std::fs::remove_file(&self.file);
         File::create(&self.file)?.set_len(BYTES)?;
         self.kind.make(&self.file)
     }
 
-    /// Mounts it; journals are replayed.
+    /// Mounts the volume, replaying its journal.
     ///
     /// # Errors
-    /// As above.
+    /// Fails if mounting fails.
     pub fn mount(&mut self) -> anyhow::Result<()> {
         self.mounted = Some(Mounted::new(&self.file, &self.place, self.kind.options())?);
         Ok(())
     }
 
-    /// Unmounts it, once nobody uses it any more.
+    /// Unmounts the volume once it is no longer busy.
     pub fn unmount(&mut self) {
         self.mounted = None;
     }
 
-    /// Where it is mounted.
+    /// Returns the mount point.
     pub fn place(&self) -> &Path {
         &self.place
     }
 
-    /// The file that holds it.
+    /// Returns the image file.
     pub fn file(&self) -> &Path {
         &self.file
     }
 
-    /// Power fails: what is not on the device is lost, and everything fails from now on.
+    /// Simulates power loss: unsynced data is lost and all further I/O fails.
     ///
     /// # Errors
-    /// The file system does not know how.
+    /// Fails if the file system does not support shutdown.
     pub fn cut_power(&self) -> anyhow::Result<()> {
         run(Command::new("xfs_io").args(["-x", "-F", "-c", "shutdown"]).arg(&self.place)).map(drop)
     }
 
-    /// Takes all room but so many bytes.
+    /// Fills the volume until only `keep_free` bytes are left.
     ///
     /// # Errors
-    /// It cannot be taken.
+    /// Fails if allocation fails.
     pub fn fill(&self, but: u64) -> anyhow::Result<()> {
         let file = OpenOptions::new().create(true).append(true).open(self.place.join("ballast"))?;
-        // Others take room meanwhile, and the file system itself: smaller pieces fit into what is left.
+        // The node and file system allocate concurrently, so fall back to smaller chunks.
         let mut piece = PIECE;
         while piece >= SMALLEST_PIECE {
             let space = statvfs(&self.place)?;
@@ -123,10 +123,10 @@ impl Volume {
         Ok(())
     }
 
-    /// Gives the room back.
+    /// Frees the space taken by `fill`.
     ///
     /// # Errors
-    /// The file system fails.
+    /// Fails on a file system error.
     pub fn clear(&self) -> anyhow::Result<()> {
         match std::fs::remove_file(self.place.join("ballast")) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),
@@ -135,19 +135,19 @@ impl Volume {
     }
 }
 
-/// Memory holds volumes where there is enough of it: whether a device is one is not what is tried here.
+/// Returns the directory for images, preferring `/dev/shm` if it has space. The physical device is not under test.
 pub fn folder(sites: &[Site]) -> anyhow::Result<PathBuf> {
     let beside = sites.first().and_then(|site| site.folder.parent()).context("no nodes")?;
     let memory = PathBuf::from("/dev/shm");
     let room = statvfs(&memory).map_or(0, |space| space.f_bavail * space.f_frsize);
-    let name = beside.file_name().context("a folder has a name")?;
+    let name = beside.file_name().context("the directory has no name")?;
     Ok(if room >= ROOM { memory.join(name) } else { beside.to_owned() })
 }
 
-/// Whether there can be any.
+/// Checks for loop devices and the required tools.
 ///
 /// # Errors
-/// What is missing.
+/// Fails if one is missing.
 pub fn needs() -> anyhow::Result<()> {
     let script = "command -v losetup mkfs.ext4 mkfs.xfs xfs_io mount >/dev/null && losetup --find >/dev/null";
     run(Command::new("sh").args(["-ec", script])).map(drop)

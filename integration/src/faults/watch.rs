@@ -1,4 +1,4 @@
-//! The clients of [`crate::traffic`] on real connections, in a thread of their own, and how they are.
+//! Runs the [`crate::traffic`] clients over real connections on a dedicated thread, and reports their progress.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,27 +19,27 @@ use crate::traffic::history::{History, Place};
 use crate::traffic::reach::{Reach, Socket};
 use crate::traffic::{self, Manner, Shared, Stage};
 
-/// How often others are told how it goes.
+/// Interval between progress updates.
 const TELL: Duration = Duration::from_millis(10);
-/// The longest rest of a producer, ms.
+/// Maximum pause between a producer's batches.
 const REST_MS: u64 = 30;
 
-/// How it goes.
+/// The clients' progress.
 #[derive(Debug, Clone, Default)]
 pub struct Progress {
-    /// When each partition acknowledged last, since the begin.
+    /// The time of each partition's last acknowledgement, relative to the start.
     pub acked_at: BTreeMap<Place, Duration>,
     /// Records acknowledged.
     pub acked: usize,
     /// The longest time between two acknowledgements of one partition.
     pub gap: Duration,
-    /// Clients that have not come to their end; `None` before they began.
+    /// Number of unfinished clients; `None` before they start.
     pub working: Option<u32>,
-    /// What must not be.
+    /// Invariant violations.
     pub violations: Vec<String>,
 }
 
-/// Clients at work.
+/// A handle to the running clients.
 pub struct Watch {
     begun: Instant,
     progress: Arc<Mutex<Progress>>,
@@ -49,7 +49,7 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Starts clients of the nodes at these addresses, of which some may come later.
+    /// Starts the clients. `addresses` may include nodes that join later.
     pub fn start(nodes: Vec<i32>, addresses: BTreeMap<i32, SocketAddr>, seed: u64) -> Self {
         let begun = Instant::now();
         let (progress, drain, give_up) = (Arc::<Mutex<Progress>>::default(), Arc::default(), Arc::default());
@@ -60,31 +60,31 @@ impl Watch {
         Self { begun, progress, drain, give_up, thread: Some(thread) }
     }
 
-    /// How it goes.
+    /// Returns the current progress.
     pub fn progress(&self) -> Progress {
         self.progress.lock().clone()
     }
 
-    /// Time since the begin.
+    /// Returns the time since the start.
     pub fn now(&self) -> Duration {
         self.begun.elapsed()
     }
 
-    /// Whether each partition has acknowledged something after a moment.
+    /// Whether every partition has acknowledged a write after `since`.
     pub fn all_acked_since(&self, since: Duration) -> bool {
         let progress = self.progress.lock();
         traffic::places().iter().all(|place| progress.acked_at.get(place).is_some_and(|at| *at > since))
     }
 
-    /// Asks all clients to come to their end.
+    /// Signals all clients to finish.
     pub fn drain(&self) {
         self.drain.store(true, Ordering::Relaxed);
     }
 
-    /// What they were told and saw. They are given up if they have not come to their end.
+    /// Aborts any unfinished clients and returns the history.
     ///
     /// # Errors
-    /// They panicked.
+    /// Fails if a client panicked.
     pub fn finish(mut self) -> anyhow::Result<History> {
         self.give_up.store(true, Ordering::Relaxed);
         let thread = self.thread.take().context("finished twice")?;

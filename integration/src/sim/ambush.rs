@@ -1,11 +1,12 @@
-//! A strike that waits for its moment: a follower loses what it had not synced just when its leader reports that it has caught up, and the
-//! report arrives when the follower is back. Chance alone brings this about too seldom.
+//! A targeted fault scenario: a follower loses unsynced data just as its leader requests an ISR expansion, and the
+//! request arrives after the follower has restarted. Random faults produce this too rarely.
 //!
-//! 1. What a leader says to the active controller is held, while a follower of it is out of sync and comes back.
-//! 2. It has caught up, and the leader reports so. The follower loses power, and is cut off from its leader when it returns.
-//! 3. The controller lets the follower serve. Only now the report arrives, and a little later the follower reaches its leader.
+//! 1. Traffic between a leader and the active controller is held while an out-of-sync follower catches up.
+//! 2. The leader sends AlterPartition. The follower loses power, and is cut off from the leader when it restarts.
+//! 3. The controller unfences the follower. Only then does the request arrive, and shortly afterwards the follower
+//!    reaches the leader.
 //!
-//! Pure: it sees what nodes have, and says what is to be done.
+//! Pure: it inspects the nodes and returns actions.
 
 use std::time::Duration;
 
@@ -13,21 +14,21 @@ use super::invariants::Sight;
 
 /// How long each step may take.
 const PATIENCE: Duration = Duration::from_millis(700);
-/// How long a report may be under way.
+/// Time allowed for an AlterPartition request in flight.
 const REPORT: Duration = Duration::from_millis(30);
 
-/// What is to be done.
+/// An action for the simulation to perform.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Move {
-    /// What is sent between two nodes is held.
+    /// Holds the traffic between two nodes.
     Hold(i32, i32),
-    /// It arrives.
+    /// Delivers the held traffic.
     Release(i32, i32),
-    /// A node loses power, and starts again soon.
+    /// Cuts a node's power. It restarts soon afterwards.
     Cut(i32),
 }
 
-/// Who plays which part.
+/// The nodes involved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Cast {
     leader: i32,
@@ -39,15 +40,15 @@ struct Cast {
 enum Step {
     /// The follower is about to catch up.
     Waiting,
-    /// It has.
+    /// The follower has caught up.
     Reported,
-    /// It has lost power.
+    /// The follower has lost power.
     Lost { life: u32 },
-    /// The report arrives.
+    /// The delayed request is being delivered.
     Arriving,
 }
 
-/// An ambush under way.
+/// A scenario in progress.
 #[derive(Debug)]
 pub struct Ambush {
     cast: Cast,
@@ -56,7 +57,7 @@ pub struct Ambush {
 }
 
 impl Ambush {
-    /// Begins one, where there is occasion.
+    /// Starts the scenario if a suitable out-of-sync follower exists.
     pub fn lay(nodes: &[Sight], now: Duration) -> Option<(Self, Move)> {
         let newest = nodes.iter().max_by_key(|sight| sight.node.image().applied_index)?;
         let image = newest.node.image();
@@ -74,7 +75,7 @@ impl Ambush {
         None
     }
 
-    /// The next step, if its moment has come. Nothing more once [`Self::is_over`].
+    /// Advances the scenario if the next step is due. Do not call it once [`Self::is_over`].
     pub fn next(&mut self, nodes: &[Sight], now: Duration) -> Vec<Move> {
         let Cast { leader, follower, controller } = self.cast;
         let waited = now.saturating_sub(self.since);
@@ -100,7 +101,7 @@ impl Ambush {
         moves
     }
 
-    /// Takes back whatever was done.
+    /// Ends the scenario and releases all held traffic.
     pub fn give_up(&mut self, now: Duration) -> Vec<Move> {
         let Cast { leader, follower, controller } = self.cast;
         let moves = match self.step {
@@ -113,7 +114,7 @@ impl Ambush {
         moves
     }
 
-    /// Whether all of it is done, or given up.
+    /// Whether the scenario has completed or been abandoned.
     pub fn is_over(&self) -> bool {
         self.cast.leader == 0
     }

@@ -1,4 +1,4 @@
-//! The clocks of a machine: monotonic time is its runtime's, wall time is that and whatever somebody has set it to.
+//! A machine's clocks. Monotonic time comes from its runtime; wall time adds an adjustable skew.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -7,24 +7,24 @@ use std::time::Duration;
 use goatq_broker::clock::Clock;
 use tokio::time::Instant;
 
-/// When worlds begin: 2026-01-01.
+/// Wall time at the start of a simulation: 2026-01-01.
 const BEGIN_MS: i64 = 1_767_225_600_000;
 
-/// Wall time at a time of the world, ms.
+/// Converts simulation time to wall time in milliseconds.
 pub fn world_ms(at: Duration) -> i64 {
     BEGIN_MS.saturating_add(i64::try_from(at.as_millis()).unwrap_or(i64::MAX))
 }
 
-/// The clocks of one life of a machine.
+/// The clocks of one incarnation of a machine.
 pub struct SimClock {
     booted: Instant,
     booted_ms: i64,
-    /// Milliseconds that the wall clock is off.
+    /// Wall clock skew in milliseconds.
     skew: Arc<AtomicI64>,
 }
 
 impl SimClock {
-    /// Clocks of a machine that boots `at` this time of the world.
+    /// Creates the clocks of a machine that boots at simulation time `at`.
     pub fn boot(at: Duration, skew: Arc<AtomicI64>) -> Self {
         Self { booted: Instant::now(), booted_ms: world_ms(at), skew }
     }

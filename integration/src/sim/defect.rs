@@ -1,13 +1,13 @@
-//! Defects that worlds can have, to see that they are found.
+//! Deliberate defects, used to verify that the simulation detects them.
 
 use goatq_controller::planted::Planted;
 
-/// What is wrong in a world.
+/// A defect enabled in a simulation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Defect {
-    /// Syncs report success before they have their effect.
+    /// Syncs report success before the data is durable.
     AckBeforeSync,
-    /// Nodes have one of their own.
+    /// A defect planted in the node's code.
     Node(Planted),
 }
 
@@ -29,14 +29,14 @@ impl Defect {
         ("form-without-proof", Self::Node(Planted::FormWithoutProof)),
     ];
 
-    /// The defect of a name.
+    /// Looks up a defect by name.
     ///
     /// # Errors
-    /// There is none; the names that there are.
+    /// Lists the valid names if there is no match.
     pub fn named(name: &str) -> Result<Self, String> {
         let found = Self::ALL.iter().find(|(known, _)| *known == name);
         let names: Vec<_> = Self::ALL.iter().map(|(name, _)| *name).collect();
-        found.map(|(_, defect)| *defect).ok_or_else(|| format!("one of {}", names.join(", ")))
+        found.map(|(_, defect)| *defect).ok_or_else(|| format!("must be one of {}", names.join(", ")))
     }
 
     /// The name of a defect.
@@ -49,7 +49,7 @@ impl Defect {
         self.planted().is_some_and(|planted| planted.deletes_unknown_logs() || planted.forms_without_proof())
     }
 
-    /// That of nodes.
+    /// Returns the defect to plant in the nodes, if any.
     pub fn planted(self) -> Option<Planted> {
         match self {
             Self::AckBeforeSync => None,

@@ -1,4 +1,4 @@
-//! Disks that are full, slow, rotten, or fail and are replaced.
+//! Simulated disk faults: full, slow, corrupt and failed disks.
 
 use std::path::{Path, PathBuf};
 
@@ -12,40 +12,40 @@ use super::machine::{DATA, Machine, State};
 use super::nemesis::Illness;
 use crate::traffic::LOAD;
 
-/// The size of disks where there is room.
+/// Capacity of a disk that is not full.
 const ROOM: u64 = 1 << 40;
-/// Files that are slow: what all acknowledgements wait for.
+/// The files that a slow disk stalls. All acknowledgements wait for the journal.
 const SLOW: &str = ".goatq-journal";
-/// Bits that flip at once.
+/// Bits flipped per corruption.
 const FLIPS: u32 = 2;
 
-/// What is wrong with a machine's disk.
+/// The health of a machine's disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Trouble {
-    /// Nothing that a node does not bear.
+    /// No fault, or one that the node must tolerate.
     None,
-    /// There is no room.
+    /// The disk is full.
     Full,
-    /// It is about to fail.
+    /// A failure is armed but has not triggered yet.
     Failing,
-    /// It has failed: whatever it says from now on is not true. It has to be replaced.
+    /// The disk has failed, cannot be trusted and must be replaced.
     Failed,
 }
 
 impl Trouble {
-    /// Whether a node need not start.
+    /// Whether the node is allowed to fail at startup.
     pub(super) fn excuses_start(self) -> bool {
         self != Self::None
     }
 
-    /// Whether a node need not go on.
+    /// Whether the node is allowed to exit.
     pub(super) fn excuses_end(self) -> bool {
         matches!(self, Self::Failing | Self::Failed)
     }
 }
 
 impl State {
-    /// Finds out whether a fault has struck by now. To be called before a disk loses its faults.
+    /// Detects whether an armed failure has triggered. Call this before the disk's faults are cleared.
     pub(super) fn look(&mut self) {
         if self.trouble == Trouble::Failing {
             self.trouble = if self.disk.planned() == 0 { Trouble::Failed } else { Trouble::Failing };
@@ -54,14 +54,14 @@ impl State {
 }
 
 impl Machine {
-    /// What is wrong with its disk now.
+    /// Returns the current disk status.
     pub(super) fn trouble(&self) -> Trouble {
         let mut state = self.state.lock();
         state.look();
         state.trouble
     }
 
-    /// Its disk falls ill; whether it could.
+    /// Injects a disk fault and returns whether that was possible.
     pub(super) fn fall_ill(&self, illness: Illness, rng: &mut StdRng) -> bool {
         let mut state = self.state.lock();
         state.look();
@@ -85,21 +85,21 @@ impl Machine {
         true
     }
 
-    /// Whether a node need not go on for this reason: on a disk that was full only when not even the reserve was left for its metadata log.
+    /// Whether the node may exit for `reason`. A full disk qualifies only if even the reserve for the metadata log ran
+    /// out.
     pub(super) fn excuses(&self, reason: &str) -> bool {
-        // In the log's words, or in those of the disk where its little file beside the log is written.
-        let words =
-            ["metadata log: there is no room on the disk", "metadata log: No space left on device (os error 28)"];
+        // The error comes from either the log or a write to the quorum state file.
+        let words = ["metadata log: disk full", "metadata log: No space left on device (os error 28)"];
         let without_room = words.iter().any(|words| reason.ends_with(words));
         self.trouble().excuses_end() || (without_room && self.state.lock().has_been_full)
     }
 
-    /// What has passed through a slow disk by now has done so; what comes now waits.
+    /// Completes the I/O stalled so far and stalls all later I/O.
     pub(super) fn drag(&self) {
         self.state.lock().disk.stall(SLOW);
     }
 
-    /// An illness is over, but for a disk that has failed.
+    /// Clears the disk fault, unless the disk has failed.
     pub(super) fn recover(&self) {
         let mut state = self.state.lock();
         state.look();
@@ -116,28 +116,28 @@ impl Machine {
         self.trouble() == Trouble::Failed
     }
 
-    /// Its disk may be trusted again.
+    /// Marks the disk as healthy again.
     pub(super) fn forgive(&self) {
         self.state.lock().trouble = Trouble::None;
     }
 
-    /// Whether the folder of its partitions says that it has failed.
+    /// Whether the data directory has a poison marker.
     pub(super) fn is_marked(&self) -> bool {
         self.state.lock().disk.exists(&Path::new(DATA).join(POISON_MARKER)).unwrap_or(false)
     }
 
-    /// An empty disk takes the place of that of the partitions.
+    /// Replaces the data disk with an empty one.
     pub(super) fn replace_disk(&self) {
         let mut state = self.state.lock();
-        // Only a life that has ended uses the old one.
+        // Only the previous incarnation still uses the old handle.
         state.disk = state.disk.restart();
         let replaced = state.disk.remove_dir_all(Path::new(DATA)).and_then(|()| state.disk.sync_dir(Path::new("/")));
-        replaced.expect("a disk that is on has its folders");
+        replaced.expect("the data directory must be removable after a restart");
         state.trouble = Trouble::None;
     }
 }
 
-/// Flips bits in a segment of the load that does not grow any more; whether there is one.
+/// Flips bits in a sealed segment of the load topic. Returns `false` if there is none.
 fn flip(state: &State, rng: &mut StdRng) -> bool {
     let data = Path::new(DATA);
     let list = |path: &Path| state.disk.list(path).unwrap_or_default();

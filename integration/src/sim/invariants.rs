@@ -1,4 +1,5 @@
-//! What must always be true, one file each: some are looked at all the time, some at the end, beside [`crate::traffic::verdict`].
+//! Invariants, one per file. Some are checked continuously and others at the end, along with
+//! [`crate::traffic::verdict`].
 
 pub mod coordinators;
 pub mod high_watermark;
@@ -15,26 +16,26 @@ use goatq_broker::partition::Partition;
 
 use crate::traffic::verdict::{Replica, Replicas};
 
-/// A node that runs.
+/// A running node.
 pub struct Sight {
     /// Its id.
     pub id: i32,
-    /// The number of its life.
+    /// The incarnation number.
     pub life: u32,
     /// The node.
     pub node: Arc<Node>,
 }
 
-/// Something that must always be true.
+/// A property that must always hold.
 pub trait Invariant {
-    /// Looks at all nodes that run.
+    /// Checks all running nodes.
     ///
     /// # Errors
-    /// It is not true.
+    /// Describes the violation.
     fn look(&mut self, nodes: &[Sight]) -> Result<(), String>;
 }
 
-/// All that are looked at all the time.
+/// Returns the continuously checked invariants.
 pub fn all() -> Vec<Box<dyn Invariant>> {
     vec![
         Box::new(one_leader::OneLeader::default()),
@@ -44,10 +45,10 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
     ]
 }
 
-/// Reads every log of every node, past the network and the brokers. What bits that flipped have made unreadable is left out.
+/// Reads every node's logs directly, bypassing the network. Skips replicas made unreadable by injected corruption.
 ///
 /// # Errors
-/// A log cannot be read.
+/// Fails if any other log cannot be read.
 pub async fn read_all(nodes: &[Sight], rotten: Option<i32>) -> Result<Replicas, String> {
     let mut replicas = Replicas::new();
     for sight in nodes {
@@ -71,7 +72,8 @@ async fn read(partition: &Partition) -> Result<Replica, String> {
         let slice = log.read(offset, 1 << 20, end, true).map_err(|error| error.to_string())?;
         let chunks = slice.load().await.map_err(|error| error.to_string())?;
         let bytes = Bytes::from(chunks.concat());
-        offset = replica.take(&bytes)?.ok_or_else(|| format!("nothing at {offset}, below the end {end}"))?;
+        offset =
+            replica.take(&bytes)?.ok_or_else(|| format!("no batch at offset {offset}, below log end offset {end}"))?;
     }
     Ok(replica)
 }

@@ -1,4 +1,4 @@
-//! A machine: a disk, clocks, a place in the network, and the node that runs on it, life after life.
+//! A simulated machine: a disk, clocks, a network host and the node that runs on it across restarts.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -25,19 +25,19 @@ use super::illness::Trouble;
 use super::nemesis::RESERVE;
 use super::net::SimNetwork;
 
-/// Where clients connect.
+/// The client port.
 pub const PORT: u16 = 9092;
-/// Where partitions are.
+/// The log directory.
 pub(super) const DATA: &str = "/data";
-/// Where the metadata log is, unless it is there, too.
+/// The metadata log directory, when it is separate from the data.
 pub(super) const METADATA: &str = "/metadata";
 const CLUSTER_ID: &str = "goats-goats-goats-goaw";
 
-/// A machine of the world. Its first node is number 1.
+/// A simulated machine. Node ids start at 1.
 pub struct Machine {
     /// `node.id`.
     pub id: i32,
-    /// Name in the network.
+    /// The host name.
     pub host: String,
     pub(super) metadata_dir: &'static str,
     settings: Vec<(&'static str, String)>,
@@ -50,7 +50,7 @@ pub struct Machine {
 pub(super) struct State {
     pub(super) disk: SimDisk,
     pub(super) trouble: Trouble,
-    /// There was no room on the disk in this life: what that led to may show later.
+    /// Whether the disk was full during this incarnation. The effects may surface later.
     pub(super) has_been_full: bool,
     seeds: StdRng,
     pub(super) life: u32,
@@ -76,48 +76,48 @@ struct Running {
     health: Arc<Health>,
 }
 
-/// How a life ends.
+/// How a node crashes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum End {
-    /// The process is killed; what it wrote is in the page cache.
+    /// The process is killed; its writes survive in the page cache.
     Kill,
-    /// The machine loses power; what was not synced may be lost, or torn.
+    /// The machine loses power; unsynced writes may be lost or torn.
     PowerCut,
 }
 
-/// What the machines of a world have in common.
+/// Settings shared by all machines in a simulation.
 #[derive(Debug, Clone)]
 pub struct Shape {
-    /// How many there are at the begin.
+    /// The initial number of machines.
     pub machines: i32,
     /// `default.replication.factor`, and that of the offsets topic.
     pub replication: i16,
     /// `min.insync.replicas`.
     pub min_insync: i16,
-    /// The load is in the page cache of its replicas when it is acknowledged: as many may lose theirs, until all is whole again, as are
-    /// needed in sync, less one.
+    /// Whether the load topic uses page-cache durability. Then at most `min.insync.replicas` - 1 replicas may lose
+    /// their page cache before the cluster has fully recovered.
     pub page_cache: bool,
-    /// What disks go through.
+    /// The disk faults that can occur.
     pub disks: Disks,
-    /// Segments are full after seconds, and what is compacted is so at once.
+    /// Whether segments roll and are compacted within seconds.
     pub rolls: bool,
-    /// What is wrong on purpose.
+    /// A deliberate defect.
     pub defect: Option<Defect>,
 }
 
-/// What disks go through besides being full or slow.
+/// The disk faults that can occur in addition to full and slow disks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Disks {
-    /// Nothing.
+    /// None.
     Sound,
-    /// One at a time fails and is replaced by an empty one. The metadata log is on another one.
+    /// One disk at a time fails and is replaced by an empty one. The metadata log is on a separate disk.
     Lost,
-    /// Bits flip on this node's.
+    /// Bits flip on this node's disk.
     Rotten(i32),
 }
 
 impl Machine {
-    /// A new machine with an empty disk.
+    /// Creates a machine with an empty disk.
     pub fn new(id: i32, shape: &Shape, seed: u64) -> Arc<Self> {
         let mut seeds = StdRng::seed_from_u64(seed);
         let disk = SimDisk::new(seeds.next_u64());
@@ -147,10 +147,10 @@ impl Machine {
         })
     }
 
-    /// One life of the node: until it is told to stop, or cannot go on, which is an error unless its disk is to blame.
+    /// Runs one incarnation of the node until it is stopped or fails.
     ///
     /// # Errors
-    /// It does not start, or it fails.
+    /// Fails if the node does not start or exits, unless an injected disk fault explains it.
     pub async fn live(self: Arc<Self>) -> anyhow::Result<()> {
         let ended = self.run_node().await;
         let mut state = self.state.lock();
@@ -177,18 +177,22 @@ impl Machine {
         let node = match RunningNode::start(self.options()?).await {
             Ok(node) => node,
             Err(error) if is_failed || self.trouble().excuses_start() => {
-                tracing::info!(host = self.host, error = format!("{error:#}"), "does not start");
+                tracing::info!(
+                    host = self.host,
+                    error = format!("{error:#}"),
+                    "node failed to start because of an injected disk fault"
+                );
                 return Ok(());
             }
-            Err(error) => anyhow::bail!("{} does not start: {error:#}", self.host),
+            Err(error) => anyhow::bail!("{} failed to start: {error:#}", self.host),
         };
-        anyhow::ensure!(!is_failed, "{} starts on a disk that has failed", self.host);
+        anyhow::ensure!(!is_failed, "{} started on a failed disk", self.host);
         let health = node.health().clone();
         self.state.lock().running = Some(Running { node: node.node().clone(), health: health.clone() });
         tokio::select! {
             biased;
             failure = health.failure() => {
-                anyhow::ensure!(self.excuses(&failure), "{} cannot go on: {failure}", self.host);
+                anyhow::ensure!(self.excuses(&failure), "{} failed: {failure}", self.host);
             }
             () = self.stop.notified() => {}
         }
@@ -223,12 +227,12 @@ impl Machine {
         })
     }
 
-    /// Asks the node to stop in order.
+    /// Requests a clean shutdown.
     pub fn stop(&self) {
         self.stop.notify_one();
     }
 
-    /// The disk as the next life finds it. The node's tasks are dropped by whoever calls this.
+    /// Applies a crash to the disk. The caller must drop the node's tasks.
     pub fn end(&self, how: End) {
         let mut state = self.state.lock();
         state.running = None;
@@ -239,7 +243,7 @@ impl Machine {
         };
     }
 
-    /// After a life that ended in order, the next one finds the disk as it was left.
+    /// Reopens the disk, unchanged, for the next incarnation.
     pub fn begin_again(&self) {
         let mut state = self.state.lock();
         state.disk = state.disk.restart();
@@ -252,13 +256,13 @@ impl Machine {
         self.skew.fetch_add(by_ms, Ordering::Relaxed);
     }
 
-    /// The node and the number of its life, if it got as far as being put together.
+    /// Returns the incarnation number and node, if startup got far enough to create it.
     pub fn node(&self) -> Option<(u32, Arc<Node>)> {
         let state = self.state.lock();
         state.running.as_ref().map(|running| (state.life, running.node.clone()))
     }
 
-    /// Whether the node serves.
+    /// Whether the node is serving requests.
     pub fn is_serving(&self) -> bool {
         self.state.lock().running.as_ref().is_some_and(|running| running.health.is_serving())
     }
@@ -269,7 +273,7 @@ impl Machine {
     }
 }
 
-/// Name of a machine in the network.
+/// Returns a machine's host name.
 pub fn host(id: i32) -> String {
     format!("n{id}")
 }
@@ -278,11 +282,11 @@ fn metadata_dir(shape: &Shape) -> &'static str {
     if shape.disks == Disks::Lost { METADATA } else { DATA }
 }
 
-/// Everything that takes time is faster than by default, so that a short history holds many elections.
+/// Returns the node settings. Timeouts are shortened so that a short run contains many elections.
 fn settings(id: i32, shape: &Shape) -> Vec<(&'static str, String)> {
     let voters: Vec<_> = (1..=shape.machines).map(|id| format!("{id}@{}:9093", host(id))).collect();
     let servers: Vec<_> = (1..=shape.machines).map(|id| format!("{}:9093", host(id))).collect();
-    // Who comes later finds the quorum without being one of its voters.
+    // A node that joins later uses bootstrap servers and starts as an observer.
     let quorum = if id <= shape.machines {
         ("controller.quorum.voters", voters.join(","))
     } else {
@@ -327,7 +331,7 @@ fn settings(id: i32, shape: &Shape) -> Vec<(&'static str, String)> {
         ("group.share.heartbeat.interval.ms", text("500")),
         ("group.share.min.record.lock.duration.ms", text("5000")),
         ("group.share.record.lock.duration.ms", text("5000")),
-        // Nothing is given up, however often answers are lost.
+        // Keep lost responses from exhausting the delivery attempts.
         ("group.share.delivery.count.limit", text("10")),
         ("group.initial.rebalance.delay.ms", text("100")),
         ("group.min.session.timeout.ms", text("500")),

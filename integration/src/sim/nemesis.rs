@@ -1,4 +1,4 @@
-//! Chooses faults, by seed: what strikes, whom, when, and for how long.
+//! Chooses the kind, target, time and duration of faults from the seed.
 
 use std::time::Duration;
 
@@ -7,73 +7,73 @@ use rand::rngs::StdRng;
 
 use super::machine::{Disks, End};
 
-/// What is kept free for what clients do not write (`log.dir.reserve.bytes`).
+/// Space reserved for the broker's internal writes (`log.dir.reserve.bytes`).
 pub const RESERVE: u64 = 256 << 10;
 
-/// How often a node ends without order soon after its bits have flipped.
+/// Probability that a node crashes right after bit rot is injected.
 const ENDS_ROTTEN: f64 = 0.7;
 
-/// What goes wrong.
+/// A fault to inject.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fault {
-    /// A node ends and starts again after a while.
+    /// A node crashes and restarts later.
     End(i32, End),
-    /// All nodes end at once.
+    /// All nodes crash at once.
     EndAll(End),
-    /// A node is asked to stop, and starts again after a while.
+    /// A node shuts down cleanly and restarts later.
     Stop(i32),
-    /// Whatever is sent between a node and all others, clients included, is lost.
+    /// Drops all traffic to and from a node, including client traffic.
     Isolate(i32),
-    /// Whatever is sent between two nodes is lost; others reach both of them.
+    /// Drops the traffic between two nodes. Others can still reach both.
     Cut(i32, i32),
-    /// Whatever one node sends to another is lost.
+    /// Drops the traffic from one node to another.
     OneWay(i32, i32),
-    /// Whatever is sent between two nodes arrives later.
+    /// Delays the traffic between two nodes.
     Hold(i32, i32),
-    /// Everything sent to or by a node arrives later: as others see it, the node is paused.
+    /// Delays all of a node's traffic, so that it appears paused.
     HoldAll(i32),
     /// The network is slow.
     Slow(Duration),
-    /// A wall clock is set, by so many milliseconds.
+    /// Shifts a node's wall clock by this many milliseconds.
     Jump(i32, i64),
-    /// Something is wrong with a node's disk.
+    /// Injects a disk fault on a node.
     Disk(i32, Illness),
 }
 
-/// What is wrong with a disk.
+/// A disk fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Illness {
-    /// There is room for so many bytes more.
+    /// Only this many bytes are free.
     Full(u64),
-    /// What is to be synced takes so many steps, or, if there are none, does not end at all.
+    /// Syncs take this many steps, or hang if it is 0.
     Slow(u32),
-    /// The next sync fails, for good: the disk is replaced by an empty one.
+    /// The next sync fails permanently, and the disk is replaced by an empty one.
     FailSync,
-    /// The next write fails, for good.
+    /// The next write fails permanently.
     FailWrite,
-    /// A bit of something old is another.
+    /// Bits flip in a sealed segment.
     Rot,
 }
 
 /// A fault, and how long it lasts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Strike {
-    /// What it is.
+    /// The fault.
     pub fault: Fault,
-    /// For how long.
+    /// Its duration.
     pub lasts: Duration,
 }
 
-/// Nodes that matter more than others.
+/// Nodes that faults target more often.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Roles {
     /// The active controller.
     pub controller: Option<i32>,
-    /// Leads a partition of the load.
+    /// The leader of a load partition.
     pub leader: Option<i32>,
 }
 
-/// Faults of a kind. A world has some kinds and lacks others: where all are drawn alike, none strikes often enough to meet another of its kind.
+/// A family of faults. Each simulation enables only some: with all enabled, faults of one family would rarely overlap.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Family {
     Ends,
@@ -84,13 +84,13 @@ enum Family {
 }
 
 impl Family {
-    /// Each as often as it is drawn where all are.
+    /// The relative weight of each family.
     const WEIGHTED: [(Self, u32); 5] =
         [(Self::Ends, 7), (Self::Network, 5), (Self::Delays, 4), (Self::Clocks, 1), (Self::Disks, 4)];
-    /// How often a world has a family.
+    /// Probability that a family is enabled.
     const PRESENT: f64 = 0.7;
 
-    /// Those of a world, at least one that lets others fail over.
+    /// Picks the families of a simulation, including at least one that causes failovers.
     fn draw(rng: &mut StdRng) -> Vec<(Self, u32)> {
         let mut drawn = Self::WEIGHTED.to_vec();
         drawn.retain(|_| rng.random_bool(Self::PRESENT));
@@ -101,36 +101,36 @@ impl Family {
     }
 }
 
-/// Chooses.
+/// The random fault generator.
 #[derive(Debug)]
 pub struct Nemesis {
     rng: StdRng,
     machines: i32,
     disks: Disks,
     families: Vec<(Family, u32)>,
-    /// Bits have just flipped here.
+    /// The node on which bit rot was just injected.
     rotted: Option<i32>,
 }
 
 impl Nemesis {
-    /// Of a world.
+    /// Creates the generator for one simulation.
     pub fn new(mut rng: StdRng, machines: i32, disks: Disks) -> Self {
         let families = Family::draw(&mut rng);
         Self { rng, machines, disks, families, rotted: None }
     }
 
-    /// There is one machine more.
+    /// Adds a machine to the possible targets.
     pub fn welcome(&mut self) {
         self.machines += 1;
     }
 
-    /// The pause before the next fault.
+    /// Picks the pause before the next fault.
     pub fn pause(&mut self) -> Duration {
         let longest = if self.rng.random_bool(0.25) { 3_000 } else { 900 };
         Duration::from_millis(self.rng.random_range(50..longest))
     }
 
-    /// The next fault.
+    /// Picks the next fault.
     pub fn choose(&mut self, roles: Roles) -> Strike {
         let any = self.rng.random_range(1..=self.machines);
         let node = match self.rng.random_range(0..4) {
@@ -141,7 +141,7 @@ impl Nemesis {
         let other = (node + self.rng.random_range(1..self.machines) - 1) % self.machines + 1;
         let rotted = self.rotted.take().filter(|_| self.rng.random_bool(ENDS_ROTTEN));
         let fault = match (rotted, self.family()) {
-            // What it finds at its start is not what it had.
+            // Crash the node so that recovery runs into the corruption.
             (Some(rotted), _) => Fault::End(rotted, if self.rng.random_bool(0.5) { End::Kill } else { End::PowerCut }),
             (None, Family::Ends) => self.end(node),
             (None, Family::Network) => self.cut(node, other),

@@ -1,4 +1,4 @@
-//! The network of the simulation, turmoil's, behind the seam of nodes and that of clients.
+//! Implements the node and client network interfaces on turmoil.
 
 use std::fmt;
 use std::io;
@@ -14,7 +14,7 @@ use super::clock::world_ms;
 use super::machine::{PORT, host};
 use crate::traffic::reach::{Reach, Socket};
 
-/// The network of the host that uses it.
+/// The network of the current turmoil host.
 #[derive(Debug)]
 pub struct SimNetwork;
 
@@ -38,7 +38,7 @@ struct SimDoor {
 
 impl fmt::Debug for SimDoor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("SimDoor").field(&self.address).finish()
+        f.debug_tuple("SimListener").field(&self.address).finish()
     }
 }
 
@@ -58,7 +58,7 @@ fn pipe(stream: TcpStream) -> io::Result<Pipe> {
     Ok(Pipe::new(peer, read, write))
 }
 
-/// The network and the clock of the host that uses them, for clients.
+/// The network and clock of the current turmoil host, for clients.
 #[derive(Debug)]
 pub struct SimReach;
 

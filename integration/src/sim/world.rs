@@ -1,10 +1,10 @@
-//! A world: machines, a network, clients and faults, made from one seed and run to its end.
+//! One simulation run: machines, a network, clients and faults, all derived from one seed.
 //!
-//! 1. Everything starts, and the topic of the load is made.
-//! 2. Faults strike while clients work.
-//! 3. Faults are over: every node serves again, every partition has a leader and all its replicas in sync, every client comes to
-//!    its end, all within 40 s of the world's time.
-//! 4. All that was noted is held against what the nodes have.
+//! 1. The cluster starts and the load topic is created.
+//! 2. Faults are injected while the clients run.
+//! 3. Faults stop. Every node must serve again, every partition must have a leader and a full ISR, and every client
+//!    must finish, each within 40 s of simulated time.
+//! 4. The history is checked against the nodes' state.
 
 mod ambushes;
 mod disks;
@@ -31,50 +31,50 @@ use super::worn::Worn;
 use crate::traffic::verdict::{self, Replicas};
 use crate::traffic::{self, LOAD, Manner, Shared, Stage};
 
-/// Nodes of a world.
+/// The initial number of nodes.
 const MACHINES: i32 = 3;
-/// A step of the network's clock.
+/// The duration of one simulation step.
 const TICK: Duration = Duration::from_millis(4);
-/// How often the invariants are looked at.
+/// Interval between invariant checks.
 const LOOK: Duration = Duration::from_millis(20);
-/// How often the state of all nodes becomes part of the trace.
+/// Interval at which the nodes' state is added to the trace.
 const NOTE: Duration = Duration::from_millis(250);
-/// How long a producer rests at most, ms.
+/// Maximum pause between a producer's batches.
 const LONGEST_REST_MS: u64 = 120;
-/// Bytes that are added to a value at most, so that segments are full soon.
+/// Maximum padding per value, used to fill segments quickly.
 const LONGEST_PADDING: usize = 60_000;
-/// How long a cluster without faults may take for anything.
+/// Timeout for any operation on a fault-free cluster.
 const PATIENCE: Duration = Duration::from_secs(40);
 
-/// What came of a world.
+/// The result of a simulation.
 #[derive(Debug, Clone)]
 pub struct Report {
     /// Its seed.
     pub seed: u64,
-    /// Hash of all that happened.
+    /// Hash of the event trace.
     pub trace: u64,
-    /// Time that passed in it.
+    /// Elapsed simulated time.
     pub lasted: Duration,
-    /// Faults that struck.
+    /// Number of faults injected.
     pub faults: usize,
     /// Records that were acknowledged.
     pub acked: usize,
-    /// What must not be.
+    /// Invariant violations.
     pub violations: Vec<String>,
-    /// The last that happened.
+    /// The last trace lines.
     pub lines: Vec<String>,
 }
 
-/// How a world is run.
+/// Simulation options.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Options {
-    /// Prints everything that happens.
+    /// Whether to print every event.
     pub loud: bool,
-    /// What is wrong on purpose.
+    /// A deliberate defect.
     pub defect: Option<Defect>,
 }
 
-/// Runs the world of a seed.
+/// Runs the simulation for a seed.
 pub fn run(seed: u64, options: Options) -> Report {
     let mut world = World::new(seed, options);
     let outcome = world.history_of_it();
@@ -108,7 +108,7 @@ impl Report {
 struct World {
     sim: Sim<'static>,
     machines: Vec<Arc<Machine>>,
-    /// A machine that is not there yet, and when it comes.
+    /// A machine that joins later, and its join time.
     later: Option<(Arc<Machine>, Duration)>,
     shared: Rc<Shared>,
     nemesis: Nemesis,
@@ -117,13 +117,13 @@ struct World {
     coordinators: LiveIsReplay,
     /// Machines that are down, and when they start again.
     down: Vec<(Arc<Machine>, Duration)>,
-    /// The load is in page caches only.
+    /// Whether the load topic uses page-cache durability.
     page_cache: bool,
-    /// How nodes have ended since everything was whole.
+    /// The crashes since the cluster was last fully replicated.
     worn: Worn,
     ambush: Option<Ambush>,
     disks: disks::Ward,
-    /// What is wrong with the network, and until when.
+    /// The active network fault and its end time.
     broken: Option<(Fault, Duration)>,
     strikes: usize,
     looked: Duration,
@@ -141,14 +141,15 @@ impl World {
             page_cache,
             disks: match rng.random_range(0..5) {
                 0..=1 => Disks::Lost,
-                // Who is killed with the only copy in sync in its page cache, and finds it rotten, has lost it: nobody else is asked what it has.
+                // No bit rot with page-cache durability: if the last ISR member is killed and finds its copy corrupt,
+                // the data is lost, because other replicas are not consulted.
                 2 if !page_cache => Disks::Rotten(rng.random_range(1..=MACHINES)),
                 _ => Disks::Sound,
             },
             rolls: rng.random_bool(0.5),
             defect: options.defect,
         };
-        // Segments have to be full to be old.
+        // Bit rot needs sealed segments, so they must fill up.
         let is_long = matches!(shape.disks, Disks::Rotten(_)) || rng.random_bool(0.1);
         let mut sim = new_network(&mut rng);
         let newcomer = rng.random_bool(0.3).then_some(MACHINES + 1);
@@ -196,9 +197,9 @@ impl World {
         }
     }
 
-    /// All of it; the error is what must not be.
+    /// Runs all phases. The error describes a violation.
     fn history_of_it(&mut self) -> Result<(), String> {
-        self.until("the cluster starts", |world| world.shared.ready.get() && world.all_serve())?;
+        self.run_until("the cluster has started", |world| world.shared.ready.get() && world.all_serve())?;
         let end = self.sim.elapsed() + Duration::from_millis(self.rng.random_range(4_000..12_000));
         while self.sim.elapsed() < end {
             let next = self.sim.elapsed() + self.nemesis.pause();
@@ -210,20 +211,23 @@ impl World {
         }
         self.heal();
         self.shared.stage.set(Stage::Drain);
-        self.note("faults are over");
-        self.until("every node serves", |world| world.all_serve())?;
-        self.until("every partition is whole", |world| world.whole())?;
-        self.until("every client comes to its end", |world| world.shared.working.get() == 0)?;
-        self.until("every partition is whole", |world| world.whole())?;
+        self.note("fault injection has ended");
+        self.run_until("all nodes are serving", |world| world.all_serve())?;
+        self.run_until("all partitions are fully replicated", |world| world.whole())?;
+        self.run_until("all clients have finished", |world| world.shared.working.get() == 0)?;
+        self.run_until("all partitions are fully replicated", |world| world.whole())?;
         self.judge()
     }
 
-    /// Goes on until something is true, which it has to be in time.
-    fn until(&mut self, what: &str, reached: impl Fn(&Self) -> bool) -> Result<(), String> {
+    /// Steps the simulation until the condition holds, or fails on timeout.
+    fn run_until(&mut self, what: &str, reached: impl Fn(&Self) -> bool) -> Result<(), String> {
         let begun = self.sim.elapsed();
         while !reached(self) {
             if self.sim.elapsed() > begun + PATIENCE {
-                return Err(format!("liveness: in {PATIENCE:?} it never came to this: {what}; {}", self.describe()));
+                return Err(format!(
+                    "liveness: timed out after {PATIENCE:?} waiting until {what}; {}",
+                    self.describe()
+                ));
             }
             self.step()?;
         }
@@ -232,7 +236,7 @@ impl World {
     }
 
     fn step(&mut self) -> Result<(), String> {
-        self.sim.step().map_err(|error| format!("a node or a client ended: {error:#}"))?;
+        self.sim.step().map_err(|error| format!("a node or client failed: {error:#}"))?;
         let now = self.sim.elapsed();
         self.mend(now);
         if now >= self.looked + LOOK {
@@ -251,7 +255,7 @@ impl World {
             }
             let violation = self.shared.history.borrow().violations.first().cloned();
             if violation.is_some() {
-                // It is noted already.
+                // The violation is already recorded.
                 return Err("see above".to_owned());
             }
         }
@@ -263,7 +267,7 @@ impl World {
         Ok(())
     }
 
-    /// Ends what is over by now.
+    /// Ends expired faults and starts machines that are due.
     fn mend(&mut self, now: Duration) {
         if let Some((machine, _)) = self.later.take_if(|later| now >= later.1 && self.shared.ready.get()) {
             self.note(&format!("{} joins", machine.host));
@@ -278,7 +282,7 @@ impl World {
         for (machine, _) in over {
             self.start(&machine);
         }
-        // Those that were asked to stop, and have.
+        // Schedule a restart for nodes that have shut down.
         for machine in self.machines.clone() {
             if !self.is_down(machine.id) && !self.sim.is_host_running(machine.host.as_str()) {
                 self.note(&format!("{} has stopped", machine.host));
@@ -286,7 +290,7 @@ impl World {
             }
         }
         if let Some((fault, _)) = self.broken.take_if(|broken| now >= broken.1) {
-            self.note(&format!("over: {fault:?}"));
+            self.note(&format!("fault ended: {fault:?}"));
             self.repair_network(&fault);
         }
         self.visit_disks(now);
@@ -302,10 +306,10 @@ impl World {
     fn strike(&mut self, Strike { fault, lasts }: Strike) {
         let until = self.sim.elapsed() + lasts;
         match &fault {
-            Fault::End(id, how) => self.end(*id, *how, until),
+            Fault::End(id, how) => self.crash(*id, *how, until),
             Fault::EndAll(how) => {
                 let how = if self.page_cache { End::Kill } else { *how };
-                self.machines.clone().iter().for_each(|machine| self.end(machine.id, how, until));
+                self.machines.clone().iter().for_each(|machine| self.crash(machine.id, how, until));
             }
             Fault::Stop(id) => self.stop(*id),
             Fault::Jump(id, by_ms) => {
@@ -328,7 +332,7 @@ impl World {
         self.strikes += 1;
     }
 
-    /// Who has which role, as far as the node with the newest metadata knows.
+    /// Returns the roles according to the node with the newest metadata.
     fn roles(&self) -> Roles {
         let nodes = self.nodes();
         let newest = nodes.iter().max_by_key(|sight| sight.node.image().applied_index);
@@ -338,20 +342,20 @@ impl World {
         Roles { controller: newest.node.controller().status().leader, leader: load.filter(|leader| *leader > 0) }
     }
 
-    fn end(&mut self, id: i32, how: End, until: Duration) {
+    fn crash(&mut self, id: i32, how: End, until: Duration) {
         let machine = self.machine(id);
         if self.is_down(id) {
             return;
         }
         let Some(how) = (if self.page_cache { self.worn.bears(id, how) } else { Some(how) }) else { return };
-        self.note(&format!("{} ends: {how:?}", machine.host));
-        // First the disk: what tasks write while they are dropped is too late.
+        self.note(&format!("{} crashes: {how:?}", machine.host));
+        // Crash the disk first, so that writes made while tasks are dropped are lost.
         machine.end(how);
         self.sim.crash(machine.host.as_str());
         self.down.push((machine, until));
     }
 
-    /// Asks a node to stop. It starts again when it has.
+    /// Requests a clean shutdown. The node restarts after it has stopped.
     fn stop(&mut self, id: i32) {
         let machine = self.machine(id);
         if !self.is_down(id) && machine.is_serving() {
@@ -365,7 +369,7 @@ impl World {
     }
 
     fn machine(&self, id: i32) -> Arc<Machine> {
-        self.machines.iter().find(|machine| machine.id == id).cloned().expect("ids are those of machines")
+        self.machines.iter().find(|machine| machine.id == id).cloned().expect("unknown machine id")
     }
 
     fn heal(&mut self) {
@@ -387,7 +391,7 @@ impl World {
         self.down.is_empty() && self.machines.iter().all(serves)
     }
 
-    /// Every partition has a leader and all its replicas in sync, as all nodes know.
+    /// Whether all nodes agree that every partition has a leader and a full ISR.
     fn whole(&self) -> bool {
         let nodes = self.nodes();
         let newest = nodes.iter().map(|sight| sight.node.image().applied_index).max();
@@ -404,7 +408,7 @@ impl World {
         running_nodes(&self.machines)
     }
 
-    /// What nodes have now, in one line.
+    /// Summarizes the nodes' state in one line.
     fn describe(&self) -> String {
         let mut text = String::new();
         for machine in &self.machines {
@@ -415,7 +419,7 @@ impl World {
                 continue;
             };
             let image = node.image();
-            text += &format!(" life {life} serving {} metadata {}", machine.is_serving(), image.applied_index);
+            text += &format!(" incarnation {life} serving {} metadata {}", machine.is_serving(), image.applied_index);
             for partition in node.partitions().all() {
                 let (leader, epoch) = partition.leader();
                 let (end, committed) = (partition.log_end_offset(), partition.high_watermark());
@@ -432,7 +436,7 @@ impl World {
 
     fn judge(&mut self) -> Result<(), String> {
         let nodes = self.nodes();
-        let waits = || "at the end nothing has to wait for a disk".to_owned();
+        let waits = || "the final checks blocked on a disk".to_owned();
         promptly(self.coordinators.look(&nodes, true)).ok_or_else(waits)??;
         let replicas: Replicas = promptly(invariants::read_all(&nodes, self.disks.rotten())).ok_or_else(waits)??;
         let mut history = self.shared.history.borrow_mut();
@@ -445,13 +449,13 @@ impl World {
     }
 }
 
-/// A leader, all replicas in sync, and none that comes or goes.
+/// Whether the partition has a leader, a full ISR and no reassignment.
 pub(super) fn is_whole(partition: &PartitionImage) -> bool {
     let all = partition.isr.len() == partition.replicas.len();
     partition.has_leader() && all && !partition.is_reassigning()
 }
 
-/// A machine gets its place in the network, and begins to live.
+/// Adds a machine to the network and starts its node.
 pub(super) fn settle(sim: &mut Sim<'_>, machine: &Arc<Machine>) {
     let lives = machine.clone();
     sim.host(machine.host.as_str(), move || {
@@ -460,9 +464,9 @@ pub(super) fn settle(sim: &mut Sim<'_>, machine: &Arc<Machine>) {
     });
 }
 
-/// Runs what looks at nodes while they stand still; nothing if it waits for one of them.
+/// Polls a future that inspects the nodes between steps. Returns `None` if it blocks on one of them.
 pub(super) fn promptly<T>(work: impl Future<Output = T>) -> Option<T> {
-    /// More than any log takes: disks end a read after a few.
+    /// Enough for any log, since a simulated read completes within a few polls.
     const MOST_POLLS: u32 = 1_000_000;
     let mut work = std::pin::pin!(work);
     let mut context = Context::from_waker(Waker::noop());

@@ -1,21 +1,23 @@
-//! What the nodes of a world have gone through, and what they still bear.
+//! Limits crashes to those that page-cache durability must survive.
 
 use super::machine::End;
 
-/// How nodes have ended since everything was whole. What page caches have is promised while fewer replicas lose theirs than are needed in
-/// sync, of which there are two; and to the controller, who was killed may have lost its own.
+/// The crashes since the cluster was last fully replicated. Page-cache durability holds while fewer than
+/// `min.insync.replicas` (two) replicas lose their cache, and the controller must assume that a killed node has lost
+/// it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Worn {
-    /// In order, if at all.
+    /// Only clean shutdowns, if any.
     Not,
-    /// By signals.
+    /// Processes were killed.
     Killed,
-    /// This one lost its page cache.
+    /// This node lost its page cache.
     Torn(i32),
 }
 
 impl Worn {
-    /// How a node may end that is to end so; not at all, if nothing is said.
+    /// Records a crash and returns the kind allowed, which may be milder than requested. Returns `None` if the node
+    /// must not crash.
     pub fn bears(&mut self, id: i32, how: End) -> Option<End> {
         let (next, instead) = match (*self, how) {
             (Self::Torn(torn), _) if torn != id => return None,

@@ -1,5 +1,5 @@
-//! A producer that does not care: no idempotence, and an acknowledgement of the leader alone, or none. What it sends may be lost or doubled
-//! until somebody has seen it; from then on it stays.
+//! A non-idempotent producer with `acks=0` or `acks=1`. Its records may be lost or duplicated, but must persist once a
+//! consumer has seen them.
 
 use std::rc::Rc;
 
@@ -13,7 +13,7 @@ use super::history::Value;
 use super::{Shared, Task, rest};
 
 const PRODUCE: i16 = 9;
-/// Its values can be told from those of producers that care.
+/// Keeps its values distinct from those of idempotent producers.
 const FIRST_NAME: u32 = 1_000;
 
 pub(super) async fn run(shared: Rc<Shared>, task: Task) {
@@ -26,15 +26,15 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
         let mut builder = BatchBuilder::new(BatchOptions::default());
         let bytes = value.to_bytes();
         let record = NewRecord { timestamp: shared.reach.wall_ms(), value: Some(&bytes), ..NewRecord::default() };
-        builder.push(record).expect("a small record");
-        let records = builder.build().expect("a small batch");
+        builder.push(record).expect("a small record always fits");
+        let records = builder.build().expect("a small batch always encodes");
         let data = PartitionProduceData { index: place.1, records: Some(records.into()) };
         let topic = TopicProduceData {
             name: place.0.as_str().into(),
             partition_data: vec![data],
             ..TopicProduceData::default()
         };
-        // The last one has to arrive.
+        // The last record must be acknowledged.
         let acks = i16::from(last || client.rng.random_bool(0.5));
         let request = ProduceRequest { acks, timeout_ms: 1_000, topic_data: vec![topic], ..ProduceRequest::default() };
         loop {
@@ -52,7 +52,11 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
             let topic = answer.ok().and_then(|answer| answer.responses.into_iter().next());
             let partition = topic.and_then(|topic| topic.partition_responses.into_iter().next());
             let code = partition.and_then(|partition| ErrorCode::from_code(partition.error_code));
-            shared.history.borrow_mut().trace.note(shared.now(), format_args!("careless {value:?}: {code:?}"));
+            shared
+                .history
+                .borrow_mut()
+                .trace
+                .note(shared.now(), format_args!("best-effort produce {value:?}: {code:?}"));
             if code == Some(ErrorCode::None) {
                 break;
             }

@@ -1,4 +1,4 @@
-//! A client of the cluster: connections to nodes, and who leads what as far as it knows.
+//! A minimal cluster client: node connections and a leader cache.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -19,9 +19,9 @@ use super::history::Place;
 use super::reach::{Reach, Socket};
 use super::{Shared, rest};
 
-/// How long an answer may take.
+/// Timeout for each request.
 const PATIENCE: Duration = Duration::from_millis(1_500);
-/// Longest answer that is read.
+/// Maximum response size.
 const MAX_ANSWER: usize = 16 << 20;
 const METADATA: i16 = 12;
 
@@ -31,13 +31,13 @@ pub struct Client {
     nodes: Vec<i32>,
     connections: BTreeMap<i32, Connection>,
     leaders: BTreeMap<Place, Leader>,
-    /// Newest epochs that were heard of: who knows only older ones is not believed (KIP-320).
+    /// The highest leader epochs seen. Metadata with older epochs is ignored (KIP-320).
     epochs: BTreeMap<Place, i32>,
-    /// Its chances.
+    /// The client's random number generator.
     pub rng: StdRng,
 }
 
-/// Who leads a partition.
+/// A partition's leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Leader {
     /// The node.
@@ -52,7 +52,7 @@ struct Connection {
 }
 
 impl Client {
-    /// A client that knows the addresses of all nodes, and nothing else.
+    /// Creates a client with no connections or metadata.
     pub fn new(shared: &Shared, rng: StdRng) -> Self {
         Self {
             reach: shared.reach.clone(),
@@ -64,7 +64,7 @@ impl Client {
         }
     }
 
-    /// A client of a cluster that has started and has the topics of the load: waits for that.
+    /// Creates a client once the cluster has started and the workload's topics exist.
     pub async fn once_ready(shared: &Shared, rng: StdRng) -> Self {
         let mut client = Self::new(shared, rng);
         while !shared.ready.get() {
@@ -73,15 +73,15 @@ impl Client {
         client
     }
 
-    /// Any node.
+    /// Picks a random node.
     pub fn any(&mut self) -> i32 {
         self.nodes[self.rng.random_range(0..self.nodes.len())]
     }
 
-    /// Asks a node.
+    /// Sends a request and waits for the response.
     ///
     /// # Errors
-    /// There is no answer: whether the request was served nobody knows.
+    /// Fails if there is no response. The request may still have been processed.
     pub async fn ask<R: Request>(&mut self, node: i32, request: &R, version: i16) -> io::Result<R::Response> {
         let answer = timeout(PATIENCE, self.exchange(node, request, version)).await;
         let answer = answer.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
@@ -91,10 +91,10 @@ impl Client {
         answer
     }
 
-    /// Tells a node something that it does not answer.
+    /// Sends a request that has no response.
     ///
     /// # Errors
-    /// There is no connection.
+    /// Fails if the connection does.
     pub async fn tell<R: Request>(&mut self, node: i32, request: &R, version: i16) -> io::Result<()> {
         let sent = timeout(PATIENCE, self.send(node, request, version)).await;
         let sent = sent.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map(drop);
@@ -126,7 +126,7 @@ impl Client {
         connection.codec.decode(Bytes::from(frame), version).map_err(io::Error::other)
     }
 
-    /// Who leads a partition, as far as some node knows.
+    /// Returns a partition's cached leader, or fetches it from a random node.
     pub async fn leader(&mut self, place: &Place) -> Option<Leader> {
         if let Some(leader) = self.leaders.get(place) {
             return Some(*leader);
@@ -149,7 +149,7 @@ impl Client {
         self.leaders.get(place).copied()
     }
 
-    /// What was known of the leader was wrong.
+    /// Drops a partition's cached leader.
     pub fn forget(&mut self, place: &Place) {
         self.leaders.remove(place);
     }

@@ -1,7 +1,8 @@
-//! Commits offsets of a group without members, each greater than the last, and asks for them.
+//! Commits increasing offsets for a group without members, and fetches them back.
 //!
-//! A coordinator that is cut off does not know of its successor, and tells what it had last: so do Kafka's, which answer from memory. So
-//! while faults strike, no node may fall behind what it acknowledged itself; in the end, the last one has to be told.
+//! A partitioned coordinator does not know that it was replaced and serves stale offsets from memory, as in Kafka.
+//! During faults, a node therefore only has to return at least what it acknowledged itself. At the end, the latest
+//! offset must be returned.
 
 use std::rc::Rc;
 
@@ -14,7 +15,7 @@ use super::group::{self, Committer, committed, coordinator};
 use super::{Shared, Task, rest};
 
 const GROUP: &str = "group";
-/// How often the last offset is asked for at the end, until it is there.
+/// Retries for the final offset to become visible.
 const LAST_CHECKS: u32 = 50;
 
 pub(super) async fn run(shared: Rc<Shared>, task: Task) {
@@ -36,7 +37,7 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
     }
 }
 
-/// Tries until it is acknowledged.
+/// Retries a commit until it is acknowledged.
 async fn commit(shared: &Shared, client: &mut Client, offset: i64) {
     let who = Committer { group: GROUP, member: ByteString::new(), generation: -1 };
     loop {
@@ -61,8 +62,8 @@ async fn commit(shared: &Shared, client: &mut Client, offset: i64) {
     }
 }
 
-/// The group has the last offset that was acknowledged: an older one is borne so many times before that, or, where no number is given,
-/// once and for all from a node that acknowledged none of the later ones.
+/// Checks that the group has the last acknowledged offset. A stale one is retried up to `retries` times. If `retries`
+/// is 0, it is accepted from a node that acknowledged no later commit.
 async fn check(shared: &Shared, client: &mut Client, mut patience: u32) {
     let while_faults_strike = patience == 0;
     loop {
@@ -77,7 +78,8 @@ async fn check(shared: &Shared, client: &mut Client, mut patience: u32) {
                 return;
             }
             if !older || patience == 0 {
-                let what = format!("committed offsets: {acked} was acknowledged, {node} has {found}");
+                let what =
+                    format!("wrong committed offset: {acked} was acknowledged, but node {node} returned {found}");
                 history.violation(shared.now(), what);
                 return;
             }

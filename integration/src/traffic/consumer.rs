@@ -1,4 +1,4 @@
-//! Reads a partition from its begin to its end, as it grows.
+//! Consumes a partition from the beginning and follows it as it grows.
 
 use std::rc::Rc;
 
@@ -55,7 +55,7 @@ impl Reader {
         FetchRequest { max_wait_ms: 300, min_bytes: 1, topics: vec![topic], ..FetchRequest::default() }
     }
 
-    /// Takes what came; whether it was an answer.
+    /// Processes fetched data. Returns `false` on an error that needs a retry.
     fn take(&mut self, shared: &Shared, data: PartitionData) -> bool {
         let mut history = shared.history.borrow_mut();
         let code = ErrorCode::from_code(data.error_code);
@@ -63,12 +63,12 @@ impl Reader {
         if code == Some(ErrorCode::OffsetOutOfRange)
             && (self.position + 1..=history.deleted_to(&self.place)).contains(&start)
         {
-            history.trace.note(shared.now(), format_args!("read {:?} goes on at {start}", self.place));
+            history.trace.note(shared.now(), format_args!("read {:?} skips to {start}", self.place));
             self.position = start;
             return true;
         }
         if code == Some(ErrorCode::OffsetOutOfRange) {
-            let what = format!("nothing visible goes: {:?} has no offset {} any more", self.place, self.position);
+            let what = format!("visible records were lost: {:?} no longer has offset {}", self.place, self.position);
             history.violation(shared.now(), what);
         }
         if code != Some(ErrorCode::None) {
@@ -81,22 +81,25 @@ impl Reader {
             let Ok(batch) = batch else { break };
             for record in batch.records(Limits::default()) {
                 let Ok(record) = record else {
-                    history
-                        .violation(shared.now(), format!("records are whole: {:?} at {}", self.place, self.position));
+                    history.violation(
+                        shared.now(),
+                        format!("corrupt record in {:?} at offset {}", self.place, self.position),
+                    );
                     return false;
                 };
                 if record.offset < self.position {
                     continue;
                 }
                 if record.offset >= data.high_watermark {
-                    let what = format!("only what is committed: {:?} {} is visible", self.place, record.offset);
+                    let what = format!("uncommitted record is visible: {:?} offset {}", self.place, record.offset);
                     history.violation(shared.now(), what);
                 }
                 match record.value.as_deref().and_then(Value::from_bytes) {
                     Some(value) => history.seen(shared.now(), &self.place, record.offset, value),
-                    None => {
-                        history.violation(shared.now(), format!("strange record: {:?} {}", self.place, record.offset))
-                    }
+                    None => history.violation(
+                        shared.now(),
+                        format!("unexpected record: {:?} offset {}", self.place, record.offset),
+                    ),
                 }
                 self.position = record.offset + 1;
             }

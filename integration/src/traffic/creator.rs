@@ -1,4 +1,4 @@
-//! Makes topics: first that of the load, then one after the other.
+//! Creates the load topic, then keeps creating other topics.
 
 use std::rc::Rc;
 
@@ -44,7 +44,7 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
     }
 }
 
-/// Tries until the topic is there.
+/// Retries until the topic exists.
 async fn create(
     shared: &Shared,
     client: &mut Client,
@@ -73,9 +73,9 @@ async fn create(
                 history.topics.insert(name.to_owned(), result.topic_id);
                 true
             }
-            // An earlier attempt was served and its answer lost.
+            // An earlier attempt succeeded, but its response was lost.
             (Some(ErrorCode::TopicAlreadyExists), _) => true,
-            // Who did not wait for the outcome does not know it: it may still come about, as in Kafka.
+            // The outcome is unknown: as in Kafka, the topic may still be created.
             (None | Some(ErrorCode::RequestTimedOut), _) => {
                 history.doubted_topics.insert(name.to_owned());
                 false
@@ -86,7 +86,7 @@ async fn create(
     .await;
 }
 
-/// Asks one node after the other until `is_done` with what it answered, if it did.
+/// Sends the request to random nodes until `is_done` accepts the result.
 async fn insist<R: Request>(
     client: &mut Client,
     request: &R,
@@ -103,10 +103,10 @@ async fn insist<R: Request>(
     }
 }
 
-/// Tries until the topic is gone.
+/// Retries until the topic is deleted.
 async fn delete(shared: &Shared, client: &mut Client, name: &str) {
     {
-        // From now on it may be gone.
+        // From now on the topic may be missing.
         let mut history = shared.history.borrow_mut();
         history.topics.remove(name);
         history.grown.remove(name);
@@ -119,7 +119,7 @@ async fn delete(shared: &Shared, client: &mut Client, name: &str) {
         let mut history = shared.history.borrow_mut();
         history.trace.note(shared.now(), format_args!("delete {name} at {node}: {code:?}"));
         let is_gone = matches!(code, Some(ErrorCode::None | ErrorCode::UnknownTopicOrPartition));
-        // A request to make it that was never answered, or not in time, may still come into effect.
+        // A creation request that timed out may still take effect.
         if is_gone && !history.doubted_topics.contains(name) {
             history.gone.insert(name.to_owned());
         }
@@ -128,7 +128,7 @@ async fn delete(shared: &Shared, client: &mut Client, name: &str) {
     .await;
 }
 
-/// Tries until the topic has a partition more, if it is there.
+/// Retries until the topic has a second partition, if the topic exists.
 async fn grow(shared: &Shared, client: &mut Client, name: &str) {
     const COUNT: u8 = 2;
     if !shared.history.borrow().topics.contains_key(name) {
@@ -142,7 +142,7 @@ async fn grow(shared: &Shared, client: &mut Client, name: &str) {
         let code = result.and_then(|result| ErrorCode::from_code(result.error_code));
         let mut history = shared.history.borrow_mut();
         history.trace.note(shared.now(), format_args!("grow {name} at {node}: {code:?}"));
-        // It has as many already after an attempt whose answer was lost.
+        // INVALID_PARTITIONS means that an earlier attempt succeeded, but its response was lost.
         let has_grown = matches!(code, Some(ErrorCode::None | ErrorCode::InvalidPartitions));
         if has_grown {
             history.grown.insert(name.to_owned(), COUNT.into());

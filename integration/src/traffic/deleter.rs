@@ -1,4 +1,4 @@
-//! Deletes records of a partition from its begin, again and again, as far as they were acknowledged.
+//! Repeatedly deletes a prefix of a partition's acknowledged records.
 
 use std::rc::Rc;
 
@@ -39,7 +39,7 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
             };
             let what = format_args!("delete {place:?} below {offset}: {code:?}");
             shared.history.borrow_mut().trace.note(shared.now(), what);
-            // Before the begin of the log, or above what a new leader knows to be committed.
+            // The offset may be below the log start, or above a new leader's high watermark.
             let settled = code == Some(ErrorCode::None) || (code == Some(ErrorCode::OffsetOutOfRange) && !last);
             if settled || (!last && shared.draining()) {
                 break;

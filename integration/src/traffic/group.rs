@@ -1,4 +1,4 @@
-//! What clients ask a group's coordinator.
+//! Requests to the group coordinator.
 
 use bytestring::ByteString;
 use goatq_protocol::ErrorCode;
@@ -15,17 +15,17 @@ const FIND_COORDINATOR: i16 = 4;
 const OFFSET_COMMIT: i16 = 9;
 const OFFSET_FETCH: i16 = 8;
 
-/// Who commits.
+/// The identity used in an offset commit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Committer {
     pub(super) group: &'static str,
-    /// Empty for somebody outside.
+    /// Empty for a non-member.
     pub(super) member: ByteString,
-    /// -1 for somebody outside.
+    /// -1 for a non-member.
     pub(super) generation: i32,
 }
 
-/// The coordinator of a group, as some node knows it.
+/// Finds a group's coordinator through a random node.
 pub(super) async fn coordinator(client: &mut Client, group: &'static str) -> i32 {
     let request = FindCoordinatorRequest { coordinator_keys: vec![group.into()], ..FindCoordinatorRequest::default() };
     loop {
@@ -39,7 +39,7 @@ pub(super) async fn coordinator(client: &mut Client, group: &'static str) -> i32
     }
 }
 
-/// Commits an offset of a partition of the load; `None` without an answer.
+/// Commits an offset for a load partition. Returns `None` if there is no response.
 pub(super) async fn commit(
     client: &mut Client,
     node: i32,
@@ -65,7 +65,7 @@ pub(super) async fn commit(
     ErrorCode::from_code(partition.error_code)
 }
 
-/// The committed offset of a partition of the load, -1 if there is none; `None` without an answer.
+/// Fetches the committed offset of a load partition, which is -1 if unset. Returns `None` if the request fails.
 pub(super) async fn committed(client: &mut Client, node: i32, group: &'static str, partition: i32) -> Option<i64> {
     let topic = OffsetFetchRequestTopics {
         name: LOAD.into(),

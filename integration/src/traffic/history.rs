@@ -1,4 +1,4 @@
-//! What clients did, were told and saw.
+//! The history of the clients' requests, acknowledgements and reads.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -7,20 +7,20 @@ use goatq_protocol::Uuid;
 
 use super::trace::Trace;
 
-/// A partition, by the name of its topic.
+/// A topic name and partition index.
 pub type Place = (String, i32);
 
-/// A value is unique: who made it, and the how manieth of that producer for that partition it is.
+/// A record value that is unique within its partition: the producer and a counter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Value {
     /// The producer.
     pub producer: u32,
-    /// Grows by one with each record of the producer for one partition.
+    /// Incremented with each record that the producer sends to the partition.
     pub number: u32,
 }
 
 impl Value {
-    /// As a record holds it.
+    /// Encodes the value.
     pub fn to_bytes(self) -> [u8; 8] {
         let mut bytes = [0; 8];
         bytes[..4].copy_from_slice(&self.producer.to_be_bytes());
@@ -28,7 +28,7 @@ impl Value {
         bytes
     }
 
-    /// From the value of a record; padding may follow.
+    /// Decodes a record value, ignoring trailing padding.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let (producer, rest) = bytes.split_first_chunk::<4>()?;
         let (number, _) = rest.split_first_chunk::<4>()?;
@@ -36,89 +36,92 @@ impl Value {
     }
 }
 
-/// What became of a transaction, as far as its producer knows.
+/// A transaction's outcome as known to its producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fate {
-    /// It was told so.
+    /// The commit was acknowledged.
     Committed,
-    /// It was told so, or never asked for a commit.
+    /// The abort was confirmed, or no commit was requested.
     Aborted,
-    /// It asked for a commit and does not know.
+    /// A commit was requested, but its outcome is unknown.
     Doubtful,
 }
 
-/// What members of a share group said and were told, by partition of the load.
+/// The share group's acknowledgements, by load partition.
 #[derive(Debug, Default)]
 pub struct Queue {
-    /// It begins with the first record.
+    /// Whether the group's start offsets were set to 0.
     pub begun: bool,
-    /// Offsets that somebody has accepted, whatever came of it.
+    /// Offsets for which an accept was sent, whatever the result.
     pub said: BTreeMap<i32, BTreeSet<i64>>,
-    /// Those of which it was acknowledged, and when.
+    /// Offsets whose accept was confirmed, and when.
     pub accepted: BTreeMap<i32, BTreeMap<i64, Duration>>,
 }
 
 /// The history of a run.
 #[derive(Debug, Default)]
 pub struct History {
-    /// All that happened.
+    /// The event trace.
     pub trace: Trace,
-    /// Values that were sent, whatever came of them.
+    /// Values that were sent, whatever the result.
     pub sent: BTreeMap<Place, BTreeSet<Value>>,
-    /// Values of producers that do not care: nobody promised anything of them.
+    /// Values from best-effort producers, which have no delivery guarantee.
     pub careless: BTreeMap<Place, BTreeSet<Value>>,
-    /// Below which offset somebody has asked for records to be deleted.
+    /// The highest DeleteRecords offset requested.
     pub deleted: BTreeMap<Place, i64>,
     /// Values that were acknowledged by all in-sync replicas, with their offsets.
     pub acked: BTreeMap<Place, BTreeMap<Value, i64>>,
-    /// What was seen at an offset, by whomever: an acknowledgement, or a reader.
+    /// The value observed at each offset, through an acknowledgement or a fetch.
     pub content: BTreeMap<Place, BTreeMap<i64, Value>>,
-    /// Transactions, by the value that each wrote to these partitions.
+    /// The partitions and outcome of each transaction, keyed by the value it wrote.
     pub transactions: BTreeMap<Value, (Vec<i32>, Fate)>,
     /// A node's wall clock has jumped, so transactions may time out early.
     pub clock_jumped: bool,
     /// Topics whose creation was acknowledged.
     pub topics: BTreeMap<String, Uuid>,
-    /// Topics whose deletion was acknowledged. Names are not given again.
+    /// Topics whose deletion was acknowledged. Names are not reused.
     pub gone: BTreeSet<String>,
-    /// Topics of which a request to make them was not answered.
+    /// Topics with a creation request whose outcome is unknown.
     pub doubted_topics: BTreeSet<String>,
-    /// Topics that were acknowledged to have so many partitions.
+    /// Acknowledged partition counts of expanded topics.
     pub grown: BTreeMap<String, usize>,
-    /// The last committed offset of the group that was acknowledged.
+    /// The group's last acknowledged offset commit.
     pub committed: i64,
-    /// The last one that each node acknowledged.
+    /// The last commit acknowledged by each node.
     pub committed_by: BTreeMap<i32, i64>,
-    /// Of each partition of the load, the greatest offset of a member that was acknowledged.
+    /// The highest acknowledged member commit of each load partition.
     pub member_commits: BTreeMap<i32, i64>,
-    /// Committed offsets without an answer: they may still arrive, whatever was committed since.
+    /// Commits that got no response. They may still take effect, even after later commits.
     pub doubted: BTreeSet<i64>,
-    /// When each partition acknowledged something last.
+    /// The time of each partition's last acknowledgement.
     pub acked_at: BTreeMap<Place, Duration>,
     /// The longest time between two acknowledgements of one partition.
     pub gap: Duration,
-    /// Of the share group.
+    /// The share group's history.
     pub queue: Queue,
-    /// What must not be.
+    /// Invariant violations.
     pub violations: Vec<String>,
 }
 
 impl History {
-    /// Something must not be.
+    /// Records a violation.
     pub fn violation(&mut self, at: Duration, what: String) {
         self.trace.note(at, format_args!("VIOLATION {what}"));
         self.violations.push(what);
     }
 
-    /// A record is at an offset, somebody says.
+    /// Records that a value was observed at an offset.
     pub fn seen(&mut self, at: Duration, place: &Place, offset: i64, value: Value) {
         let before = self.content.entry(place.clone()).or_default().insert(offset, value);
         if let Some(before) = before.filter(|before| *before != value) {
-            self.violation(at, format!("repeatable reads: {place:?} at {offset} was {before:?} and is {value:?}"));
+            self.violation(
+                at,
+                format!("non-repeatable read: {place:?} at {offset} changed from {before:?} to {value:?}"),
+            );
         }
     }
 
-    /// Records were acknowledged by all replicas in sync, the first of them at `offset`; -1 where the answer did not say.
+    /// Records an `acks=all` acknowledgement of `values`, starting at `offset`.
     pub fn acknowledged(&mut self, at: Duration, place: &Place, offset: i64, values: &[Value]) {
         self.trace.note(at, format_args!("acked {place:?} {offset} {values:?}"));
         if let Some(before) = self.acked_at.insert(place.clone(), at) {
@@ -130,17 +133,17 @@ impl History {
         }
     }
 
-    /// Below this offset records of a partition may be gone.
+    /// Returns the offset below which records may have been deleted.
     pub fn deleted_to(&self, place: &Place) -> i64 {
         self.deleted.get(place).copied().unwrap_or(0)
     }
 
-    /// Behind the last record of a partition that was acknowledged.
+    /// Returns the offset after a partition's last acknowledged record.
     pub fn acked_end(&self, place: &Place) -> i64 {
         self.acked.get(place).and_then(|acked| acked.values().max()).map_or(0, |last| last + 1)
     }
 
-    /// Records acknowledged in all.
+    /// Returns the total number of acknowledged records.
     pub fn acked_count(&self) -> usize {
         self.acked.values().map(BTreeMap::len).sum()
     }

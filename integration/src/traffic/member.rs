@@ -1,8 +1,9 @@
-//! A member of a group: it joins, gets partitions, says that it is alive, commits an offset after the other for them, leaves, comes back, and
-//! is forgotten without a word. Whenever it begins anew it does so by the classic protocol or by that of KIP-848, so the group changes its own, too.
+//! A group member that joins, heartbeats, commits consecutive offsets, leaves or vanishes, and rejoins. Each new
+//! incarnation picks the classic or KIP-848 protocol at random, so the group migrates too.
 //!
-//! Each commit is one more than what was committed before, so an acknowledged one may not be below or at one that was acknowledged before
-//! it was sent: of two members that have the same partition, the one of the older generation is refused.
+//! Each commit is one higher than the previous committed offset. An acknowledged commit must therefore exceed every
+//! commit acknowledged before it was sent: if two members hold the same partition, the one from the older generation
+//! must be fenced.
 
 mod classic;
 mod consumer;
@@ -19,7 +20,7 @@ use super::group::{Committer, commit, committed, coordinator};
 use super::{PARTITIONS, Shared, Task, rest};
 
 const GROUP: &str = "members";
-/// How often the last offsets are asked for at the end, until they are there.
+/// Retries for the final offsets to become visible.
 const LAST_CHECKS: u32 = 50;
 
 pub(super) async fn run(shared: Rc<Shared>, task: Task) {
@@ -43,7 +44,7 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
 
 struct Member {
     number: u32,
-    /// How often it began anew.
+    /// How often it has joined as a new member.
     lives: u32,
     /// It uses the protocol of KIP-848.
     is_consumer: bool,
@@ -51,11 +52,11 @@ struct Member {
     id: ByteString,
     /// The coordinator.
     node: i32,
-    /// Or its epoch.
+    /// The generation or member epoch.
     generation: i32,
-    /// What was committed of the partitions that it has.
+    /// The committed offsets of its assigned partitions.
     positions: BTreeMap<i32, i64>,
-    /// Whose partitions they are, once the coordinator has said so.
+    /// The topic id, once the coordinator has sent an assignment.
     topic: Uuid,
 }
 
@@ -65,7 +66,7 @@ impl Member {
         Self { number, lives: 0, is_consumer: false, id, node: 0, generation: -1, positions, topic: Uuid::ZERO }
     }
 
-    /// Whether it is in the group, knows its partitions, and what was committed of them.
+    /// Joins the group and fetches the committed offsets of its assignment. Returns whether that succeeded.
     async fn enter(&mut self, shared: &Shared, client: &mut Client) -> bool {
         self.positions.clear();
         self.node = coordinator(client, GROUP).await;
@@ -82,12 +83,15 @@ impl Member {
         if !self.take(client, mine).await {
             return false;
         }
-        let what = format_args!("{} has {:?} in {} at {}", self.id, self.positions, self.generation, self.node);
+        let what = format_args!(
+            "{} owns {:?} in generation {} at node {}",
+            self.id, self.positions, self.generation, self.node
+        );
         shared.history.borrow_mut().trace.note(shared.now(), what);
         true
     }
 
-    /// Whether it knows what was committed of partitions that it got.
+    /// Fetches the committed offsets of newly assigned partitions. Returns whether that succeeded.
     async fn take(&mut self, client: &mut Client, partitions: Vec<i32>) -> bool {
         for partition in partitions {
             let Some(offset) = committed(client, self.node, GROUP, partition).await else { return false };
@@ -96,7 +100,8 @@ impl Member {
         true
     }
 
-    /// Goes on until it has to join again, or, if this is the end, has committed once more; whether it is still in the group.
+    /// Commits and heartbeats until it must rejoin, or commits just once if `last` is set. Returns whether it is still
+    /// a member.
     async fn work(&mut self, shared: &Shared, client: &mut Client, last: bool) -> bool {
         loop {
             rest(&mut client.rng, 250).await;
@@ -140,7 +145,7 @@ impl Member {
             Some(ErrorCode::None) => {
                 if offset <= before {
                     let what =
-                        format!("members follow one another: {partition}:{offset} was taken, after {before} was");
+                        format!("stale member was not fenced: commit {partition}:{offset} was accepted after {before}");
                     history.violation(shared.now(), what);
                 }
                 let most = history.member_commits.entry(partition).or_insert(-1);
@@ -149,7 +154,7 @@ impl Member {
                 true
             }
             Some(ErrorCode::RebalanceInProgress | ErrorCode::StaleMemberEpoch) => false,
-            // Without an answer it may still arrive, and must not do so in the name of a member that goes on.
+            // The commit may still arrive later, so this member id must not be used again.
             None | Some(ErrorCode::UnknownMemberId | ErrorCode::IllegalGeneration | ErrorCode::RequestTimedOut) => {
                 self.id = ByteString::new();
                 false
@@ -162,7 +167,7 @@ impl Member {
         if self.is_consumer { self.next_heartbeat(client).await } else { self.classic_heartbeat(client).await }
     }
 
-    /// Whoever does not hear of it misses the member soon.
+    /// Leaves the group. If the request is lost, the session soon expires.
     async fn leave(&mut self, client: &mut Client) {
         if self.is_consumer {
             self.last_heartbeat(client).await
@@ -173,7 +178,7 @@ impl Member {
     }
 }
 
-/// At the end the last offset that was acknowledged is there, or a later one.
+/// Checks that the final committed offset is at least the last acknowledged one.
 async fn check(shared: &Shared, client: &mut Client, partition: i32) {
     let mut patience = LAST_CHECKS;
     let least = shared.history.borrow().member_commits.get(&partition).copied().unwrap_or(-1);
@@ -182,7 +187,9 @@ async fn check(shared: &Shared, client: &mut Client, partition: i32) {
         match committed(client, node, GROUP, partition).await {
             Some(found) if found >= least => return,
             Some(found) if patience == 0 => {
-                let what = format!("committed offsets: {partition}:{least} of a member was taken, {node} has {found}");
+                let what = format!(
+                    "committed offset lost: {partition}:{least} was acknowledged, but node {node} returned {found}"
+                );
                 return shared.history.borrow_mut().violation(shared.now(), what);
             }
             Some(_) => patience -= 1,

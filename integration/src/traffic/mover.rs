@@ -1,4 +1,4 @@
-//! Moves replicas and leaders of the load about, and has all replicas back on every node at the end.
+//! Reassigns the load topic's replicas and runs elections, then restores the original replicas at the end.
 
 use std::rc::Rc;
 
@@ -36,7 +36,7 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
     }
 }
 
-/// As many nodes as have to be in sync at least, or one more.
+/// Picks `min.insync.replicas` random nodes, or one more.
 fn chosen(shared: &Shared, client: &mut Client) -> Vec<i32> {
     let mut nodes = shared.manner.nodes.clone();
     nodes.extend(shared.manner.newcomer.filter(|_| shared.joined.get()));
@@ -45,7 +45,7 @@ fn chosen(shared: &Shared, client: &mut Client) -> Vec<i32> {
     nodes
 }
 
-/// Preferred replicas shall lead, where they can.
+/// Requests preferred leader elections.
 async fn elect(shared: &Shared, client: &mut Client) {
     let request = ElectLeadersRequest { timeout_ms: 1_000, ..ElectLeadersRequest::default() };
     let node = client.any();
@@ -54,7 +54,7 @@ async fn elect(shared: &Shared, client: &mut Client) {
     shared.history.borrow_mut().trace.note(shared.now(), format_args!("elect at {node}: {code:?}"));
 }
 
-/// Whether a partition is on its way to these replicas.
+/// Requests a reassignment and returns whether it was accepted.
 async fn move_to(shared: &Shared, client: &mut Client, partition: i32, replicas: Vec<i32>) -> bool {
     let part = ReassignablePartition { partition_index: partition, replicas: Some(replicas.clone()) };
     let topic = ReassignableTopic { name: LOAD.into(), partitions: vec![part] };

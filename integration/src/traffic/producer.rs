@@ -1,4 +1,5 @@
-//! An idempotent producer on one partition: a batch is sent until it is acknowledged by all replicas in sync, and only then the next.
+//! An idempotent `acks=all` producer for one partition. It retries each batch until acknowledged before sending the
+//! next.
 
 use std::rc::Rc;
 
@@ -15,7 +16,7 @@ use super::{Shared, Task, rest};
 
 const INIT_PRODUCER_ID: i16 = 4;
 const PRODUCE: i16 = 9;
-/// What `base_offset` is where the answer does not say it.
+/// The `base_offset` when the response has none.
 const UNKNOWN: i64 = -1;
 
 pub(super) async fn run(shared: Rc<Shared>, task: Task) {
@@ -50,7 +51,7 @@ struct Producer {
     id: (i64, i16),
     name: u32,
     place: Place,
-    /// Number of the next value; sequences are the same numbers.
+    /// The next value's number, which is also its sequence number.
     next: u32,
 }
 
@@ -80,20 +81,20 @@ impl Producer {
         }
     }
 
-    /// Notes what a node said; whether that was the last word.
+    /// Records a produce result and returns whether it is final.
     fn settled(&self, shared: &Shared, values: &[Value], code: Option<ErrorCode>, offset: i64) -> bool {
         let mut history = shared.history.borrow_mut();
         match code {
             Some(ErrorCode::None) if offset >= 0 => history.acknowledged(shared.now(), &self.place, offset, values),
             Some(ErrorCode::None | ErrorCode::DuplicateSequenceNumber) => {
-                let what = format!("acknowledgements: {:?} {values:?} {code:?} without an offset", self.place);
+                let what = format!("acknowledgement without an offset: {:?} {values:?} {code:?}", self.place);
                 history.violation(shared.now(), what);
             }
-            // Each batch is acknowledged before the next is sent: whoever leads knows all earlier ones.
+            // Each batch is acknowledged before the next is sent, so every leader must know all earlier ones.
             Some(
                 ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId | ErrorCode::InvalidProducerEpoch,
             ) => {
-                let what = format!("producers are remembered: {:?} {values:?} is refused: {code:?}", self.place);
+                let what = format!("producer state lost: {:?} {values:?} was rejected with {code:?}", self.place);
                 history.violation(shared.now(), what);
             }
             code => {
@@ -120,9 +121,9 @@ impl Producer {
             let mut bytes = value.to_bytes().to_vec();
             bytes.resize(bytes.len() + padding, 0);
             let record = NewRecord { timestamp: wall_ms, value: Some(&bytes), ..NewRecord::default() };
-            builder.push(record).expect("a small record");
+            builder.push(record).expect("a small record always fits");
         }
-        builder.build().expect("a small batch")
+        builder.build().expect("a small batch always encodes")
     }
 
     fn request(&self, batch: Bytes) -> ProduceRequest {

@@ -1,4 +1,4 @@
-//! How clients reach nodes, and what time it is to them: the seam between simulated and real.
+//! The clients' network and clock interface, with simulated and real implementations.
 
 use std::io;
 use std::time::Duration;
@@ -13,12 +13,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket for S {}
 
 /// A network and clocks.
 pub trait Reach {
-    /// Connects to the listener for clients of a node.
+    /// Connects to a node's client listener.
     fn connect(&self, node: i32) -> LocalBoxFuture<'_, io::Result<Box<dyn Socket>>>;
 
-    /// Time since the begin.
+    /// Returns the time since the start.
     fn now(&self) -> Duration;
 
-    /// Wall time, ms.
+    /// Returns the wall time in milliseconds.
     fn wall_ms(&self) -> i64;
 }

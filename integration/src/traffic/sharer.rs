@@ -1,7 +1,8 @@
-//! A member of a share group: it takes records of the load, accepts most of them, gives some back, forgets others, leaves, and comes back.
+//! A share group member that fetches from the load topic. It accepts most records, releases or abandons others, and
+//! sometimes leaves and rejoins.
 //!
-//! What it was told is accepted nobody can accept later: a leader that does not know yet of the next one may give it out again, but what is said of
-//! it then does not count. In the end every record was accepted by somebody.
+//! Once an accept is confirmed, no member may accept that record again. A stale leader may redeliver it, but the
+//! acknowledgement must then fail. By the end, every record must have been accepted.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -32,7 +33,7 @@ const SHARE_ACKNOWLEDGE: i16 = 1;
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
 
-/// Records of a partition that a member has.
+/// Acquired offset ranges by partition.
 type Got = BTreeMap<i32, Vec<(i64, i64)>>;
 
 pub(super) async fn run(shared: Rc<Shared>, task: Task) {
@@ -55,7 +56,7 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
     }
 }
 
-/// Has the group begin with the first record, before it has members.
+/// Sets the group's start offsets to 0 before any member joins.
 async fn begin(client: &mut Client) {
     let partition = |partition_index| AlterSharePartition { partition_index, start_offset: 0 };
     let topic = AlterShareTopic { topic_name: LOAD.into(), partitions: (0..PARTITIONS).map(partition).collect() };
@@ -78,12 +79,12 @@ struct Sharer {
     epoch: i32,
     topic: Uuid,
     partitions: Vec<i32>,
-    /// With each leader: the epoch of the next request.
+    /// The next share session epoch for each leader.
     sessions: BTreeMap<i32, i32>,
 }
 
 impl Sharer {
-    /// Until it feels like leaving, or every record is accepted: whether that is so.
+    /// Consumes until it randomly leaves (`false`) or every record is accepted (`true`).
     async fn work(&mut self, shared: &Shared, client: &mut Client) -> bool {
         loop {
             self.beat(client).await;
@@ -134,7 +135,7 @@ impl Sharer {
 
     async fn leave(&mut self, client: &mut Client) {
         let node = coordinator(client, GROUP).await;
-        // If nobody hears of it, its time-out ends it.
+        // If this request is lost, the session times out.
         let _ = client.ask(node, &self.heartbeat(-1), HEARTBEAT).await;
         for (node, epoch) in std::mem::take(&mut self.sessions) {
             if epoch > 0 {
@@ -145,7 +146,7 @@ impl Sharer {
         }
     }
 
-    /// Records of partitions that a node leads.
+    /// Acquires records from partitions led by `node`.
     async fn take(&mut self, shared: &Shared, client: &mut Client, node: i32, partitions: &[i32]) -> Got {
         let partition =
             |partition_index: &i32| ShareFetchPartition { partition_index: *partition_index, ..Default::default() };
@@ -178,13 +179,18 @@ impl Sharer {
             let index = partition.partition_index;
             if partition.error_code != 0 {
                 let code = ErrorCode::from_code(partition.error_code);
-                history.trace.note(shared.now(), format_args!("{} gets nothing of {index}: {code:?}", self.id));
+                history
+                    .trace
+                    .note(shared.now(), format_args!("{} failed to fetch partition {index}: {code:?}", self.id));
                 client.forget(&(LOAD.to_owned(), index));
             }
             let records: Vec<_> =
                 partition.acquired_records.iter().map(|run| (run.first_offset, run.last_offset)).collect();
             if !records.is_empty() {
-                history.trace.note(shared.now(), format_args!("{} has {records:?} of {index} by {node}", self.id));
+                history.trace.note(
+                    shared.now(),
+                    format_args!("{} acquired {records:?} of partition {index} from node {node}", self.id),
+                );
                 got.insert(index, records);
             }
         }
@@ -205,7 +211,7 @@ impl Sharer {
         }
     }
 
-    /// Says what became of records, or nothing at all.
+    /// Accepts, releases or abandons the acquired records at random.
     async fn settle(&mut self, shared: &Shared, client: &mut Client, node: i32, got: Got) {
         let chance = if shared.draining() { 1.0 } else { client.rng.random_range(0.0..1.0) };
         if chance < 0.05 {
@@ -238,14 +244,17 @@ impl Sharer {
         for partition in answer.responses.into_iter().flat_map(|topic| topic.partitions) {
             let index = partition.partition_index;
             let code = ErrorCode::from_code(partition.error_code);
-            history.trace.note(shared.now(), format_args!("{} said {verdict} of {index}: {code:?}", self.id));
+            history.trace.note(
+                shared.now(),
+                format_args!("{} acknowledged partition {index} with type {verdict}: {code:?}", self.id),
+            );
             if code == Some(ErrorCode::None) && verdict == ACCEPT {
                 let accepted = history.queue.accepted.entry(index).or_default();
                 let twice = offsets(&index).find(|offset| accepted.get(offset).is_some_and(|at| *at < asked));
                 accepted.extend(offsets(&index).map(|offset| (offset, shared.now())));
                 if let Some(offset) = twice {
                     let what =
-                        format!("what is accepted is nobody's: {offset} of {index} is accepted again by {}", self.id);
+                        format!("offset {offset} of partition {index} was accepted a second time, by {}", self.id);
                     history.violation(shared.now(), what);
                 }
             }
@@ -253,7 +262,7 @@ impl Sharer {
     }
 }
 
-/// Whether nothing comes any more, and every record was accepted, as far as members know.
+/// Whether the producers have finished and an accept was sent for every record.
 fn is_done(shared: &Shared) -> bool {
     let history = shared.history.borrow();
     let is_done = |place| {

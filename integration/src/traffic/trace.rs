@@ -1,24 +1,24 @@
-//! What happened, in order: a hash of all of it, and the last of it in words.
+//! The ordered event trace: a hash of all events and the text of the latest.
 
 use std::collections::VecDeque;
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-/// Lines that are kept for people.
+/// Number of lines kept for debugging.
 const LINES: usize = 400;
 
-/// A trace. Two runs are the same if their hashes are.
+/// An event trace. Equal hashes mean identical runs.
 #[derive(Debug, Default)]
 pub struct Trace {
     hash: DefaultHasher,
     lines: VecDeque<String>,
-    /// Prints every line as it comes.
+    /// Whether to print each line as it is recorded.
     pub loud: bool,
 }
 
 impl Trace {
-    /// Something happened.
+    /// Records an event.
     pub fn note(&mut self, at: Duration, what: fmt::Arguments<'_>) {
         let line = format!("{:>10.3} {what}", at.as_secs_f64());
         line.hash(&mut self.hash);

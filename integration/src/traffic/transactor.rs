@@ -27,12 +27,12 @@ use super::{ATOMIC, PARTITIONS, Shared, Task, rest};
 const FIND_COORDINATOR: i16 = 3;
 const INIT_PRODUCER_ID: i16 = 4;
 const ADD_PARTITIONS: i16 = 3;
-/// Versions of requests of producers that keep their epoch, and of those with one for each transaction.
+/// Request versions without and with per-transaction epoch bumps.
 const PRODUCE: [i16; 2] = [9, 12];
 const END: [i16; 2] = [3, 5];
-/// Its values can be told from those of others.
+/// Keeps its values distinct from those of other producers.
 const FIRST_NAME: u32 = 2_000;
-/// How long a transaction may take: now and then one takes longer.
+/// The transaction timeout, short enough to expire occasionally.
 const TIMEOUT_MS: i32 = 8_000;
 
 pub(super) async fn run(shared: Rc<Shared>, task: Task) {
@@ -71,14 +71,14 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
             rest(&mut client.rng, 1_200).await;
         }
     }
-    // Nobody begins anew before the last transaction has all its markers.
+    // InitProducerId succeeds only after all markers of the last transaction are written.
     transactor.init(&shared, &mut client).await;
 }
 
 struct Transactor {
     id: ByteString,
     name: u32,
-    /// It has an epoch for each transaction.
+    /// Whether the epoch is bumped with each transaction.
     bumps: bool,
     producer: (i64, i16),
     /// The next sequence of each partition, in this epoch.
@@ -92,13 +92,13 @@ struct Transactor {
     needs_init: bool,
 }
 
-/// What an answer says.
+/// Converts a numeric error code.
 fn code(code: i16) -> ErrorCode {
     ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
 }
 
 impl Transactor {
-    /// Asks the coordinator, wherever it is by now. `None` without an answer.
+    /// Sends a request to the coordinator, finding it first if needed. Returns `None` if there is no response.
     async fn ask<R: Request>(&mut self, client: &mut Client, request: &R, version: i16) -> Option<R::Response> {
         if self.coordinator.is_none() {
             let find =
@@ -134,7 +134,7 @@ impl Transactor {
         }
     }
 
-    /// Begins, or begins anew: what was under way is aborted.
+    /// Initializes the producer, aborting any open transaction.
     async fn init(&mut self, shared: &Shared, client: &mut Client) {
         let request = InitProducerIdRequest {
             transactional_id: Some(self.id.clone()),
@@ -155,7 +155,7 @@ impl Transactor {
                         .history
                         .borrow_mut()
                         .trace
-                        .note(shared.now(), format_args!("{} begins: {refused:?}", self.id));
+                        .note(shared.now(), format_args!("{} InitProducerId failed: {refused:?}", self.id));
                     self.coordinator = self.coordinator.filter(|_| refused == Some(ErrorCode::ConcurrentTransactions));
                     rest(&mut client.rng, 200).await;
                 }
@@ -163,7 +163,7 @@ impl Transactor {
         }
     }
 
-    /// A whole transaction, and what became of it.
+    /// Runs one transaction and returns its outcome.
     async fn transaction(
         &mut self,
         shared: &Shared,
@@ -212,7 +212,7 @@ impl Transactor {
         }
     }
 
-    /// Writes the value to one partition, until it is acknowledged.
+    /// Produces the value to one partition, retrying until it is acknowledged.
     async fn produce(
         &mut self,
         shared: &Shared,
@@ -279,7 +279,7 @@ impl Transactor {
                     return if commits && is_doubtful { Fate::Doubtful } else { Fate::Aborted };
                 }
                 refused => {
-                    // It may have been done, or be done yet.
+                    // The request may have taken effect, or still may.
                     is_doubtful = true;
                     self.coordinator = self.coordinator.filter(|_| refused == Some(ErrorCode::ConcurrentTransactions));
                     rest(&mut client.rng, 100).await;
@@ -299,8 +299,10 @@ fn request(
         BatchOptions { producer_id, producer_epoch, base_sequence, transactional: true, ..BatchOptions::default() };
     let mut builder = BatchBuilder::new(options);
     let bytes = value.to_bytes();
-    builder.push(NewRecord { timestamp, value: Some(&bytes), ..NewRecord::default() }).expect("a small record");
-    let records: Bytes = builder.build().expect("a small batch");
+    builder
+        .push(NewRecord { timestamp, value: Some(&bytes), ..NewRecord::default() })
+        .expect("a small record always fits");
+    let records: Bytes = builder.build().expect("a small batch always encodes");
     let data = PartitionProduceData { index, records: Some(records.into()) };
     let topic = TopicProduceData { name: ATOMIC.into(), partition_data: vec![data], ..TopicProduceData::default() };
     ProduceRequest { transactional_id: Some(id.clone()), acks: -1, timeout_ms: 1_000, topic_data: vec![topic] }

@@ -1,4 +1,4 @@
-//! What must be true at the end: of all that clients were told and saw, and of every replica's log.
+//! End-of-run checks on the client history and every replica's log.
 
 pub mod acknowledged;
 pub mod duplicates;
@@ -20,18 +20,18 @@ pub struct Stored {
     pub epoch: i32,
     /// Its value, if it is one of the workload's.
     pub value: Option<Value>,
-    /// What it is to a transaction.
+    /// Its role in a transaction, if any.
     pub part: Option<Part>,
 }
 
-/// What a record is to the transaction of a producer.
+/// A record's role in a transaction, with the producer id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Part {
-    /// A part of it.
+    /// Transactional data.
     Of(i64),
-    /// Its end, committed.
+    /// A commit marker.
     Commit(i64),
-    /// Its end, aborted.
+    /// An abort marker.
     Abort(i64),
 }
 
@@ -49,20 +49,20 @@ impl Part {
 /// The log of one replica.
 #[derive(Debug, Default)]
 pub struct Replica {
-    /// What it takes for committed.
+    /// The replica's high watermark.
     pub high_watermark: i64,
     /// Its records by offset.
     pub records: BTreeMap<i64, Stored>,
 }
 
-/// Every replica of the partitions of clients, by node.
+/// Every replica of the workload's partitions, by node.
 pub type Replicas = BTreeMap<Place, BTreeMap<i32, Replica>>;
 
 impl Replica {
-    /// Takes the records of whole batches; the offset behind them, if there are any.
+    /// Adds the records of complete batches and returns the next offset, if there were any.
     ///
     /// # Errors
-    /// They are damaged.
+    /// Fails if a batch is corrupt.
     pub fn take(&mut self, bytes: &Bytes) -> Result<Option<i64>, String> {
         let mut next = None;
         for batch in split(bytes) {
@@ -81,7 +81,7 @@ impl Replica {
     }
 }
 
-/// Everything that is wrong with a history and what replicas have at the end of it.
+/// Runs all checks and returns the violations.
 pub fn check(history: &History, replicas: &Replicas) -> Vec<String> {
     let mut wrong = acknowledged::check(history, replicas);
     wrong.extend(duplicates::check(history, replicas));

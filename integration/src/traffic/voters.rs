@@ -1,4 +1,4 @@
-//! Gives controllers a vote and takes it from others, where there are more of them than voters.
+//! Adds and removes voters when there are more controllers than voters.
 
 use std::rc::Rc;
 
@@ -16,9 +16,10 @@ use super::{Shared, Task, rest};
 const DESCRIBE_QUORUM: i16 = 2;
 const ADD_RAFT_VOTER: i16 = 0;
 const REMOVE_RAFT_VOTER: i16 = 0;
-/// As many votes as there are in the long run.
+/// The target number of voters.
 const VOTERS: usize = 3;
-/// Who may lose a vote beside the newcomer: a node whose configuration names three voters of which two have no vote does not start.
+/// The only original voter that may be removed. A node refuses to start if two of its three configured voters are no
+/// longer voters.
 const FREE_TO_GO: i32 = 1;
 
 pub(super) async fn run(shared: Rc<Shared>, task: Task) {
@@ -40,7 +41,7 @@ async fn describe(client: &mut Client, node: i32) -> Option<DescribeQuorumPartit
     (answer.error_code == 0 && partition.error_code == 0).then_some(partition)
 }
 
-/// One vote more where there are few, one less where there are many.
+/// Adds a voter if the count is at or below the target, and otherwise removes one.
 async fn change(shared: &Shared, client: &mut Client, node: i32, quorum: &DescribeQuorumPartition) {
     let voters = &quorum.current_voters;
     let gives = voters.len() <= VOTERS;
@@ -69,7 +70,7 @@ async fn change(shared: &Shared, client: &mut Client, node: i32, quorum: &Descri
         let request = RemoveRaftVoterRequest { voter_id, voter_directory_id, ..RemoveRaftVoterRequest::default() };
         client.ask(node, &request, REMOVE_RAFT_VOTER).await.map(|answer| answer.error_code)
     };
-    let what = if gives { "is given" } else { "loses" };
-    let line = format_args!("{voter_id} {what} a vote, {} have one: {:?}", voters.len(), answer.ok());
+    let what = if gives { "add" } else { "remove" };
+    let line = format_args!("{what} voter {voter_id}, with {} current voters: {:?}", voters.len(), answer.ok());
     shared.history.borrow_mut().trace.note(shared.now(), line);
 }

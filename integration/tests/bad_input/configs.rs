@@ -1,4 +1,4 @@
-//! Configs that nobody may read, or set to this.
+//! Invalid config requests, and the redaction of secrets.
 
 use anyhow::Context;
 use goatq_protocol::message::describe_configs::{
@@ -20,26 +20,30 @@ const APPEND: i8 = 2;
 const RETENTION: &str = "retention.ms";
 
 pub(crate) const ROWS: &[Row] = &[
-    row("79 secrets", secrets, "none told"),
-    row("79 configs of a topic that is not there", |b| describe(b, TOPIC, "absent"), "3 UNKNOWN_TOPIC_OR_PARTITION"),
-    row("79 configs of a broker that is not there", |b| describe_named(b, BROKER, "77"), "42 INVALID_REQUEST"),
-    row("79 configs of a broker that is no number", |b| describe_named(b, BROKER, "x"), "42 INVALID_REQUEST"),
-    row("79 configs of nothing known", |b| describe_named(b, 99, "x"), "42 INVALID_REQUEST"),
+    row("79 secrets", secrets, "none exposed"),
+    row("79 describe an unknown topic", |b| describe(b, TOPIC, "absent"), "3 UNKNOWN_TOPIC_OR_PARTITION"),
+    row("79 describe an unknown broker", |b| describe_named(b, BROKER, "77"), "42 INVALID_REQUEST"),
+    row("79 describe a non-numeric broker id", |b| describe_named(b, BROKER, "x"), "42 INVALID_REQUEST"),
+    row("79 describe an unknown resource type", |b| describe_named(b, 99, "x"), "42 INVALID_REQUEST"),
     row("80 an unknown key", |b| set(b, "no.such.key", "1"), "40 INVALID_CONFIG"),
-    row("80 a value that is no number", |b| set(b, RETENTION, "soon"), "40 INVALID_CONFIG"),
+    row("80 a non-numeric value", |b| set(b, RETENTION, "soon"), "40 INVALID_CONFIG"),
     row("80 a value out of range", |b| set(b, RETENTION, "-2"), "40 INVALID_CONFIG"),
-    row("80 a policy that is none", |b| set(b, "cleanup.policy", "burn"), "40 INVALID_CONFIG"),
+    row("80 an invalid cleanup policy", |b| set(b, "cleanup.policy", "burn"), "40 INVALID_CONFIG"),
     row("80 no value", |b| alter(b, vec![change(SET, RETENTION, None)]), "42 INVALID_REQUEST"),
-    // Kafka trips over it.
+    // Kafka fails with an internal error.
     row("80 no such operation", |b| alter(b, vec![change(9, RETENTION, Some("1"))]), "42 INVALID_REQUEST")
         .kafka("-1 UNKNOWN_SERVER_ERROR"),
-    row("80 added to what is no list", |b| alter(b, vec![change(APPEND, RETENTION, Some("1"))]), "40 INVALID_CONFIG"),
+    row(
+        "80 append to a non-list config",
+        |b| alter(b, vec![change(APPEND, RETENTION, Some("1"))]),
+        "40 INVALID_CONFIG",
+    ),
     row("80 one key twice", twice, "42 INVALID_REQUEST"),
-    row("80 what was never set taken away", |b| alter(b, vec![change(DELETE, "segment.ms", None)]), "0 NONE"),
+    row("80 delete an unset config", |b| alter(b, vec![change(DELETE, "segment.ms", None)]), "0 NONE"),
     row("80 one of two keys unknown", half, "40 INVALID_CONFIG, retention.ms as before"),
-    row("80 a topic that is not there", absent, "3 UNKNOWN_TOPIC_OR_PARTITION"),
-    row("80 a broker that is no number", |b| alter_of(b, BROKER, "x"), "42 INVALID_REQUEST"),
-    row("80 nothing known", |b| alter_of(b, 99, "x"), "42 INVALID_REQUEST"),
+    row("80 an unknown topic", absent, "3 UNKNOWN_TOPIC_OR_PARTITION"),
+    row("80 a non-numeric broker id", |b| alter_of(b, BROKER, "x"), "42 INVALID_REQUEST"),
+    row("80 an unknown resource type", |b| alter_of(b, 99, "x"), "42 INVALID_REQUEST"),
 ];
 
 fn configs(bench: &Bench, kind: i8, name: &str) -> anyhow::Result<(i16, Vec<DescribeConfigsResourceResult>)> {
@@ -47,7 +51,7 @@ fn configs(bench: &Bench, kind: i8, name: &str) -> anyhow::Result<(i16, Vec<Desc
         DescribeConfigsResource { resource_type: kind, resource_name: name.into(), configuration_keys: None };
     let request =
         DescribeConfigsRequest { resources: vec![resource], include_synonyms: true, include_documentation: false };
-    let result = bench.ask(&request, 4)?.results.pop().context("no answer")?;
+    let result = bench.ask(&request, 4)?.results.pop().context("empty response")?;
     Ok((result.error_code, result.configs))
 }
 
@@ -61,7 +65,7 @@ fn secrets(bench: &Bench) -> anyhow::Result<Seen> {
         config.value.is_some() || config.synonyms.iter().any(|synonym| synonym.value.is_some())
     };
     let told: Vec<_> = secret.filter(told).map(|config| config.name.to_string()).collect();
-    Ok(Seen::Text(if told.is_empty() { "none told".to_owned() } else { told.join(", ") }))
+    Ok(Seen::Text(if told.is_empty() { "none exposed".to_owned() } else { told.join(", ") }))
 }
 
 fn describe(bench: &Bench, kind: i8, name: &str) -> anyhow::Result<Seen> {
@@ -79,7 +83,7 @@ fn change(config_operation: i8, name: &str, value: Option<&str>) -> AlterableCon
 fn send(bench: &Bench, resource_type: i8, name: &str, configs: Vec<AlterableConfig>) -> anyhow::Result<Seen> {
     let resource = AlterConfigsResource { resource_type, resource_name: name.into(), configs };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    Ok(Seen::Error(bench.ask(&request, 1)?.responses.pop().context("no answer")?.error_code))
+    Ok(Seen::Error(bench.ask(&request, 1)?.responses.pop().context("empty response")?.error_code))
 }
 
 fn alter(bench: &Bench, configs: Vec<AlterableConfig>) -> anyhow::Result<Seen> {

@@ -1,4 +1,4 @@
-//! What consumers ask for: offsets, limits, sessions, epochs.
+//! Invalid consumer requests: offsets, limits, sessions and epochs.
 
 use bytes::Bytes;
 use goatq_protocol::Uuid;
@@ -14,23 +14,27 @@ pub(crate) const ROWS: &[Row] = &[
     row("62 an offset below the start", |b| at(b, -1), "1 OFFSET_OUT_OF_RANGE"),
     row("62 an offset beyond the end", |b| at(b, 1_000_000), "1 OFFSET_OUT_OF_RANGE"),
     row("63 a negative wait", |b| limits(b, -5, 1, 1000), "0 NONE"),
-    row("63 2^31-1 bytes wanted at least, no time", |b| limits(b, 0, i32::MAX, 1000), "0 NONE"),
-    row("63 a negative number of bytes wanted", |b| limits(b, 0, -1, -1), "0 NONE"),
-    row("64 50,000 partitions", fifty_thousand, "50000 answers, records in 1"),
+    row("63 min_bytes of 2^31-1 with no wait", |b| limits(b, 0, i32::MAX, 1000), "0 NONE"),
+    row("63 negative byte limits", |b| limits(b, 0, -1, -1), "0 NONE"),
+    row("64 50,000 partitions", fifty_thousand, "50000 results, records in 1"),
     row("64 the first batch is larger than every limit", larger_than_limits, "one batch"),
-    row("65 a session that is not there", |b| session(b, 12_345, 7), "70 FETCH_SESSION_ID_NOT_FOUND"),
-    row("65 an epoch too far", wrong_epoch, "71 INVALID_FETCH_SESSION_EPOCH"),
-    row("65 a topic id that nobody has", unknown_id, "100 UNKNOWN_TOPIC_ID"),
+    row("65 an unknown session", |b| session(b, 12_345, 7), "70 FETCH_SESSION_ID_NOT_FOUND"),
+    row("65 a wrong session epoch", wrong_epoch, "71 INVALID_FETCH_SESSION_EPOCH"),
+    row("65 an unknown topic id", unknown_id, "100 UNKNOWN_TOPIC_ID"),
     row("65 a session by names, then by ids", names_then_ids, "106 FETCH_SESSION_TOPIC_ID_ERROR"),
     row("67 an older leader epoch", |b| epoch(b, -2, "data"), "0 NONE"),
     row("67 a later leader epoch", |b| epoch(b, 1_000, "data"), "75 UNKNOWN_LEADER_EPOCH"),
-    row("a topic that is not there", |b| epoch(b, -1, "absent"), "3 UNKNOWN_TOPIC_OR_PARTITION"),
-    row("a follower that nobody knows", stranger, "6 NOT_LEADER_OR_FOLLOWER"),
-    row("an unknown time stamp below zero", |b| offset(b, -9, 11), "35 UNSUPPORTED_VERSION"),
-    row("the largest time stamp in a version without it", |b| offset(b, -3, 6), "35 UNSUPPORTED_VERSION"),
-    row("the tiered end without tiered storage", |b| offset(b, -5, 9), "0 NONE, offset -1, epoch -1"),
-    row("what waits for upload without tiered storage", |b| offset(b, -6, 11), "0 NONE, offset -1, epoch -1"),
-    row("the local start", |b| offset(b, -4, 8), "0 NONE, offset 0, epoch 0"),
+    row("an unknown topic", |b| epoch(b, -1, "absent"), "3 UNKNOWN_TOPIC_OR_PARTITION"),
+    row("an unknown follower", stranger, "6 NOT_LEADER_OR_FOLLOWER"),
+    row("an unknown negative timestamp", |b| offset(b, -9, 11), "35 UNSUPPORTED_VERSION"),
+    row("MAX_TIMESTAMP in a version without it", |b| offset(b, -3, 6), "35 UNSUPPORTED_VERSION"),
+    row("the latest tiered offset without tiered storage", |b| offset(b, -5, 9), "0 NONE, offset -1, epoch -1"),
+    row(
+        "the earliest pending upload offset without tiered storage",
+        |b| offset(b, -6, 11),
+        "0 NONE, offset -1, epoch -1",
+    ),
+    row("the earliest local offset", |b| offset(b, -4, 8), "0 NONE, offset 0, epoch 0"),
     row("a time in the future", |b| offset(b, i64::MAX, 8), "0 NONE, offset -1, epoch -1"),
 ];
 
@@ -43,7 +47,7 @@ fn request(bench: &Bench, topic: &str, partitions: Vec<FetchPartition>) -> Fetch
     FetchRequest { max_wait_ms: 0, min_bytes: 1, topics: vec![topic], ..FetchRequest::default() }
 }
 
-/// The error of the whole answer, else that of its first partition.
+/// Returns the top-level error, or else that of the first partition.
 fn error(response: &FetchResponse) -> Seen {
     let first = response.responses.first().and_then(|topic| topic.partitions.first());
     match (response.error_code, first) {
@@ -53,7 +57,7 @@ fn error(response: &FetchResponse) -> Seen {
     }
 }
 
-/// Makes sure that there are records in the topic of this name.
+/// Ensures that the `data` topic has records.
 fn fill(bench: &Bench) -> anyhow::Result<()> {
     let mut builder = BatchBuilder::new(BatchOptions::default());
     builder.push(NewRecord { timestamp: 1_000, key: None, value: Some(&[b'x'; 5_000]), headers: &[] })?;
@@ -85,7 +89,7 @@ fn fifty_thousand(bench: &Bench) -> anyhow::Result<Seen> {
     let response = bench.ask(&request(bench, "data", partitions), 12)?;
     let answers: Vec<_> = response.responses.iter().flat_map(|topic| &topic.partitions).collect();
     let filled = answers.iter().filter(|answer| answer.records.as_ref().is_some_and(|records| !records.is_empty()));
-    Ok(Seen::Text(format!("{} answers, records in {}", answers.len(), filled.count())))
+    Ok(Seen::Text(format!("{} results, records in {}", answers.len(), filled.count())))
 }
 
 fn larger_than_limits(bench: &Bench) -> anyhow::Result<Seen> {

@@ -14,7 +14,7 @@ pub(crate) const ROWS: &[Row] = &[
     row("1 a frame of -1 bytes", |b| b.send(&[0xff; 4]), "closed"),
     row("2 a frame of 2 GiB", |b| b.send(&i32::MAX.to_be_bytes()), "closed"),
     row("3 100 MiB announced, then silence", announced_then_silence, "closed").only_here(),
-    row("4 a byte now and then", trickle, "closed").only_here(),
+    row("4 a frame sent one byte at a time", trickle, "closed").only_here(),
     row("5 an HTTP request", |b| b.send(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"), "closed"),
     row("6 a TLS hello", |b| b.send(&tls_hello()), "closed"),
     row("8 an empty frame", |b| b.send(&[0; 4]), "closed"),
@@ -23,68 +23,65 @@ pub(crate) const ROWS: &[Row] = &[
     row("10 a negative API key", |b| b.send(&sized(&header(-1, 0))), "closed"),
     row("11 an unknown version", |b| b.send(&sized(&header(3, 99))), "closed"),
     row("11 a negative version", |b| b.send(&sized(&header(3, -1))), "closed"),
-    row("11 a version of Produce that is advertised but gone", |b| b.send_body(ApiKey::Produce, 2, &[0; 20]), "closed"),
+    row("11 an advertised but removed Produce version", |b| b.send_body(ApiKey::Produce, 2, &[0; 20]), "closed"),
     row("11 an unknown version of ApiVersions", future_api_versions, "35 UNSUPPORTED_VERSION, keys [18]"),
     row("12 a client id of 32 KB", |b| client_id(b, &[b'x'; 32_767]), "served"),
     row("12 a client id that is not UTF-8", |b| client_id(b, &[0xc3, 0x28, 0xff]), "served"),
     row("12 a client id of length -2", |b| client_id_of(b, -2, &[]), "served"),
-    row("13 an odd name of software", |b| software(b, "-odd-"), "42 INVALID_REQUEST"),
-    row("13 an empty name of software", |b| software(b, ""), "42 INVALID_REQUEST"),
+    row("13 an invalid client software name", |b| software(b, "-odd-"), "42 INVALID_REQUEST"),
+    row("13 an empty client software name", |b| software(b, ""), "42 INVALID_REQUEST"),
     row("14 an array of 2^31-1 elements", |b| b.send_body(ApiKey::Metadata, 8, &i32::MAX.to_be_bytes()), "closed"),
     row("14 an array of -2 elements", |b| b.send_body(ApiKey::Metadata, 8, &metadata_8(-2)), "served"),
     row("14 an array of -2^31 elements", |b| b.send_body(ApiKey::Metadata, 8, &metadata_8(i32::MIN)), "served"),
-    row("14 -1 elements where there is no null", |b| b.send_body(ApiKey::Metadata, 0, &[0xff; 4]), "closed"),
-    // What is there is one less. Kafka computes with 32 signed bits, and anything negative is null.
+    row("14 a non-nullable array of -1 elements", |b| b.send_body(ApiKey::Metadata, 0, &[0xff; 4]), "closed"),
+    // The encoded value is the length plus one. Kafka uses signed 32-bit arithmetic and treats any negative length as
+    // null.
     row("15 a compact array of 2^31-1 elements", |b| metadata_9(b, &[0x80, 0x80, 0x80, 0x80, 0x08]), "closed"),
     row("15 a compact array of -2^31 elements", |b| metadata_9(b, &[0x81, 0x80, 0x80, 0x80, 0x08]), "served"),
     row("15 a compact array of -2 elements", |b| metadata_9(b, &[0xff, 0xff, 0xff, 0xff, 0x0f]), "served"),
-    row("15 a compact null where there is none", |b| coordinator_3(b, &[0]), "closed"),
+    row("15 a null for a non-nullable compact string", |b| coordinator_3(b, &[0]), "closed"),
     row(
-        "15 a compact string of -2 bytes where there is no null",
+        "15 a non-nullable compact string of -2 bytes",
         |b| coordinator_3(b, &[0xff, 0xff, 0xff, 0xff, 0x0f]),
         "closed",
     ),
     // A rule of Kafka 4.4.
-    row("16 1,000,001 elements that are there", million_and_one, "closed").only_here(),
+    row("16 an array with 1,000,001 actual elements", million_and_one, "closed").only_here(),
     row("17 10,001 tagged fields", |b| tags(b, 10_001), "closed").only_here(),
     row("17 10,000 tagged fields", |b| tags(b, 10_000), "served"),
     row(
-        "18 a tagged field longer than the rest",
+        "18 a tagged field that overruns the frame",
         |b| b.send_body(ApiKey::Metadata, 9, &[1, 0, 0, 0, 1, 5, 100, 1]),
         "closed",
     ),
     row(
-        "19 a length of six bytes",
+        "19 a six-byte varint length",
         |b| b.send_body(ApiKey::Metadata, 9, &[0x81, 0x80, 0x80, 0x80, 0x80, 0x00]),
         "closed",
     ),
     row("20 a string of length -2", |b| b.send_body(ApiKey::Metadata, 4, &one_name(-2, b"")), "closed"),
-    row(
-        "20 a string of length -1 where there is no null",
-        |b| b.send_body(ApiKey::Metadata, 4, &one_name(-1, b"")),
-        "closed",
-    ),
-    row("20 a string of length -2 where null may be", |b| b.send_body(ApiKey::Produce, 3, &produce_3(-2)), "served"),
-    row("20 bytes of length -1 where there is no null", |b| b.send_body(ApiKey::JoinGroup, 2, &join_2(-1)), "closed"),
+    row("20 a non-nullable string of length -1", |b| b.send_body(ApiKey::Metadata, 4, &one_name(-1, b"")), "closed"),
+    row("20 a nullable string of length -2", |b| b.send_body(ApiKey::Produce, 3, &produce_3(-2)), "served"),
+    row("20 non-nullable bytes of length -1", |b| b.send_body(ApiKey::JoinGroup, 2, &join_2(-1)), "closed"),
     row("20 bytes of length -2", |b| b.send_body(ApiKey::JoinGroup, 2, &join_2(-2)), "closed"),
     row(
-        "20 a struct of presence -2",
+        "20 a struct with presence byte -2",
         |b| b.send_body(ApiKey::DescribeTopicPartitions, 0, &[1, 0, 0, 0, 10, 0xfe, 0]),
         "served",
     ),
-    // Kafka replaces what is no text.
+    // Kafka replaces invalid UTF-8.
     row(
         "20 a name that is not UTF-8",
         |b| b.send_body(ApiKey::Metadata, 4, &one_name(3, &[0xc3, 0x28, 0xff])),
         "closed",
     )
     .kafka("served"),
-    row("20 a string longer than the rest", |b| b.send_body(ApiKey::Metadata, 4, &one_name(1000, b"abc")), "closed"),
-    row("21 bytes behind the body", |b| b.send_body(ApiKey::ApiVersions, 0, &[1, 2, 3, 4, 5]), "served"),
-    row("22 10,000 requests, no answer read", unread::flood, "cut, fewer than 10000 answers").only_here(),
-    row("23 no more to come after a request", finished_early, "served"),
-    row("24 an API of controllers", |b| b.send_body(ApiKey::Vote, 0, &[0; 30]), "closed"),
-    row("24 an API of brokers among themselves", |b| b.send_body(ApiKey::Envelope, 0, &[0; 30]), "closed"),
+    row("20 a string that overruns the frame", |b| b.send_body(ApiKey::Metadata, 4, &one_name(1000, b"abc")), "closed"),
+    row("21 trailing bytes after the body", |b| b.send_body(ApiKey::ApiVersions, 0, &[1, 2, 3, 4, 5]), "served"),
+    row("22 10,000 requests without reading a response", unread::flood, "cut, fewer than 10000 answers").only_here(),
+    row("23 half-close after a request", finished_early, "served"),
+    row("24 a controller API", |b| b.send_body(ApiKey::Vote, 0, &[0; 30]), "closed"),
+    row("24 an inter-broker API", |b| b.send_body(ApiKey::Envelope, 0, &[0; 30]), "closed"),
 ];
 
 fn header(key: i16, version: i16) -> Vec<u8> {
@@ -151,22 +148,22 @@ fn metadata_8(len: i32) -> Vec<u8> {
     body
 }
 
-/// No topics but this length, and flags.
+/// Sends Metadata v9 with this topic array length, no topics, and the flags.
 fn metadata_9(bench: &Bench, len: &[u8]) -> anyhow::Result<Seen> {
     bench.send_body(ApiKey::Metadata, 9, &[len, &[0; 4]].concat())
 }
 
-/// No key but this length.
+/// Sends FindCoordinator v3 with this key length and no key.
 fn coordinator_3(bench: &Bench, len: &[u8]) -> anyhow::Result<Seen> {
     bench.send_body(ApiKey::FindCoordinator, 3, &[len, &[0; 2]].concat())
 }
 
-/// No transactional id but this length, and nothing to append.
+/// Builds a Produce v3 body with this transactional id length and no data.
 fn produce_3(len: i16) -> Vec<u8> {
     [&len.to_be_bytes()[..], &[0xff, 0xff], &[0; 8]].concat()
 }
 
-/// One protocol, and no metadata of it but this length.
+/// Builds a JoinGroup v2 body with one protocol that has this metadata length and no metadata.
 fn join_2(len: i32) -> Vec<u8> {
     let head = [0, 1, b'g', 0, 0, 0x27, 0x10, 0, 0, 0x27, 0x10, 0, 0, 0, 1, b'c', 0, 0, 0, 1, 0, 1, b'p'];
     [&head[..], &len.to_be_bytes()].concat()
@@ -180,7 +177,7 @@ fn million_and_one(bench: &Bench) -> anyhow::Result<Seen> {
 }
 
 fn tags(bench: &Bench, count: u32) -> anyhow::Result<Seen> {
-    // No topics and three flags, then tagged fields that nobody knows, each empty.
+    // No topics and three flags, followed by unknown, empty tagged fields.
     let mut body = vec![1, 0, 0, 0];
     put_varint(&mut body, count);
     for tag in 0..count {

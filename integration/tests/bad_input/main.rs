@@ -1,10 +1,9 @@
-//! Hostile and senseless input, as one table: what is sent, and what a broker answers.
+//! A table of hostile and malformed requests with the broker's expected responses.
 //!
-//! With `BOOTSTRAP` set to the address of any Kafka broker the same rows run against it; a row says where Kafka answers
-//! otherwise, or that it cannot be asked (its deadlines are minutes, or the rule is newer than 4.3). Numbers in front of rows group
-//! what belongs together. Numbers that are missing: 7 and 25 to 39 need a listener with TLS or SASL, 66 rights, 69 groups of
-//! KIP-848, 76 more than one node, 77 client metrics; 68 and 70 are lines of `tests/groups`, 59 and 75 of `tests/transactions`, 78 is
-//! `shares`.
+//! Set `BOOTSTRAP` to run the same rows against any Kafka broker. A row notes where Kafka responds differently or must
+//! be skipped (its timeouts take minutes, or the rule is newer than 4.3). The leading numbers group related rows. Of
+//! the missing numbers, 7 and 25 to 39 need a TLS or SASL listener, 66 ACLs, 69 KIP-848 groups, 76 several nodes and 77
+//! client metrics. 68 and 70 are covered in `tests/groups`, 59 and 75 in `tests/transactions`, and 78 in `shares`.
 
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real sockets waits in real time")]
 
@@ -23,14 +22,14 @@ use std::fmt::Write;
 
 use peer::{Bench, Seen};
 
-/// What Kafka says to the same.
+/// How Apache Kafka responds to the same input.
 #[derive(Clone, Copy)]
 enum Kafka {
-    /// The same.
+    /// The same response.
     Same,
-    /// Something else, for the reason that stands beside the row.
+    /// A different response, explained next to the row.
     Says(&'static str),
-    /// Not asked.
+    /// The row is not run against Kafka.
     Skip,
 }
 
@@ -47,13 +46,13 @@ const fn row(what: &'static str, run: fn(&Bench) -> anyhow::Result<Seen>, expect
 }
 
 impl Row {
-    /// Kafka answers otherwise.
+    /// Sets Kafka's differing response.
     const fn kafka(mut self, says: &'static str) -> Self {
         self.kafka = Kafka::Says(says);
         self
     }
 
-    /// Kafka is not asked.
+    /// Skips the row against Kafka.
     const fn only_here(mut self) -> Self {
         self.kafka = Kafka::Skip;
         self
@@ -77,7 +76,7 @@ fn every_row_is_answered_as_stated() {
         if seen != expected {
             writeln!(wrong, "{}\n    expected {expected}\n    seen     {seen}", row.what).unwrap();
         }
-        assert!(bench.is_alive(), "the broker is gone after: {}", row.what);
+        assert!(bench.is_alive(), "the broker died after: {}", row.what);
     }
-    assert!(wrong.is_empty(), "of {asked} rows:\n{wrong}");
+    assert!(wrong.is_empty(), "mismatches among {asked} rows:\n{wrong}");
 }

@@ -1,4 +1,4 @@
-//! What hostile input may cost in memory.
+//! Memory bounds under hostile input.
 
 use std::time::Duration;
 
@@ -9,14 +9,14 @@ use super::peer::{Bench, Peer};
 
 const CONNECTIONS: usize = 500;
 
-/// Starts connections and says how much memory a node has more than before once it has read what came.
+/// Opens connections and returns the growth in resident memory once the node has read their data.
 fn growth(bench: &Bench, connect: impl Fn(usize) -> Peer) -> u64 {
-    let node = bench.node().expect("our own");
-    // The first connections make what all share.
+    let node = bench.node().expect("the test started this broker");
+    // Warm up shared allocations.
     drop((0..20).map(&connect).collect::<Vec<_>>());
     let before = node.resident_bytes().unwrap();
     let peers: Vec<_> = (0..CONNECTIONS).map(connect).collect();
-    // Whatever is to be read has been read when the node answers the last of several requests on other connections.
+    // Give the node time to read everything, while checking that it still accepts connections.
     for _ in 0..20 {
         assert!(bench.is_alive());
         std::thread::sleep(Duration::from_millis(10));
@@ -44,11 +44,11 @@ fn announced_frames_cost_no_more_than_what_arrived() {
 fn quiet_connections_cost_a_few_kilobytes() {
     let bench = Bench::with(Node::start(&[]).unwrap());
     let cost = growth(&bench, |_| bench.connect());
-    assert!(cost <= CONNECTIONS as u64 * 12 * 1024, "{cost} bytes for connections that say nothing");
+    assert!(cost <= CONNECTIONS as u64 * 12 * 1024, "{cost} bytes for idle connections");
     let cost = growth(&bench, |_| {
         let mut peer = bench.connect();
-        peer.ask(&ApiVersionsRequest::default(), 0).unwrap().expect("an answer");
+        peer.ask(&ApiVersionsRequest::default(), 0).unwrap().expect("expected a response");
         peer
     });
-    assert!(cost <= CONNECTIONS as u64 * 16 * 1024, "{cost} bytes for connections that have said little");
+    assert!(cost <= CONNECTIONS as u64 * 16 * 1024, "{cost} bytes for connections that sent one request");
 }

@@ -12,22 +12,22 @@ use goatq_protocol::message::metadata::{MetadataRequest, MetadataRequestTopic};
 use goatq_protocol::wire::Request;
 use goatq_protocol::{ApiKey, ErrorCode, Uuid};
 
-/// Deadline for frames and for unread replies of the broker that the test starts.
+/// The frame and response send timeouts of the broker that the test starts.
 pub(crate) const SHORT_DEADLINE_MS: u64 = 400;
 
-/// What a broker did.
+/// The broker's observed behavior.
 #[derive(Debug)]
 pub(crate) enum Seen {
-    /// It closed the connection without a word.
+    /// It closed the connection without responding.
     Closed,
-    /// It answered with this error code where the row looks.
+    /// It returned this error code in the field that the row checks.
     Error(i16),
-    /// It answered, and this is what the row looks at.
+    /// It responded; this summarizes what the row checks.
     Text(String),
 }
 
 impl Seen {
-    /// An answer as it should be to sensible input.
+    /// A normal response.
     pub(crate) fn served() -> Self {
         Self::Text("served".to_owned())
     }
@@ -55,12 +55,12 @@ pub(crate) struct Bench {
 }
 
 impl Bench {
-    /// The broker named by `BOOTSTRAP`, or one of its own, with the topics that rows use.
+    /// Uses the broker at `BOOTSTRAP` or starts one, and creates the topics that the rows need.
     pub(crate) fn start() -> Self {
         let run = std::process::id();
         let bench = match std::env::var("BOOTSTRAP") {
             Ok(bootstrap) => {
-                let address = bootstrap.to_socket_addrs().unwrap().next().expect("BOOTSTRAP is host:port");
+                let address = bootstrap.to_socket_addrs().unwrap().next().expect("BOOTSTRAP must be host:port");
                 Self { address, node: None, run }
             }
             Err(_) => {
@@ -82,27 +82,27 @@ impl Bench {
         bench
     }
 
-    /// A node of the test's own, without topics.
+    /// Wraps a node started by the test, without creating topics.
     pub(crate) fn with(node: Node) -> Self {
         Self { address: node.address(), node: Some(node), run: 0 }
     }
 
-    /// Whether it is not our own.
+    /// Whether the broker is external to the test.
     pub(crate) fn is_foreign(&self) -> bool {
         self.node.is_none()
     }
 
-    /// The process of our own broker.
+    /// Returns the broker process, if the test started it.
     pub(crate) fn node(&self) -> Option<&Node> {
         self.node.as_ref()
     }
 
-    /// Whether it still answers.
+    /// Whether the broker still accepts connections.
     pub(crate) fn is_alive(&self) -> bool {
         TcpStream::connect(self.address).is_ok()
     }
 
-    /// The name of a topic of this run.
+    /// Returns a topic's full name for this run.
     pub(crate) fn topic(&self, name: &str) -> String {
         format!("bad-input-{}-{name}", self.run)
     }
@@ -145,42 +145,42 @@ impl Bench {
         Some((topic.topic_id, topic.partitions.first().map_or(-1, |partition| partition.error_code)))
     }
 
-    /// The id of a topic of this run.
+    /// Returns the id of one of this run's topics.
     pub(crate) fn topic_id(&self, name: &str) -> Uuid {
         self.describe(name).expect("the topic exists").0
     }
 
-    /// A new connection.
+    /// Opens a connection.
     pub(crate) fn connect(&self) -> Peer {
         Peer::connect(self.address).unwrap()
     }
 
-    /// A new connection whose kernel takes little that is not read.
+    /// Opens a connection with a small receive buffer.
     pub(crate) fn connect_with_small_buffer(&self) -> anyhow::Result<Peer> {
         let peer = self.connect();
         socket2::SockRef::from(peer.stream()).set_recv_buffer_size(4096)?;
         Ok(peer)
     }
 
-    /// A sensible request on a connection of its own.
+    /// Sends a well-formed request on a new connection.
     pub(crate) fn ask<R: Request>(&self, request: &R, version: i16) -> anyhow::Result<R::Response> {
         self.connect().ask(request, version)?.context("closed")
     }
 
-    /// Sends bytes as they are, and says what came back.
+    /// Sends raw bytes and returns the outcome.
     pub(crate) fn send(&self, bytes: &[u8]) -> anyhow::Result<Seen> {
         let mut peer = self.connect();
         peer.write(bytes)?;
         Ok(peer.receive()?.map_or(Seen::Closed, |_| Seen::served()))
     }
 
-    /// Sends a body with a proper header in a proper frame, and says what came back.
+    /// Sends a raw body with a valid header and frame, and returns the outcome.
     pub(crate) fn send_body(&self, key: ApiKey, version: i16, body: &[u8]) -> anyhow::Result<Seen> {
         self.send(&framed(key, version, body))
     }
 }
 
-/// A frame with a header that fits its key and version.
+/// Builds a frame with the right header for the API key and version.
 pub(crate) fn framed(key: ApiKey, version: i16, body: &[u8]) -> Vec<u8> {
     let mut frame = [key.code().to_be_bytes(), version.to_be_bytes()].concat();
     frame.extend_from_slice(&7_i32.to_be_bytes());
@@ -192,7 +192,7 @@ pub(crate) fn framed(key: ApiKey, version: i16, body: &[u8]) -> Vec<u8> {
     sized(&frame)
 }
 
-/// The bytes with their length in front.
+/// Prefixes the bytes with their length.
 pub(crate) fn sized(frame: &[u8]) -> Vec<u8> {
     let mut bytes = i32::try_from(frame.len()).unwrap().to_be_bytes().to_vec();
     bytes.extend_from_slice(frame);

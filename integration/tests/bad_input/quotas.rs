@@ -1,4 +1,4 @@
-//! Quotas of clients (KIP-546) that are for nobody, or no quotas.
+//! Invalid client quota entities, values and filters (KIP-546).
 
 use anyhow::Context;
 use goatq_protocol::message::alter_client_quotas::{AlterClientQuotasRequest, QuotaChange, QuotaChanges};
@@ -11,12 +11,12 @@ const RATE: &str = "producer_byte_rate";
 const ADA: &[(&str, Option<&str>)] = &[("user", Some("ada"))];
 
 pub(crate) const ROWS: &[Row] = &[
-    row("a quota", |b| alter(b, ADA, RATE, 1e6), "0 NONE"),
-    row("a quota that nobody knows", |b| alter(b, ADA, "bytes", 1.0), "42 INVALID_REQUEST"),
-    row("half a byte a second", |b| alter(b, ADA, RATE, 0.5), "42 INVALID_REQUEST"),
-    row("no byte a second", |b| alter(b, ADA, RATE, 0.0), "42 INVALID_REQUEST"),
-    row("a quota that is no number", |b| alter(b, ADA, RATE, f64::NAN), "42 INVALID_REQUEST").kafka("0 NONE"),
-    row("a quota without end", |b| alter(b, ADA, RATE, f64::INFINITY), "42 INVALID_REQUEST"),
+    row("a valid quota", |b| alter(b, ADA, RATE, 1e6), "0 NONE"),
+    row("an unknown quota key", |b| alter(b, ADA, "bytes", 1.0), "42 INVALID_REQUEST"),
+    row("a fractional byte rate", |b| alter(b, ADA, RATE, 0.5), "42 INVALID_REQUEST"),
+    row("a zero byte rate", |b| alter(b, ADA, RATE, 0.0), "42 INVALID_REQUEST"),
+    row("a NaN quota", |b| alter(b, ADA, RATE, f64::NAN), "42 INVALID_REQUEST").kafka("0 NONE"),
+    row("an infinite quota", |b| alter(b, ADA, RATE, f64::INFINITY), "42 INVALID_REQUEST"),
     row("the largest long as a quota", |b| alter(b, ADA, RATE, i64::MAX as f64), "0 NONE"),
     row("a quota above the largest long", |b| alter(b, ADA, RATE, 1e19), "42 INVALID_REQUEST"),
     row("a quota with a rounding error", |b| alter(b, ADA, RATE, 1_000.000_000_1), "0 NONE"),
@@ -25,17 +25,21 @@ pub(crate) const ROWS: &[Row] = &[
     row("the longest quota key", |b| alter(b, ADA, &"k".repeat(32_767), 1.0), "42 INVALID_REQUEST").only_here(),
     row("the longest entity type", |b| alter(b, &[(&"t".repeat(32_767), None)], RATE, 1.0), "42 INVALID_REQUEST")
         .only_here(),
-    row("a quota for nobody", |b| alter(b, &[], RATE, 1.0), "42 INVALID_REQUEST"),
-    row("a quota for cats", |b| alter(b, &[("cat", None)], RATE, 1.0), "42 INVALID_REQUEST"),
-    row("a quota for one without a name", |b| alter(b, &[("user", Some(""))], RATE, 1.0), "42 INVALID_REQUEST"),
-    row("a quota of time", |b| alter(b, ADA, "request_percentage", 50.0), "42 INVALID_REQUEST").kafka("0 NONE"),
-    row("quotas of a name that is missing", |b| describe(b, &[("user", 0, None)]), "42 INVALID_REQUEST"),
-    row("quotas of no name that has one", |b| describe(b, &[("user", 1, Some("x"))]), "42 INVALID_REQUEST"),
-    row("quotas of a match that there is not", |b| describe(b, &[("user", 9, None)]), "42 INVALID_REQUEST"),
-    row("quotas of no type", |b| describe(b, &[("", 2, None)]), "42 INVALID_REQUEST"),
-    row("quotas of cats", |b| describe(b, &[("cat", 2, None)]), "35 UNSUPPORTED_VERSION"),
-    row("quotas of users twice", |b| describe(b, &[("user", 2, None), ("user", 1, None)]), "42 INVALID_REQUEST"),
-    row("quotas of users", |b| describe(b, &[("user", 2, None)]), "0 NONE"),
+    row("a quota with no entity", |b| alter(b, &[], RATE, 1.0), "42 INVALID_REQUEST"),
+    row("a quota for an unknown entity type", |b| alter(b, &[("cat", None)], RATE, 1.0), "42 INVALID_REQUEST"),
+    row("a quota for an empty user name", |b| alter(b, &[("user", Some(""))], RATE, 1.0), "42 INVALID_REQUEST"),
+    row("a request time quota", |b| alter(b, ADA, "request_percentage", 50.0), "42 INVALID_REQUEST").kafka("0 NONE"),
+    row("an exact quota filter without a name", |b| describe(b, &[("user", 0, None)]), "42 INVALID_REQUEST"),
+    row("a default quota filter with a name", |b| describe(b, &[("user", 1, Some("x"))]), "42 INVALID_REQUEST"),
+    row("a quota filter with an unknown match type", |b| describe(b, &[("user", 9, None)]), "42 INVALID_REQUEST"),
+    row("a quota filter with an empty entity type", |b| describe(b, &[("", 2, None)]), "42 INVALID_REQUEST"),
+    row("a quota filter with an unknown entity type", |b| describe(b, &[("cat", 2, None)]), "35 UNSUPPORTED_VERSION"),
+    row(
+        "a quota filter with a duplicate entity type",
+        |b| describe(b, &[("user", 2, None), ("user", 1, None)]),
+        "42 INVALID_REQUEST",
+    ),
+    row("a valid quota filter", |b| describe(b, &[("user", 2, None)]), "0 NONE"),
 ];
 
 fn alter(bench: &Bench, entity: &[(&str, Option<&str>)], key: &str, value: f64) -> anyhow::Result<Seen> {
@@ -48,7 +52,7 @@ fn alter(bench: &Bench, entity: &[(&str, Option<&str>)], key: &str, value: f64) 
         ops: vec![QuotaChange { key: key.into(), value, remove: false }],
     };
     let answer = bench.ask(&AlterClientQuotasRequest { entries: vec![changes], validate_only: false }, 1)?;
-    Ok(Seen::Error(answer.entries.first().context("an answer")?.error_code))
+    Ok(Seen::Error(answer.entries.first().context("empty response")?.error_code))
 }
 
 fn describe(bench: &Bench, components: &[(&str, i8, Option<&str>)]) -> anyhow::Result<Seen> {

@@ -1,4 +1,4 @@
-//! What producers send: records, batches, sequences.
+//! Invalid Produce requests: records, batches and sequence numbers.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -17,7 +17,7 @@ const TIMESTAMP_TYPE: i16 = 0x08;
 const TRANSACTIONAL: i16 = 0x10;
 const CONTROL: i16 = 0x20;
 
-/// Kafka's answer where something surprised it.
+/// Kafka's response to an unhandled exception.
 const UNEXPECTED: &str = "-1 UNKNOWN_SERVER_ERROR";
 
 pub(crate) const ROWS: &[Row] = &[
@@ -27,18 +27,18 @@ pub(crate) const ROWS: &[Row] = &[
     row("42 2^31-1 records", |b| forge(b, 57, &i32::MAX.to_be_bytes()), "87 INVALID_RECORD"),
     row("42 -1 records", |b| forge(b, 57, &(-1_i32).to_be_bytes()), "87 INVALID_RECORD"),
     row("42 0 records", |b| forge(b, 57, &0_i32.to_be_bytes()), "87 INVALID_RECORD"),
-    row("42 a record less than there is", |b| counts(b, 1), "87 INVALID_RECORD"),
-    row("42 a record more than there is", |b| counts(b, 3), "87 INVALID_RECORD"),
+    row("42 record count one too low", |b| counts(b, 1), "87 INVALID_RECORD"),
+    row("42 record count one too high", |b| counts(b, 3), "87 INVALID_RECORD"),
     row("42 2^31-1 records in gzip", packed, "87 INVALID_RECORD").only_here(),
     row("43 2^31-1 headers", |b| raw_record(b, &[0xfe, 0xff, 0xff, 0xff, 0x0f]), "87 INVALID_RECORD"),
     row("43 -1 headers", |b| raw_record(b, &[0x01]), "87 INVALID_RECORD"),
     row("44 base offset 1", |b| forge(b, 0, &1_i64.to_be_bytes()), "87 INVALID_RECORD"),
     row("44 last offset delta 7", |b| forge(b, 23, &7_i32.to_be_bytes()), "87 INVALID_RECORD"),
-    row("44 time stamps that overflow", |b| forge(b, 27, &i64::MAX.to_be_bytes()), "32 INVALID_TIMESTAMP"),
+    row("44 timestamps that overflow", |b| forge(b, 27, &i64::MAX.to_be_bytes()), "32 INVALID_TIMESTAMP"),
     row("45 no batch", |b| plain(b, Some(Bytes::new())), "87 INVALID_RECORD"),
     row("45 two batches", |b| plain(b, Some([batch(), batch()].concat().into())), "87 INVALID_RECORD"),
-    // Kafka never answers.
-    row("45 no records at all", |b| plain(b, None), "87 INVALID_RECORD").only_here(),
+    // Kafka never responds.
+    row("45 null records", |b| plain(b, None), "87 INVALID_RECORD").only_here(),
     row("45 half a batch", |b| plain(b, Some(batch().slice(..70))), "87 INVALID_RECORD"),
     row("45 a batch of length 10", |b| patched(b, 8, &10_i32.to_be_bytes()), "2 CORRUPT_MESSAGE"),
     row("45 format 0", |b| patched(b, 16, &[0]), "87 INVALID_RECORD"),
@@ -61,42 +61,46 @@ pub(crate) const ROWS: &[Row] = &[
     row("49 200,000 invalid records in one request", many_invalid_records, "100000 named").only_here(),
     row("50 snappy that claims 4 GiB", |b| garbage(b, 2, &[0xff, 0xff, 0xff, 0xff, 0x0f, 0, 1]), "87 INVALID_RECORD")
         .kafka(UNEXPECTED),
-    row("50 gzip that is none", |b| garbage(b, 1, &[1, 2, 3, 4]), "87 INVALID_RECORD").kafka(UNEXPECTED),
-    row("50 lz4 that is none", |b| garbage(b, 3, &[1, 2, 3, 4]), "87 INVALID_RECORD").kafka(UNEXPECTED),
-    row("50 zstd that is none", |b| garbage(b, 4, &[1, 2, 3, 4]), "87 INVALID_RECORD").kafka(UNEXPECTED),
+    row("50 invalid gzip data", |b| garbage(b, 1, &[1, 2, 3, 4]), "87 INVALID_RECORD").kafka(UNEXPECTED),
+    row("50 invalid lz4 data", |b| garbage(b, 3, &[1, 2, 3, 4]), "87 INVALID_RECORD").kafka(UNEXPECTED),
+    row("50 invalid zstd data", |b| garbage(b, 4, &[1, 2, 3, 4]), "87 INVALID_RECORD").kafka(UNEXPECTED),
     row("51 a batch above max.message.bytes", too_large, "10 MESSAGE_TOO_LARGE"),
-    row("52 a time stamp two hours ahead", |b| dated(b, 7_200_000), "32 INVALID_TIMESTAMP"),
-    row("52 a time stamp of 1970", |b| dated(b, -now_ms()), "0 NONE"),
+    row("52 a timestamp two hours ahead", |b| dated(b, 7_200_000), "32 INVALID_TIMESTAMP"),
+    row("52 a timestamp of 1970", |b| dated(b, -now_ms()), "0 NONE"),
     row("52 a time stamp of 1969", |b| dated(b, -now_ms() - 86_400_000), "0 NONE"),
-    row("52 the broker's kind of time stamp", |b| attributes(b, TIMESTAMP_TYPE), "0 NONE"),
+    row("52 the LogAppendTime bit", |b| attributes(b, TIMESTAMP_TYPE), "0 NONE"),
     row("53 no key on a compacted topic", no_key, "87 INVALID_RECORD"),
     row("53 two of four records without a key", some_keys, "87 for records [1, 3]"),
-    row("54 a topic that is not there", |b| to(b, "absent", 0, Some(batch())), "3 UNKNOWN_TOPIC_OR_PARTITION"),
-    row("54 a partition that is not there", |b| to(b, "plain", 9, Some(batch())), "3 UNKNOWN_TOPIC_OR_PARTITION"),
+    row("54 an unknown topic", |b| to(b, "absent", 0, Some(batch())), "3 UNKNOWN_TOPIC_OR_PARTITION"),
+    row("54 an unknown partition", |b| to(b, "plain", 9, Some(batch())), "3 UNKNOWN_TOPIC_OR_PARTITION"),
     row("54 a negative partition", |b| to(b, "plain", -1, Some(batch())), "3 UNKNOWN_TOPIC_OR_PARTITION"),
-    row("54 a topic id that nobody has", unknown_id, "100 UNKNOWN_TOPIC_ID"),
-    // Kafka lets clients through that call themselves so.
+    row("54 an unknown topic id", unknown_id, "100 UNKNOWN_TOPIC_ID"),
+    // Kafka accepts the write from any client with this client id.
     row("55 an internal topic from __admin_client", internal_topic, "17 INVALID_TOPIC_EXCEPTION").only_here(),
     row("56 a gap in the sequence", |b| sequence(b, &[0, 2]), "45 OUT_OF_ORDER_SEQUENCE_NUMBER"),
-    row("56 the same batch again", |b| sequence(b, &[0, 1, 2, 3, 4, 0]), "0 NONE at 0"),
-    row("56 the sixth last batch again", |b| sequence(b, &[0, 1, 2, 3, 4, 5, 0]), "45 OUT_OF_ORDER_SEQUENCE_NUMBER"),
+    row("56 a duplicate batch", |b| sequence(b, &[0, 1, 2, 3, 4, 0]), "0 NONE at 0"),
+    row(
+        "56 a duplicate older than the last five batches",
+        |b| sequence(b, &[0, 1, 2, 3, 4, 5, 0]),
+        "45 OUT_OF_ORDER_SEQUENCE_NUMBER",
+    ),
     row("56 a producer id without sequence", |b| forge(b, 43, &5_i64.to_be_bytes()), "87 INVALID_RECORD"),
     row("57 an older epoch", older_epoch, "47 INVALID_PRODUCER_EPOCH"),
     row(
-        "58 a transactional batch of nobody's",
+        "58 a transactional batch without a transactional id",
         |b| attributes(b, TRANSACTIONAL),
         "53 TRANSACTIONAL_ID_AUTHORIZATION_FAILED",
     ),
     row("60 acks=0 and an error", unacknowledged_error, "closed"),
     row("60 acks=0 and no error", unacknowledged, "served"),
-    row("61 fewer replicas than min.insync.replicas can ever be", |b| to(b, "strict", 0, Some(batch())), "0 NONE"),
+    row("61 replication factor below min.insync.replicas", |b| to(b, "strict", 0, Some(batch())), "0 NONE"),
 ];
 
 fn now_ms() -> i64 {
     i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap()
 }
 
-/// Time stamp, key, value.
+/// Timestamp, key, value.
 type Record<'a> = (i64, Option<&'a [u8]>, &'a [u8]);
 
 fn build(options: BatchOptions, records: &[Record<'_>]) -> Bytes {
@@ -107,12 +111,12 @@ fn build(options: BatchOptions, records: &[Record<'_>]) -> Bytes {
     builder.build().unwrap()
 }
 
-/// Two records without keys.
+/// Builds a batch of two records without keys.
 fn batch() -> Bytes {
     build(BatchOptions::default(), &[(now_ms(), None, b"one"), (now_ms() + 1, None, b"two")])
 }
 
-/// CRC-32C bit by bit, to sign forged batches.
+/// Computes CRC-32C bit by bit, to give forged batches a valid checksum.
 fn crc32c(bytes: &[u8]) -> u32 {
     !bytes.iter().fold(!0_u32, |crc, byte| {
         (0..8).fold(crc ^ u32::from(*byte), |crc, _| if crc & 1 == 1 { (crc >> 1) ^ 0x82f6_3b78 } else { crc >> 1 })
@@ -131,7 +135,7 @@ fn sign(mut batch: Vec<u8>) -> Bytes {
     batch.into()
 }
 
-/// A header in front of other records: length and CRC are right.
+/// Wraps arbitrary bytes in a batch header with a valid length and CRC.
 fn with_body(attributes: i16, count: i32, body: &[u8]) -> Bytes {
     let mut batch = patch(&batch()[..61], 21, &attributes.to_be_bytes());
     batch.extend_from_slice(body);
@@ -192,12 +196,12 @@ fn wrong_crc(bench: &Bench) -> anyhow::Result<Seen> {
     patched(bench, 17, &[1, 2, 3, 4])
 }
 
-/// A header field as it should not be, unsigned.
+/// Produces a batch with a header field overwritten, without updating the CRC.
 fn patched(bench: &Bench, at: usize, bytes: &[u8]) -> anyhow::Result<Seen> {
     plain(bench, Some(patch(&batch(), at, bytes).into()))
 }
 
-/// A header field as it should not be, under a right CRC.
+/// Produces a batch with a header field overwritten and a valid CRC.
 fn forge(bench: &Bench, at: usize, bytes: &[u8]) -> anyhow::Result<Seen> {
     plain(bench, Some(sign(patch(&batch(), at, bytes))))
 }
@@ -206,20 +210,20 @@ fn attributes(bench: &Bench, attributes: i16) -> anyhow::Result<Seen> {
     forge(bench, 21, &attributes.to_be_bytes())
 }
 
-/// Two records, but the header speaks of another number, consistently.
+/// Produces two records under a header whose record count and last offset delta both claim `count`.
 fn counts(bench: &Bench, count: i32) -> anyhow::Result<Seen> {
     let batch = patch(&batch(), 23, &(count - 1).to_be_bytes());
     plain(bench, Some(sign(patch(&batch, 57, &count.to_be_bytes()))))
 }
 
-/// One record in gzip, but the header speaks of as many as there are numbers.
+/// Produces one gzip record under a header that claims `i32::MAX` records.
 fn packed(bench: &Bench) -> anyhow::Result<Seen> {
     let options = BatchOptions { compression: Compression::Gzip, ..BatchOptions::default() };
     let batch = patch(&build(options, &[(now_ms(), None, b"packed")]), 23, &(i32::MAX - 1).to_be_bytes());
     plain(bench, Some(sign(patch(&batch, 57, &i32::MAX.to_be_bytes()))))
 }
 
-/// A record with this number of headers, and none.
+/// Produces a record that has this encoded header count but no headers.
 fn raw_record(bench: &Bench, headers: &[u8]) -> anyhow::Result<Seen> {
     let mut record = vec![0, 0, 0, 1, 2, b'v'];
     record.extend_from_slice(headers);
@@ -240,7 +244,7 @@ fn bomb(bench: &Bench, compression: Compression) -> anyhow::Result<Seen> {
     to(bench, "capped", 0, Some(records))
 }
 
-/// More than is inflated while other connections wait.
+/// Produces a batch too large to decompress inline, where it would block other connections.
 fn swollen(bench: &Bench, key: Option<&[u8]>) -> anyhow::Result<Seen> {
     let options = BatchOptions { compression: Compression::Zstd, ..BatchOptions::default() };
     to(bench, "compact", 0, Some(build(options, &[(now_ms(), key, &vec![0; 20 << 20])])))
@@ -317,7 +321,7 @@ fn internal_topic(bench: &Bench) -> anyhow::Result<Seen> {
 
 fn producer_id(bench: &Bench) -> anyhow::Result<i64> {
     let request = InitProducerIdRequest { transaction_timeout_ms: 1000, ..InitProducerIdRequest::default() };
-    // The first ones may come before the broker has ids to give (14, retriable).
+    // Early requests may arrive before the broker has a block of producer ids (error 14, retriable).
     for _ in 0..100 {
         let response = bench.ask(&request, 4)?;
         if response.error_code == 0 {
@@ -333,7 +337,7 @@ fn sequenced(producer_id: i64, producer_epoch: i16, base_sequence: i32) -> Bytes
     build(options, &[(now_ms(), None, b"counted")])
 }
 
-/// Sends one-record batches with these sequence numbers; the answer to the last.
+/// Sends one-record batches with these sequence numbers and returns the outcome of the last one.
 fn sequence(bench: &Bench, numbers: &[i32]) -> anyhow::Result<Seen> {
     let producer_id = producer_id(bench)?;
     let (mut first, mut last) = (None, None);
@@ -343,7 +347,7 @@ fn sequence(bench: &Bench, numbers: &[i32]) -> anyhow::Result<Seen> {
         first = first.or(Some(answer.base_offset));
         last = Some(answer);
     }
-    let (first, last) = (first.unwrap_or(-1), last.expect("at least one"));
+    let (first, last) = (first.unwrap_or(-1), last.expect("at least one batch was sent"));
     if last.error_code == 0 {
         return Ok(Seen::Text(format!("0 NONE at {}", last.base_offset - first)));
     }
@@ -353,7 +357,7 @@ fn sequence(bench: &Bench, numbers: &[i32]) -> anyhow::Result<Seen> {
 fn older_epoch(bench: &Bench) -> anyhow::Result<Seen> {
     let producer_id = producer_id(bench)?;
     let newer = Produce::new(bench, "sequences", Some(sequenced(producer_id, 3, 0))).seen(bench)?;
-    anyhow::ensure!(matches!(newer, Seen::Error(0)), "the newer epoch: {newer}");
+    anyhow::ensure!(matches!(newer, Seen::Error(0)), "produce with the newer epoch failed: {newer}");
     Produce::new(bench, "sequences", Some(sequenced(producer_id, 2, 0))).seen(bench)
 }
 
@@ -366,7 +370,7 @@ fn unacknowledged(bench: &Bench) -> anyhow::Result<Seen> {
     let produce = Produce { acks: 0, ..Produce::new(bench, "plain", Some(batch())) };
     let frame = goatq_protocol::frame::encode_request(1, None, &produce.request(), 9)?;
     peer.write(&frame.concat())?;
-    // The next answer is that of the next request.
+    // The next response must belong to the next request.
     let after = peer.ask(&goatq_protocol::message::api_versions::ApiVersionsRequest::default(), 0)?;
     Ok(after.map_or(Seen::Closed, |_| Seen::served()))
 }

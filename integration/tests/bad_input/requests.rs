@@ -1,4 +1,4 @@
-//! Topics, records to delete, producers.
+//! Invalid CreateTopics, DeleteRecords and InitProducerId requests.
 
 use bytestring::ByteString;
 use goatq_protocol::message::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
@@ -13,8 +13,8 @@ pub(crate) const ROWS: &[Row] = &[
     row("71 a topic called ../x", |b| create(b, named("../x")), "17 INVALID_TOPIC_EXCEPTION"),
     row("71 a topic without a name", |b| create(b, named("")), "17 INVALID_TOPIC_EXCEPTION"),
     row("71 a name of 250 letters", |b| create(b, named("n".repeat(250))), "17 INVALID_TOPIC_EXCEPTION"),
-    row("71 a name with a blank", |b| create(b, named("a b")), "17 INVALID_TOPIC_EXCEPTION"),
-    row("71 a.b where there is a_b", collision, "17 INVALID_TOPIC_EXCEPTION"),
+    row("71 a name with a space", |b| create(b, named("a b")), "17 INVALID_TOPIC_EXCEPTION"),
+    row("71 a.b colliding with a_b", collision, "17 INVALID_TOPIC_EXCEPTION"),
     row("72 no partitions", |b| create(b, partitions(b, 0)), "37 INVALID_PARTITIONS"),
     row("72 -5 partitions", |b| create(b, partitions(b, -5)), "37 INVALID_PARTITIONS"),
     row("72 10^9 partitions", |b| create(b, partitions(b, 1_000_000_000)), "44 POLICY_VIOLATION"),
@@ -26,10 +26,10 @@ pub(crate) const ROWS: &[Row] = &[
     row("73 records beyond the high watermark", |b| delete(b, "plain", 1_000_000), "1 OFFSET_OUT_OF_RANGE"),
     row("73 records before -1", |b| delete(b, "plain", -2), "1 OFFSET_OUT_OF_RANGE"),
     row("73 records of a compacted topic", |b| delete(b, "compact", 0), "44 POLICY_VIOLATION"),
-    row("73 records of no topic", |b| delete(b, "absent", 0), "3 UNKNOWN_TOPIC_OR_PARTITION"),
+    row("73 records of an unknown topic", |b| delete(b, "absent", 0), "3 UNKNOWN_TOPIC_OR_PARTITION"),
     row("74 an empty transactional id", |b| producer(b, Some(""), -1, -1, 1000), "42 INVALID_REQUEST"),
     row(
-        "74 a transaction of a week",
+        "74 a transaction timeout of a week",
         |b| producer(b, Some("t"), -1, -1, 604_800_000),
         "50 INVALID_TRANSACTION_TIMEOUT",
     ),

@@ -1,4 +1,4 @@
-//! Members of share groups (KIP-932): heartbeats, share sessions, and what is said of records.
+//! Invalid share group requests (KIP-932): heartbeats, share sessions and acknowledgements.
 
 use std::time::Duration;
 
@@ -15,43 +15,43 @@ use super::{Row, row};
 const MEMBER: &str = "AAAAAAAAAAAAAAAAAAAAAQ";
 
 pub(crate) const ROWS: &[Row] = &[
-    row("a share group without a name", |b| beat(b, "", MEMBER, 0), "42 INVALID_REQUEST"),
-    row("a member without a name", |b| beat(b, "g", "", 0), "42 INVALID_REQUEST"),
-    row("a member with a name that is too long", |b| beat(b, "g", &"x".repeat(37), 0), "42 INVALID_REQUEST"),
-    row("an epoch that there cannot be", |b| beat(b, "g", MEMBER, -2), "42 INVALID_REQUEST"),
-    row("who joins subscribes to nothing", joins_for_nothing, "42 INVALID_REQUEST"),
-    row("a group that is not there", |b| beat(b, "absent", MEMBER, 5), "69 GROUP_ID_NOT_FOUND"),
-    row("a member that is not there", stranger, "25 UNKNOWN_MEMBER_ID"),
-    row("a later epoch of a member", wrong_epoch, "110 FENCED_MEMBER_EPOCH"),
-    row("a share session that is not there", |b| fetch(&mut connect(b), b, 3, None), "122 SHARE_SESSION_NOT_FOUND"),
-    row("a share session's epoch too far", later_fetch, "123 INVALID_SHARE_SESSION_EPOCH"),
+    row("an empty share group id", |b| beat(b, "", MEMBER, 0), "42 INVALID_REQUEST"),
+    row("an empty member id", |b| beat(b, "g", "", 0), "42 INVALID_REQUEST"),
+    row("a member id that is too long", |b| beat(b, "g", &"x".repeat(37), 0), "42 INVALID_REQUEST"),
+    row("an invalid member epoch", |b| beat(b, "g", MEMBER, -2), "42 INVALID_REQUEST"),
+    row("a join without a subscription", joins_for_nothing, "42 INVALID_REQUEST"),
+    row("an unknown group", |b| beat(b, "absent", MEMBER, 5), "69 GROUP_ID_NOT_FOUND"),
+    row("an unknown member", stranger, "25 UNKNOWN_MEMBER_ID"),
+    row("a future member epoch", wrong_epoch, "110 FENCED_MEMBER_EPOCH"),
+    row("an unknown share session", |b| fetch(&mut connect(b), b, 3, None), "122 SHARE_SESSION_NOT_FOUND"),
+    row("a future share session epoch", later_fetch, "123 INVALID_SHARE_SESSION_EPOCH"),
     row(
-        "a new share session has something to say",
+        "acknowledgements in the first fetch of a share session",
         |b| fetch(&mut connect(b), b, 0, Some((0, 0, 1))),
         "42 INVALID_REQUEST",
     ),
-    row("a topic id that nobody has", unknown_topic, "100 UNKNOWN_TOPIC_ID").kafka("-1 UNKNOWN_SERVER_ERROR"),
+    row("an unknown topic id", unknown_topic, "100 UNKNOWN_TOPIC_ID").kafka("-1 UNKNOWN_SERVER_ERROR"),
     row(
-        "a partition that nobody in the group has",
+        "a partition that is not assigned in the group",
         |b| fetch(&mut connect(b), b, 0, None),
         "15 COORDINATOR_NOT_AVAILABLE",
     )
     .kafka("-1 UNKNOWN_SERVER_ERROR"),
     row(
-        "a first word without a share session",
+        "ShareAcknowledge at epoch 0 without a share session",
         |b| say(&mut connect(b), b, 0, (0, 0, 1)),
         "123 INVALID_SHARE_SESSION_EPOCH",
     ),
     row(
-        "a later word without a share session",
+        "ShareAcknowledge at epoch 1 without a share session",
         |b| say(&mut connect(b), b, 1, (0, 0, 1)),
         "122 SHARE_SESSION_NOT_FOUND",
     ),
-    row("a record that the group has passed", |b| said(b, (0, 0, 1)), "0 NONE"),
-    row("a record that nobody was given", |b| said(b, (1 << 40, 1 << 40, 1)), "121 INVALID_RECORD_STATE"),
-    row("records that end before they begin", |b| said(b, (5, 4, 1)), "42 INVALID_REQUEST"),
-    row("a word that there is not", |b| said(b, (0, 0, 9)), "42 INVALID_REQUEST"),
-    row("more time in a version without it", |b| said(b, (0, 0, 4)), "42 INVALID_REQUEST"),
+    row("a record below the group's start offset", |b| said(b, (0, 0, 1)), "0 NONE"),
+    row("a record that was never acquired", |b| said(b, (1 << 40, 1 << 40, 1)), "121 INVALID_RECORD_STATE"),
+    row("a last offset below the first offset", |b| said(b, (5, 4, 1)), "42 INVALID_REQUEST"),
+    row("an unknown acknowledge type", |b| said(b, (0, 0, 9)), "42 INVALID_REQUEST"),
+    row("RENEW in a version that does not support it", |b| said(b, (0, 0, 4)), "42 INVALID_REQUEST"),
 ];
 
 fn connect(bench: &Bench) -> Peer {
@@ -111,7 +111,7 @@ fn request(bench: &Bench, topic_id: Uuid, epoch: i32, word: Option<(i64, i64, i8
     }
 }
 
-/// The error of the whole answer, else that of its partition.
+/// Sends a ShareFetch. Returns the top-level error if there is one, otherwise the partition's.
 fn fetch(peer: &mut Peer, bench: &Bench, epoch: i32, word: Option<(i64, i64, i8)>) -> anyhow::Result<Seen> {
     fetch_of(peer, &request(bench, bench.topic_id("plain"), epoch, word))
 }
@@ -149,7 +149,7 @@ fn say(peer: &mut Peer, bench: &Bench, epoch: i32, word: (i64, i64, i8)) -> anyh
     Ok(Seen::Error(if response.error_code == 0 { of_partition } else { response.error_code }))
 }
 
-/// Becomes a member of a group that has the partition.
+/// Joins the group and waits until the partition is assigned.
 fn enter(bench: &Bench) -> anyhow::Result<()> {
     let topics = Some(vec![bench.topic("plain").into()]);
     let mut request =
@@ -163,10 +163,10 @@ fn enter(bench: &Bench) -> anyhow::Result<()> {
         request = heartbeat(&group(bench), MEMBER, response.member_epoch);
         std::thread::sleep(Duration::from_millis(100));
     }
-    anyhow::bail!("nothing is assigned")
+    anyhow::bail!("no partition was assigned")
 }
 
-/// The same within a share session.
+/// Sends an acknowledgement within a valid share session.
 fn said(bench: &Bench, word: (i64, i64, i8)) -> anyhow::Result<Seen> {
     enter(bench)?;
     let mut peer = bench.connect();

@@ -1,4 +1,4 @@
-//! Consumer groups (KIP-848): what members are told, step by step, and what is refused.
+//! Consumer groups (KIP-848): the responses that members get at each step, and the requests that are rejected.
 
 use bytestring::ByteString;
 use goatq_protocol::message::consumer_group_describe::ConsumerGroupDescribeRequest;
@@ -25,7 +25,7 @@ pub(crate) fn walk(address: &str) -> String {
     walk.text()
 }
 
-/// A heartbeat that says nothing but who it is from.
+/// Builds a heartbeat that only identifies the member.
 pub(crate) fn beat(group: &str, member: &str, epoch: i32) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest {
         group_id: group.into(),
@@ -35,7 +35,7 @@ pub(crate) fn beat(group: &str, member: &str, epoch: i32) -> ConsumerGroupHeartb
     }
 }
 
-/// The first heartbeat of a member.
+/// Builds the heartbeat with which a member joins.
 pub(crate) fn enter(group: &str, member: &str) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest {
         rebalance_timeout_ms: 60_000,
@@ -45,12 +45,12 @@ pub(crate) fn enter(group: &str, member: &str) -> ConsumerGroupHeartbeatRequest 
     }
 }
 
-/// The same of a static member.
+/// Builds the heartbeat with which a static member joins.
 pub(crate) fn enter_as(group: &str, member: &str, instance: &str) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest { instance_id: Some(instance.into()), ..enter(group, member) }
 }
 
-/// A heartbeat that tells what the member holds.
+/// Builds a heartbeat that reports the member's owned partitions.
 pub(crate) fn hold(
     walk: &Walk,
     group: &str,

@@ -1,4 +1,4 @@
-//! Members that let time pass: sessions, rebalances and first steps that nobody completes, and who comes back when.
+//! Timeouts in classic groups: expired sessions, missed rebalances, unused member ids and members that rejoin.
 
 use std::time::{Duration, Instant};
 
@@ -11,9 +11,9 @@ use super::requests::{commit, describe, heartbeat, join, leave, sync};
 use super::walk::{REBALANCE_IN_PROGRESS, TOPIC, Walk, prepare};
 use super::wire::Connection;
 
-/// The shortest session that a broker grants by default.
+/// The broker's default minimum session timeout.
 const SESSION_MS: i32 = 6_000;
-/// Rebalance time-out of members that are to miss it.
+/// The rebalance timeout of members that are meant to miss it.
 const REBALANCE_MS: i32 = 3_000;
 const PATIENCE: Duration = Duration::from_secs(30);
 const JOIN: i16 = 9;
@@ -21,10 +21,10 @@ const SYNC: i16 = 5;
 const BEAT: i16 = 4;
 const DESCRIBE: i16 = 6;
 
-/// One life of groups, on a connection of its own.
+/// One group scenario, run on its own connection.
 type Scene = fn(&mut Walk);
 
-/// Plays all scenes side by side: they wait most of the time.
+/// Runs all scenarios in parallel, since they mostly wait.
 pub(crate) fn walk(address: &str) -> String {
     let topic_id = prepare(&mut Connection::open(address));
     let scenes: [Scene; 8] = [
@@ -50,19 +50,19 @@ pub(crate) fn walk(address: &str) -> String {
     })
 }
 
-/// A join with short time-outs.
+/// Builds a JoinGroup request with short timeouts.
 fn short_join(group: &str, member: &str, instance: Option<&str>) -> JoinGroupRequest {
     let request = join(group, member, instance, &["range", "sticky"]);
     JoinGroupRequest { session_timeout_ms: SESSION_MS, rebalance_timeout_ms: REBALANCE_MS, ..request }
 }
 
-/// A new member id. It begins with `client`, so that members are shown in a known order.
+/// Obtains a new member id. It starts with `client`, so that members sort in a known order.
 fn member_id(walk: &Walk, group: &str, client: &str) -> String {
     let mut connection = Connection::open_as(&walk.address, client);
     connection.ask(JOIN, &short_join(group, "", None)).member_id.to_string()
 }
 
-/// A call that waits for others, on a connection of its own.
+/// Sends a JoinGroup request on a new connection, because it blocks until the other members join.
 fn waiting(walk: &Walk, request: &JoinGroupRequest) -> Connection {
     let mut connection = Connection::open(&walk.address);
     connection.send(JOIN, request);
@@ -73,11 +73,11 @@ fn received(connection: &mut Connection) -> JoinGroupResponse {
     connection.receive::<JoinGroupRequest>(JOIN)
 }
 
-/// Keeps a member alive until its heartbeat is answered so.
+/// Sends heartbeats until one returns `code`.
 fn beat_until(walk: &mut Walk, request: &HeartbeatRequest, code: i16) {
     let begun = Instant::now();
     while walk.connection.ask(BEAT, request).error_code != code {
-        assert!(begun.elapsed() < PATIENCE, "{request:?} is never answered {code}");
+        assert!(begun.elapsed() < PATIENCE, "{request:?} never returned error {code}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
@@ -85,12 +85,12 @@ fn beat_until(walk: &mut Walk, request: &HeartbeatRequest, code: i16) {
 fn await_state(walk: &mut Walk, group: &str, state: &str) {
     let begun = Instant::now();
     while &*walk.connection.ask(DESCRIBE, &describe(&[group])).groups[0].group_state != state {
-        assert!(begun.elapsed() < PATIENCE, "{group} is never {state}");
+        assert!(begun.elapsed() < PATIENCE, "{group} never reached state {state}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
 
-/// A stable group of two, the first of which leads, in generation 2. Their ids.
+/// Creates a stable two-member group in generation 2. Returns the member ids, leader first.
 fn pair(walk: &mut Walk, group: &str) -> (String, String) {
     let one = member_id(walk, group, "one");
     walk.ask(&format!("{group}: joins first"), 0, JOIN, &short_join(group, &one, None));
@@ -105,7 +105,7 @@ fn pair(walk: &mut Walk, group: &str) -> (String, String) {
     (one, two)
 }
 
-/// The second of two does not come back when a third joins.
+/// The second member does not rejoin when a third one joins.
 fn missed_rebalance(walk: &mut Walk) {
     let group = "missed";
     let (one, two) = pair(walk, group);
@@ -117,7 +117,7 @@ fn missed_rebalance(walk: &mut Walk) {
     walk.ask("missed: commit of the second", 0, 9, &commit(walk.topic_id, group, (&two, 2), &offsets, None));
     let list = ListGroupsRequest { states_filter: vec!["preparingrebalance".into()], ..ListGroupsRequest::default() };
     let listed = walk.connection.ask(5, &list).groups.iter().any(|one| &*one.group_id == group);
-    assert!(listed, "listed by a state in other letters");
+    assert!(listed, "the state filter is case-insensitive");
     walk.ask("missed: first", 0, JOIN, &short_join(group, &one, None));
     walk.say("missed: third", 0, &received(&mut third));
     walk.ask("missed: late heartbeat", 0, BEAT, &heartbeat(group, (&two, 2), None));
@@ -130,7 +130,7 @@ fn missed_rebalance(walk: &mut Walk) {
     walk.ask("missed: describe before the sync", 0, DESCRIBE, &describe(&[group]));
 }
 
-/// The leader joins and never says who gets what.
+/// The leader joins but never sends an assignment.
 fn leader_that_does_not_assign(walk: &mut Walk) {
     let group = "unassigned";
     let (one, two) = pair(walk, group);
@@ -145,7 +145,7 @@ fn leader_that_does_not_assign(walk: &mut Walk) {
     walk.ask("unassigned: second alone", 0, JOIN, &short_join(group, &two, None));
 }
 
-/// A join that offers something new.
+/// Builds a JoinGroup request with changed protocol metadata.
 fn changed_join(group: &str, member: &str) -> JoinGroupRequest {
     let mut request = short_join(group, member, None);
     request.protocols[0].metadata = vec![0, 1, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff].into();
@@ -178,7 +178,7 @@ fn expired_static_session(walk: &mut Walk) {
     walk.ask("static: join anew", 0, JOIN, &short_join(group, "", Some("i1")));
 }
 
-/// A first step without the second.
+/// A client obtains a member id but does not join with it.
 fn unused_member_id(walk: &mut Walk) {
     let group = "unused";
     let (one, two) = (member_id(walk, group, "one"), member_id(walk, group, "two"));
@@ -222,7 +222,7 @@ fn static_member_with_other_protocols(walk: &mut Walk) {
     walk.ask("turned: leaves by its instance", 0, 5, &leave(group, &[("", Some("i1")), (&again, None)]));
 }
 
-/// The first waits for the second, who leaves.
+/// The second member leaves while the first is waiting for it to rejoin.
 fn leaving_while_others_wait(walk: &mut Walk) {
     let group = "left";
     let (one, two) = pair(walk, group);

@@ -1,10 +1,13 @@
-//! The APIs of groups, version by version, against what Kafka 4.3.1 answers: `testdata/groups-kafka-4.3.1.txt`,
-//! members that let a time-out pass: `testdata/groups-lapses-kafka-4.3.1.txt`, and consumer groups (KIP-848):
-//! `testdata/groups-consumers-kafka-4.3.1.txt`.
+//! Compares the group APIs, version by version, with transcripts of Kafka 4.3.1:
 //!
-//! Each line of these files is one request (its label), the versions of the walk in which the answer was the same, and the
-//! answer. `GOATQ_ORACLE=host:port cargo test -p goatq-integration --test groups NAME` walks through another broker and
-//! writes the file of that test anew; the broker needs `group.initial.rebalance.delay.ms=0`, and must be a fresh one each time.
+//! - `testdata/groups-kafka-4.3.1.txt`: classic groups.
+//! - `testdata/groups-lapses-kafka-4.3.1.txt`: members that time out.
+//! - `testdata/groups-consumers-kafka-4.3.1.txt`: consumer groups (KIP-848).
+//! - `testdata/groups-mixed-kafka-4.3.1.txt`: migration between the two protocols.
+//!
+//! Each line has a request's label, the versions that gave the same response, and that response.
+//! `GOATQ_ORACLE=host:port cargo test -p goatq-integration --test groups NAME` runs a test against another broker and
+//! rewrites its transcript. That broker needs `group.initial.rebalance.delay.ms=0` and must be fresh each time.
 
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real processes waits in real time")]
 
@@ -51,10 +54,10 @@ fn compare(golden: &str, walk: fn(&str) -> String) {
     let node = Node::start(&["group.initial.rebalance.delay.ms=0"]).unwrap();
     let (kafka, ours) = (std::fs::read_to_string(golden).unwrap(), walk(&node.bootstrap()));
     let differences: Vec<_> = diff(&kafka, &ours).collect();
-    assert!(differences.is_empty(), "not as Kafka answers:\n{}", differences.join("\n"));
+    assert!(differences.is_empty(), "responses differ from Kafka's:\n{}", differences.join("\n"));
 }
 
-/// Lines that are not the same in both, `-` as in `one`, `+` as in `other`.
+/// Returns the lines found only in `one`, prefixed with `-`, and only in `other`, prefixed with `+`.
 fn diff(one: &str, other: &str) -> impl Iterator<Item = String> {
     let missing = one.lines().filter(|line| !other.lines().any(|found| found == *line)).map(|line| format!("-{line}"));
     let added = other.lines().filter(|line| !one.lines().any(|found| found == *line)).map(|line| format!("+{line}"));

@@ -1,4 +1,4 @@
-//! Members of the classic protocol and of KIP-848 in one group: how it changes from one to the other while it is in use.
+//! Groups with both classic and KIP-848 members: online migration between the two protocols.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ pub(crate) fn walk(address: &str) -> String {
     walk.text()
 }
 
-/// What a member of the classic protocol is to use.
+/// The encoded assignment of a classic member.
 struct Assigned(Bytes);
 
 impl Show for Assigned {
@@ -47,7 +47,7 @@ impl Show for Assigned {
     }
 }
 
-/// A join that says what the member still uses.
+/// Builds a JoinGroup request that reports the member's owned partitions.
 fn join_with(group: &str, member: &str, instance: Option<&str>, owned: &[i32]) -> JoinGroupRequest {
     let owned_partitions = match owned {
         [] => Vec::new(),
@@ -59,14 +59,14 @@ fn join_with(group: &str, member: &str, instance: Option<&str>, owned: &[i32]) -
     JoinGroupRequest { protocols, ..join(group, member, instance, &["range"]) }
 }
 
-/// Asks for the assignment of a member, and says what it is.
+/// Fetches a member's assignment with SyncGroup and records it in the transcript.
 fn assigned(walk: &mut Walk, label: &str, group: &str, (member, generation): (&str, i32), instance: Option<&str>) {
     let answer = walk.connection.ask(SYNC, &sync(SYNC, group, (member, generation), instance, &[]));
     let code = goatq_protocol::ErrorCode::from_code(answer.error_code).unwrap().name();
     walk.say(&format!("{label}, {code}"), 0, &Assigned(answer.assignment));
 }
 
-/// A classic group in which one member has both partitions.
+/// Creates a classic group whose only member owns both partitions. Returns the member id.
 fn classic(walk: &mut Walk, group: &str, instance: Option<&str>) -> String {
     let id = walk.connection.ask(JOIN, &join_with(group, "", instance, &[])).member_id.to_string();
     if instance.is_none() {
@@ -140,14 +140,14 @@ fn cooperative(walk: &mut Walk) {
     walk.ask("cooperative: the new one leaves", 0, BEAT, &beat(group, "new", -1));
 }
 
-/// Kafka assigns a group at most once a second.
+/// Waits out Kafka's limit of one assignment per group per second.
 fn let_kafka_assign() {
     if std::env::var_os("GOATQ_ORACLE").is_some() {
         std::thread::sleep(Duration::from_millis(1_200));
     }
 }
 
-/// A join whose member id the broker makes: it is called `name` from here on.
+/// Joins with a broker-generated member id, which the transcript shows as `name` from then on.
 fn join_as(walk: &mut Walk, label: &str, version: i16, request: &JoinGroupRequest, name: &str) -> JoinGroupResponse {
     let answer = walk.connection.ask(version, request);
     walk.names.push((answer.member_id.to_string(), name.to_owned()));

@@ -1,4 +1,4 @@
-//! The requests of the walks, made short.
+//! Request builders for the group tests.
 
 use bytes::Bytes;
 use goatq_protocol::Uuid;
@@ -83,7 +83,7 @@ pub(crate) fn delete_groups(groups: &[&str]) -> DeleteGroupsRequest {
     DeleteGroupsRequest { groups_names: groups.iter().map(|group| (*group).into()).collect() }
 }
 
-/// The topic's id, or one that no topic has.
+/// Returns `id` for the test topic, and an unknown id for any other topic.
 pub(crate) fn id_of(topic: &str, id: Uuid) -> Uuid {
     if topic == TOPIC { id } else { Uuid([9; 16]) }
 }

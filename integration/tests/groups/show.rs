@@ -1,4 +1,4 @@
-//! Answers as text: what matters of them, in an order that no hash map decides.
+//! Formats the relevant fields of responses as text, in a deterministic order.
 
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -34,7 +34,7 @@ fn text(bytes: &Bytes) -> String {
     bytes.iter().filter(|byte| byte.is_ascii_graphic()).map(|byte| char::from(*byte)).collect()
 }
 
-/// A topic by the name or the id that the version has.
+/// Formats a topic by name or id, whichever the API version carries.
 fn topic(name: &ByteString, id: Uuid, ours: Uuid) -> String {
     match id {
         Uuid::ZERO => name.to_string(),
@@ -44,7 +44,7 @@ fn topic(name: &ByteString, id: Uuid, ours: Uuid) -> String {
 }
 
 pub(crate) trait Show {
-    /// The answer; `ours` is the id of the topic of the walk.
+    /// Formats the response. `test_topic_id` is the id of the test topic.
     fn show(&self, ours: Uuid) -> String;
 }
 
@@ -198,7 +198,7 @@ impl Show for OffsetDeleteResponse {
     }
 }
 
-/// Indexes of partitions by topic.
+/// Formats partition indexes by topic.
 fn places<'a>(topics: impl Iterator<Item = (Uuid, &'a [i32])>, ours: Uuid) -> String {
     let topics = topics.map(|(id, partitions)| {
         let mut partitions = partitions.to_vec();

@@ -1,4 +1,4 @@
-//! The walk: the life of groups in every version, and everything that is refused.
+//! Walks through the lifecycle of a classic group in every API version, including the requests that are rejected.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,13 +15,13 @@ use super::requests::{commit, delete_groups, delete_offsets, describe, fetch, he
 use super::show::Show;
 use super::wire::Connection;
 
-/// The topic that exists, with two partitions.
+/// The test topic, with two partitions.
 pub(crate) const TOPIC: &str = "walked";
-/// One that does not.
+/// A topic that does not exist.
 const NOWHERE: &str = "nowhere";
 pub(crate) const REBALANCE_IN_PROGRESS: i16 = 27;
 
-/// Walks through the broker at an address and says what it answered.
+/// Runs all steps against the broker at `address` and returns the transcript.
 pub(crate) fn walk(address: &str) -> String {
     let mut connection = Connection::open(address);
     let topic_id = prepare(&mut connection);
@@ -37,7 +37,7 @@ pub(crate) fn walk(address: &str) -> String {
     walk.text()
 }
 
-/// Makes the topic, and waits until the coordinator of any group serves.
+/// Creates the topic and waits until the group coordinator has loaded.
 pub(crate) fn prepare(connection: &mut Connection) -> Uuid {
     let topic = CreatableTopic { name: TOPIC.into(), num_partitions: 2, replication_factor: 1, ..Default::default() };
     let created =
@@ -57,19 +57,19 @@ pub(crate) fn prepare(connection: &mut Connection) -> Uuid {
         }
         std::thread::sleep(Duration::from_millis(100));
     }
-    panic!("the coordinator does not come up");
+    panic!("the group coordinator did not load");
 }
 
-/// Asks, and keeps what was answered.
+/// Sends requests and records the responses in a transcript.
 pub(crate) struct Walk {
     pub(crate) connection: Connection,
     pub(crate) address: String,
     pub(crate) topic_id: Uuid,
-    /// Label, version, answer.
+    /// Label, version, response.
     said: Vec<(String, i16, String)>,
     /// Random parts of member ids, in order of appearance.
     ids: Vec<String>,
-    /// What is shown in place of ids that are random as a whole.
+    /// Placeholders for ids that are entirely random.
     pub(crate) names: Vec<(String, String)>,
 }
 
@@ -98,7 +98,7 @@ impl Walk {
         self.said.push((label.to_owned(), version, text.trim().to_owned()));
     }
 
-    /// Numbers the UUIDs in a text.
+    /// Replaces each UUID in `text` with a stable number.
     fn without_random_parts(&mut self, text: &str) -> String {
         let is_uuid = |part: &str| {
             let mut chars = part.chars().enumerate();
@@ -125,7 +125,7 @@ impl Walk {
         out
     }
 
-    /// Versions with the same answer share a line.
+    /// Renders the transcript. Versions with the same response share a line.
     pub(crate) fn text(&self) -> String {
         let mut labels: Vec<&String> = Vec::new();
         let mut answers: BTreeMap<&String, Vec<(&String, Vec<i16>)>> = BTreeMap::new();
@@ -159,7 +159,8 @@ impl Walk {
         }
     }
 
-    /// A group with one member, from its first join to its deletion. `v` is the version of JoinGroup; the others follow.
+    /// Takes a one-member group from its first join to its deletion. `v` is the JoinGroup version, from which the other
+    /// versions are derived.
     fn life(&mut self, v: i16) {
         self.ids.clear();
         let group = format!("life-{v}");
@@ -236,7 +237,7 @@ impl Walk {
         }
     }
 
-    /// Offsets of a group without members.
+    /// Commits offsets for a group without members.
     fn commits(&mut self, v: i16) {
         let (id, offset) = (self.topic_id, i64::from(v));
         let some = [(TOPIC, 0, offset), (TOPIC, 5, 1), (NOWHERE, 0, 1)];
@@ -309,7 +310,7 @@ impl Walk {
         self.ask("delete nothing", 2, 2, &delete_groups(&[]));
     }
 
-    /// Two static members, who come back without their ids.
+    /// Has two static members rejoin without their member ids.
     fn static_members(&mut self, v: i16) {
         self.ids.clear();
         let group = format!("static-{v}");

@@ -1,4 +1,4 @@
-//! A connection that speaks any version of any API, one request at a time.
+//! A blocking connection that sends any version of any API, one request at a time.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -21,7 +21,7 @@ impl Connection {
         Self::open_as(address, "walk")
     }
 
-    /// With this client id, which member ids begin with.
+    /// Connects with this client id, which becomes the prefix of member ids.
     pub(crate) fn open_as(address: &str, client: &str) -> Self {
         let stream = TcpStream::connect(address).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
@@ -40,7 +40,7 @@ impl Connection {
 
     pub(crate) fn receive<R: Request>(&mut self, version: i16) -> R::Response {
         let mut length = [0; 4];
-        self.stream.read_exact(&mut length).unwrap_or_else(|error| panic!("no answer to {:?}: {error}", R::KEY));
+        self.stream.read_exact(&mut length).unwrap_or_else(|error| panic!("no response to {:?}: {error}", R::KEY));
         let mut frame = vec![0; response_length(length, MAX_RESPONSE_BYTES).unwrap()];
         self.stream.read_exact(&mut frame).unwrap();
         self.codec.decode(Bytes::from(frame), version).unwrap()

@@ -1,4 +1,4 @@
-//! DeleteRecords: done when no replica on a broker that lives has the records any more (KIP-107).
+//! DeleteRecords completes only when every replica on a live broker has deleted the records (KIP-107).
 
 use std::process::Command;
 
@@ -10,7 +10,7 @@ use goatq_protocol::message::delete_records::{DeleteRecordsPartition, DeleteReco
 use crate::min_insync::until_answered;
 use crate::support::{TOPIC, cluster, in_sync, leader};
 
-/// Deletes everything that is committed: the code of the answer, and the first offset that is left.
+/// Deletes all records below the high watermark. Returns the error code and the low watermark.
 fn delete_all(node: &Node) -> (ErrorCode, i64) {
     let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: -1 }];
     let topics = vec![DeleteRecordsTopic { name: TOPIC.into(), partitions }];
@@ -38,7 +38,7 @@ fn deleted_records_are_gone_everywhere() {
     signal(cluster.node(asleep), "-STOP");
     assert_eq!(delete_all(cluster.node(led)), (ErrorCode::RequestTimedOut, first), "one replica still has a record");
     signal(cluster.node(asleep), "-CONT");
-    until("it is gone there as well", || {
+    until("the resumed follower has deleted the record", || {
         let (code, now) = delete_all(cluster.node(led));
         Ok((code == ErrorCode::None && now > first).then_some(()))
     })

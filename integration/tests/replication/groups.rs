@@ -1,4 +1,4 @@
-//! Groups follow the leadership of their partition of `__consumer_offsets`.
+//! A group's coordinator moves with the leadership of its `__consumer_offsets` partition.
 
 use goatq_integration::client::{self, PATIENCE};
 use goatq_integration::cluster::{ask, until};
@@ -31,7 +31,7 @@ fn member(nodes: &[Node]) -> BaseConsumer {
     consumer
 }
 
-/// Reads on; the offset behind the last record of each partition.
+/// Consumes more records, tracking each partition's next offset in `next`.
 fn read(consumer: &BaseConsumer, records: usize, next: &mut [i64]) {
     for _ in 0..records {
         let message = client::next(consumer).unwrap();
@@ -42,14 +42,14 @@ fn read(consumer: &BaseConsumer, records: usize, next: &mut [i64]) {
     }
 }
 
-/// Commits until it is taken, wherever the coordinator is by now.
+/// Retries an offset commit until the current coordinator accepts it.
 fn commit(consumer: &BaseConsumer, next: &[i64]) {
     let mut list = TopicPartitionList::new();
     for (partition, offset) in (0..).zip(next) {
         list.add_partition_offset(TOPIC, partition, Offset::Offset(*offset)).unwrap();
     }
     until("a commit", || {
-        // What is assigned is kept up by polling; nothing is lost by it, as all is paused.
+        // The commit may fail while the coordinator is moving.
         Ok(consumer.commit(&list, CommitMode::Sync).ok())
     })
     .unwrap();
@@ -75,7 +75,7 @@ fn a_group_goes_on_when_its_coordinator_is_killed() {
     for _ in 0..2 {
         let victim = coordinator(cluster.any().unwrap());
         cluster.node(victim).kill().unwrap();
-        // Another one coordinates, and knows what was committed.
+        // Another broker becomes the coordinator and has the committed offsets.
         until("another coordinator", || Ok((coordinator(cluster.any()?) != victim).then_some(()))).unwrap();
         assert_eq!(committed(&consumer), next);
         read(&consumer, 200, &mut next);
@@ -85,7 +85,7 @@ fn a_group_goes_on_when_its_coordinator_is_killed() {
         in_sync(&cluster.nodes, 3);
     }
     drop(consumer);
-    // Whoever comes later goes on where the group was.
+    // A new member resumes from the committed offsets.
     let heir = member(&cluster.nodes);
     read(&heir, 100, &mut next);
     drop(heir);

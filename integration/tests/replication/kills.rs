@@ -16,7 +16,7 @@ fn nothing_acknowledged_is_lost_when_leaders_are_killed() {
         writer.longest_gap();
         cluster.node(victim).kill().unwrap();
         writer.until_more(300).unwrap();
-        println!("round {round}: {:?} without an acknowledgement after a kill of {victim}", writer.longest_gap());
+        println!("round {round}: {:?} without an acknowledgement after killing node {victim}", writer.longest_gap());
         reader.read(50);
         in_sync(&cluster.nodes, 2);
         assert_ne!(leader(cluster.any().unwrap(), 0), victim);
@@ -25,7 +25,7 @@ fn nothing_acknowledged_is_lost_when_leaders_are_killed() {
         writer.until_more(300).unwrap();
         reader.read(50);
     }
-    // A consumer that nobody answers any more takes its time to end.
+    // Close the consumer first: that is slow once the brokers are down.
     drop(reader);
     finish(cluster, writer);
 }

@@ -1,5 +1,5 @@
-//! Partitions with several replicas on real processes: what was acknowledged survives kill -9, replicas that come back catch up, and
-//! in the end all of them have the same bytes.
+//! Replication on real processes: acknowledged records survive kill -9, restarted replicas catch up, and all replicas
+//! end up byte-identical.
 
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real processes waits in real time")]
 

@@ -1,4 +1,4 @@
-//! Too few replicas in sync: what producers are told, and what readers are shown.
+//! Producer errors and consumer visibility when the ISR is smaller than `min.insync.replicas`.
 
 use goatq_integration::client::{self, PATIENCE};
 use goatq_integration::cluster::{ask, until};
@@ -11,7 +11,7 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 
 use crate::support::{TOPIC, cluster, in_sync, leader, replicas_are_equal};
 
-/// One record with these acknowledgements, sent to the leader: the code of the answer.
+/// Produces one record to the leader with the given `acks` and returns the error code.
 fn produce(node: &Node, acks: i16) -> anyhow::Result<ErrorCode> {
     let mut batch = BatchBuilder::new(BatchOptions::default());
     batch.push(NewRecord { timestamp: 1_700_000_000_000, value: Some(b"0 x"), ..NewRecord::default() })?;
@@ -20,12 +20,12 @@ fn produce(node: &Node, acks: i16) -> anyhow::Result<ErrorCode> {
     let request = ProduceRequest { acks, timeout_ms: 1_000, topic_data: vec![topic], ..ProduceRequest::default() };
     let response = ask(node, &request, 9)?;
     let code = response.responses[0].partition_responses[0].error_code;
-    ErrorCode::from_code(code).ok_or_else(|| anyhow::anyhow!("code {code}"))
+    ErrorCode::from_code(code).ok_or_else(|| anyhow::anyhow!("unknown error code {code}"))
 }
 
-/// Waits until one record is answered so.
+/// Produces records until the broker returns the expected error code.
 pub(crate) fn until_answered(node: &Node, acks: i16, wanted: ErrorCode) {
-    until("a record is answered as wanted", || Ok((produce(node, acks)? == wanted).then_some(()))).unwrap();
+    until("Produce returns the expected error code", || Ok((produce(node, acks)? == wanted).then_some(()))).unwrap();
 }
 
 #[test]
@@ -42,7 +42,7 @@ fn what_too_few_replicas_have_is_not_committed() {
     in_sync(&cluster.nodes, 2);
     let led = leader(cluster.any().unwrap(), 0);
     until_answered(cluster.node(led), -1, ErrorCode::NotEnoughReplicas);
-    // The leader alone takes it, but nobody is shown what is not committed.
+    // The leader accepts acks=1, but the high watermark does not advance.
     until_answered(cluster.node(led), 1, ErrorCode::None);
     assert_eq!(committed(), before);
     cluster.node(victim).restart().unwrap();

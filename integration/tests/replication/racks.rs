@@ -1,4 +1,4 @@
-//! Consumers read in their own rack (KIP-392).
+//! Consumers fetch from the replica in their own rack (KIP-392).
 
 use goatq_integration::client;
 use goatq_integration::cluster::{create_topic, until};
@@ -9,7 +9,7 @@ use goatq_protocol::ErrorCode;
 
 use crate::support::{PARTITIONS, TOPIC, cluster, finish, in_sync, metric};
 
-/// Brokers with a rack each, and leaders that look at where consumers are.
+/// Puts each broker in its own rack and enables rack-aware replica selection.
 pub(crate) const RACKS: [&str; 2] =
     ["broker.rack=rack-{id}", "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector"];
 
@@ -32,7 +32,7 @@ fn consumers_read_from_the_replica_in_their_rack() {
     let after: Vec<_> = cluster.nodes.iter().map(sent).collect();
     let read: Vec<_> = after.iter().zip(&before).map(|(after, before)| after - before).collect();
     assert!(read[1] > 0 && read[0] == 0 && read[2] == 0, "bytes read from each broker: {read:?}");
-    // A rack without replica is served by leaders.
+    // Leaders serve consumers whose rack has no replica.
     config.set("client.rack", "rack-9");
     assert!(read_all(&config, TOPIC, PARTITIONS).unwrap().len() >= 3_000);
     assert!(sent(&cluster.nodes[0]) > after[0] || sent(&cluster.nodes[2]) > after[2]);

@@ -1,4 +1,4 @@
-//! Every node is stopped in order and started again, under load.
+//! A rolling restart with controlled shutdown, under load.
 
 use goatq_integration::client;
 use goatq_integration::workload::Writer;
@@ -20,7 +20,7 @@ fn a_rolling_restart_is_not_noticed() {
         cluster.node(id).restart().unwrap();
         in_sync(&cluster.nodes, 3);
         writer.until_more(300).unwrap();
-        println!("node {id}: {:?} while it came back", writer.longest_gap());
+        println!("node {id}: {:?} without an acknowledgement while it restarted", writer.longest_gap());
         reader.read(50);
     }
     drop(reader);

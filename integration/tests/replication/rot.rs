@@ -1,4 +1,5 @@
-//! Bits flip in closed segments of one node: what was committed stays readable, and its replicas heal from the others.
+//! Bit rot in one node's closed segments: committed records stay readable, and the node repairs its replicas from the
+//! others.
 
 use std::fs::OpenOptions;
 use std::os::unix::fs::FileExt;
@@ -17,16 +18,16 @@ use crate::racks::RACKS;
 use crate::support::{PARTITIONS, TOPIC, cluster, in_sync, metric, replicas_are_equal, segments};
 
 const VICTIM: i32 = 2;
-/// Where a batch has its length, which counts from there.
+/// Position of a batch's length field, which counts the bytes after it.
 const LENGTH_AT: u64 = 8;
-/// With names of topics.
+/// A Fetch version that uses topic names.
 const FETCH: i16 = 12;
-/// In a segment of so many bytes more lies behind the middle than the 16 KiB at its end by which the first look at it proves its indexes. What is
-/// in the page cache is sent as it is, and those bytes are then.
+/// A segment size that keeps the middle clear of the last 16 KiB. The broker reads those to verify the indexes on first
+/// access, which puts them in the page cache, and cached bytes are sent without a CRC check.
 const UNSEEN: u64 = 64 << 10;
 
-/// Flips a byte of the batch in the middle of a file, on the disk: its last one. Not all of a batch's header is under its CRC. The offset
-/// that the batch begins with.
+/// Flips a bit on disk in the batch in the middle of a segment, and returns that batch's base offset. Uses the batch's
+/// last byte, because the CRC does not cover the whole header.
 fn rot(segment: &Path) -> i64 {
     let file = OpenOptions::new().read(true).write(true).open(segment).unwrap();
     let (middle, mut end) = (file.metadata().unwrap().len() / 2, 0);
@@ -44,13 +45,13 @@ fn rot(segment: &Path) -> i64 {
     i64::from_be_bytes(offset)
 }
 
-/// Leaves nothing of a file in the page cache.
+/// Evicts a file from the page cache.
 fn forget(segment: &Path) {
     let file = OpenOptions::new().read(true).open(segment).unwrap();
     rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).unwrap();
 }
 
-/// Reads each partition from an offset on from this node, whoever leads.
+/// Fetches each partition at the given offset from this node, whether or not it is the leader.
 fn read_from(node: &Node, offsets: &[i64]) -> anyhow::Result<()> {
     let partitions = (0..).zip(offsets).map(|(partition, &fetch_offset)| FetchPartition {
         partition,
@@ -66,7 +67,8 @@ fn read_from(node: &Node, offsets: &[i64]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Writes until the victim has so many segments of each partition, and so much in the first: who goes on writing, and the victim's folder.
+/// Produces until the victim has `min_segments` segments per partition, the first holding at least `bytes`. Returns the
+/// running writer and the victim's log directory.
 fn until_there_are_segments(cluster: &mut Cluster, several: usize, bytes: u64) -> (Writer, PathBuf) {
     let writer = Writer::start(client::config_of(&cluster.nodes), TOPIC, PARTITIONS).unwrap();
     let data = cluster.node(VICTIM).data();
@@ -95,32 +97,41 @@ fn damaged_segments_are_fetched_again() {
     config.set("client.rack", format!("rack-{VICTIM}"));
     let healed = || metric(&cluster.nodes[1], "goatq_replication_healed_logs_total");
     ledger.read_all(read_all(&config, TOPIC, PARTITIONS).unwrap()).unwrap();
-    // Leaders may have served all of that themselves.
-    until("each damaged segment is healed", || {
+    // The leaders may have served all of those reads, so fetch from the victim directly.
+    until("every corrupt segment is repaired", || {
         (0..PARTITIONS).for_each(|index| forget(&segments(&data, index)[0]));
         read_from(&cluster.nodes[1], &damaged)?;
-        // A reader that began before the end of it may report a segment once more.
+        // A read that started before the repair finished may report the segment again.
         Ok((healed() >= damaged.len() as u64).then_some(()))
     })
-    .unwrap_or_else(|error| panic!("{error:#}; {} are; node {VICTIM} says:\n{}", healed(), cluster.nodes[1].log()));
+    .unwrap_or_else(|error| {
+        panic!("{error:#}; {} repaired; log of node {VICTIM}:\n{}", healed(), cluster.nodes[1].log())
+    });
     ledger.read_all(read_all(&config, TOPIC, PARTITIONS).unwrap()).unwrap();
     replicas_are_equal(&mut cluster);
 }
 
-/// Where the process is killed as well, recovery takes the damage for the end of the log and cuts what follows: the replica says so, and gets it
-/// again from the others.
+/// After a kill, recovery treats the corruption as the end of the log and truncates there. The replica logs the loss
+/// and fetches the records again.
 #[test]
 fn a_replica_that_was_cut_says_so_and_is_filled_again() {
     let mut cluster = cluster(&["log.roll.ms=300", "min.insync.replicas=2"]);
     let (writer, data) = until_there_are_segments(&mut cluster, 4, 0);
     cluster.node(VICTIM).kill().unwrap();
-    // The first ones are older than the journal, which would write them again.
+    // The first segments predate the journal, so journal replay will not restore them.
     for index in 0..PARTITIONS {
         rot(&segments(&data, index)[0]);
     }
     cluster.node(VICTIM).restart().unwrap();
-    until("it says so of each", || {
-        let said = cluster.node(VICTIM).log().matches("the log ends before what it may have acknowledged").count();
+    until("the node logs the loss for every partition", || {
+        let said = cluster
+            .node(VICTIM)
+            .log()
+            .matches(
+                "possible data loss: acknowledged records may be missing from the end of the log; marking this replica \
+         as incomplete",
+            )
+            .count();
         Ok((said >= usize::try_from(PARTITIONS)?).then_some(()))
     })
     .unwrap();

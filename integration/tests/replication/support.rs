@@ -1,4 +1,4 @@
-//! Clusters with a replicated topic, and what is to be true of them.
+//! Setup and assertions for clusters with a replicated topic.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -16,12 +16,12 @@ use rdkafka::{Offset, TopicPartitionList};
 pub(crate) const TOPIC: &str = "copies";
 pub(crate) const PARTITIONS: i32 = 3;
 
-/// A cluster of three with a topic that has three replicas, two of which have to be in sync.
+/// Starts three nodes and creates a topic with replication factor 3 and `min.insync.replicas=2`.
 pub(crate) fn cluster(more: &[&str]) -> Cluster {
     let settings: Vec<_> =
         ["min.insync.replicas=2", "replica.lag.time.max.ms=3000"].iter().chain(more).copied().collect();
     let cluster = Cluster::start_with(3, &settings).unwrap();
-    // Brokers that come later lead nothing of it.
+    // Wait for all brokers, since one that registers later would lead no partition.
     brokers_serve(&cluster.nodes[0], 3).unwrap();
     until("a topic with three replicas", || {
         let (code, _) = create_topic(&cluster.nodes[0], TOPIC, PARTITIONS, 3)?;
@@ -33,12 +33,12 @@ pub(crate) fn cluster(more: &[&str]) -> Cluster {
 }
 
 fn see(node: &Node, index: i32) -> anyhow::Result<MetadataResponsePartition> {
-    partition(node, TOPIC, index)?.ok_or_else(|| anyhow::anyhow!("not known yet"))
+    partition(node, TOPIC, index)?.ok_or_else(|| anyhow::anyhow!("the partition is not in the metadata yet"))
 }
 
-/// Waits until each partition has a leader and that many replicas in sync, as every running node tells it.
+/// Waits until every running node reports a leader and an ISR of size `count` for each partition.
 pub(crate) fn in_sync(nodes: &[Node], count: usize) {
-    until("as many replicas are in sync", || {
+    until("the ISR has the expected size", || {
         for node in nodes.iter().filter(|node| node.pid().is_some()) {
             for index in 0..PARTITIONS {
                 let seen = see(node, index)?;
@@ -56,7 +56,7 @@ pub(crate) fn leader(node: &Node, index: i32) -> i32 {
     until("a leader", || Ok(Some(see(node, index)?.leader_id).filter(|id| *id >= 0))).unwrap()
 }
 
-/// The segments of a partition, the oldest first.
+/// Lists a partition's segment files, oldest first.
 pub(crate) fn segments(data: &Path, index: i32) -> Vec<PathBuf> {
     let folder = data.join(format!("{TOPIC}-{index}"));
     let files = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
@@ -64,25 +64,25 @@ pub(crate) fn segments(data: &Path, index: i32) -> Vec<PathBuf> {
     segments.into_iter().collect()
 }
 
-/// The segments of a partition, one behind the other.
+/// Concatenates a partition's segment files.
 fn bytes_of(data: &Path, index: i32) -> Vec<u8> {
     segments(data, index).iter().flat_map(|path| std::fs::read(path).unwrap()).collect()
 }
 
-/// The value of a series of whole numbers; 0 when it is not there.
+/// Returns the value of an integer metric, or 0 if it is absent.
 pub(crate) fn metric(node: &Node, series: &str) -> u64 {
     let text = node.get("/metrics").unwrap();
     let value = text.lines().find_map(|line| line.strip_prefix(series)?.trim().parse().ok());
     value.unwrap_or(0)
 }
 
-/// Stops all nodes in order and compares what they have.
+/// Shuts down all nodes cleanly and asserts that their logs are identical.
 pub(crate) fn replicas_are_equal(cluster: &mut Cluster) {
     for node in &mut cluster.nodes {
         assert!(node.terminate().unwrap().success());
     }
     for node in &cluster.nodes {
-        // What is committed is known at the next start.
+        // The high watermark is checkpointed for the next start.
         let written = std::fs::read_to_string(node.data().join("replication-offset-checkpoint")).unwrap();
         assert!(written.lines().any(|line| line.starts_with(&format!("{TOPIC} 0 "))), "{written}");
     }
@@ -95,7 +95,7 @@ pub(crate) fn replicas_are_equal(cluster: &mut Cluster) {
     }
 }
 
-/// Waits until all replicas have what the leader has, by letting the ISR tell it.
+/// Waits for a full ISR, then checks that all acknowledged records are readable and the replicas are identical.
 pub(crate) fn finish(mut cluster: Cluster, writer: Writer) {
     in_sync(&cluster.nodes, 3);
     let mut ledger = Ledger::default();
@@ -105,7 +105,7 @@ pub(crate) fn finish(mut cluster: Cluster, writer: Writer) {
     replicas_are_equal(&mut cluster);
 }
 
-/// Reads a partition from its begin while leaders change; every value once, in the order of offsets.
+/// Reads partition 0 from the beginning across leader changes, checking that each offset arrives once and in order.
 pub(crate) struct Reader {
     consumer: BaseConsumer,
     next: i64,

@@ -1,7 +1,7 @@
-//! Who clients are and what they may do, against a real process.
+//! Authentication and authorization, against a real process.
 //!
-//! With `GOATQ_ORACLE` set to the address of a listener with SASL_PLAINTEXT of any Kafka broker on which the user `eve` has the password `secret`
-//! and no rights, and there is a topic `goats`, its answers are held against the same table.
+//! To check a Kafka broker against the same table, set `GOATQ_ORACLE` to the address of its SASL_PLAINTEXT listener. It
+//! needs a topic `goats` and a user `eve` with the password `secret` and no permissions.
 
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real processes waits in real time")]
 
@@ -24,7 +24,7 @@ use goatq_protocol::wire::Request;
 const USERS: &str = "sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required user_eve=\"secret\" user_ada=\"secret\" user_a=\"b\"; \
                      org.apache.kafka.common.security.scram.ScramLoginModule required username=\"root\" password=\"secret\";";
 
-/// A node with a listener on which clients have to say who they are; on the other one they may do everything.
+/// Starts a node with a SASL listener, and a plaintext listener whose clients are super users.
 fn start() -> (Node, SocketAddr) {
     let address = SocketAddr::from(([127, 0, 0, 1], free_port().unwrap()));
     let node = Node::start_beside(
@@ -42,7 +42,8 @@ fn start() -> (Node, SocketAddr) {
     (node, address)
 }
 
-/// Names a mechanism and says the first token: the codes of both answers, the second if there is one.
+/// Sends SaslHandshake and the first SaslAuthenticate. Returns both error codes; the second is absent if the broker
+/// closed the connection.
 fn log_in(peer: &mut Peer, mechanism: &str, token: &str) -> (ErrorCode, Option<ErrorCode>) {
     let answer = peer.ask(&SaslHandshakeRequest { mechanism: mechanism.into() }, 1).unwrap().unwrap();
     let auth_bytes = token.as_bytes().to_vec().into();
@@ -83,7 +84,7 @@ fn who_does_not_prove_who_it_is_is_not_answered() {
     assert!(node.get("/metrics").unwrap().contains("failed_authentication_total{listener=\"SASL_PLAINTEXT\"} 5"));
 }
 
-/// The answer has this error somewhere, and no other one.
+/// Checks that the response contains the expected error and no other. Appends a mismatch to `failures`.
 fn check<R: Request>(peer: &mut Peer, request: &R, version: i16, wanted: ErrorCode, wrong: &mut String)
 where
     R::Response: Debug,
@@ -91,7 +92,7 @@ where
     let answer = match peer.ask(request, version) {
         Ok(Some(answer)) => format!("{answer:?}"),
         other => {
-            // Nothing more comes on this connection.
+            // The connection is unusable, so reconnect.
             *peer = logged_in(peer.stream().peer_addr().unwrap(), "eve");
             other.map_or_else(|error| error.to_string(), |_| "closed".to_owned())
         }
@@ -100,7 +101,7 @@ where
         answer.split("error_code: ").skip(1).map(|rest| rest.split(|c: char| c != '-' && !c.is_ascii_digit()).next());
     let codes: Vec<_> = codes.flatten().filter(|code| *code != "0").collect();
     if codes.is_empty() || codes.iter().any(|code| *code != wanted.code().to_string()) {
-        writeln!(wrong, "{} {version}: wanted {} in {answer}", R::KEY, wanted.name()).unwrap();
+        writeln!(wrong, "{} {version}: expected {} in {answer}", R::KEY, wanted.name()).unwrap();
     }
 }
 
@@ -110,7 +111,7 @@ macro_rules! denied {
     };
 }
 
-/// A part of a request that names the topic, with one partition.
+/// Builds a request's topic list with the test topic and one partition.
 macro_rules! goats {
     ($($topic:ident)::+, $name:ident, $partitions:ident) => {
         vec![$($topic)::+ { $name: "goats".into(), $partitions: vec![Default::default()], ..Default::default() }]
@@ -194,7 +195,7 @@ fn without_rights_every_api_refuses_as_kafka_does() {
     }
     assert!(wrong.is_empty(), "{wrong}");
     let all = eve.ask(&MetadataRequest::default(), 12).unwrap().unwrap();
-    assert_eq!(all.topics.len(), 0, "what may not be seen is not listed");
+    assert_eq!(all.topics.len(), 0, "unauthorized topics are not listed");
 }
 
 fn acl(principal: &str, operation: i8, permission_type: i8) -> AclCreation {
@@ -222,7 +223,7 @@ fn rules_let_in_and_keep_out_from_the_next_request_on() {
     make(acl("User:ada", 3, 3));
     assert_eq!(sees(), 1, "who may read may ask");
     make(acl("User:*", 8, 2));
-    assert_eq!(sees(), 0, "what is denied to everybody is denied");
+    assert_eq!(sees(), 0, "a wildcard DENY overrides an ALLOW");
     let filter = delete_acls::DeleteAclsFilter {
         resource_type_filter: 1,
         pattern_type_filter: 1,

@@ -1,8 +1,9 @@
-//! Transactions, request by request, against what Kafka 4.3.1 answers: `testdata/transactions-kafka-4.3.1.txt`.
+//! Compares the transaction APIs, request by request, with a transcript of Kafka 4.3.1:
+//! `testdata/transactions-kafka-4.3.1.txt`.
 //!
-//! `GOATQ_ORACLE=host:port cargo test -p goatq-integration --test transactions` walks through another broker and writes that file anew. The broker
-//! has to be a fresh one each time, with `transaction.state.log.replication.factor=1`, `transaction.state.log.min.isr=1` and
-//! `offsets.topic.replication.factor=1`.
+//! `GOATQ_ORACLE=host:port cargo test -p goatq-integration --test transactions` runs against another broker and
+//! rewrites the transcript. That broker must be fresh each time, with `transaction.state.log.replication.factor=1`,
+//! `transaction.state.log.min.isr=1` and `offsets.topic.replication.factor=1`.
 
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real processes waits in real time")]
 

@@ -1,4 +1,4 @@
-//! A producer that says exactly what it is told to say, and tells what is answered.
+//! A low-level transactional producer that sends exactly the given requests and returns the responses as text.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use goatq_protocol::message::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
 use goatq_protocol::wire::Request;
 
-/// The topic that is written to.
+/// The test topic.
 pub(crate) const TOPIC: &str = "walk";
 /// The group whose offsets are committed.
 pub(crate) const GROUP: &str = "walkers";
@@ -36,12 +36,13 @@ pub(crate) struct Producer {
     pub(crate) user: Option<&'static str>,
 }
 
-/// Asks a broker; each request has a connection of its own.
+/// Sends a request on a new connection.
 pub(crate) fn ask<R: Request>(address: SocketAddr, request: &R, version: i16) -> R::Response {
-    Peer::connect(address).unwrap().ask(request, version).unwrap().expect("an answer")
+    Peer::connect(address).unwrap().ask(request, version).unwrap().expect("the broker responds")
 }
 
-/// Asks until the answer is one that does not pass by itself: the transaction before is ended, a coordinator loads.
+/// Retries while the error is transient, such as a transaction still completing or a coordinator loading. Returns the
+/// name of the final error code.
 fn settle(ask: impl Fn() -> i16) -> String {
     for _ in 0..600 {
         let code = ErrorCode::from_code(ask()).unwrap();
@@ -58,7 +59,7 @@ fn settle(ask: impl Fn() -> i16) -> String {
         }
         std::thread::sleep(Duration::from_millis(50));
     }
-    panic!("it does not settle");
+    panic!("the transient error did not clear");
 }
 
 impl Producer {
@@ -76,7 +77,7 @@ impl Producer {
         peer.ask(request, version).unwrap().expect("a response")
     }
 
-    /// Begins; what it was is told if `goes_on`. The epoch with the answer.
+    /// Sends InitProducerId, with the current id and epoch if `resume` is set. Returns the error name and the epoch.
     pub(crate) fn init(&mut self, goes_on: bool) -> String {
         let was = if goes_on { (self.producer_id, self.epoch) } else { (-1, -1) };
         let request = InitProducerIdRequest {
@@ -98,7 +99,7 @@ impl Producer {
         format!("{said}, epoch {}", self.epoch)
     }
 
-    /// Takes partitions into the transaction; what is said of each.
+    /// Adds partitions to the transaction and returns the result for each.
     pub(crate) fn add(&self, version: i16, partitions: &[i32]) -> String {
         let request = AddPartitionsToTxnRequest {
             v3_and_below_transactional_id: self.id.into(),
@@ -149,7 +150,7 @@ impl Producer {
         ProduceRequest { transactional_id, acks: -1, timeout_ms: 10_000, topic_data: vec![topic] }
     }
 
-    /// Commits or aborts. From version 5 on it goes on with what is answered.
+    /// Commits or aborts. From version 5, adopts the producer id and epoch in the response.
     pub(crate) fn end(&mut self, version: i16, committed: bool) -> String {
         let request = EndTxnRequest {
             transactional_id: self.id.into(),
@@ -198,7 +199,7 @@ impl Producer {
         settle(|| self.send(&request, version).topics[0].partitions[0].error_code)
     }
 
-    /// The state of its transaction, once that does not change by itself.
+    /// Describes the transaction, after waiting for any commit or abort in progress.
     pub(crate) fn describe(&self) -> String {
         let request = DescribeTransactionsRequest { transactional_ids: vec![self.id.into()] };
         settle(|| self.send(&request, 0).transaction_states[0].error_code);
@@ -214,7 +215,7 @@ impl Producer {
         }
     }
 
-    /// Waits until its transaction has taken too long, and then for the state that it is left in.
+    /// Waits until the transaction times out and returns its final state.
     pub(crate) fn time_out(&self) -> String {
         loop {
             let state = self.describe();

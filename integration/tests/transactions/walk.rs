@@ -1,4 +1,4 @@
-//! What is asked, one thing after the other, and what comes of it.
+//! The transaction scenarios, which record each response in a transcript.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use goatq_protocol::message::offset_fetch::{OffsetFetchRequest, OffsetFetchReque
 
 use super::producer::{GROUP, Producer, TOPIC, ask};
 
-/// A line for each thing that is said.
+/// One line per response.
 struct Book(String);
 
 impl Book {
@@ -35,7 +35,7 @@ pub(crate) fn walk(address: SocketAddr) -> String {
     book.0
 }
 
-/// Makes the topics, and waits for the coordinators.
+/// Creates the topic and waits for the coordinators.
 pub(crate) fn prepare(address: SocketAddr) {
     let topic =
         CreatableTopic { name: TOPIC.into(), num_partitions: 2, replication_factor: 1, ..CreatableTopic::default() };
@@ -48,7 +48,7 @@ pub(crate) fn prepare(address: SocketAddr) {
     }
 }
 
-/// The end of a partition for readers with `read_committed`, and for all others.
+/// Returns a partition's last stable offset and high watermark.
 pub(crate) fn ends(address: SocketAddr, partition_index: i32) -> String {
     let end = |isolation_level| {
         let partition = ListOffsetsPartition { partition_index, timestamp: -1, ..ListOffsetsPartition::default() };
@@ -59,7 +59,7 @@ pub(crate) fn ends(address: SocketAddr, partition_index: i32) -> String {
     format!("{} of {}", end(1), end(0))
 }
 
-/// The committed offset of the group, where only what is settled counts.
+/// Fetches the group's committed offset with `require_stable`.
 fn committed(address: SocketAddr) -> String {
     let topic = OffsetFetchRequestTopics { name: TOPIC.into(), partition_indexes: vec![0], ..Default::default() };
     let group = OffsetFetchRequestGroup { group_id: GROUP.into(), topics: Some(vec![topic]), ..Default::default() };
@@ -68,7 +68,7 @@ fn committed(address: SocketAddr) -> String {
     format!("{} ({})", found.committed_offset, found.error_code)
 }
 
-/// A producer that keeps its epoch, as librdkafka does.
+/// A producer that keeps its epoch across transactions, as librdkafka does.
 fn of_old(address: SocketAddr, book: &mut Book) {
     let mut old = Producer::new(address, "old");
     book.line("an id that nobody has used", &old.describe());
@@ -110,7 +110,7 @@ fn of_old(address: SocketAddr, book: &mut Book) {
     book.line("its commit", &old.end(3, true));
 }
 
-/// Offsets that are committed with a transaction.
+/// Transactional offset commits.
 fn offsets(address: SocketAddr, book: &mut Book) {
     let mut old = Producer::new(address, "old");
     old.init(false);
@@ -129,7 +129,7 @@ fn offsets(address: SocketAddr, book: &mut Book) {
     book.line("committed", &committed(address));
 }
 
-/// A producer with an epoch for each transaction, as Kafka's own client is.
+/// A producer whose epoch is bumped after each transaction, like Kafka's Java client.
 fn of_today(address: SocketAddr, book: &mut Book) {
     let mut new = Producer::new(address, "new");
     book.line("begin", &new.init(false));
@@ -155,7 +155,7 @@ fn of_today(address: SocketAddr, book: &mut Book) {
     book.line("begin anew", &new.init(true));
 }
 
-/// Transactions that take longer than they may, of both kinds of producers.
+/// Transaction timeouts, for both kinds of producer.
 fn too_long(address: SocketAddr, book: &mut Book) {
     let mut slow = Producer { timeout_ms: 500, ..Producer::new(address, "slow") };
     book.line("begin, with little time", &slow.init(false));
@@ -178,7 +178,7 @@ fn too_long(address: SocketAddr, book: &mut Book) {
     book.line("begin as another", &slow.init(false));
 }
 
-/// A producer that another takes the place of, whose client is newer or older.
+/// A producer is fenced by another with a newer or older client.
 fn replaced(address: SocketAddr, book: &mut Book) {
     let mut new = Producer::new(address, "new");
     book.line("begin", &new.init(false));
@@ -192,7 +192,7 @@ fn replaced(address: SocketAddr, book: &mut Book) {
     book.line("its partition", &older.add(3, &[1]));
     book.line("abort", &older.end(3, false));
     book.line("state", &older.describe());
-    // If the second one aborts now, Kafka 4.3 gives it the epoch of the older client. Here it is fenced.
+    // If the second producer aborted now, Kafka 4.3 would give it the older client's epoch. goatQ fences it.
 }
 
 /// Requests that clients should not send: which error wins, and what they leave behind.

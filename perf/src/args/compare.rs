@@ -12,101 +12,102 @@ use crate::workload::{Durability, Overrides};
 /// Options of `compare`.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct CompareArgs {
-    /// A broker to start, as NAME=COMMAND with {port} and {dir} in the command, which is given to sh; may be repeated. A command
-    /// that ends with status 0 must print the process ids of the broker or brokers that it leaves behind, on its last line
+    /// A broker to start, as NAME=COMMAND; may be repeated. The command is run by sh, with {port} and {dir}
+    /// substituted. If it exits with status 0, its last output line must list the process ids of the brokers it started
     #[arg(long)]
     pub(crate) start: Vec<Start>,
-    /// A broker that runs, as name=NAME,bootstrap=HOST:PORT,pid=PID[,kind=goatq|kafka]; may be repeated
+    /// A running broker, as name=NAME,bootstrap=HOST:PORT,pid=PID[,kind=goatq|kafka]; may be repeated
     #[arg(long)]
     pub(crate) system: Vec<Running>,
-    /// Workloads, separated by commas: names, yaml files of OpenMessaging Benchmark, `goals` (of one node) or `cluster-goals` (of three)
+    /// Comma-separated workloads: names, OpenMessaging Benchmark YAML files, `goals` (one node) or `cluster-goals`
+    /// (three nodes)
     #[arg(long, value_delimiter = ',')]
     pub(crate) workload: Vec<String>,
     /// Lists the workloads
     #[arg(long)]
     pub(crate) list: bool,
-    /// Runs of each system
+    /// Number of runs per system
     #[arg(long, default_value_t = 5)]
     pub(crate) rounds: usize,
-    /// The system that the others are held against
+    /// The system to compare the others with
     #[arg(long, default_value = "kafka")]
     pub(crate) reference: String,
-    /// Seconds of the first workload that everyone gets before anything is measured
+    /// Seconds to run the first workload against each system before measuring
     #[arg(long, default_value = "10", value_parser = parse_seconds)]
     pub(crate) prime: Duration,
-    /// Seconds for which the disk has to be at rest before each run, with everything dirty written; 0 does without
+    /// Seconds that the disk must be idle before each run, with all dirty pages written; 0 disables the wait
     #[arg(long, default_value = "1.5", value_parser = parse_seconds)]
     pub(crate) settle: Duration,
-    /// Seconds that a run may take beyond its duration, for topics, backlogs and late answers
+    /// Seconds that a run may exceed its duration, for topic creation, backlogs and late responses
     #[arg(long, default_value = "600", value_parser = parse_seconds)]
     pub(crate) patience: Duration,
-    /// First port of brokers that are started
+    /// First port for brokers started with --start
     #[arg(long, default_value_t = 31_900)]
     pub(crate) port_base: u16,
-    /// Folder for the data of brokers that are started, and for the floor
+    /// Directory for the data of started brokers and of the floor probes
     #[arg(long, default_value = ".")]
     pub(crate) dir: PathBuf,
-    /// Leaves out the floor (see `limit`)
+    /// Skips measuring the floor, the machine's limits without a broker (see `limit`)
     #[arg(long)]
     pub(crate) no_floor: bool,
-    /// Seconds of each line of the floor in each round; as long as the workload, at most 10, unless given
+    /// Seconds per floor probe in each round; defaults to the workload's duration, capped at 10
     #[arg(long, value_parser = parse_seconds)]
     pub(crate) floor_seconds: Option<Duration>,
-    /// Bytes of the sustained lines of the floor in each round
+    /// Bytes that each sustained floor probe writes per round
     #[arg(long, default_value = "2g", value_parser = parse_amount)]
     pub(crate) floor_bytes: u64,
-    /// Earlier results (JSON) that go into the report; without workloads nothing new is measured
+    /// Earlier JSON results to include in the report; without --workload, nothing new is measured
     #[arg(long)]
     pub(crate) from: Vec<PathBuf>,
-    /// Writes everything as JSON to this file
+    /// Writes all results as JSON to this file
     #[arg(long)]
     pub(crate) json: Option<PathBuf>,
-    /// Writes a page with plots to this file
+    /// Writes an HTML report with plots to this file
     #[arg(long)]
     pub(crate) html: Option<PathBuf>,
-    /// Writes results under the keys of OpenMessaging Benchmark to this folder, a file for each system, mode and workload
+    /// Writes results in OpenMessaging Benchmark format to this directory, one file per system, mode and workload
     #[arg(long)]
     pub(crate) omb: Option<PathBuf>,
-    /// Only these modes
+    /// Measures only these durability modes
     #[arg(long, value_delimiter = ',')]
     pub(crate) durability: Vec<Durability>,
-    /// Seconds to measure, in place of the workload's
+    /// Overrides the workload's duration, in seconds
     #[arg(long, value_parser = parse_seconds)]
     pub(crate) duration: Option<Duration>,
-    /// Seconds before measuring starts, in place of the workload's
+    /// Overrides the workload's warm-up, in seconds
     #[arg(long, value_parser = parse_seconds)]
     pub(crate) warm_up: Option<Duration>,
-    /// Records per second, in place of the workload's
+    /// Overrides the workload's rate, in records per second
     #[arg(long, value_parser = parse_rate)]
     pub(crate) rate: Option<f64>,
-    /// Partitions of each topic, in place of the workload's
+    /// Overrides the workload's partitions per topic
     #[arg(long)]
     pub(crate) partitions: Option<i32>,
-    /// Replicas of each partition, in place of the workload's
+    /// Overrides the workload's replication factor
     #[arg(long)]
     pub(crate) replicas: Option<i16>,
-    /// Bytes of values, in place of the workload's
+    /// Overrides the workload's value size, in bytes
     #[arg(long, value_parser = parse_bytes)]
     pub(crate) record_size: Option<usize>,
-    /// Producers of each topic, in place of the workload's
+    /// Overrides the workload's producers per topic
     #[arg(long)]
     pub(crate) producers: Option<usize>,
-    /// Consumers of each subscription, in place of the workload's
+    /// Overrides the workload's consumers per subscription
     #[arg(long)]
     pub(crate) consumers: Option<usize>,
-    /// Records of a batch, in place of the workload's
+    /// Overrides the workload's records per batch
     #[arg(long)]
     pub(crate) batch_records: Option<usize>,
-    /// Milliseconds that records wait for more, in place of the workload's
+    /// Overrides the workload's linger time, in milliseconds
     #[arg(long, value_parser = parse_millis)]
     pub(crate) linger: Option<Duration>,
-    /// Requests under way on a connection, in place of the workload's
+    /// Overrides the workload's in-flight requests per connection
     #[arg(long)]
     pub(crate) in_flight: Option<u16>,
-    /// Distinct keys, in place of the workload's
+    /// Overrides the workload's number of distinct keys
     #[arg(long)]
     pub(crate) keys: Option<u32>,
-    /// Bytes of the backlog, in place of the workload's
+    /// Overrides the workload's backlog size, in bytes
     #[arg(long, value_parser = parse_amount)]
     pub(crate) backlog: Option<u64>,
 }

@@ -1,34 +1,34 @@
-//! What goatQ has set itself, as figures that a comparison can check.
+//! goatQ's performance goals, in a form that a comparison can check.
 
 use crate::compare::Comparison;
 use crate::compare::summary::{Metric, Spread, ratio};
 use crate::table::number;
 use crate::workload::Durability::{self, PageCache, Synced};
 
-/// Something that a figure is held against.
+/// The value that a result is compared with.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Against {
-    /// The reference in this workload and mode.
+    /// The reference system's result in this workload and mode.
     Reference(&'static str, Durability, Metric),
-    /// The system itself in another workload.
+    /// The same system's result in another workload.
     Itself(&'static str, Durability, Metric),
-    /// A line of the floor, measured with this workload. Of several that match the fastest.
+    /// A floor probe measured with this workload. If several match, the best one counts.
     Floor(&'static str, &'static str),
     Figure(f64),
 }
 
-/// A figure, and where it should lie.
+/// A metric and its required bound.
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct Goal {
     workload: &'static str,
     durability: Durability,
     metric: Metric,
     least: bool,
-    /// Any of these is enough: so many times this.
+    /// Pairs of factor and baseline. Meeting any one of them is enough.
     bounds: &'static [(f64, Against)],
 }
 
-/// A goal and what was found.
+/// A goal and its measured result.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Verdict {
     pub(super) what: String,
@@ -58,7 +58,7 @@ const fn least(
 use Against::{Figure, Floor, Itself, Reference};
 use Metric::{CpuPerGb, CpuPerRecord, CpuPerRequest, MbPerS, P50, P99, P99_9, RecordsPerS, RequestsPerS, RssMb};
 
-/// Lines of the floor that begin with this.
+/// Name prefixes of floor probes.
 const RECEIVE_NEW: &str = "receive 64 KiB frames, CRC, page cache, new files";
 const SUSTAINED: &str = "sustained synced writes";
 
@@ -159,7 +159,7 @@ const GOALS: &[Goal] = &[
     most("tail-with-cold-reader", PageCache, P99, &[(1.5, Itself("tail-5000", PageCache, P99))]),
 ];
 
-/// The goals that this comparison can tell of: those of the first system that is not the reference.
+/// Evaluates every goal that has data, for the first system other than the reference.
 pub(super) fn verdicts(comparison: &Comparison) -> Vec<Verdict> {
     let Some(system) = comparison.systems.iter().find(|system| **system != comparison.reference) else {
         return Vec::new();
@@ -168,7 +168,7 @@ pub(super) fn verdicts(comparison: &Comparison) -> Vec<Verdict> {
 }
 
 impl Goal {
-    /// `None` if the figures are missing.
+    /// Evaluates the goal. Returns `None` if the measurements are missing.
     fn verdict(&self, comparison: &Comparison, system: &str) -> Option<Verdict> {
         let found = comparison.find(self.workload)?.row(system, self.durability)?.median(self.metric)?;
         let bounds: Vec<(f64, f64, Against)> = self

@@ -1,4 +1,4 @@
-//! The report as one page that needs nothing else: plots, tables, goals.
+//! The report as a self-contained HTML page with plots, tables and goals.
 
 use std::fmt::Write as _;
 
@@ -40,10 +40,10 @@ svg text{fill:var(--fg);font:12.5px system-ui,sans-serif}svg .title{font-weight:
 .c0{fill:var(--a)}.c1{fill:var(--c)}.c2{fill:var(--b)}.c3{fill:var(--d)}.c4{fill:var(--e)}.c5{fill:var(--f)}.c6{fill:var(--g)}.c7{fill:var(--h)}\
 .s0{stroke:var(--a)}.s1{stroke:var(--c)}.s2{stroke:var(--b)}.s3{stroke:var(--d)}.s4{stroke:var(--e)}.s5{stroke:var(--f)}.s6{stroke:var(--g)}.s7{stroke:var(--h)}";
 
-/// Colours that there are: two shades for each system.
+/// The number of colours in the palette. Each system uses two shades.
 const COLOURS: usize = 8;
 
-/// The page.
+/// Renders the page.
 pub(super) fn render(comparison: &Comparison) -> String {
     let mut page = String::from("<!DOCTYPE html>\n<html lang=\"en\">\n<head><meta charset=\"utf-8\"/>");
     page.push_str("<meta name=\"viewport\" content=\"width=device-width, initial-scale=1\"/>");
@@ -73,7 +73,7 @@ fn goals(page: &mut String, comparison: &Comparison) {
     }
     let met = verdicts.iter().filter(|verdict| verdict.met).count();
     let _ = write!(page, "<h2>Goals: {met} of {} met</h2><div class=\"scroll\"><table>", verdicts.len());
-    page.push_str("<tr><th>Goal</th><th>Found</th><th>Wanted</th><th>Met</th></tr>");
+    page.push_str("<tr><th>Goal</th><th>Measured</th><th>Target</th><th>Met</th></tr>");
     for verdict in verdicts {
         let (class, met) = if verdict.met { ("yes", "✓") } else { ("no", "✗") };
         let (what, wanted) = (escape(&verdict.what), escape(&verdict.wanted));
@@ -143,13 +143,13 @@ fn table(page: &mut String, rows: &[Row<'_>]) {
     page.push_str("</table></div>");
 }
 
-/// Every system has its own colour, in two shades for its two modes.
+/// Picks a row's colour: one hue per system and one shade per durability mode.
 fn colour(comparison: &Comparison, row: &Row<'_>) -> usize {
     let system = comparison.systems.iter().position(|system| system == row.system).unwrap_or(0);
     (2 * system + row.durability as usize) % COLOURS
 }
 
-/// Text as it may stand in a page, also between quotes.
+/// Escapes text for HTML content and quoted attributes.
 pub(super) fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
@@ -159,11 +159,11 @@ mod tests {
     use super::*;
     use crate::compare::summary::tests::comparison;
 
-    /// Every element is closed where it must be.
+    /// Asserts that all elements are properly nested and closed.
     fn check(page: &str) {
         let mut open = Vec::new();
         for part in page.split('<').skip(1) {
-            let (tag, text) = part.split_once('>').expect("tags end");
+            let (tag, text) = part.split_once('>').expect("every tag ends with >");
             assert!(!text.contains('>') || tag == "style", "{text}");
             assert_eq!(tag.matches('"').count() % 2, 0, "{tag}");
             if let Some(name) = tag.strip_prefix('/') {

@@ -1,4 +1,4 @@
-//! The report as text: tables in Markdown.
+//! The report as Markdown tables.
 
 use std::fmt::Write as _;
 
@@ -22,7 +22,7 @@ const COLUMNS: [Metric; 11] = [
     Metric::RssMb,
 ];
 
-/// All tables.
+/// Renders all tables.
 pub(super) fn render(comparison: &Comparison) -> String {
     let mut text = String::new();
     // Writing to a string cannot fail.
@@ -32,7 +32,7 @@ pub(super) fn render(comparison: &Comparison) -> String {
     }
     let verdicts = verdicts(comparison);
     if !verdicts.is_empty() {
-        text.push_str("### Goals\n\n| Goal | Found | Wanted | Met |\n|---|---|---|---|\n");
+        text.push_str("### Goals\n\n| Goal | Measured | Target | Met |\n|---|---|---|---|\n");
         for verdict in verdicts {
             let met = if verdict.met { "yes" } else { "**no**" };
             let _ = writeln!(text, "| {} | {} | {} | {met} |", verdict.what, verdict.found, verdict.wanted);
@@ -41,7 +41,7 @@ pub(super) fn render(comparison: &Comparison) -> String {
     text
 }
 
-/// Where it was measured, in a line.
+/// Describes the test machine in one line.
 pub(super) fn machine(comparison: &Comparison) -> String {
     let rounds = comparison.workloads.iter().flat_map(|measured| measured.rows()).map(|row| row.runs.len()).max();
     format!(
@@ -103,7 +103,7 @@ fn table(text: &mut String, comparison: &Comparison, measured: &Measured) {
     text.push('\n');
 }
 
-/// A workload in a sentence.
+/// Describes a workload in one sentence.
 pub(super) fn describe(workload: &Workload) -> String {
     let rate = match &workload.rate {
         Rate::Full => "full speed".to_owned(),
@@ -113,8 +113,8 @@ pub(super) fn describe(workload: &Workload) -> String {
     let scattered = if workload.scatter { ", keyed" } else { "" };
     let topics = if workload.topics > 1 { format!("{} topics of ", workload.topics) } else { String::new() };
     format!(
-        "{}. {topics}{} partitions, records of {} B, {rate}{scattered}; {} producers, {} records a batch, linger {} ms, {} in \
-         flight; {} consumers; {} s measured after {} s.",
+        "{}. {topics}{} partitions, records of {} B, {rate}{scattered}; {} producers, {} records per batch, \
+         linger {} ms, {} in flight; {} consumers; {} s measured after {} s of warm-up.",
         workload.about,
         workload.partitions,
         workload.value_size,
@@ -147,7 +147,8 @@ fn ratios(row: &Row<'_>, reference: &Row<'_>) -> String {
         .join(" · ")
 }
 
-/// In CPU time per byte where the floor is of bytes, else per request.
+/// Formats the throughput and CPU ratios to the floor. CPU is per byte if the probe counts bytes, otherwise per
+/// request.
 fn to_floor(row: &Row<'_>, floor: &Floor<'_>) -> String {
     let against = |metric: Metric, floor: Option<Spread>| ratio(row.median(metric)?, floor?.median);
     let show = |value: Option<f64>| value.map_or_else(|| "–".to_owned(), |value| format!("{value:.2}"));

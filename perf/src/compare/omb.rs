@@ -1,4 +1,4 @@
-//! Results under the keys of OpenMessaging Benchmark, so that what draws its charts can draw these.
+//! Results in OpenMessaging Benchmark's format, for use with its charting tools.
 
 use serde_json::{Map, Value, json};
 
@@ -6,7 +6,7 @@ use crate::compare::summary::{Row, Spread};
 use crate::compare::{Comparison, Measured};
 use crate::report::Report;
 
-/// Its names of quantiles. All latencies are in ms.
+/// OpenMessaging Benchmark's quantile names. All latencies are in ms.
 const QUANTILES: [(&str, f64); 7] = [
     ("50pct", 0.5),
     ("75pct", 0.75),
@@ -17,7 +17,8 @@ const QUANTILES: [(&str, f64); 7] = [
     ("Max", 1.0),
 ];
 
-/// One result per workload, system and mode: file name and content. Each round is a sample; what is aggregated is their median.
+/// Returns a file name and content for each workload, system and mode. Each round is one sample, and aggregates are
+/// medians.
 pub(super) fn results(comparison: &Comparison) -> Vec<(String, Value)> {
     let of = |measured: &'_ Measured| -> Vec<(String, Value)> {
         let named = |row: &Row<'_>| {
@@ -68,7 +69,7 @@ fn result(measured: &Measured, row: &Row<'_>, driver: &str) -> Value {
     Value::Object(result)
 }
 
-/// The keys of one kind of latency, by sample and aggregated.
+/// Inserts the per-sample and aggregated keys for one kind of latency.
 fn latencies(
     result: &mut Map<String, Value>,
     kind: &str,

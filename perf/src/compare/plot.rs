@@ -1,5 +1,5 @@
-//! Plots as SVG: bars with whiskers, and curves of latency. Colours are classes that the page defines, once for light and once
-//! for dark.
+//! SVG plots: bars with whiskers, and latency curves. Colours are CSS classes that the page defines for light and dark
+//! mode.
 
 use std::fmt::Write as _;
 
@@ -8,23 +8,23 @@ use crate::compare::summary::Spread;
 use crate::table::number;
 
 const WIDTH: f64 = 640.0;
-/// Where bars begin, and where the longest whisker ends.
+/// The x coordinates where bars start and where the longest whisker ends.
 const LEFT: f64 = 190.0;
 const RIGHT: f64 = 560.0;
 const BAR: f64 = 18.0;
 const STEP: f64 = 28.0;
-/// The frame of curves.
+/// The plot area for curves.
 const CURVE_LEFT: f64 = 56.0;
 const CURVE_RIGHT: f64 = 628.0;
 const CURVE_TOP: f64 = 12.0;
 const CURVE_BOTTOM: f64 = 232.0;
-/// The least latency that is told apart, in ms.
+/// The lowest latency that is plotted, in ms.
 const LEAST_MS: f64 = 0.01;
-/// Quantiles with a name on the axis.
+/// The labelled quantiles on the x axis.
 const TICKS: [(f64, &str); 6] =
     [(0.0, "0"), (0.5, "p50"), (0.9, "p90"), (0.99, "p99"), (0.999, "p99.9"), (0.9999, "p99.99")];
 
-/// A bar: its name, its colour, and its figure.
+/// One bar of a bar chart.
 #[derive(Debug, Clone)]
 pub(super) struct Bar {
     pub(super) name: String,
@@ -32,7 +32,7 @@ pub(super) struct Bar {
     pub(super) spread: Spread,
 }
 
-/// Bars from zero with whiskers from the smallest to the largest value; a line may mark the floor.
+/// Draws bars from zero, with whiskers from minimum to maximum and an optional line for the floor.
 pub(super) fn bars(title: &str, bars: &[Bar], floor: Option<f64>) -> String {
     let most = bars.iter().map(|bar| bar.spread.most).chain(floor).fold(0.0, f64::max);
     if bars.is_empty() || most <= 0.0 {
@@ -90,7 +90,7 @@ pub(super) fn bars(title: &str, bars: &[Bar], floor: Option<f64>) -> String {
     svg
 }
 
-/// A curve: its name, its colour, and its points (quantile and ms).
+/// One latency curve. Its points are pairs of quantile and milliseconds.
 #[derive(Debug, Clone)]
 pub(super) struct Curve {
     pub(super) name: String,
@@ -98,7 +98,7 @@ pub(super) struct Curve {
     pub(super) points: Vec<(f64, f64)>,
 }
 
-/// Latency by quantile, both axes logarithmic: the right end of the axis is the largest of all.
+/// Draws latency by quantile on logarithmic axes. The x axis ends at the maximum.
 pub(super) fn curves(title: &str, curves: &[Curve]) -> String {
     let values = || curves.iter().flat_map(|curve| &curve.points).map(|(_, ms)| ms.max(LEAST_MS));
     let (least, most) = (values().fold(f64::INFINITY, f64::min), values().fold(0.0, f64::max));
@@ -152,7 +152,7 @@ pub(super) fn curves(title: &str, curves: &[Curve]) -> String {
     svg
 }
 
-/// Each nine takes as much room as the one before; behind the last one comes the maximum.
+/// Maps a quantile to its x coordinate. Each additional nine takes the same width, and the maximum comes last.
 fn quantile_x(quantile: f64) -> f64 {
     let nines = -(1.0 - quantile).max(1e-9).log10();
     CURVE_LEFT + (CURVE_RIGHT - CURVE_LEFT - 8.0) * (nines / 4.6).clamp(0.0, 1.0)

@@ -1,7 +1,8 @@
-//! The rest before a run: nobody pays for what another has left for the disk to do.
+//! Waits for the disk to become idle, so that a run does not pay for the previous run's I/O.
 //!
-//! What a run has written goes to the disk at once. Its topics are removed a second later, and a file system that tells its disk what it does not need any more
-//! does so when its journal commits: hence a commit again and again, until the disk has had hardly anything to do for a while.
+//! A sync writes out the previous run's data immediately. Its topics are deleted a second later, though, and a file
+//! system discards freed blocks only when its journal commits. So this module syncs repeatedly until the disk has been
+//! nearly idle for a while.
 
 use std::fs::read_to_string;
 use std::path::{Path, PathBuf};
@@ -11,23 +12,23 @@ use rustix::fs::{major, minor};
 
 use crate::clock::Clock;
 
-/// Between two looks at the disk.
+/// The interval between samples of disk activity.
 const LOOK: Duration = Duration::from_millis(250);
-/// A disk that is busy for less than this part of the time is at rest.
+/// The disk counts as idle below this utilization.
 const AT_REST: f64 = 0.1;
-/// Nobody waits longer than this for the disk.
+/// The maximum time to wait for the disk.
 const LONGEST: Duration = Duration::from_secs(30);
-/// Which of the numbers in a disk's `stat` says for how many milliseconds it had something to do.
+/// The index of the field in the disk's `stat` file that counts busy milliseconds.
 const BUSY_MS: usize = 9;
 
-/// The disk below a folder, where the kernel tells of it.
+/// The block device behind a directory, if the kernel has statistics for it.
 #[derive(Debug)]
 pub(super) struct Disk {
     stat: Option<PathBuf>,
 }
 
 impl Disk {
-    /// That of `dir`. A file system in memory has none.
+    /// Finds the device of `dir`. An in-memory file system has none.
     pub(super) fn below(dir: &Path) -> Self {
         let device = rustix::fs::stat(dir).ok().map(|found| found.st_dev);
         let stat =
@@ -39,7 +40,8 @@ impl Disk {
         busy(&read_to_string(self.stat.as_ref()?).ok()?)
     }
 
-    /// Waits until the disk was at rest for so long, or for half a minute. Where nobody tells what it does, for so long only.
+    /// Waits until the disk has been idle for `settle`, giving up after 30 seconds. Without statistics, simply waits
+    /// for `settle`.
     pub(super) async fn rest(&self, settle: Duration) {
         let clock = Clock::start();
         let mut since = Duration::ZERO;
@@ -53,13 +55,13 @@ impl Disk {
                 since = now;
             }
             if now > LONGEST {
-                return eprintln!("the disk does not come to rest: what is measured next shares it");
+                return eprintln!("the disk is still busy; continuing, but the next measurement may be affected");
             }
         }
     }
 }
 
-/// For how long the disk had something to do, since the machine started.
+/// Parses the disk's total busy time since boot.
 fn busy(stat: &str) -> Option<Duration> {
     stat.split_ascii_whitespace().nth(BUSY_MS)?.parse().ok().map(Duration::from_millis)
 }

@@ -4,7 +4,7 @@ use crate::compare::{Comparison, Measured};
 use crate::report::Report;
 use crate::workload::Durability;
 
-/// One figure of several runs.
+/// The minimum, median and maximum of one metric over several runs.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Spread {
     pub(super) least: f64,
@@ -14,7 +14,8 @@ pub(super) struct Spread {
 }
 
 impl Spread {
-    /// `None` of nothing. Of an even count the median lies between the two in the middle.
+    /// Summarizes `values`, or returns `None` if there are none. For an even count, the median is the mean of the
+    /// middle two.
     pub(super) fn of(mut values: Vec<f64>) -> Option<Self> {
         values.sort_by(f64::total_cmp);
         let (least, most, count) = (*values.first()?, *values.last()?, values.len());
@@ -23,13 +24,13 @@ impl Spread {
     }
 }
 
-/// What is told of a run.
+/// A metric reported for each run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Metric {
     MbPerS,
     RecordsPerS,
     RequestsPerS,
-    /// In ms, of records from their intended sending to receipt (or acknowledgement, if nobody receives).
+    /// Latency in ms, from the scheduled send time to receipt (or to the acknowledgement if there are no consumers).
     P50,
     P99,
     P99_9,
@@ -102,17 +103,17 @@ impl Row<'_> {
         self.spread(metric).map(|spread| spread.median)
     }
 
-    /// The ratio of two medians.
+    /// Returns the ratio of two medians.
     pub(super) fn ratio(&self, other: &Self, metric: Metric) -> Option<f64> {
         ratio(self.median(metric)?, other.median(metric)?)
     }
 
-    /// Records that were not sent in time or did not arrive, and answers with errors.
+    /// Counts error responses and records that were not sent in time or never arrived.
     pub(super) fn failed(&self) -> u64 {
         self.runs.iter().map(|run| run.missing + run.errors.values().sum::<u64>()).sum()
     }
 
-    /// Medians of the latency curve: quantile and ms.
+    /// Returns the median latency curve, as pairs of quantile and milliseconds.
     pub(super) fn curve(&self) -> Vec<(f64, f64)> {
         let Some(first) = self.runs.iter().find(|run| !run.curve.is_empty()) else { return Vec::new() };
         let at = |index: usize| {
@@ -123,7 +124,7 @@ impl Row<'_> {
         points.filter_map(|(index, (quantile, _))| Some((*quantile, at(index)?.median))).collect()
     }
 
-    /// What else there is to say.
+    /// Returns notes on the receive rate, workload-specific figures and failures.
     pub(super) fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
         let received = Spread::of(self.runs.iter().map(|run| run.received_records as f64 / run.elapsed_s).collect());
@@ -141,13 +142,13 @@ impl Row<'_> {
     }
 }
 
-/// `None` where it means nothing.
+/// Divides `value` by `to`. Returns `None` unless `to` is positive.
 pub(super) fn ratio(value: f64, to: f64) -> Option<f64> {
     (to > 0.0).then(|| value / to)
 }
 
 impl Measured {
-    /// One row per system and mode, in the order in which they first ran.
+    /// Groups the runs into one row per system and mode, in order of first appearance.
     pub(super) fn rows(&self) -> Vec<Row<'_>> {
         let mut rows: Vec<Row<'_>> = Vec::new();
         for run in &self.runs {
@@ -165,7 +166,7 @@ impl Measured {
         self.rows().into_iter().find(|row| row.system == system && row.durability == durability)
     }
 
-    /// Lines of the floor: name, MB/s, CPU s/GB and CPU µs per operation.
+    /// Summarizes each floor probe: name, MB/s, CPU s/GB and CPU µs per operation.
     pub(super) fn floors(&self) -> Vec<Floor<'_>> {
         let mut names: Vec<&str> = Vec::new();
         for line in &self.floor {
@@ -186,7 +187,7 @@ impl Measured {
     }
 }
 
-/// One line of the floor.
+/// The summary of one floor probe.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Floor<'a> {
     pub(super) name: &'a str,
@@ -201,12 +202,12 @@ impl Comparison {
     }
 }
 
-/// What a system reached in page-cache mode, if it was measured.
+/// Returns a system's median record rate in page-cache mode, if it was measured.
 pub(super) fn records_per_s(comparison: &Comparison, workload: &str, system: &str) -> Option<f64> {
     comparison.find(workload)?.row(system, Durability::PageCache)?.median(Metric::RecordsPerS)
 }
 
-/// A run, while others are still to come.
+/// Formats a run as one line of progress output.
 pub(super) fn one_line(report: &Report) -> String {
     let show = |metric: Metric| {
         let value = metric.of(report).map_or_else(|| "–".to_owned(), crate::table::number);
@@ -236,7 +237,7 @@ pub(crate) mod tests {
     use crate::report::tests::sample;
     use crate::workload;
 
-    /// Two systems, produce-64k and its synced twin, three rounds.
+    /// Builds a sample comparison: two systems, produce-64k and produce-64k-synced, three rounds.
     pub(crate) fn comparison() -> Comparison {
         let run = |system: &str, durability, records| Round {
             system: system.to_owned(),
@@ -297,7 +298,7 @@ pub(crate) mod tests {
 
     proptest! {
         #[test]
-        fn half_lies_on_either_side(values in proptest::collection::vec(-1e9..1e9_f64, 1..50)) {
+        fn median_splits_the_values(values in proptest::collection::vec(-1e9..1e9_f64, 1..50)) {
             let spread = Spread::of(values.clone()).unwrap();
             prop_assert!(spread.least <= spread.median && spread.median <= spread.most);
             let below = values.iter().filter(|value| **value < spread.median).count();

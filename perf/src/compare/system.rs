@@ -1,4 +1,4 @@
-//! The brokers that are compared: some run already, some are started here and stopped at the end.
+//! The brokers under comparison. They are either already running, or started here and stopped at the end.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -13,16 +13,16 @@ use crate::clock::Clock;
 use crate::wire::Connection;
 use crate::workload::{Durability, Site};
 
-/// How often a connection is tried, and a process looked for.
+/// The interval between connection attempts and between process checks.
 const RETRY: Duration = Duration::from_millis(50);
-/// How long a broker may take to serve.
+/// How long a broker may take to start serving.
 const START_WITHIN: Duration = Duration::from_secs(120);
-/// How long a command may go on once its broker serves, if it is not the broker itself.
+/// How long a launcher script may take to exit once its broker is serving.
 const NOTICE_WITHIN: Duration = Duration::from_secs(2);
 /// How long a broker may take to stop before it is killed.
 const STOP_WITHIN: Duration = Duration::from_secs(30);
 
-/// How topics of a broker are made durable.
+/// The kind of broker, which determines the topic config that sets durability.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Dialect {
     Goatq,
@@ -45,7 +45,7 @@ impl Dialect {
     }
 }
 
-/// A broker that runs: `name=goatq,bootstrap=127.0.0.1:9092,pid=7`.
+/// A broker that is already running: `name=goatq,bootstrap=127.0.0.1:9092,pid=7`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Running {
     name: String,
@@ -66,7 +66,7 @@ impl FromStr for Running {
                 Some(("pid", value)) => pids.push(value.parse().map_err(|_| format!("pid={value}: not a number"))?),
                 Some(("kind", "goatq")) => dialect = Some(Dialect::Goatq),
                 Some(("kind", "kafka")) => dialect = Some(Dialect::Kafka),
-                _ => return Err(format!("{field}: name=, bootstrap=, pid= or kind=goatq|kafka")),
+                _ => return Err(format!("{field}: expected name=, bootstrap=, pid= or kind=goatq|kafka")),
             }
         }
         let name = name.ok_or("name= is missing")?;
@@ -86,26 +86,26 @@ impl FromStr for Start {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (name, command) = text.split_once('=').ok_or("name=command")?;
+        let (name, command) = text.split_once('=').ok_or("expected name=command")?;
         if name.is_empty() || name.contains(['/', ' ']) || !command.contains("{port}") {
-            return Err("name=command, and {port} in the command".to_owned());
+            return Err("expected name=command, with {port} in the command".to_owned());
         }
         Ok(Self { name: name.to_owned(), command: command.to_owned() })
     }
 }
 
-/// A broker.
+/// A broker under test.
 #[derive(Debug)]
 pub(crate) struct System {
     pub(crate) name: String,
     pub(crate) bootstrap: String,
     pub(crate) pids: Vec<u32>,
     dialect: Dialect,
-    /// Ends it; absent if it ran before.
+    /// Stops the broker on drop. `None` if it was already running.
     _started: Option<Started>,
 }
 
-/// What has to go at the end.
+/// The processes and data of a started broker, cleaned up on drop.
 #[derive(Debug)]
 struct Started {
     child: Child,
@@ -120,12 +120,12 @@ impl System {
         Ok(Self { name, bootstrap, pids, dialect, _started: None })
     }
 
-    /// Starts a broker with a new folder below `dir` and waits until it answers.
+    /// Starts a broker in a new directory under `dir` and waits until it responds.
     pub(crate) async fn start(start: &Start, port: u16, dir: &Path) -> Result<Self> {
         let folder = TempDir::with_prefix_in(format!("goatq-perf-{}-", start.name), dir).context("--dir")?;
         let data = folder.path().canonicalize()?;
         let command = start.command.replace("{port}", &port.to_string()).replace("{dir}", &data.display().to_string());
-        // The folder above the data also holds what the broker prints.
+        // The broker's output goes to a file next to its data directory.
         let output = log_file(&folder)?;
         let log = std::fs::OpenOptions::new().create(true).append(true).open(&output)?;
         let child = Command::new("sh")
@@ -136,14 +136,14 @@ impl System {
             .spawn()
             .with_context(|| command.clone())?;
         let bootstrap = format!("127.0.0.1:{port}");
-        // From here on it is stopped whatever happens.
+        // From here on, dropping `started` stops the broker.
         let mut started = Started { child, pids: Vec::new(), folder };
         started.pids = serving(&mut started.child, start, &bootstrap, &output).await?;
         let (name, pids) = (start.name.clone(), started.pids.clone());
         Ok(Self { dialect: Dialect::of(&name), name, bootstrap, pids, _started: Some(started) })
     }
 
-    /// How a workload reaches it.
+    /// Returns the settings that a workload needs to run against this broker.
     pub(crate) fn site(&self, durability: Durability, rate: Option<f64>) -> Site {
         Site {
             bootstrap: self.bootstrap.clone(),
@@ -155,7 +155,7 @@ impl System {
     }
 }
 
-/// Waits until the broker serves; the processes that it is.
+/// Waits until the broker is serving and returns its process ids.
 async fn serving(child: &mut Child, start: &Start, bootstrap: &str, output: &Path) -> Result<Vec<u32>> {
     let clock = Clock::start();
     let mut since = None;
@@ -164,21 +164,21 @@ async fn serving(child: &mut Child, start: &Start, bootstrap: &str, output: &Pat
         let said = std::fs::read_to_string(output).unwrap_or_default();
         let pids: Vec<u32> = match ended {
             Some(status) if status.success() => pids_in(&said),
-            Some(status) => bail!("{} ended ({status}): {}", start.name, last_lines(&said)),
+            Some(status) => bail!("{} exited ({status}): {}", start.name, last_lines(&said)),
             None => leaves(child.id()),
         };
         if pids.is_empty() {
-            bail!("{} ended without printing the process id of a broker: {}", start.name, last_lines(&said));
+            bail!("{} exited without printing the process id of a broker: {}", start.name, last_lines(&said));
         }
         if since.is_none() && Connection::open(bootstrap).await.is_ok() {
             since = Some(clock.now());
         }
-        // A script that waits for its broker notices after a moment, and ends.
+        // Give a launcher script time to notice that its broker is up and exit.
         if since.is_some_and(|since| ended.is_some() || clock.now() > since + NOTICE_WITHIN) {
             return Ok(pids);
         }
         if clock.now() > START_WITHIN {
-            bail!("{} does not serve: {}", start.name, last_lines(&said));
+            bail!("timed out waiting for {} to start: {}", start.name, last_lines(&said));
         }
         tokio::time::sleep(RETRY).await;
     }
@@ -186,25 +186,25 @@ async fn serving(child: &mut Child, start: &Start, bootstrap: &str, output: &Pat
 
 fn log_file(folder: &TempDir) -> Result<PathBuf> {
     let path = folder.path();
-    let name = path.file_name().context("a folder without a name")?.to_string_lossy().into_owned();
+    let name = path.file_name().context("the data directory has no name")?.to_string_lossy().into_owned();
     Ok(path.with_file_name(format!("{name}.log")))
 }
 
 impl Drop for Started {
     fn drop(&mut self) {
-        // One that does not serve yet is what its command has come to so far.
+        // If the broker is still starting, stop the processes that its command has spawned so far.
         let starting = self.pids.is_empty() && self.child.try_wait().is_ok_and(|ended| ended.is_none());
         let pids = if starting { leaves(self.child.id()) } else { self.pids.clone() };
         let pids = pids.into_iter().filter_map(|pid| Pid::from_raw(i32::try_from(pid).ok()?));
         let pids: Vec<Pid> = pids.collect();
         let alive = |child: &mut Child| {
-            // A child that has ended stays until it is waited for.
+            // An exited child remains a zombie until it is reaped.
             let child = child.try_wait().is_ok_and(|ended| ended.is_none());
             child || pids.iter().any(|pid| test_kill_process(*pid).is_ok())
         };
         for signal in [Signal::TERM, Signal::KILL] {
             for pid in &pids {
-                // It may have ended by itself.
+                // The process may already have exited.
                 kill_process(*pid, signal).ok();
             }
             let clock = Clock::start();
@@ -228,14 +228,14 @@ fn remove(path: &Path) {
     std::fs::remove_file(path).ok();
 }
 
-/// The process and its descendants, as far as they have no children: a shell is not the broker that it runs.
+/// Returns the leaves of the process tree at `pid`, so that a wrapper shell is not mistaken for the broker.
 fn leaves(pid: u32) -> Vec<u32> {
     let children = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap_or_default();
     let children: Vec<u32> = children.split_ascii_whitespace().filter_map(|child| child.parse().ok()).collect();
     if children.is_empty() { vec![pid] } else { children.into_iter().flat_map(leaves).collect() }
 }
 
-/// A command that ends once its brokers run prints their process ids last.
+/// Parses the broker process ids that a launcher prints on its last line.
 fn pids_in(said: &str) -> Vec<u32> {
     let last = said.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or_default();
     last.split_ascii_whitespace().map(str::parse).collect::<Result<_, _>>().unwrap_or_default()

@@ -1,4 +1,4 @@
-//! Files that are written: new, written before, or past the page cache.
+//! Files for the write probes: new or recycled, with buffered or direct I/O.
 
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
@@ -9,25 +9,25 @@ use rustix::fs::{Mode, OFlags};
 
 use crate::limit::MIB;
 
-/// What direct writes are aligned to.
+/// The alignment required for direct I/O.
 const ALIGN: usize = 4096;
-/// Size of a file in a rotation, at most.
+/// The maximum size of a file in a rotation.
 const FILE_BYTES: u64 = 256 << 20;
-/// Files that are recycled.
+/// The number of recycled files.
 const RECYCLED: u64 = 4;
 
-/// Where received bytes go.
+/// Where received bytes are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Target {
-    /// Through the page cache into files that grow.
+    /// Buffered appends to new files.
     NewFiles,
-    /// Through the page cache over what is there already, and still in the page cache.
+    /// Buffered overwrites of files that are still in the page cache.
     RecycledFiles,
-    /// Past the page cache over what is there already.
+    /// Overwrites of existing files with direct I/O.
     RecycledDirect,
 }
 
-/// Bytes at an address that direct writes accept.
+/// A buffer aligned for direct I/O.
 #[derive(Debug)]
 pub(crate) struct Aligned {
     bytes: Vec<u8>,
@@ -36,7 +36,7 @@ pub(crate) struct Aligned {
 }
 
 impl Aligned {
-    /// Not zeros, which some storage treats in a special way.
+    /// Creates a buffer of pseudo-random bytes, because some storage optimizes writes of zeros.
     pub(crate) fn new(len: usize) -> Self {
         let mut state = 0x9e37_79b9_7f4a_7c15_u64;
         let bytes: Vec<u8> = (0..len + ALIGN)
@@ -66,7 +66,7 @@ pub(crate) fn open(path: &Path, flags: OFlags) -> Result<File> {
     Ok(OpenOptions::new().read(true).write(true).create(true).truncate(false).custom_flags(flags).open(path)?)
 }
 
-/// A file of `bytes`, all of them written and synced; what it holds is in the page cache.
+/// Creates a fully written and synced file of `bytes` bytes. Its contents stay in the page cache.
 pub(crate) fn written(path: &Path, bytes: u64) -> Result<File> {
     let file = open(path, OFlags::empty())?;
     let block = Aligned::new(MIB);
@@ -80,7 +80,7 @@ pub(crate) fn written(path: &Path, bytes: u64) -> Result<File> {
     Ok(file)
 }
 
-/// Files that are written one after the other.
+/// A set of files that are filled in sequence.
 #[derive(Debug)]
 pub(crate) struct Rotation {
     target: Target,
@@ -92,7 +92,7 @@ pub(crate) struct Rotation {
 }
 
 impl Rotation {
-    /// `bytes` is what all files may hold together.
+    /// Prepares the files. `bytes` is the size budget for all of them.
     pub(crate) fn new(folder: &Path, target: Target, bytes: u64) -> Result<Self> {
         let file_bytes = (bytes / RECYCLED).clamp(MIB as u64, FILE_BYTES) / MIB as u64 * MIB as u64;
         let mut files = Vec::new();
@@ -109,7 +109,7 @@ impl Rotation {
         Ok(Self { target, folder: folder.to_owned(), file_bytes, files, current: 0, position: 0 })
     }
 
-    /// Writes one part, a whole number of which make a file.
+    /// Writes one block, moving to the next file if it does not fit.
     pub(crate) fn write(&mut self, part: &[u8]) -> Result<()> {
         if self.position + part.len() as u64 > self.file_bytes {
             self.position = 0;
@@ -125,13 +125,13 @@ impl Rotation {
     }
 }
 
-/// Brings everything to the device that the file system of `dir` still holds back, so that nobody pays for another's writes.
+/// Syncs the file system of `dir`, so that a probe does not pay for earlier writes.
 pub(crate) fn sync_all(dir: &Path) -> Result<()> {
     let dir = rustix::fs::open(dir, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty()).context("--dir")?;
     Ok(rustix::fs::syncfs(dir)?)
 }
 
-/// The type of the file system that a folder is on.
+/// Returns the file system type of a directory.
 pub(crate) fn file_system(dir: &Path) -> String {
     let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
     file_system_in(&mounts, dir).unwrap_or_else(|| "unknown".to_owned())
@@ -142,7 +142,7 @@ fn file_system_in(mounts: &str, dir: &Path) -> Option<String> {
         let mut fields = line.split(' ').skip(1);
         Some((Path::new(fields.next()?), fields.next()?))
     });
-    // Of several mounts on one place the last one is seen.
+    // If several mounts share a mount point, the last one is visible.
     let best =
         mounts.filter(|(place, _)| dir.starts_with(place)).max_by_key(|(place, _)| place.components().count())?;
     Some(best.1.to_owned())

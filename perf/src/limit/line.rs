@@ -1,4 +1,4 @@
-//! One line of the table: amounts, time and CPU time.
+//! The result of one probe, shown as one table row: totals, elapsed time and CPU time.
 
 use std::fmt;
 use std::time::Duration;
@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 use crate::clock::Clock;
 use crate::stats::{Latencies, Quantiles};
 
-/// The heading that fits the lines.
+/// The table header.
 pub(crate) const HEAD: &str = "\
 | Line | MB/s | CPU s/GB | operations/s | CPU µs each | p50 µs | p99 µs | max µs |
 |---|---|---|---|---|---|---|---|";
 
-/// A result. Absent is what has no meaning for this line.
+/// A probe's result. Fields that do not apply to the probe are `None`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Line {
     pub(crate) name: String,
@@ -26,22 +26,22 @@ pub(crate) struct Line {
     /// CPU time of the serving thread per operation.
     pub(crate) cpu_us: f64,
     pub(crate) latency: Option<Quantiles>,
-    /// Why there are no figures.
+    /// Why the probe could not run.
     pub(crate) impossible: Option<String>,
 }
 
-/// What was done.
+/// The raw totals of a probe.
 #[derive(Debug, Clone)]
 pub(crate) struct Amounts {
     pub(crate) time: Duration,
-    /// Of the serving threads.
+    /// CPU time of the serving threads.
     pub(crate) cpu: Duration,
     pub(crate) bytes: u64,
     pub(crate) operations: u64,
     pub(crate) latency: Option<Latencies>,
 }
 
-/// Time and this thread's CPU time from one moment on.
+/// Measures elapsed time and this thread's CPU time.
 #[derive(Debug)]
 pub(crate) struct Meter {
     clock: Clock,
@@ -61,7 +61,7 @@ impl Meter {
         Amounts { time: self.elapsed(), cpu: self.cpu(), bytes, operations, latency: None }
     }
 
-    /// CPU time of the calling thread, which must be the one that started the meter.
+    /// Returns the CPU time used by the calling thread, which must be the one that started the meter.
     pub(crate) fn cpu(&self) -> Duration {
         thread_cpu().saturating_sub(self.cpu)
     }
@@ -100,7 +100,7 @@ impl Line {
 impl fmt::Display for Line {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(why) = &self.impossible {
-            return write!(f, "| {}: not here ({why}) | – | – | – | – | – | – | – |", self.name);
+            return write!(f, "| {}: unavailable ({why}) | – | – | – | – | – | – | – |", self.name);
         }
         let number = |value: Option<f64>| value.map_or_else(|| "–".to_owned(), crate::table::number);
         let micros = |value: fn(&Quantiles) -> u64| number(self.latency.as_ref().map(|latency| value(latency) as f64));
@@ -135,7 +135,7 @@ mod tests {
         assert_eq!((line.operations_per_s, line.cpu_us), (500.0, 1000.0));
         assert_eq!(line.to_string(), "| x | 2000 | 0.25 | 500 | 1000 | 250 | 250 | 250 |");
         let line = Line::impossible("y", &anyhow::anyhow!("no"));
-        assert_eq!(line.to_string(), "| y: not here (no) | – | – | – | – | – | – | – |");
+        assert_eq!(line.to_string(), "| y: unavailable (no) | – | – | – | – | – | – | – |");
     }
 
     #[test]

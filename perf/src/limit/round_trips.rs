@@ -1,4 +1,4 @@
-//! Small requests and their answers: what a thread spends on one when nothing has to be done for it.
+//! Round-trip probes: the CPU cost of a small request and response with no processing in between.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,7 +12,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::limit::line::{Amounts, Meter};
 
-/// A produce request with one record of 1 KiB, and its answer.
+/// The sizes of a Produce request with one 1 KiB record, and of its response.
 const REQUEST: usize = 1150;
 const ANSWER: usize = 60;
 
@@ -34,12 +34,12 @@ impl fmt::Display for Server {
     }
 }
 
-/// Serves requests for `time`. The other thread has one request under way on each connection.
+/// Serves requests for `time`. A client thread keeps one request in flight per connection.
 pub(crate) fn measure(time: Duration, server: Server, connections: usize) -> Result<Amounts> {
     let listener = TcpListener::bind("127.0.0.1:0").context("listening on loopback")?;
     let address = listener.local_addr()?;
     std::thread::scope(|scope| {
-        // It ends when its connections do.
+        // The client thread exits when its connections close.
         scope.spawn(move || ask(address, connections));
         let mut streams = Vec::with_capacity(connections);
         for _ in 0..connections {
@@ -114,11 +114,11 @@ fn by_epoll(streams: &mut [TcpStream], time: Duration) -> Result<(Meter, u64)> {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => continue,
                 read => read?,
             };
-            ensure!(read > 0, "the other end is gone");
+            ensure!(read > 0, "the client closed the connection");
             received[index] += read;
             while received[index] >= REQUEST {
                 received[index] -= REQUEST;
-                // An answer always fits: there is one under way.
+                // The response always fits in the socket buffer, since only one is in flight.
                 streams[index].write_all(&[2; ANSWER])?;
                 count += 1;
             }

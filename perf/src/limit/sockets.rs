@@ -1,4 +1,4 @@
-//! Bytes from and to a connection over loopback. The other end is another thread, whose CPU time does not count.
+//! Throughput probes over a loopback connection. The peer is another thread, whose CPU time is not counted.
 
 use std::fmt;
 use std::fs::File;
@@ -14,14 +14,14 @@ use crate::limit::files::{self, Aligned, Rotation, Target};
 use crate::limit::line::{Amounts, Meter};
 use crate::limit::{MIB, Scope, size_name};
 
-/// Bytes that the other end writes or reads at once.
+/// The size of the peer's reads and writes.
 const PEER_BYTES: usize = 256 << 10;
-/// What is sent lies in the page cache.
+/// The size of the file that is sent from the page cache.
 const SENT_FILE: u64 = 256 << 20;
-/// Direct writes gather this much.
+/// Direct writes are coalesced to this size.
 const DIRECT_BYTES: usize = MIB;
 
-/// How bytes get from the page cache to a socket, and how many at once.
+/// How data is sent from the page cache to a socket, and the bytes per call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Way {
     ReadWrite(usize),
@@ -37,10 +37,10 @@ impl fmt::Display for Way {
     }
 }
 
-/// Receives frames, and does with each what a broker must: its checksum, and a write.
+/// Receives frames, optionally checksumming and writing each one as a broker would.
 pub(crate) fn receive(scope: &Scope, folder: &Path, crc: bool, target: Option<Target>) -> Result<Amounts> {
     let mut rotation = target.map(|target| Rotation::new(folder, target, scope.bytes)).transpose()?;
-    // Frames gather in the buffer that is written.
+    // Receive frames directly into the write buffer.
     let frames = if target == Some(Target::RecycledDirect) { (DIRECT_BYTES / scope.frame).max(1) } else { 1 };
     let mut buffer = Aligned::new(frames * scope.frame);
     let mut serve = |stream: &mut TcpStream| -> Result<u64> {
@@ -59,7 +59,7 @@ pub(crate) fn receive(scope: &Scope, folder: &Path, crc: bool, target: Option<Ta
     against(feed, |stream| during(scope.time, bounded, || serve(stream)))
 }
 
-/// Sends a file that is in the page cache, over and over.
+/// Sends a file from the page cache repeatedly.
 pub(crate) fn send(scope: &Scope, folder: &Path, way: Way) -> Result<Amounts> {
     let size = SENT_FILE.min(scope.bytes);
     let file = files::written(&folder.join("sent"), size)?;
@@ -89,7 +89,7 @@ fn send_some(stream: &mut TcpStream, file: &File, way: Way, from: u64, buffer: &
     }
 }
 
-/// Connects `peer` to `serve`, which runs on this thread; the peer ends when the connection does.
+/// Connects `peer` to `serve`, which runs on this thread. The peer exits when the connection closes.
 fn against(peer: fn(SocketAddr), serve: impl FnOnce(&mut TcpStream) -> Result<Amounts>) -> Result<Amounts> {
     let listener = TcpListener::bind("127.0.0.1:0").context("listening on loopback")?;
     let address = listener.local_addr()?;
@@ -120,8 +120,8 @@ fn drain(address: SocketAddr) {
     }
 }
 
-/// Repeats `work`, which returns the bytes it has moved: first a tenth of the time unmeasured, then for all of it or until
-/// `bytes` have been moved.
+/// Repeats `work`, which returns the bytes transferred. Warms up for a tenth of `time`, then measures for `time` or
+/// until `bytes` have been transferred.
 fn during(time: Duration, bytes: u64, mut work: impl FnMut() -> Result<u64>) -> Result<Amounts> {
     let mut moved = 0;
     let meter = Meter::start();

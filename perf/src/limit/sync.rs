@@ -1,4 +1,4 @@
-//! Writes that are on the device when they return.
+//! Probes for synchronous, durable writes.
 
 use std::fmt;
 use std::fs::File;
@@ -14,28 +14,28 @@ use crate::limit::line::{Amounts, Meter};
 use crate::limit::{KIB, Scope};
 use crate::stats::Latencies;
 
-/// What is overwritten, over and over.
+/// The size of the file that is overwritten repeatedly.
 const OVERWRITTEN: u64 = 1 << 30;
-/// What is made room for beforehand, and not written.
+/// The size of the preallocated file.
 const PREALLOCATED: u64 = 1 << 30;
 
-/// What a write finds, and how it gets to the device.
+/// The state of the file before a write, and how the write is made durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Pattern {
-    /// A file that ends where the write starts; fdatasync.
+    /// Appends to a file, then calls fdatasync.
     Growing,
-    /// Room that was made for it (fallocate); fdatasync.
+    /// Writes to space reserved with fallocate, then calls fdatasync.
     Preallocated,
-    /// Bytes written before; fdatasync.
+    /// Overwrites existing data, then calls fdatasync.
     Overwritten,
-    /// Bytes written before; `O_DIRECT` and `O_DSYNC`.
+    /// Overwrites existing data with `O_DIRECT` and `O_DSYNC`.
     Direct,
 }
 
 impl Pattern {
     pub(crate) const ALL: [Self; 4] = [Self::Growing, Self::Preallocated, Self::Overwritten, Self::Direct];
 
-    /// A file of this kind, and how many bytes it takes before writing starts over (`None`: it must not).
+    /// Prepares a file for this pattern. Also returns the size at which writes wrap around, or `None` if they must not.
     fn file(self, folder: &Path, bytes: u64) -> Result<(File, Option<u64>)> {
         let path = folder.join("synced");
         match self {
@@ -67,13 +67,13 @@ impl fmt::Display for Pattern {
     }
 }
 
-/// One file, and where the next write goes.
+/// A file and its write position.
 struct Log<'a> {
     pattern: Pattern,
     file: &'a File,
     wrap: Option<u64>,
     position: u64,
-    /// Between two writes of this log, when several share a file.
+    /// The distance between this writer's writes, so that several writers can share a file.
     stride: u64,
 }
 
@@ -107,7 +107,7 @@ impl Log<'_> {
     }
 }
 
-/// Appends of one size, each on the device before the next one.
+/// Measures fixed-size appends, each synced before the next.
 pub(crate) fn appends(scope: &Scope, folder: &Path, pattern: Pattern, size: usize) -> Result<Amounts> {
     let (file, wrap) = pattern.file(folder, scope.bytes)?;
     let bytes = if wrap.is_some() { u64::MAX } else { PREALLOCATED.min(scope.bytes) };
@@ -115,7 +115,7 @@ pub(crate) fn appends(scope: &Scope, folder: &Path, pattern: Pattern, size: usiz
     Log { pattern, file: &file, wrap, position: 0, stride: size as u64 }.run(block.slice(), scope.time, bytes)
 }
 
-/// Writes all bytes of the scope, however long that takes, with so many writes under way at any time.
+/// Writes the configured number of bytes, however long that takes, with `in_flight` concurrent writes.
 pub(crate) fn sustained(
     scope: &Scope,
     folder: &Path,
@@ -150,8 +150,8 @@ pub(crate) fn sustained(
     Ok(sum)
 }
 
-/// A turn of a broker with many partitions: a little is appended to each of many files, and then all are synced. One operation
-/// is one turn.
+/// Imitates the commit rounds of a broker with many partitions: appends a little to each file, then syncs them all.
+/// Each round counts as one operation.
 pub(crate) fn many(scope: &Scope, folder: &Path, files: usize, threads: usize) -> Result<Amounts> {
     let block = Aligned::new(4 * KIB);
     let logs: Result<Vec<File>> =

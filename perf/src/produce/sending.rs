@@ -1,4 +1,4 @@
-//! The half of a connection that writes produce requests: when, how many records, and to which partitions.
+//! The write half of a producer connection. It decides when to send, how many records and to which partitions.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -22,24 +22,24 @@ use crate::run::Run;
 use crate::stats::Counts;
 use crate::wire::Sender;
 
-/// How long records that are due may still be sent after the end of the run.
+/// How long overdue records may still be sent after the run ends.
 const DRAIN: Duration = Duration::from_secs(10);
-/// What the broker may take for a request.
+/// The Produce request timeout.
 const TIMEOUT_MS: i32 = 30_000;
-/// Small requests that may go at the same time go together up to this size, as those of librdkafka do.
+/// Small requests that are ready together are coalesced into one write up to this size, as in librdkafka.
 const TOGETHER: usize = 64 << 10;
 
-/// A request whose answer is awaited.
+/// An in-flight request.
 pub(super) struct Pending {
     pub(super) correlation_id: i32,
-    /// When it was written.
+    /// When the request was sent.
     pub(super) began: Duration,
-    /// Number of its first record in the schedule.
+    /// The number of the request's first record in the schedule.
     pub(super) first: u64,
     pub(super) counts: Counts,
 }
 
-/// Sending at a rate.
+/// The state for sending at a fixed rate.
 pub(super) struct Schedule {
     pub(super) rate: f64,
     pub(super) index: usize,
@@ -53,22 +53,23 @@ pub(super) struct Schedule {
 /// Where batches come from.
 pub(super) enum Source {
     Templates(Templates),
-    /// Each value starts with the time at which it was to be sent.
+    /// Each value starts with its scheduled send time.
     Stamped(Payloads),
 }
 
-/// The half of a lane that writes.
+/// The write half of a producer.
 pub(super) struct Sending {
     pub(super) sender: Sender,
     pub(super) version: i16,
     pub(super) partitions: Rc<[Partition]>,
     pub(super) next_partition: usize,
-    /// Each record goes to a partition of its own chance, as with keys; else each request goes to one partition, in turn.
+    /// If set, each record goes to a random partition, as with keys. Otherwise each request goes to one partition,
+    /// round-robin.
     pub(super) scatter: Option<StdRng>,
     pub(super) source: Source,
     pub(super) acks: i16,
     pub(super) full: usize,
-    /// How long records that are due wait for more of them.
+    /// How long to wait for a batch to fill.
     pub(super) linger: Duration,
     pub(super) schedule: Option<Schedule>,
 }
@@ -93,7 +94,7 @@ impl Sending {
             let request = self.request(batches);
             let began = run.clock.now();
             let correlation_id = self.sender.queue(&request, self.version)?;
-            // With a schedule nobody knows when the next one goes.
+            // With a schedule, the next request may be far off, so flush now.
             if self.acks == 0 || self.schedule.is_some() || self.sender.unsent_bytes() >= TOGETHER {
                 self.sender.flush().await?;
             }
@@ -101,15 +102,15 @@ impl Sending {
             if self.acks == 0 {
                 account(&sent);
                 slots.add_permits(1);
-                // Nothing else would let other tasks run while the socket takes everything.
+                // While the socket accepts every write, this loop would otherwise starve other tasks.
                 tokio::task::yield_now().await;
             } else {
-                pending.send(sent).await.context("the reading half is gone")?;
+                pending.send(sent).await.context("the response reader has stopped")?;
             }
         }
     }
 
-    /// Takes a place for one more request; what waits goes before this does.
+    /// Acquires an in-flight slot, flushing queued requests first if it has to wait.
     async fn slot(&mut self, slots: &Semaphore) -> Result<()> {
         match slots.try_acquire() {
             Ok(slot) => slot.forget(),
@@ -121,7 +122,7 @@ impl Sending {
         Ok(())
     }
 
-    /// Waits until there is something to send. The number of the first record in the schedule, and how many.
+    /// Waits until records are due. Returns the schedule number of the first one, and the count.
     async fn next_batch(&mut self, run: &Run) -> Result<Option<(u64, usize)>> {
         let Some(schedule) = &mut self.schedule else {
             let count = if run.clock.now() < run.window().end { run.take(self.full) } else { 0 };
@@ -135,7 +136,7 @@ impl Sending {
         schedule.alarm.sleep_until(&run.clock, full_at.min(due_at + self.linger)).await?;
         let (now, end) = (run.clock.now(), run.window().end);
         let due = schedule.pacer.due(now.min(end.saturating_sub(Duration::from_nanos(1))));
-        // None are, if the run was ended while this waited.
+        // No records are due if the run was ended during the sleep.
         let due = due.saturating_sub(schedule.sent);
         if now > end.saturating_add(DRAIN) {
             run.stats.borrow_mut().missing += due;
@@ -148,7 +149,7 @@ impl Sending {
         Ok((count > 0).then_some((first, count)))
     }
 
-    /// The batches of a request, by index into the partitions.
+    /// Builds a request's batches, each paired with its index into `partitions`.
     fn batches(&mut self, run: &Run, first: u64, count: usize) -> Result<Vec<(usize, Records)>> {
         let Some(rng) = &mut self.scatter else {
             let partition = self.next_partition;
@@ -167,7 +168,7 @@ impl Sending {
         Ok(batches)
     }
 
-    /// A batch of records whose numbers in the schedule are known by their position.
+    /// Builds one batch. `number` maps a record's index in the batch to its number in the schedule.
     fn batch(&mut self, run: &Run, count: usize, number: impl Fn(u64) -> u64) -> Result<Records> {
         match &mut self.source {
             Source::Templates(templates) => templates.batch(count, wall_ms()),

@@ -1,4 +1,4 @@
-//! The workloads that are ours: those with goals to meet, and those that vendors leave out.
+//! The built-in workloads: those with performance goals, and scenarios that vendor benchmarks tend to omit.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,10 @@ const GB: u64 = 1_000_000_000;
 const PAGE_CACHE: &[Durability] = &[Durability::PageCache];
 const SYNCED: &[Durability] = &[Durability::Synced];
 const BOTH: &[Durability] = &[Durability::PageCache, Durability::Synced];
-/// More requests than a connection ever has under way.
+/// An in-flight limit that no connection reaches.
 const UNLIMITED: u16 = 50_000;
 
-/// Lines of `limit`.
+/// Names of `limit` probes.
 const NEW_FILES: &str = "receive 64 KiB frames, CRC, page cache, new files";
 const RECYCLED: &str = "receive 64 KiB frames, CRC, page cache, recycled files";
 const DISK: &str = "sustained synced writes of 1 MiB, overwritten file, direct";
@@ -21,7 +21,7 @@ const SENDFILE: &str = "send from page cache, sendfile 1 MiB";
 const ROUND_TRIP: &str = "round trips, 1 connection, tokio";
 const ROUND_TRIPS: &str = "round trips, 50 connections, tokio";
 
-/// Names of the workloads that goals speak of.
+/// The workloads that the goals refer to.
 const WITH_GOALS: &[&str] = &[
     "produce-64k",
     "produce-64k-synced",
@@ -75,7 +75,7 @@ fn base(name: &str, about: &str, durabilities: &[Durability], floor: &[&str]) ->
     }
 }
 
-/// One producer and one consumer of one partition, each record a request.
+/// One producer and one consumer on one partition, with one request per record.
 fn unbatched(name: &str, rate: f64, in_flight: u16, durabilities: &[Durability]) -> Workload {
     let requests = if in_flight == UNLIMITED { "any number of".to_owned() } else { in_flight.to_string() };
     let about = format!("{rate} records/s, each its own request, {requests} in flight; produced and consumed");
@@ -90,7 +90,7 @@ fn unbatched(name: &str, rate: f64, in_flight: u16, durabilities: &[Durability])
     }
 }
 
-/// All of them.
+/// Returns all built-in workloads.
 pub(super) fn ours() -> Vec<Workload> {
     let mut all = throughput();
     all.extend(latency());
@@ -115,15 +115,20 @@ fn throughput() -> Vec<Workload> {
         ..base(name, about, PAGE_CACHE, &[SENDFILE])
     };
     vec![
-        base("produce-64k", "64 KiB batches as fast as they are taken", PAGE_CACHE, &[NEW_FILES, RECYCLED]),
-        base("produce-64k-synced", "the same, synced", SYNCED, &[NEW_FILES, RECYCLED, DISK, DISK_TWO]),
+        base("produce-64k", "64 KiB batches at full speed", PAGE_CACHE, &[NEW_FILES, RECYCLED]),
+        base(
+            "produce-64k-synced",
+            "64 KiB batches at full speed, synced",
+            SYNCED,
+            &[NEW_FILES, RECYCLED, DISK, DISK_TWO],
+        ),
         Workload {
             producers: 50,
             batch_records: 1,
             ..base("single-record-synced", "batches of one record over 50 connections", SYNCED, &[ROUND_TRIPS])
         },
-        share("half-load", 0.5, "half of what produce-64k reached, linger 5 ms"),
-        share("four-fifths-load", 0.8, "four fifths of what produce-64k reached, linger 5 ms"),
+        share("half-load", 0.5, "50% of the produce-64k rate, linger 5 ms"),
+        share("four-fifths-load", 0.8, "80% of the produce-64k rate, linger 5 ms"),
         fetch("fetch-big", "1 GB in the page cache, 12 partitions, one consumer", 12, 1),
         fetch("fetch-100-partitions", "1 GB in the page cache, 100 partitions, one consumer", 100, 1),
     ]
@@ -148,10 +153,7 @@ fn latency() -> Vec<Workload> {
             task: Task::ColdRead,
             backlog_bytes: 10 * GB,
             duration_s: 120.0,
-            ..tail(
-                "tail-with-cold-reader",
-                "tail-5000 while 10 GB that are not in memory are read (ends when they are)",
-            )
+            ..tail("tail-with-cold-reader", "tail-5000 during a catch-up read of 10 GB from disk (ends with that read)")
         },
     ]
 }
@@ -190,7 +192,7 @@ fn many() -> Vec<Workload> {
     ]
 }
 
-/// What needs three nodes.
+/// Returns the workloads that need three nodes.
 fn replicated() -> Vec<Workload> {
     let three = |workload: Workload| Workload {
         replicas: 3,
@@ -234,7 +236,7 @@ fn left_out() -> Vec<Workload> {
             duration_s: 120.0,
             ..base(
                 "cold-read-while-producing",
-                "50 MB/s at the tail while 4 GB that are not in memory are read",
+                "50 MB/s at the tail during a catch-up read of 4 GB from disk",
                 BOTH,
                 &[],
             )
@@ -252,7 +254,7 @@ fn left_out() -> Vec<Workload> {
         Workload {
             configs: retention.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
             duration_s: 60.0,
-            ..base("retention-steady", "full speed into logs that are cut at 32 MiB all the time", PAGE_CACHE, &[])
+            ..base("retention-steady", "full speed while retention keeps each log at 32 MiB", PAGE_CACHE, &[])
         },
         Workload {
             consumers: 1,

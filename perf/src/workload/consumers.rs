@@ -1,4 +1,4 @@
-//! The reading half of workloads: consumers at the tail, and readers of what was there before.
+//! The consumers of a workload: tail consumers, and catch-up consumers that read a backlog.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -17,34 +17,34 @@ use crate::stats::Counts;
 /// How long records may take to arrive after the last one was acknowledged.
 const ARRIVAL: Duration = Duration::from_secs(10);
 
-/// What senders and receivers know of each other.
+/// Progress shared between producers and consumers.
 #[derive(Debug)]
 pub(crate) struct Progress {
     pub(crate) sent: Cell<u64>,
     pub(crate) received: Cell<u64>,
     /// How many consumers get each record.
     copies: u64,
-    /// When all acknowledgements were there.
+    /// When the last acknowledgement arrived.
     sent_at: Cell<Option<Duration>>,
-    /// Readers that have not read what was there before.
+    /// The number of consumers still reading the backlog.
     behind: Cell<usize>,
-    /// Bytes of batches that were there before and have been read.
+    /// Batch bytes read from the backlog.
     old_bytes: Cell<u64>,
-    /// When the last reader had read all of them.
+    /// When the last consumer finished the backlog.
     caught_up_at: Cell<Option<Duration>>,
 }
 
-/// What was read of what was there before.
+/// The result of reading the backlog.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Old {
     pub(crate) bytes: u64,
     pub(crate) took: Duration,
-    /// To the end.
+    /// Whether the backlog was read to its end.
     pub(crate) whole: bool,
 }
 
 impl Progress {
-    /// `behind` readers begin with what is there already.
+    /// Creates the shared state. `catching_up` consumers start with the backlog.
     pub(crate) fn new(copies: usize, behind: usize) -> Self {
         Self {
             sent: Cell::new(0),
@@ -57,17 +57,17 @@ impl Progress {
         }
     }
 
-    /// All records are sent and acknowledged.
+    /// Notes that all records have been sent and acknowledged.
     pub(crate) fn all_sent(&self, now: Duration) {
         self.sent_at.set(Some(now));
     }
 
-    /// Records that were acknowledged and did not arrive.
+    /// Counts the acknowledged records that have not been received.
     pub(crate) fn lost(&self) -> u64 {
         (self.sent.get() * self.copies).saturating_sub(self.received.get())
     }
 
-    /// What has been read of what was there before.
+    /// Returns how much of the backlog has been read.
     pub(crate) fn old(&self, run: &Run) -> Old {
         let until = self.caught_up_at.get().unwrap_or(run.window().end);
         let took = until.saturating_sub(run.window().start);
@@ -78,7 +78,7 @@ impl Progress {
         self.sent_at.get().is_some_and(|at| self.lost() == 0 || now > at + ARRIVAL)
     }
 
-    /// A reader has read everything old. With the last of them the run is over.
+    /// Notes that a consumer has finished the backlog. The last one ends the run.
     fn caught_up(&self, run: &Run) {
         self.behind.set(self.behind.get().saturating_sub(1));
         if self.behind.get() == 0 {
@@ -88,7 +88,7 @@ impl Progress {
     }
 }
 
-/// Reads what is produced, until everything has arrived.
+/// Consumes new records until all have arrived.
 pub(crate) async fn tail(mut reader: Reader, run: &Run, progress: &Progress) -> Result<()> {
     while !progress.complete(run.clock.now()) {
         receive(&mut reader, run, progress, true).await?;
@@ -96,15 +96,15 @@ pub(crate) async fn tail(mut reader: Reader, run: &Run, progress: &Progress) -> 
     Ok(())
 }
 
-/// Reads what was there before, from when measuring starts, and goes on at the tail.
+/// Reads the backlog once the measurement starts, then continues at the tail.
 pub(crate) async fn drain(mut reader: Reader, run: &Run, progress: &Progress) -> Result<()> {
     read_old(&mut reader, run, progress, true).await?;
     tail(reader, run, progress).await
 }
 
-/// Reads what was there before, from when measuring starts, once, over a connection for each hand of partitions. New records, which
-/// that meets where one partition ends before the others, are the business of whoever reads at the tail. All of it has a thread
-/// of its own: what it takes to receive gigabytes must not look like latency of the tail.
+/// Reads the backlog once, from the start of the measurement, with one connection per assignment. New records on
+/// partitions that finish early are ignored, since the tail consumers count them. Runs on its own thread, so that
+/// receiving gigabytes does not inflate the tail consumers' latency.
 pub(crate) async fn read_once(hands: Vec<Vec<Partition>>, fetch: FetchArgs, args: RunArgs) -> Result<Old> {
     let read = async move || {
         let mut readers = try_join_all(hands.into_iter().map(|hand| Reader::open(hand, &fetch))).await?;

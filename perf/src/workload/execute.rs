@@ -18,30 +18,30 @@ use crate::workload::consumers::{Old, Progress, drain, read_once, tail};
 use crate::workload::{Rate, Task, Workload, storm};
 use crate::{clock, consume};
 
-/// Bytes of values in the batches of a backlog.
+/// Value bytes per backlog batch.
 const BACKLOG_BATCH: usize = 64 << 10;
 /// How long a backlog may take to be written.
 const BACKLOG_WITHIN: Duration = Duration::from_secs(3600);
 
-/// The broker that is measured.
+/// The broker under test.
 #[derive(Debug, Clone)]
 pub(crate) struct Site {
     pub(crate) bootstrap: String,
     pub(crate) pids: Vec<u32>,
-    /// Configs of topics that bring about the wanted durability.
+    /// The topic configs that select the durability mode.
     pub(crate) configs: Vec<(String, String)>,
-    /// Who is measured, for the report.
+    /// The broker's name in the report.
     pub(crate) label: String,
-    /// Records per second in place of [`Rate::ShareOf`].
+    /// The resolved value of [`Rate::ShareOf`], in records per second.
     pub(crate) rate: Option<f64>,
 }
 
-/// Makes topics, runs the workload in them, and deletes them.
+/// Creates topics, runs the workload on them and deletes them.
 pub(crate) async fn execute(workload: &Workload, site: &Site) -> Result<Report> {
     let run = workload.run_args(site);
     let mut configs = site.configs.clone();
     configs.extend(workload.configs.iter().map(|(name, value)| (name.clone(), value.clone())));
-    // Room comes back at once for the next run.
+    // Free the disk space promptly for the next run.
     configs.push(("file.delete.delay.ms".to_owned(), "1000".to_owned()));
     let spec = TopicSpec { partitions: workload.partitions, replication_factor: workload.replicas, configs };
     cluster::create(&site.bootstrap, &run.topic, &spec).await?;
@@ -53,7 +53,7 @@ pub(crate) async fn execute(workload: &Workload, site: &Site) -> Result<Report> 
 }
 
 async fn in_topics(workload: &Workload, site: &Site, run: &RunArgs) -> Result<Report> {
-    // The first record of a partition costs some brokers a file or two: that is not what is measured.
+    // Some brokers create files on a partition's first record. Keep that out of the measurement.
     fill(workload, run, workload.topics as u64 * u64::from(workload.partitions.unsigned_abs()), 1).await?;
     if workload.backlog_bytes > 0 && workload.task != Task::Produce {
         let records = workload.backlog_bytes / workload.value_size as u64;
@@ -82,7 +82,7 @@ async fn in_topics(workload: &Workload, site: &Site, run: &RunArgs) -> Result<Re
     Ok(report)
 }
 
-/// Readers of a run, by what they read.
+/// The consumers of a run, by where they start.
 #[derive(Default)]
 struct Readers {
     tail: Vec<Reader>,
@@ -126,7 +126,7 @@ async fn produce_and_consume(
     let readers = Readers::open(workload, &topics, fetch).await?;
     let consumed = workload.consumers > 0;
     let load = workload.load_args();
-    ensure!(!consumed || load.record_size >= 8, "records of at least 8 bytes carry the time of their sending");
+    ensure!(!consumed || load.record_size >= 8, "--record-size must be at least 8 bytes, to hold the send time");
     let lanes = open_lanes(workload, &topics, &load, rate, consumed).await?;
     let run = Run::new(run_args);
     let progress = Progress::new(workload.subscriptions, readers.drain.len());
@@ -164,7 +164,7 @@ async fn produce_and_consume(
     Ok(report)
 }
 
-/// The producers of all topics, sharing one schedule.
+/// Connects the producers of all topics, which share one schedule.
 async fn open_lanes(
     workload: &Workload,
     topics: &[Vec<Partition>],
@@ -176,7 +176,7 @@ async fn open_lanes(
     produce::lanes(&hands, load, rate, stamped).await
 }
 
-/// Writes so many records to all partitions in turn, over one connection.
+/// Produces `records` records to all partitions round-robin, over one connection per leader.
 async fn fill(workload: &Workload, run: &RunArgs, records: u64, batch: usize) -> Result<()> {
     let run = RunArgs {
         records: Some(records.max(1)),
@@ -198,13 +198,13 @@ async fn fill(workload: &Workload, run: &RunArgs, records: u64, batch: usize) ->
     Ok(())
 }
 
-/// Makes everything that is on disk leave the page cache.
+/// Syncs and drops the page cache.
 fn drop_caches() -> Result<()> {
     rustix::fs::sync();
     let file = std::fs::OpenOptions::new().write(true).open("/proc/sys/vm/drop_caches");
     match file.and_then(|mut file| file.write_all(b"1")) {
         Ok(()) => Ok(()),
-        Err(error) => bail!("emptying the page cache (this takes root): {error}"),
+        Err(error) => bail!("could not drop the page cache (requires root): {error}"),
     }
 }
 
@@ -214,7 +214,7 @@ pub(super) fn connections(count: usize) -> Result<u16> {
 
 impl Workload {
     fn run_args(&self, site: &Site) -> RunArgs {
-        // Never the same topic twice: brokers delete at leisure.
+        // Never reuse a topic name, because brokers delete topics asynchronously.
         let topic = format!("perf-{}-{}", self.name, clock::wall_ms());
         let topics =
             (0..self.topics).map(|index| if self.topics > 1 { format!("{topic}-{index}") } else { topic.clone() });

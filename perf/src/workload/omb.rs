@@ -1,5 +1,5 @@
-//! Workloads of OpenMessaging Benchmark: its yaml, and its well-known names. Numbers that its files leave to the driver are
-//! those of its throughput preset: acks=all, linger 1 ms, batches up to 1 MB.
+//! OpenMessaging Benchmark workloads, from YAML files or well-known names. Driver settings follow its throughput
+//! preset: acks=all, linger 1 ms, batches up to 1 MB.
 
 use std::collections::BTreeMap;
 
@@ -8,20 +8,20 @@ use serde::Deserialize;
 
 use crate::workload::{Durability, Rate, Task, Workload};
 
-/// How the names are put together.
+/// Example names for `--list`.
 pub(super) const NAMES: &str = "
-OpenMessaging Benchmark's: a .yaml file of it, or a name such as simple-workload, 1-topic-16-partitions-1kb,
+OpenMessaging Benchmark: a .yaml workload file, or a name such as simple-workload, 1-topic-16-partitions-1kb,
 1-topic-100-partitions-1kb-4p-4c-500k[-backlog], 1-topic-3-partition-100b-3producers, 1m-10-topics-9-partitions-100b,
 100-topics-1-partitions-1kb, 1k-topic-1kb-4p-4c-500k, max-rate-1-topic-16-partitions-16p-16c-1kb,
 backlog-1-topic-16-partitions-1kb
 ";
-/// From this rate on a workload means: as fast as possible.
+/// A rate at or above this means as fast as possible.
 const AS_FAST_AS_POSSIBLE: f64 = 1e7;
-/// Bytes of values that fill a batch.
+/// Value bytes in a full batch.
 const BATCH_BYTES: usize = 1000 << 10;
 const GB: f64 = 1e9;
 
-/// A workload file, field by field. `name` and the payload file are not used: values are made up.
+/// A workload file. `name` is only a description. The payload file is ignored, since values are generated.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 struct File {
@@ -115,11 +115,11 @@ impl File {
 
 /// Reads a workload file; `stem` names the workload.
 pub(super) fn from_yaml(stem: &str, text: &str) -> Result<Workload> {
-    let file: File = serde_saphyr::from_str(text).context("not a workload of OpenMessaging Benchmark")?;
+    let file: File = serde_saphyr::from_str(text).context("not a valid OpenMessaging Benchmark workload")?;
     file.workload(stem)
 }
 
-/// One of the well-known names, taken apart; `None` if it is not one.
+/// Parses a well-known workload name. Returns `None` for any other name.
 pub(super) fn from_name(name: &str) -> Option<Workload> {
     if name == "simple-workload" {
         let minutes = 5.0;
@@ -166,7 +166,7 @@ pub(super) fn from_name(name: &str) -> Option<Workload> {
 }
 
 impl File {
-    /// Takes in one part of a name. Whether it is the size of records; `None` if it means nothing.
+    /// Applies one component of a name. Returns whether it set the record size, or `None` if it is not recognized.
     fn part(&mut self, part: &str) -> Option<bool> {
         if let Some(size) = part.strip_suffix("kb") {
             self.message_size = size.parse::<usize>().ok()?.checked_mul(1024)?;
@@ -184,7 +184,7 @@ impl File {
         } else if let Some(consumers) = part.strip_suffix('c') {
             self.consumer_per_subscription = consumers.parse().ok()?;
         } else {
-            // Records per second have a unit.
+            // A rate must have a k or m suffix.
             part.ends_with(['k', 'm']).then_some(())?;
             self.producer_rate = count(part)? as f64;
         }
@@ -192,7 +192,7 @@ impl File {
     }
 }
 
-/// A number that may end with k or m for thousands or millions.
+/// Parses a positive number with an optional suffix: k for thousands or m for millions.
 fn count(text: &str) -> Option<usize> {
     let (digits, factor) = match text.strip_suffix(['k', 'm']) {
         Some(digits) if text.ends_with('k') => (digits, 1000),
@@ -263,7 +263,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn any_name_is_taken_or_refused(name in "(max-rate-|backlog-)?[0-9kmbpc-]{0,12}(topics?|partitions?|-|1kb){0,4}") {
+        fn any_name_is_parsed_or_rejected(name in "(max-rate-|backlog-)?[0-9kmbpc-]{0,12}(topics?|partitions?|-|1kb){0,4}") {
             if let Some(workload) = from_name(&name) {
                 assert!(workload.topics > 0 && workload.partitions > 0 && workload.batch_records > 0);
             }

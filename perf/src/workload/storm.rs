@@ -1,4 +1,4 @@
-//! Many clients that come at once: each opens a connection, asks for versions, sends a record, and stays.
+//! A connection storm: many clients connect at once, send ApiVersions and one record, and stay connected.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -20,9 +20,9 @@ use crate::stats::Counts;
 use crate::wire::Connection;
 use crate::workload::Workload;
 
-/// Connections that are being opened at the same time.
+/// The number of connections being opened concurrently.
 const AT_ONCE: usize = 100;
-/// What the broker may take for a record.
+/// The Produce request timeout.
 const TIMEOUT_MS: i32 = 30_000;
 
 pub(super) async fn run(workload: &Workload, args: &RunArgs) -> Result<Report> {
@@ -53,7 +53,7 @@ pub(super) async fn run(workload: &Workload, args: &RunArgs) -> Result<Report> {
     Ok(report)
 }
 
-/// One client; its connection if the broker took the record.
+/// Runs one client. Returns its connection if the broker accepted the record.
 async fn arrive(partition: &Partition, value: &[u8], run: &Run) -> Result<Option<Connection>> {
     let began = run.clock.now();
     let mut connection = Connection::open(&partition.leader).await?;
@@ -66,7 +66,7 @@ async fn arrive(partition: &Partition, value: &[u8], run: &Run) -> Result<Option
     let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: TIMEOUT_MS, topic_data: vec![topic] };
     let answer = connection.call(&request).await?;
     let mut answers = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
-    let answer = answers.next().context("an answer without the partition")?;
+    let answer = answers.next().context("the Produce response is missing the partition")?;
     let done = run.clock.now();
     let mut stats = run.stats.borrow_mut();
     if !stats.check(answer.error_code)? {

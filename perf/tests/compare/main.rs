@@ -1,4 +1,4 @@
-//! `goatq-perf compare` from its command line to its report, against two brokers in memory.
+//! End-to-end tests of `goatq-perf compare` against two in-memory brokers.
 
 #![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "runs programs and reads what they wrote")]
 
@@ -19,7 +19,7 @@ fn every_kind_of_workload_is_measured_and_reported() {
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name).display().to_string();
     let (one, other) = (Stub::start().unwrap(), Stub::start().unwrap());
-    // This process is the broker that both claim to be.
+    // Both stub brokers run in this process.
     let system =
         |name: &str, stub: &Stub| format!("name={name},bootstrap=127.0.0.1:{},pid={}", stub.port, std::process::id());
     std::fs::write(path("small.yaml"), "topics: 2\npartitionsPerTopic: 3\nmessageSize: 100\nproducerRate: 500\n")
@@ -91,7 +91,7 @@ fn a_broker_that_does_not_start_is_named() {
         compare(&["--start", "x=echo 'no such luck {port}'; exit 3", "--workload", "latency-1000", "--dir", &dir]);
     assert!(!output.status.success());
     let errors = String::from_utf8(output.stderr).unwrap();
-    assert!(errors.contains("x ended") && errors.contains("no such luck 31900"), "{errors}");
+    assert!(errors.contains("x exited") && errors.contains("no such luck 31900"), "{errors}");
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 0, "nothing is left behind");
 }
 

@@ -1,4 +1,4 @@
-//! A broker in memory with just as much of Kafka's protocol as the load generator speaks: one thread per connection.
+//! An in-memory broker with just enough of the Kafka protocol for the load generator. Uses one thread per connection.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -25,7 +25,7 @@ use goatq_protocol::record::split;
 use goatq_protocol::wire::{Response, Versioned};
 use goatq_protocol::{ApiKey, ErrorCode, frame};
 
-/// The APIs that there are, with the one version of each that names topics by their names.
+/// The supported APIs, each in a single version that uses topic names.
 const APIS: [(ApiKey, i16); 7] = [
     (ApiKey::ApiVersions, 0),
     (ApiKey::Metadata, 9),
@@ -35,17 +35,17 @@ const APIS: [(ApiKey, i16); 7] = [
     (ApiKey::Produce, 9),
     (ApiKey::Fetch, 11),
 ];
-/// How often a fetch that waits looks again.
+/// How often a waiting fetch checks for new records.
 const LOOK: Duration = Duration::from_millis(1);
 
-/// The batches of a partition, each with the offset behind it.
+/// A partition's batches, each paired with the offset that follows it.
 type Log = Vec<(i64, Bytes)>;
 
-/// What the broker knows.
+/// The broker's state.
 #[derive(Debug, Default)]
 pub(crate) struct State {
     topics: BTreeMap<String, Vec<Log>>,
-    /// Configs of every topic that was ever made.
+    /// The configs of every topic ever created.
     pub(crate) configs: Vec<BTreeMap<String, String>>,
 }
 
@@ -64,7 +64,7 @@ impl Stub {
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 let stub = serving.clone();
-                // A client that goes ends its thread.
+                // The thread exits when the client disconnects.
                 std::thread::spawn(move || stub.serve(stream));
             }
         });
@@ -72,7 +72,7 @@ impl Stub {
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no panic while it was held")
+        self.state.lock().expect("the lock is not poisoned")
     }
 
     fn serve(&self, mut stream: TcpStream) -> Result<()> {

@@ -1,4 +1,4 @@
-//! Writes the trait implementations of one parsed struct.
+//! Generates the trait implementations for one parsed struct.
 
 use proc_macro2::TokenStream;
 use quote::{format_ident, quote};
@@ -103,7 +103,7 @@ fn root_traits(parsed: &Struct, root: &Root) -> TokenStream {
     }
 }
 
-/// The condition under which a version is in the range; `None` when it always is.
+/// Generates the test that `version` is in the range. Returns `None` if it always is.
 fn condition(versions: Versions) -> Option<TokenStream> {
     let Versions { min, max } = versions;
     match (min, max) {
@@ -122,7 +122,7 @@ fn guarded(versions: Versions, body: TokenStream) -> TokenStream {
     }
 }
 
-/// Whether null can be written in `version`, as an expression.
+/// Generates the test that the field is nullable in `version`.
 fn may_be_null(nullable: Versions) -> TokenStream {
     condition(nullable).unwrap_or_else(|| quote!(true))
 }
@@ -231,7 +231,7 @@ fn encode_tags(tagged: &[&Field]) -> TokenStream {
     }
 }
 
-/// A tagged field is only written when it says something.
+/// Generates the test that a tagged field differs from its default. Only then is it written.
 fn differs_from_default(field: &Field) -> TokenStream {
     let name = &field.name;
     match (&field.shape, field.nullable, &field.default) {
@@ -245,7 +245,7 @@ fn differs_from_default(field: &Field) -> TokenStream {
     }
 }
 
-/// The `wire::Field` that tells tools and tests what the field is.
+/// Generates the `wire::Field` that describes the field to tools and tests.
 fn describe(field: &Field) -> TokenStream {
     let name = field.name.to_string();
     let kind = match &field.shape {

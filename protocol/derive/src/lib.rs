@@ -1,4 +1,4 @@
-//! `#[derive(Message)]`: the struct and its attributes are the schema of one Kafka message or of one part of it.
+//! `#[derive(Message)]`: a struct and its attributes define the schema of a Kafka message or nested structure.
 //!
 //! ```ignore
 //! #[derive(Debug, Clone, PartialEq, Message)]
@@ -12,21 +12,21 @@
 //! }
 //! ```
 //!
-//! On a struct that is a whole message: `#[message(versions = "0-4", flexible = "4+", key = Heartbeat)]`. `flexible` is left
-//! out where no version is flexible, `key` where the message belongs to no API (internal topics). With a key the name must
-//! end in `Request` (its answer is then the type of the same name ending in `Response`) or in `Response`.
+//! A top-level message takes `#[message(versions = "0-4", flexible = "4+", key = Heartbeat)]`. Omit `flexible` if no
+//! version is flexible, and `key` if the message belongs to no API (internal topics). With a key, the struct's name
+//! must end in `Request` or `Response`; a request is paired with the response of the same prefix.
 //!
-//! On a field: `#[field(versions = "9+", nullable = "3+", tag = 0, default = "-1")]`.
-//! - `versions`: the message versions that carry the field; all of them when left out.
-//! - `nullable`: on an `Option`, the versions in which null can be written; all of them when left out.
-//! - `tag`: the field is a tagged one in every version that has it.
-//! - `default`: the Rust expression of the value that stands for a field which a version lacks or a peer left out;
-//!   `Default::default()` when left out.
+//! A field takes `#[field(versions = "9+", nullable = "3+", tag = 0, default = "-1")]`:
+//! - `versions`: the message versions that carry the field. Defaults to all.
+//! - `nullable`: for an `Option`, the versions that allow null. Defaults to all.
+//! - `tag`: makes it a tagged field in every version that has it.
+//! - `default`: a Rust expression for the value when the version lacks the field or the peer omits it. Defaults to
+//!   `Default::default()`.
 //!
-//! Version ranges are written as Kafka writes them: `3`, `3-5` or `3+`.
+//! Version ranges use Kafka's notation: `3`, `3-5` or `3+`.
 //!
-//! The expansion is kept small (one call per field, nothing generic), because the build time of the whole project starts here.
-//! It names `::goatq_protocol`, so a crate that derives must depend on that crate under its own name.
+//! The expansion is kept small (one call per field, no generics), because every other crate's build waits for it. It
+//! refers to `::goatq_protocol`, so users must depend on that crate without renaming it.
 
 mod expand;
 mod schema;
@@ -34,7 +34,8 @@ mod schema;
 use proc_macro::TokenStream;
 use syn::{DeriveInput, parse_macro_input};
 
-/// Derives `Message` and `Default`, and for whole messages `Versioned`, `Request` and `Response` of `goatq_protocol::wire`.
+/// Derives `Message` and `Default`. For top-level messages, also derives `Versioned` and `Request` or `Response` from
+/// `goatq_protocol::wire`.
 #[proc_macro_derive(Message, attributes(message, field))]
 pub fn derive_message(input: TokenStream) -> TokenStream {
     let input = parse_macro_input!(input as DeriveInput);

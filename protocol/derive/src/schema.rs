@@ -1,11 +1,11 @@
-//! Reads the attributes of one struct into what `expand` writes out again.
+//! Parses a struct and its attributes into the schema that `expand` generates code from.
 
 use syn::spanned::Spanned;
 use syn::{
     Attribute, Data, DeriveInput, Error, Expr, Fields, GenericArgument, Ident, LitInt, LitStr, PathArguments, Type,
 };
 
-/// A version range as Kafka writes it: `3`, `3-5` or `3+` (no upper end).
+/// A version range in Kafka's notation: `3`, `3-5` or `3+` (no upper bound).
 #[derive(Clone, Copy)]
 pub(crate) struct Versions {
     pub(crate) min: i16,
@@ -27,15 +27,15 @@ impl Versions {
             Self { min: number(&value)?, max: number(&value)? }
         };
         if range.min < 0 || range.max < range.min {
-            return Err(Error::new(text.span(), "an empty version range"));
+            return Err(Error::new(text.span(), "the version range is empty"));
         }
         Ok(range)
     }
 }
 
-/// What a field holds, apart from being nullable.
+/// A field's type, ignoring nullability.
 pub(crate) enum Shape {
-    /// A type with a Reader and a Writer method of its own.
+    /// A type with a dedicated Reader and Writer method.
     Scalar(&'static str),
     /// A nested struct that derives `Message`.
     Struct(Type),
@@ -55,7 +55,7 @@ pub(crate) struct Field {
     pub(crate) default: Option<Expr>,
 }
 
-/// The `#[message(...)]` attribute of a whole message.
+/// The `#[message(...)]` attribute of a top-level message.
 pub(crate) struct Root {
     pub(crate) key: Option<Ident>,
     pub(crate) versions: Versions,
@@ -71,15 +71,15 @@ pub(crate) struct Struct {
 impl Struct {
     pub(crate) fn parse(input: &DeriveInput) -> Result<Self, Error> {
         let Data::Struct(data) = &input.data else {
-            return Err(Error::new(input.span(), "a message is a struct"));
+            return Err(Error::new(input.span(), "a message must be a struct"));
         };
         let fields = match &data.fields {
             Fields::Named(named) => named.named.iter().map(Field::parse).collect::<Result<_, _>>()?,
             Fields::Unit => Vec::new(),
-            Fields::Unnamed(_) => return Err(Error::new(input.span(), "the fields of a message have names")),
+            Fields::Unnamed(_) => return Err(Error::new(input.span(), "message fields must be named")),
         };
         if !input.generics.params.is_empty() {
-            return Err(Error::new(input.generics.span(), "a message is not generic"));
+            return Err(Error::new(input.generics.span(), "a message cannot be generic"));
         }
         Ok(Self { name: input.ident.clone(), root: Root::parse(&input.attrs)?, fields })
     }
@@ -109,7 +109,7 @@ impl Root {
 
 impl Field {
     fn parse(field: &syn::Field) -> Result<Self, Error> {
-        let name = field.ident.clone().ok_or_else(|| Error::new(field.span(), "the fields of a message have names"))?;
+        let name = field.ident.clone().ok_or_else(|| Error::new(field.span(), "message fields must be named"))?;
         let (inner, optional) = match argument_of(&field.ty, "Option") {
             Some(inner) => (inner, true),
             None => (&field.ty, false),
@@ -129,7 +129,7 @@ impl Field {
                     parsed.versions = Versions::parse(&meta.value()?.parse()?)?;
                 } else if meta.path.is_ident("nullable") {
                     if !optional {
-                        return Err(meta.error("a nullable field is an `Option`"));
+                        return Err(meta.error("a nullable field must be an `Option`"));
                     }
                     parsed.nullable = Some(Versions::parse(&meta.value()?.parse()?)?);
                 } else if meta.path.is_ident("tag") {
@@ -149,7 +149,7 @@ impl Field {
     fn check(&self, field: &syn::Field) -> Result<(), Error> {
         let fixed = matches!(&self.shape, Shape::Scalar(method) if !matches!(*method, "string" | "bytes" | "records"));
         if self.nullable.is_some() && fixed {
-            return Err(Error::new(field.ty.span(), "numbers, booleans and ids have no null on the wire"));
+            return Err(Error::new(field.ty.span(), "numbers, booleans and UUIDs cannot be nullable"));
         }
         Ok(())
     }
@@ -170,7 +170,7 @@ impl Shape {
     }
 }
 
-/// The Reader and Writer method of a scalar type.
+/// Returns the name of the Reader and Writer method for a scalar type.
 fn scalar(ty: &Type) -> Option<&'static str> {
     let Type::Path(path) = ty else { return None };
     let name = path.path.segments.last()?.ident.to_string();
@@ -191,7 +191,7 @@ fn scalar(ty: &Type) -> Option<&'static str> {
     })
 }
 
-/// `T` of `Option<T>` or `Vec<T>`.
+/// Extracts `T` from `Option<T>` or `Vec<T>`.
 fn argument_of<'a>(ty: &'a Type, wrapper: &str) -> Option<&'a Type> {
     let Type::Path(path) = ty else { return None };
     let segment = path.path.segments.last()?;

@@ -1,4 +1,4 @@
-//! Keys and values of internal topics, and what group members tell each other.
+//! Fuzzes the keys and values of internal topics, and the embedded consumer protocol.
 #![no_main]
 
 use bytes::Bytes;
@@ -12,8 +12,8 @@ use libfuzzer_sys::fuzz_target;
 fn check<M: Versioned>(bytes: &Bytes) {
     if let Ok((version, message)) = decode_lenient::<M>(bytes.clone()) {
         let version = version.min(M::VERSIONS.max);
-        let encoded = encode_versioned(&message, version).expect("what was decoded can be encoded");
-        let (_, again) = decode_lenient::<M>(encoded.clone()).expect("what was encoded can be decoded");
+        let encoded = encode_versioned(&message, version).expect("a decoded message can be encoded");
+        let (_, again) = decode_lenient::<M>(encoded.clone()).expect("an encoded message can be decoded");
         assert_eq!(encode_versioned(&again, version), Ok(encoded));
     }
 }

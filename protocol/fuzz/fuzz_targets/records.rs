@@ -1,5 +1,5 @@
-//! Record sets: cut into batches, then every batch walked through, also when its checksum is wrong: the checksum protects
-//! against disks, not against people.
+//! Fuzzes record sets: splits them into batches and iterates over each one, even if its CRC is wrong. The CRC detects
+//! corruption but does not stop a malicious client.
 #![no_main]
 
 use bytes::Bytes;

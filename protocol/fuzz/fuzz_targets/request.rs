@@ -1,4 +1,4 @@
-//! Request frames: the header of anything, and bodies of any API and version that is known.
+//! Fuzzes request frames: any header, and the body of every known API and version.
 #![no_main]
 
 use bytes::Bytes;
@@ -10,8 +10,8 @@ fuzz_target!(|frame: &[u8]| {
     let Ok((header, body)) = RequestHeader::decode(Bytes::copy_from_slice(frame)) else { return };
     let Some(codec) = Codec::find(header.api_key) else { return };
     if let Ok(encoded) = (codec.recode_request)(body, header.api_version) {
-        let encoded = encoded.expect("what was decoded can be encoded");
-        let again = (codec.recode_request)(encoded.clone(), header.api_version).expect("what was encoded can be decoded");
+        let encoded = encoded.expect("a decoded message can be encoded");
+        let again = (codec.recode_request)(encoded.clone(), header.api_version).expect("an encoded message can be decoded");
         assert_eq!(again, Ok(encoded));
     }
 });

@@ -1,4 +1,4 @@
-//! Response bodies of any API and version that is known; the first two bytes choose.
+//! Fuzzes response bodies. The first two input bytes select the API and version.
 #![no_main]
 
 use bytes::Bytes;
@@ -11,8 +11,8 @@ fuzz_target!(|data: &[u8]| {
     let versions = codec.versions;
     let version = versions.min + i16::from(*version) % (versions.max - versions.min + 1);
     if let Ok(encoded) = (codec.recode_response)(Bytes::copy_from_slice(body), version) {
-        let encoded = encoded.expect("what was decoded can be encoded");
-        let again = (codec.recode_response)(encoded.clone(), version).expect("what was encoded can be decoded");
+        let encoded = encoded.expect("a decoded message can be encoded");
+        let again = (codec.recode_response)(encoded.clone(), version).expect("an encoded message can be decoded");
         assert_eq!(again, Ok(encoded));
     }
 });

@@ -1,10 +1,10 @@
-//! AddOffsetsToTxn (key 25): taking the offsets of a group into a transaction.
+//! AddOffsetsToTxn (key 25): adds a group's offsets to a transaction.
 
 use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Takes the partition that holds the offsets of a group into a transaction.
+/// Adds the group's `__consumer_offsets` partition to a transaction.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = AddOffsetsToTxn, versions = "0-4", flexible = "3+")]
 pub struct AddOffsetsToTxnRequest {
@@ -18,12 +18,12 @@ pub struct AddOffsetsToTxnRequest {
     pub group_id: ByteString,
 }
 
-/// Whether that was done.
+/// The result of AddOffsetsToTxn.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = AddOffsetsToTxn, versions = "0-4", flexible = "3+")]
 pub struct AddOffsetsToTxnResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
 }

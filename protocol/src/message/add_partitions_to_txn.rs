@@ -1,26 +1,26 @@
-//! AddPartitionsToTxn (key 24): taking partitions into a transaction.
+//! AddPartitionsToTxn (key 24): adds partitions to a transaction.
 //!
-//! Up to version 3 it comes from clients and is about one transaction; from 4 on from brokers, about many, and may only ask whether
-//! the partitions are in it (KIP-890).
+//! Clients use versions 0 to 3, for one transaction. Brokers use version 4 and later, which batches transactions and
+//! can verify partitions without adding them (KIP-890).
 
 use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Takes partitions into transactions.
+/// Adds partitions to transactions.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = AddPartitionsToTxn, versions = "0-5", flexible = "3+")]
 pub struct AddPartitionsToTxnRequest {
     /// The transactions.
     #[field(versions = "4+")]
     pub transactions: Vec<AddPartitionsToTxnTransaction>,
-    /// Transactional id of the one transaction.
+    /// The transactional id.
     #[field(versions = "0-3")]
     pub v3_and_below_transactional_id: ByteString,
-    /// Id of its producer.
+    /// The producer id.
     #[field(versions = "0-3")]
     pub v3_and_below_producer_id: i64,
-    /// Epoch of its producer.
+    /// The producer epoch.
     #[field(versions = "0-3")]
     pub v3_and_below_producer_epoch: i16,
     /// The partitions to add, by topic.
@@ -37,7 +37,7 @@ pub struct AddPartitionsToTxnTransaction {
     pub producer_id: i64,
     /// Epoch of the producer.
     pub producer_epoch: i16,
-    /// Asks whether the partitions are in the transaction, and adds none.
+    /// Whether to only check that the partitions are in the transaction, without adding them.
     pub verify_only: bool,
     /// The partitions, by topic.
     pub topics: Vec<AddPartitionsToTxnTopic>,
@@ -52,19 +52,19 @@ pub struct AddPartitionsToTxnTopic {
     pub partitions: Vec<i32>,
 }
 
-/// What became of each partition.
+/// The result for each partition.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = AddPartitionsToTxn, versions = "0-5", flexible = "3+")]
 pub struct AddPartitionsToTxnResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// What went wrong with all of it; 0 for nothing.
+    /// The top-level error code, or 0 on success.
     #[field(versions = "4+")]
     pub error_code: i16,
     /// The transactions.
     #[field(versions = "4+")]
     pub results_by_transaction: Vec<AddPartitionsToTxnResult>,
-    /// The topics of the one transaction.
+    /// The results by topic.
     #[field(versions = "0-3")]
     pub results_by_topic_v3_and_below: Vec<AddPartitionsToTxnTopicResult>,
 }
@@ -92,6 +92,6 @@ pub struct AddPartitionsToTxnTopicResult {
 pub struct AddPartitionsToTxnPartitionResult {
     /// Index of the partition.
     pub partition_index: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub partition_error_code: i16,
 }

@@ -1,40 +1,40 @@
-//! AddRaftVoter (key 80): giving a controller a vote (KIP-853).
+//! AddRaftVoter (key 80): makes a controller a voter (KIP-853).
 //!
-//! Version 1 can be answered before the change is committed, for controllers that join by themselves (KIP-1186).
+//! Version 1 allows a response before the change is committed, for controllers that join automatically (KIP-1186).
 
 use bytestring::ByteString;
 
 use crate::Uuid;
 use crate::wire::Message;
 
-/// Takes a voter into the metadata quorum.
+/// Adds a voter to the metadata quorum.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = AddRaftVoter, versions = "0-1", flexible = "0+")]
 pub struct AddRaftVoterRequest {
-    /// The cluster that is meant; null for whichever is asked.
+    /// The expected cluster id, or null to skip the check.
     pub cluster_id: Option<ByteString>,
-    /// How long the broker may take, ms.
+    /// The request timeout in ms.
     pub timeout_ms: i32,
     /// Id of the node.
     pub voter_id: i32,
-    /// Id of the directory that its metadata log is in.
+    /// The id of the voter's metadata log directory.
     pub voter_directory_id: Uuid,
-    /// Where the other controllers reach it.
+    /// The voter's controller endpoints.
     pub listeners: Vec<Listener>,
-    /// Whether to answer when the change is committed, and not when it is written.
+    /// Whether to respond once the change is committed, rather than once it is written.
     #[field(versions = "1+", default = "true")]
     pub ack_when_committed: bool,
 }
 
-/// Whether the voter was taken in.
+/// The result of AddRaftVoter.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = AddRaftVoter, versions = "0-1", flexible = "0+")]
 pub struct AddRaftVoterResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// What went wrong in words; null for nothing.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
 }
 

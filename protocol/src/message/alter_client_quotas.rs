@@ -1,4 +1,4 @@
-//! AlterClientQuotas (key 49): sets how much clients may ask of brokers.
+//! AlterClientQuotas (key 49): sets and removes client quotas.
 
 use bytestring::ByteString;
 
@@ -11,14 +11,14 @@ use crate::wire::Message;
 pub struct AlterClientQuotasRequest {
     /// One for each entity.
     pub entries: Vec<QuotaChanges>,
-    /// Whether the request is only checked and nothing is changed.
+    /// Whether to only validate the request, without applying it.
     pub validate_only: bool,
 }
 
 /// One of [`AlterClientQuotasRequest::entries`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct QuotaChanges {
-    /// Whom the quotas are for.
+    /// The entity that the quotas apply to.
     pub entity: Vec<QuotaEntity>,
     /// The changes.
     pub ops: Vec<QuotaChange>,
@@ -29,17 +29,17 @@ pub struct QuotaChanges {
 pub struct QuotaChange {
     /// Name of the quota.
     pub key: ByteString,
-    /// How much.
+    /// The quota value.
     pub value: f64,
-    /// It is taken back, whatever `value` says.
+    /// Whether to remove the quota, ignoring `value`.
     pub remove: bool,
 }
 
-/// What became of each entity.
+/// The result for each entity.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = AlterClientQuotas, versions = "0-1", flexible = "1+")]
 pub struct AlterClientQuotasResponse {
-    /// Time the client was throttled for its quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
     /// One for each entry of the request.
     pub entries: Vec<AlteredQuota>,
@@ -48,10 +48,10 @@ pub struct AlterClientQuotasResponse {
 /// One of [`AlterClientQuotasResponse::entries`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct AlteredQuota {
-    /// 0 when all is well.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The error in words.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
-    /// Whom it was about.
+    /// The entity that this result is for.
     pub entity: Vec<QuotaEntity>,
 }

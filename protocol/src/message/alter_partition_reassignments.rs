@@ -1,19 +1,19 @@
-//! AlterPartitionReassignments (key 45): moving replicas to other brokers (KIP-455).
+//! AlterPartitionReassignments (key 45): moves replicas to other brokers (KIP-455).
 //!
-//! Version 1 can forbid that the number of replicas changes (KIP-860).
+//! Version 1 can forbid changing the replication factor (KIP-860).
 
 use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Asks for replicas to be moved.
+/// Starts or cancels partition reassignments.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = AlterPartitionReassignments, versions = "0-1", flexible = "0+")]
 pub struct AlterPartitionReassignmentsRequest {
-    /// How long the broker may take, ms.
+    /// The request timeout in ms.
     #[field(default = "60000")]
     pub timeout_ms: i32,
-    /// Whether a partition may get more or fewer replicas than it has.
+    /// Whether a partition's replication factor may change.
     #[field(versions = "1+", default = "true")]
     pub allow_replication_factor_change: bool,
     /// The topics.
@@ -25,31 +25,31 @@ pub struct AlterPartitionReassignmentsRequest {
 pub struct ReassignableTopic {
     /// Name of the topic.
     pub name: ByteString,
-    /// Its partitions.
+    /// The partitions of the topic.
     pub partitions: Vec<ReassignablePartition>,
 }
 
 /// One of [`ReassignableTopic::partitions`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct ReassignablePartition {
-    /// Number of the partition.
+    /// Index of the partition.
     pub partition_index: i32,
-    /// The replicas it shall have, in order of preference; null to take back what is under way.
+    /// The target replicas in order of preference, or null to cancel the reassignment in progress.
     pub replicas: Option<Vec<i32>>,
 }
 
-/// What became of the moves.
+/// The result for each reassignment.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = AlterPartitionReassignments, versions = "0-1", flexible = "0+")]
 pub struct AlterPartitionReassignmentsResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// What the request said.
+    /// Echoes the value in the request.
     #[field(versions = "1+", default = "true")]
     pub allow_replication_factor_change: bool,
-    /// What went wrong with the whole request; 0 for nothing.
+    /// The top-level error code, or 0 on success.
     pub error_code: i16,
-    /// What went wrong in words; null for nothing.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
     /// The topics.
     pub responses: Vec<ReassignableTopicResponse>,
@@ -60,17 +60,17 @@ pub struct AlterPartitionReassignmentsResponse {
 pub struct ReassignableTopicResponse {
     /// Name of the topic.
     pub name: ByteString,
-    /// Its partitions.
+    /// The partitions of the topic.
     pub partitions: Vec<ReassignablePartitionResponse>,
 }
 
 /// One of [`ReassignableTopicResponse::partitions`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct ReassignablePartitionResponse {
-    /// Number of the partition.
+    /// Index of the partition.
     pub partition_index: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// What went wrong in words; null for nothing.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
 }

@@ -4,7 +4,7 @@ use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Asks for replicas of the broker to be moved to other directories.
+/// Moves the broker's replicas to other log directories.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = AlterReplicaLogDirs, versions = "1-2", flexible = "2+")]
 pub struct AlterReplicaLogDirsRequest {
@@ -17,7 +17,7 @@ pub struct AlterReplicaLogDirsRequest {
 pub struct AlterReplicaLogDir {
     /// Absolute path of the directory.
     pub path: ByteString,
-    /// What is to be in it.
+    /// The partitions to move to this directory, by topic.
     pub topics: Vec<AlterReplicaLogDirTopic>,
 }
 
@@ -26,15 +26,15 @@ pub struct AlterReplicaLogDir {
 pub struct AlterReplicaLogDirTopic {
     /// Name of the topic.
     pub name: ByteString,
-    /// Its partitions.
+    /// The partitions of the topic.
     pub partitions: Vec<i32>,
 }
 
-/// Which moves began.
+/// The result for each partition.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = AlterReplicaLogDirs, versions = "1-2", flexible = "2+")]
 pub struct AlterReplicaLogDirsResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
     /// The topics.
     pub results: Vec<AlterReplicaLogDirTopicResult>,
@@ -45,15 +45,15 @@ pub struct AlterReplicaLogDirsResponse {
 pub struct AlterReplicaLogDirTopicResult {
     /// Name of the topic.
     pub topic_name: ByteString,
-    /// Its partitions.
+    /// The partitions of the topic.
     pub partitions: Vec<AlterReplicaLogDirPartitionResult>,
 }
 
 /// One of [`AlterReplicaLogDirTopicResult::partitions`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct AlterReplicaLogDirPartitionResult {
-    /// Number of the partition.
+    /// Index of the partition.
     pub partition_index: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
 }

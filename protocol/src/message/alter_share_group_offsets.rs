@@ -1,11 +1,11 @@
-//! AlterShareGroupOffsets (key 91): has a share group without members begin elsewhere (KIP-932).
+//! AlterShareGroupOffsets (key 91): resets the start offsets of an empty share group (KIP-932).
 
 use bytestring::ByteString;
 
 use crate::Uuid;
 use crate::wire::Message;
 
-/// Says where to begin.
+/// Sets a share group's start offsets.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = AlterShareGroupOffsets, versions = "0", flexible = "0+")]
 pub struct AlterShareGroupOffsetsRequest {
@@ -29,19 +29,19 @@ pub struct AlterShareTopic {
 pub struct AlterSharePartition {
     /// Index of the partition.
     pub partition_index: i32,
-    /// The offset to begin at.
+    /// The new start offset.
     pub start_offset: i64,
 }
 
-/// What became of each partition.
+/// The result for each partition.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = AlterShareGroupOffsets, versions = "0", flexible = "0+")]
 pub struct AlterShareGroupOffsetsResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// What went wrong with all of it; 0 for nothing.
+    /// The top-level error code, or 0 on success.
     pub error_code: i16,
-    /// The same in words.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
     /// The topics.
     pub responses: Vec<AlteredShareTopic>,
@@ -63,8 +63,8 @@ pub struct AlteredShareTopic {
 pub struct AlteredSharePartition {
     /// Index of the partition.
     pub partition_index: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The same in words.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
 }

@@ -1,15 +1,15 @@
-//! AlterUserScramCredentials (key 51): gives users passwords, and takes them back.
+//! AlterUserScramCredentials (key 51): sets and deletes SCRAM credentials.
 
 use bytes::Bytes;
 use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Changes what users prove by SCRAM who they are with (KIP-554).
+/// Changes users' SCRAM credentials (KIP-554).
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = AlterUserScramCredentials, versions = "0", flexible = "0+")]
 pub struct AlterUserScramCredentialsRequest {
-    /// Credentials to take back.
+    /// Credentials to delete.
     pub deletions: Vec<ScramCredentialDeletion>,
     /// Credentials to set.
     pub upsertions: Vec<ScramCredentialUpsertion>,
@@ -31,19 +31,19 @@ pub struct ScramCredentialUpsertion {
     pub name: ByteString,
     /// 1 for SCRAM-SHA-256, 2 for SCRAM-SHA-512.
     pub mechanism: i8,
-    /// How often the password was hashed.
+    /// The iteration count of the password hash.
     pub iterations: i32,
-    /// What it was hashed with.
+    /// The salt of the password hash.
     pub salt: Bytes,
     /// The hashed password.
     pub salted_password: Bytes,
 }
 
-/// What became of each user.
+/// The result for each user.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = AlterUserScramCredentials, versions = "0", flexible = "0+")]
 pub struct AlterUserScramCredentialsResponse {
-    /// Time the client was throttled for its quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
     /// One for each user.
     pub results: Vec<AlteredScramUser>,
@@ -54,8 +54,8 @@ pub struct AlterUserScramCredentialsResponse {
 pub struct AlteredScramUser {
     /// Name of the user.
     pub user: ByteString,
-    /// 0 when all is well.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The error in words.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
 }

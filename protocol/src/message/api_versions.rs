@@ -1,14 +1,14 @@
-//! ApiVersions (key 18): which APIs and features a node has.
+//! ApiVersions (key 18): the APIs and features that a node supports.
 //!
-//! Its response header is never flexible, and an unknown version is answered in version 0 with UNSUPPORTED_VERSION
-//! (KIP-511). Version 3 names the client and the features (KIP-584), 5 finds clients that talk to the wrong node
-//! (KIP-1242).
+//! The response header is never flexible, and an unknown version gets a version 0 response with UNSUPPORTED_VERSION
+//! (KIP-511). Version 3 adds the client software name and features (KIP-584). Version 5 detects clients connected to
+//! the wrong node (KIP-1242).
 
 use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Asks for the APIs of a listener; the first request on a connection.
+/// Requests the APIs that a listener supports. This is the first request on a connection.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = ApiVersions, versions = "0-5", flexible = "3+")]
 pub struct ApiVersionsRequest {
@@ -18,10 +18,10 @@ pub struct ApiVersionsRequest {
     /// Version of the client library.
     #[field(versions = "3+")]
     pub client_software_version: ByteString,
-    /// Id of the cluster that the client means to talk to; null for any (KIP-1242).
+    /// The cluster id that the client expects, or null for any (KIP-1242).
     #[field(versions = "5+")]
     pub cluster_id: Option<ByteString>,
-    /// Id of the node that the client means to talk to, -1 for any (KIP-1242).
+    /// The node id that the client expects, or -1 for any (KIP-1242).
     #[field(versions = "5+", default = "-1")]
     pub node_id: i32,
 }
@@ -30,20 +30,20 @@ pub struct ApiVersionsRequest {
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = ApiVersions, versions = "0-5", flexible = "3+")]
 pub struct ApiVersionsResponse {
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The APIs that this listener answers.
+    /// The APIs that this listener serves.
     pub api_keys: Vec<ApiVersion>,
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     #[field(versions = "1+")]
     pub throttle_time_ms: i32,
-    /// The features that this broker knows.
+    /// The features that this broker supports.
     #[field(versions = "3+", tag = 0)]
     pub supported_features: Vec<SupportedFeatureKey>,
-    /// Epoch of the finalized features; grows with every change, -1 if unknown.
+    /// The epoch of the finalized features, which increases with every change; -1 if unknown.
     #[field(versions = "3+", tag = 1, default = "-1")]
     pub finalized_features_epoch: i64,
-    /// The features of the cluster.
+    /// The cluster's finalized features.
     #[field(versions = "3+", tag = 2)]
     pub finalized_features: Vec<FinalizedFeatureKey>,
     /// A remnant of the ZooKeeper migration; false.
@@ -67,9 +67,9 @@ pub struct ApiVersion {
 pub struct SupportedFeatureKey {
     /// Name of the feature.
     pub name: ByteString,
-    /// The lowest level that the broker knows.
+    /// The lowest supported level.
     pub min_version: i16,
-    /// The highest level that the broker knows.
+    /// The highest supported level.
     pub max_version: i16,
 }
 
@@ -78,8 +78,8 @@ pub struct SupportedFeatureKey {
 pub struct FinalizedFeatureKey {
     /// Name of the feature.
     pub name: ByteString,
-    /// The level of the cluster.
+    /// The finalized maximum level.
     pub max_version_level: i16,
-    /// The lowest level of the cluster.
+    /// The finalized minimum level.
     pub min_version_level: i16,
 }

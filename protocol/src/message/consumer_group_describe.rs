@@ -1,18 +1,18 @@
-//! ConsumerGroupDescribe (key 69): state and members of consumer groups (KIP-848). Version 1 tells of each member which protocol it
-//! uses (KIP-1099).
+//! ConsumerGroupDescribe (key 69): the state and members of consumer groups (KIP-848). Version 1 adds each member's
+//! protocol (KIP-1099).
 
 use bytestring::ByteString;
 
 use crate::Uuid;
 use crate::wire::Message;
 
-/// Asks for groups.
+/// Describes groups.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = ConsumerGroupDescribe, versions = "0-1", flexible = "0+")]
 pub struct ConsumerGroupDescribeRequest {
     /// Ids of the groups.
     pub group_ids: Vec<ByteString>,
-    /// Whether to say what the client may do with them.
+    /// Whether to include the authorized operations for each group.
     pub include_authorized_operations: bool,
 }
 
@@ -20,32 +20,32 @@ pub struct ConsumerGroupDescribeRequest {
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = ConsumerGroupDescribe, versions = "0-1", flexible = "0+")]
 pub struct ConsumerGroupDescribeResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// The groups, in the order asked.
+    /// The groups, in request order.
     pub groups: Vec<DescribedConsumerGroup>,
 }
 
 /// One of [`ConsumerGroupDescribeResponse::groups`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct DescribedConsumerGroup {
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The same in words.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
     /// Id of the group.
     pub group_id: ByteString,
     /// State of the group.
     pub group_state: ByteString,
-    /// Grows whenever members or their topics change.
+    /// The group epoch, which increases whenever members or their subscribed topics change.
     pub group_epoch: i32,
     /// The group epoch for which partitions were last assigned.
     pub assignment_epoch: i32,
-    /// Who assigns.
+    /// The name of the assignor.
     pub assignor_name: ByteString,
     /// The members.
     pub members: Vec<DescribedConsumer>,
-    /// What the client may do with the group, as bits.
+    /// A bit field of the authorized operations on the group.
     #[field(default = "i32::MIN")]
     pub authorized_operations: i32,
 }
@@ -69,16 +69,16 @@ pub struct DescribedConsumer {
     pub subscribed_topic_names: Vec<ByteString>,
     /// Topics subscribed to by regular expression.
     pub subscribed_topic_regex: Option<ByteString>,
-    /// What the member holds.
+    /// The member's current assignment.
     pub assignment: DescribedAssignment,
-    /// What it is to hold.
+    /// The member's target assignment.
     pub target_assignment: DescribedAssignment,
-    /// -1 unknown, 0 for the classic protocol, 1 for this one.
+    /// -1 unknown, 0 classic protocol, 1 consumer protocol.
     #[field(versions = "1+", default = "-1")]
     pub member_type: i8,
 }
 
-/// What [`DescribedConsumer::assignment`] holds.
+/// The type of [`DescribedConsumer::assignment`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct DescribedAssignment {
     /// The partitions, by topic.

@@ -1,28 +1,28 @@
-//! ConsumerGroupHeartbeat (key 68): being a member of a consumer group (KIP-848).
+//! ConsumerGroupHeartbeat (key 68): membership in a consumer group (KIP-848).
 //!
-//! One request for everything: joining, leaving, being alive, what is subscribed to and what is held. Version 1 brings subscriptions by
-//! regular expression, and members name themselves (KIP-1082).
+//! This one request joins, leaves, keeps the session alive, and reports the subscription and owned partitions. Version
+//! 1 adds regex subscriptions and client-generated member ids (KIP-1082).
 
 use bytestring::ByteString;
 
 use crate::Uuid;
 use crate::wire::Message;
 
-/// What a member says. Fields that are null, or -1, are as they were.
+/// A member's heartbeat. Optional fields that are null or -1 are unchanged.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = ConsumerGroupHeartbeat, versions = "0-1", flexible = "0+")]
 pub struct ConsumerGroupHeartbeatRequest {
     /// Id of the group.
     pub group_id: ByteString,
-    /// Id of the member; up to version 0 empty when it has none yet.
+    /// The member id. In version 0, empty until the coordinator assigns one.
     pub member_id: ByteString,
-    /// Epoch of the member: 0 joins, -1 leaves, -2 leaves as a static member that comes back.
+    /// The member epoch: 0 to join, -1 to leave, -2 for a static member to leave temporarily.
     pub member_epoch: i32,
     /// Configured id of a static member.
     pub instance_id: Option<ByteString>,
     /// Rack of the member.
     pub rack_id: Option<ByteString>,
-    /// How long the member may take to give up partitions, ms.
+    /// How long the member may take to revoke partitions, in ms.
     #[field(default = "-1")]
     pub rebalance_timeout_ms: i32,
     /// Topics subscribed to by name.
@@ -30,9 +30,9 @@ pub struct ConsumerGroupHeartbeatRequest {
     /// Topics subscribed to by regular expression.
     #[field(versions = "1+")]
     pub subscribed_topic_regex: Option<ByteString>,
-    /// The assignor that the member wants.
+    /// The member's preferred server-side assignor.
     pub server_assignor: Option<ByteString>,
-    /// The partitions that the member holds.
+    /// The partitions that the member owns.
     pub topic_partitions: Option<Vec<HeldPartitions>>,
 }
 
@@ -45,15 +45,15 @@ pub struct HeldPartitions {
     pub partitions: Vec<i32>,
 }
 
-/// What the member is to do.
+/// The member's epoch and assignment.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = ConsumerGroupHeartbeat, versions = "0-1", flexible = "0+")]
 pub struct ConsumerGroupHeartbeatResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The same in words.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
     /// Id of the member.
     pub member_id: Option<ByteString>,
@@ -61,13 +61,13 @@ pub struct ConsumerGroupHeartbeatResponse {
     pub member_epoch: i32,
     /// Time until the next heartbeat, ms.
     pub heartbeat_interval_ms: i32,
-    /// What the member is to hold; null when that is as it was.
+    /// The member's assignment, or null if unchanged.
     pub assignment: Option<MemberAssignment>,
 }
 
-/// What [`ConsumerGroupHeartbeatResponse::assignment`] holds.
+/// The type of [`ConsumerGroupHeartbeatResponse::assignment`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct MemberAssignment {
-    /// The partitions, all of which can be used at once.
+    /// The assigned partitions, which the member can use immediately.
     pub topic_partitions: Vec<HeldPartitions>,
 }

@@ -1,52 +1,52 @@
-//! CreateAcls (key 30): lets somebody do something, or forbids it.
+//! CreateAcls (key 30): creates ACLs that allow or deny operations.
 
 use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Makes access rules.
+/// Creates ACLs.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = CreateAcls, versions = "1-3", flexible = "2+")]
 pub struct CreateAclsRequest {
-    /// The rules.
+    /// The ACLs.
     pub creations: Vec<AclCreation>,
 }
 
 /// One of [`CreateAclsRequest::creations`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct AclCreation {
-    /// Kafka's number of the kind of resource.
+    /// Kafka's resource type code.
     pub resource_type: i8,
-    /// Name of the resource, or how it begins.
+    /// The resource name or prefix.
     pub resource_name: ByteString,
-    /// 3 for the name as it is, 4 for its beginning.
+    /// 3 LITERAL, 4 PREFIXED.
     #[field(default = "3")]
     pub resource_pattern_type: i8,
-    /// For whom it is, as `Type:name`.
+    /// The principal, as `Type:name`.
     pub principal: ByteString,
-    /// From which address, `*` for all.
+    /// The client host, or `*` for any.
     pub host: ByteString,
-    /// Kafka's number of the operation.
+    /// Kafka's ACL operation code.
     pub operation: i8,
-    /// 2 to deny it, 3 to allow it.
+    /// 2 DENY, 3 ALLOW.
     pub permission_type: i8,
 }
 
-/// What became of each rule.
+/// The result for each ACL.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = CreateAcls, versions = "1-3", flexible = "2+")]
 pub struct CreateAclsResponse {
-    /// Time the client was throttled for its quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// One for each rule of the request.
+    /// One result per ACL in the request.
     pub results: Vec<AclCreationResult>,
 }
 
 /// One of [`CreateAclsResponse::results`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct AclCreationResult {
-    /// 0 when all is well.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The error in words.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
 }

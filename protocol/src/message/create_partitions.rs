@@ -10,9 +10,9 @@ use crate::wire::Message;
 pub struct CreatePartitionsRequest {
     /// The topics.
     pub topics: Vec<CreatePartitionsTopic>,
-    /// How long the broker may take, ms.
+    /// The request timeout in ms.
     pub timeout_ms: i32,
-    /// Whether the request is only checked and nothing is changed.
+    /// Whether to only validate the request, without applying it.
     pub validate_only: bool,
 }
 
@@ -21,9 +21,9 @@ pub struct CreatePartitionsRequest {
 pub struct CreatePartitionsTopic {
     /// Name of the topic.
     pub name: ByteString,
-    /// Number of partitions that the topic is to have.
+    /// The new total partition count.
     pub count: i32,
-    /// The replicas of every new partition, if chosen by hand; null if not.
+    /// The replicas of each new partition, or null to assign them automatically.
     pub assignments: Option<Vec<CreatePartitionsAssignment>>,
 }
 
@@ -34,13 +34,13 @@ pub struct CreatePartitionsAssignment {
     pub broker_ids: Vec<i32>,
 }
 
-/// What became of each topic.
+/// The result for each topic.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = CreatePartitions, versions = "0-3", flexible = "2+")]
 pub struct CreatePartitionsResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// The answers, one per item of the request.
+    /// The results, one per item of the request.
     pub results: Vec<CreatePartitionsTopicResult>,
 }
 
@@ -49,8 +49,8 @@ pub struct CreatePartitionsResponse {
 pub struct CreatePartitionsTopicResult {
     /// Name of the topic.
     pub name: ByteString,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// What went wrong in words; null for nothing.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
 }

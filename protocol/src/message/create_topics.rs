@@ -1,6 +1,6 @@
-//! CreateTopics (key 19): creating topics.
+//! CreateTopics (key 19): creates topics.
 //!
-//! Version 5 returns configs (KIP-525), 7 topic ids.
+//! Version 5 returns configs (KIP-525), and version 7 returns topic ids.
 
 use bytestring::ByteString;
 
@@ -13,10 +13,10 @@ use crate::wire::Message;
 pub struct CreateTopicsRequest {
     /// The topics.
     pub topics: Vec<CreatableTopic>,
-    /// How long the broker may wait for the topics to be there, ms.
+    /// How long the broker may wait for the topics to be created, in ms.
     #[field(default = "60000")]
     pub timeout_ms: i32,
-    /// Whether the request is only checked and nothing is changed.
+    /// Whether to only validate the request, without applying it.
     pub validate_only: bool,
 }
 
@@ -29,7 +29,7 @@ pub struct CreatableTopic {
     pub num_partitions: i32,
     /// Number of replicas per partition; -1 for the broker's default.
     pub replication_factor: i16,
-    /// The replicas of every partition, if chosen by hand.
+    /// The replicas of each partition, if assigned manually.
     pub assignments: Vec<CreatableReplicaAssignment>,
     /// Configs by name.
     pub configs: Vec<CreatableTopicConfig>,
@@ -53,11 +53,11 @@ pub struct CreatableTopicConfig {
     pub value: Option<ByteString>,
 }
 
-/// What became of each topic.
+/// The result for each topic.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = CreateTopics, versions = "2-7", flexible = "5+")]
 pub struct CreateTopicsResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
     /// The topics.
     pub topics: Vec<CreatableTopicResult>,
@@ -71,9 +71,9 @@ pub struct CreatableTopicResult {
     /// Id of the topic, zero if unknown.
     #[field(versions = "7+")]
     pub topic_id: Uuid,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// What went wrong in words; null for nothing.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
     /// Number of partitions, -1 if unknown.
     #[field(versions = "5+", default = "-1")]
@@ -84,7 +84,7 @@ pub struct CreatableTopicResult {
     /// The configs of the topic; null if withheld.
     #[field(versions = "5+")]
     pub configs: Option<Vec<CreatableTopicConfigs>>,
-    /// Why the configs are withheld; 0 when they are not.
+    /// The error code that explains withheld configs, or 0.
     #[field(versions = "5+", tag = 0)]
     pub topic_config_error_code: i16,
 }
@@ -96,7 +96,7 @@ pub struct CreatableTopicConfigs {
     pub name: ByteString,
     /// The value, null for none.
     pub value: Option<ByteString>,
-    /// Whether the config cannot be changed here.
+    /// Whether the config is read-only.
     pub read_only: bool,
     /// Where the value comes from: 1 topic, 2 broker, 3 default of all brokers, 4 static file, 5 built in, 6 logger, 7
     /// client metrics, 8 group.

@@ -1,10 +1,10 @@
-//! DeleteAcls (key 31): takes access rules back.
+//! DeleteAcls (key 31): deletes ACLs.
 
 use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Deletes the rules that one of the filters matches.
+/// Deletes the ACLs that match any of the filters.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DeleteAcls, versions = "1-3", flexible = "2+")]
 pub struct DeleteAclsRequest {
@@ -15,28 +15,28 @@ pub struct DeleteAclsRequest {
 /// One of [`DeleteAclsRequest::filters`]. Null and 1 (any) match all.
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct DeleteAclsFilter {
-    /// Kafka's number of the kind of resource.
+    /// Kafka's resource type code.
     pub resource_type_filter: i8,
     /// Name of the resource.
     pub resource_name_filter: Option<ByteString>,
-    /// 1 for any pattern, 2 for all that match the name, 3 for names as they are, 4 for beginnings of names.
+    /// 1 ANY, 2 MATCH (every pattern that matches the name), 3 LITERAL, 4 PREFIXED.
     #[field(default = "3")]
     pub pattern_type_filter: i8,
-    /// For whom it is.
+    /// The principal to match.
     pub principal_filter: Option<ByteString>,
-    /// From which address.
+    /// The host to match.
     pub host_filter: Option<ByteString>,
-    /// Kafka's number of the operation.
+    /// Kafka's ACL operation code.
     pub operation: i8,
-    /// 2 for what is denied, 3 for what is allowed.
+    /// 2 DENY, 3 ALLOW.
     pub permission_type: i8,
 }
 
-/// What each filter has deleted.
+/// The ACLs that each filter deleted.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DeleteAcls, versions = "1-3", flexible = "2+")]
 pub struct DeleteAclsResponse {
-    /// Time the client was throttled for its quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
     /// One for each filter of the request.
     pub filter_results: Vec<DeleteAclsFilterResult>,
@@ -45,34 +45,34 @@ pub struct DeleteAclsResponse {
 /// One of [`DeleteAclsResponse::filter_results`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct DeleteAclsFilterResult {
-    /// 0 when all is well.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The error in words.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
-    /// The rules that it matched.
+    /// The ACLs that matched the filter.
     pub matching_acls: Vec<DeleteAclsMatchingAcl>,
 }
 
 /// One of [`DeleteAclsFilterResult::matching_acls`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct DeleteAclsMatchingAcl {
-    /// 0 when it is gone.
+    /// The error code, or 0 if the ACL was deleted.
     pub error_code: i16,
-    /// The error in words.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
-    /// Kafka's number of the kind of resource.
+    /// Kafka's resource type code.
     pub resource_type: i8,
-    /// Name of the resource, or how it begins.
+    /// The resource name or prefix.
     pub resource_name: ByteString,
-    /// 3 for the name as it is, 4 for its beginning.
+    /// 3 LITERAL, 4 PREFIXED.
     #[field(default = "3")]
     pub pattern_type: i8,
-    /// For whom it was, as `Type:name`.
+    /// The principal, as `Type:name`.
     pub principal: ByteString,
-    /// From which address, `*` for all.
+    /// The client host, or `*` for any.
     pub host: ByteString,
-    /// Kafka's number of the operation.
+    /// Kafka's ACL operation code.
     pub operation: i8,
-    /// 2 for what was denied, 3 for what was allowed.
+    /// 2 DENY, 3 ALLOW.
     pub permission_type: i8,
 }

@@ -1,6 +1,6 @@
-//! DeleteGroups (key 42): deleting groups.
+//! DeleteGroups (key 42): deletes groups.
 //!
-//! Version 3 brings a message per group.
+//! Version 3 adds an error message per group.
 
 use bytestring::ByteString;
 
@@ -14,13 +14,13 @@ pub struct DeleteGroupsRequest {
     pub groups_names: Vec<ByteString>,
 }
 
-/// What became of each group.
+/// The result for each group.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DeleteGroups, versions = "0-3", flexible = "2+")]
 pub struct DeleteGroupsResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// The answers, one per item of the request.
+    /// The results, one per item of the request.
     pub results: Vec<DeletableGroupResult>,
 }
 
@@ -29,9 +29,9 @@ pub struct DeleteGroupsResponse {
 pub struct DeletableGroupResult {
     /// Id of the group.
     pub group_id: ByteString,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// What went wrong in words; null for nothing.
+    /// The error message, or null.
     #[field(versions = "3+")]
     pub error_message: Option<ByteString>,
 }

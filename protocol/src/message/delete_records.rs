@@ -10,7 +10,7 @@ use crate::wire::Message;
 pub struct DeleteRecordsRequest {
     /// The topics.
     pub topics: Vec<DeleteRecordsTopic>,
-    /// How long the broker may take, ms.
+    /// The request timeout in ms.
     pub timeout_ms: i32,
 }
 
@@ -32,11 +32,11 @@ pub struct DeleteRecordsPartition {
     pub offset: i64,
 }
 
-/// What became of each partition.
+/// The result for each partition.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DeleteRecords, versions = "0-2", flexible = "2+")]
 pub struct DeleteRecordsResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
     /// The topics.
     pub topics: Vec<DeleteRecordsTopicResult>,
@@ -56,8 +56,8 @@ pub struct DeleteRecordsTopicResult {
 pub struct DeleteRecordsPartitionResult {
     /// Index of the partition.
     pub partition_index: i32,
-    /// First offset that is left, on every replica.
+    /// The lowest log start offset among the live replicas.
     pub low_watermark: i64,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
 }

@@ -1,11 +1,11 @@
-//! DeleteShareGroupOffsets (key 92): has a share group without members forget topics (KIP-932).
+//! DeleteShareGroupOffsets (key 92): deletes the offsets of an empty share group (KIP-932).
 
 use bytestring::ByteString;
 
 use crate::Uuid;
 use crate::wire::Message;
 
-/// Names the topics.
+/// Deletes a share group's offsets for the given topics.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DeleteShareGroupOffsets, versions = "0", flexible = "0+")]
 pub struct DeleteShareGroupOffsetsRequest {
@@ -22,15 +22,15 @@ pub struct DeleteShareTopic {
     pub topic_name: ByteString,
 }
 
-/// What became of each topic.
+/// The result for each topic.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DeleteShareGroupOffsets, versions = "0", flexible = "0+")]
 pub struct DeleteShareGroupOffsetsResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// What went wrong with all of it; 0 for nothing.
+    /// The top-level error code, or 0 on success.
     pub error_code: i16,
-    /// The same in words.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
     /// The topics.
     pub responses: Vec<DeletedShareTopic>,
@@ -43,8 +43,8 @@ pub struct DeletedShareTopic {
     pub topic_name: ByteString,
     /// Id of the topic.
     pub topic_id: Uuid,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The same in words.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
 }

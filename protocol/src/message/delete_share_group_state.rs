@@ -1,4 +1,4 @@
-//! DeleteShareGroupState (key 86): the group coordinator has the share coordinator forget partitions (KIP-932).
+//! DeleteShareGroupState (key 86): sent by the group coordinator to delete state from the share coordinator (KIP-932).
 
 use bytestring::ByteString;
 
@@ -6,7 +6,7 @@ use super::write_share_group_state::StateResult;
 use crate::Uuid;
 use crate::wire::Message;
 
-/// Names what to forget.
+/// Deletes the state of share partitions.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DeleteShareGroupState, versions = "0", flexible = "0+")]
 pub struct DeleteShareGroupStateRequest {
@@ -32,7 +32,7 @@ pub struct DeleteStatePartition {
     pub partition: i32,
 }
 
-/// What became of each partition.
+/// The result for each partition.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DeleteShareGroupState, versions = "0", flexible = "0+")]
 pub struct DeleteShareGroupStateResponse {

@@ -1,6 +1,6 @@
-//! DeleteTopics (key 20): deleting topics.
+//! DeleteTopics (key 20): deletes topics.
 //!
-//! Version 6 names topics by id.
+//! Version 6 can identify topics by id.
 
 use bytestring::ByteString;
 
@@ -17,7 +17,7 @@ pub struct DeleteTopicsRequest {
     /// Names of the topics, before version 6.
     #[field(versions = "1-5")]
     pub topic_names: Vec<ByteString>,
-    /// How long the broker may take, ms.
+    /// The request timeout in ms.
     pub timeout_ms: i32,
 }
 
@@ -30,28 +30,28 @@ pub struct DeleteTopicState {
     pub topic_id: Uuid,
 }
 
-/// What became of each topic.
+/// The result for each topic.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DeleteTopics, versions = "1-6", flexible = "4+")]
 pub struct DeleteTopicsResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// The answers, one per topic or resource.
+    /// The results, one per topic or resource.
     pub responses: Vec<DeletableTopicResult>,
 }
 
 /// One of [`DeleteTopicsResponse::responses`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct DeletableTopicResult {
-    /// Name of the topic; null if an id was asked for that no topic has.
+    /// Name of the topic; null if the requested topic id is unknown.
     #[field(nullable = "6+")]
     pub name: Option<ByteString>,
     /// Id of the topic, zero if unknown.
     #[field(versions = "6+")]
     pub topic_id: Uuid,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// What went wrong in words; null for nothing.
+    /// The error message, or null.
     #[field(versions = "5+")]
     pub error_message: Option<ByteString>,
 }

@@ -1,67 +1,67 @@
-//! DescribeAcls (key 29): who may do what.
+//! DescribeAcls (key 29): lists ACLs.
 
 use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Which access rules to tell of. Null and 1 (any) match all.
+/// Lists the ACLs that match a filter. Null and 1 (ANY) match everything.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DescribeAcls, versions = "1-3", flexible = "2+")]
 pub struct DescribeAclsRequest {
-    /// Kafka's number of the kind of resource.
+    /// Kafka's resource type code.
     pub resource_type_filter: i8,
     /// Name of the resource.
     pub resource_name_filter: Option<ByteString>,
-    /// 1 for any pattern, 2 for all that match the name, 3 for names as they are, 4 for beginnings of names.
+    /// 1 ANY, 2 MATCH (every pattern that matches the name), 3 LITERAL, 4 PREFIXED.
     #[field(default = "3")]
     pub pattern_type_filter: i8,
-    /// For whom it is.
+    /// The principal to match.
     pub principal_filter: Option<ByteString>,
-    /// From which address.
+    /// The host to match.
     pub host_filter: Option<ByteString>,
-    /// Kafka's number of the operation.
+    /// Kafka's ACL operation code.
     pub operation: i8,
-    /// 2 for what is denied, 3 for what is allowed.
+    /// 2 DENY, 3 ALLOW.
     pub permission_type: i8,
 }
 
-/// The access rules that were found.
+/// The matching ACLs.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DescribeAcls, versions = "1-3", flexible = "2+")]
 pub struct DescribeAclsResponse {
-    /// Time the client was throttled for its quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// 0 when all is well.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The error in words.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
-    /// One for each pattern of resources.
+    /// One entry per resource pattern.
     pub resources: Vec<DescribeAclsResource>,
 }
 
 /// One of [`DescribeAclsResponse::resources`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct DescribeAclsResource {
-    /// Kafka's number of the kind of resource.
+    /// Kafka's resource type code.
     pub resource_type: i8,
-    /// Name of the resource, or how it begins.
+    /// The resource name or prefix.
     pub resource_name: ByteString,
-    /// 3 for the name as it is, 4 for its beginning.
+    /// 3 LITERAL, 4 PREFIXED.
     #[field(default = "3")]
     pub pattern_type: i8,
-    /// The rules.
+    /// The ACLs.
     pub acls: Vec<AclDescription>,
 }
 
 /// One of [`DescribeAclsResource::acls`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct AclDescription {
-    /// For whom it is, as `Type:name`.
+    /// The principal, as `Type:name`.
     pub principal: ByteString,
-    /// From which address, `*` for all.
+    /// The client host, or `*` for any.
     pub host: ByteString,
-    /// Kafka's number of the operation.
+    /// Kafka's ACL operation code.
     pub operation: i8,
-    /// 2 for what is denied, 3 for what is allowed.
+    /// 2 DENY, 3 ALLOW.
     pub permission_type: i8,
 }

@@ -1,16 +1,16 @@
-//! DescribeClientQuotas (key 48): how much clients may ask of brokers.
+//! DescribeClientQuotas (key 48): lists client quotas.
 
 use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Which quotas to tell of (KIP-546).
+/// Lists the quotas that match a filter (KIP-546).
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DescribeClientQuotas, versions = "0-1", flexible = "1+")]
 pub struct DescribeClientQuotasRequest {
-    /// What a quota's entity has to have.
+    /// The components that an entity must match.
     pub components: Vec<QuotaFilter>,
-    /// Whether it may have nothing else.
+    /// Whether to exclude entities that have other components.
     pub strict: bool,
 }
 
@@ -21,19 +21,19 @@ pub struct QuotaFilter {
     pub entity_type: ByteString,
     /// 0 for the name `match_name`, 1 for the default, 2 for any of the type.
     pub match_type: i8,
-    /// The name, null where `match_type` does not ask for one.
+    /// The name to match, or null if `match_type` needs none.
     pub match_name: Option<ByteString>,
 }
 
-/// The quotas that were found.
+/// The matching quotas.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DescribeClientQuotas, versions = "0-1", flexible = "1+")]
 pub struct DescribeClientQuotasResponse {
-    /// Time the client was throttled for its quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// 0 when all is well.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The error in words.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
     /// One for each entity; null after an error.
     pub entries: Option<Vec<DescribedQuota>>,
@@ -42,13 +42,13 @@ pub struct DescribeClientQuotasResponse {
 /// One of [`DescribeClientQuotasResponse::entries`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct DescribedQuota {
-    /// Whom it is for.
+    /// The entity that the quotas apply to.
     pub entity: Vec<QuotaEntity>,
-    /// What was set.
+    /// The quota values.
     pub values: Vec<QuotaValue>,
 }
 
-/// A part of the description whom a quota is for.
+/// One component of a quota entity.
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct QuotaEntity {
     /// `user`, `client-id` or `ip`.
@@ -62,6 +62,6 @@ pub struct QuotaEntity {
 pub struct QuotaValue {
     /// Name of the quota.
     pub key: ByteString,
-    /// How much.
+    /// The quota value.
     pub value: f64,
 }

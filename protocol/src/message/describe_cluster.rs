@@ -1,21 +1,21 @@
-//! DescribeCluster (key 60): describing the cluster.
+//! DescribeCluster (key 60): describes the cluster.
 //!
-//! Version 1 asks controllers (KIP-919), 2 brings fenced brokers (KIP-1073).
+//! Version 1 can be sent to controllers (KIP-919). Version 2 adds fenced brokers (KIP-1073).
 
 use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Asks for the nodes of the cluster.
+/// Lists the nodes of the cluster.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DescribeCluster, versions = "0-2", flexible = "0+")]
 pub struct DescribeClusterRequest {
-    /// Whether the answer is to name the operations that the principal may do on the cluster.
+    /// Whether to include the authorized operations on the cluster.
     pub include_cluster_authorized_operations: bool,
     /// 1 brokers, 2 controllers.
     #[field(versions = "1+", default = "1")]
     pub endpoint_type: i8,
-    /// Whether fenced brokers are wanted, too.
+    /// Whether to include fenced brokers.
     #[field(versions = "2+")]
     pub include_fenced_brokers: bool,
 }
@@ -24,11 +24,11 @@ pub struct DescribeClusterRequest {
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DescribeCluster, versions = "0-2", flexible = "0+")]
 pub struct DescribeClusterResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// What went wrong in words; null for nothing.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
     /// 1 brokers, 2 controllers.
     #[field(versions = "1+", default = "1")]
@@ -40,7 +40,7 @@ pub struct DescribeClusterResponse {
     pub controller_id: i32,
     /// The brokers of the cluster.
     pub brokers: Vec<DescribeClusterBroker>,
-    /// Bits of the operations that the principal may do on the cluster; `i32::MIN` when not asked for.
+    /// A bit field of the authorized operations on the cluster; `i32::MIN` if not requested.
     #[field(default = "i32::MIN")]
     pub cluster_authorized_operations: i32,
 }

@@ -1,20 +1,20 @@
-//! DescribeConfigs (key 32): reading configs.
+//! DescribeConfigs (key 32): reads configs.
 //!
-//! Version 1 brings sources and synonyms (KIP-226), 3 types and documentation (KIP-569).
+//! Version 1 adds sources and synonyms (KIP-226). Version 3 adds types and documentation (KIP-569).
 
 use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Asks for the configs of resources.
+/// Describes the configs of resources.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DescribeConfigs, versions = "1-4", flexible = "4+")]
 pub struct DescribeConfigsRequest {
     /// The resources.
     pub resources: Vec<DescribeConfigsResource>,
-    /// Whether the values that stand behind the effective one are wanted.
+    /// Whether to include each config's synonyms.
     pub include_synonyms: bool,
-    /// Whether the documentation is wanted.
+    /// Whether to include each config's documentation.
     #[field(versions = "3+")]
     pub include_documentation: bool,
 }
@@ -26,7 +26,7 @@ pub struct DescribeConfigsResource {
     pub resource_type: i8,
     /// Name of the resource.
     pub resource_name: ByteString,
-    /// The names wanted; null for all.
+    /// The config names to describe; null for all.
     pub configuration_keys: Option<Vec<ByteString>>,
 }
 
@@ -34,18 +34,18 @@ pub struct DescribeConfigsResource {
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DescribeConfigs, versions = "1-4", flexible = "4+")]
 pub struct DescribeConfigsResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// The answers, one per item of the request.
+    /// The results, one per item of the request.
     pub results: Vec<DescribeConfigsResult>,
 }
 
 /// One of [`DescribeConfigsResponse::results`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct DescribeConfigsResult {
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// What went wrong in words; null for nothing.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
     /// 2 topic, 4 broker, 8 logger, 16 client metrics, 32 group.
     pub resource_type: i8,
@@ -62,7 +62,7 @@ pub struct DescribeConfigsResourceResult {
     pub name: ByteString,
     /// The value, null for none.
     pub value: Option<ByteString>,
-    /// Whether the config cannot be changed here.
+    /// Whether the config is read-only.
     pub read_only: bool,
     /// Where the value comes from: 1 topic, 2 broker, 3 default of all brokers, 4 static file, 5 built in, 6 logger, 7
     /// client metrics, 8 group.
@@ -70,13 +70,13 @@ pub struct DescribeConfigsResourceResult {
     pub config_source: i8,
     /// Whether the value is secret and therefore withheld.
     pub is_sensitive: bool,
-    /// The values that stand behind the effective one, strongest first.
+    /// The settings that can supply this value, highest precedence first.
     pub synonyms: Vec<DescribeConfigsSynonym>,
     /// Type of the value: 0 unknown, 1 boolean, 2 string, 3 int, 4 short, 5 long, 6 double, 7 list, 8 class, 9
     /// password.
     #[field(versions = "3+")]
     pub config_type: i8,
-    /// What the config means.
+    /// The config's documentation.
     #[field(versions = "3+")]
     pub documentation: Option<ByteString>,
 }

@@ -1,19 +1,19 @@
-//! DescribeGroups (key 15): describing classic groups.
+//! DescribeGroups (key 15): describes classic groups.
 //!
-//! Version 6 answers GROUP_ID_NOT_FOUND (KIP-1043).
+//! Version 6 returns GROUP_ID_NOT_FOUND for unknown groups (KIP-1043).
 
 use bytes::Bytes;
 use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Asks for the state of groups.
+/// Describes groups.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DescribeGroups, versions = "0-6", flexible = "5+")]
 pub struct DescribeGroupsRequest {
     /// Ids of the groups.
     pub groups: Vec<ByteString>,
-    /// Whether the answer is to name the operations that the principal may do.
+    /// Whether to include the authorized operations for each group.
     #[field(versions = "3+")]
     pub include_authorized_operations: bool,
 }
@@ -22,7 +22,7 @@ pub struct DescribeGroupsRequest {
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DescribeGroups, versions = "0-6", flexible = "5+")]
 pub struct DescribeGroupsResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     #[field(versions = "1+")]
     pub throttle_time_ms: i32,
     /// The groups.
@@ -32,22 +32,22 @@ pub struct DescribeGroupsResponse {
 /// One of [`DescribeGroupsResponse::groups`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct DescribedGroup {
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// What went wrong in words; null for nothing.
+    /// The error message, or null.
     #[field(versions = "6+")]
     pub error_message: Option<ByteString>,
     /// Id of the group.
     pub group_id: ByteString,
     /// State of the group, e.g. `Stable`.
     pub group_state: ByteString,
-    /// What kind of group it is, e.g. `consumer` or `connect`.
+    /// The group's protocol type, e.g. `consumer` or `connect`.
     pub protocol_type: ByteString,
-    /// The protocol that the group agreed on.
+    /// The group's selected protocol.
     pub protocol_data: ByteString,
     /// The members of the group.
     pub members: Vec<DescribedGroupMember>,
-    /// Bits of the operations that the principal may do; `i32::MIN` when not asked for.
+    /// A bit field of the authorized operations on the group; `i32::MIN` if not requested.
     #[field(versions = "3+", default = "i32::MIN")]
     pub authorized_operations: i32,
 }
@@ -55,7 +55,7 @@ pub struct DescribedGroup {
 /// One of [`DescribedGroup::members`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct DescribedGroupMember {
-    /// Id that the coordinator gave to the member; empty for a member that has none yet.
+    /// The member id assigned by the coordinator; empty if there is none yet.
     pub member_id: ByteString,
     /// Configured id of a static member; null for a dynamic one.
     #[field(versions = "4+")]
@@ -64,8 +64,8 @@ pub struct DescribedGroupMember {
     pub client_id: ByteString,
     /// Address that the member connected from.
     pub client_host: ByteString,
-    /// What the member said when it joined.
+    /// The protocol metadata from the member's JoinGroup request.
     pub member_metadata: Bytes,
-    /// What the group assigned to the member.
+    /// The member's assignment.
     pub member_assignment: Bytes,
 }

@@ -1,16 +1,16 @@
-//! DescribeLogDirs (key 35): describing log directories.
+//! DescribeLogDirs (key 35): describes log directories.
 //!
-//! Version 3 brings an error for the whole request, 4 volume sizes (KIP-827), 5 cordoned directories (KIP-1066).
+//! Version 3 adds a top-level error code, 4 volume sizes (KIP-827), and 5 cordoned directories (KIP-1066).
 
 use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Asks for log directories and the replicas in them.
+/// Describes log directories and their replicas.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DescribeLogDirs, versions = "1-5", flexible = "2+")]
 pub struct DescribeLogDirsRequest {
-    /// The partitions wanted; null for all.
+    /// The requested partitions; null for all.
     pub topics: Option<Vec<DescribableLogDirTopic>>,
 }
 
@@ -27,19 +27,19 @@ pub struct DescribableLogDirTopic {
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DescribeLogDirs, versions = "1-5", flexible = "2+")]
 pub struct DescribeLogDirsResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     #[field(versions = "3+")]
     pub error_code: i16,
-    /// The answers, one per item of the request.
+    /// The results, one per log directory.
     pub results: Vec<DescribeLogDirsResult>,
 }
 
 /// One of [`DescribeLogDirsResponse::results`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct DescribeLogDirsResult {
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
     /// Absolute path of the directory.
     pub log_dir: ByteString,
@@ -51,7 +51,7 @@ pub struct DescribeLogDirsResult {
     /// Free bytes of the volume, -1 if unknown.
     #[field(versions = "4+", default = "-1")]
     pub usable_bytes: i64,
-    /// Whether the directory takes no new replicas (KIP-1066).
+    /// Whether the directory is closed to new replicas (KIP-1066).
     #[field(versions = "5+")]
     pub is_cordoned: bool,
 }
@@ -70,10 +70,10 @@ pub struct DescribeLogDirsTopic {
 pub struct DescribeLogDirsPartition {
     /// Index of the partition.
     pub partition_index: i32,
-    /// Bytes of the replica's segments.
+    /// The total size of the replica's segments in bytes.
     pub partition_size: i64,
-    /// How far the replica is behind: behind the high watermark, or for a future replica behind the current one.
+    /// The replica's lag behind the high watermark or, for a future replica, behind the current replica.
     pub offset_lag: i64,
-    /// Whether the replica is on its way into this directory and not current yet.
+    /// Whether this is a future replica, still being copied into this directory.
     pub is_future_key: bool,
 }

@@ -4,7 +4,7 @@ use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Asks for the producers that partitions remember (KIP-664).
+/// Describes the producer state of partitions (KIP-664).
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DescribeProducers, versions = "0", flexible = "0+")]
 pub struct DescribeProducersRequest {
@@ -25,7 +25,7 @@ pub struct TopicRequest {
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DescribeProducers, versions = "0", flexible = "0+")]
 pub struct DescribeProducersResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
     /// The topics.
     pub topics: Vec<TopicResponse>,
@@ -45,11 +45,11 @@ pub struct TopicResponse {
 pub struct PartitionResponse {
     /// Index of the partition.
     pub partition_index: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// What went wrong in words; null for nothing.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
-    /// The producers that the leader remembers.
+    /// The producers for which the leader has state.
     pub active_producers: Vec<ProducerState>,
 }
 

@@ -1,43 +1,43 @@
 //! DescribeQuorum (key 55): the state of the metadata quorum (KIP-595).
 //!
-//! Version 1 brings timestamps (KIP-836), 2 directory ids, nodes and messages of errors (KIP-853).
+//! Version 1 adds timestamps (KIP-836). Version 2 adds directory ids, nodes and error messages (KIP-853).
 
 use bytestring::ByteString;
 
 use crate::Uuid;
 use crate::wire::Message;
 
-/// Asks for the state of quorums.
+/// Describes the metadata quorum.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DescribeQuorum, versions = "0-2", flexible = "0+")]
 pub struct DescribeQuorumRequest {
-    /// The topics; there is one, `__cluster_metadata`.
+    /// The topics. Only `__cluster_metadata` is valid.
     pub topics: Vec<DescribeQuorumRequestTopic>,
 }
 
 /// One of [`DescribeQuorumRequest::topics`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct DescribeQuorumRequestTopic {
-    /// Its name.
+    /// Name of the topic.
     pub topic_name: ByteString,
-    /// Its partitions.
+    /// The partitions of the topic.
     pub partitions: Vec<DescribeQuorumRequestPartition>,
 }
 
 /// One of [`DescribeQuorumRequestTopic::partitions`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct DescribeQuorumRequestPartition {
-    /// Number of the partition.
+    /// Index of the partition.
     pub partition_index: i32,
 }
 
-/// The state of quorums.
+/// The state of the metadata quorum.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DescribeQuorum, versions = "0-2", flexible = "0+")]
 pub struct DescribeQuorumResponse {
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// What went wrong in words; null for nothing.
+    /// The error message, or null.
     #[field(versions = "2+", nullable = "2+")]
     pub error_message: Option<ByteString>,
     /// The topics.
@@ -50,31 +50,31 @@ pub struct DescribeQuorumResponse {
 /// One of [`DescribeQuorumResponse::topics`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct DescribeQuorumTopic {
-    /// Its name.
+    /// Name of the topic.
     pub topic_name: ByteString,
-    /// Its partitions.
+    /// The partitions of the topic.
     pub partitions: Vec<DescribeQuorumPartition>,
 }
 
 /// One of [`DescribeQuorumTopic::partitions`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct DescribeQuorumPartition {
-    /// Number of the partition.
+    /// Index of the partition.
     pub partition_index: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// What went wrong in words; null for nothing.
+    /// The error message, or null.
     #[field(versions = "2+", nullable = "2+")]
     pub error_message: Option<ByteString>,
-    /// Who leads; -1 if nobody is known to.
+    /// The leader's node id, or -1 if unknown.
     pub leader_id: i32,
     /// The epoch of the leader.
     pub leader_epoch: i32,
     /// The high watermark.
     pub high_watermark: i64,
-    /// Those who vote.
+    /// The voters.
     pub current_voters: Vec<DescribeQuorumReplica>,
-    /// Those who follow without a vote.
+    /// The observers, which replicate the log but do not vote.
     pub observers: Vec<DescribeQuorumReplica>,
 }
 
@@ -83,15 +83,15 @@ pub struct DescribeQuorumPartition {
 pub struct DescribeQuorumReplica {
     /// Id of the node.
     pub replica_id: i32,
-    /// Id of the directory of its log.
+    /// The id of the replica's log directory.
     #[field(versions = "2+")]
     pub replica_directory_id: Uuid,
-    /// The last known end of its log; -1 if it is not known.
+    /// The replica's last known log end offset, or -1 if unknown.
     pub log_end_offset: i64,
-    /// When the leader last heard of it, ms of the leader's wall clock; -1 if that is not known.
+    /// When the leader last heard from the replica, in ms on the leader's wall clock; -1 if unknown.
     #[field(versions = "1+", default = "-1")]
     pub last_fetch_timestamp: i64,
-    /// When it last had everything; -1 if that is not known.
+    /// When the replica was last caught up, or -1 if unknown.
     #[field(versions = "1+", default = "-1")]
     pub last_caught_up_timestamp: i64,
 }
@@ -101,7 +101,7 @@ pub struct DescribeQuorumReplica {
 pub struct DescribeQuorumNode {
     /// Id of the node.
     pub node_id: i32,
-    /// Its listeners for controllers.
+    /// The node's controller listeners.
     pub listeners: Vec<DescribeQuorumListener>,
 }
 

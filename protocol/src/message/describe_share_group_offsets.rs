@@ -1,11 +1,11 @@
-//! DescribeShareGroupOffsets (key 90): how far share groups are (KIP-932). Version 1 brings the lag (KIP-1226).
+//! DescribeShareGroupOffsets (key 90): the start offsets of share groups (KIP-932). Version 1 adds the lag (KIP-1226).
 
 use bytestring::ByteString;
 
 use crate::Uuid;
 use crate::wire::Message;
 
-/// Names groups and partitions.
+/// Describes the offsets of share groups.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DescribeShareGroupOffsets, versions = "0-1", flexible = "0+")]
 pub struct DescribeShareGroupOffsetsRequest {
@@ -18,7 +18,7 @@ pub struct DescribeShareGroupOffsetsRequest {
 pub struct ShareOffsetsGroup {
     /// Id of the group.
     pub group_id: ByteString,
-    /// The topics; null for all that the group has.
+    /// The topics; null for all of the group's topics.
     pub topics: Option<Vec<ShareOffsetsTopic>>,
 }
 
@@ -31,11 +31,11 @@ pub struct ShareOffsetsTopic {
     pub partitions: Vec<i32>,
 }
 
-/// How far the groups are.
+/// The start offsets and lag of each group.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DescribeShareGroupOffsets, versions = "0-1", flexible = "0+")]
 pub struct DescribeShareGroupOffsetsResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
     /// The groups.
     pub groups: Vec<DescribedShareOffsets>,
@@ -48,9 +48,9 @@ pub struct DescribedShareOffsets {
     pub group_id: ByteString,
     /// The topics.
     pub topics: Vec<DescribedShareTopic>,
-    /// What went wrong with the whole group; 0 for nothing.
+    /// The group-level error code, or 0 on success.
     pub error_code: i16,
-    /// The same in words.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
 }
 
@@ -70,15 +70,15 @@ pub struct DescribedShareTopic {
 pub struct DescribedSharePartition {
     /// Index of the partition.
     pub partition_index: i32,
-    /// The first offset that is not done with; -1 if unknown.
+    /// The share partition's start offset, or -1 if unknown.
     pub start_offset: i64,
     /// Epoch of the partition's leader.
     pub leader_epoch: i32,
-    /// Records that are not done with; -1 if unknown.
+    /// The number of records whose delivery is not complete, or -1 if unknown.
     #[field(versions = "1+", default = "-1")]
     pub lag: i64,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The same in words.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
 }

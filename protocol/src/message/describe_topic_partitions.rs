@@ -5,16 +5,16 @@ use bytestring::ByteString;
 use crate::Uuid;
 use crate::wire::Message;
 
-/// Asks for partitions, page by page (KIP-966).
+/// Describes partitions, one page at a time (KIP-966).
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DescribeTopicPartitions, versions = "0", flexible = "0+")]
 pub struct DescribeTopicPartitionsRequest {
-    /// The topics wanted; empty for all.
+    /// The requested topics; empty for all.
     pub topics: Vec<TopicRequest>,
-    /// Most partitions that the response is to hold.
+    /// The maximum number of partitions in the response.
     #[field(default = "2000")]
     pub response_partition_limit: i32,
-    /// Where to go on; null to start from the beginning.
+    /// The position to resume from; null to start at the beginning.
     pub cursor: Option<Cursor>,
 }
 
@@ -25,12 +25,12 @@ pub struct TopicRequest {
     pub name: ByteString,
 }
 
-/// What [`DescribeTopicPartitionsRequest::cursor`] holds.
+/// The type of [`DescribeTopicPartitionsRequest::cursor`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct Cursor {
-    /// Topic to go on with.
+    /// The first topic of the page.
     pub topic_name: ByteString,
-    /// Partition to go on with.
+    /// The first partition of the page.
     pub partition_index: i32,
 }
 
@@ -38,28 +38,28 @@ pub struct Cursor {
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DescribeTopicPartitions, versions = "0", flexible = "0+")]
 pub struct DescribeTopicPartitionsResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
     /// The topics.
     pub topics: Vec<DescribeTopicPartitionsResponseTopic>,
-    /// Where to go on; null at the end.
+    /// The cursor for the next page; null on the last page.
     pub next_cursor: Option<Cursor>,
 }
 
 /// One of [`DescribeTopicPartitionsResponse::topics`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct DescribeTopicPartitionsResponseTopic {
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
     /// Name of the topic.
     pub name: Option<ByteString>,
     /// Id of the topic, zero if unknown.
     pub topic_id: Uuid,
-    /// Whether the topic is one of the cluster's own.
+    /// Whether the topic is internal.
     pub is_internal: bool,
     /// The partitions of the topic.
     pub partitions: Vec<DescribeTopicPartitionsResponsePartition>,
-    /// Bits of the operations that the principal may do on the topic; `i32::MIN` when not asked for.
+    /// A bit field of the authorized operations on the topic; `i32::MIN` if not requested.
     #[field(default = "i32::MIN")]
     pub topic_authorized_operations: i32,
 }
@@ -67,7 +67,7 @@ pub struct DescribeTopicPartitionsResponseTopic {
 /// One of [`DescribeTopicPartitionsResponseTopic::partitions`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct DescribeTopicPartitionsResponsePartition {
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
     /// Index of the partition.
     pub partition_index: i32,
@@ -78,12 +78,12 @@ pub struct DescribeTopicPartitionsResponsePartition {
     pub leader_epoch: i32,
     /// All replicas, the preferred leader first.
     pub replica_nodes: Vec<i32>,
-    /// The replicas in sync.
+    /// The in-sync replicas.
     pub isr_nodes: Vec<i32>,
     /// Replicas outside of the ISR that hold all committed records (KIP-966).
     pub eligible_leader_replicas: Option<Vec<i32>>,
     /// Replicas that were last known to be eligible (KIP-966).
     pub last_known_elr: Option<Vec<i32>>,
-    /// The replicas that are not alive.
+    /// The offline replicas.
     pub offline_replicas: Vec<i32>,
 }

@@ -4,7 +4,7 @@ use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Asks for the state of transactions.
+/// Describes transactions.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DescribeTransactions, versions = "0", flexible = "0+")]
 pub struct DescribeTransactionsRequest {
@@ -16,7 +16,7 @@ pub struct DescribeTransactionsRequest {
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DescribeTransactions, versions = "0", flexible = "0+")]
 pub struct DescribeTransactionsResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
     /// The transactions.
     pub transaction_states: Vec<TransactionState>,
@@ -25,21 +25,21 @@ pub struct DescribeTransactionsResponse {
 /// One of [`DescribeTransactionsResponse::transaction_states`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct TransactionState {
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
     /// Transactional id.
     pub transactional_id: ByteString,
     /// Name of the state, e.g. `Ongoing`.
     pub transaction_state: ByteString,
-    /// How long the transaction may take, ms.
+    /// The transaction timeout in ms.
     pub transaction_timeout_ms: i32,
-    /// When it was begun, ms since the epoch; -1 if it was not.
+    /// When the transaction started, in ms since the epoch; -1 if it has not.
     pub transaction_start_time_ms: i64,
     /// Id of the producer.
     pub producer_id: i64,
     /// Epoch of the producer.
     pub producer_epoch: i16,
-    /// Partitions of the transaction that have no marker of its end yet, by topic.
+    /// The transaction's partitions that have no commit or abort marker yet, by topic.
     pub topics: Vec<TopicData>,
 }
 

@@ -1,14 +1,14 @@
-//! DescribeUserScramCredentials (key 50): which users can prove who they are by a password.
+//! DescribeUserScramCredentials (key 50): lists SCRAM credentials.
 
 use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Whose credentials to tell of (KIP-554).
+/// Describes users' SCRAM credentials (KIP-554).
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DescribeUserScramCredentials, versions = "0", flexible = "0+")]
 pub struct DescribeUserScramCredentialsRequest {
-    /// The users, null or none for all.
+    /// The users; null or empty for all.
     pub users: Option<Vec<ScramUser>>,
 }
 
@@ -19,15 +19,15 @@ pub struct ScramUser {
     pub name: ByteString,
 }
 
-/// What users have, without any secret.
+/// Each user's mechanisms and iteration counts. Contains no secrets.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = DescribeUserScramCredentials, versions = "0", flexible = "0+")]
 pub struct DescribeUserScramCredentialsResponse {
-    /// Time the client was throttled for its quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// 0 when all is well.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The error in words.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
     /// One for each user.
     pub results: Vec<ScramUserResult>,
@@ -38,9 +38,9 @@ pub struct DescribeUserScramCredentialsResponse {
 pub struct ScramUserResult {
     /// Name of the user.
     pub user: ByteString,
-    /// 0 when all is well.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The error in words.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
     /// The user's credentials.
     pub credential_infos: Vec<ScramCredentialInfo>,
@@ -51,6 +51,6 @@ pub struct ScramUserResult {
 pub struct ScramCredentialInfo {
     /// 1 for SCRAM-SHA-256, 2 for SCRAM-SHA-512.
     pub mechanism: i8,
-    /// How often the password was hashed.
+    /// The iteration count of the password hash.
     pub iterations: i32,
 }

@@ -1,21 +1,21 @@
-//! ElectLeaders (key 43): electing leaders by hand.
+//! ElectLeaders (key 43): triggers leader elections.
 //!
-//! Version 1 has unclean elections and an error for the whole request (KIP-460).
+//! Version 1 adds unclean elections and a top-level error code (KIP-460).
 
 use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Asks for leaders to be elected.
+/// Elects partition leaders.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = ElectLeaders, versions = "0-2", flexible = "2+")]
 pub struct ElectLeadersRequest {
-    /// 0 the preferred replica, 1 any that is alive where no replica in sync is.
+    /// 0 preferred, 1 unclean (any live replica if no in-sync replica is available).
     #[field(versions = "1+")]
     pub election_type: i8,
     /// The partitions; null for all.
     pub topic_partitions: Option<Vec<TopicPartitions>>,
-    /// How long the broker may take, ms.
+    /// The request timeout in ms.
     #[field(default = "60000")]
     pub timeout_ms: i32,
 }
@@ -25,17 +25,17 @@ pub struct ElectLeadersRequest {
 pub struct TopicPartitions {
     /// Name of the topic.
     pub topic: ByteString,
-    /// Its partitions.
+    /// The partitions of the topic.
     pub partitions: Vec<i32>,
 }
 
-/// Which elections took place.
+/// The result of each election.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = ElectLeaders, versions = "0-2", flexible = "2+")]
 pub struct ElectLeadersResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// What went wrong with the whole request; 0 for nothing.
+    /// The top-level error code, or 0 on success.
     #[field(versions = "1+")]
     pub error_code: i16,
     /// The topics.
@@ -47,17 +47,17 @@ pub struct ElectLeadersResponse {
 pub struct ReplicaElectionResult {
     /// Name of the topic.
     pub topic: ByteString,
-    /// Its partitions.
+    /// The partitions of the topic.
     pub partition_result: Vec<PartitionResult>,
 }
 
 /// One of [`ReplicaElectionResult::partition_result`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct PartitionResult {
-    /// Number of the partition.
+    /// Index of the partition.
     pub partition_id: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// What went wrong in words, or what is to be known of the election.
+    /// The error message, or additional information about the election.
     pub error_message: Option<ByteString>,
 }

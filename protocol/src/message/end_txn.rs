@@ -1,6 +1,6 @@
-//! EndTxn (key 26): committing or aborting a transaction.
+//! EndTxn (key 26): commits or aborts a transaction.
 //!
-//! Version 5 tells which epoch the producer goes on with: each transaction has its own (KIP-890).
+//! Version 5 bumps the producer epoch after each transaction and returns the new one (KIP-890).
 
 use bytestring::ByteString;
 
@@ -16,22 +16,22 @@ pub struct EndTxnRequest {
     pub producer_id: i64,
     /// Epoch of the producer.
     pub producer_epoch: i16,
-    /// Commit it; else it is aborted.
+    /// True to commit, false to abort.
     pub committed: bool,
 }
 
-/// Whether that was done.
+/// The result of EndTxn.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = EndTxn, versions = "0-5", flexible = "3+")]
 pub struct EndTxnResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The id that the producer goes on with, -1 for none.
+    /// The producer id for the next transaction, or -1.
     #[field(versions = "5+", default = "-1")]
     pub producer_id: i64,
-    /// The epoch that the producer goes on with, -1 for none.
+    /// The producer epoch for the next transaction, or -1.
     #[field(versions = "5+", default = "-1")]
     pub producer_epoch: i16,
 }

@@ -1,7 +1,7 @@
-//! Fetch (key 1): reading record batches, for consumers and for followers.
+//! Fetch (key 1): reads record batches, for consumers and followers.
 //!
-//! Version 7 brings sessions (KIP-227), 11 racks (KIP-392), 12 the divergence check (KIP-595), 13 topic ids, 15
-//! `replica_state`, 16 leader hints (KIP-951), 17 directory ids, 18 the follower's high watermark (KIP-1166).
+//! Version 7 adds sessions (KIP-227), 11 racks (KIP-392), 12 the divergence check (KIP-595), 13 topic ids, 15
+//! `replica_state`, 16 leader hints (KIP-951), 17 directory ids, and 18 the follower's high watermark (KIP-1166).
 
 use bytestring::ByteString;
 
@@ -17,31 +17,31 @@ pub struct FetchRequest {
     pub replica_id: i32,
     /// How long the broker may wait for `min_bytes`, ms.
     pub max_wait_ms: i32,
-    /// Bytes of records that are worth a response.
+    /// The minimum record bytes to accumulate before responding.
     pub min_bytes: i32,
-    /// Most bytes of records that the response may hold; one batch is returned even if larger.
+    /// The maximum record bytes in the response. The first batch is returned even if it is larger.
     #[field(default = "i32::MAX")]
     pub max_bytes: i32,
     /// 0 read_uncommitted, 1 read_committed.
     pub isolation_level: i8,
-    /// Id of the fetch session to go on with, 0 for none.
+    /// The fetch session id, or 0 for none.
     #[field(versions = "7+")]
     pub session_id: i32,
-    /// Epoch of the fetch session: 0 asks for a new one, -1 for none.
+    /// The fetch session epoch: 0 to create a session, -1 to fetch without one.
     #[field(versions = "7+", default = "-1")]
     pub session_epoch: i32,
     /// The partitions to fetch; within a session those that are new or changed.
     pub topics: Vec<FetchTopic>,
-    /// Partitions that leave the fetch session.
+    /// The partitions to remove from the fetch session.
     #[field(versions = "7+")]
     pub forgotten_topics_data: Vec<ForgottenTopic>,
-    /// The rack of the reader, empty for none.
+    /// The consumer's rack, or empty.
     #[field(versions = "11+")]
     pub rack_id: ByteString,
     /// Id of the cluster if the fetcher knows it (Raft only).
     #[field(versions = "12+", tag = 0)]
     pub cluster_id: Option<ByteString>,
-    /// Who fetches.
+    /// The identity of the fetching replica.
     #[field(versions = "15+", tag = 1)]
     pub replica_state: ReplicaState,
 }
@@ -64,23 +64,23 @@ pub struct FetchTopic {
 pub struct FetchPartition {
     /// Index of the partition.
     pub partition: i32,
-    /// Leader epoch that the client knows, -1 if it knows none; another one than the broker's is refused.
+    /// The client's current leader epoch, or -1 to skip the check. The broker rejects a mismatch.
     #[field(versions = "9+", default = "-1")]
     pub current_leader_epoch: i32,
-    /// First offset wanted.
+    /// The offset to fetch from.
     pub fetch_offset: i64,
     /// Leader epoch of the last record that the fetcher has, -1 to skip the check.
     #[field(versions = "12+", default = "-1")]
     pub last_fetched_epoch: i32,
-    /// First offset of the follower's log; -1 for consumers.
+    /// The follower's log start offset; -1 for consumers.
     #[field(versions = "5+", default = "-1")]
     pub log_start_offset: i64,
-    /// Most bytes of records wanted of the partition.
+    /// The maximum record bytes for this partition.
     pub partition_max_bytes: i32,
     /// Log directory of the fetching replica; zero for consumers.
     #[field(versions = "17+", tag = 0)]
     pub replica_directory_id: Uuid,
-    /// High watermark that the follower knows (KIP-1166); `i64::MAX` turns the early answer off.
+    /// The follower's high watermark (KIP-1166). `i64::MAX` disables the early response when the leader's is higher.
     #[field(versions = "18+", tag = 1, default = "i64::MAX")]
     pub high_watermark: i64,
 }
@@ -98,7 +98,7 @@ pub struct ForgottenTopic {
     pub partitions: Vec<i32>,
 }
 
-/// What [`FetchRequest::replica_state`] holds.
+/// The type of [`FetchRequest::replica_state`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct ReplicaState {
     /// Broker id of a fetching replica, -1 for consumers.
@@ -113,15 +113,15 @@ pub struct ReplicaState {
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = Fetch, versions = "4-18", flexible = "12+")]
 pub struct FetchResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// What went wrong with the whole fetch; 0 for nothing.
+    /// The top-level error code, or 0 on success.
     #[field(versions = "7+")]
     pub error_code: i16,
     /// Id of the fetch session, 0 for none.
     #[field(versions = "7+")]
     pub session_id: i32,
-    /// The answers, one per topic or resource.
+    /// The results, one per topic or resource.
     pub responses: Vec<FetchableTopicResponse>,
     /// Addresses of the brokers named in `current_leader`.
     #[field(versions = "16+", tag = 0)]
@@ -146,27 +146,27 @@ pub struct FetchableTopicResponse {
 pub struct PartitionData {
     /// Index of the partition.
     pub partition_index: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// End of the committed records.
+    /// The high watermark: the end of the committed records.
     pub high_watermark: i64,
-    /// End of what a read_committed reader may see; -1 if unknown.
+    /// The last stable offset, which bounds read_committed consumers; -1 if unknown.
     #[field(default = "-1")]
     pub last_stable_offset: i64,
-    /// First offset of the log, -1 if unknown.
+    /// The log start offset, or -1 if unknown.
     #[field(versions = "5+", default = "-1")]
     pub log_start_offset: i64,
-    /// The aborted transactions that overlap the returned records; null unless read_committed was asked for.
+    /// The aborted transactions that overlap the returned records; null unless the fetch is read_committed.
     pub aborted_transactions: Option<Vec<AbortedTransaction>>,
     /// A replica that the consumer should fetch from instead, -1 for none.
     #[field(versions = "11+", default = "-1")]
     pub preferred_read_replica: i32,
     /// Record batches.
     pub records: Option<Records>,
-    /// Where the fetcher's log stops to agree with the leader's.
+    /// Where the fetcher's log diverges from the leader's.
     #[field(versions = "12+", tag = 0)]
     pub diverging_epoch: EpochEndOffset,
-    /// The leader that the client should turn to, if it is another one.
+    /// The current leader, if the client should switch to it.
     #[field(versions = "12+", tag = 1)]
     pub current_leader: LeaderIdAndEpoch,
     /// The snapshot to fetch instead (Raft only).
@@ -183,10 +183,10 @@ pub struct AbortedTransaction {
     pub first_offset: i64,
 }
 
-/// What [`PartitionData::diverging_epoch`] holds.
+/// The type of [`PartitionData::diverging_epoch`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct EpochEndOffset {
-    /// Largest epoch up to the asked one that the leader knows, -1 if none.
+    /// The leader's largest epoch that does not exceed the requested one, or -1 if there is none.
     #[field(default = "-1")]
     pub epoch: i32,
     /// End of the epoch, exclusive; -1 if unknown.
@@ -194,7 +194,7 @@ pub struct EpochEndOffset {
     pub end_offset: i64,
 }
 
-/// What [`PartitionData::current_leader`] holds.
+/// The type of [`PartitionData::current_leader`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct LeaderIdAndEpoch {
     /// Broker id of the leader, -1 if unknown.
@@ -205,7 +205,7 @@ pub struct LeaderIdAndEpoch {
     pub leader_epoch: i32,
 }
 
-/// What [`PartitionData::snapshot_id`] holds.
+/// The type of [`PartitionData::snapshot_id`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct SnapshotId {
     /// End of the snapshot, exclusive.

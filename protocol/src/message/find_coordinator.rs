@@ -1,40 +1,40 @@
-//! FindCoordinator (key 10): finding the coordinator of a group, a transaction or a share partition.
+//! FindCoordinator (key 10): finds the coordinator of a group, transaction or share partition.
 //!
-//! Version 4 asks for many keys (KIP-699), 6 for share partitions (KIP-932).
+//! Version 4 batches keys (KIP-699). Version 6 adds share partitions (KIP-932).
 
 use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Asks for coordinators.
+/// Looks up coordinators.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = FindCoordinator, versions = "0-6", flexible = "3+")]
 pub struct FindCoordinatorRequest {
-    /// The key looked for, before version 4.
+    /// The key to look up, before version 4.
     #[field(versions = "0-3")]
     pub key: ByteString,
     /// 0 group, 1 transaction, 2 share partition.
     #[field(versions = "1+")]
     pub key_type: i8,
-    /// The keys looked for.
+    /// The keys to look up.
     #[field(versions = "4+")]
     pub coordinator_keys: Vec<ByteString>,
 }
 
-/// The coordinators. Before version 4 a single one, in the fields of the response itself.
+/// The coordinators. Before version 4 there is only one, in the top-level fields.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = FindCoordinator, versions = "0-6", flexible = "3+")]
 pub struct FindCoordinatorResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     #[field(versions = "1+")]
     pub throttle_time_ms: i32,
-    /// One answer per key.
+    /// One result per key.
     #[field(versions = "4+")]
     pub coordinators: Vec<Coordinator>,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     #[field(versions = "0-3")]
     pub error_code: i16,
-    /// What went wrong in words; null for nothing.
+    /// The error message, or null.
     #[field(versions = "1-3")]
     pub error_message: Option<ByteString>,
     /// Id of the node.
@@ -51,7 +51,7 @@ pub struct FindCoordinatorResponse {
 /// One of [`FindCoordinatorResponse::coordinators`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct Coordinator {
-    /// The key that was looked for.
+    /// The requested key.
     pub key: ByteString,
     /// Id of the node.
     pub node_id: i32,
@@ -59,8 +59,8 @@ pub struct Coordinator {
     pub host: ByteString,
     /// TCP port.
     pub port: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// What went wrong in words; null for nothing.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
 }

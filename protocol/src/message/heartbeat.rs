@@ -1,4 +1,4 @@
-//! Heartbeat (key 12): staying in a classic group.
+//! Heartbeat (key 12): keeps the session of a classic group member alive.
 
 use bytestring::ByteString;
 
@@ -12,20 +12,20 @@ pub struct HeartbeatRequest {
     pub group_id: ByteString,
     /// Generation of the group.
     pub generation_id: i32,
-    /// Id that the coordinator gave to the member; empty for a member that has none yet.
+    /// The member id assigned by the coordinator; empty if there is none yet.
     pub member_id: ByteString,
     /// Configured id of a static member; null for a dynamic one.
     #[field(versions = "3+")]
     pub group_instance_id: Option<ByteString>,
 }
 
-/// Whether the member may go on.
+/// The result of a heartbeat, which may require the member to rejoin.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = Heartbeat, versions = "0-4", flexible = "4+")]
 pub struct HeartbeatResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     #[field(versions = "1+")]
     pub throttle_time_ms: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
 }

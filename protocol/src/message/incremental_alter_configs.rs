@@ -1,16 +1,16 @@
-//! IncrementalAlterConfigs (key 44): changing single configs of resources.
+//! IncrementalAlterConfigs (key 44): changes individual configs of resources.
 
 use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Changes the named configs of resources, the others stay (KIP-339).
+/// Changes the named configs and leaves the others unchanged (KIP-339).
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = IncrementalAlterConfigs, versions = "0-1", flexible = "1+")]
 pub struct IncrementalAlterConfigsRequest {
     /// The resources.
     pub resources: Vec<AlterConfigsResource>,
-    /// Whether the request is only checked and nothing is changed.
+    /// Whether to only validate the request, without applying it.
     pub validate_only: bool,
 }
 
@@ -36,22 +36,22 @@ pub struct AlterableConfig {
     pub value: Option<ByteString>,
 }
 
-/// What became of each resource.
+/// The result for each resource.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = IncrementalAlterConfigs, versions = "0-1", flexible = "1+")]
 pub struct IncrementalAlterConfigsResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// The answers, one per topic or resource.
+    /// The results, one per topic or resource.
     pub responses: Vec<AlterConfigsResourceResponse>,
 }
 
 /// One of [`IncrementalAlterConfigsResponse::responses`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct AlterConfigsResourceResponse {
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// What went wrong in words; null for nothing.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
     /// 2 topic, 4 broker, 8 logger, 16 client metrics, 32 group.
     pub resource_type: i8,

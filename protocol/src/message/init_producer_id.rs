@@ -1,12 +1,13 @@
-//! InitProducerId (key 22): getting a producer id and epoch.
+//! InitProducerId (key 22): allocates a producer id and epoch.
 //!
-//! Version 3 raises the epoch of a given id (KIP-360), 6 is two-phase commit (KIP-939), not stable yet.
+//! Version 3 can bump the epoch of an existing id (KIP-360). Version 6, still unstable, adds two-phase commit
+//! (KIP-939).
 
 use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Asks for a producer id, or fences a transactional one.
+/// Requests a producer id. With a transactional id, also fences its previous producer.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = InitProducerId, versions = "0-6", flexible = "2+")]
 pub struct InitProducerIdRequest {
@@ -14,16 +15,16 @@ pub struct InitProducerIdRequest {
     pub transactional_id: Option<ByteString>,
     /// How long a transaction may stay open, ms.
     pub transaction_timeout_ms: i32,
-    /// The id to go on with, -1 for a new one.
+    /// The current producer id, or -1 for a new producer.
     #[field(versions = "3+", default = "-1")]
     pub producer_id: i64,
-    /// The epoch to go on from, -1 for none.
+    /// The current producer epoch, or -1 for a new producer.
     #[field(versions = "3+", default = "-1")]
     pub producer_epoch: i16,
     /// Whether the producer takes part in a two-phase commit (KIP-939).
     #[field(versions = "6+")]
     pub enable_2pc: bool,
-    /// Whether a prepared transaction is to be kept instead of aborted (KIP-939).
+    /// Whether to keep a prepared transaction instead of aborting it (KIP-939).
     #[field(versions = "6+")]
     pub keep_prepared_txn: bool,
 }
@@ -32,9 +33,9 @@ pub struct InitProducerIdRequest {
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = InitProducerId, versions = "0-6", flexible = "2+")]
 pub struct InitProducerIdResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
     /// Id of the producer, -1 for none.
     #[field(default = "-1")]

@@ -1,4 +1,5 @@
-//! InitializeShareGroupState (key 83): the group coordinator has the share coordinator begin, or begin anew, with partitions (KIP-932).
+//! InitializeShareGroupState (key 83): sent by the group coordinator to initialize or reset state on the share
+//! coordinator (KIP-932).
 
 use bytestring::ByteString;
 
@@ -6,7 +7,7 @@ use super::write_share_group_state::StateResult;
 use crate::Uuid;
 use crate::wire::Message;
 
-/// Names what to begin with.
+/// Initializes the state of share partitions.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = InitializeShareGroupState, versions = "0", flexible = "0+")]
 pub struct InitializeShareGroupStateRequest {
@@ -30,13 +31,13 @@ pub struct InitializeStateTopic {
 pub struct InitializeStatePartition {
     /// Index of the partition.
     pub partition: i32,
-    /// What was known under a smaller one is void.
+    /// The state epoch. State from lower epochs is discarded.
     pub state_epoch: i32,
-    /// The offset to begin at; -1 leaves that to the configuration of the group.
+    /// The start offset, or -1 to use the group's offset reset config.
     pub start_offset: i64,
 }
 
-/// What became of each partition.
+/// The result for each partition.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = InitializeShareGroupState, versions = "0", flexible = "0+")]
 pub struct InitializeShareGroupStateResponse {

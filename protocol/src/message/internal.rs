@@ -1,6 +1,6 @@
-//! Messages that belong to no API: values of internal topics and what group members tell each other.
+//! Messages that belong to no API: the records of internal topics and the embedded consumer protocol.
 //!
-//! Such bytes begin with the version of what follows, two bytes.
+//! Each is prefixed with a two-byte version.
 
 mod consumer_groups;
 mod consumer_protocol;
@@ -29,20 +29,20 @@ use bytes::Bytes;
 
 use crate::wire::{DecodeError, EncodeError, Reader, Versioned, Writer};
 
-/// The version that `bytes` begin with, and what follows it.
+/// Splits `bytes` into the version prefix and the remainder.
 ///
 /// # Errors
-/// When there are less than two bytes.
+/// Fails if there are fewer than two bytes.
 pub fn split_version(bytes: Bytes) -> Result<(i16, Bytes), DecodeError> {
     let mut reader = Reader::new(bytes, false);
     let version = reader.i16()?;
     Ok((version, reader.rest()))
 }
 
-/// Encodes a message behind its version.
+/// Encodes a message with its version prefix.
 ///
 /// # Errors
-/// As [`Versioned::to_bytes`].
+/// See [`Versioned::to_bytes`].
 pub fn encode_versioned<M: Versioned>(message: &M, version: i16) -> Result<Bytes, EncodeError> {
     let mut writer = Writer::new();
     writer.i16(version);
@@ -50,20 +50,20 @@ pub fn encode_versioned<M: Versioned>(message: &M, version: i16) -> Result<Bytes
     writer.into_bytes()
 }
 
-/// Decodes a message behind its version: of a key or value in an internal topic.
+/// Decodes a version-prefixed message, such as a key or value of an internal topic.
 ///
 /// # Errors
-/// As [`Versioned::from_bytes`]; a version that is not known is an error.
+/// See [`Versioned::from_bytes`]. An unknown version is an error.
 pub fn decode_versioned<M: Versioned>(bytes: Bytes) -> Result<(i16, M), DecodeError> {
     let (version, body) = split_version(bytes)?;
     Ok((version, M::from_bytes(body, version)?))
 }
 
-/// Decodes a message behind its version, taking a version that is too new for the newest known one: newer clients only
-/// append fields to their subscriptions and assignments, and trailing bytes are ignored.
+/// Decodes a version-prefixed message, treating a newer version as the latest known one. This works because newer
+/// clients only append fields to subscriptions and assignments, and trailing bytes are ignored.
 ///
 /// # Errors
-/// As [`Versioned::from_bytes`].
+/// See [`Versioned::from_bytes`].
 pub fn decode_lenient<M: Versioned>(bytes: Bytes) -> Result<(i16, M), DecodeError> {
     let (version, body) = split_version(bytes)?;
     Ok((version, M::from_bytes(body, version.min(M::VERSIONS.max))?))

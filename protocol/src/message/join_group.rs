@@ -1,34 +1,34 @@
-//! JoinGroup (key 11): joining a classic group.
+//! JoinGroup (key 11): joins a classic group.
 //!
-//! Version 4 makes new members join twice (KIP-394), 5 brings static members (KIP-345), 8 reasons (KIP-800), 9
-//! `skip_assignment` (KIP-814).
+//! From version 4, new members first obtain a member id and then join again (KIP-394). Version 5 adds static members
+//! (KIP-345), 8 reasons (KIP-800), and 9 `skip_assignment` (KIP-814).
 
 use bytes::Bytes;
 use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Joins a group, or joins it again for the next generation.
+/// Joins a group, or rejoins it for the next generation.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = JoinGroup, versions = "0-9", flexible = "6+")]
 pub struct JoinGroupRequest {
     /// Id of the group.
     pub group_id: ByteString,
-    /// How long the member may be silent, ms.
+    /// The session timeout in ms.
     pub session_timeout_ms: i32,
-    /// How long the group waits for the member to join again, ms; -1 for the session timeout.
+    /// How long the coordinator waits for the member to rejoin, in ms; -1 to use the session timeout.
     #[field(versions = "1+", default = "-1")]
     pub rebalance_timeout_ms: i32,
-    /// Id that the coordinator gave to the member; empty for a member that has none yet.
+    /// The member id assigned by the coordinator; empty if there is none yet.
     pub member_id: ByteString,
     /// Configured id of a static member; null for a dynamic one.
     #[field(versions = "5+")]
     pub group_instance_id: Option<ByteString>,
-    /// What kind of group it is, e.g. `consumer` or `connect`.
+    /// The group's protocol type, e.g. `consumer` or `connect`.
     pub protocol_type: ByteString,
-    /// The protocols that the member knows, the preferred one first.
+    /// The protocols that the member supports, in order of preference.
     pub protocols: Vec<JoinGroupRequestProtocol>,
-    /// Why, for the log.
+    /// The reason for the request, for logging.
     #[field(versions = "8+")]
     pub reason: Option<ByteString>,
 }
@@ -38,34 +38,34 @@ pub struct JoinGroupRequest {
 pub struct JoinGroupRequestProtocol {
     /// Name of the protocol.
     pub name: ByteString,
-    /// What the member says about itself; its format is the protocol's.
+    /// The member's metadata, in a protocol-specific format.
     pub metadata: Bytes,
 }
 
-/// The generation that the member is in.
+/// The generation that the member joined.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = JoinGroup, versions = "0-9", flexible = "6+")]
 pub struct JoinGroupResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     #[field(versions = "2+")]
     pub throttle_time_ms: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
     /// Generation of the group.
     #[field(default = "-1")]
     pub generation_id: i32,
-    /// What kind of group it is, e.g. `consumer` or `connect`.
+    /// The group's protocol type, e.g. `consumer` or `connect`.
     #[field(versions = "7+")]
     pub protocol_type: Option<ByteString>,
-    /// The protocol that the group agreed on.
+    /// The group's selected protocol.
     #[field(nullable = "7+")]
     pub protocol_name: Option<ByteString>,
     /// Member id of the leader of the group.
     pub leader: ByteString,
-    /// Whether the leader is not to compute an assignment, for the group has a valid one (KIP-814).
+    /// Whether the leader should skip computing an assignment, because the group already has a valid one (KIP-814).
     #[field(versions = "9+")]
     pub skip_assignment: bool,
-    /// Id that the coordinator gave to the member; empty for a member that has none yet.
+    /// The member id assigned by the coordinator; empty if there is none yet.
     pub member_id: ByteString,
     /// All members, for the leader only.
     pub members: Vec<JoinGroupResponseMember>,
@@ -74,11 +74,11 @@ pub struct JoinGroupResponse {
 /// One of [`JoinGroupResponse::members`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct JoinGroupResponseMember {
-    /// Id that the coordinator gave to the member; empty for a member that has none yet.
+    /// The member id assigned by the coordinator; empty if there is none yet.
     pub member_id: ByteString,
     /// Configured id of a static member; null for a dynamic one.
     #[field(versions = "5+")]
     pub group_instance_id: Option<ByteString>,
-    /// What the member said about itself.
+    /// The member's protocol metadata.
     pub metadata: Bytes,
 }

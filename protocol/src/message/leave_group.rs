@@ -1,6 +1,6 @@
-//! LeaveGroup (key 13): leaving a classic group.
+//! LeaveGroup (key 13): leaves a classic group.
 //!
-//! Version 3 removes several members at once (KIP-345), 5 brings reasons (KIP-800).
+//! Version 3 removes several members at once (KIP-345). Version 5 adds reasons (KIP-800).
 
 use bytestring::ByteString;
 
@@ -23,25 +23,25 @@ pub struct LeaveGroupRequest {
 /// One of [`LeaveGroupRequest::members`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct MemberIdentity {
-    /// Id that the coordinator gave to the member; empty for a member that has none yet.
+    /// The member id assigned by the coordinator; empty if there is none yet.
     pub member_id: ByteString,
     /// Configured id of a static member; null for a dynamic one.
     pub group_instance_id: Option<ByteString>,
-    /// Why, for the log.
+    /// The reason for the request, for logging.
     #[field(versions = "5+")]
     pub reason: Option<ByteString>,
 }
 
-/// What became of each member.
+/// The result for each member.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = LeaveGroup, versions = "0-5", flexible = "4+")]
 pub struct LeaveGroupResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     #[field(versions = "1+")]
     pub throttle_time_ms: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The members of the group.
+    /// One result per leaving member.
     #[field(versions = "3+")]
     pub members: Vec<MemberResponse>,
 }
@@ -49,10 +49,10 @@ pub struct LeaveGroupResponse {
 /// One of [`LeaveGroupResponse::members`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct MemberResponse {
-    /// Id that the coordinator gave to the member; empty for a member that has none yet.
+    /// The member id assigned by the coordinator; empty if there is none yet.
     pub member_id: ByteString,
     /// Configured id of a static member; null for a dynamic one.
     pub group_instance_id: Option<ByteString>,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
 }

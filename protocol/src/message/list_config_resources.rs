@@ -6,11 +6,11 @@ use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Asks for the resources that have configs.
+/// Lists the resources that have configs.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = ListConfigResources, versions = "0-1", flexible = "0+")]
 pub struct ListConfigResourcesRequest {
-    /// The types wanted; empty for all.
+    /// The resource types to list; empty for all.
     #[field(versions = "1+")]
     pub resource_types: Vec<i8>,
 }
@@ -19,9 +19,9 @@ pub struct ListConfigResourcesRequest {
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = ListConfigResources, versions = "0-1", flexible = "0+")]
 pub struct ListConfigResourcesResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
     /// The resources that have configs.
     pub config_resources: Vec<ConfigResource>,

@@ -6,14 +6,14 @@ use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Asks for the groups of this coordinator.
+/// Lists the groups of this coordinator.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = ListGroups, versions = "0-5", flexible = "3+")]
 pub struct ListGroupsRequest {
-    /// The group states wanted; empty for all.
+    /// The group states to list; empty for all.
     #[field(versions = "4+")]
     pub states_filter: Vec<ByteString>,
-    /// The group types wanted; empty for all.
+    /// The group types to list; empty for all.
     #[field(versions = "5+")]
     pub types_filter: Vec<ByteString>,
 }
@@ -22,10 +22,10 @@ pub struct ListGroupsRequest {
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = ListGroups, versions = "0-5", flexible = "3+")]
 pub struct ListGroupsResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     #[field(versions = "1+")]
     pub throttle_time_ms: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
     /// The groups.
     pub groups: Vec<ListedGroup>,
@@ -36,7 +36,7 @@ pub struct ListGroupsResponse {
 pub struct ListedGroup {
     /// Id of the group.
     pub group_id: ByteString,
-    /// What kind of group it is, e.g. `consumer` or `connect`.
+    /// The group's protocol type, e.g. `consumer` or `connect`.
     pub protocol_type: ByteString,
     /// State of the group, e.g. `Stable`.
     #[field(versions = "4+")]

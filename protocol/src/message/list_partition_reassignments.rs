@@ -1,14 +1,14 @@
-//! ListPartitionReassignments (key 46): which replicas are being moved (KIP-455).
+//! ListPartitionReassignments (key 46): lists ongoing reassignments (KIP-455).
 
 use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Asks which partitions are being moved.
+/// Lists the reassignments in progress.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = ListPartitionReassignments, versions = "0", flexible = "0+")]
 pub struct ListPartitionReassignmentsRequest {
-    /// How long the broker may take, ms.
+    /// The request timeout in ms.
     #[field(default = "60000")]
     pub timeout_ms: i32,
     /// The topics; null for all.
@@ -20,19 +20,19 @@ pub struct ListPartitionReassignmentsRequest {
 pub struct ListPartitionReassignmentsTopics {
     /// Name of the topic.
     pub name: ByteString,
-    /// Its partitions.
+    /// The partitions of the topic.
     pub partition_indexes: Vec<i32>,
 }
 
-/// The partitions that are being moved.
+/// The reassignments in progress.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = ListPartitionReassignments, versions = "0", flexible = "0+")]
 pub struct ListPartitionReassignmentsResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// What went wrong in words; null for nothing.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
     /// The topics.
     pub topics: Vec<OngoingTopicReassignment>,
@@ -43,19 +43,19 @@ pub struct ListPartitionReassignmentsResponse {
 pub struct OngoingTopicReassignment {
     /// Name of the topic.
     pub name: ByteString,
-    /// Its partitions.
+    /// The partitions of the topic.
     pub partitions: Vec<OngoingPartitionReassignment>,
 }
 
 /// One of [`OngoingTopicReassignment::partitions`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct OngoingPartitionReassignment {
-    /// Number of the partition.
+    /// Index of the partition.
     pub partition_index: i32,
-    /// All replicas, those that come and those that go included.
+    /// All replicas, including those being added and removed.
     pub replicas: Vec<i32>,
-    /// The replicas that come.
+    /// The replicas being added.
     pub adding_replicas: Vec<i32>,
-    /// The replicas that go.
+    /// The replicas being removed.
     pub removing_replicas: Vec<i32>,
 }

@@ -1,23 +1,23 @@
-//! ListTransactions (key 66): the transactions that a broker coordinates (KIP-664).
+//! ListTransactions (key 66): lists the transactions that a broker coordinates (KIP-664).
 //!
-//! Version 1 asks for those older than something (KIP-994), 2 for those whose id matches (KIP-1152).
+//! Version 1 filters by duration (KIP-994), and version 2 by transactional id pattern (KIP-1152).
 
 use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Asks for transactions.
+/// Lists transactions.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = ListTransactions, versions = "0-2", flexible = "0+")]
 pub struct ListTransactionsRequest {
-    /// Names of states; empty for all.
+    /// The transaction states to list; empty for all.
     pub state_filters: Vec<ByteString>,
-    /// Ids of producers; empty for all.
+    /// The producer ids to list; empty for all.
     pub producer_id_filters: Vec<i64>,
-    /// Only those that have run longer than this, ms; negative for all.
+    /// Lists only transactions that have run longer than this many ms; negative for all.
     #[field(versions = "1+", default = "-1")]
     pub duration_filter: i64,
-    /// Only those whose transactional id matches this regular expression (RE2); null or empty for all.
+    /// Lists only transactional ids that match this regular expression (RE2); null or empty for all.
     #[field(versions = "2+")]
     pub transactional_id_pattern: Option<ByteString>,
 }
@@ -26,11 +26,11 @@ pub struct ListTransactionsRequest {
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = ListTransactions, versions = "0-2", flexible = "0+")]
 pub struct ListTransactionsResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// Names of the request that are no states.
+    /// The requested states that the coordinator does not recognize.
     pub unknown_state_filters: Vec<ByteString>,
     /// The transactions.
     pub transaction_states: Vec<TransactionState>,

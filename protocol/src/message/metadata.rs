@@ -1,27 +1,26 @@
-//! Metadata (key 3): which brokers and topics there are, and who leads.
+//! Metadata (key 3): the cluster's brokers, topics and partition leaders.
 //!
-//! Version 8 brings authorized operations, 10 topic ids, 12 look-up by topic id, 13 an error for the whole request
-//! (KIP-1102).
+//! Version 8 adds authorized operations, 10 topic ids, 12 lookup by topic id, and 13 a top-level error code (KIP-1102).
 
 use bytestring::ByteString;
 
 use crate::Uuid;
 use crate::wire::Message;
 
-/// Asks for brokers and topics.
+/// Requests broker and topic metadata.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = Metadata, versions = "0-13", flexible = "9+")]
 pub struct MetadataRequest {
-    /// The topics wanted; null for all. In version 0 an empty list stands for all.
+    /// The requested topics; null for all. In version 0, an empty list means all.
     #[field(nullable = "1+")]
     pub topics: Option<Vec<MetadataRequestTopic>>,
     /// Whether a topic that does not exist may be created.
     #[field(versions = "4+", default = "true")]
     pub allow_auto_topic_creation: bool,
-    /// Whether the answer is to name the operations that the principal may do on the cluster.
+    /// Whether to include the authorized operations on the cluster.
     #[field(versions = "8-10")]
     pub include_cluster_authorized_operations: bool,
-    /// Whether the answer is to name the operations that the principal may do on each topic.
+    /// Whether to include the authorized operations on each topic.
     #[field(versions = "8+")]
     pub include_topic_authorized_operations: bool,
 }
@@ -41,7 +40,7 @@ pub struct MetadataRequestTopic {
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = Metadata, versions = "0-13", flexible = "9+")]
 pub struct MetadataResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     #[field(versions = "3+")]
     pub throttle_time_ms: i32,
     /// The brokers of the cluster.
@@ -54,10 +53,10 @@ pub struct MetadataResponse {
     pub controller_id: i32,
     /// The topics.
     pub topics: Vec<MetadataResponseTopic>,
-    /// What went wrong with the whole request; 0 for nothing.
+    /// The top-level error code, or 0 on success.
     #[field(versions = "13+")]
     pub error_code: i16,
-    /// Bits of the operations that the principal may do on the cluster; `i32::MIN` when not asked for.
+    /// A bit field of the authorized operations on the cluster; `i32::MIN` if not requested.
     #[field(versions = "8-10", default = "i32::MIN")]
     pub cluster_authorized_operations: i32,
 }
@@ -79,20 +78,20 @@ pub struct MetadataResponseBroker {
 /// One of [`MetadataResponse::topics`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct MetadataResponseTopic {
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// Name of the topic; null if an id was asked for that no topic has.
+    /// Name of the topic; null if the requested topic id is unknown.
     #[field(nullable = "12+")]
     pub name: Option<ByteString>,
     /// Id of the topic, zero if unknown.
     #[field(versions = "10+")]
     pub topic_id: Uuid,
-    /// Whether the topic is one of the cluster's own.
+    /// Whether the topic is internal.
     #[field(versions = "1+")]
     pub is_internal: bool,
     /// The partitions of the topic.
     pub partitions: Vec<MetadataResponsePartition>,
-    /// Bits of the operations that the principal may do on the topic; `i32::MIN` when not asked for.
+    /// A bit field of the authorized operations on the topic; `i32::MIN` if not requested.
     #[field(versions = "8+", default = "i32::MIN")]
     pub topic_authorized_operations: i32,
 }
@@ -100,7 +99,7 @@ pub struct MetadataResponseTopic {
 /// One of [`MetadataResponseTopic::partitions`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct MetadataResponsePartition {
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
     /// Index of the partition.
     pub partition_index: i32,
@@ -111,9 +110,9 @@ pub struct MetadataResponsePartition {
     pub leader_epoch: i32,
     /// All replicas, the preferred leader first.
     pub replica_nodes: Vec<i32>,
-    /// The replicas in sync.
+    /// The in-sync replicas.
     pub isr_nodes: Vec<i32>,
-    /// The replicas that are not alive.
+    /// The offline replicas.
     #[field(versions = "5+")]
     pub offline_replicas: Vec<i32>,
 }

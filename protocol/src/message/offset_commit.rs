@@ -1,6 +1,6 @@
-//! OffsetCommit (key 8): committing offsets of a group.
+//! OffsetCommit (key 8): commits a group's offsets.
 //!
-//! Version 9 brings member epochs (KIP-848), 10 topic ids.
+//! Version 9 adds member epochs (KIP-848), and version 10 topic ids.
 
 use bytestring::ByteString;
 
@@ -13,16 +13,15 @@ use crate::wire::Message;
 pub struct OffsetCommitRequest {
     /// Id of the group.
     pub group_id: ByteString,
-    /// Generation of the classic group, or epoch of the member of a consumer group; -1 for an offset committed from
-    /// outside of a group.
+    /// The classic group's generation or the consumer group member's epoch; -1 if the client is not a member.
     #[field(default = "-1")]
     pub generation_id_or_member_epoch: i32,
-    /// Id that the coordinator gave to the member; empty for a member that has none yet.
+    /// The member id assigned by the coordinator; empty if there is none yet.
     pub member_id: ByteString,
     /// Configured id of a static member; null for a dynamic one.
     #[field(versions = "7+")]
     pub group_instance_id: Option<ByteString>,
-    /// How long the offsets are kept, ms; -1 for as long as the broker wants.
+    /// How long to retain the offsets, in ms; -1 for the broker's default.
     #[field(versions = "2-4", default = "-1")]
     pub retention_time_ms: i64,
     /// The topics.
@@ -56,11 +55,11 @@ pub struct OffsetCommitRequestPartition {
     pub committed_metadata: Option<ByteString>,
 }
 
-/// What became of each partition.
+/// The result for each partition.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = OffsetCommit, versions = "2-10", flexible = "8+")]
 pub struct OffsetCommitResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     #[field(versions = "3+")]
     pub throttle_time_ms: i32,
     /// The topics.
@@ -85,6 +84,6 @@ pub struct OffsetCommitResponseTopic {
 pub struct OffsetCommitResponsePartition {
     /// Index of the partition.
     pub partition_index: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
 }

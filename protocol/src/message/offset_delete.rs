@@ -30,13 +30,13 @@ pub struct OffsetDeleteRequestPartition {
     pub partition_index: i32,
 }
 
-/// What became of each partition.
+/// The result for each partition.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = OffsetDelete, versions = "0")]
 pub struct OffsetDeleteResponse {
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
     /// The topics.
     pub topics: Vec<OffsetDeleteResponseTopic>,
@@ -56,6 +56,6 @@ pub struct OffsetDeleteResponseTopic {
 pub struct OffsetDeleteResponsePartition {
     /// Index of the partition.
     pub partition_index: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
 }

@@ -1,27 +1,26 @@
-//! OffsetFetch (key 9): reading the committed offsets of groups.
+//! OffsetFetch (key 9): reads the committed offsets of groups.
 //!
-//! Version 7 can demand stable offsets, 8 asks for many groups (KIP-709), 9 brings member epochs (KIP-848), 10 topic
-//! ids.
+//! Version 7 adds `require_stable`, 8 multiple groups (KIP-709), 9 member epochs (KIP-848), and 10 topic ids.
 
 use bytestring::ByteString;
 
 use crate::Uuid;
 use crate::wire::Message;
 
-/// Asks for the committed offsets of groups.
+/// Fetches the committed offsets of groups.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = OffsetFetch, versions = "1-10", flexible = "6+")]
 pub struct OffsetFetchRequest {
     /// The groups.
     #[field(versions = "8+")]
     pub groups: Vec<OffsetFetchRequestGroup>,
-    /// Id of the group. Versions before 8 ask for one group only.
+    /// The group id. Versions before 8 support only one group.
     #[field(versions = "1-7")]
     pub group_id: ByteString,
-    /// The partitions wanted; null for all.
+    /// The requested partitions; null for all.
     #[field(versions = "1-7", nullable = "2+")]
     pub topics: Option<Vec<OffsetFetchRequestTopic>>,
-    /// Whether offsets in open transactions are to be answered with an error instead of the value before.
+    /// Whether a pending transactional commit causes an error instead of returning the previous offset.
     #[field(versions = "7+")]
     pub require_stable: bool,
 }
@@ -31,13 +30,13 @@ pub struct OffsetFetchRequest {
 pub struct OffsetFetchRequestGroup {
     /// Id of the group.
     pub group_id: ByteString,
-    /// Id of the asking member of a consumer group; null for none.
+    /// The id of the requesting consumer group member, or null.
     #[field(versions = "9+")]
     pub member_id: Option<ByteString>,
     /// Epoch of the member of a consumer group, -1 for none.
     #[field(versions = "9+", default = "-1")]
     pub member_epoch: i32,
-    /// The partitions wanted; null for all.
+    /// The requested partitions; null for all.
     pub topics: Option<Vec<OffsetFetchRequestTopics>>,
 }
 
@@ -67,7 +66,7 @@ pub struct OffsetFetchRequestTopic {
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = OffsetFetch, versions = "1-10", flexible = "6+")]
 pub struct OffsetFetchResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     #[field(versions = "3+")]
     pub throttle_time_ms: i32,
     /// The groups.
@@ -76,7 +75,7 @@ pub struct OffsetFetchResponse {
     /// The topics.
     #[field(versions = "1-7")]
     pub topics: Vec<OffsetFetchResponseTopic>,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     #[field(versions = "2-7")]
     pub error_code: i16,
 }
@@ -88,7 +87,7 @@ pub struct OffsetFetchResponseGroup {
     pub group_id: ByteString,
     /// The topics.
     pub topics: Vec<OffsetFetchResponseTopics>,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
 }
 
@@ -117,7 +116,7 @@ pub struct OffsetFetchResponsePartitions {
     pub committed_leader_epoch: i32,
     /// Free text stored with the offset.
     pub metadata: Option<ByteString>,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
 }
 
@@ -142,6 +141,6 @@ pub struct OffsetFetchResponsePartition {
     pub committed_leader_epoch: i32,
     /// Free text stored with the offset.
     pub metadata: Option<ByteString>,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
 }

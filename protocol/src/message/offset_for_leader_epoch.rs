@@ -4,7 +4,7 @@ use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Asks where leader epochs end, to find where two logs diverge (KIP-101, KIP-320).
+/// Looks up the end offsets of leader epochs, to find where two logs diverge (KIP-101, KIP-320).
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = OffsetForLeaderEpoch, versions = "2-4", flexible = "4+")]
 pub struct OffsetForLeaderEpochRequest {
@@ -29,18 +29,18 @@ pub struct OffsetForLeaderTopic {
 pub struct OffsetForLeaderPartition {
     /// Index of the partition.
     pub partition: i32,
-    /// Leader epoch that the client knows, -1 if it knows none; another one than the broker's is refused.
+    /// The client's current leader epoch, or -1 to skip the check. The broker rejects a mismatch.
     #[field(default = "-1")]
     pub current_leader_epoch: i32,
-    /// The epoch whose end is wanted.
+    /// The epoch whose end offset to look up.
     pub leader_epoch: i32,
 }
 
-/// The ends of the epochs.
+/// The end offsets of the epochs.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = OffsetForLeaderEpoch, versions = "2-4", flexible = "4+")]
 pub struct OffsetForLeaderEpochResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
     /// The topics.
     pub topics: Vec<OffsetForLeaderTopicResult>,
@@ -58,11 +58,11 @@ pub struct OffsetForLeaderTopicResult {
 /// One of [`OffsetForLeaderTopicResult::partitions`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct EpochEndOffset {
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
     /// Index of the partition.
     pub partition: i32,
-    /// Largest epoch up to the asked one that the leader knows, -1 if none.
+    /// The leader's largest epoch that does not exceed the requested one, or -1 if there is none.
     #[field(default = "-1")]
     pub leader_epoch: i32,
     /// End of the epoch, exclusive; -1 if unknown.

@@ -1,6 +1,7 @@
-//! Produce (key 0): appending record batches.
+//! Produce (key 0): appends record batches.
 //!
-//! From version 9 flexible; 12 adds partitions to the transaction implicitly (KIP-890); 13 names topics by id.
+//! Version 9 is the first flexible one, 12 adds partitions to the transaction implicitly (KIP-890), and 13 identifies
+//! topics by id.
 
 use bytestring::ByteString;
 
@@ -13,12 +14,11 @@ use crate::wire::{Message, Records};
 pub struct ProduceRequest {
     /// The transactional id of the producer; null without transactions.
     pub transactional_id: Option<ByteString>,
-    /// How many replicas must have the records before the response: 0 none (there is no response), 1 the leader, -1 all
-    /// in sync.
+    /// The required acknowledgements: 0 for none (no response is sent), 1 for the leader, -1 for the full ISR.
     pub acks: i16,
-    /// How long the broker may take, ms.
+    /// The request timeout in ms.
     pub timeout_ms: i32,
-    /// What to append, by topic.
+    /// The records to append, by topic.
     pub topic_data: Vec<TopicProduceData>,
 }
 
@@ -44,13 +44,13 @@ pub struct PartitionProduceData {
     pub records: Option<Records>,
 }
 
-/// What became of each partition.
+/// The result for each partition.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = Produce, versions = "3-13", flexible = "9+")]
 pub struct ProduceResponse {
-    /// The answers, one per topic or resource.
+    /// The results, one per topic or resource.
     pub responses: Vec<TopicProduceResponse>,
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
     /// Addresses of the brokers named in `current_leader`.
     #[field(versions = "10+", tag = 0)]
@@ -66,7 +66,7 @@ pub struct TopicProduceResponse {
     /// Name of the topic.
     #[field(versions = "3-12")]
     pub name: ByteString,
-    /// One answer per partition.
+    /// One result per partition.
     pub partition_responses: Vec<PartitionProduceResponse>,
 }
 
@@ -75,23 +75,23 @@ pub struct TopicProduceResponse {
 pub struct PartitionProduceResponse {
     /// Index of the partition.
     pub index: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
     /// Offset of the first appended record.
     pub base_offset: i64,
-    /// When the broker appended the records, ms since the epoch; -1 where their own timestamps count.
+    /// The log append time in ms since the epoch; -1 if the topic uses CreateTime.
     #[field(default = "-1")]
     pub log_append_time_ms: i64,
-    /// First offset of the log, -1 if unknown.
+    /// The log start offset, or -1 if unknown.
     #[field(versions = "5+", default = "-1")]
     pub log_start_offset: i64,
-    /// The records that made the broker refuse the batch.
+    /// The records that caused the batch to be rejected.
     #[field(versions = "8+")]
     pub record_errors: Vec<BatchIndexAndErrorMessage>,
-    /// What went wrong in words; null for nothing.
+    /// The error message, or null.
     #[field(versions = "8+")]
     pub error_message: Option<ByteString>,
-    /// The leader that the client should turn to, if it is another one.
+    /// The current leader, if the client should switch to it.
     #[field(versions = "10+", tag = 0)]
     pub current_leader: LeaderIdAndEpoch,
 }
@@ -101,11 +101,11 @@ pub struct PartitionProduceResponse {
 pub struct BatchIndexAndErrorMessage {
     /// Index of the record within its batch.
     pub batch_index: i32,
-    /// What is wrong with the record.
+    /// The error message for the record.
     pub batch_index_error_message: Option<ByteString>,
 }
 
-/// What [`PartitionProduceResponse::current_leader`] holds.
+/// The type of [`PartitionProduceResponse::current_leader`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct LeaderIdAndEpoch {
     /// Broker id of the leader, -1 if unknown.

@@ -1,4 +1,4 @@
-//! ReadShareGroupState (key 84): a new leader of a partition asks the share coordinator what became of its records (KIP-932).
+//! ReadShareGroupState (key 84): a new partition leader loads the delivery state from the share coordinator (KIP-932).
 
 use bytestring::ByteString;
 
@@ -6,7 +6,7 @@ use super::write_share_group_state::StateBatch;
 use crate::Uuid;
 use crate::wire::Message;
 
-/// Names the partitions.
+/// Reads the state of share partitions.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = ReadShareGroupState, versions = "0", flexible = "0+")]
 pub struct ReadShareGroupStateRequest {
@@ -30,11 +30,11 @@ pub struct ReadStateTopic {
 pub struct ReadStatePartition {
     /// Index of the partition.
     pub partition: i32,
-    /// Epoch of the leader that asks: what older ones write from now on is refused.
+    /// The requesting leader's epoch. Subsequent writes with an older epoch are fenced.
     pub leader_epoch: i32,
 }
 
-/// What is known.
+/// The stored state of each share partition.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = ReadShareGroupState, versions = "0", flexible = "0+")]
 pub struct ReadShareGroupStateResponse {
@@ -56,14 +56,14 @@ pub struct ReadStateResult {
 pub struct PartitionState {
     /// Index of the partition.
     pub partition: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The same in words.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
-    /// Grows when the offsets of the group are set by hand.
+    /// The state epoch, which increases when the group's offsets are reset.
     pub state_epoch: i32,
-    /// The first offset that is not done with; -1 if nothing was written yet.
+    /// The share partition's start offset, or -1 if nothing has been written yet.
     pub start_offset: i64,
-    /// What is known of records behind that.
+    /// The delivery states of records from `start_offset` onwards.
     pub state_batches: Vec<StateBatch>,
 }

@@ -1,5 +1,5 @@
-//! ReadShareGroupStateSummary (key 87): how far a group is with partitions (KIP-932). Version 1 also says how many records behind that are done
-//! with (KIP-1226).
+//! ReadShareGroupStateSummary (key 87): the start offsets of share partitions (KIP-932). Version 1 adds the count of
+//! records whose delivery is complete (KIP-1226).
 
 use bytestring::ByteString;
 
@@ -7,7 +7,7 @@ use super::read_share_group_state::ReadStateTopic;
 use crate::Uuid;
 use crate::wire::Message;
 
-/// Names the partitions. Their leader epochs are not looked at.
+/// Reads a summary of share partitions. The leader epochs in the request are ignored.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = ReadShareGroupStateSummary, versions = "0-1", flexible = "0+")]
 pub struct ReadShareGroupStateSummaryRequest {
@@ -17,7 +17,7 @@ pub struct ReadShareGroupStateSummaryRequest {
     pub topics: Vec<ReadStateTopic>,
 }
 
-/// How far the group is.
+/// The summary of each share partition.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = ReadShareGroupStateSummary, versions = "0-1", flexible = "0+")]
 pub struct ReadShareGroupStateSummaryResponse {
@@ -39,17 +39,17 @@ pub struct StateSummaryResult {
 pub struct PartitionStateSummary {
     /// Index of the partition.
     pub partition: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The same in words.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
-    /// Grows when the offsets of the group are set by hand.
+    /// The state epoch, which increases when the group's offsets are reset.
     pub state_epoch: i32,
-    /// Epoch of the last leader that asked or wrote.
+    /// The epoch of the last leader that read or wrote the state.
     pub leader_epoch: i32,
-    /// The first offset that is not done with; -1 if unknown.
+    /// The share partition's start offset, or -1 if unknown.
     pub start_offset: i64,
-    /// Records behind that which are done with, -1 if unknown.
+    /// The number of records from `start_offset` onwards whose delivery is complete, or -1 if unknown.
     #[field(versions = "1+", default = "-1")]
     pub delivery_complete_count: i32,
 }

@@ -1,30 +1,30 @@
-//! RemoveRaftVoter (key 81): taking the vote of a controller (KIP-853).
+//! RemoveRaftVoter (key 81): removes a controller from the voter set (KIP-853).
 
 use bytestring::ByteString;
 
 use crate::Uuid;
 use crate::wire::Message;
 
-/// Takes a voter out of the metadata quorum.
+/// Removes a voter from the metadata quorum.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = RemoveRaftVoter, versions = "0", flexible = "0+")]
 pub struct RemoveRaftVoterRequest {
-    /// The cluster that is meant; null for whichever is asked.
+    /// The expected cluster id, or null to skip the check.
     pub cluster_id: Option<ByteString>,
     /// Id of the node.
     pub voter_id: i32,
-    /// Id of the directory that its metadata log is in.
+    /// The id of the voter's metadata log directory.
     pub voter_directory_id: Uuid,
 }
 
-/// Whether the voter was taken out.
+/// The result of RemoveRaftVoter.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = RemoveRaftVoter, versions = "0", flexible = "0+")]
 pub struct RemoveRaftVoterResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// What went wrong in words; null for nothing.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
 }

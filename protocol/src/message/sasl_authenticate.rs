@@ -1,29 +1,29 @@
-//! SaslAuthenticate (key 36): what client and broker say to each other so that the client proves who it is.
+//! SaslAuthenticate (key 36): carries the SASL authentication exchange.
 
 use bytes::Bytes;
 use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// A token of the client (KIP-152).
+/// Sends a SASL token to the broker (KIP-152).
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = SaslAuthenticate, versions = "0-2", flexible = "2+")]
 pub struct SaslAuthenticateRequest {
-    /// What the mechanism has the client say.
+    /// The client's token, as defined by the mechanism.
     pub auth_bytes: Bytes,
 }
 
-/// The answer to it.
+/// The broker's next SASL token, or an error.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = SaslAuthenticate, versions = "0-2", flexible = "2+")]
 pub struct SaslAuthenticateResponse {
-    /// 0 when all is well.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The error in words.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
-    /// What the mechanism has the broker say.
+    /// The broker's token, as defined by the mechanism.
     pub auth_bytes: Bytes,
-    /// After so many ms the client has to prove who it is again (KIP-368); 0 for never.
+    /// The time in ms after which the client must re-authenticate (KIP-368); 0 for never.
     #[field(versions = "1+")]
     pub session_lifetime_ms: i64,
 }

@@ -1,23 +1,23 @@
-//! SaslHandshake (key 17): by which mechanism the client is going to prove who it is.
+//! SaslHandshake (key 17): negotiates the SASL mechanism.
 
 use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Names a mechanism (KIP-43).
+/// Selects a SASL mechanism (KIP-43).
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = SaslHandshake, versions = "0-1")]
 pub struct SaslHandshakeRequest {
-    /// Its name, such as `SCRAM-SHA-512`.
+    /// The mechanism name, such as `SCRAM-SHA-512`.
     pub mechanism: ByteString,
 }
 
-/// Whether the mechanism is served.
+/// Reports whether the mechanism is enabled.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = SaslHandshake, versions = "0-1")]
 pub struct SaslHandshakeResponse {
-    /// 0 when it is.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// Those that are.
+    /// The enabled mechanisms.
     pub mechanisms: Vec<ByteString>,
 }

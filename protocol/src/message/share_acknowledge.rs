@@ -1,5 +1,5 @@
-//! ShareAcknowledge (key 79): what became of records that a member of a share group was given (KIP-932). Version 2 can ask for more time
-//! (KIP-1222).
+//! ShareAcknowledge (key 79): acknowledges records that a share group member acquired (KIP-932). Version 2 can renew
+//! acquisition locks (KIP-1222).
 
 use bytestring::ByteString;
 
@@ -7,7 +7,7 @@ use super::fetch::{LeaderIdAndEpoch, NodeEndpoint};
 use crate::Uuid;
 use crate::wire::Message;
 
-/// Says what became of records.
+/// Acknowledges records.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = ShareAcknowledge, versions = "1-2", flexible = "0+")]
 pub struct ShareAcknowledgeRequest {
@@ -17,7 +17,7 @@ pub struct ShareAcknowledgeRequest {
     pub member_id: Option<ByteString>,
     /// Epoch of the share session; -1 ends it.
     pub share_session_epoch: i32,
-    /// Some of the acknowledgements ask for more time.
+    /// Whether any acknowledgement renews an acquisition lock.
     #[field(versions = "2+")]
     pub is_renew_ack: bool,
     /// The topics.
@@ -38,37 +38,37 @@ pub struct AcknowledgeTopic {
 pub struct AcknowledgePartition {
     /// Index of the partition.
     pub partition_index: i32,
-    /// What became of which records.
+    /// The acknowledgements, by offset range.
     pub acknowledgement_batches: Vec<AcknowledgementBatch>,
 }
 
-/// Records that lie side by side.
+/// The acknowledgement of a contiguous range of records.
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct AcknowledgementBatch {
-    /// Offset of the first.
+    /// The first offset of the range.
     pub first_offset: i64,
-    /// Offset of the last.
+    /// The last offset of the range, inclusive.
     pub last_offset: i64,
-    /// One for all of them, or one for each: 0 there is no such record, 1 accept, 2 release, 3 reject, 4 more time.
+    /// One type for the whole range, or one per offset: 0 gap, 1 accept, 2 release, 3 reject, 4 renew.
     pub acknowledge_types: Vec<i8>,
 }
 
-/// What became of each partition.
+/// The result for each partition.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = ShareAcknowledge, versions = "1-2", flexible = "0+")]
 pub struct ShareAcknowledgeResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The same in words.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
-    /// For how long a member has the records it was given, ms.
+    /// How long acquired records stay locked, in ms.
     #[field(versions = "2+")]
     pub acquisition_lock_timeout_ms: i32,
     /// The topics.
     pub responses: Vec<AcknowledgedTopic>,
-    /// Where leaders are that the client should turn to.
+    /// Addresses of the brokers named in `current_leader`.
     pub node_endpoints: Vec<NodeEndpoint>,
 }
 
@@ -86,10 +86,10 @@ pub struct AcknowledgedTopic {
 pub struct AcknowledgedPartition {
     /// Index of the partition.
     pub partition_index: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The same in words.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
-    /// The leader that the client should turn to, if it is another one.
+    /// The current leader, if the client should switch to it.
     pub current_leader: LeaderIdAndEpoch,
 }

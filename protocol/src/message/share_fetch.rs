@@ -1,5 +1,5 @@
-//! ShareFetch (key 78): records for a member of a share group, and what became of those that it had (KIP-932). Version 2 can keep to the number of
-//! records asked for (KIP-1206), and can ask for more time (KIP-1222).
+//! ShareFetch (key 78): acquires records for a share group member and acknowledges earlier ones (KIP-932). Version 2
+//! adds a strict record limit (KIP-1206) and lock renewal (KIP-1222).
 
 use bytestring::ByteString;
 
@@ -8,7 +8,7 @@ use super::share_acknowledge::AcknowledgementBatch;
 use crate::Uuid;
 use crate::wire::{Message, Records};
 
-/// Asks for records.
+/// Fetches and acknowledges records.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = ShareFetch, versions = "1-2", flexible = "0+")]
 pub struct ShareFetchRequest {
@@ -20,24 +20,24 @@ pub struct ShareFetchRequest {
     pub share_session_epoch: i32,
     /// How long to wait for `min_bytes`, ms.
     pub max_wait_ms: i32,
-    /// Bytes that are worth an answer.
+    /// The minimum bytes to accumulate before responding.
     pub min_bytes: i32,
-    /// Bytes of the whole answer, about.
+    /// A soft limit on the bytes in the response.
     #[field(default = "i32::MAX")]
     pub max_bytes: i32,
-    /// Records of the whole answer; whole batches may exceed it.
+    /// The maximum records in the response. It may be exceeded to align with batch boundaries.
     pub max_records: i32,
-    /// Records that are acknowledged together, about.
+    /// The preferred number of records per acquired and acknowledged batch.
     pub batch_size: i32,
-    /// 0 gives whole batches, 1 keeps to `max_records`.
+    /// 0 acquires whole batches, 1 enforces `max_records` strictly.
     #[field(versions = "2+")]
     pub share_acquire_mode: i8,
-    /// Some of the acknowledgements ask for more time.
+    /// Whether any acknowledgement renews an acquisition lock.
     #[field(versions = "2+")]
     pub is_renew_ack: bool,
-    /// Topics that come into the session, or have something acknowledged.
+    /// The topics that join the session or carry acknowledgements.
     pub topics: Vec<ShareFetchTopic>,
-    /// Topics that leave the session.
+    /// The partitions to remove from the session, by topic.
     pub forgotten_topics_data: Vec<ForgottenShareTopic>,
 }
 
@@ -55,7 +55,7 @@ pub struct ShareFetchTopic {
 pub struct ShareFetchPartition {
     /// Index of the partition.
     pub partition_index: i32,
-    /// What became of which records.
+    /// The acknowledgements, by offset range.
     pub acknowledgement_batches: Vec<AcknowledgementBatch>,
 }
 
@@ -72,17 +72,17 @@ pub struct ForgottenShareTopic {
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = ShareFetch, versions = "1-2", flexible = "0+")]
 pub struct ShareFetchResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The same in words.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
-    /// For how long the member has the records, ms.
+    /// How long acquired records stay locked, in ms.
     pub acquisition_lock_timeout_ms: i32,
     /// The topics.
     pub responses: Vec<ShareFetchedTopic>,
-    /// Where leaders are that the client should turn to.
+    /// Addresses of the brokers named in `current_leader`.
     pub node_endpoints: Vec<NodeEndpoint>,
 }
 
@@ -100,29 +100,29 @@ pub struct ShareFetchedTopic {
 pub struct ShareFetchedPartition {
     /// Index of the partition.
     pub partition_index: i32,
-    /// What went wrong with fetching; 0 for nothing.
+    /// The fetch error code, or 0 on success.
     pub error_code: i16,
-    /// The same in words.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
-    /// What went wrong with the acknowledgements; 0 for nothing.
+    /// The acknowledgement error code, or 0 on success.
     pub acknowledge_error_code: i16,
-    /// The same in words.
+    /// The error message, or null.
     pub acknowledge_error_message: Option<ByteString>,
-    /// The leader that the client should turn to, if it is another one.
+    /// The current leader, if the client should switch to it.
     pub current_leader: LeaderIdAndEpoch,
-    /// Record batches. Only what `acquired_records` names in them is for the member.
+    /// Record batches. The member may process only the offsets in `acquired_records`.
     pub records: Option<Records>,
-    /// The records that the member has now.
+    /// The records that the member acquired.
     pub acquired_records: Vec<AcquiredRecords>,
 }
 
-/// Records that lie side by side.
+/// A contiguous range of acquired records.
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct AcquiredRecords {
-    /// Offset of the first.
+    /// The first offset of the range.
     pub first_offset: i64,
-    /// Offset of the last.
+    /// The last offset of the range, inclusive.
     pub last_offset: i64,
-    /// How often they were given to somebody, this time included.
+    /// The number of deliveries, including this one.
     pub delivery_count: i16,
 }

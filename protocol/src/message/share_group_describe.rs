@@ -5,13 +5,13 @@ use bytestring::ByteString;
 use super::consumer_group_describe::DescribedAssignment;
 use crate::wire::Message;
 
-/// Asks for groups.
+/// Describes groups.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = ShareGroupDescribe, versions = "1", flexible = "0+")]
 pub struct ShareGroupDescribeRequest {
     /// Ids of the groups.
     pub group_ids: Vec<ByteString>,
-    /// Whether to say what the client may do with each group.
+    /// Whether to include the authorized operations for each group.
     pub include_authorized_operations: bool,
 }
 
@@ -19,32 +19,32 @@ pub struct ShareGroupDescribeRequest {
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = ShareGroupDescribe, versions = "1", flexible = "0+")]
 pub struct ShareGroupDescribeResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// The groups, in the order asked.
+    /// The groups, in request order.
     pub groups: Vec<DescribedShareGroup>,
 }
 
 /// One of [`ShareGroupDescribeResponse::groups`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct DescribedShareGroup {
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The same in words.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
     /// Id of the group.
     pub group_id: ByteString,
-    /// Name of its state, empty if unknown.
+    /// The group state, or empty if unknown.
     pub group_state: ByteString,
     /// Epoch of the group.
     pub group_epoch: i32,
     /// Epoch for which partitions were assigned.
     pub assignment_epoch: i32,
-    /// Who assigns.
+    /// The name of the assignor.
     pub assignor_name: ByteString,
     /// The members.
     pub members: Vec<DescribedShareMember>,
-    /// What the client may do with the group, as bits.
+    /// A bit field of the authorized operations on the group.
     #[field(default = "i32::MIN")]
     pub authorized_operations: i32,
 }
@@ -64,6 +64,6 @@ pub struct DescribedShareMember {
     pub client_host: ByteString,
     /// Topics subscribed to.
     pub subscribed_topic_names: Vec<ByteString>,
-    /// The partitions that it fetches from.
+    /// The member's assignment.
     pub assignment: DescribedAssignment,
 }

@@ -7,7 +7,7 @@ use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Asks for the member's assignment; the leader brings those of all.
+/// Fetches the member's assignment. The leader's request also supplies all assignments.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = SyncGroup, versions = "0-5", flexible = "4+")]
 pub struct SyncGroupRequest {
@@ -15,27 +15,27 @@ pub struct SyncGroupRequest {
     pub group_id: ByteString,
     /// Generation of the group.
     pub generation_id: i32,
-    /// Id that the coordinator gave to the member; empty for a member that has none yet.
+    /// The member id assigned by the coordinator; empty if there is none yet.
     pub member_id: ByteString,
     /// Configured id of a static member; null for a dynamic one.
     #[field(versions = "3+")]
     pub group_instance_id: Option<ByteString>,
-    /// The protocol type as the member knows it; null before version 5.
+    /// The protocol type that the member expects; null before version 5.
     #[field(versions = "5+")]
     pub protocol_type: Option<ByteString>,
-    /// The protocol as the member knows it; null before version 5.
+    /// The protocol name that the member expects; null before version 5.
     #[field(versions = "5+")]
     pub protocol_name: Option<ByteString>,
-    /// What each member is to get, from the leader only.
+    /// Each member's assignment. Only the leader sends these.
     pub assignments: Vec<SyncGroupRequestAssignment>,
 }
 
 /// One of [`SyncGroupRequest::assignments`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct SyncGroupRequestAssignment {
-    /// Id that the coordinator gave to the member; empty for a member that has none yet.
+    /// The member id assigned by the coordinator; empty if there is none yet.
     pub member_id: ByteString,
-    /// The assignment of the member; its format is the protocol's.
+    /// The member's assignment, in a protocol-specific format.
     pub assignment: Bytes,
 }
 
@@ -43,17 +43,17 @@ pub struct SyncGroupRequestAssignment {
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = SyncGroup, versions = "0-5", flexible = "4+")]
 pub struct SyncGroupResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     #[field(versions = "1+")]
     pub throttle_time_ms: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// What kind of group it is, e.g. `consumer` or `connect`.
+    /// The group's protocol type, e.g. `consumer` or `connect`.
     #[field(versions = "5+")]
     pub protocol_type: Option<ByteString>,
-    /// The protocol that the group agreed on.
+    /// The group's selected protocol.
     #[field(versions = "5+")]
     pub protocol_name: Option<ByteString>,
-    /// The assignment of the member; its format is the protocol's.
+    /// The member's assignment, in a protocol-specific format.
     pub assignment: Bytes,
 }

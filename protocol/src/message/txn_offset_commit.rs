@@ -1,13 +1,14 @@
-//! TxnOffsetCommit (key 28): committing offsets of a group with a transaction.
+//! TxnOffsetCommit (key 28): commits a group's offsets as part of a transaction.
 //!
-//! Version 3 names the member (KIP-447), 5 takes the offsets into the transaction by itself (KIP-890), 6 names topics by id (KIP-1319).
+//! Version 3 identifies the member (KIP-447), 5 adds the offsets to the transaction implicitly (KIP-890), and 6
+//! identifies topics by id (KIP-1319).
 
 use bytestring::ByteString;
 
 use crate::Uuid;
 use crate::wire::Message;
 
-/// Commits offsets once a transaction is committed.
+/// Writes offsets that take effect when the transaction commits.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = TxnOffsetCommit, versions = "0-6", flexible = "3+")]
 pub struct TxnOffsetCommitRequest {
@@ -22,7 +23,7 @@ pub struct TxnOffsetCommitRequest {
     /// Generation of the classic group, or epoch of the member of a consumer group; -1 for none.
     #[field(versions = "3+", default = "-1")]
     pub generation_id: i32,
-    /// Id that the coordinator gave to the member; empty for none.
+    /// The member id assigned by the coordinator, or empty.
     #[field(versions = "3+")]
     pub member_id: ByteString,
     /// Configured id of a static member; null for a dynamic one.
@@ -59,11 +60,11 @@ pub struct TxnOffsetCommitRequestPartition {
     pub committed_metadata: Option<ByteString>,
 }
 
-/// What became of each partition.
+/// The result for each partition.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = TxnOffsetCommit, versions = "0-6", flexible = "3+")]
 pub struct TxnOffsetCommitResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
     /// The topics.
     pub topics: Vec<TxnOffsetCommitResponseTopic>,
@@ -87,6 +88,6 @@ pub struct TxnOffsetCommitResponseTopic {
 pub struct TxnOffsetCommitResponsePartition {
     /// Index of the partition.
     pub partition_index: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
 }

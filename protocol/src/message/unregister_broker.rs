@@ -1,10 +1,10 @@
-//! UnregisterBroker (key 64): forgetting a broker that will not come back.
+//! UnregisterBroker (key 64): unregisters a decommissioned broker.
 
 use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Takes a broker out of the cluster.
+/// Removes a broker's registration.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = UnregisterBroker, versions = "0", flexible = "0+")]
 pub struct UnregisterBrokerRequest {
@@ -12,14 +12,14 @@ pub struct UnregisterBrokerRequest {
     pub broker_id: i32,
 }
 
-/// Whether the broker was taken out.
+/// The result of UnregisterBroker.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = UnregisterBroker, versions = "0", flexible = "0+")]
 pub struct UnregisterBrokerResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// What went wrong in words; null for nothing.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
 }

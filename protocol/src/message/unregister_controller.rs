@@ -1,10 +1,10 @@
-//! UnregisterController (key 94): forgetting a controller that will not come back.
+//! UnregisterController (key 94): unregisters a decommissioned controller.
 
 use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// Takes the registration of a controller out of the cluster.
+/// Removes a controller's registration.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = UnregisterController, versions = "0", flexible = "0+")]
 pub struct UnregisterControllerRequest {
@@ -12,14 +12,14 @@ pub struct UnregisterControllerRequest {
     pub controller_id: i32,
 }
 
-/// Whether the controller was taken out.
+/// The result of UnregisterController.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = UnregisterController, versions = "0", flexible = "0+")]
 pub struct UnregisterControllerResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// What went wrong in words; null for nothing.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
 }

@@ -1,6 +1,6 @@
-//! UpdateFeatures (key 57): changing finalized feature levels.
+//! UpdateFeatures (key 57): changes finalized feature levels (KIP-584).
 //!
-//! Version 1 can only check (KIP-584), 2 has no result per feature.
+//! Version 1 adds `validate_only`. Version 2 drops the per-feature results.
 
 use bytestring::ByteString;
 
@@ -10,12 +10,12 @@ use crate::wire::Message;
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = UpdateFeatures, versions = "0-2", flexible = "0+")]
 pub struct UpdateFeaturesRequest {
-    /// How long the broker may take, ms.
+    /// The request timeout in ms.
     #[field(default = "60000")]
     pub timeout_ms: i32,
     /// The features to change.
     pub feature_updates: Vec<FeatureUpdateKey>,
-    /// Whether the request is only checked and nothing is changed.
+    /// Whether to only validate the request, without applying it.
     #[field(versions = "1+")]
     pub validate_only: bool,
 }
@@ -25,9 +25,9 @@ pub struct UpdateFeaturesRequest {
 pub struct FeatureUpdateKey {
     /// Name of the feature.
     pub feature: ByteString,
-    /// The level to finalize; 0 takes the feature back.
+    /// The level to finalize; 0 disables the feature.
     pub max_version_level: i16,
-    /// 1 upgrade only, 2 downgrade without loss, 3 downgrade even with loss.
+    /// 1 upgrade only, 2 safe (lossless) downgrade, 3 unsafe (lossy) downgrade.
     #[field(versions = "1+", default = "1")]
     pub upgrade_type: i8,
     /// Whether the level may be lowered.
@@ -35,17 +35,17 @@ pub struct FeatureUpdateKey {
     pub allow_downgrade: bool,
 }
 
-/// Whether the features were changed.
+/// The result of UpdateFeatures.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = UpdateFeatures, versions = "0-2", flexible = "0+")]
 pub struct UpdateFeaturesResponse {
-    /// How long the broker holds the client back because of a quota, ms.
+    /// How long the client is throttled for exceeding a quota, in ms.
     pub throttle_time_ms: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// What went wrong in words; null for nothing.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
-    /// One answer per feature, before version 2.
+    /// One result per feature, before version 2.
     #[field(versions = "0-1")]
     pub results: Vec<UpdatableFeatureResult>,
 }
@@ -55,8 +55,8 @@ pub struct UpdateFeaturesResponse {
 pub struct UpdatableFeatureResult {
     /// Name of the feature.
     pub feature: ByteString,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// What went wrong in words; null for nothing.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
 }

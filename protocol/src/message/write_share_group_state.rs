@@ -1,12 +1,12 @@
-//! WriteShareGroupState (key 85): the leader of a partition has the share coordinator remember what became of records (KIP-932). Version 1 also
-//! says how many are done with (KIP-1226).
+//! WriteShareGroupState (key 85): a partition leader persists delivery state on the share coordinator (KIP-932).
+//! Version 1 adds the count of records whose delivery is complete (KIP-1226).
 
 use bytestring::ByteString;
 
 use crate::Uuid;
 use crate::wire::Message;
 
-/// Tells what has changed.
+/// Writes state changes of share partitions.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = WriteShareGroupState, versions = "0-1", flexible = "0+")]
 pub struct WriteShareGroupStateRequest {
@@ -30,33 +30,33 @@ pub struct WriteStateTopic {
 pub struct WriteStatePartition {
     /// Index of the partition.
     pub partition: i32,
-    /// Grows when the offsets of the group are set by hand.
+    /// The state epoch, which increases when the group's offsets are reset.
     pub state_epoch: i32,
     /// Epoch of the leader that writes.
     pub leader_epoch: i32,
-    /// The first offset that is not done with; -1 if that is as it was.
+    /// The share partition's start offset, or -1 if unchanged.
     pub start_offset: i64,
-    /// Records behind `start_offset` that are done with, -1 if unknown.
+    /// The number of records from `start_offset` onwards whose delivery is complete, or -1 if unknown.
     #[field(versions = "1+", default = "-1")]
     pub delivery_complete_count: i32,
-    /// Records that have another state.
+    /// The records whose state changed.
     pub state_batches: Vec<StateBatch>,
 }
 
-/// Records that lie side by side and have the same state.
+/// A contiguous range of records with the same delivery state.
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct StateBatch {
-    /// Offset of the first.
+    /// The first offset of the range.
     pub first_offset: i64,
-    /// Offset of the last.
+    /// The last offset of the range, inclusive.
     pub last_offset: i64,
     /// 0 available, 2 acknowledged, 4 archived.
     pub delivery_state: i8,
-    /// How often they were given to somebody.
+    /// The number of deliveries.
     pub delivery_count: i16,
 }
 
-/// What became of each partition.
+/// The result for each partition.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = WriteShareGroupState, versions = "0-1", flexible = "0+")]
 pub struct WriteShareGroupStateResponse {
@@ -64,7 +64,7 @@ pub struct WriteShareGroupStateResponse {
     pub results: Vec<StateResult>,
 }
 
-/// What became of the partitions of a topic.
+/// The results for the partitions of one topic.
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct StateResult {
     /// Id of the topic.
@@ -78,8 +78,8 @@ pub struct StateResult {
 pub struct PartitionStateResult {
     /// Index of the partition.
     pub partition: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
-    /// The same in words.
+    /// The error message, or null.
     pub error_message: Option<ByteString>,
 }

@@ -1,7 +1,7 @@
-//! WriteTxnMarkers (key 27): writing the ends of transactions into their partitions. Comes from transaction coordinators, and from
-//! the tool that ends transactions nobody knows of any more.
+//! WriteTxnMarkers (key 27): writes commit and abort markers to partitions. Sent by transaction coordinators, and by
+//! the admin tool that aborts hanging transactions.
 //!
-//! Version 2 tells the rules that the transaction follows (KIP-1228).
+//! Version 2 adds the transaction version (KIP-1228).
 
 use bytestring::ByteString;
 
@@ -22,13 +22,13 @@ pub struct WritableTxnMarker {
     pub producer_id: i64,
     /// Epoch of the producer.
     pub producer_epoch: i16,
-    /// The transaction is committed; else it is aborted.
+    /// True to commit, false to abort.
     pub transaction_result: bool,
     /// The partitions, by topic.
     pub topics: Vec<WritableTxnMarkerTopic>,
     /// Leader epoch of the coordinator's partition.
     pub coordinator_epoch: i32,
-    /// From 2 on a marker has a later epoch than the records of its transaction.
+    /// The transaction protocol version. From version 2, a marker has a higher epoch than its transaction's records.
     #[field(versions = "2+")]
     pub transaction_version: i8,
 }
@@ -42,7 +42,7 @@ pub struct WritableTxnMarkerTopic {
     pub partition_indexes: Vec<i32>,
 }
 
-/// What became of each marker.
+/// The result for each marker.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(key = WriteTxnMarkers, versions = "1-2", flexible = "1+")]
 pub struct WriteTxnMarkersResponse {
@@ -73,6 +73,6 @@ pub struct WritableTxnMarkerTopicResult {
 pub struct WritableTxnMarkerPartitionResult {
     /// Index of the partition.
     pub partition_index: i32,
-    /// What went wrong; 0 for nothing.
+    /// The error code, or 0 on success.
     pub error_code: i16,
 }

@@ -6,11 +6,11 @@ use super::{
     TimestampType, Validation, validate,
 };
 
-/// One v2 record batch: the 61 header bytes, which the leader may change, and the records behind them as a shared slice of
-/// the buffer they came in.
+/// One v2 record batch: a 61-byte header, which the leader may modify, and the records as a shared slice of the source
+/// buffer.
 ///
-/// Nothing but the header is ever copied: a batch read from a socket, appended to a segment and sent to a consumer stays the
-/// same `body`.
+/// Only the header is ever copied. The same `body` is read from the socket, appended to a segment and sent to
+/// consumers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Batch {
     header: BatchHeader,
@@ -19,20 +19,20 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// A batch from bytes that hold exactly it. Checks lengths and magic, neither CRC nor content.
+    /// Parses exactly one batch. Checks lengths and magic, but not the CRC or records.
     ///
     /// # Errors
-    /// As [`BatchHeader::parse`]; [`BatchError::InvalidLength`] when bytes are left behind the batch.
+    /// See [`BatchHeader::parse`]. Returns [`BatchError::InvalidLength`] if bytes follow the batch.
     pub fn parse(bytes: Bytes) -> Result<Self, BatchError> {
         let mut rest = bytes;
         let batch = Self::read(&mut rest)?;
         if rest.is_empty() { Ok(batch) } else { Err(BatchError::InvalidLength { length: batch.header.batch_length }) }
     }
 
-    /// Cuts the first batch off `bytes`, which moves behind it. On error `bytes` stays as it was.
+    /// Reads the first batch and advances `bytes` past it. On error, `bytes` is unchanged.
     ///
     /// # Errors
-    /// As [`BatchHeader::parse`]; [`BatchError::Truncated`] when the batch is longer than `bytes`.
+    /// See [`BatchHeader::parse`]. Returns [`BatchError::Truncated`] if the batch is longer than `bytes`.
     pub fn read(bytes: &mut Bytes) -> Result<Self, BatchError> {
         let header = BatchHeader::parse(bytes)?;
         let size = header.size();
@@ -45,37 +45,37 @@ impl Batch {
         Ok(Self { header, head, body })
     }
 
-    /// The parsed header; always equal to what [`head`](Self::head) says.
+    /// Returns the parsed header, which always matches [`head`](Self::head).
     pub fn header(&self) -> &BatchHeader {
         &self.header
     }
 
-    /// The header as bytes.
+    /// Returns the encoded header.
     pub fn head(&self) -> &[u8; BATCH_HEADER_LEN] {
         &self.head
     }
 
-    /// The records as bytes, compressed as the header says.
+    /// Returns the encoded records, compressed with the header's codec.
     pub fn body(&self) -> &Bytes {
         &self.body
     }
 
-    /// Bytes of the whole batch.
+    /// Returns the size of the whole batch in bytes.
     pub fn size(&self) -> usize {
         BATCH_HEADER_LEN + self.body.len()
     }
 
-    /// Header and records, for a vectored write.
+    /// Returns the header and records, for a vectored write.
     pub fn chunks(&self) -> [&[u8]; 2] {
         [&self.head, &self.body]
     }
 
-    /// Header (copied) and records (shared), for a reply that outlives the batch.
+    /// Returns the header (copied) and records (shared), for a response that outlives the batch.
     pub fn to_chunks(&self) -> [Bytes; 2] {
         [Bytes::copy_from_slice(&self.head), self.body.clone()]
     }
 
-    /// The whole batch in one new buffer. Copies: for tests and small batches.
+    /// Copies the whole batch into one buffer. Meant for tests and small batches.
     pub fn to_bytes(&self) -> Bytes {
         Bytes::from(self.chunks().concat())
     }
@@ -93,10 +93,11 @@ impl Batch {
         }
     }
 
-    /// Sets base offset and leader epoch. Both lie outside the CRC.
+    /// Sets the base offset and leader epoch. The CRC covers neither.
     ///
     /// # Errors
-    /// [`HeaderFault::OffsetOverflow`] when the last offset would leave `0..i64::MAX`; the batch is unchanged then.
+    /// Returns [`HeaderFault::OffsetOverflow`], leaving the batch unchanged, if an offset would fall outside
+    /// `0..i64::MAX`.
     pub fn assign(&mut self, base_offset: i64, leader_epoch: i32) -> Result<(), BatchError> {
         let last = base_offset.checked_add(i64::from(self.header.last_offset_delta));
         if base_offset < 0 || last.is_none_or(|last| last < base_offset || last == i64::MAX) {
@@ -109,13 +110,13 @@ impl Batch {
         Ok(())
     }
 
-    /// Turns the batch into one with log append time: every record then has time stamp `now_ms`. Recomputes the CRC, so
-    /// verify the old one first.
+    /// Switches the batch to LogAppendTime, giving every record the timestamp `now_ms`. Recomputes the CRC, so verify
+    /// the old one first.
     pub fn set_log_append_time(&mut self, now_ms: i64) {
         self.set_time(TimestampType::LogAppendTime, now_ms);
     }
 
-    /// Corrects the maximum of producer-set time stamps (see [`RecordStats::max_timestamp`]). Recomputes the CRC.
+    /// Corrects the maximum timestamp of a CreateTime batch (see [`RecordStats::max_timestamp`]). Recomputes the CRC.
     pub fn set_max_timestamp(&mut self, max_timestamp: i64) {
         self.set_time(TimestampType::CreateTime, max_timestamp);
     }
@@ -129,8 +130,8 @@ impl Batch {
         self.seal();
     }
 
-    /// The batch without its records: what the log cleaner leaves of a producer's last batch, so that its sequence numbers
-    /// and the offset range stay known.
+    /// Returns the batch without its records. The log cleaner keeps a producer's last batch in this form to preserve
+    /// its sequence numbers and offset range.
     #[must_use]
     pub fn emptied(&self) -> Self {
         let mut empty = self.clone();
@@ -142,16 +143,16 @@ impl Batch {
         empty
     }
 
-    /// The records one after the other, inflated as a stream. Slices of `body` when the batch is not compressed, else one
-    /// buffer per record. Errors (also an unknown codec) come as items; nothing follows an error.
+    /// Iterates over the records, decompressing as it goes. Uncompressed records are slices of `body`; compressed ones
+    /// get a buffer each. An error, including an unknown codec, is yielded as the last item.
     pub fn records(&self, limits: Limits) -> RecordIter {
         RecordIter::new(self, limits)
     }
 
-    /// Walks through all records without keeping any: see [`Validation`].
+    /// Validates all records without retaining them. See [`Validation`].
     ///
     /// # Errors
-    /// Any of [`BatchError`] but those about length and CRC.
+    /// Returns any [`BatchError`] except those for the batch length and CRC.
     pub fn validate_records(&self, rules: Validation) -> Result<RecordStats, BatchError> {
         validate::validate(self, rules)
     }
@@ -177,19 +178,19 @@ impl Batch {
     }
 }
 
-/// Cuts a record set into batches. Checks lengths and magic only. After an error nothing more comes.
+/// Splits a record set into batches, checking only lengths and magic. Stops after an error.
 pub fn split(bytes: &Bytes) -> Split {
     Split { rest: bytes.clone() }
 }
 
-/// Iterator of [`split`].
+/// The iterator returned by [`split`].
 #[derive(Debug, Clone)]
 pub struct Split {
     rest: Bytes,
 }
 
 impl Split {
-    /// The bytes that have not been cut yet: empty after the last batch.
+    /// Returns the unread bytes, which are empty after the last batch.
     pub fn rest(&self) -> &Bytes {
         &self.rest
     }

@@ -7,7 +7,7 @@ use super::{
     NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP, RecordHeader, TimestampType,
 };
 
-/// The header fields of a batch to be built. The default is an uncompressed batch of a producer without id.
+/// The header fields of a new batch. The default is uncompressed, without a producer id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BatchOptions {
     /// Codec of the records.
@@ -24,15 +24,15 @@ pub struct BatchOptions {
     pub producer_epoch: i16,
     /// Sequence number of the first record or -1.
     pub base_sequence: i32,
-    /// Part of a transaction.
+    /// Whether the batch is part of a transaction.
     pub transactional: bool,
-    /// Holds control records.
+    /// Whether the batch holds control records.
     pub control: bool,
-    /// Makes it a batch with this log append time (milliseconds); `None` keeps the records' own time stamps.
+    /// The log append time in milliseconds, or `None` to keep the records' own timestamps.
     pub log_append_time_ms: Option<i64>,
     /// Delete horizon (milliseconds), set by the log cleaner.
     pub delete_horizon_ms: Option<i64>,
-    /// Last offset of the batch where it lies behind the last record, as after compaction.
+    /// The batch's last offset if it is beyond the last record, as after compaction.
     pub last_offset: Option<i64>,
 }
 
@@ -56,8 +56,8 @@ impl Default for BatchOptions {
 }
 
 impl BatchOptions {
-    /// The options that rebuild a batch with this header from some of its records, as the log cleaner does: same offsets,
-    /// producer and flags, same codec at its default level.
+    /// Returns options for rebuilding a batch from a subset of its records, as the log cleaner does. Keeps the offsets,
+    /// producer, flags and codec, with the default compression level.
     ///
     /// # Errors
     /// [`BatchError::UnsupportedCompression`].
@@ -94,7 +94,7 @@ impl BatchOptions {
 /// A record to be written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct NewRecord<'a> {
-    /// Time stamp in milliseconds, -1 for none.
+    /// The timestamp in milliseconds, or -1 for none.
     pub timestamp: i64,
     /// Key.
     pub key: Option<&'a [u8]>,
@@ -107,19 +107,19 @@ pub struct NewRecord<'a> {
 /// Why a batch could not be built.
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
-    /// A batch with all its overhead has at most `i32::MAX` bytes.
+    /// The batch, including overhead, exceeds `i32::MAX` bytes.
     #[error("record batch exceeds 2 GiB")]
     TooLarge,
-    /// Offsets must grow and stay within `i32::MAX` of the base offset.
-    #[error("offset {offset} does not fit the batch")]
+    /// Offsets must increase and stay within `i32::MAX` of the base offset.
+    #[error("offset {offset} is out of order or out of range for the batch")]
     Offset {
-        /// The refused offset.
+        /// The rejected offset.
         offset: i64,
     },
     /// Not returned: timestamp deltas wrap. Kept for existing callers.
-    #[error("time stamp {timestamp} is too far from the first one of the batch")]
+    #[error("timestamp {timestamp} is too far from the batch's base timestamp")]
     Timestamp {
-        /// The refused time stamp.
+        /// The rejected timestamp.
         timestamp: i64,
     },
     /// The codec failed.
@@ -131,7 +131,7 @@ pub enum BuildError {
 #[derive(Debug, Clone)]
 pub struct BatchBuilder {
     options: BatchOptions,
-    /// Room for the header, then the records.
+    /// Space for the header, followed by the records.
     buffer: Vec<u8>,
     base_timestamp: Option<i64>,
     max_timestamp: i64,
@@ -140,7 +140,7 @@ pub struct BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// An empty batch.
+    /// Starts an empty batch.
     pub fn new(options: BatchOptions) -> Self {
         let base_timestamp = options.delete_horizon_ms;
         let buffer = vec![0; BATCH_HEADER_LEN];
@@ -150,16 +150,16 @@ impl BatchBuilder {
     /// Appends a record at the next offset.
     ///
     /// # Errors
-    /// [`BuildError`]; the builder is unchanged then.
+    /// Returns [`BuildError`] and leaves the builder unchanged.
     pub fn push(&mut self, record: NewRecord<'_>) -> Result<(), BuildError> {
         let delta = i64::from(self.last_delta) + 1;
         self.push_at(self.options.base_offset.saturating_add(delta), record)
     }
 
-    /// Appends a record at `offset`, which must lie behind the last one.
+    /// Appends a record at `offset`, which must be greater than the previous one.
     ///
     /// # Errors
-    /// [`BuildError`]; the builder is unchanged then.
+    /// Returns [`BuildError`] and leaves the builder unchanged.
     pub fn push_at(&mut self, offset: i64, record: NewRecord<'_>) -> Result<(), BuildError> {
         let delta = offset.checked_sub(self.options.base_offset).and_then(|delta| i32::try_from(delta).ok());
         let delta = delta.filter(|delta| *delta > self.last_delta).ok_or(BuildError::Offset { offset })?;
@@ -177,23 +177,23 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// Records so far.
+    /// Returns the number of records so far.
     pub fn record_count(&self) -> usize {
         self.count.unsigned_abs() as usize
     }
 
-    /// Bytes of the batch so far, before compression.
+    /// Returns the current batch size in bytes, before compression.
     pub fn size(&self) -> usize {
         self.buffer.len()
     }
 
-    /// Whether there is no record yet.
+    /// Returns whether the batch has no records yet.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// Compresses the records, fills in the header and its CRC. A batch without records is written too: the log cleaner needs
-    /// such ones, a producer may not send them.
+    /// Compresses the records and fills in the header and CRC. An empty batch is allowed because the log cleaner needs
+    /// it, though producers may not send one.
     ///
     /// # Errors
     /// [`BuildError`].
@@ -220,7 +220,7 @@ impl BatchBuilder {
         Ok(buffer.into())
     }
 
-    /// As [`build`](Self::build), as a [`Batch`] on the same buffer.
+    /// Like [`build`](Self::build), but returns a [`Batch`] over the same buffer.
     ///
     /// # Errors
     /// [`BuildError`].

@@ -10,7 +10,7 @@ use bytes::{Buf, Bytes};
 
 use super::BatchError;
 
-/// The codec of a batch's records. Numbers as in the batch attributes and names as in `compression.type`.
+/// A batch's compression codec. Ids match the batch attributes, and names match `compression.type`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Default)]
 pub enum Compression {
     /// Not compressed.
@@ -18,7 +18,7 @@ pub enum Compression {
     None = 0,
     /// RFC 1952.
     Gzip = 1,
-    /// Raw snappy, or blocks of it in the framing of snappy-java ("xerial"). Written in that framing.
+    /// Raw snappy, or snappy-java's block framing ("xerial"). Always written with that framing.
     Snappy = 2,
     /// LZ4 frame format.
     Lz4 = 3,
@@ -27,37 +27,37 @@ pub enum Compression {
 }
 
 impl Compression {
-    /// All codecs, in the order of their numbers.
+    /// All codecs, in id order.
     pub const ALL: [Self; 5] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd];
 
-    /// The codec with this number.
+    /// Looks up a codec by id.
     ///
     /// # Errors
-    /// [`BatchError::UnsupportedCompression`] for numbers above 4.
+    /// Returns [`BatchError::UnsupportedCompression`] for ids above 4.
     pub fn from_codec(codec: u8) -> Result<Self, BatchError> {
         Self::ALL.get(usize::from(codec)).copied().ok_or(BatchError::UnsupportedCompression { codec })
     }
 
-    /// The number in the batch attributes.
+    /// Returns the id used in the batch attributes.
     pub fn codec(self) -> u8 {
         self as u8
     }
 
-    /// The most that the codec makes of one byte.
+    /// Returns the codec's maximum ratio of decompressed to compressed size.
     pub(super) fn expansion(self) -> usize {
         match self {
             Self::None => 1,
-            // 64 bytes from a copy of three.
+            // A 3-byte copy instruction yields 64 bytes.
             Self::Snappy => 22,
             Self::Lz4 => 255,
-            // 258 bytes from a code of two bits.
+            // A 2-bit code yields 258 bytes.
             Self::Gzip => 1_032,
-            // 128 KiB from a block of four bytes.
+            // A 4-byte block yields 128 KiB.
             Self::Zstd => 32_768,
         }
     }
 
-    /// Kafka's name: `none`, `gzip`, `snappy`, `lz4`, `zstd`.
+    /// Returns Kafka's name: `none`, `gzip`, `snappy`, `lz4` or `zstd`.
     pub fn name(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -68,18 +68,18 @@ impl Compression {
         }
     }
 
-    /// The codec with this name.
+    /// Looks up a codec by name.
     pub fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|codec| codec.name() == name)
     }
 
-    /// Appends the compressed form of `plain` to `out`.
+    /// Compresses `plain` and appends the result to `out`.
     ///
-    /// `level` is that of Kafka's `compression.<codec>.level` (KIP-390): gzip 1 to 9 or -1, lz4 1 to 17, zstd -131072 to
-    /// 22; outside values count as the nearest one, `None` as Kafka's default. Snappy has no level.
+    /// `level` follows Kafka's `compression.<codec>.level` (KIP-390): 1 to 9 or -1 for gzip, 1 to 17 for lz4, -131072
+    /// to 22 for zstd. Other values are clamped, and `None` selects Kafka's default. Snappy has no level.
     ///
     /// # Errors
-    /// Only what the codec itself reports (such as a failed allocation).
+    /// Fails only if the codec does, for example on an allocation failure.
     pub fn compress(self, level: Option<i32>, plain: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
         match self {
             Self::None => {
@@ -93,10 +93,10 @@ impl Compression {
         }
     }
 
-    /// A stream of the inflated form of `input` that fails as soon as it exceeds `limit` bytes.
+    /// Returns a stream that decompresses `input` and fails once the output exceeds `limit` bytes.
     ///
     /// # Errors
-    /// [`BatchError::Decompress`] when the codec cannot start.
+    /// Returns [`BatchError::Decompress`] if the codec cannot be initialized.
     pub fn decompress(self, input: Bytes, limit: u64) -> Result<Decompressor, BatchError> {
         let inner: io::Result<Box<dyn Read + Send + Sync>> = match self {
             Self::None => Ok(Box::new(input.reader())),
@@ -118,7 +118,7 @@ impl fmt::Display for Compression {
     }
 }
 
-/// Inflates as a stream and counts: made by [`Compression::decompress`].
+/// A streaming decompressor with an output limit, created by [`Compression::decompress`].
 pub struct Decompressor {
     codec: Compression,
     inner: Box<dyn Read + Send + Sync>,
@@ -127,12 +127,13 @@ pub struct Decompressor {
 }
 
 impl Decompressor {
-    /// Reads the next inflated bytes into `out` and returns how many; 0 at the end of the data (or when `out` is empty).
+    /// Reads decompressed bytes into `out` and returns the count, which is 0 at the end of the data or if `out` is
+    /// empty.
     ///
     /// # Errors
-    /// [`BatchError::TooLarge`] beyond the limit, [`BatchError::Decompress`] for corrupt or cut-off data.
+    /// Returns [`BatchError::TooLarge`] above the limit, and [`BatchError::Decompress`] for corrupt or truncated data.
     pub fn read(&mut self, out: &mut [u8]) -> Result<usize, BatchError> {
-        // One byte more than allowed tells a stream that ends at the limit from one that goes on.
+        // Read one byte past the limit, to distinguish a stream that ends there from one that exceeds it.
         let room = usize::try_from((self.limit - self.produced).saturating_add(1)).unwrap_or(usize::MAX);
         let end = out.len().min(room);
         loop {
@@ -154,7 +155,7 @@ impl Decompressor {
         }
     }
 
-    /// Inflated bytes so far.
+    /// Returns the number of bytes decompressed so far.
     pub fn produced(&self) -> u64 {
         self.produced
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::{Batch, BatchBuilder, BatchError, BatchOptions, BuildError, Limits, NewRecord};
 
-/// What a control record says.
+/// The type of a control record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ControlRecordType {
     /// A transaction of the batch's producer was aborted.
@@ -23,12 +23,12 @@ pub enum ControlRecordType {
     KraftVersion,
     /// Voters of the Raft quorum.
     KraftVoters,
-    /// A type of a later Kafka: to be skipped.
+    /// A type from a newer Kafka version, which readers should skip.
     Unknown(i16),
 }
 
 impl ControlRecordType {
-    /// The number in the key.
+    /// Returns the type id stored in the key.
     pub fn id(self) -> i16 {
         match self {
             Self::Abort => 0,
@@ -42,7 +42,7 @@ impl ControlRecordType {
         }
     }
 
-    /// The type with this number.
+    /// Looks up a type by id.
     pub fn from_id(id: i16) -> Self {
         match id {
             0 => Self::Abort,
@@ -56,31 +56,31 @@ impl ControlRecordType {
         }
     }
 
-    /// The type that a control record's key names; `None` when it is too short or has a negative version. Bytes behind the
-    /// type belong to later versions and are skipped.
+    /// Parses the type from a control record's key. Returns `None` if the key is too short or has a negative version.
+    /// Ignores trailing bytes, which later versions may add.
     pub fn from_key(key: &[u8]) -> Option<Self> {
         let [v0, v1, t0, t1] = *key.first_chunk()?;
         (i16::from_be_bytes([v0, v1]) >= 0).then(|| Self::from_id(i16::from_be_bytes([t0, t1])))
     }
 
-    /// The key of such a control record, in version 0.
+    /// Encodes the version 0 key for this type.
     pub fn to_key(self) -> [u8; 4] {
         let [t0, t1] = self.id().to_be_bytes();
         [0, 0, t0, t1]
     }
 }
 
-/// The end of a transaction, as the transaction coordinator has it written into every partition of the transaction.
+/// A commit or abort marker, which the transaction coordinator sends to every partition of a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EndTxnMarker {
-    /// Committed, or aborted.
+    /// True for a commit, false for an abort.
     pub committed: bool,
-    /// Epoch of the coordinator, by which a later one fences it.
+    /// The coordinator epoch, used to fence older coordinators.
     pub coordinator_epoch: i32,
 }
 
 impl EndTxnMarker {
-    /// The marker in a control record; `None` for other control records and for malformed ones.
+    /// Parses a marker. Returns `None` for other or malformed control records.
     pub fn parse(key: &[u8], value: &[u8]) -> Option<Self> {
         let committed = match ControlRecordType::from_key(key)? {
             ControlRecordType::Abort => false,
@@ -91,21 +91,21 @@ impl EndTxnMarker {
         (i16::from_be_bytes([v0, v1]) >= 0).then(|| Self { committed, coordinator_epoch: i32::from_be_bytes(epoch) })
     }
 
-    /// The type of its control record.
+    /// Returns the marker's control record type.
     pub fn record_type(self) -> ControlRecordType {
         if self.committed { ControlRecordType::Commit } else { ControlRecordType::Abort }
     }
 
-    /// Its record's value, in version 0.
+    /// Encodes the version 0 record value.
     pub fn to_value(self) -> [u8; 6] {
         let [e0, e1, e2, e3] = self.coordinator_epoch.to_be_bytes();
         [0, 0, e0, e1, e2, e3]
     }
 
-    /// A batch with this marker for the transaction of a producer.
+    /// Builds a control batch with this marker for a producer.
     ///
     /// # Errors
-    /// [`BuildError`], though one small record does not give it reason to.
+    /// Propagates [`BuildError`], which one small record does not cause in practice.
     pub fn to_batch(self, producer_id: i64, producer_epoch: i16, timestamp_ms: i64) -> Result<Batch, BuildError> {
         let options =
             BatchOptions { producer_id, producer_epoch, transactional: true, control: true, ..BatchOptions::default() };
@@ -116,10 +116,11 @@ impl EndTxnMarker {
     }
 }
 
-/// What a control batch says: type and value of its one record. `None` for other batches and for empty ones.
+/// Returns the type and value of a control batch's only record, or `None` for data batches and empty batches. A key
+/// that is too short yields `Unknown(-1)`.
 ///
 /// # Errors
-/// [`BatchError`] when the record cannot be read; a key that is too short gives type `Unknown(-1)`.
+/// Returns [`BatchError`] if the record cannot be read.
 pub fn control_record(batch: &Batch) -> Result<Option<(ControlRecordType, Bytes)>, BatchError> {
     if !batch.header().is_control() {
         return Ok(None);
@@ -129,10 +130,10 @@ pub fn control_record(batch: &Batch) -> Result<Option<(ControlRecordType, Bytes)
     Ok(Some((kind.unwrap_or(ControlRecordType::Unknown(-1)), record.value.unwrap_or_default())))
 }
 
-/// The transaction marker of a control batch; `None` for all other batches.
+/// Returns the batch's transaction marker, if it has one.
 ///
 /// # Errors
-/// As [`control_record`].
+/// See [`control_record`].
 pub fn end_txn_marker(batch: &Batch) -> Result<Option<EndTxnMarker>, BatchError> {
     let Some((kind, value)) = control_record(batch)? else { return Ok(None) };
     Ok(EndTxnMarker::parse(&kind.to_key(), &value))

@@ -1,16 +1,16 @@
 use super::Compression;
 
-/// Why a record batch was refused.
+/// Why a record batch was rejected.
 ///
-/// The broker maps [`BatchError::kind`] to a wire error code; the text is for logs and for the error message of a reply.
+/// The broker maps [`BatchError::kind`] to an error code. The text goes to the log and the response's error message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
-    /// The bytes end before the header or before the length that the header states.
-    #[error("record batch is cut short: {needed} bytes needed, {available} available")]
+    /// The data is shorter than the header or the declared batch length.
+    #[error("record batch is truncated: {needed} bytes needed, {available} available")]
     Truncated {
-        /// Bytes that the batch (or its header) takes, counted from its first byte.
+        /// The full size of the batch, or of its header, in bytes.
         needed: u64,
-        /// Bytes that were there.
+        /// The number of bytes available.
         available: usize,
     },
     /// The length field is below the smallest batch of its format.
@@ -19,14 +19,14 @@ pub enum BatchError {
         /// The length field as received.
         length: i32,
     },
-    /// A message format other than v2 (magic 2). Formats 0 and 1 ended with Kafka 4.0 (KIP-724).
+    /// A message format other than v2 (magic 2). Kafka 4.0 removed formats 0 and 1 (KIP-724).
     #[error("message format with magic {magic} is not supported")]
     UnsupportedMagic {
         /// The magic byte as received.
         magic: i8,
     },
-    /// The CRC-32C over everything behind the CRC field differs from the stored one.
-    #[error("batch CRC is {stored:#010x} but its content gives {computed:#010x}")]
+    /// The CRC-32C of the bytes after the CRC field differs from the stored value.
+    #[error("record batch is corrupt: stored CRC {stored:#010x}, computed CRC {computed:#010x}")]
     CorruptCrc {
         /// The value in the header.
         stored: u32,
@@ -39,27 +39,27 @@ pub enum BatchError {
     /// A record inside the batch that contradicts the header or the record format.
     #[error("invalid record {index} of the batch: {fault}")]
     InvalidRecord {
-        /// Position of the record within the batch, counted from 0 (`batch_index` of a produce reply).
+        /// The record's zero-based index in the batch (`batch_index` in a Produce response).
         index: i32,
-        /// What is wrong with it.
+        /// Why the record is invalid.
         fault: RecordFault,
     },
-    /// Codec numbers 5 to 7 have no meaning.
-    #[error("compression codec {codec} is not known")]
+    /// Codec ids 5 to 7 are undefined.
+    #[error("unknown compression codec {codec}")]
     UnsupportedCompression {
         /// The low three bits of the attributes.
         codec: u8,
     },
-    /// The codec refused its input.
+    /// Decompression failed.
     #[error("{codec} data is corrupt: {reason}")]
     Decompress {
         /// The codec that the header names.
         codec: Compression,
-        /// The codec's own words.
+        /// The codec's error message.
         reason: String,
     },
-    /// The batch inflates to more than [`Limits::max_decompressed_bytes`](super::Limits).
-    #[error("the batch inflates to more than {limit} bytes")]
+    /// The decompressed size exceeds [`Limits::max_decompressed_bytes`](super::Limits).
+    #[error("the batch decompresses to more than {limit} bytes")]
     TooLarge {
         /// The limit that was passed in, in bytes.
         limit: u64,
@@ -69,20 +69,20 @@ pub enum BatchError {
 /// The classes of [`BatchError`] that a caller may have to treat differently.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BatchErrorKind {
-    /// The bytes are not what their sender wrote (CRC or length): `CORRUPT_MESSAGE`.
+    /// The CRC or length is wrong: `CORRUPT_MESSAGE`.
     Corrupt,
-    /// The bytes are intact but break the rules: `INVALID_RECORD`.
+    /// The batch is intact but fails validation: `INVALID_RECORD`.
     Invalid,
-    /// A message format that is not served: `INVALID_RECORD`.
+    /// An unsupported message format: `INVALID_RECORD`.
     UnsupportedMagic,
     /// An unknown codec: `UNSUPPORTED_COMPRESSION_TYPE`.
     UnsupportedCompression,
-    /// More than the configured size after inflation: `MESSAGE_TOO_LARGE`.
+    /// The decompressed size exceeds the limit: `MESSAGE_TOO_LARGE`.
     TooLarge,
 }
 
 impl BatchError {
-    /// The class of this error.
+    /// Returns the class of this error.
     pub fn kind(&self) -> BatchErrorKind {
         match self {
             Self::InvalidLength { .. } | Self::CorruptCrc { .. } => BatchErrorKind::Corrupt,
@@ -100,7 +100,7 @@ impl BatchError {
     }
 }
 
-/// What is wrong with a batch header.
+/// Why a batch header is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderFault {
     /// A producer sends base offset 0; the leader assigns the real one.
@@ -109,14 +109,14 @@ pub enum HeaderFault {
     /// The record count is negative, or 0 where records are required.
     #[error("record count is not positive")]
     RecordCount,
-    /// The last offset delta is not the record count less one.
+    /// The last offset delta is not the record count minus one.
     #[error("last offset delta does not match the record count")]
     LastOffsetDelta,
     /// More records than the remaining bytes can hold (an uncompressed record takes at least 7 bytes).
     #[error("record count is larger than the batch can hold")]
     RecordCountTooLarge,
     /// Not returned: negative timestamps are valid. Kept for existing callers.
-    #[error("time stamp is negative")]
+    #[error("timestamp is negative")]
     Timestamp,
     /// Only brokers write control batches.
     #[error("control batch from a client")]
@@ -135,7 +135,7 @@ pub enum HeaderFault {
     OffsetOverflow,
 }
 
-/// What is wrong with a record.
+/// Why a record is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RecordFault {
     /// The record's bytes end inside a field, or the batch ends before its record count is reached.
@@ -144,8 +144,8 @@ pub enum RecordFault {
     /// A length below what its field allows.
     #[error("negative length")]
     NegativeLength,
-    /// A length that reaches behind the record or the batch.
-    #[error("length reaches behind the end")]
+    /// A length extends past the end of the record or batch.
+    #[error("length extends past the end of the data")]
     LengthTooLarge,
     /// A varint that is longer than its type.
     #[error("varint is too long")]
@@ -156,19 +156,20 @@ pub enum RecordFault {
     /// A header count that is negative or larger than the remaining bytes can hold.
     #[error("header count is out of range")]
     HeaderCount,
-    /// Offset deltas of a produced batch are 0, 1, 2, …; those of a stored one grow and end at the last offset delta.
+    /// Offset deltas must be 0, 1, 2, … in a produced batch. In a stored batch they must increase and not exceed the
+    /// last offset delta.
     #[error("offset delta is out of order")]
     OffsetDelta,
     /// Not returned: timestamp deltas wrap. Kept for existing callers.
-    #[error("time stamp overflow")]
+    #[error("timestamp overflow")]
     TimestampOverflow,
     /// Not returned: negative timestamps are valid. Kept for existing callers.
-    #[error("time stamp is negative")]
+    #[error("timestamp is negative")]
     NegativeTimestamp,
     /// Compacted topics need a key in every record.
     #[error("compacted topic cannot accept a record without key")]
     NullKey,
-    /// Bytes are left behind the last record.
-    #[error("data is left behind the last record")]
+    /// Extra bytes follow the last record.
+    #[error("trailing data after the last record")]
     TrailingData,
 }

@@ -1,27 +1,28 @@
 use super::{BatchError, Compression, HeaderFault};
 
-/// Bytes of a v2 batch header: everything before the first record.
+/// The size of a v2 batch header: everything before the first record.
 pub const BATCH_HEADER_LEN: usize = 61;
-/// Bytes of the base offset and length fields, which the length field does not count.
+/// The size of the base offset and length fields, which the length field excludes.
 pub const LOG_OVERHEAD: usize = 12;
-/// `producer_id` of a batch without producer.
+/// The `producer_id` of a non-idempotent batch.
 pub const NO_PRODUCER_ID: i64 = -1;
-/// `producer_epoch` of a batch without producer.
+/// The `producer_epoch` of a non-idempotent batch.
 pub const NO_PRODUCER_EPOCH: i16 = -1;
 /// `base_sequence` of a batch without sequence numbers.
 pub const NO_SEQUENCE: i32 = -1;
-/// Time stamp of a record without one.
+/// The timestamp of a record that has none.
 pub const NO_TIMESTAMP: i64 = -1;
 /// `partition_leader_epoch` of a batch that no leader has written yet.
 pub const NO_LEADER_EPOCH: i32 = -1;
 
-/// An uncompressed record has at least: length, attributes, time stamp delta, offset delta, key length, value length, header count.
+/// The minimum size of an uncompressed record: one byte each for length, attributes, timestamp delta, offset delta, key
+/// length, value length and header count.
 pub(super) const MIN_RECORD_LEN: usize = 7;
 
-/// Where the CRC starts to count: from the attributes to the end of the batch.
+/// The first byte that the CRC covers. It runs from the attributes to the end of the batch.
 pub(super) const CRC_START: usize = 21;
 const MAGIC_AT: usize = 16;
-/// Batch length of the smallest legacy message (format 0): the bound below which no format makes sense.
+/// The length of the smallest legacy message (format 0). Anything shorter is invalid in every format.
 const MIN_LEGACY_LENGTH: i32 = 14;
 
 const CODEC_MASK: i16 = 0x07;
@@ -30,13 +31,13 @@ pub(super) const TRANSACTIONAL_BIT: i16 = 0x10;
 pub(super) const CONTROL_BIT: i16 = 0x20;
 pub(super) const DELETE_HORIZON_BIT: i16 = 0x40;
 
-/// What the time stamps of a batch mean (KIP-32).
+/// The timestamp type of a batch (KIP-32).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum TimestampType {
     /// Set by the producer, record by record.
     #[default]
     CreateTime,
-    /// Set by the leader: every record has the batch's maximum time stamp.
+    /// Set by the leader: every record has the batch's maximum timestamp.
     LogAppendTime,
 }
 
@@ -46,21 +47,22 @@ pub enum TimestampType {
 pub struct BatchHeader {
     /// Offset of the first record; 0 from a producer.
     pub base_offset: i64,
-    /// Bytes behind this field: the size of the batch less [`LOG_OVERHEAD`].
+    /// The number of bytes after this field: the batch size minus [`LOG_OVERHEAD`].
     pub batch_length: i32,
     /// Epoch of the leader that appended the batch, -1 from a producer.
     pub partition_leader_epoch: i32,
     /// Message format, always 2.
     pub magic: i8,
-    /// CRC-32C of everything behind this field.
+    /// The CRC-32C of everything after this field.
     pub crc: u32,
-    /// Codec (bits 0-2), time stamp type (3), transactional (4), control (5), delete horizon (6).
+    /// Codec (bits 0-2), timestamp type (3), transactional (4), control (5), delete horizon (6).
     pub attributes: i16,
-    /// Offset of the last record less the base offset. Survives compaction even when that record does not.
+    /// The last record's offset minus the base offset. Preserved even if compaction removes that record.
     pub last_offset_delta: i32,
-    /// Time stamp that the records' deltas count from; with the delete horizon flag the horizon itself (milliseconds).
+    /// The base for the records' timestamp deltas, in milliseconds. If the delete horizon flag is set, this is the
+    /// horizon.
     pub base_timestamp: i64,
-    /// Largest time stamp of the batch, or its log append time (milliseconds).
+    /// The largest timestamp in the batch, or its log append time, in milliseconds.
     pub max_timestamp: i64,
     /// Id of the idempotent or transactional producer, or -1.
     pub producer_id: i64,
@@ -115,7 +117,7 @@ impl BatchHeader {
         })
     }
 
-    /// The header's bytes, as [`parse`](Self::parse) reads them.
+    /// Encodes the header; the inverse of [`parse`](Self::parse).
     pub fn to_bytes(&self) -> [u8; BATCH_HEADER_LEN] {
         let mut head = [0; BATCH_HEADER_LEN];
         put(&mut head, 0, self.base_offset.to_be_bytes());
@@ -134,60 +136,60 @@ impl BatchHeader {
         head
     }
 
-    /// Bytes of the whole batch, at least [`BATCH_HEADER_LEN`].
+    /// Returns the size of the whole batch, at least [`BATCH_HEADER_LEN`].
     pub fn size(&self) -> usize {
         LOG_OVERHEAD + usize::try_from(self.batch_length).unwrap_or(0)
     }
 
-    /// Offset of the last record (saturating, so that a corrupt header cannot overflow).
+    /// Returns the last record's offset. Saturates, so that a corrupt header cannot overflow.
     pub fn last_offset(&self) -> i64 {
         self.base_offset.saturating_add(i64::from(self.last_offset_delta))
     }
 
-    /// Offset behind the last record.
+    /// Returns the offset after the last record.
     pub fn next_offset(&self) -> i64 {
         self.last_offset().saturating_add(1)
     }
 
-    /// Sequence number of the last record, wrapping from `i32::MAX` to 0; -1 without sequence numbers.
+    /// Returns the last record's sequence number, wrapping from `i32::MAX` to 0, or -1 if the batch has none.
     pub fn last_sequence(&self) -> i32 {
         if self.base_sequence < 0 { NO_SEQUENCE } else { add_sequence(self.base_sequence, self.last_offset_delta) }
     }
 
-    /// Whether the batch holds control records (transaction markers, Raft control records).
+    /// Returns whether the batch holds control records (transaction markers or Raft control records).
     pub fn is_control(&self) -> bool {
         self.attributes & CONTROL_BIT != 0
     }
 
-    /// Whether the batch belongs to a transaction.
+    /// Returns whether the batch belongs to a transaction.
     pub fn is_transactional(&self) -> bool {
         self.attributes & TRANSACTIONAL_BIT != 0
     }
 
-    /// Whether a producer id is set.
+    /// Returns whether a producer id is set.
     pub fn has_producer_id(&self) -> bool {
         self.producer_id > NO_PRODUCER_ID
     }
 
-    /// Whether the log cleaner has set a delete horizon.
+    /// Returns whether the log cleaner has set a delete horizon.
     pub fn has_delete_horizon(&self) -> bool {
         self.attributes & DELETE_HORIZON_BIT != 0
     }
 
-    /// The time (milliseconds) after which tombstones and markers of the batch may go (KIP-534).
+    /// Returns the time in milliseconds after which the batch's tombstones and markers may be removed (KIP-534).
     pub fn delete_horizon_ms(&self) -> Option<i64> {
         self.has_delete_horizon().then_some(self.base_timestamp)
     }
 
-    /// The codec of the records.
+    /// Returns the compression codec.
     ///
     /// # Errors
-    /// [`BatchError::UnsupportedCompression`] for codec numbers 5 to 7.
+    /// Returns [`BatchError::UnsupportedCompression`] for codec ids 5 to 7.
     pub fn compression(&self) -> Result<Compression, BatchError> {
         Compression::from_codec((self.attributes & CODEC_MASK) as u8)
     }
 
-    /// What the time stamps mean.
+    /// Returns the timestamp type.
     pub fn timestamp_type(&self) -> TimestampType {
         if self.attributes & TIMESTAMP_TYPE_BIT == 0 { TimestampType::CreateTime } else { TimestampType::LogAppendTime }
     }
@@ -219,7 +221,7 @@ impl BatchHeader {
         Err(BatchError::InvalidHeader(fault))
     }
 
-    /// Refuses a record count that the bytes cannot hold, whatever their codec makes of them, or a negative one.
+    /// Rejects a record count that is negative, or too large for the batch even at the codec's best compression ratio.
     pub(super) fn check_record_count(&self) -> Result<(), BatchError> {
         let Ok(count) = usize::try_from(self.record_count) else {
             return Err(BatchError::InvalidHeader(HeaderFault::RecordCount));
@@ -232,7 +234,7 @@ impl BatchHeader {
     }
 }
 
-/// The sequence number `by` records after `sequence`, wrapping from `i32::MAX` to 0 as producers do.
+/// Advances `sequence` by `by` records, wrapping from `i32::MAX` to 0 as producers do.
 pub fn add_sequence(sequence: i32, by: i32) -> i32 {
     ((i64::from(sequence) + i64::from(by)).rem_euclid(1 << 31)) as i32
 }

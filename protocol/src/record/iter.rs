@@ -4,36 +4,36 @@ use super::header::add_sequence;
 use super::parse::{Fault, RawRecord, Slice, Stream, parse_record};
 use super::{Batch, BatchError, BatchHeader, Compression, Limits, NO_SEQUENCE, RecordFault, TimestampType};
 
-/// One record with everything that its batch says about it.
+/// A decoded record, with its deltas resolved against the batch header.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Record {
-    /// Its offset, from the batch's base offset.
+    /// The absolute offset.
     pub offset: i64,
-    /// Its time stamp in milliseconds: the producer's, or the log append time of the batch.
+    /// The timestamp in milliseconds: the create time, or the batch's log append time.
     pub timestamp: i64,
-    /// Its sequence number, or -1.
+    /// The sequence number, or -1.
     pub sequence: i32,
-    /// Its key.
+    /// The key.
     pub key: Option<Bytes>,
-    /// Its value; without one it is a tombstone.
+    /// The value; `None` for a tombstone.
     pub value: Option<Bytes>,
-    /// Its headers, in order.
+    /// The headers, in order.
     pub headers: Vec<RecordHeader>,
 }
 
 /// One header of a record (KIP-82).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordHeader {
-    /// Its name. UTF-8 by convention; nothing checks that.
+    /// The header name. UTF-8 by convention, but not validated.
     pub key: Bytes,
-    /// Its value.
+    /// The header value.
     pub value: Option<Bytes>,
 }
 
-/// The records of one batch: made by [`Batch::records`].
+/// An iterator over a batch's records, created by [`Batch::records`].
 ///
-/// Offsets grow strictly and stay within the batch's range, the count is the header's, and nothing is left behind the last
-/// record: anything else is an error item, after which nothing follows.
+/// It checks that offsets strictly increase within the batch's range, that the count matches the header, and that no
+/// data follows the last record. On a violation it yields an error and ends.
 #[derive(Debug)]
 pub struct RecordIter {
     header: BatchHeader,
@@ -47,7 +47,7 @@ pub struct RecordIter {
 enum Source {
     Plain(Bytes),
     Inflated(Box<Stream>),
-    /// The batch could not be opened; the error is still to be reported.
+    /// Opening the batch failed, and the error has not been yielded yet.
     Failed(BatchError),
     Done,
 }
@@ -121,7 +121,7 @@ impl Source {
         batch.header().check_record_count()?;
         Ok(match batch.header().compression()? {
             Compression::None => Self::Plain(batch.body().clone()),
-            // The log cleaner and empty batches: no records, so not even an empty compressed stream.
+            // An empty batch left by the log cleaner has no body, not even an empty compressed stream.
             _ if batch.body().is_empty() => Self::Plain(Bytes::new()),
             codec => {
                 let inflate = codec.decompress(batch.body().clone(), limits.max_decompressed_bytes)?;

@@ -5,10 +5,10 @@ use super::{BatchError, Decompressor, RecordFault};
 
 /// A header takes at least two bytes: key length and value length.
 const MIN_HEADER_LEN: usize = 2;
-/// Inflated bytes that are read at a time.
+/// The size of the decompression buffer.
 const READ_BUFFER: usize = 32 * 1024;
 
-/// An error before it is known which record it belongs to.
+/// An error that has no record index attached yet.
 #[derive(Debug)]
 pub(super) enum Fault {
     Record(RecordFault),
@@ -36,25 +36,25 @@ impl Fault {
     }
 }
 
-/// The bytes of one record, behind its length.
+/// A source for the bytes of one record, after its length prefix.
 pub(super) trait Input {
-    /// What is kept of a key, a value or a header: a slice, or nothing.
+    /// The representation of a key, value or header: a slice, or `()` when skipping.
     type Field;
-    /// What can be wrong: for records in memory little, which keeps a look at them cheap.
+    /// The error type. It is small for in-memory records, which keeps parsing cheap.
     type Fault: From<RecordFault>;
 
     fn byte(&mut self) -> Result<u8, Self::Fault>;
-    /// The next varint of at most `max_len` bytes, as it is encoded.
+    /// Reads a varint of at most `max_len` bytes, without zigzag decoding.
     fn unsigned(&mut self, max_len: u32) -> Result<u64, Self::Fault> {
         read_unsigned(|| self.byte(), max_len)
     }
-    /// The next `len` bytes; `len` has been compared with `remaining`.
+    /// Reads `len` bytes. The caller has checked `len` against `remaining`.
     fn field(&mut self, len: usize) -> Result<Self::Field, Self::Fault>;
-    /// Bytes until the end of the record.
+    /// Returns the number of bytes left in the record.
     fn remaining(&self) -> usize;
 }
 
-/// One record as it is encoded: times and offsets relative to the batch.
+/// A record as encoded, with its timestamp and offset relative to the batch.
 pub(super) struct RawRecord<F> {
     pub(super) timestamp_delta: i64,
     pub(super) offset_delta: i32,
@@ -62,12 +62,12 @@ pub(super) struct RawRecord<F> {
     pub(super) value: Option<F>,
 }
 
-/// Parses one record to its last byte. Each header goes to `on_header`.
+/// Parses one complete record, calling `on_header` for each header.
 pub(super) fn parse_record<I: Input>(
     input: &mut I,
     mut on_header: impl FnMut(I::Field, Option<I::Field>),
 ) -> Result<RawRecord<I::Field>, I::Fault> {
-    // No attribute of a record has a meaning.
+    // Record attributes are unused.
     input.byte()?;
     let timestamp_delta = read_varlong(input)?;
     let offset_delta = read_varint(input)?;
@@ -100,7 +100,7 @@ fn nullable_field<I: Input>(input: &mut I) -> Result<Option<I::Field>, I::Fault>
     input.field(len).map(Some)
 }
 
-/// Reads the length in front of a record.
+/// Reads a record's length prefix.
 fn read_length<I: Input>(input: &mut I) -> Result<usize, I::Fault> {
     let len = read_varint(input)?;
     usize::try_from(len).map_err(|_| RecordFault::NegativeLength.into())
@@ -110,7 +110,7 @@ fn read_length<I: Input>(input: &mut I) -> Result<usize, I::Fault> {
 pub(super) struct Slice<'a>(pub(super) &'a [u8]);
 
 impl<'a> Slice<'a> {
-    /// Cuts the next record off a batch's records.
+    /// Splits off the next record.
     pub(super) fn next_record(&mut self) -> Result<Slice<'a>, RecordFault> {
         let len = read_length(self)?;
         let (record, rest) = self.0.split_at_checked(len).ok_or(RecordFault::LengthTooLarge)?;
@@ -130,7 +130,8 @@ impl<'a> Input for Slice<'a> {
     }
 
     fn unsigned(&mut self, max_len: u32) -> Result<u64, RecordFault> {
-        // Most are this short, and a look at each byte by itself costs more than all else that is done with a small record.
+        // Fast path for the common one- and two-byte varints. A byte-by-byte loop would dominate the cost of a small
+        // record.
         let (value, rest) = match self.0 {
             [first @ ..0x80, rest @ ..] => (u64::from(*first), rest),
             [first, second @ ..0x80, rest @ ..] => (u64::from(first & 0x7f) | u64::from(*second) << 7, rest),
@@ -151,7 +152,7 @@ impl<'a> Input for Slice<'a> {
     }
 }
 
-/// Records that are inflated while they are read.
+/// Records that are decompressed as they are read.
 #[derive(Debug)]
 pub(super) struct Stream {
     inflate: Decompressor,
@@ -165,12 +166,12 @@ impl Stream {
         Self { inflate, buffer: vec![0; READ_BUFFER].into_boxed_slice(), position: 0, filled: 0 }
     }
 
-    /// Inflated bytes that have been read out so far, and those waiting in the buffer.
+    /// Returns the number of bytes decompressed so far, including buffered ones.
     pub(super) fn produced(&self) -> u64 {
         self.inflate.produced()
     }
 
-    /// Whether the data ends here.
+    /// Returns whether the stream is exhausted, refilling the buffer if needed.
     pub(super) fn at_end(&mut self) -> Result<bool, BatchError> {
         if self.position == self.filled {
             self.filled = self.inflate.read(&mut self.buffer)?;
@@ -191,7 +192,7 @@ impl Stream {
         read_length(&mut Skim { stream: self, left: usize::MAX })
     }
 
-    /// The next `len` bytes. Grows with the bytes that are really there, so that a wrong length costs nothing.
+    /// Reads `len` bytes. The buffer grows only as data arrives, so a bogus length cannot cause a large allocation.
     pub(super) fn take(&mut self, len: usize) -> Result<Bytes, Fault> {
         let mut taken = Vec::with_capacity(len.min(READ_BUFFER));
         self.consume(len, |part| taken.extend_from_slice(part))?;
@@ -221,7 +222,7 @@ impl Stream {
     }
 }
 
-/// One record of a [`Stream`], of which nothing is kept.
+/// Reads one record of a [`Stream`], discarding its fields.
 pub(super) struct Skim<'a> {
     pub(super) stream: &'a mut Stream,
     pub(super) left: usize,

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::{Batch, BatchBuilder, BatchOptions, Compression, NewRecord};
 
-/// A batch of records with the given values, key `k` and time stamps 1000, 1001, ….
+/// Builds a batch with the given values, key `k` and timestamps 1000, 1001, ….
 fn batch_of(compression: Compression, values: &[&[u8]]) -> Batch {
     let mut builder = BatchBuilder::new(BatchOptions { compression, ..BatchOptions::default() });
     for (timestamp, value) in (1000..).zip(values) {
@@ -16,7 +16,7 @@ fn batch_of(compression: Compression, values: &[&[u8]]) -> Batch {
     builder.build_batch().unwrap()
 }
 
-/// A batch with the records of `template` replaced by `body` and a CRC that is right.
+/// Replaces the records of `template` with `body` and recomputes the CRC.
 fn with_body(template: &Batch, record_count: i32, body: Vec<u8>) -> Batch {
     let mut header = *template.header();
     header.record_count = record_count;

@@ -1,10 +1,10 @@
 use super::{Batch, BatchError, HeaderFault, RecordFault};
 
-/// Bounds for inflating a batch.
+/// Limits for decompressing a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Most bytes of inflated records (`max.decompressed.message.bytes`, Kafka 4.4). Uncompressed batches are bounded by
-    /// their own size.
+    /// The maximum decompressed size of the records (`max.decompressed.message.bytes`, Kafka 4.4). Does not apply to
+    /// uncompressed batches.
     pub max_decompressed_bytes: u64,
 }
 
@@ -19,23 +19,23 @@ impl Default for Limits {
 /// offset deltas are 0, 1, 2, … up to the last offset delta.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Validation {
-    /// Bounds for inflating.
+    /// Decompression limits.
     pub limits: Limits,
-    /// Refuse records without a key (compacted topics).
+    /// Whether to reject records without a key (for compacted topics).
     pub require_keys: bool,
 }
 
-/// What was learnt from walking through a batch.
+/// Statistics collected while validating a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecordStats {
-    /// Largest time stamp of the records (milliseconds), or the log append time. Producers may have put another one into the
-    /// header: see [`Batch::set_max_timestamp`].
+    /// The largest record timestamp in milliseconds, or the log append time. The producer's header may disagree: see
+    /// [`Batch::set_max_timestamp`].
     pub max_timestamp: i64,
-    /// Smallest time stamp of the records, or the log append time.
+    /// The smallest record timestamp, or the log append time.
     pub min_timestamp: i64,
-    /// Offset delta of the first record with the largest time stamp.
+    /// The offset delta of the first record with the largest timestamp.
     pub max_timestamp_delta: i32,
-    /// Bytes of the records after inflation.
+    /// The decompressed size of the records in bytes.
     pub decompressed_bytes: u64,
 }
 

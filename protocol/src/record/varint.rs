@@ -1,9 +1,9 @@
 use super::RecordFault;
 use super::parse::Input;
 
-/// Most bytes of a 32-bit varint.
+/// The maximum length of a 32-bit varint.
 const MAX_VARINT_LEN: u32 = 5;
-/// Most bytes of a 64-bit varint.
+/// The maximum length of a 64-bit varint.
 const MAX_VARLONG_LEN: u32 = 10;
 
 /// Reads a zigzag varint of at most 32 bits.
@@ -18,7 +18,7 @@ pub(super) fn read_varlong<I: Input>(input: &mut I) -> Result<i64, I::Fault> {
     Ok((raw >> 1) as i64 ^ -((raw & 1) as i64))
 }
 
-/// Reads a varint of at most `max_len` bytes from those that `next` gives, and leaves its sign where it is.
+/// Reads a varint of at most `max_len` bytes from `next`, without zigzag decoding.
 pub(super) fn read_unsigned<E: From<RecordFault>>(
     mut next: impl FnMut() -> Result<u8, E>,
     max_len: u32,
@@ -27,7 +27,7 @@ pub(super) fn read_unsigned<E: From<RecordFault>>(
     for index in 0..max_len {
         let byte = next()?;
         let bits = u64::from(byte & 0x7f);
-        // The tenth byte has room for one bit.
+        // The tenth byte can hold only one bit.
         if index == MAX_VARLONG_LEN - 1 && bits > 1 {
             break;
         }
@@ -43,7 +43,7 @@ pub(super) fn put_varint(out: &mut Vec<u8>, value: i32) {
     put_varlong(out, i64::from(value));
 }
 
-/// A sign-extended 32-bit value has the same zigzag bytes as a 64-bit one.
+/// Writes a zigzag varint. Also works for 32-bit values, whose encoding is the same after sign extension.
 pub(super) fn put_varlong(out: &mut Vec<u8>, value: i64) {
     let mut raw = zigzag(value);
     while raw >= 0x80 {
@@ -53,7 +53,7 @@ pub(super) fn put_varlong(out: &mut Vec<u8>, value: i64) {
     out.push(raw as u8);
 }
 
-/// Bytes that `value` takes as a varint.
+/// Returns the encoded length of `value`.
 pub(super) fn varlong_len(value: i64) -> usize {
     let bits = (64 - zigzag(value).leading_zeros()).max(1);
     bits.div_ceil(7) as usize

@@ -1,4 +1,4 @@
-//! Takes a message apart.
+//! Decodes wire primitives.
 
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -8,7 +8,7 @@ use super::{
 };
 use crate::Uuid;
 
-/// A position in a frame. Every method either advances past a value or fails; after a failure the position is anywhere.
+/// A cursor over a frame. Each read advances past one value. After an error, the position is unspecified.
 #[derive(Debug)]
 pub struct Reader {
     frame: Bytes,
@@ -16,20 +16,20 @@ pub struct Reader {
     /// Where reading ends: the end of the frame, or of the tagged field that is being read.
     end: usize,
     flexible: bool,
-    /// Bytes that arrays may still occupy once decoded.
+    /// The remaining memory budget for decoded arrays, in bytes.
     budget: usize,
 }
 
-/// The tagged fields of one struct that are still to be read.
+/// The unread tagged fields of one struct.
 #[derive(Debug)]
 pub struct Tags {
     left: u32,
 }
 
-/// A tagged field whose content comes next.
+/// The tagged field currently being read.
 #[derive(Debug)]
 pub struct Tag {
-    /// Its number.
+    /// The tag number.
     pub id: u32,
     outer_end: usize,
 }
@@ -44,7 +44,7 @@ impl Reader {
         Self { frame, position: 0, end, flexible, budget }
     }
 
-    /// Whether compact lengths and tagged fields are expected.
+    /// Returns whether compact lengths and tagged fields are expected.
     pub fn flexible(&self) -> bool {
         self.flexible
     }
@@ -54,12 +54,12 @@ impl Reader {
         self.flexible = flexible;
     }
 
-    /// Bytes that are left.
+    /// Returns the number of unread bytes.
     pub fn remaining(&self) -> usize {
         self.end - self.position
     }
 
-    /// What has not been read yet.
+    /// Returns the unread bytes.
     pub fn rest(&self) -> Bytes {
         self.frame.slice(self.position..self.end)
     }
@@ -86,52 +86,52 @@ impl Reader {
         Ok(self.frame.slice(start..start + length))
     }
 
-    /// One byte; anything but zero is true.
+    /// Reads a one-byte boolean. Any non-zero value is true.
     pub fn bool(&mut self) -> Result<bool> {
         Ok(self.i8()? != 0)
     }
 
-    /// One byte.
+    /// Reads an INT8.
     pub fn i8(&mut self) -> Result<i8> {
         self.fixed().map(i8::from_be_bytes)
     }
 
-    /// Two bytes.
+    /// Reads an INT16.
     pub fn i16(&mut self) -> Result<i16> {
         self.fixed().map(i16::from_be_bytes)
     }
 
-    /// Two bytes.
+    /// Reads a UINT16.
     pub fn u16(&mut self) -> Result<u16> {
         self.fixed().map(u16::from_be_bytes)
     }
 
-    /// Four bytes.
+    /// Reads an INT32.
     pub fn i32(&mut self) -> Result<i32> {
         self.fixed().map(i32::from_be_bytes)
     }
 
-    /// Four bytes.
+    /// Reads a UINT32.
     pub fn u32(&mut self) -> Result<u32> {
         self.fixed().map(u32::from_be_bytes)
     }
 
-    /// Eight bytes.
+    /// Reads an INT64.
     pub fn i64(&mut self) -> Result<i64> {
         self.fixed().map(i64::from_be_bytes)
     }
 
-    /// Eight bytes.
+    /// Reads a FLOAT64.
     pub fn f64(&mut self) -> Result<f64> {
         self.fixed().map(f64::from_be_bytes)
     }
 
-    /// Sixteen bytes.
+    /// Reads a 16-byte UUID.
     pub fn uuid(&mut self) -> Result<Uuid> {
         self.fixed().map(Uuid)
     }
 
-    /// One to five bytes, seven bits in each, lowest first.
+    /// Reads an unsigned varint: one to five bytes of seven bits each, least significant first.
     pub fn uvarint(&mut self) -> Result<u32> {
         let mut value = 0u32;
         for shift in [0, 7, 14, 21, 28] {
@@ -148,13 +148,13 @@ impl Reader {
         Err(DecodeError::VarintTooLong)
     }
 
-    /// A length as it is on the wire: anything negative is null. As Kafka, which computes with 32 signed bits: a compact
-    /// length of 2^32-1 is -2, and null as well.
+    /// Converts a wire length; any negative value means null. As in Kafka, the arithmetic is signed 32-bit, so a
+    /// compact length of 2^32-1 becomes -2 and is also null.
     fn length(length: i32) -> Option<usize> {
         usize::try_from(length).ok()
     }
 
-    /// A compact length (plus one, zero for null).
+    /// Reads a compact length, encoded as the length plus one, or zero for null.
     fn compact_length(&mut self) -> Result<Option<usize>> {
         Ok(Self::length(self.uvarint()?.cast_signed().wrapping_sub(1)))
     }
@@ -172,13 +172,13 @@ impl Reader {
         }
     }
 
-    /// A string; a slice of the frame.
+    /// Reads a string as a slice of the frame.
     pub fn string(&mut self) -> Result<ByteString> {
         let slice = self.string_slice()?.ok_or(DecodeError::UnexpectedNull)?;
         ByteString::try_from(slice).map_err(|_| DecodeError::NotUtf8)
     }
 
-    /// A string or, where `nullable`, null.
+    /// Reads a string, which may be null if `nullable`.
     pub fn opt_string(&mut self, nullable: bool) -> Result<Option<ByteString>> {
         match self.string_slice()? {
             Some(slice) => ByteString::try_from(slice).map(Some).map_err(|_| DecodeError::NotUtf8),
@@ -186,8 +186,8 @@ impl Reader {
         }
     }
 
-    /// A nullable string of the older form, in which bytes that are not UTF-8 are replaced. For client ids: they only name
-    /// things, and Kafka accepts any.
+    /// Reads a non-compact nullable string, replacing invalid UTF-8. Used for client ids, which are only labels and for
+    /// which Kafka accepts any bytes.
     pub fn lossy_string(&mut self) -> Result<Option<ByteString>> {
         let Some(length) = Self::length(self.i16()?.into()) else { return Ok(None) };
         let slice = self.slice(length)?;
@@ -197,13 +197,13 @@ impl Reader {
         }))
     }
 
-    /// Bytes; a slice of the frame.
+    /// Reads a byte field as a slice of the frame.
     pub fn bytes(&mut self) -> Result<Bytes> {
         let length = self.long_length()?.ok_or(DecodeError::UnexpectedNull)?;
         self.slice(length)
     }
 
-    /// Bytes or, where `nullable`, null.
+    /// Reads a byte field, which may be null if `nullable`.
     pub fn opt_bytes(&mut self, nullable: bool) -> Result<Option<Bytes>> {
         match self.long_length()? {
             Some(length) => self.slice(length).map(Some),
@@ -211,23 +211,23 @@ impl Reader {
         }
     }
 
-    /// A record set; a slice of the frame.
+    /// Reads a record set as a slice of the frame.
     pub fn records(&mut self) -> Result<Records> {
         self.bytes().map(Records::from)
     }
 
-    /// A record set or, where `nullable`, null.
+    /// Reads a record set, which may be null if `nullable`.
     pub fn opt_records(&mut self, nullable: bool) -> Result<Option<Records>> {
         Ok(self.opt_bytes(nullable)?.map(Records::from))
     }
 
-    /// A struct behind a byte that is negative for null.
+    /// Reads a nullable struct, preceded by a byte that is negative for null.
     pub fn opt_struct<T: Message>(&mut self, version: i16) -> Result<Option<T>> {
         if self.i8()? < 0 { Ok(None) } else { T::decode(self, version).map(Some) }
     }
 
-    /// The length of an array of elements that occupy `element` bytes each once decoded. Nothing has been allocated yet
-    /// when this refuses.
+    /// Reads an array length and checks the limits before anything is allocated. `element` is the decoded size of one
+    /// element.
     fn array_length(&mut self, element: usize) -> Result<Option<usize>> {
         let Some(length) = self.long_length()? else { return Ok(None) };
         if length > MAX_ELEMENTS {
@@ -242,12 +242,12 @@ impl Reader {
         Ok(Some(length))
     }
 
-    /// An array of structs.
+    /// Reads an array of structs.
     pub fn array<T: Message>(&mut self, version: i16) -> Result<Vec<T>> {
         self.opt_array(false, version).map(Option::unwrap_or_default)
     }
 
-    /// An array of structs or, where `nullable`, null.
+    /// Reads an array of structs, which may be null if `nullable`.
     pub fn opt_array<T: Message>(&mut self, nullable: bool, version: i16) -> Result<Option<Vec<T>>> {
         let Some(length) = self.array_length(size_of::<T>())? else { return null(nullable) };
         let mut elements = Vec::with_capacity(length.min(INITIAL_CAPACITY));
@@ -257,12 +257,12 @@ impl Reader {
         Ok(Some(elements))
     }
 
-    /// An array of scalars.
+    /// Reads an array of scalars.
     pub fn list<T: Scalar>(&mut self) -> Result<Vec<T>> {
         self.opt_list(false).map(Option::unwrap_or_default)
     }
 
-    /// An array of scalars or, where `nullable`, null.
+    /// Reads an array of scalars, which may be null if `nullable`.
     pub fn opt_list<T: Scalar>(&mut self, nullable: bool) -> Result<Option<Vec<T>>> {
         let Some(length) = self.array_length(size_of::<T>())? else { return null(nullable) };
         let mut elements = Vec::with_capacity(length.min(INITIAL_CAPACITY));
@@ -272,7 +272,7 @@ impl Reader {
         Ok(Some(elements))
     }
 
-    /// How many tagged fields end the struct; none unless flexible.
+    /// Reads the count of tagged fields at the end of a struct. Non-flexible versions have none.
     pub fn tags(&mut self) -> Result<Tags> {
         let left = if self.flexible { self.uvarint()? } else { 0 };
         if left > MAX_TAGS {
@@ -281,7 +281,7 @@ impl Reader {
         Ok(Tags { left })
     }
 
-    /// Enters the next tagged field: until [`end_tag`](Self::end_tag) nothing beyond it can be read.
+    /// Enters the next tagged field. Reads are confined to it until [`end_tag`](Self::end_tag).
     pub fn next_tag(&mut self, tags: &mut Tags) -> Result<Option<Tag>> {
         if tags.left == 0 {
             return Ok(None);
@@ -297,7 +297,7 @@ impl Reader {
         Ok(Some(Tag { id, outer_end }))
     }
 
-    /// Passes over the content of a tagged field.
+    /// Skips the content of a tagged field.
     pub fn skip_tag(&mut self, _tag: &Tag) {
         self.position = self.end;
     }
@@ -312,7 +312,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Passes over all tagged fields of a struct that knows none.
+    /// Skips all tagged fields, for a struct that defines none.
     pub fn skip_tags(&mut self) -> Result<()> {
         let mut tags = self.tags()?;
         while let Some(tag) = self.next_tag(&mut tags)? {
@@ -332,13 +332,13 @@ pub trait Scalar: Sized {
     /// Reads one element.
     ///
     /// # Errors
-    /// As the reader's method for the type.
+    /// Same as the reader's method for this type.
     fn read(r: &mut Reader) -> Result<Self>;
 
     /// Appends one element.
     ///
     /// # Errors
-    /// As the writer's method for the type.
+    /// Same as the writer's method for this type.
     fn write(&self, w: &mut super::Writer) -> std::result::Result<(), super::EncodeError>;
 }
 

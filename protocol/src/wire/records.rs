@@ -1,34 +1,35 @@
-//! Record sets on their way through a message.
+//! Record sets as message fields.
 
 use bytes::{Bytes, BytesMut};
 use smallvec::SmallVec;
 
-/// The record batches of one partition as they are on the wire, in any number of pieces.
+/// The encoded record batches of one partition, in any number of chunks.
 ///
-/// Decoding gives one piece, a slice of the frame; a sender adds as many as it has and none of them is copied.
-/// The last bytes may be ones that the sender has elsewhere, say in a file: then only their number is known here, and
-/// [`Writer::finish_parts`](super::Writer::finish_parts) says where they go.
-/// Two record sets are equal when their bytes are, however they are cut.
+/// Decoding yields one chunk, a slice of the frame. A sender can add any number of chunks without copying them. The
+/// trailing bytes may be external, for example in a file. Only their length is stored, and
+/// [`Writer::finish_parts`](super::Writer::finish_parts) reports where they belong.
+///
+/// Equality compares the bytes and ignores chunk boundaries.
 #[derive(Debug, Clone, Default)]
 pub struct Records {
     chunks: SmallVec<[Bytes; 1]>,
-    /// Bytes in `chunks` and elsewhere.
+    /// The total length, including external bytes.
     len: usize,
     elsewhere: usize,
 }
 
 impl Records {
-    /// No bytes.
+    /// Creates an empty record set.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// So many bytes that are not at hand.
+    /// Creates a placeholder for `len` external bytes, which the sender transmits itself.
     pub fn elsewhere(len: usize) -> Self {
         Self { chunks: SmallVec::new(), len, elsewhere: len }
     }
 
-    /// Appends a piece. What is elsewhere stays behind all pieces.
+    /// Appends a chunk. External bytes always come after all chunks.
     pub fn push(&mut self, chunk: Bytes) {
         if !chunk.is_empty() {
             self.len = self.len.saturating_add(chunk.len());
@@ -36,27 +37,27 @@ impl Records {
         }
     }
 
-    /// The pieces in order, none of them empty.
+    /// Returns the chunks in order. None is empty.
     pub fn chunks(&self) -> &[Bytes] {
         &self.chunks
     }
 
-    /// Total length in bytes.
+    /// Returns the total length in bytes.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// How many of the bytes, the last ones, are not at hand.
+    /// Returns the number of trailing external bytes.
     pub fn len_elsewhere(&self) -> usize {
         self.elsewhere
     }
 
-    /// Whether there are no bytes.
+    /// Returns whether there are no bytes.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// All bytes at hand in one piece; copies only when there are several.
+    /// Joins the in-memory chunks into one buffer. Copies only if there are several.
     pub fn into_bytes(mut self) -> Bytes {
         if self.chunks.len() <= 1 {
             return self.chunks.pop().unwrap_or_default();

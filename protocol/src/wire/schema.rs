@@ -1,4 +1,4 @@
-//! What a message consists of, as data: for tools that show messages and for tests that make them up.
+//! Message schemas as data, for tools that display messages and tests that generate them.
 
 use super::VersionRange;
 
@@ -7,9 +7,9 @@ use super::VersionRange;
 pub struct Field {
     /// Kafka's name in snake case.
     pub name: &'static str,
-    /// What it holds.
+    /// The field's type.
     pub kind: Kind,
-    /// The message versions that have it.
+    /// The message versions that carry the field.
     pub versions: VersionRange,
     /// The versions in which it can be null.
     pub nullable: VersionRange,
@@ -17,7 +17,7 @@ pub struct Field {
     pub tag: Option<u32>,
 }
 
-/// What a field holds.
+/// The type of a field.
 #[derive(Debug, Clone, Copy)]
 #[expect(missing_docs, reason = "the names are those of Kafka's message definitions")]
 pub enum Kind {

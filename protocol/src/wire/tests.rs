@@ -1,11 +1,11 @@
-//! What the reader and writer promise beyond the round trips of `tests/codec`.
+//! Reader and writer guarantees that the round trips in `tests/codec` do not cover.
 
 use bytes::Bytes;
 use bytestring::ByteString;
 
 use super::{DecodeError, EncodeError, MAX_STRING, Message, Part, Reader, Records, Writer};
 
-/// A struct with everything that can be tagged.
+/// A struct with each kind of tagged field.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0-3", flexible = "1+")]
 struct Sample {
@@ -20,7 +20,7 @@ struct Sample {
     nested: Nested,
 }
 
-/// A nested struct whose null needs a newer version.
+/// A nested struct whose field is nullable only in newer versions.
 #[derive(Debug, Clone, PartialEq, Message)]
 struct Nested {
     #[field(nullable = "2+")]
@@ -44,7 +44,7 @@ fn unsigned_varints() {
         let mut reader = Reader::new(bytes, true);
         assert_eq!((reader.uvarint(), reader.remaining()), (Ok(value), 0));
     }
-    // Longer than needed, but not too long: Kafka accepts it.
+    // Kafka accepts a non-minimal encoding within the five-byte limit.
     assert_eq!(Reader::new(Bytes::from_static(&[0x85, 0x80, 0x00]), true).uvarint(), Ok(5));
 }
 
@@ -165,7 +165,7 @@ fn what_does_not_fit_is_refused() {
 
 #[test]
 fn nothing_beyond_a_tagged_field_can_be_read_inside_of_it() {
-    // One tagged field, 0, of one byte; its string would be two bytes long.
+    // One tagged field, tag 0, whose declared size of one byte excludes its two-byte string.
     let mut reader = Reader::new(Bytes::from_static(&[0, 0, 0, 1, 1, 0, 1, 3, b'a', b'b', 0]), true);
     assert_eq!(Sample::decode(&mut reader, 1), Err(DecodeError::Truncated { wanted: 2, left: 0 }));
 }

@@ -15,23 +15,23 @@ impl VersionRange {
     /// Contains no version.
     pub const NONE: Self = Self { min: 0, max: -1 };
 
-    /// Every version from `min` to `max`; none when `max` is smaller.
+    /// Creates the range from `min` to `max`, which is empty if `max` is smaller.
     pub const fn new(min: i16, max: i16) -> Self {
         Self { min, max }
     }
 
-    /// Those of the versions that are not below `min`.
+    /// Restricts the range to `min` and later versions.
     #[must_use]
     pub const fn from(self, min: i16) -> Self {
         if self.min < min { Self { min, max: self.max } } else { self }
     }
 
-    /// Whether the range contains `version`.
+    /// Returns whether the range contains `version`.
     pub const fn contains(self, version: i16) -> bool {
         self.min <= version && version <= self.max
     }
 
-    /// All versions, oldest first.
+    /// Iterates over the versions, oldest first.
     pub fn iter(self) -> impl DoubleEndedIterator<Item = i16> {
         self.min..=self.max
     }

@@ -1,4 +1,4 @@
-//! Puts a message together.
+//! Encodes wire primitives.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use bytestring::ByteString;
@@ -7,32 +7,33 @@ use super::reader::Scalar;
 use super::{EncodeError, MAX_STRING, Message, Records, Versioned};
 use crate::Uuid;
 
-/// Byte fields and pieces of record sets from this length on are referred to instead of copied: below it, one more
-/// entry in a vectored write costs more than the copy.
+/// Byte fields and record chunks of at least this size are referenced instead of copied. For smaller ones, an extra
+/// entry in the vectored write costs more than the copy.
 const SPLICE_FROM: usize = 1024;
 
-/// Collects a message. Small parts go into one buffer; large payloads are put between its parts by reference.
+/// Builds an encoded message. Small values go into one buffer, and large payloads are spliced in by reference.
 #[derive(Debug, Default)]
 pub struct Writer {
     buffer: BytesMut,
-    /// Payloads, each with the position in the buffer that it comes before.
+    /// The spliced payloads, each with its insertion position in the buffer.
     spliced: Vec<(usize, Part)>,
     spliced_len: usize,
     flexible: bool,
-    /// How many tagged fields are being written; their size must precede them, so that nothing is spliced inside.
+    /// The nesting depth of open tagged fields. Nothing is spliced inside one, because its size must be inserted before
+    /// it.
     open_tags: u32,
 }
 
 /// A piece of a finished message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Part {
-    /// These bytes.
+    /// Bytes in memory.
     Bytes(Bytes),
-    /// So many bytes, at least one, that the sender has elsewhere ([`Records::elsewhere`]).
+    /// A placeholder for a non-zero number of external bytes, such as a file range ([`Records::elsewhere`]).
     Elsewhere(usize),
 }
 
-/// A tagged field that has been begun.
+/// Marks the start of an open tagged field.
 #[derive(Debug)]
 #[must_use]
 pub struct TagMark {
@@ -42,12 +43,12 @@ pub struct TagMark {
 type Result<T = ()> = std::result::Result<T, EncodeError>;
 
 impl Writer {
-    /// An empty writer for a message that is not flexible.
+    /// Creates an empty writer in non-flexible mode.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Whether compact lengths and tagged fields are written.
+    /// Returns whether compact lengths and tagged fields are written.
     pub fn flexible(&self) -> bool {
         self.flexible
     }
@@ -60,7 +61,7 @@ impl Writer {
     /// Appends a whole message.
     ///
     /// # Errors
-    /// When the message has no such version or cannot be written.
+    /// Fails if the version is unsupported or the message cannot be encoded.
     pub fn message<M: Versioned>(&mut self, message: &M, version: i16) -> Result {
         if !M::VERSIONS.contains(version) {
             return Err(EncodeError::UnsupportedVersion(version));
@@ -69,24 +70,24 @@ impl Writer {
         message.encode(self, version)
     }
 
-    /// Bytes so far.
+    /// Returns the number of bytes written so far.
     pub fn len(&self) -> usize {
         self.buffer.len().saturating_add(self.spliced_len)
     }
 
-    /// Whether nothing has been written.
+    /// Returns whether nothing has been written.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Overwrites four bytes of the first part, which must have been written before any payload.
+    /// Overwrites the first four bytes, which must have been written before any payload.
     pub(crate) fn patch_prefix(&mut self, value: [u8; 4]) {
         if let Some(prefix) = self.buffer.first_chunk_mut::<4>() {
             *prefix = value;
         }
     }
 
-    /// All that was written, in order, for one vectored write.
+    /// Returns the message's parts in order, for one vectored write.
     pub fn finish_parts(self) -> Vec<Part> {
         let mut rest = self.buffer.freeze();
         let mut parts = Vec::with_capacity(2 * self.spliced.len() + 1);
@@ -105,10 +106,10 @@ impl Writer {
         parts
     }
 
-    /// The same, for a message of which no part is elsewhere.
+    /// Returns the message as in-memory chunks.
     ///
     /// # Errors
-    /// When one is.
+    /// Fails if the message contains external bytes.
     pub fn finish(self) -> Result<Vec<Bytes>> {
         let parts = self.finish_parts().into_iter().map(|part| match part {
             Part::Bytes(bytes) => Ok(bytes),
@@ -117,66 +118,66 @@ impl Writer {
         parts.collect()
     }
 
-    /// All that was written, in one piece; copies when payloads were spliced in.
+    /// Returns the message as one buffer, copying if payloads were spliced in.
     ///
     /// # Errors
-    /// When a part is elsewhere.
+    /// Fails if the message contains external bytes.
     pub fn into_bytes(self) -> Result<Bytes> {
         Ok(self.finish()?.into_iter().collect::<Records>().into_bytes())
     }
 
-    /// One byte.
+    /// Writes a one-byte boolean.
     pub fn bool(&mut self, value: bool) {
         self.buffer.put_u8(value.into());
     }
 
-    /// One byte.
+    /// Writes an INT8.
     pub fn i8(&mut self, value: i8) {
         self.buffer.put_i8(value);
     }
 
-    /// Two bytes.
+    /// Writes an INT16.
     pub fn i16(&mut self, value: i16) {
         self.buffer.put_i16(value);
     }
 
-    /// Two bytes.
+    /// Writes a UINT16.
     pub fn u16(&mut self, value: u16) {
         self.buffer.put_u16(value);
     }
 
-    /// Four bytes.
+    /// Writes an INT32.
     pub fn i32(&mut self, value: i32) {
         self.buffer.put_i32(value);
     }
 
-    /// Four bytes.
+    /// Writes a UINT32.
     pub fn u32(&mut self, value: u32) {
         self.buffer.put_u32(value);
     }
 
-    /// Eight bytes.
+    /// Writes an INT64.
     pub fn i64(&mut self, value: i64) {
         self.buffer.put_i64(value);
     }
 
-    /// Eight bytes.
+    /// Writes a FLOAT64.
     pub fn f64(&mut self, value: f64) {
         self.buffer.put_f64(value);
     }
 
-    /// Sixteen bytes.
+    /// Writes a 16-byte UUID.
     pub fn uuid(&mut self, value: Uuid) {
         self.buffer.put_slice(&value.0);
     }
 
-    /// One to five bytes, seven bits in each, lowest first.
+    /// Writes an unsigned varint: one to five bytes of seven bits each, least significant first.
     pub fn uvarint(&mut self, value: u32) {
         let (bytes, length) = uvarint_bytes(value);
         self.buffer.put_slice(&bytes[..length]);
     }
 
-    /// A length of four bytes, or a compact one.
+    /// Writes a four-byte length, or a compact one in flexible mode.
     fn long_length(&mut self, length: usize) -> Result {
         match i32::try_from(length) {
             Ok(plain) if plain < i32::MAX => {
@@ -209,12 +210,12 @@ impl Writer {
         Ok(())
     }
 
-    /// A string.
+    /// Writes a string.
     pub fn string(&mut self, value: &ByteString) -> Result {
         self.text(value)
     }
 
-    /// A string or null; null becomes the empty string unless `nullable`.
+    /// Writes an optional string. `None` becomes null if `nullable`, otherwise empty.
     pub fn opt_string(&mut self, value: Option<&ByteString>, nullable: bool) -> Result {
         match value {
             None if nullable && self.flexible => self.uvarint(0),
@@ -225,7 +226,7 @@ impl Writer {
         Ok(())
     }
 
-    /// A nullable string of the older form, whatever the message is: the client id of request headers.
+    /// Writes a non-compact nullable string even in flexible mode, as the client id in request headers requires.
     pub(crate) fn plain_opt_string(&mut self, value: Option<&str>) -> Result {
         let flexible = std::mem::replace(&mut self.flexible, false);
         let written = match value {
@@ -251,7 +252,7 @@ impl Writer {
     fn payload_elsewhere(&mut self, len: usize) -> Result {
         match len {
             0 => Ok(()),
-            // Its size would have to be known before it is written; no schema has records there.
+            // A tagged field's size counts only buffered bytes. No schema has records in one.
             _ if self.open_tags > 0 => Err(EncodeError::Elsewhere(len)),
             _ => {
                 self.spliced_len = self.spliced_len.saturating_add(len);
@@ -261,14 +262,14 @@ impl Writer {
         }
     }
 
-    /// Bytes; long ones are not copied.
+    /// Writes a byte field. Large values are not copied.
     pub fn bytes(&mut self, value: &Bytes) -> Result {
         self.long_length(value.len())?;
         self.payload(value);
         Ok(())
     }
 
-    /// Bytes or null; null becomes empty unless `nullable`.
+    /// Writes an optional byte field. `None` becomes null if `nullable`, otherwise empty.
     pub fn opt_bytes(&mut self, value: Option<&Bytes>, nullable: bool) -> Result {
         match value {
             Some(value) => self.bytes(value),
@@ -276,7 +277,7 @@ impl Writer {
         }
     }
 
-    /// A record set; its longer pieces are not copied.
+    /// Writes a record set. Large chunks are not copied.
     pub fn records(&mut self, value: &Records) -> Result {
         self.long_length(value.len())?;
         for chunk in value.chunks() {
@@ -285,7 +286,7 @@ impl Writer {
         self.payload_elsewhere(value.len_elsewhere())
     }
 
-    /// A record set or null; null becomes empty unless `nullable`.
+    /// Writes an optional record set. `None` becomes null if `nullable`, otherwise empty.
     pub fn opt_records(&mut self, value: Option<&Records>, nullable: bool) -> Result {
         match value {
             Some(value) => self.records(value),
@@ -301,7 +302,7 @@ impl Writer {
         self.long_length(0)
     }
 
-    /// A struct behind a byte that is negative for null.
+    /// Writes a nullable struct, preceded by a byte that is negative for null.
     pub fn opt_struct<T: Message>(&mut self, value: Option<&T>, version: i16) -> Result {
         match value {
             Some(value) => {
@@ -315,7 +316,7 @@ impl Writer {
         }
     }
 
-    /// An array of structs.
+    /// Writes an array of structs.
     pub fn array<T: Message>(&mut self, elements: &[T], version: i16) -> Result {
         self.long_length(elements.len())?;
         for element in elements {
@@ -324,7 +325,7 @@ impl Writer {
         Ok(())
     }
 
-    /// An array of structs or null; null becomes empty unless `nullable`.
+    /// Writes an optional array of structs. `None` becomes null if `nullable`, otherwise empty.
     pub fn opt_array<T: Message>(&mut self, elements: Option<&[T]>, nullable: bool, version: i16) -> Result {
         match elements {
             Some(elements) => self.array(elements, version),
@@ -332,7 +333,7 @@ impl Writer {
         }
     }
 
-    /// An array of scalars.
+    /// Writes an array of scalars.
     pub fn list<T: Scalar>(&mut self, elements: &[T]) -> Result {
         self.long_length(elements.len())?;
         for element in elements {
@@ -341,7 +342,7 @@ impl Writer {
         Ok(())
     }
 
-    /// An array of scalars or null; null becomes empty unless `nullable`.
+    /// Writes an optional array of scalars. `None` becomes null if `nullable`, otherwise empty.
     pub fn opt_list<T: Scalar>(&mut self, elements: Option<&[T]>, nullable: bool) -> Result {
         match elements {
             Some(elements) => self.list(elements),
@@ -349,21 +350,21 @@ impl Writer {
         }
     }
 
-    /// Ends a struct that has no tagged fields to write; nothing unless flexible.
+    /// Ends a struct without tagged fields. Writes nothing in non-flexible mode.
     pub fn no_tags(&mut self) {
         if self.flexible {
             self.uvarint(0);
         }
     }
 
-    /// Begins a tagged field; its value is written next, then [`end_tag`](Self::end_tag) is called.
+    /// Begins a tagged field. Write its value next, then call [`end_tag`](Self::end_tag).
     pub fn begin_tag(&mut self, id: u32) -> TagMark {
         self.uvarint(id);
         self.open_tags += 1;
         TagMark { start: self.buffer.len() }
     }
 
-    /// Ends a tagged field: puts its size in front of it.
+    /// Ends a tagged field by inserting its size before the value.
     pub fn end_tag(&mut self, mark: TagMark) -> Result {
         self.open_tags -= 1;
         let size = self.buffer.len() - mark.start;

@@ -1,4 +1,4 @@
-//! Bytes of real clients and brokers: what they send decodes, and encodes to the very same bytes.
+//! Traffic captured from real clients and brokers decodes, and re-encodes to identical bytes.
 
 use bytes::{Bytes, BytesMut};
 use goatq_protocol::header::{RequestHeader, decode_response_header, encode_response_header};
@@ -33,7 +33,7 @@ fn hex(text: &str) -> Bytes {
 fn read(file: &str) -> impl Iterator<Item = Captured> {
     file.lines().filter(|line| !line.starts_with('#')).map(|line| {
         let columns: Vec<&str> = line.split(' ').collect();
-        let [name, version, half, bytes] = columns[..] else { panic!("four columns: {line}") };
+        let [name, version, half, bytes] = columns[..] else { panic!("expected four columns: {line}") };
         let key = ApiKey::ALL.iter().find(|key| key.name() == name).expect("the name of an API");
         Captured {
             codec: Codec::find(*key).expect("an API whose messages are known"),
@@ -66,7 +66,7 @@ fn frame_survives(captured: &Captured) {
             body
         }
     };
-    let header = writer.into_bytes().expect("all of it is at hand");
+    let header = writer.into_bytes().expect("the header has no external bytes");
     assert_eq!([&header[..], &body].concat(), *bytes, "{} {half:?} {version}", codec.key);
     body_survives(captured, &body);
 }
@@ -98,7 +98,7 @@ fn the_broker_answers_an_unknown_version_of_api_versions_in_version_0() {
     assert_eq!((only.api_key, only.min_version, only.max_version), (18, 0, 4));
 }
 
-/// Kafka 4.3.1 has no key and no version that the table of Kafka 4.4 lacks, and the oldest versions are the same.
+/// The Kafka 4.4 table covers every key and version that Kafka 4.3.1 advertises, with the same minimum versions.
 #[test]
 fn the_table_of_keys_covers_what_a_broker_offers() {
     let answer = read(JAVA)
@@ -110,7 +110,7 @@ fn the_table_of_keys_covers_what_a_broker_offers() {
     for offered in &response.api_keys {
         let key = ApiKey::from_code(offered.api_key).expect("a known key");
         assert!(key.scope().on_broker(), "{key}");
-        // Produce is offered from 0 for the sake of old librdkafkas, though 0 to 2 are refused.
+        // Produce is advertised from version 0 for old librdkafka clients, although versions 0 to 2 are rejected.
         let oldest = if key == ApiKey::Produce { 0 } else { key.versions().min };
         assert_eq!(offered.min_version, oldest, "{key}");
         assert!(offered.max_version <= key.stable_versions().max, "{key}");
@@ -175,7 +175,7 @@ fn subscriptions_and_assignments_of_real_members() {
     }
 }
 
-/// A frame with its length prefix is what was captured, whatever way it is cut.
+/// The chunks of an encoded frame concatenate to a length prefix followed by the captured bytes.
 #[test]
 fn frames_are_put_together() {
     for captured in read(JAVA).filter(|captured| captured.codec.key == ApiKey::JoinGroup) {

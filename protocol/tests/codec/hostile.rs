@@ -1,4 +1,4 @@
-//! What enemies send. Nothing here may panic, and nothing may allocate by a length that was not checked.
+//! Malformed input must never cause a panic or an allocation based on an unchecked length.
 
 use bytes::Bytes;
 use goatq_protocol::frame::{FrameError, request_length};
@@ -11,7 +11,7 @@ use proptest::test_runner::{Config, RngSeed};
 
 use crate::sample::{Counts, Half, Sample, for_each, recode, try_recode};
 
-/// What a hostile length must be refused with.
+/// Matches the error expected for an invalid length.
 type Expected = fn(&DecodeError) -> bool;
 
 fn truncated(error: &DecodeError) -> bool {
@@ -19,10 +19,10 @@ fn truncated(error: &DecodeError) -> bool {
 }
 
 const LARGEST_VARINT: [u8; 5] = [0xff, 0xff, 0xff, 0xff, 0x0f];
-/// As a compact length 2^31-1.
+/// The compact encoding of the length 2^31-1.
 const LARGEST_LENGTH: [u8; 5] = [0x80, 0x80, 0x80, 0x80, 0x08];
 
-/// Replacements for a length, by what it counts and how it is written.
+/// Returns invalid replacements for a length of this kind and encoding, each with its expected error.
 fn hostile_lengths(counts: Counts, flexible: bool) -> Vec<(Vec<u8>, Expected)> {
     let too_many: Expected = |error| matches!(error, DecodeError::TooManyElements(_));
     let too_long: Expected = |error| matches!(error, DecodeError::StringTooLong(_));
@@ -68,7 +68,7 @@ fn hostile_lengths_are_refused_wherever_a_length_is() {
         for length in &sample.lengths {
             for (replacement, expected) in hostile_lengths(length.counts, sample.is_flexible()) {
                 let outcome = try_recode(codec, half, version, sample.with_length(*length, &replacement));
-                let error = outcome.expect_err("a hostile length");
+                let error = outcome.expect_err("an invalid length is rejected");
                 // The size of an enclosing tagged field may be exceeded first.
                 let refused = expected(&error) || (length.in_tag && truncated(&error));
                 assert!(refused, "{} {half:?} {version} {length:?} {replacement:?}: {error}", codec.key);
@@ -77,7 +77,7 @@ fn hostile_lengths_are_refused_wherever_a_length_is() {
     });
 }
 
-/// Null as it should be written, and other negative lengths.
+/// Returns the canonical encoding of null, and other negative lengths.
 fn nulls(counts: Counts, flexible: bool) -> Option<(Vec<u8>, Vec<Vec<u8>>)> {
     let short = |length: i16| length.to_be_bytes().to_vec();
     let long = |length: i32| length.to_be_bytes().to_vec();
@@ -93,7 +93,7 @@ fn nulls(counts: Counts, flexible: bool) -> Option<(Vec<u8>, Vec<Vec<u8>>)> {
 #[test]
 fn any_negative_length_is_null() {
     for_each(1, |codec, half, version, sample| {
-        // Sizes of tagged fields do not follow what is replaced in them.
+        // Skip lengths inside tagged fields, because replacing one does not update the field's size.
         for length in sample.lengths.iter().filter(|length| !length.in_tag) {
             let Some((null, others)) = nulls(length.counts, sample.is_flexible()) else { continue };
             let expected = try_recode(codec, half, version, sample.with_length(*length, &null));
@@ -117,7 +117,7 @@ fn every_prefix_of_a_valid_message_is_refused() {
     for_each(2, |codec, half, version, sample| {
         for length in 0..sample.bytes.len() {
             let outcome = try_recode(codec, half, version, sample.bytes[..length].to_vec());
-            assert!(outcome.is_err(), "{} {half:?} {version} cut to {length}", codec.key);
+            assert!(outcome.is_err(), "{} {half:?} {version} truncated to {length}", codec.key);
         }
     });
 }
@@ -136,7 +136,7 @@ fn unknown_tagged_fields_are_skipped() {
     let mut skipped = 0;
     for_each(4, |codec, half, version, sample| {
         for length in sample.lengths.iter().filter(|length| length.counts == Counts::TaggedFields && !length.in_tag) {
-            // One more: tag 1,000, three bytes.
+            // Add one tagged field: tag 1,000, with three bytes.
             let count = sample.bytes[length.start] + 1;
             let bytes = sample.with_length(*length, &[count, 0xe8, 0x07, 3, b'n', b'e', b'w']);
             assert_eq!(recode(codec, half, version, &bytes), sample.bytes, "{} {half:?} {version}", codec.key);
@@ -159,7 +159,7 @@ fn ten_thousand_tagged_fields_are_not_too_many() {
 
 #[test]
 fn a_tagged_field_must_be_what_its_size_says() {
-    // Fetch v12 in no session, for nothing, with cluster id "a" (tag 0), whose size is then changed.
+    // An empty, sessionless Fetch v12 with cluster id "a" (tag 0). The test varies that field's declared size.
     let mut bytes = [0xff; 4].to_vec();
     bytes.extend([0; 21]);
     bytes.extend([1, 1, 1, 1, 0]);
@@ -187,7 +187,7 @@ fn memory_is_limited_by_the_frame() {
     let mut frame = [&(-1i16).to_be_bytes()[..], &[0, 1, 0, 0, 0, 0], &topics.to_be_bytes()].concat();
     frame.resize(frame.len() + MAX_ELEMENTS * 6, 0);
     assert_eq!(ProduceRequest::from_bytes(frame.into(), 3), Err(DecodeError::DecodedTooLarge));
-    // A hundred thousand fit into the floor and the factor.
+    // Fifty thousand topics fit within the memory budget.
     let mut frame = [&(-1i16).to_be_bytes()[..], &[0, 1, 0, 0, 0, 0], &50_000i32.to_be_bytes()].concat();
     frame.resize(frame.len() + 50_000 * 6, 0);
     assert_eq!(ProduceRequest::from_bytes(frame.into(), 3).map(|request| request.topic_data.len()), Ok(50_000));
@@ -218,7 +218,7 @@ fn headers() {
     assert_eq!(header(4, 0, &[0xff, 0xff]), Err(HeaderError::UnknownApiKey(4)));
     assert_eq!(header(95, 0, &[0xff, 0xff]), Err(HeaderError::UnknownApiKey(95)));
     assert_eq!(header(-1, 0, &[0xff, 0xff]), Err(HeaderError::UnknownApiKey(-1)));
-    let cut = header(3, 0, &[0]).expect_err("the client id is cut");
+    let cut = header(3, 0, &[0]).expect_err("the client id is truncated");
     assert_eq!(cut, HeaderError::Malformed(DecodeError::Truncated { wanted: 2, left: 1 }));
     let (negative, _) = header(3, 0, &[0xff, 0xfe]).expect("any negative length is null");
     assert_eq!(negative.client_id, None);
@@ -240,12 +240,12 @@ fn any_client_id_is_accepted() {
     rest.resize(rest.len() + i16::MAX as usize, b'x');
     let (long, _) = header(3, 1, &rest).expect("a long client id");
     assert_eq!(long.client_id.map(|id| id.len()), Some(wire::MAX_STRING));
-    let (odd, body) = header(3, 1, &[0, 3, b'a', 0xff, b'b', 9]).expect("an odd client id");
+    let (odd, body) = header(3, 1, &[0, 3, b'a', 0xff, b'b', 9]).expect("a client id with invalid UTF-8");
     assert_eq!(odd.client_id.as_deref(), Some("a\u{fffd}b"));
     assert_eq!(body, [9u8].as_slice());
 }
 
-/// Some bytes of a valid message replaced: decoding may succeed or fail, and what it yields can be encoded and decoded again.
+/// Overwrites some bytes of a valid message. Decoding may fail, but if it succeeds the result must round-trip.
 fn damaged(codec: &Codec, half: Half, version: i16, seed: u64, damage: &[(u16, u8)]) {
     let mut bytes = Sample::new(codec, half, version, seed).bytes;
     for (position, value) in damage {
@@ -255,7 +255,7 @@ fn damaged(codec: &Codec, half: Half, version: i16, seed: u64, damage: &[(u16, u
         }
     }
     if let Ok(encoded) = try_recode(codec, half, version, bytes) {
-        let encoded = encoded.expect("what was decoded can be encoded").to_vec();
+        let encoded = encoded.expect("a decoded message can be encoded").to_vec();
         assert_eq!(recode(codec, half, version, &encoded), encoded);
     }
 }
@@ -264,7 +264,7 @@ proptest! {
     #![proptest_config(Config { cases: 48, rng_seed: RngSeed::Fixed(18), failure_persistence: None, ..Config::default() })]
 
     #[test]
-    fn damaged_messages_never_panic(seed: u64, damage in prop::collection::vec((any::<u16>(), any::<u8>()), 1..6)) {
+    fn corrupt_messages_never_panic(seed: u64, damage in prop::collection::vec((any::<u16>(), any::<u8>()), 1..6)) {
         for_each(seed, |codec, half, version, _| damaged(codec, half, version, seed, &damage));
     }
 }

@@ -1,4 +1,4 @@
-//! The codec against everything that knows better: another implementation, bytes of real clients and brokers, and enemies.
+//! Tests the codec against another implementation, traffic from real clients and brokers, and malformed input.
 
 mod captured;
 mod hostile;

@@ -1,4 +1,4 @@
-//! Every version of every message: bytes survive decoding and encoding, with our codec and with the `kafka-protocol` crate.
+//! Every version of every message round-trips through both our codec and the `kafka-protocol` crate.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +29,7 @@ fn oracle(key: ApiKey, half: Half, version: i16, bytes: &[u8]) -> Option<Vec<u8>
                     (ApiKey::$key, Half::Request) => through::<theirs::$request>(version, bytes),
                     (ApiKey::$key, Half::Response) => through::<theirs::$response>(version, bytes),
                 )*
-                // It came with Kafka 4.4.
+                // Added in Kafka 4.4.
                 (ApiKey::UnregisterController, _) => None,
                 _ => panic!("{key} is missing in this table"),
             }
@@ -140,7 +140,7 @@ fn every_version_is_what_the_other_implementation_takes_it_for() {
             }
         });
     }
-    // The crate knows Kafka 4.1. Kafka's own classes checked the rest: testdata/kafka-4.4.
+    // The crate supports Kafka 4.1. Newer versions were checked with Kafka's own classes: see testdata/kafka-4.4.txt.
     let expected = [
         ("AddRaftVoter", 1),
         ("ApiVersions", 5),

@@ -1,16 +1,16 @@
-//! Makes up valid messages from the schemas, with an encoder of its own.
+//! Generates valid messages from the schemas, using an independent encoder.
 
 use goatq_protocol::message::{CODECS, Codec};
 use goatq_protocol::wire::{Field, Kind};
 
-/// Which half of an API.
+/// The request or the response of an API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Half {
     Request,
     Response,
 }
 
-/// What a length counts.
+/// The kind of a length field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Counts {
     Elements,
@@ -22,17 +22,17 @@ pub(crate) enum Counts {
     TagSize,
 }
 
-/// Where a length is in a sample.
+/// The position of a length field in a sample.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Length {
     pub(crate) counts: Counts,
     pub(crate) start: usize,
     pub(crate) end: usize,
-    /// Inside of a tagged field, whose size limits it as well.
+    /// Whether the length is inside a tagged field, whose size also limits it.
     pub(crate) in_tag: bool,
 }
 
-/// A message that was made up.
+/// A generated message.
 #[derive(Debug, Default)]
 pub(crate) struct Sample {
     pub(crate) bytes: Vec<u8>,
@@ -56,7 +56,7 @@ pub(crate) fn for_each(seed: u64, mut check: impl FnMut(&Codec, Half, i16, Sampl
 pub(crate) fn recode(codec: &Codec, half: Half, version: i16, bytes: &[u8]) -> Vec<u8> {
     let outcome = try_recode(codec, half, version, bytes.to_vec());
     let encoded = outcome.unwrap_or_else(|error| panic!("{} {half:?} {version}: {error}", codec.key));
-    encoded.expect("what was decoded can be encoded").to_vec()
+    encoded.expect("a decoded message can be encoded").to_vec()
 }
 
 /// Decodes and encodes with our codec.
@@ -74,7 +74,7 @@ pub(crate) fn try_recode(
 }
 
 impl Sample {
-    /// A body of the message; equal arguments give equal bytes.
+    /// Generates a message body. The same arguments always give the same bytes.
     pub(crate) fn new(codec: &Codec, half: Half, version: i16, seed: u64) -> Self {
         let fields = match half {
             Half::Request => codec.request,
@@ -87,7 +87,7 @@ impl Sample {
         sample
     }
 
-    /// A sample of a message that belongs to no API.
+    /// Generates a message that belongs to no API.
     pub(crate) fn of_fields(fields: &[Field], flexible: bool, version: i16, seed: u64) -> Self {
         let mut sample = Self { flexible, seed, ..Self::default() };
         sample.structure(fields, version);
@@ -131,7 +131,7 @@ impl Sample {
         }
     }
 
-    /// A tagged field never has its default, with which it would not be written.
+    /// Writes a non-default value, because encoders omit a tagged field that has its default.
     fn tagged_value(&mut self, field: &Field, version: i16) {
         let mut inner = Self { flexible: true, seed: self.random(), open_tags: 1, ..Self::default() };
         inner.value(&field.kind, version, 1);
@@ -155,7 +155,7 @@ impl Sample {
         }
     }
 
-    /// Numbers are small and positive, so that none of them is a default.
+    /// Writes a random value. Numbers are small and positive to avoid the defaults.
     fn value(&mut self, kind: &Kind, version: i16, least: u64) {
         let number = 1 + self.below(100);
         match kind {
@@ -177,7 +177,7 @@ impl Sample {
                 self.bytes.extend(text.bytes());
             }
             Kind::Bytes | Kind::Records => {
-                // Now and then long enough not to be copied when it is written.
+                // Occasionally make it large enough for the writer to splice it instead of copying.
                 let length = if number > 90 { 1500 } else { number + least } as usize;
                 self.length(Counts::Bytes, length);
                 self.bytes.extend((0..length).map(|index| index as u8));
@@ -212,12 +212,12 @@ impl Sample {
         self.bytes.push(value as u8);
     }
 
-    /// Whether lengths are compact.
+    /// Returns whether lengths are compact.
     pub(crate) fn is_flexible(&self) -> bool {
         self.flexible
     }
 
-    /// The sample with other bytes in place of a length.
+    /// Returns the sample's bytes with one length field replaced.
     pub(crate) fn with_length(&self, length: Length, replacement: &[u8]) -> Vec<u8> {
         let mut bytes = self.bytes[..length.start].to_vec();
         bytes.extend(replacement);

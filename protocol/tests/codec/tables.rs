@@ -1,4 +1,4 @@
-//! The tables of APIs and errors, against the other implementation.
+//! Checks the API key and error code tables against the `kafka-protocol` crate.
 
 use goatq_protocol::message::CODECS;
 use goatq_protocol::wire::VersionRange;
@@ -76,6 +76,6 @@ fn errors_are_named_and_retried_as_in_the_other_implementation() {
         }
     }
     assert!(compared > 125, "{compared}");
-    // Retriable since Kafka 4.0, which the crate has missed.
+    // This error is retriable since Kafka 4.0, which the crate does not reflect.
     assert_eq!(differing, [ErrorCode::ConcurrentTransactions]);
 }

@@ -1,7 +1,7 @@
-//! What is read ahead for readers of cold data: while one works on what it got, the next part is on its way from the disk.
+//! Read-ahead for catch-up consumers: while a consumer processes one chunk, the next is read from disk.
 //!
-//! Bounded: a few parts for all logs of a directory, one for each reader that goes through its log in order. While there are as many, others
-//! read when it is their turn. A part that nobody comes for is dropped after some seconds.
+//! All logs of a directory share a small number of prefetches, one per sequential reader. When all are in use, other
+//! readers read on demand. An unclaimed prefetch expires after some seconds.
 
 use std::{
     fmt,
@@ -18,39 +18,40 @@ use parking_lot::Mutex;
 use super::lending::{LONGEST, Lending};
 use crate::io::{DiskFile, IoFuture};
 
-/// Parts at a time.
+/// The maximum number of prefetches held at once.
 const PARTS: usize = 16;
-/// How long a part waits for its reader.
+/// How long an unclaimed prefetch is kept.
 const PATIENCE_MS: i64 = 10_000;
-/// Shortest part that is worth a read; a reader that takes less of it finds the rest in the page cache.
+/// The minimum read size. A consumer that fetches less finds the remainder in the page cache.
 const MIN_PART: usize = 256 << 10;
 
-/// Where a reader that goes through a log in order will go on.
+/// The expected next read of a sequential reader.
 #[derive(Debug)]
 pub(crate) struct Next<'a> {
     pub(crate) file: Arc<dyn DiskFile>,
     pub(crate) content_id: u64,
     pub(crate) position: u64,
-    /// Bytes of the batch there, if they are known.
+    /// The size of the batch at `position`, if known.
     pub(crate) first: Option<u64>,
-    /// Where the file's batches end.
+    /// The end position of the file's batches.
     pub(crate) end: u64,
-    /// Most bytes that it takes at a time.
+    /// The reader's maximum bytes per fetch.
     pub(crate) max_bytes: usize,
-    /// Up to here the file was read past the page cache. One reader is served at half the cost that way; where a second one comes the
-    /// third shall find it in memory.
+    /// The position up to which the file has been read with direct I/O. Direct I/O halves the cost for a single reader.
+    /// A second reader goes through the page cache, so that later ones find the data in memory.
     pub(crate) passed: &'a AtomicU64,
 }
 
-/// A part of a file on its way.
+/// An in-flight read of a file range.
 pub(crate) struct Coming {
-    /// Bytes that it will have, unless the file is shorter than expected.
+    /// The expected length. The result is shorter if the file ends early.
     pub(crate) len: usize,
     pub(crate) bytes: IoFuture<Bytes>,
 }
 
 impl Next<'_> {
-    /// Whether nobody has read the part so before. One that may be left half read belongs into the page cache, or it is read twice.
+    /// Claims the range for direct I/O, unless it was already read that way. A range that the reader may only partly
+    /// consume goes through the page cache instead, to avoid reading it twice.
     fn is_first(&self, len: usize) -> bool {
         let end = self.position + len as u64;
         self.max_bytes >= MIN_PART && self.passed.fetch_max(end, Ordering::Relaxed) < end
@@ -61,12 +62,12 @@ struct Part {
     content_id: u64,
     position: u64,
     first: Option<u64>,
-    /// When it was first seen lying here, wall time.
+    /// The wall-clock time at which `expire` first saw this prefetch.
     seen_ms: Option<i64>,
     coming: Coming,
 }
 
-/// The parts of one directory.
+/// The prefetches of one log directory.
 #[derive(Default)]
 pub(crate) struct ReadAhead {
     parts: Mutex<Vec<Part>>,
@@ -75,12 +76,12 @@ pub(crate) struct ReadAhead {
 
 impl fmt::Debug for ReadAhead {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ReadAhead").field("parts", &self.parts.lock().len()).finish()
+        f.debug_struct("ReadAhead").field("prefetches", &self.parts.lock().len()).finish()
     }
 }
 
 impl ReadAhead {
-    /// Begins to read a part, unless that is in memory or under way, or there are enough of them.
+    /// Starts a prefetch, unless the data is cached or already being prefetched, or the limit is reached.
     pub(crate) fn start(&self, next: &Next<'_>) {
         let (content_id, position) = (next.content_id, next.position);
         let mut parts = self.parts.lock();
@@ -88,14 +89,14 @@ impl ReadAhead {
             return;
         }
         let Some(mut coming) = self.read(next) else { return };
-        // It goes on by itself from the first poll; what it brought is kept until it is polled again.
+        // The first poll submits the read. It then runs in the background and holds its result until the next poll.
         let polled = coming.bytes.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         if polled.is_pending() {
             parts.push(Part { content_id, position, first: next.first, seen_ms: None, coming });
         }
     }
 
-    /// Reads a part, unless that is in memory.
+    /// Creates a read for the next range. Returns `None` if the range is empty or in the page cache.
     pub(crate) fn read(&self, next: &Next<'_>) -> Option<Coming> {
         let rest = usize::try_from(next.end.saturating_sub(next.position)).unwrap_or(usize::MAX);
         let len = next.max_bytes.clamp(MIN_PART, LONGEST).min(rest);
@@ -109,25 +110,25 @@ impl ReadAhead {
         Some(Coming { len, bytes })
     }
 
-    /// Whether there is a part that begins at a position of a file.
+    /// Returns whether a prefetch starts at this file position.
     pub(crate) fn has(&self, content_id: u64, position: u64) -> bool {
         self.parts.lock().iter().any(|part| (part.content_id, part.position) == (content_id, position))
     }
 
-    /// Bytes of the batch with which such a part begins, if there is one and they are known.
+    /// Returns the size of the first batch of the prefetch at this position, if known.
     pub(crate) fn first(&self, content_id: u64, position: u64) -> Option<u64> {
         let parts = self.parts.lock();
         parts.iter().find(|part| (part.content_id, part.position) == (content_id, position))?.first
     }
 
-    /// What was read, or is being read, from a position of a file on.
+    /// Takes the completed or in-flight prefetch at this file position.
     pub(crate) fn take(&self, content_id: u64, position: u64) -> Option<Coming> {
         let mut parts = self.parts.lock();
         let found = parts.iter().position(|part| (part.content_id, part.position) == (content_id, position))?;
         Some(parts.swap_remove(found).coming)
     }
 
-    /// Drops parts that nobody has come for; called about once a second.
+    /// Drops expired prefetches. Called about once a second.
     pub(crate) fn expire(&self, now_ms: i64) {
         self.lending.trim();
         self.parts.lock().retain_mut(|part| {
@@ -136,7 +137,7 @@ impl ReadAhead {
         });
     }
 
-    /// Parts held.
+    /// Returns the number of prefetches held.
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
         self.parts.lock().len()
@@ -153,7 +154,7 @@ mod tests {
         io::{Disk, OpenMode, sim::SimDisk},
     };
 
-    /// Where a reader of a file of 1 MB goes on.
+    /// Describes the next read in a 1 MB file.
     fn next(file: &Arc<dyn DiskFile>, position: u64, max_bytes: usize, passed: &'static AtomicU64) -> Next<'static> {
         Next { file: file.clone(), content_id: 1, position, first: Some(100), end: 1_000_000, max_bytes, passed }
     }
@@ -168,7 +169,7 @@ mod tests {
         let ahead = ReadAhead::default();
         let start = |position| ahead.start(&next(&file, position, 1_000, &PASSED));
         start(0);
-        assert_eq!(ahead.len(), 0, "it is in memory");
+        assert_eq!(ahead.len(), 0, "cached data is not prefetched");
         disk.set_uncached(100);
         disk.set_slowness(1_000_000);
         for position in 0..40 {
@@ -177,7 +178,7 @@ mod tests {
         }
         start(1_000_000);
         assert_eq!(ahead.len(), PARTS);
-        assert!(ahead.has(1, 0) && !ahead.has(1, 3_900), "no room for more");
+        assert!(ahead.has(1, 0) && !ahead.has(1, 3_900), "the prefetch limit is reached");
         assert!(ahead.take(2, 0).is_none(), "another file");
         let mut read = ahead.take(1, 0).unwrap().bytes;
         assert!(ahead.take(1, 0).is_none(), "taken");
@@ -190,7 +191,7 @@ mod tests {
         ahead.expire(14_999);
         assert_eq!(ahead.len(), left);
         ahead.expire(15_000);
-        assert_eq!(ahead.len(), 0, "nobody came");
+        assert_eq!(ahead.len(), 0, "unclaimed prefetches expire");
     }
 
     #[test]
@@ -198,10 +199,10 @@ mod tests {
         static PASSED: AtomicU64 = AtomicU64::new(0);
         let file = SimDisk::new(7).open("/file".as_ref(), OpenMode::Create).unwrap();
         let is_first = |position, max_bytes| next(&file, position, max_bytes, &PASSED).is_first(MIN_PART);
-        assert!(!is_first(0, 1_000), "it leaves most of the part");
-        // Parts overlap by what the one before had of its last batch.
+        assert!(!is_first(0, 1_000), "a small fetch would leave most of the range unread");
+        // Consecutive ranges overlap by the partial batch at the end of the previous one.
         assert!(is_first(0, MIN_PART) && is_first(200_000, MIN_PART) && is_first(400_000, MIN_PART));
-        assert!(!is_first(0, MIN_PART) && !is_first(300_000, MIN_PART), "the second");
+        assert!(!is_first(0, MIN_PART) && !is_first(300_000, MIN_PART), "a second reader uses the page cache");
         assert!(is_first(600_000, MIN_PART));
     }
 }

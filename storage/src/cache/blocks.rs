@@ -1,5 +1,5 @@
-//! A bounded cache of index blocks: a look-up in the index of a sealed segment reads a few blocks, most of them shared with
-//! the look-up before.
+//! A bounded cache of index blocks. A lookup in a sealed segment's index reads a few blocks, mostly the same ones as
+//! the previous lookup.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -9,10 +9,10 @@ use std::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-/// Which block: the content id of the file ([`super::files::FileSlot::content_id`]) and the number of the block in it.
+/// A block's key: the file's content id ([`super::files::FileSlot::content_id`]) and the block number.
 pub(crate) type BlockKey = (u64, u64);
 
-/// Bytes that a cached block costs beside its content, roughly.
+/// The approximate bookkeeping cost of a cached block, in bytes.
 const OVERHEAD: usize = 128;
 
 #[derive(Default)]
@@ -35,7 +35,7 @@ impl fmt::Debug for BlockCache {
 }
 
 impl BlockCache {
-    /// At most `limit` bytes.
+    /// Creates a cache that holds up to `limit` bytes.
     pub(crate) fn new(limit: usize) -> BlockCache {
         BlockCache { limit, blocks: Mutex::default() }
     }
@@ -56,7 +56,7 @@ impl BlockCache {
         blocks.map.insert(key, (content, false));
         blocks.clock.push_back(key);
         blocks.bytes += cost;
-        // Twice round at most: the first round takes the second chances away.
+        // CLOCK eviction needs at most two passes: the first clears the reference bits.
         for _ in 0..2 * blocks.clock.len() {
             if blocks.bytes <= self.limit {
                 return;
@@ -96,7 +96,7 @@ mod tests {
             cache.insert((1, block), Bytes::from(vec![0; 100]));
             assert!(cache.bytes() <= 10 * (100 + OVERHEAD));
         }
-        assert!(cache.get((1, 0)).is_some(), "used since the hand passed");
+        assert!(cache.get((1, 0)).is_some(), "a recently used block gets a second chance");
         assert!(cache.get((1, 1)).is_none());
         cache.insert((2, 0), Bytes::from(vec![0; 4000]));
         assert!(cache.get((2, 0)).is_none(), "bigger than the cache");

@@ -1,50 +1,50 @@
-//! How much of its end a log keeps in memory for its readers: pure.
+//! Pure logic that sizes a log's tail cache from its readers' lag.
 //!
-//! Consumers that keep up want what has just come. To keep more than they ever ask for costs memory, and all that is appended then
-//! arrives in memory that was out of every cache for long, or was never used before.
+//! Caught-up consumers read only the latest data. Caching more than they need wastes memory, and makes appends land in
+//! memory that is cold in the CPU caches or not yet faulted in.
 
-/// What is kept at least, in bytes: a consumer that stops for a moment finds what it missed.
+/// The minimum size in bytes, so that a consumer that pauses briefly still hits the cache.
 const LEAST: u64 = 4 << 20;
 
-/// So many times what the reader needed that was farthest behind.
+/// The target size as a multiple of the largest reader lag.
 const SLACK: u64 = 2;
 
-/// What readers need is looked at anew whenever so many times what is kept was appended.
+/// The target is recomputed each time this multiple of it has been appended.
 const LOOKS: u64 = 8;
 
-/// How far readers are behind the end of a log.
+/// Tracks reader lag and derives the target size of the tail cache.
 #[derive(Debug)]
 pub(super) struct Depth {
     kept: u64,
-    /// The farthest that a reader was behind since the last look.
-    reached: u64,
-    /// What was appended since then.
+    /// The largest reader lag since the target was last recomputed, in bytes.
+    max_lag: u64,
+    /// The bytes appended since then.
     appended: u64,
 }
 
 impl Default for Depth {
     fn default() -> Self {
-        Depth { kept: LEAST, reached: 0, appended: 0 }
+        Depth { kept: LEAST, max_lag: 0, appended: 0 }
     }
 }
 
 impl Depth {
-    /// Bytes at the end of the log that are to be kept.
+    /// Returns how many bytes to cache at the log end.
     pub(super) fn kept(&self) -> u64 {
         self.kept
     }
 
-    /// A reader began so many bytes behind the end.
+    /// Records a read that started `lag` bytes before the log end.
     pub(super) fn reached(&mut self, behind: u64) {
-        self.reached = self.reached.max(behind);
+        self.max_lag = self.max_lag.max(behind);
         self.kept = self.kept.max(behind.saturating_mul(SLACK));
     }
 
-    /// So many bytes came.
+    /// Records an append, and periodically shrinks the target to the recent lag.
     pub(super) fn appended(&mut self, bytes: u64) {
         self.appended = self.appended.saturating_add(bytes);
         if self.appended >= self.kept.saturating_mul(LOOKS) {
-            let needed = std::mem::take(&mut self.reached).saturating_mul(SLACK);
+            let needed = std::mem::take(&mut self.max_lag).saturating_mul(SLACK);
             (self.kept, self.appended) = (needed.max(LEAST), 0);
         }
     }
@@ -60,13 +60,13 @@ mod tests {
         depth.reached(LEAST / 4);
         assert_eq!(depth.kept(), LEAST);
         depth.reached(LEAST);
-        assert_eq!(depth.kept(), LEAST * SLACK, "more, before it is missed");
+        assert_eq!(depth.kept(), LEAST * SLACK, "the target grows before a cache miss");
         let all = LEAST * SLACK * LOOKS;
         depth.appended(all);
-        assert_eq!(depth.kept(), LEAST * SLACK, "there was such a reader");
+        assert_eq!(depth.kept(), LEAST * SLACK, "a reader lagged during this period");
         depth.appended(all - 1);
         assert_eq!(depth.kept(), LEAST * SLACK);
         depth.appended(1);
-        assert_eq!(depth.kept(), LEAST, "there is none any more");
+        assert_eq!(depth.kept(), LEAST, "no reader lagged during this period");
     }
 }

@@ -1,8 +1,8 @@
-//! A bounded number of open files.
+//! A bounded cache of open files.
 //!
-//! A [`FileSlot`] is the file of one path; it opens the file when asked for it and keeps it open until the cache needs its place
-//! (second chance: a file that was asked for since the clock's hand last passed stays). Whoever got the file holds it by its
-//! own reference, so unsynced files and reads under way never lose theirs.
+//! A [`FileSlot`] represents one path. It opens the file on demand and keeps it open until the cache evicts it, using
+//! the CLOCK (second chance) algorithm. Callers hold their own reference to the file, so eviction never closes one that
+//! is unsynced or has a read in flight.
 
 use std::{
     collections::VecDeque,
@@ -19,14 +19,14 @@ use parking_lot::Mutex;
 
 use crate::io::{Disk, DiskFile, OpenMode, is_out_of_descriptors};
 
-/// Files that are closed at once where no descriptor is left for another one.
+/// How many files to close at once when the process runs out of file descriptors.
 const GIVEN_UP: usize = 16;
 
 /// The open files of one log directory.
 pub(crate) struct FileCache {
     disk: Arc<dyn Disk>,
     limit: usize,
-    /// The slots whose file is open, in the order the clock's hand meets them. Slots that were dropped stay until met.
+    /// The slots with an open file, in CLOCK order. Dropped slots are removed lazily.
     clock: Mutex<VecDeque<Weak<FileSlot>>>,
     next_id: AtomicU64,
 }
@@ -46,12 +46,12 @@ impl FileCache {
         &self.disk
     }
 
-    /// A number that no other content of a file has: see [`FileSlot::content_id`].
+    /// Allocates a unique content id. See [`FileSlot::content_id`].
     fn next_id(&self) -> u64 {
         self.next_id.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// The slot of a path; nothing is opened yet.
+    /// Creates a slot for `path` without opening the file.
     pub(crate) fn slot(self: &Arc<Self>, path: PathBuf) -> Arc<FileSlot> {
         Arc::new(FileSlot {
             cache: self.clone(),
@@ -61,7 +61,8 @@ impl FileCache {
         })
     }
 
-    /// No descriptor is left: closes files that were opened earliest, whoever may want them again. Whether there were any.
+    /// Closes the oldest files, even recently used ones, after running out of descriptors. Returns whether any were
+    /// closed.
     fn give_up_some(&self) -> bool {
         let mut clock = self.clock.lock();
         let mut given_up = 0;
@@ -79,11 +80,11 @@ impl FileCache {
         given_up > 0
     }
 
-    /// Counts a file just opened and closes others beyond the limit.
+    /// Registers a newly opened file and evicts others if the limit is exceeded.
     fn admit(&self, slot: &Arc<FileSlot>) {
         let mut clock = self.clock.lock();
         clock.push_back(Arc::downgrade(slot));
-        // Twice round at most: the first round takes the second chances away.
+        // CLOCK eviction needs at most two passes: the first clears the reference bits.
         for _ in 0..2 * clock.len() {
             if clock.len() <= self.limit {
                 return;
@@ -100,20 +101,20 @@ impl FileCache {
 struct SlotInner {
     path: PathBuf,
     file: Option<Arc<dyn DiskFile>>,
-    /// What the cache let go of while others had it: as long as they do, it is the file, so that a log that stays unsynced
-    /// does not get one more descriptor for each append after it was let go of.
+    /// The evicted handle, reused for as long as a caller still holds it. Otherwise an unsynced log would gain another
+    /// descriptor each time it is evicted and appended to.
     lent: Option<Weak<dyn DiskFile>>,
 }
 
 impl SlotInner {
-    /// Another content will be at the path.
+    /// Drops both handles, because the path may now refer to a different file.
     fn forget(&mut self) {
         self.file = None;
         self.lent = None;
     }
 }
 
-/// One file, open or not.
+/// A file that is opened on demand.
 pub(crate) struct FileSlot {
     cache: Arc<FileCache>,
     content_id: AtomicU64,
@@ -128,12 +129,12 @@ impl fmt::Debug for FileSlot {
 }
 
 impl FileSlot {
-    /// The file, opened for reading and writing if it is not open. It must exist.
+    /// Returns the file, opening it for reading and writing if needed. It must exist.
     pub(crate) fn get(self: &Arc<Self>) -> io::Result<Arc<dyn DiskFile>> {
         self.open(OpenMode::Write)
     }
 
-    /// The file, made when it does not exist.
+    /// Returns the file, creating it if it does not exist.
     pub(crate) fn get_or_create(self: &Arc<Self>) -> io::Result<Arc<dyn DiskFile>> {
         self.open(OpenMode::Create)
     }
@@ -160,17 +161,17 @@ impl FileSlot {
         Ok(file)
     }
 
-    /// Names the content of the file in caches of it; changes with [`FileSlot::content_changed`].
+    /// Returns the cache key for the file's current content. [`FileSlot::content_changed`] replaces it.
     pub(crate) fn content_id(&self) -> u64 {
         self.content_id.load(Ordering::Acquire)
     }
 
-    /// What was cached of the file is no longer true.
+    /// Invalidates all cached content of the file.
     pub(crate) fn content_changed(&self) {
         self.content_id.store(self.cache.next_id(), Ordering::Release);
     }
 
-    /// Replaces the content of the file: written beside it, synced and renamed over it, so that readers see the old or the new one.
+    /// Replaces the file atomically: writes a temporary file, syncs it and renames it over the original.
     pub(crate) async fn replace(&self, content: &[u8]) -> io::Result<()> {
         let mut name = self.path().into_os_string();
         name.push(".tmp");
@@ -191,8 +192,7 @@ impl FileSlot {
         Ok(())
     }
 
-    /// Renames the file on the disk; whoever opens it later finds it under the new name. A file that does not exist is fine if
-    /// `may_be_missing`.
+    /// Renames the file on disk and updates the slot's path. A missing file is not an error if `may_be_missing` is set.
     pub(crate) fn rename(&self, to: &Path, may_be_missing: bool) -> io::Result<()> {
         let mut inner = self.inner.lock();
         match self.cache.disk.rename(&inner.path, to) {
@@ -203,7 +203,7 @@ impl FileSlot {
         Ok(())
     }
 
-    /// Removes the file from the disk; one that does not exist is fine.
+    /// Deletes the file and returns whether it existed.
     pub(crate) fn remove(&self) -> io::Result<bool> {
         let mut inner = self.inner.lock();
         inner.forget();
@@ -217,7 +217,7 @@ impl FileSlot {
         self.inner.lock().path.clone()
     }
 
-    /// Lets go of the open file.
+    /// Releases the slot's file handle.
     pub(crate) fn close(&self) {
         self.inner.lock().forget();
     }
@@ -248,7 +248,7 @@ mod tests {
         let turn = || slots[1..].iter().for_each(|slot| drop(slot.get_or_create().unwrap()));
         turn();
         turn();
-        assert!(slots[0].inner.lock().file.is_none(), "others needed its place");
+        assert!(slots[0].inner.lock().file.is_none(), "the file was evicted");
         assert!(Arc::ptr_eq(&held, &slots[0].get().unwrap()));
         turn();
         turn();
@@ -257,6 +257,9 @@ mod tests {
         drop(held);
         turn();
         turn();
-        assert!(slots[0].inner.lock().lent.as_ref().is_some_and(|lent| lent.upgrade().is_none()), "closed for good");
+        assert!(
+            slots[0].inner.lock().lent.as_ref().is_some_and(|lent| lent.upgrade().is_none()),
+            "the file closes once its last holder drops it"
+        );
     }
 }

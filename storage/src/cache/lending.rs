@@ -1,4 +1,4 @@
-//! Reads past the page cache, into buffers that come back when what they hold has been sent.
+//! Direct I/O reads into pooled buffers, which return to the pool once their data has been sent.
 
 use std::sync::Arc;
 
@@ -7,25 +7,25 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::io::{AlignedBuffer, BufferPool, DiskFile, IoFuture, direct::ALIGNMENT};
 
-/// Bytes of a buffer.
+/// The size of each buffer.
 const ROOM: usize = 1 << 20;
 
-/// Most bytes of a read: it may begin and end within blocks.
+/// The maximum read length, leaving space for an unaligned start and end.
 pub(crate) const LONGEST: usize = ROOM - ALIGNMENT;
 
-/// Buffers that may be lent at a time. Clients that take long to receive what they hold keep them; then others read through the page cache.
+/// The maximum number of buffers in use. If slow clients hold them all, other reads go through the page cache.
 const LENT: usize = 16;
 
-/// What the logs of one directory lend.
+/// The direct I/O read buffers of one log directory.
 #[derive(Debug)]
 pub(crate) struct Lending {
     pool: BufferPool,
     permits: Arc<Semaphore>,
 }
 
-/// A buffer with what was read.
+/// A filled buffer that returns to the pool on drop.
 struct Lent {
-    /// There until it is dropped.
+    /// Always `Some` until dropped.
     buffer: Option<AlignedBuffer>,
     lending: Arc<Lending>,
     _permit: OwnedSemaphorePermit,
@@ -52,7 +52,8 @@ impl Default for Lending {
 }
 
 impl Lending {
-    /// Reads up to [`LONGEST`] bytes of a file, past the page cache if that can be done and a buffer is there. Shorter only at the end of the file.
+    /// Reads up to [`LONGEST`] bytes, with direct I/O if it is supported and a buffer is free. The result is short only
+    /// at the end of the file.
     pub(crate) fn read(self: &Arc<Self>, file: &Arc<dyn DiskFile>, position: u64, len: usize) -> IoFuture<Bytes> {
         let Ok(permit) = self.permits.clone().try_acquire_owned() else { return file.read(position, len) };
         let (file, lending) = (file.clone(), self.clone());
@@ -66,13 +67,13 @@ impl Lending {
                     Ok(Bytes::from_owner(Lent { buffer: Some(buffer), lending, _permit: permit })
                         .slice(skipped.min(end)..end))
                 }
-                // What is wrong with the disk is met again.
+                // Fall back to a buffered read, which reports any real disk error.
                 Err(_) => file.read(position, len).await,
             }
         })
     }
 
-    /// Lets go of memory that is not used any more; called about once a second.
+    /// Frees unused buffers. Called about once a second.
     pub(crate) fn trim(&self) {
         self.pool.trim();
     }

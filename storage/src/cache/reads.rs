@@ -1,15 +1,15 @@
-//! How much was read of the logs of a directory, and where it was found.
+//! Counts the bytes read from a directory's logs, by source.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Bytes of records that were read since the start.
+/// Record bytes read since startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReadCounts {
-    /// From the batches appended last, which are kept in memory: no file was touched.
+    /// Bytes served from the in-memory tail cache, without file access.
     pub tail_bytes: u64,
-    /// In the page cache: handed out as a part of a file.
+    /// Bytes found in the page cache and returned as file ranges.
     pub cached_bytes: u64,
-    /// Read from files, mostly because they were not in memory.
+    /// Bytes read from files, mostly on a page cache miss.
     pub loaded_bytes: u64,
 }
 

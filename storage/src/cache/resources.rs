@@ -1,4 +1,4 @@
-//! What the logs of one directory share.
+//! Resources shared by the logs of one directory.
 
 use std::sync::{
     Arc, Weak,
@@ -17,11 +17,11 @@ use super::{
 };
 use crate::{config::CacheLimits, io::Disk, log::Log};
 
-/// Reads of cold data at a time, beside those ahead: enough to keep a disk at work, few enough that what is written does not wait
-/// long behind them.
+/// The maximum number of concurrent cold reads, excluding read-ahead. Enough to keep the disk busy without delaying
+/// writes for long.
 const COLD_READS: usize = 2;
 
-/// What the logs of one directory share: the disk and its bounded caches.
+/// The disk and bounded caches shared by the logs of one directory.
 #[derive(Debug)]
 pub struct LogResources {
     pub(crate) files: Arc<FileCache>,
@@ -30,15 +30,15 @@ pub struct LogResources {
     pub(crate) ahead: ReadAhead,
     pub(crate) cold: Semaphore,
     pub(crate) reads: ReadCounters,
-    /// Held by the checkpoint that has the page cache written back: several at a time would queue up more at the disk than appends should wait for.
+    /// Held during a checkpoint's page cache writeback. Concurrent writebacks would queue enough I/O to stall appends.
     pub(crate) writing_back: Mutex<()>,
-    /// The disk refuses direct writes of segments.
+    /// Set once the disk has rejected direct I/O for segments.
     indirect: AtomicBool,
     logs: Mutex<Vec<Weak<Log>>>,
 }
 
 impl LogResources {
-    /// Caches within these limits for the logs of one disk.
+    /// Creates the caches for one disk, with the given limits.
     pub fn new(disk: Arc<dyn Disk>, limits: CacheLimits) -> Arc<LogResources> {
         Arc::new(LogResources {
             files: FileCache::new(disk, limits.open_files),
@@ -53,12 +53,12 @@ impl LogResources {
         })
     }
 
-    /// The disk.
+    /// Returns the disk.
     pub fn disk(&self) -> &Arc<dyn Disk> {
         self.files.disk()
     }
 
-    /// How much was read, and where it was found.
+    /// Returns the bytes read so far, by source.
     pub fn read_counts(&self) -> ReadCounts {
         self.reads.counts()
     }
@@ -69,27 +69,27 @@ impl LogResources {
         0
     }
 
-    /// Whether segments can be written past the page cache, as far as is known.
+    /// Returns whether segments can be written with direct I/O, as far as is known.
     pub(crate) fn has_direct_writes(&self) -> bool {
         !self.indirect.load(Ordering::Relaxed)
     }
 
-    /// They cannot.
+    /// Disables direct I/O for segment writes.
     pub(crate) fn no_direct_writes(&self) {
         self.indirect.store(true, Ordering::Relaxed);
     }
 
-    /// Notes a log whose tail counts.
+    /// Registers a log whose tail cache counts against the shared budget.
     pub(crate) fn register(&self, log: Weak<Log>) {
         let mut logs = self.logs.lock();
         if logs.len() == logs.capacity() {
-            // Not each time: thousands are registered at a start.
+            // Prune only when the vector is full, because startup registers thousands of logs.
             logs.retain(|log| log.strong_count() > 0);
         }
         logs.push(log);
     }
 
-    /// Makes idle logs let go of what the shared budget no longer covers. Skips logs that are busy: they do it themselves.
+    /// Trims the tail caches of idle logs to the shared budget. Skips busy logs, which trim their own.
     pub(crate) fn sweep_tails(&self) {
         let Some(logs) = self.logs.try_lock() else { return };
         for log in logs.iter().filter_map(Weak::upgrade) {

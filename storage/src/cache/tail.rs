@@ -1,14 +1,15 @@
-//! The batches that were appended last, kept in memory: consumers close to the end are served the very buffers that producers
-//! sent, without touching a file.
+//! The tail cache keeps the most recently appended batches in memory. Consumers near the log end are served from the
+//! buffers that producers sent, without file I/O.
 //!
-//! All logs of a directory share one budget. Every kept byte is stamped with its place in the stream of all appended bytes
-//! ([`TailBudget`]); what lies more than the budget behind the front of that stream is dropped, by its own log when it appends or
-//! reads next, and by a sweep over all logs after every quarter of the budget. So at most 5/4 of the budget is held, and
-//! buffers that arrived together (and may share one allocation) go together.
+//! All logs of a directory share one budget. Each cached batch is stamped with its position in the stream of all
+//! appended bytes ([`TailBudget`]). A batch that falls more than the budget behind the head of that stream is evicted,
+//! either by its own log on the next append or read, or by a sweep over all logs that runs after every quarter of the
+//! budget. The cache therefore holds at most 5/4 of the budget, and buffers that arrived together (and may share an
+//! allocation) are evicted together.
 //!
-//! A log that nobody reads keeps nothing: what was written is let go at once, so that what comes next arrives in memory that is
-//! still at hand, in a core's cache. The first read is served from the file; from then on the log keeps what it is given, as far
-//! back as its readers need it ([`Depth`]).
+//! A log without readers caches nothing. It frees buffers as soon as they are written, so that the next request reuses
+//! memory that is still in the CPU cache. The first read is served from the file. After that the log caches its
+//! appends, as far back as its readers need ([`Depth`]).
 
 use std::{
     collections::VecDeque,
@@ -19,16 +20,17 @@ use bytes::Bytes;
 
 use super::depth::Depth;
 
-/// Up to this size a batch is copied into an allocation of its own: a small slice must not hold a big frame.
+/// Batches up to this size are copied into their own allocation, so that a small slice does not pin a large request
+/// buffer.
 const COPY_BYTES: usize = 4096;
 
-/// A log that was given so many bytes since it was last read has no reader at its end.
+/// A log is assumed to have no tailing reader once this many bytes have been appended since its last read.
 const UNREAD_BYTES: u64 = 4 << 20;
 
-/// What a kept batch costs beside its bytes, roughly.
+/// Approximate bookkeeping overhead of a cached batch, in bytes.
 const OVERHEAD: u64 = 160;
 
-/// The stream of appended bytes that all tails of a directory share.
+/// The memory budget shared by all tail caches of a directory, tracked as a position in the stream of appended bytes.
 #[derive(Debug)]
 pub(crate) struct TailBudget {
     limit: u64,
@@ -40,12 +42,12 @@ impl TailBudget {
         TailBudget { limit, front: AtomicU64::new(0) }
     }
 
-    /// Everything stamped below has to go.
+    /// Returns the stamp up to which batches must be evicted.
     pub(crate) fn floor(&self) -> u64 {
         self.front.load(Ordering::Relaxed).saturating_sub(self.limit)
     }
 
-    /// Takes the next `cost` bytes of the stream: their stamp, and whether all tails are to be swept now.
+    /// Charges `cost` bytes to the budget. Returns their stamp and whether a sweep of all tail caches is due.
     fn take(&self, cost: u64) -> (u64, bool) {
         let before = self.front.fetch_add(cost, Ordering::Relaxed);
         let quarter = (self.limit / 4).max(1);
@@ -54,7 +56,7 @@ impl TailBudget {
     }
 }
 
-/// The header of a batch and the rest, as they are kept: a small one in an allocation of its own.
+/// Prepares a batch's header and body for caching. A small batch is copied into its own allocation.
 pub(crate) fn owned([head, body]: [Bytes; 2]) -> [Bytes; 2] {
     if body.len() > COPY_BYTES {
         return [head, body];
@@ -70,7 +72,7 @@ struct Kept {
     base_offset: i64,
     last_offset: i64,
     stamp: u64,
-    /// What the log had been given then, this included.
+    /// The log's total appended bytes, up to and including this batch.
     given: u64,
     chunks: [Bytes; 2],
 }
@@ -81,19 +83,19 @@ impl Kept {
     }
 }
 
-/// The tail of one log: consecutive batches up to its end.
+/// The tail cache of one log: consecutive batches up to the log end.
 #[derive(Debug, Default)]
 pub(crate) struct Tail {
     batches: VecDeque<Kept>,
     /// Bytes that were appended since the log was last read.
     unread: u64,
-    /// All that was appended, in memory taken.
+    /// Total bytes appended, including the per-batch overhead.
     given: u64,
     depth: Depth,
 }
 
 impl Tail {
-    /// Somebody reads the log, at its end or before.
+    /// Records a read of the log, at any offset.
     pub(crate) fn was_read(&mut self) {
         self.unread = 0;
     }
@@ -102,8 +104,8 @@ impl Tail {
         self.unread > UNREAD_BYTES
     }
 
-    /// Keeps a batch just appended, with its first and last offset, if there is a budget and a reader for it. In any case the batches
-    /// from offset `pinned` on stay. True when all tails are to be swept.
+    /// Caches a newly appended batch, given its first and last offset, if it fits the budget and the log has a reader.
+    /// Batches at or after offset `pinned` are always kept. Returns true if a sweep of all tail caches is due.
     pub(crate) fn push(
         &mut self,
         budget: &TailBudget,
@@ -113,7 +115,7 @@ impl Tail {
     ) -> bool {
         let len = (chunks[0].len() + chunks[1].len()) as u64;
         self.unread = self.unread.saturating_add(len);
-        // Also what is not kept counts: what others keep may share allocations with it.
+        // Charge uncached batches too: they may share an allocation with batches that other logs cache.
         let (stamp, sweep) = budget.take(len + OVERHEAD);
         self.given += len + OVERHEAD;
         self.depth.appended(len + OVERHEAD);
@@ -126,7 +128,7 @@ impl Tail {
         sweep
     }
 
-    /// Drops what the budget no longer covers, or nobody reads, below the offset `pinned`.
+    /// Evicts the batches below offset `pinned` that are over budget or that no reader needs.
     pub(crate) fn drop_below(&mut self, floor: u64, pinned: i64) {
         let floor = if self.is_unread() { u64::MAX } else { floor };
         let needed = self.given.saturating_sub(self.depth.kept());
@@ -139,20 +141,21 @@ impl Tail {
         }
     }
 
-    /// Drops the batches below an offset: they were compacted.
+    /// Evicts the batches below `offset`, after they have been compacted.
     pub(crate) fn drop_before(&mut self, offset: i64) {
         while self.batches.front().is_some_and(|kept| kept.base_offset < offset) {
             self.batches.pop_front();
         }
     }
 
-    /// Drops everything: the log was truncated or closed.
+    /// Evicts everything, after the log has been truncated or closed.
     pub(crate) fn clear(&mut self) {
         self.batches = VecDeque::new();
     }
 
-    /// Whole batches from the one with `offset` on, all below `upper_bound`, at most `max_bytes` but for the first one if
-    /// `min_one_batch`. `None` when the tail does not reach back to `offset`; it does to all from `pinned` on.
+    /// Returns whole batches below `upper_bound`, starting with the one that contains `offset`. They total at most
+    /// `max_bytes`, except that `min_one_batch` admits a larger first batch. Returns `None` if the cache does not reach
+    /// back to `offset`; it always covers `pinned` and later offsets.
     pub(crate) fn read(
         &mut self,
         offset: i64,
@@ -181,19 +184,19 @@ impl Tail {
         Some((chunks, total))
     }
 
-    /// A reader wanted what lies before the tail. Where the budget reaches back to there, it is kept for such readers from now on.
+    /// Records a cache miss. If the budget could cover that reader's lag, the cache keeps that much from now on.
     pub(crate) fn missed(&mut self, budget: &TailBudget, offset: i64) {
         let (Some(first), Some(last)) = (self.batches.front(), self.batches.back()) else { return };
         let span = |from: i64| last.last_offset.saturating_sub(from).max(1).unsigned_abs();
         let held = self.given - first.given;
-        // As if all records were of one size.
+        // Estimate the lag in bytes, assuming records of equal size.
         let behind = u128::from(held) * u128::from(span(offset)) / u128::from(span(first.base_offset));
         if let Some(behind) = u64::try_from(behind).ok().filter(|behind| *behind <= budget.limit) {
             self.depth.reached(behind);
         }
     }
 
-    /// Number of batches kept.
+    /// Returns the number of cached batches.
     #[cfg(test)]
     pub(crate) fn len(&self) -> usize {
         self.batches.len()
@@ -217,8 +220,8 @@ mod tests {
         }
         assert!(tail.read(99, 1 << 20, 1000, true, i64::MAX).is_none(), "before the tail");
         let (chunks, total) = tail.read(115, 3000, 1000, true, i64::MAX).unwrap();
-        assert_eq!((chunks.len(), total), (2, 2122), "a third would be too much");
-        assert_eq!(tail.read(115, 10, 1000, true, i64::MAX).unwrap().1, 1061, "the first anyway");
+        assert_eq!((chunks.len(), total), (2, 2122), "a third batch would exceed max_bytes");
+        assert_eq!(tail.read(115, 10, 1000, true, i64::MAX).unwrap().1, 1061, "the first batch ignores max_bytes");
         assert_eq!(tail.read(115, 10, 1000, false, i64::MAX).unwrap().1, 0);
         assert_eq!(tail.read(180, 1 << 20, 190, true, i64::MAX).unwrap().1, 1061, "190 is beyond the bound");
         assert_eq!(
@@ -239,11 +242,11 @@ mod tests {
             sweeps += usize::from(busy.push(&budget, (i, i), batch(5000), i64::MAX));
         }
         assert!(busy.len() <= 20, "{}", busy.len());
-        assert!((7..=9).contains(&sweeps), "a sweep per quarter, not {sweeps}");
+        assert!((7..=9).contains(&sweeps), "expected one sweep per quarter of the budget, got {sweeps}");
         idle.drop_below(budget.floor(), i64::MAX);
         assert_eq!(idle.len(), 0);
         busy.push(&budget, (40, 40), batch(200_000), i64::MAX);
-        assert_eq!(busy.len(), 0, "a batch beyond the budget is not kept, and nothing before it may be");
+        assert_eq!(busy.len(), 0, "a batch larger than the budget is not cached and evicts the earlier ones");
     }
 
     #[test]
@@ -255,7 +258,7 @@ mod tests {
             unread.push(&budget, (at, at), batch(1 << 20), i64::MAX);
         }
         quiet.drop_below(budget.floor(), i64::MAX);
-        assert_eq!((quiet.len(), unread.len()), (0, 0), "they may have come in one request");
+        assert_eq!((quiet.len(), unread.len()), (0, 0), "the batches may share a request buffer");
     }
 
     #[test]
@@ -267,15 +270,15 @@ mod tests {
             tail.push(&budget, (at, at), batch(SIZE), pinned);
         };
         (0..3).for_each(|at| push(&mut tail, at, i64::MAX));
-        assert_eq!(tail.len(), 3, "a reader may come yet");
+        assert_eq!(tail.len(), 3, "a reader may still arrive");
         tail.was_read();
         assert!(tail.read(0, SIZE, 3, true, i64::MAX).is_some());
         (3..6).for_each(|at| push(&mut tail, at, i64::MAX));
-        assert_eq!(tail.len(), 4, "twice as much as the reader was behind, or what is always kept");
+        assert_eq!(tail.len(), 4, "twice the reader's lag, or the minimum depth");
         push(&mut tail, 6, i64::MAX);
         assert_eq!(tail.len(), 0);
         push(&mut tail, 7, 7);
-        assert_eq!(tail.len(), 1, "it is in no file");
+        assert_eq!(tail.len(), 1, "an unwritten batch is pinned");
         tail.drop_below(0, i64::MAX);
         assert_eq!(tail.len(), 0);
         tail.was_read();
@@ -296,10 +299,10 @@ mod tests {
         assert!(tail.read(10, 1, 20, true, i64::MAX).is_none());
         tail.missed(&budget, 10);
         (20..30).for_each(|at| push(&mut tail, at));
-        assert!(tail.read(20, 1, 30, true, i64::MAX).is_some(), "it is as far behind as before");
+        assert!(tail.read(20, 1, 30, true, i64::MAX).is_some(), "a read with the same lag now hits");
         tail.missed(&budget, -1000);
         (30..80).for_each(|at| push(&mut tail, at));
-        assert_eq!(tail.len(), 18, "who is far behind finds nothing here anyway");
+        assert_eq!(tail.len(), 18, "a lag beyond the budget does not grow the cache");
     }
 
     #[test]
@@ -311,9 +314,9 @@ mod tests {
             tail.push(&budget, (i * 10 + 5, i * 10 + 9), batch(3000), 10);
         }
         tail.push(&budget, (100, 109), batch(20_000), 10);
-        assert_eq!(tail.len(), 10, "only what is below the offset went");
+        assert_eq!(tail.len(), 10, "only batches below the pinned offset are evicted");
         assert!(tail.read(9, 1 << 20, 1000, true, 10).is_none());
-        assert_eq!(tail.read(10, 10, 1000, true, 10).unwrap().1, 3061, "an offset that no batch has");
+        assert_eq!(tail.read(10, 10, 1000, true, 10).unwrap().1, 3061, "an offset in a gap between batches");
         tail.drop_below(budget.floor(), 100);
         assert_eq!(tail.len(), 1);
     }

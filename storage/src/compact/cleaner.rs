@@ -1,4 +1,4 @@
-//! Writes a group of segments anew without the records that are superseded.
+//! Rewrites a group of segments without the superseded records.
 
 use std::{collections::BTreeMap, io::IoSlice, sync::Arc};
 
@@ -21,34 +21,34 @@ use crate::{
     },
 };
 
-/// Bytes gathered before they are written.
+/// Size of the output buffer.
 const WRITE_BYTES: usize = 1 << 20;
 
-/// Why a compaction ended early. The log is as it was.
+/// The reason a compaction ended early. The log is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CleanError {
-    /// The throttle said so.
+    /// The throttle callback cancelled the run.
     #[error("stopped")]
     Stopped,
     #[error(transparent)]
     Read(#[from] ReadError),
     #[error("write failed: {0}")]
     Write(std::io::Error),
-    /// A batch cannot be written anew; it can only have been written by somebody else's software.
-    #[error("a batch cannot be built again: {0}")]
+    /// A batch cannot be rebuilt. Only other software can have written such a batch.
+    #[error("failed to rebuild batch: {0}")]
     Build(#[from] BuildError),
 }
 
-/// The last batch of a live producer: its offset if it holds records, and the producer's epoch.
+/// For each active producer ID: the last offset of its last data batch, if any, and the producer epoch.
 pub(crate) type LastBatches = BTreeMap<i64, (Option<i64>, i16)>;
 
-/// The last batches of all producers.
+/// Collects the last batch of every producer.
 pub(crate) fn last_batches(producers: &ProducerState) -> LastBatches {
     let last = |producer: &crate::producer::state::Producer| producer.batches.back().map(|batch| batch.last_offset);
     producers.iter().map(|(id, producer)| (id, (last(producer), producer.epoch))).collect()
 }
 
-/// Counts of a compaction.
+/// Statistics of a compaction run.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) bytes_before: u64,
@@ -63,27 +63,29 @@ pub(crate) struct Cleaner<'a> {
     pub(crate) delete_retention_ms: i64,
     pub(crate) limits: Limits,
     pub(crate) last_batches: LastBatches,
-    /// Where leader epochs but the oldest begin, in order. The first batch of each stays, if only its header: who copies the log knows epochs by nothing else, and
-    /// followers that come back ask where theirs ended.
+    /// Start offsets of all leader epochs but the oldest, ascending. The first batch of each epoch is retained, at
+    /// least as a header: a replica that copies the log learns epochs only from batches, and returning followers query
+    /// where their epoch ended.
     pub(crate) epoch_starts: Vec<i64>,
     pub(crate) throttle: &'a mut dyn FnMut(u64) -> bool,
     pub(crate) counts: Counts,
 }
 
-/// Whether nothing needs a batch any more: its data was aborted, or it is a marker without data.
+/// Returns whether a batch can be discarded: it holds aborted data, or it is a marker whose transaction has no data
+/// left.
 fn is_needless(txns: &mut Transactions, batch: &Batch) -> bool {
     if !batch.header().is_control() {
         return txns.data(batch.header());
     }
     let kind = match control_record(batch) {
         Ok(found) => found.map(|(kind, _)| kind),
-        // What nobody can read stays.
+        // Retain a control batch that cannot be parsed.
         Err(_) => Some(ControlRecordType::Unknown(-1)),
     };
     txns.control(batch.header(), kind)
 }
 
-/// Goes through the batches of a segment; `visit` says whether to go on.
+/// Calls `visit` for each batch of a segment until it returns false.
 fn for_each_batch(
     segment: &Segment,
     throttle: &mut dyn FnMut(u64) -> bool,
@@ -115,7 +117,7 @@ fn for_each_batch(
 }
 
 impl Cleaner<'_> {
-    /// Notes the keys of a segment from an offset on. False when the map is full.
+    /// Adds the keys of a segment to the offset map, starting at offset `from`. Returns false if the map is full.
     pub(crate) fn map_segment(
         &mut self,
         segment: &Segment,
@@ -129,7 +131,8 @@ impl Cleaner<'_> {
             let header = *batch.header();
             let discard = is_needless(txns, &batch);
             if !header.is_control() && !discard {
-                // The batch counts as a whole, so that the map's end is the end of a batch. One that nobody can read has no keys.
+                // Map the batch as a whole, so that the map ends on a batch boundary. An unreadable batch contributes
+                // no keys.
                 for record in batch.records(limits).map_while(Result::ok).filter(|record| record.offset >= from) {
                     if let Some(key) = &record.key
                         && !map.put(key, record.offset)
@@ -145,7 +148,7 @@ impl Cleaner<'_> {
         Ok(!full)
     }
 
-    /// Writes the segments of a group to one new segment. `end` is where the group ends.
+    /// Compacts a group of segments into one new segment. `end` is the group's end offset.
     pub(crate) fn clean(
         &mut self,
         group: &[(Arc<Segment>, Vec<AbortedTxn>)],
@@ -184,7 +187,7 @@ impl Cleaner<'_> {
         self.counts.bytes_after += out.size();
         out.seal().map_err(CleanError::Write)?;
         if group.iter().any(|(segment, _)| segment.has_txns()) {
-            // Also when it is empty: it takes the place of the old one.
+            // Write the transaction index even if it is empty, because it must replace the old one.
             out.segment.add_aborted(&txns.take_noted()).map_err(CleanError::Write)?;
         }
         Ok(out.segment)
@@ -213,7 +216,7 @@ impl Sink {
     }
 }
 
-/// What decides over batches and records.
+/// The rules that decide which batches and records are retained.
 struct Rules<'a> {
     now_ms: i64,
     horizon_ms: i64,
@@ -223,7 +226,8 @@ struct Rules<'a> {
 }
 
 impl Rules<'_> {
-    /// What stays of a batch; `None` for nothing. `discard` says that no transaction needs it.
+    /// Returns the retained part of a batch, or `None` if it is dropped. `discard` means that no transaction needs the
+    /// batch.
     fn filter(
         &self,
         batch: &Batch,
@@ -243,7 +247,7 @@ impl Rules<'_> {
             batch.records(limits).filter(|record| record.as_ref().map_or(true, stays)).collect()
         };
         let Ok(records) = records else {
-            // Nobody can read it, so nobody can say what it supersedes.
+            // The keys of an unreadable batch are unknown, so retain it unchanged.
             return Ok(Some(batch.clone()));
         };
         if records.is_empty() {
@@ -283,7 +287,7 @@ impl Rules<'_> {
     }
 }
 
-/// A batch with the records that stay, at their offsets.
+/// Builds a batch from the retained records, preserving their offsets.
 fn rebuild(options: BatchOptions, records: &[Record]) -> Result<Batch, CleanError> {
     let mut builder = BatchBuilder::new(options);
     for record in records {

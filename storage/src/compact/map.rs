@@ -1,14 +1,14 @@
-//! The map of a compaction: newest offset by key, in bounded memory.
+//! The cleaner's offset map: the latest offset of each key, in bounded memory.
 //!
-//! Keys are represented by 128 bits of keyed hash: SipHash twice, under a secret of the run, so that nobody can make two keys
-//! collide on purpose; by chance it does not happen.
+//! A key is represented by a 128-bit keyed hash: two SipHash values under a per-run secret. A client therefore cannot
+//! craft a collision, and the chance of an accidental one is negligible.
 
 use std::hash::{DefaultHasher, Hasher};
 
-/// Bytes of a slot: hash and offset.
+/// Size of a slot (hash and offset) in bytes.
 const SLOT: usize = 24;
 
-/// Slots of a new map.
+/// Initial number of slots.
 const FIRST_SLOTS: usize = 1024;
 
 /// Marks a free slot; offsets are not negative.
@@ -22,21 +22,21 @@ struct Slot {
 
 const EMPTY: Slot = Slot { hash: [0; 2], offset: FREE };
 
-/// Newest offset by key.
+/// Maps each key to its latest offset.
 #[derive(Debug)]
 pub(crate) struct OffsetMap {
     slots: Vec<Slot>,
     used: usize,
     max_slots: usize,
     seed: u64,
-    /// Greatest offset put in.
+    /// The highest offset scanned.
     latest: Option<i64>,
 }
 
 impl OffsetMap {
-    /// In at most about `bytes` of memory.
+    /// Creates a map that uses no more than about `bytes` of memory.
     pub(crate) fn new(bytes: usize, seed: u64) -> OffsetMap {
-        // While the map grows, the old slots are there beside the new ones.
+        // The old and new tables coexist during a resize.
         let max_slots = (bytes / SLOT * 2 / 3).max(16);
         OffsetMap { slots: vec![EMPTY; FIRST_SLOTS.min(max_slots)], used: 0, max_slots, seed, latest: None }
     }
@@ -50,18 +50,19 @@ impl OffsetMap {
         })
     }
 
-    /// Where a key is, or where it would be put.
+    /// Returns the slot that holds the hash, or the free slot where it belongs.
     fn find(slots: &[Slot], hash: [u64; 2]) -> usize {
         let len = slots.len();
         let mut at = (hash[0] % len as u64) as usize;
-        // Free slots are always left: it ends.
+        // The probe terminates because the table always has free slots.
         while slots[at].offset != FREE && slots[at].hash != hash {
             at = (at + 1) % len;
         }
         at
     }
 
-    /// Notes that a record of the key is at an offset, which is above all before. False when the map is full: nothing was noted.
+    /// Records the offset of a key. Offsets must increase between calls. Returns false, changing nothing, if the map is
+    /// full.
     pub(crate) fn put(&mut self, key: &[u8], offset: i64) -> bool {
         let hash = self.hash(key);
         let mut at = OffsetMap::find(&self.slots, hash);
@@ -77,7 +78,7 @@ impl OffsetMap {
         true
     }
 
-    /// Makes room for one more key: at most nine slots in ten are used.
+    /// Reserves space for one more key, keeping the load factor at or below 90%.
     fn reserve(&mut self) -> bool {
         if (self.used + 1) * 10 <= self.slots.len() * 9 {
             return true;
@@ -95,18 +96,18 @@ impl OffsetMap {
         true
     }
 
-    /// Notes that everything up to an offset was looked at.
+    /// Records that the log has been scanned up to and including `offset`.
     pub(crate) fn passed(&mut self, offset: i64) {
         self.latest = self.latest.max(Some(offset));
     }
 
-    /// Offset of the newest record of a key.
+    /// Returns the offset of the key's latest record.
     pub(crate) fn get(&self, key: &[u8]) -> Option<i64> {
         let slot = self.slots[OffsetMap::find(&self.slots, self.hash(key))];
         (slot.offset != FREE).then_some(slot.offset)
     }
 
-    /// Everything up to this offset was looked at.
+    /// Returns the last offset that has been scanned.
     pub(crate) fn latest(&self) -> Option<i64> {
         self.latest
     }
@@ -126,7 +127,7 @@ mod tests {
         let put = (0..10_000_i64).take_while(|offset| map.put(&offset.to_be_bytes(), *offset)).count();
         assert!((500..=667).contains(&put), "{put}");
         assert!(map.slots.len() * SLOT <= 24_000);
-        assert!(map.put(&0_i64.to_be_bytes(), 20_000), "a known key needs no room");
+        assert!(map.put(&0_i64.to_be_bytes(), 20_000), "an existing key needs no new slot");
         assert_eq!((map.get(&0_i64.to_be_bytes()), map.latest()), (Some(20_000), Some(20_000)));
     }
 

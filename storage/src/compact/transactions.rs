@@ -1,4 +1,4 @@
-//! Transactions met by a walk over the log: which data was aborted, and which markers have no data left.
+//! Tracks transactions during a log scan, to find aborted data and markers that have no data left.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,26 +6,28 @@ use goatq_protocol::record::{BatchHeader, control::ControlRecordType};
 
 use crate::log::AbortedTxn;
 
-/// What a walk has met. Batches and aborted transactions are told to it in the order of their offsets.
+/// The transaction state of a scan. The caller supplies batches and aborted transactions in offset order.
 #[derive(Debug, Default)]
 pub(crate) struct Transactions {
-    /// Aborted transactions that the walk has not reached, by first offset.
+    /// Aborted transactions that the scan has not reached yet, by first offset.
     ahead: BTreeSet<(i64, AbortedTxn)>,
-    /// Aborted transactions under way by producer, and whether data of theirs was met.
+    /// Aborted transactions that are open at the scan position, by producer ID, and whether the scan has seen their
+    /// data.
     aborted: BTreeMap<i64, (AbortedTxn, bool)>,
-    /// Producers with data that no marker has ended and that was not aborted.
+    /// Producers with non-aborted data whose marker the scan has not reached yet.
     committed: BTreeSet<i64>,
-    /// Aborted transactions whose markers stay.
+    /// Aborted transactions whose markers are retained.
     noted: Vec<AbortedTxn>,
 }
 
 impl Transactions {
-    /// Tells which aborted transactions touch the segment that comes next. Those that touch more than one may be told again.
+    /// Adds the aborted transactions that overlap the next segment. One that spans several segments may be added
+    /// repeatedly.
     pub(crate) fn expect(&mut self, aborted: impl IntoIterator<Item = AbortedTxn>) {
         self.ahead.extend(aborted.into_iter().map(|txn| (txn.first_offset, txn)));
     }
 
-    /// The next batch of data. Whether it was aborted.
+    /// Processes the next data batch. Returns whether it was aborted.
     pub(crate) fn data(&mut self, header: &BatchHeader) -> bool {
         if !header.is_transactional() {
             return false;
@@ -43,7 +45,8 @@ impl Transactions {
         }
     }
 
-    /// The next control batch, by what its record says; `None` for one without records. Whether nothing needs it any more.
+    /// Processes the next control batch. `kind` is its record type, or `None` if the batch is empty. Returns whether it
+    /// can be discarded.
     pub(crate) fn control(&mut self, header: &BatchHeader, kind: Option<ControlRecordType>) -> bool {
         self.advance(header.last_offset());
         let id = header.producer_id;
@@ -61,7 +64,7 @@ impl Transactions {
                         self.noted.push(txn);
                         false
                     }
-                    // Data that no index calls aborted was kept: its marker is too.
+                    // If data was retained because no index lists it as aborted, retain its marker too.
                     _ => !kept,
                 }
             }
@@ -69,7 +72,7 @@ impl Transactions {
         }
     }
 
-    /// The aborted transactions whose markers were met and stay, since this was last asked.
+    /// Takes the aborted transactions whose markers were retained since the last call.
     pub(crate) fn take_noted(&mut self) -> Vec<AbortedTxn> {
         std::mem::take(&mut self.noted)
     }
@@ -112,7 +115,7 @@ mod tests {
         walk.expect([txn(1, 10, 12), txn(1, 20, 22)]);
         assert!(!walk.data(&header(2, 9, false)), "committed later");
         assert!(walk.data(&header(1, 10, false)));
-        // The next segment begins, and the index says it again.
+        // The index reports the same transaction again for the next segment.
         walk.expect([txn(1, 10, 12)]);
         assert!(!walk.control(&header(1, 12, true), ABORT));
         assert_eq!(walk.take_noted(), [txn(1, 10, 12)]);

@@ -1,4 +1,4 @@
-//! Writing whole blocks past the page cache: what logs have taken on and left to group commit.
+//! Writes the staged data of logs in whole blocks, with direct I/O.
 
 use std::{io, sync::Arc};
 
@@ -9,34 +9,34 @@ use tokio::sync::Semaphore;
 use super::What;
 use crate::io::{BufferPool, DirectFile, DirectMode};
 
-/// Most bytes of one write: more does not make a disk faster.
+/// Maximum size of one write. Larger writes do not increase disk throughput.
 const PIECE: usize = 1 << 20;
 
-/// Writes under way at a time that a turn waits for.
+/// Maximum number of concurrent writes that a commit waits for.
 const WRITES: usize = 8;
 
-/// The same of what is in the journal, which nobody waits for: the turns' frames meet them at the disk, so there is never much of
-/// them ahead of one.
+/// The same two limits for background writes of journaled data. They are low because journal frames queue behind these
+/// writes at the disk.
 const PIECE_BESIDE: usize = 512 << 10;
 pub(super) const WRITES_BESIDE: usize = 2;
 
-/// As many as are ever in use.
+/// Enough buffers for all concurrent writes.
 const BUFFERS: usize = WRITES + WRITES_BESIDE;
 
-/// Whole blocks of [`crate::io::direct::ALIGNMENT`] bytes that lie behind each other in a segment. What is missing in the last is
-/// written as zeros.
+/// Contiguous blocks of [`crate::io::direct::ALIGNMENT`] bytes to write to a segment. The last block is padded with
+/// zeros.
 #[derive(Clone, Debug)]
 pub struct BlockWrite {
     /// The segment, opened for direct writes.
     pub file: Arc<dyn DirectFile>,
-    /// Where the first one goes.
+    /// File position of the first block.
     pub position: u64,
-    /// The bytes.
+    /// The data to write.
     pub chunks: Vec<Bytes>,
 }
 
 impl BlockWrite {
-    /// The same in pieces of at most so many bytes.
+    /// Splits the write into pieces of at most `max_bytes`.
     fn pieces(self, most: usize) -> Vec<BlockWrite> {
         let (mut pieces, mut chunks, mut len) = (Vec::new(), Vec::new(), 0);
         let mut position = self.position;
@@ -56,7 +56,7 @@ impl BlockWrite {
     }
 }
 
-/// Buffers for such writes, and the turn of each.
+/// Buffers and concurrency limits for block writes.
 #[derive(Debug)]
 pub(super) struct Buffers {
     pub(super) pool: BufferPool,
@@ -72,8 +72,9 @@ impl Default for Buffers {
 }
 
 impl Buffers {
-    /// Writes all of it, a few pieces at a time. The first error ends it; what was begun then may be written or not. What is waited for
-    /// is durable when it ends if it is one piece: a sync after each of several would cost more than one for all.
+    /// Writes all blocks, a few pieces at a time. Stops at the first error, leaving the outcome of started pieces
+    /// unknown. A foreground write of a single piece is durable on completion. Several pieces are left to one later
+    /// sync, which is cheaper than syncing each.
     pub(super) async fn write(&self, writes: Vec<BlockWrite>, what: What) -> io::Result<DirectMode> {
         let (most, permits) = match what {
             What::All => (PIECE, &self.in_turn),

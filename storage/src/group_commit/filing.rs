@@ -1,4 +1,5 @@
-//! Beside the turns: logs that have enough for a write and a sync of their own, each of which takes as long as it takes.
+//! File commits: a log with enough staged data gets its own write and sync, which run concurrently with the commit
+//! rounds.
 
 use std::sync::{
     Arc,
@@ -16,17 +17,17 @@ use tokio::sync::Notify;
 
 use super::{GroupCommit, Shared, Slot, What, turn::Member};
 
-/// Logs that are written to their files, and those that are to be. A log is among them once, so there are never more than logs.
+/// The logs whose file commit is queued or running. Each log appears at most once, which bounds the queue.
 #[derive(Default)]
 pub(super) struct Filing {
     next: Mutex<Vec<Member>>,
     asked: Notify,
-    /// All of them.
+    /// The number of queued and running file commits.
     logs: AtomicUsize,
 }
 
-/// A log that is among them. When that ends, be it that nobody waits for it any more, it is in turns again: in the next one if something came
-/// meanwhile, and not for what could not be written, which would fail again at once.
+/// Guards a log's file commit. When the commit completes or is cancelled, the log takes part in rounds again. It joins
+/// the next round only if it was marked dirty meanwhile: retrying a failed write immediately would fail again.
 struct Entry<'a> {
     shared: &'a Shared,
     slot: Arc<Slot>,
@@ -40,7 +41,7 @@ impl Drop for Entry<'_> {
             self.slot.queued.store(false, Ordering::Release);
             self.shared.mark(&self.slot);
         }
-        // The end of the loop may have waited for it.
+        // The commit loop may be waiting for this to shut down.
         self.shared.health.wake();
     }
 }
@@ -52,7 +53,7 @@ impl Filing {
 }
 
 impl Shared {
-    /// Has these logs written to their files. They are in no turn until that has ended.
+    /// Queues file commits for these logs. A log joins no round until its file commit ends.
     pub(super) fn file(&self, logs: Vec<Member>) {
         if logs.is_empty() {
             return;
@@ -65,7 +66,7 @@ impl Shared {
 }
 
 impl GroupCommit {
-    /// Writes whatever logs it is given; never ends.
+    /// Runs file commits as they are queued. Never returns.
     pub(super) async fn keep_filing(&self) {
         let mut under_way = FuturesUnordered::new();
         loop {
@@ -89,8 +90,8 @@ impl GroupCommit {
         self.shared.turns.fetch_add(committed as u64, Ordering::Relaxed);
     }
 
-    /// Makes logs durable without the journal: what they have staged is written to their files, which are synced unless that has done it
-    /// already. How many.
+    /// Makes logs durable without the journal: writes their staged data to their files, then syncs unless the write was
+    /// already durable. Returns the number of logs committed.
     pub(super) async fn commit_files(&self, logs: Vec<Member>) -> usize {
         let written = join_all(logs.iter().map(|member| self.write_out(&member.slot, What::All))).await;
         if self.shared.health.is_poisoned() {

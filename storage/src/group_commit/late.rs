@@ -1,7 +1,8 @@
-//! Writing late: what is in the journal, and what it does not take, goes to the segments.
+//! Deferred writes: moves staged data, whether journaled or not, to the segments.
 //!
-//! One at a time writes what a log has staged (`Slot::writing`): the turns for what the journal does not take, this loop for logs of
-//! which it has a lot, and who frees it for all that it has in the slots in question.
+//! Three callers write a log's staged data, one at a time (`Slot::writing`): file commits, for data that the journal
+//! does not accept; the deferred-write loop, for logs with much journaled data; and the loop that frees the journal,
+//! for all data in the slots to be freed.
 
 use std::{
     io,
@@ -13,10 +14,10 @@ use futures_util::{StreamExt, future::join_all, stream};
 use super::{GroupCommit, Slot, Syncable, What, blocks::WRITES_BESIDE, turn::Member};
 use crate::{io::DirectMode, journal::Journal};
 
-/// Files synced side by side to free the journal: few enough for turns to get through.
+/// Number of files synced concurrently to free the journal. Low enough not to starve commit rounds.
 const SYNCS_BEHIND: usize = 16;
 
-/// A write that ends without a result when it is dropped.
+/// Guards an in-flight write, and reports it as interrupted if dropped before completion.
 struct Writing<'a> {
     log: &'a dyn Syncable,
     ended: bool,
@@ -32,15 +33,14 @@ impl Writing<'_> {
 impl Drop for Writing<'_> {
     fn drop(&mut self) {
         if !self.ended {
-            // It says so itself that nothing has come of it.
+            // The result only repeats that the write did not complete.
             let _interrupted = self.log.complete_write(Err(io::ErrorKind::Interrupted.into()));
         }
     }
 }
 
 impl GroupCommit {
-    /// Writes what is staged of a log. Whether it is written: a disk without room, or one that has failed, is for the log to
-    /// tell.
+    /// Writes a log's staged data and returns whether that succeeded. The log itself reports a full or failed disk.
     pub(super) async fn write_out(&self, slot: &Slot, what: What) -> bool {
         let _one = slot.writing.lock().await;
         let Some(log) = slot.log.upgrade() else { return true };
@@ -55,7 +55,7 @@ impl GroupCommit {
         writing.end(result).is_ok()
     }
 
-    /// Takes note of the logs of a frame that have enough in the journal to be written.
+    /// Schedules a deferred write for each log of a frame that has accumulated enough journaled data.
     pub(super) fn ripen(&self, logs: &[Member], journal: &Journal) {
         let enough = journal.limits().late_bytes;
         logs.iter()
@@ -63,7 +63,7 @@ impl GroupCommit {
             .for_each(|member| self.shared.ripen(&member.slot));
     }
 
-    /// Writes whenever a log has enough; never ends.
+    /// Runs deferred writes as they are scheduled. Never returns.
     pub(super) async fn keep_writing(&self) {
         loop {
             self.shared.ripened.notified().await;
@@ -71,22 +71,22 @@ impl GroupCommit {
         }
     }
 
-    /// Writes what the journal has of logs of which it has a lot, or has had it for long. How many logs. [`GroupCommit::run`]
-    /// does it beside the turns; tests call it by hand.
+    /// Writes out the logs whose journaled data is large or old, and returns their number. [`GroupCommit::run`] does
+    /// this in the background; tests call it directly.
     pub async fn write_late(&self) -> usize {
         let ripe = std::mem::take(&mut self.shared.queue.lock().ripe);
-        // What is framed after this makes them ripe anew.
+        // Data journaled from here on can schedule these logs again.
         ripe.iter().for_each(|slot| slot.ripe.store(false, Ordering::Release));
         self.write_beside(ripe).await.into_iter().filter(|written| *written).count()
     }
 
-    /// A few logs at a time: a turn that wants one of the others need not wait for these.
+    /// Writes a few logs at a time, so that a commit of one of the remaining logs does not have to wait.
     async fn write_beside(&self, slots: Vec<Arc<Slot>>) -> Vec<bool> {
         let writes = slots.into_iter().map(|slot| async move { self.write_out(&slot, What::Journaled).await });
         stream::iter(writes).buffer_unordered(WRITES_BESIDE).collect().await
     }
 
-    /// Frees the journal whenever that is due; never ends.
+    /// Frees journal slots whenever that is due. Never returns.
     pub(super) async fn keep_journal_free(&self) {
         loop {
             self.shared.filled.notified().await;
@@ -94,14 +94,14 @@ impl GroupCommit {
         }
     }
 
-    /// Frees slots of the journal if it is time: what their frames speak of is written, and then its files are synced. How many
-    /// slots. [`GroupCommit::run`] does it beside the turns; tests call it by hand.
+    /// Frees the journal slots that are due: writes their data to the segments, then syncs those files. Returns the
+    /// number of slots freed. [`GroupCommit::run`] does this in the background; tests call it directly.
     pub async fn free_journal(&self) -> usize {
         self.free_slots(false).await
     }
 
-    /// `in_step`: thousands of files are not synced at once, since appends meet the transactions of the file system that this makes,
-    /// but some after each few appends.
+    /// Frees the slots that are due. With `paced`, syncs a few files after every few appends instead of thousands at
+    /// once, because appends would wait for the resulting file system transactions.
     async fn free_slots(&self, in_step: bool) -> usize {
         let Some(journal) = &self.shared.journal else { return 0 };
         let has_room = || self.shared.health.has_room();
@@ -126,15 +126,15 @@ impl GroupCommit {
         journal.release(&due)
     }
 
-    /// What is to be done about once a second: what is staged for long is written, failed attempts are repeated, and memory that was
-    /// not used is let go of.
+    /// Runs periodic maintenance, about once a second: schedules writes of old staged data, retries failed attempts and
+    /// frees unused buffers.
     pub(crate) fn upkeep(&self) {
         self.shared.buffers.pool.trim();
         let slots: Vec<Arc<Slot>> = self.shared.queue.lock().logs.values().cloned().collect();
         for slot in slots {
             if slot.log.upgrade().is_some_and(|log| log.upkeep()) {
                 self.shared.ripen(&slot);
-                // For what is not in the journal yet: there was no room for it.
+                // Also retry data that is not journaled yet because there was no space.
                 self.shared.mark(&slot);
             }
         }

@@ -1,4 +1,4 @@
-//! Single turns and the poison; interleavings are the model test in `storage/tests/group_commit_model.rs`.
+//! Tests of single commit rounds and of poisoning. The `group_commit_model` test covers interleavings.
 
 use std::{future::Future, io::IoSlice, path::Path, pin::Pin, task::Poll};
 
@@ -13,7 +13,7 @@ use crate::{
     log_dir::health::{POISON_MARKER, Reserve},
 };
 
-/// A log of one file whose offsets are its bytes.
+/// A single-file log whose offsets are byte positions.
 struct ByteLog {
     file: Arc<dyn DiskFile>,
     mark: DirtyMark,
@@ -133,13 +133,13 @@ fn one_failed_sync_ends_acknowledgements_for_every_log_of_the_directory() {
     b.append(b"1");
     setup.disk.inject(Fault::FailSync("/d/b".to_owned()));
     assert_eq!(block_on(setup.commit.turn()), 0);
-    // The disk would now say that all is well.
+    // The next sync would report success.
     a.append(b"2");
     b.append(b"2");
     assert_eq!(block_on(setup.commit.turn()), 0);
     for log in [&a, &b, &idle] {
         assert_eq!(log.completions(), Vec::<i64>::new());
-        assert_eq!(log.state.lock().poisoned.len(), 1, "told once");
+        assert_eq!(log.state.lock().poisoned.len(), 1, "notified once");
     }
     assert!(setup.commit.health().poison_reason().unwrap().contains("a sync failed"));
     let after = setup.disk.crash();
@@ -161,12 +161,12 @@ fn a_write_that_failed_during_a_turn_voids_the_turn() {
         setup.commit.health().poison("and another");
         assert_eq!(turn.await, 0);
     });
-    assert_eq!(setup.disk.counters().syncs, 2, "the log's and the marker's");
+    assert_eq!(setup.disk.counters().syncs, 2, "one sync for the log and one for the marker");
     assert_eq!(a.completions(), Vec::<i64>::new());
     assert_eq!(b.state.lock().poisoned, ["a write failed"]);
 }
 
-/// Rests until the test has had its turn.
+/// Delays each round by one poll, so that the test can act in between.
 struct Nap;
 
 impl Pacing for Nap {
@@ -208,7 +208,7 @@ fn the_loop_sleeps_wakes_ends_and_tells_of_poison() {
         commit.close();
         run.await;
     });
-    assert_eq!(a.completions(), [1, 2], "closing waits for the last turn");
+    assert_eq!(a.completions(), [1, 2], "closing waits for the last round");
 
     let setup = Setup::new();
     let a = setup.log("a");
@@ -217,7 +217,10 @@ fn the_loop_sleeps_wakes_ends_and_tells_of_poison() {
         let mut run = std::pin::pin!(run);
         assert!(poll_once(run.as_mut()).await.is_pending());
         setup.commit.health().poison("a write failed");
-        assert!(poll_once(run.as_mut()).await.is_pending(), "it goes on, for logs that still mark themselves");
+        assert!(
+            poll_once(run.as_mut()).await.is_pending(),
+            "the loop keeps running for logs that still mark themselves dirty"
+        );
         assert_eq!(a.state.lock().poisoned, ["a write failed"]);
         a.append(b"1");
         setup.commit.close();
@@ -226,7 +229,7 @@ fn the_loop_sleeps_wakes_ends_and_tells_of_poison() {
     assert_eq!(a.completions(), Vec::<i64>::new());
 }
 
-/// A log with enough for a write of its own, to a file that never takes it, or a disk without room.
+/// A log that needs a file commit, whose write either never completes or fails with a full disk.
 struct StuckLog {
     full: bool,
     file: Arc<dyn DiskFile>,
@@ -276,7 +279,7 @@ impl Syncable for StuckLog {
     }
 
     fn complete_sync(&self, _batch: &SyncBatch) {
-        panic!("it was not written");
+        panic!("the data was never written");
     }
 
     fn poisoned(&self, _reason: &str) {}
@@ -338,10 +341,10 @@ fn what_is_long_holds_up_itself_and_nobody_else() {
             assert!(poll_once(run.as_mut()).await.is_pending());
             assert_eq!(short.completions().last(), Some(&end));
         }
-        assert_eq!(stuck.begun.load(Ordering::Relaxed), 1, "one write of a log at a time");
+        assert_eq!(stuck.begun.load(Ordering::Relaxed), 1, "one write per log at a time");
         setup.commit.close();
-        assert!(poll_once(run.as_mut()).await.is_pending(), "the end waits for all that was appended");
-        // Whoever goes on in its place has the log back.
+        assert!(poll_once(run.as_mut()).await.is_pending(), "shutdown waits for all appended data");
+        // Dropping the loop releases the log, so a new loop can write it.
         drop(run);
         let mut run = Box::pin(setup.commit.run(()));
         assert!(poll_once(run.as_mut()).await.is_pending());

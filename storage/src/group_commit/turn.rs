@@ -1,4 +1,5 @@
-//! A turn: the logs that are dirty, what becomes of what they have, and one frame for all that is short.
+//! One commit round: takes the dirty logs, routes their staged data, and writes one journal frame for all small
+//! appends.
 
 use std::{
     io,
@@ -13,29 +14,29 @@ use crate::{
     journal::{Frame, Offer, Way},
 };
 
-/// A log in a turn.
+/// A log taking part in a commit round.
 pub(super) struct Member {
     pub(super) slot: Arc<Slot>,
     pub(super) log: Arc<dyn Syncable>,
     pub(super) batch: SyncBatch,
 }
 
-/// What a turn has to do.
+/// The work of one commit round.
 #[derive(Default)]
 struct Turn {
-    /// Logs that become durable by the frame.
+    /// Logs that the journal frame makes durable.
     framed: Vec<Member>,
     frame: Option<Frame>,
-    /// Those that only have files to sync.
+    /// Logs that only have files to sync.
     plain: Vec<Member>,
-    /// Those whose staged bytes go to their files.
+    /// Logs whose staged data is written to their own files.
     long: Vec<Member>,
 }
 
 impl GroupCommit {
-    /// One turn, and all that it leaves to be done beside it: makes durable what all logs that are dirty now have. The number of logs that
-    /// became durable; 0 when none was dirty or the directory is poisoned. For tests; [`GroupCommit::run`] does the same without waiting
-    /// for what is long.
+    /// Runs one commit round, including its file commits, making all currently dirty logs durable. Returns the number
+    /// of logs committed, which is 0 if none was dirty or the directory is poisoned. For tests; [`GroupCommit::run`]
+    /// does the same without waiting for file commits.
     pub async fn turn(&self) -> usize {
         let Turn { framed, frame, plain, long } = self.begin_turn();
         let (first, second, third) =
@@ -43,7 +44,8 @@ impl GroupCommit {
         self.end_turn(first + second + third).await
     }
 
-    /// One turn that does not wait for what is long: the next one can begin as soon as the frame is written.
+    /// Runs one commit round without waiting for file commits, so the next round can start as soon as the frame is
+    /// written.
     pub(super) async fn short_turn(&self) {
         let Turn { framed, frame, plain, long } = self.begin_turn();
         self.shared.file(long);
@@ -51,9 +53,9 @@ impl GroupCommit {
         self.end_turn(first + second).await;
     }
 
-    /// Takes the dirty logs and decides what becomes of what they have.
+    /// Takes the dirty logs and decides how to commit each.
     fn begin_turn(&self) -> Turn {
-        // Before the logs are asked.
+        // Readiness must be checked before the logs' data is collected.
         let ready = self.shared.journal.as_ref().filter(|journal| journal.is_ready());
         let logs = self.begin();
         if let (None, Some(journal), false) = (ready, &self.shared.journal, logs.is_empty()) {
@@ -64,7 +66,7 @@ impl GroupCommit {
         let (ways, frame) = match ready {
             Some(journal) if !staged.is_empty() => {
                 let admitted = journal.admit(&offers(&staged));
-                // Also when there is no frame: a journal that takes nothing any more waits for nothing but to be freed.
+                // Notify even without a frame: a full journal accepts nothing until slots are freed.
                 self.shared.filled.notify_one();
                 admitted
             }
@@ -81,7 +83,7 @@ impl GroupCommit {
         turn
     }
 
-    /// Tells all logs of a failure, if there was one. How many became durable.
+    /// Notifies all logs if the directory has failed. Returns the number of logs committed.
     async fn end_turn(&self, logs: usize) -> usize {
         if self.shared.health.is_poisoned() {
             self.tell().await;
@@ -91,7 +93,7 @@ impl GroupCommit {
         logs
     }
 
-    /// Makes logs durable by a frame, and syncs of what is not staged. How many.
+    /// Commits logs by writing the frame and syncing their unstaged data. Returns the number of logs committed.
     async fn commit_frame(&self, logs: Vec<Member>, frame: Option<Frame>) -> usize {
         let (Some(frame), Some(journal)) = (frame, &self.shared.journal) else { return 0 };
         let files: Vec<_> = logs.iter().flat_map(|member| &member.batch.files).collect();
@@ -99,12 +101,13 @@ impl GroupCommit {
         let (written, _) = join(frame.write(), join_all(files.into_iter().map(|file| self.sync(file)))).await;
         match written {
             Ok(buffer) => journal.written(buffer),
-            // It had the room before: some file systems write anew what is overwritten. There is no journal any more.
+            // The slot was preallocated, but copy-on-write file systems need new space to overwrite it. Continue
+            // without the journal.
             Err(error) if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
                 journal.give_up();
                 return self.commit_files(logs).await;
             }
-            Err(error) => self.shared.health.poison(&format!("writing the journal failed: {error}")),
+            Err(error) => self.shared.health.poison(&format!("journal write failed: {error}")),
         }
         let committed = self.complete(&logs);
         self.shared.journaled.fetch_add(committed as u64, Ordering::Relaxed);
@@ -112,7 +115,7 @@ impl GroupCommit {
         committed
     }
 
-    /// Syncs what logs ask for and tells them. How many.
+    /// Syncs the files that the logs requested and notifies the logs. Returns the number of logs committed.
     pub(super) async fn sync_files(&self, logs: Vec<Member>) -> usize {
         let files: Vec<_> = logs.iter().flat_map(|member| &member.batch.files).collect();
         if files.is_empty() {
@@ -123,7 +126,8 @@ impl GroupCommit {
         self.complete(&logs)
     }
 
-    /// Tells logs that their batches have succeeded, unless something failed, be it elsewhere: what else that disk did is unknown.
+    /// Notifies the logs that their syncs succeeded, unless anything in the directory has failed: the disk cannot be
+    /// trusted then.
     fn complete(&self, logs: &[Member]) -> usize {
         if self.shared.health.is_poisoned() {
             return 0;
@@ -133,15 +137,15 @@ impl GroupCommit {
         logs.len()
     }
 
-    /// Syncs one file. A failure counts at once: a turn that is dropped before its other syncs have ended must not hide it, because
-    /// the next sync of the file may report success.
+    /// Syncs one file. A failure poisons the directory immediately, so that cancelling the round before its other syncs
+    /// finish cannot hide it. The next sync of the file may report success.
     pub(super) async fn sync(&self, file: &Arc<dyn DiskFile>) {
         if let Err(error) = file.sync().await {
             self.shared.health.poison(&format!("a sync failed: {error}"));
         }
     }
 
-    /// Takes the dirty logs and what they have to make durable.
+    /// Takes the dirty logs and collects their pending work.
     fn begin(&self) -> Vec<Member> {
         let dirty = std::mem::take(&mut self.shared.queue.lock().dirty);
         let mut turn = Vec::with_capacity(dirty.len());
@@ -150,7 +154,7 @@ impl GroupCommit {
                 slot.passed.store(true, Ordering::Release);
                 continue;
             }
-            // Before the log is asked: what is appended after the answer marks it anew.
+            // Clear the flag before collecting the log's work, so that any later append marks it dirty again.
             slot.queued.swap(false, Ordering::AcqRel);
             let Some(log) = slot.log.upgrade() else { continue };
             if self.shared.health.is_poisoned() {
@@ -163,7 +167,7 @@ impl GroupCommit {
         turn
     }
 
-    /// Tells every log that the directory is poisoned, once, and marks the directory.
+    /// Notifies every log, once, that the directory is poisoned, and writes the poison marker.
     async fn tell(&self) {
         let logs: Vec<_> = {
             let mut queue = self.shared.queue.lock();

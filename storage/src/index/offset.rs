@@ -2,7 +2,8 @@
 
 use super::{Entry, be};
 
-/// A batch begins at `position` and ends at `relative_offset` (above the segment's base offset).
+/// Points to the batch that starts at `position` and whose last offset is the segment's base offset plus
+/// `relative_offset`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OffsetEntry {
     pub(crate) relative_offset: i32,

@@ -1,4 +1,4 @@
-//! Finding things in the files of the sparse indexes: with checks instead of trust, and without holding a file in memory.
+//! Lookups in sparse index files. Entries are validated, and a file is never loaded whole.
 
 use std::{io, sync::Arc};
 
@@ -10,24 +10,24 @@ use crate::{
     io::DiskFile,
 };
 
-/// Bytes read at a time when a whole index is checked.
+/// Read size for validating a whole index.
 const CHUNK: usize = 64 << 10;
 
-/// Entries of a block, the unit of reading and caching.
+/// Returns the number of entries per block, the unit of reading and caching.
 const fn block_entries<E: Entry>() -> u64 {
     (4096 / E::SIZE) as u64
 }
 
-/// The sane beginning of an index.
+/// The valid prefix of an index.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Prefix<E> {
-    /// How many entries.
+    /// The number of entries.
     pub(crate) entries: u64,
-    /// The last of them.
+    /// The last entry.
     pub(crate) last: Option<E>,
 }
 
-/// Reads an index from its beginning for as long as its entries follow each other and `sane` accepts them. Blocks.
+/// Scans an index from the start for as long as its entries are in order and `is_valid` accepts them. Blocks.
 pub(crate) fn valid_prefix<E: Entry>(file: &dyn DiskFile, sane: impl Fn(&E) -> bool) -> io::Result<Prefix<E>> {
     let mut prefix = Prefix { entries: 0, last: None };
     let chunk = CHUNK / E::SIZE * E::SIZE;
@@ -48,11 +48,11 @@ pub(crate) fn valid_prefix<E: Entry>(file: &dyn DiskFile, sane: impl Fn(&E) -> b
     }
 }
 
-/// The same as [`valid_prefix`] for an index that is sane up to somewhere, by bisection: a few entries are read instead of all.
-/// Wrong when it is not; whoever uses it checks what the last entry says. Blocks.
+/// Finds the same prefix as [`valid_prefix`] by binary search, reading only a few entries. The result is wrong unless
+/// all valid entries precede all invalid ones, so the caller must verify the last entry. Blocks.
 pub(crate) fn sane_prefix<E: Entry>(file: &dyn DiskFile, sane: impl Fn(&E) -> bool) -> io::Result<Prefix<E>> {
     let entries = file.len()? / E::SIZE as u64;
-    // A short one is read at once.
+    // Read a small index in one call.
     let mut short = Vec::new();
     if entries <= block_entries::<E>() {
         short.resize(entries as usize * E::SIZE, 0);
@@ -74,14 +74,14 @@ pub(crate) fn sane_prefix<E: Entry>(file: &dyn DiskFile, sane: impl Fn(&E) -> bo
     Ok(Prefix { entries: low, last })
 }
 
-/// One entry, read by itself. Blocks.
+/// Reads a single entry. Blocks.
 pub(crate) fn entry_at<E: Entry>(file: &dyn DiskFile, number: u64) -> io::Result<Option<E>> {
     let mut bytes = vec![0; E::SIZE];
     let read = file.read_at(&mut bytes, number.saturating_mul(E::SIZE as u64))?;
     Ok(if read == E::SIZE { E::decode(&bytes) } else { None })
 }
 
-/// An index that can be searched: a number of entries in a file. The entries may be damaged.
+/// A searchable view of the first `entries` entries of an index file. They may be corrupt.
 #[derive(Clone, Debug)]
 pub(crate) struct SparseIndex<'a> {
     pub(crate) slot: &'a Arc<FileSlot>,
@@ -90,7 +90,7 @@ pub(crate) struct SparseIndex<'a> {
 }
 
 impl SparseIndex<'_> {
-    /// The entry of that number; `None` beyond the end.
+    /// Returns entry `number`, or `None` if it is past the end.
     pub(crate) async fn get<E: Entry>(&self, number: u64) -> io::Result<Option<E>> {
         if number >= self.entries {
             return Ok(None);
@@ -98,7 +98,8 @@ impl SparseIndex<'_> {
         Ok(in_block(&self.block::<E>(number / block_entries::<E>()).await?, number))
     }
 
-    /// The number of the last entry for which `below` holds, given that it holds for a beginning of the index.
+    /// Returns the last entry for which `below` holds, with its number. The predicate must hold for exactly a prefix of
+    /// the index.
     pub(crate) async fn last_where<E: Entry>(&self, below: impl Fn(&E) -> bool) -> io::Result<Option<(u64, E)>> {
         let (mut low, mut high) = (0, self.entries);
         let mut found = None;
@@ -125,7 +126,7 @@ impl SparseIndex<'_> {
 
     async fn block<E: Entry>(&self, number: u64) -> io::Result<Bytes> {
         let per_block = block_entries::<E>();
-        // A last block that can still grow must not be kept: its entries belong to the key, so a grown one is another block.
+        // The last block can still grow. Its entry count is part of the cache key, so a stale copy is never returned.
         let entries = per_block.min(self.entries - number * per_block);
         let key = (self.slot.content_id(), number * (per_block + 1) + entries);
         if let Some(block) = self.blocks.get(key) {
@@ -133,21 +134,20 @@ impl SparseIndex<'_> {
         }
         let file = self.slot.get()?;
         let block = file.read(number * per_block * E::SIZE as u64, entries as usize * E::SIZE).await?;
-        // A slice of a bigger buffer would hold more than it is counted for.
+        // A slice of a larger buffer would pin more memory than the cache accounts for.
         let block = Bytes::copy_from_slice(&block);
         self.blocks.insert(key, block.clone());
         Ok(block)
     }
 }
 
-/// The entry of that number in its block.
+/// Decodes entry `number` from the block that contains it.
 fn in_block<E: Entry>(block: &[u8], number: u64) -> Option<E> {
     let at = (number % block_entries::<E>()) as usize * E::SIZE;
     block.get(at..at + E::SIZE).and_then(E::decode)
 }
 
-/// How many entries an index file has before its padding, by bisection: entries that may stand in an index are a beginning of
-/// it, zeros are the rest.
+/// Counts the entries of an index file by binary search for the start of its zero padding.
 pub(crate) async fn count_entries<E: Entry>(slot: &Arc<FileSlot>, blocks: &BlockCache) -> io::Result<u64> {
     let entries = slot.get()?.len()? / E::SIZE as u64;
     let index = SparseIndex { slot, blocks, entries };

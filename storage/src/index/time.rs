@@ -2,7 +2,8 @@
 
 use super::{Entry, be};
 
-/// No record up to `relative_offset` (above the segment's base offset) has a timestamp above `timestamp`.
+/// States that no record up to `relative_offset` (relative to the segment's base offset) has a timestamp above
+/// `timestamp`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TimeEntry {
     pub(crate) timestamp: i64,
@@ -28,7 +29,7 @@ impl Entry for TimeEntry {
         self.timestamp > before.timestamp && self.relative_offset >= before.relative_offset
     }
 
-    /// A first entry of zeros cannot be told from padding and says nothing either.
+    /// An all-zero first entry is indistinguishable from padding and carries no information.
     fn may_be_first(&self) -> bool {
         self.timestamp >= 0 && self.relative_offset >= 0 && (self.timestamp, self.relative_offset) != (0, 0)
     }

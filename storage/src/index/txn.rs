@@ -3,12 +3,12 @@
 use super::be;
 use crate::log::AbortedTxn;
 
-/// Bytes of an entry.
+/// Size of an entry in bytes.
 pub(crate) const ENTRY_SIZE: usize = 34;
 
 const VERSION: i16 = 0;
 
-/// Appends the bytes of an entry.
+/// Appends the encoded entry to `to`.
 pub(crate) fn encode(txn: &AbortedTxn, to: &mut Vec<u8>) {
     to.extend_from_slice(&VERSION.to_be_bytes());
     for field in [txn.producer_id, txn.first_offset, txn.last_offset, txn.last_stable_offset] {
@@ -16,7 +16,7 @@ pub(crate) fn encode(txn: &AbortedTxn, to: &mut Vec<u8>) {
     }
 }
 
-/// An entry; `None` when it has another version or offsets that cannot be, as where a crash left zeros.
+/// Decodes an entry. Returns `None` for an unknown version or impossible offsets, such as zeros left by a crash.
 pub(crate) fn decode(bytes: &[u8]) -> Option<AbortedTxn> {
     let version = i16::from_be_bytes(be(bytes, 0)?);
     let txn = AbortedTxn {
@@ -33,7 +33,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<AbortedTxn> {
     sane.then_some(txn)
 }
 
-/// Whether a consumer of `from..upper` needs to know it.
+/// Returns whether the transaction overlaps the fetched range `from..upper`.
 pub(crate) fn concerns(txn: &AbortedTxn, from: i64, upper: i64) -> bool {
     txn.last_offset >= from && txn.first_offset < upper
 }

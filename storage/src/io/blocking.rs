@@ -1,7 +1,7 @@
-//! The disk for kernels and containers without io_uring: calls that may wait run on a few threads of its own.
+//! The disk for kernels and containers without io_uring. Blocking calls run on a small dedicated thread pool.
 //!
-//! Threads start when there is work for them, up to a bound, and stay until the disk is dropped, which waits for the calls under
-//! way. At most [`MAX_WAITING`] calls are queued; further ones wait their turn without a thread.
+//! Threads start on demand, up to a limit, and run until the disk is dropped. The drop waits for in-flight calls. At
+//! most [`MAX_WAITING`] calls are queued; further ones wait asynchronously.
 
 use std::{
     collections::VecDeque,
@@ -22,14 +22,14 @@ use super::{
     },
 };
 
-/// Calls queued or running at one time.
+/// Maximum number of queued and running calls.
 pub const MAX_WAITING: usize = 1024;
 
-/// The disk on threads; see the module.
+/// A disk backed by a thread pool; see the module documentation.
 pub type BlockingDisk = OsDisk<Threads>;
 
 impl BlockingDisk {
-    /// With at most so many threads (at least one).
+    /// Creates a disk that uses up to `max_threads` threads (at least one).
     pub fn new(max_threads: usize) -> BlockingDisk {
         OsDisk::with(Threads {
             pool: Arc::new(Pool { state: Mutex::default(), work: Condvar::new(), max_threads: max_threads.max(1) }),
@@ -78,7 +78,7 @@ impl Pool {
             let name = format!("disk-{}", state.threads.len());
             match thread::Builder::new().name(name).stack_size(128 << 10).spawn(move || pool.work()) {
                 Ok(thread) => state.threads.push(thread),
-                // With one thread the call is merely slower.
+                // As long as one thread exists, a failed spawn only makes the call slower.
                 Err(error) if state.threads.is_empty() => return Err(error),
                 Err(_) => {}
             }
@@ -88,7 +88,7 @@ impl Pool {
         Ok(())
     }
 
-    /// A thread's life: calls until the disk is dropped and none is left.
+    /// Runs jobs on a worker thread until the disk is dropped and the queue is empty.
     fn work(&self) {
         let mut state = self.state.lock();
         loop {
@@ -108,7 +108,7 @@ impl Pool {
 }
 
 impl Threads {
-    /// Runs a call on a thread. It is queued at the first poll and then runs whether or not anyone waits.
+    /// Runs a call on the pool. It is queued on the first poll and then runs even if the future is dropped.
     fn run<T: Send + 'static>(&self, call: impl FnOnce() -> io::Result<T> + Send + 'static) -> IoFuture<T> {
         let (pool, slots) = (self.pool.clone(), self.slots.clone());
         Box::pin(async move {
@@ -117,7 +117,7 @@ impl Threads {
             pool.submit(Box::new(move || {
                 let outcome = call();
                 drop(slot);
-                // Nobody may be waiting any more.
+                // The caller may have dropped the future.
                 let _ = reply.send(outcome);
             }))?;
             result.await.map_err(io::Error::other)?
@@ -164,7 +164,7 @@ impl Drop for Threads {
         self.pool.work.notify_all();
         let me = thread::current().id();
         for thread in threads {
-            // The last handle may go with a reply on one of the threads themselves, which cannot wait for its own end.
+            // The last handle may be dropped along with a reply on a worker thread, which cannot join itself.
             if thread.thread().id() != me {
                 let _ = thread.join();
             }

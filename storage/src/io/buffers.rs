@@ -1,4 +1,4 @@
-//! Buffers for direct reads and writes that are used again: touching fresh memory costs more than what the disk does with it.
+//! Reusable buffers for direct I/O. Faulting in fresh memory costs more than the I/O itself.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use super::AlignedBuffer;
 
-/// Buffers of one size. How many are in use at a time is for others to bound.
+/// A pool of equally sized buffers. Callers must limit how many are in use at once.
 pub(crate) struct BufferPool {
     room: usize,
     together: usize,
@@ -27,12 +27,13 @@ impl fmt::Debug for BufferPool {
 }
 
 impl BufferPool {
-    /// Buffers with room for `room` bytes each, a multiple of [`super::direct::ALIGNMENT`], made so many together. At most `most` are kept.
+    /// Creates a pool of buffers of `capacity` bytes, a multiple of [`super::direct::ALIGNMENT`]. It allocates
+    /// `batch_size` buffers at a time and keeps at most `max_free` unused ones.
     pub(crate) fn new(room: usize, together: usize, most: usize) -> BufferPool {
         BufferPool { room, together, most, free: Mutex::default() }
     }
 
-    /// An empty one.
+    /// Takes an empty buffer.
     pub(crate) fn take(&self) -> AlignedBuffer {
         let mut free = self.free.lock();
         free.used = true;
@@ -42,7 +43,7 @@ impl BufferPool {
         free.buffers.pop().unwrap_or_else(|| AlignedBuffer::new(self.room))
     }
 
-    /// For whoever takes one next.
+    /// Returns a buffer to the pool.
     pub(crate) fn give_back(&self, mut buffer: AlignedBuffer) {
         let mut free = self.free.lock();
         if free.buffers.len() < self.most {
@@ -51,7 +52,7 @@ impl BufferPool {
         }
     }
 
-    /// Lets go of those that are free if none was taken since the last call.
+    /// Frees the unused buffers if none has been taken since the last call.
     pub(crate) fn trim(&self) {
         let mut free = self.free.lock();
         if !std::mem::take(&mut free.used) {

@@ -1,7 +1,7 @@
-//! What every [`Disk`] must do, as one suite; `storage/tests/disk_conformance.rs` runs it on all three.
+//! The conformance suite for [`Disk`]. The `disk_conformance` test runs it on all three implementations.
 //!
-//! Each function works in a directory of its own, panics where a promise of [`crate::io`] is broken, and passes on errors that
-//! no promise allows. What only a power cut shows is tested on the simulated disk.
+//! Each function works in its own directory, panics if the contract of [`crate::io`] is violated, and propagates
+//! unexpected errors. Behaviour that only a power loss reveals is tested on the simulated disk.
 
 use std::{
     fmt::Debug,
@@ -19,7 +19,7 @@ use super::{
     replace_file,
 };
 
-/// The whole suite, below `dir`, which must exist.
+/// Runs the whole suite under `dir`, which must exist.
 pub async fn all(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let fresh = |name: &str| -> io::Result<std::path::PathBuf> {
         let path = dir.join(name).join("inner");
@@ -91,7 +91,7 @@ async fn writing(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     assert_eq!(read(&*other, 0, 10)?, b"abcde", "every handle sees a write at once");
     file.write_at(&[], 100)?;
     file.write_at(&[IoSlice::new(b"")], 100)?;
-    assert_eq!(file.len()?, 5, "nothing written is no growth");
+    assert_eq!(file.len()?, 5, "an empty write does not extend the file");
     write(&*file, 3, b"XYZ")?;
     write(&*file, 10_000, b"far")?;
     assert_eq!(read(&*file, 0, 8)?, b"abcXYZ\0\0");
@@ -113,7 +113,7 @@ async fn reading(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         assert_eq!(file.read(offset as u64, len).await?, content[offset..end]);
         assert_eq!(read(&*file, offset as u64, len)?, content[offset..end]);
     }
-    assert_eq!(file.read(0, usize::MAX).await?, content, "no more is allocated than there is");
+    assert_eq!(file.read(0, usize::MAX).await?, content, "the allocation is bounded by the file size");
     assert_eq!(file.read(100_000, 10).await?, &b""[..]);
     assert_eq!(file.read(1 << 40, 10).await?, &b""[..]);
     assert_eq!(read(&*file, 1 << 40, 10)?, b"");
@@ -125,13 +125,16 @@ fn reading_from_memory(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let content: Vec<u8> = (0..100_000u32).map(|at| (at % 251) as u8).collect();
     write(&*file, 0, &content)?;
     let mut buffer = b"kept".to_vec();
-    // How much is there is not promised, what it is, is.
+    // The number of cached bytes is unspecified, but their content must be correct.
     let count = file.read_cached(&mut buffer, 5_000, 50_000)?;
     assert_eq!(buffer, [b"kept", &content[5_000..5_000 + count]].concat());
     let count = file.read_cached(&mut buffer, 90_000, usize::MAX >> 1)?;
-    assert!(count <= 10_000 && buffer.ends_with(&content[90_000..90_000 + count]), "not behind the end");
+    assert!(count <= 10_000 && buffer.ends_with(&content[90_000..90_000 + count]), "no bytes past the end of the file");
     assert_eq!(file.read_cached(&mut buffer, 200_000, 10)?, 0);
-    assert!(!file.is_cached(90_000, 20_000) || file.as_fd().is_none(), "what is not in the file is not in memory");
+    assert!(
+        !file.is_cached(90_000, 20_000) || file.as_fd().is_none(),
+        "a range past the end of the file is not cached"
+    );
     file.is_cached(0, 0);
     file.is_cached(u64::MAX, u64::MAX);
     Ok(())
@@ -143,11 +146,11 @@ fn lengths(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     file.truncate(5_000)?;
     assert_eq!((file.len()?, read(&*file, 4_999, 10)?), (5_000, vec![7]));
     file.truncate(9_000)?;
-    assert_eq!(read(&*file, 4_999, 4_001)?, [&[7][..], &[0; 4_000]].concat(), "what was cut off does not come back");
+    assert_eq!(read(&*file, 4_999, 4_001)?, [&[7][..], &[0; 4_000]].concat(), "truncated data does not reappear");
     file.preallocate(1 << 20)?;
     file.preallocate(0)?;
     file.preallocate(10)?;
-    assert_eq!(file.len()?, 9_000, "room is not length");
+    assert_eq!(file.len()?, 9_000, "preallocation does not change the length");
     write(&*file, 9_000, b"end")?;
     file.truncate(0)?;
     assert!(file.is_empty()?);
@@ -164,7 +167,7 @@ fn names(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     assert_eq!((disk.exists(&a)?, disk.exists(&b)?), (false, true));
     write(&*moved, 5, b"+")?;
     assert_eq!(read(&*disk.open(&b, OpenMode::Read)?, 0, 10)?, b"first+", "handles follow the file");
-    assert_eq!(read(&*replaced, 0, 10)?, b"second!", "what was replaced stays readable through its handles");
+    assert_eq!(read(&*replaced, 0, 10)?, b"second!", "a replaced file stays readable through its handles");
     refused(disk.rename(&a, &b), ErrorKind::NotFound);
     refused(disk.rename(&b, &dir.join("other/b")), ErrorKind::InvalidInput);
     disk.rename(&b, &b)?;
@@ -176,7 +179,7 @@ fn names(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     assert!(disk.rename(&b, &dir.join("d")).is_err(), "a directory is not replaced");
     disk.rename(&dir.join("d"), &dir.join("c"))?;
     assert!(disk.exists(&dir.join("c/e/f/g"))?);
-    assert!(!disk.exists(&b.join("x"))?, "below a file there is nothing");
+    assert!(!disk.exists(&b.join("x"))?, "no path exists under a regular file");
     let entry = |name: &str, is_dir, len| Entry { name: name.to_owned(), is_dir, len };
     assert_eq!(disk.list(dir)?, [entry("b", false, 6), entry("c", true, 0)]);
     assert_eq!(disk.list(&dir.join("c/e/f"))?, [entry("g", false, 3)]);
@@ -210,11 +213,11 @@ fn removing(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     assert_eq!(read(&*file, 0, 10)?, b"content!", "open handles keep working");
     refused(disk.remove_file(&path), ErrorKind::NotFound);
     make(disk, &path, b"")?;
-    assert!(disk.open(&path, OpenMode::Read)?.is_empty()?, "a new file of an old name is new");
+    assert!(disk.open(&path, OpenMode::Read)?.is_empty()?, "a recreated file is empty");
     disk.create_dir_all(&dir.join("d/e"))?;
     make(disk, &dir.join("d/e/f"), b"x")?;
     make(disk, &dir.join("d/g"), b"x")?;
-    assert!(disk.remove_file(&dir.join("d")).is_err(), "a directory is no file");
+    assert!(disk.remove_file(&dir.join("d")).is_err(), "remove_file rejects a directory");
     disk.remove_dir_all(&dir.join("d"))?;
     assert!(!disk.exists(&dir.join("d"))?);
     refused(disk.remove_dir_all(&dir.join("d")), ErrorKind::NotFound);
@@ -244,7 +247,7 @@ async fn syncing(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
 
 fn filled(byte: u8, blocks: usize) -> AlignedBuffer {
     let mut buffer = AlignedBuffer::new(blocks * ALIGNMENT);
-    assert!(buffer.push(&vec![byte; blocks * ALIGNMENT]), "it was made for so much");
+    assert!(buffer.push(&vec![byte; blocks * ALIGNMENT]), "the buffer has this capacity");
     buffer
 }
 
@@ -255,7 +258,7 @@ async fn direct(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let file = disk.open_direct(&path, OpenMode::Create)?;
     assert!(file.is_empty()?);
     let buffer = file.write(filled(1, 4), 0, DirectMode::Durable).await?;
-    assert_eq!(buffer.len(), 4 * ALIGNMENT, "the buffer comes back");
+    assert_eq!(buffer.len(), 4 * ALIGNMENT, "the buffer is returned");
     file.write(filled(2, 1), block, DirectMode::Durable).await?;
     assert_eq!(file.len()?, 4 * block);
     let again = disk.open_direct(&path, OpenMode::Create)?;
@@ -263,7 +266,7 @@ async fn direct(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let parts = [(0, 3), (2, 4), (4, 5)];
     let writes = parts.map(|(at, byte)| again.write(filled(byte, 1), at * block, DirectMode::Durable));
     join_all(writes).await.into_iter().try_for_each(|written| written.map(drop))?;
-    // One that nobody waits for goes on.
+    // A write continues after its future is dropped.
     start(&mut file.write(filled(6, 1), 6 * block, DirectMode::Durable));
     file.write(filled(7, 1), 7 * block, DirectMode::Durable).await?;
     let content = read(&*disk.open(&path, OpenMode::Read)?, 0, 6 * ALIGNMENT)?;
@@ -274,7 +277,7 @@ async fn direct(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     direct_reads(disk, &dir.join("read")).await
 }
 
-/// What is on the disk only is read past the page cache, where that is possible.
+/// Checks that uncached data can be read with direct I/O, where supported.
 async fn direct_reads(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     let block = ALIGNMENT as u64;
     for at in 0..40 {
@@ -304,7 +307,7 @@ async fn direct_reads(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Whole blocks past the page cache, between bytes that go through it, as appends are written.
+/// Checks direct writes of whole blocks between buffered writes, the pattern that appends use.
 async fn direct_beside_cached(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     let block = ALIGNMENT as u64;
     refused(disk.open_direct(path, OpenMode::Write), ErrorKind::NotFound);
@@ -319,7 +322,7 @@ async fn direct_beside_cached(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     let content = read(&*cached, 0, 5 * ALIGNMENT + 100)?;
     let expected = [vec![1; 2 * ALIGNMENT], vec![2; 3 * ALIGNMENT], vec![3; 100]].concat();
     assert!(content == expected, "each range has what was written to it");
-    // One that nobody waits for overtakes nothing that comes after the wait.
+    // An abandoned write must not overwrite anything written after `wait_until_idle`.
     start(&mut direct.write(filled(4, 64), 5 * block, DirectMode::Plain));
     direct.wait_until_idle()?;
     write(&*cached, 5 * block, &[5; 100])?;
@@ -342,7 +345,7 @@ async fn many_at_once(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     for (turn, read) in join_all(reads).await.into_iter().enumerate() {
         assert!(read?.iter().all(|byte| usize::from(*byte) == turn % 40));
     }
-    // Callers that go away in the middle disturb nobody.
+    // Cancelled operations do not affect other callers.
     for file in &files {
         let (mut sync, mut read) = (file.sync(), file.read(0, 20_000));
         start(&mut sync);
@@ -355,7 +358,7 @@ async fn many_at_once(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     if goes_on { last.await } else { Ok(()) }
 }
 
-/// Polls an operation once; whether it goes on.
+/// Polls an operation once and returns whether it is still pending.
 fn start<T>(operation: &mut IoFuture<T>) -> bool {
     Pin::new(operation).poll(&mut Context::from_waker(Waker::noop())).is_pending()
 }

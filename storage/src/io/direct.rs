@@ -1,4 +1,4 @@
-//! Reads and writes past the page cache.
+//! Direct I/O: reads and writes that bypass the page cache.
 
 use std::{
     alloc::{Layout, handle_alloc_error},
@@ -8,41 +8,41 @@ use std::{
 
 use super::{IoFuture, syscall::Pages};
 
-/// Place, length and memory of a direct read or write are multiples of this: no disk in use has bigger sectors.
+/// Required alignment of the file offset, length and memory address in direct I/O. No disk in use has larger sectors.
 pub const ALIGNMENT: usize = 4096;
 
-/// What it means that a direct write has ended.
+/// The durability of a completed direct write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DirectMode {
-    /// It is durable, and so is the length where the file has grown.
+    /// The data is durable, and so is the new length if the file grew.
     Durable,
-    /// It is durable after the next [`super::DiskFile::sync`] of the file.
+    /// The data is durable after the next [`super::DiskFile::sync`] of the file.
     Plain,
 }
 
 /// A file for direct writes only; to read it, open it with [`super::Disk::open`].
 pub trait DirectFile: Send + Sync + fmt::Debug {
-    /// The present length in bytes.
+    /// Returns the current length in bytes.
     fn len(&self) -> io::Result<u64>;
 
-    /// Whether the length is 0.
+    /// Returns whether the length is 0.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
 
-    /// Writes all of the buffer at `offset`, a multiple of [`ALIGNMENT`]. The buffer comes back. Writes under way at one time must not overlap, unless the
-    /// bytes are the same. After an error the content of the range is unknown.
+    /// Writes the whole buffer at `offset`, a multiple of [`ALIGNMENT`], and returns the buffer. Concurrent writes must
+    /// not overlap unless their bytes are identical. After an error the content of the range is unknown.
     fn write(&self, buffer: AlignedBuffer, offset: u64, mode: DirectMode) -> IoFuture<AlignedBuffer>;
 
-    /// Returns when no write of this handle is under way, not even one that nobody waits for any more: before other bytes are written
-    /// to its place. Blocks; fails when that takes half a minute.
+    /// Waits for all in-flight writes on this handle, including those whose futures were dropped. Call it before
+    /// writing different data to their range. Blocks, and times out after 30 seconds.
     fn wait_until_idle(&self) -> io::Result<()>;
 
-    /// Whether writes bypass the page cache. Where the file system refuses that they go through it.
+    /// Returns whether writes bypass the page cache. They are buffered if the file system rejects direct I/O.
     fn is_direct(&self) -> bool;
 }
 
-/// Memory for direct reads and writes: begins at a multiple of [`ALIGNMENT`], has a fixed room and is filled from the front.
+/// A fixed-capacity buffer for direct I/O, aligned to [`ALIGNMENT`] and filled from the front.
 pub struct AlignedBuffer {
     memory: Pages,
     len: usize,
@@ -50,36 +50,36 @@ pub struct AlignedBuffer {
 
 impl fmt::Debug for AlignedBuffer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("AlignedBuffer").field("len", &self.len).field("room", &self.room()).finish()
+        f.debug_struct("AlignedBuffer").field("len", &self.len).field("capacity", &self.room()).finish()
     }
 }
 
 impl AlignedBuffer {
-    /// An empty buffer with room for at least `bytes`. Long ones lie in huge pages where the system has some to give. Without memory the process
-    /// ends, as it does for any other.
+    /// Creates an empty buffer with a capacity of at least `bytes`. Large buffers use huge pages if available. Like any
+    /// allocation, it aborts the process when out of memory.
     pub fn new(bytes: usize) -> AlignedBuffer {
         let memory = Pages::new(bytes.next_multiple_of(ALIGNMENT));
         let memory = memory.unwrap_or_else(|_| handle_alloc_error(Layout::new::<Pages>()));
         AlignedBuffer { memory, len: 0 }
     }
 
-    /// So many buffers side by side, with room for `bytes` each, a multiple of [`ALIGNMENT`].
+    /// Creates `count` buffers in one allocation, each with a capacity of `bytes`, a multiple of [`ALIGNMENT`].
     pub fn several(count: usize, bytes: usize) -> Vec<AlignedBuffer> {
         let mut whole = AlignedBuffer::new(count * bytes).memory;
         (0..count).map(|_| AlignedBuffer { memory: whole.split_to(bytes), len: 0 }).collect()
     }
 
-    /// Bytes that it can hold.
+    /// Returns the capacity in bytes.
     pub fn room(&self) -> usize {
         self.memory.len()
     }
 
-    /// Forgets the content.
+    /// Empties the buffer.
     pub fn clear(&mut self) {
         self.len = 0;
     }
 
-    /// Adds bytes at the end. False, and nothing is added, when they do not fit.
+    /// Appends bytes. Returns false, appending nothing, if they do not fit.
     #[must_use]
     pub fn push(&mut self, bytes: &[u8]) -> bool {
         let fits = bytes.len() <= self.room() - self.len;
@@ -90,18 +90,18 @@ impl AlignedBuffer {
         fits
     }
 
-    /// Room for `bytes` more behind the content, which whatever is done with them does not change; less when there is less.
+    /// Returns up to `bytes` of the spare capacity. Writing to it does not change the length.
     pub(super) fn spare(&mut self, bytes: usize) -> &mut [u8] {
         let end = self.room().min(self.len + bytes);
         &mut self.memory[self.len..end]
     }
 
-    /// Takes so many bytes of the room into the content.
+    /// Extends the content by `bytes` of the spare capacity.
     pub(super) fn advance(&mut self, bytes: usize) {
         self.len = self.room().min(self.len + bytes);
     }
 
-    /// Replaces bytes that are there; panics where there are none.
+    /// Overwrites existing bytes. Panics if the range is outside the content.
     pub fn replace(&mut self, at: usize, bytes: &[u8]) {
         self.memory[..self.len][at..at + bytes.len()].copy_from_slice(bytes);
     }

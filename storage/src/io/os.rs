@@ -1,5 +1,5 @@
-//! What the two real disks share: system calls on paths and descriptors. They differ in the [`Driver`] that carries the calls
-//! which may have to wait.
+//! System calls on paths and descriptors, shared by the two real disks. The disks differ only in the [`Driver`] that
+//! executes blocking calls.
 
 use std::{
     fs::{File, OpenOptions},
@@ -36,37 +36,37 @@ use spare::Spare;
 #[cfg(test)]
 mod tests;
 
-/// A read that found part of its bytes in memory.
+/// A read that was partly served from the page cache.
 #[derive(Debug)]
 pub struct PartialRead {
-    /// Where the buffer begins in the file.
+    /// File offset of the start of the buffer.
     pub(super) offset: u64,
-    /// As long as the caller wants it to become.
+    /// Sized to the requested length.
     pub(super) buffer: Vec<u8>,
-    /// Bytes that are there already, at the front.
+    /// Number of leading bytes already read.
     pub(super) filled: usize,
 }
 
-/// A read past the page cache.
+/// A direct read.
 #[derive(Debug)]
 pub struct DirectRead {
-    /// What was read so far, with room for the rest.
+    /// The data read so far, with capacity for the remainder.
     pub(super) buffer: AlignedBuffer,
-    /// Where the content of the buffer begins in the file.
+    /// File offset of the start of the buffer.
     pub(super) offset: u64,
-    /// Bytes wanted in all.
+    /// Total number of bytes requested.
     pub(super) len: usize,
 }
 
 impl DirectRead {
-    /// Notes that so many bytes came; whether there is more to read. The file ends where they are no whole blocks.
+    /// Records that `count` bytes were read and returns whether to continue. A partial block means the end of the file.
     pub(super) fn goes_on(&mut self, count: usize) -> bool {
         self.buffer.advance(count);
         count > 0 && count.is_multiple_of(ALIGNMENT) && self.buffer.len() < self.len
     }
 }
 
-/// Which flush a sync is.
+/// The system call that a sync uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SyncKind {
     /// `fdatasync`: content and length of a file.
@@ -78,26 +78,26 @@ pub enum SyncKind {
 /// A direct write.
 #[derive(Debug)]
 pub struct DirectWrite {
-    /// What is written, all of it.
+    /// All the data to write.
     pub(super) buffer: AlignedBuffer,
-    /// Where to.
+    /// The file offset to write at.
     pub(super) offset: u64,
-    /// Bytes that are written already.
+    /// Number of bytes already written.
     pub(super) done: usize,
     pub(super) mode: DirectMode,
-    /// Tells the file when this has ended.
+    /// Notifies the file when this write ends.
     _under_way: direct::UnderWay,
 }
 
-/// Carries the calls that may wait for the device. Dropping it waits for those under way.
+/// Executes the calls that may wait for the device. Dropping it waits for in-flight calls.
 pub trait Driver: Send + Sync + std::fmt::Debug + 'static {
-    /// Reads what is missing; shorter at the end of the file.
+    /// Reads the remaining bytes. The result is short at the end of the file.
     fn read(&self, file: Arc<OpenFile>, read: PartialRead) -> IoFuture<Bytes>;
 
-    /// Reads past the page cache from a file that was opened for it.
+    /// Reads from a file opened for direct I/O.
     fn read_past_cache(&self, file: Arc<OpenFile>, read: DirectRead) -> IoFuture<AlignedBuffer>;
 
-    /// Writes all of a buffer into a file that was opened for it.
+    /// Writes a whole buffer to a file opened for direct I/O.
     fn write(&self, file: Arc<OpenFile>, write: DirectWrite) -> IoFuture<AlignedBuffer>;
 
     /// Syncs a file or directory.
@@ -130,7 +130,7 @@ fn options(mode: OpenMode) -> OpenOptions {
     options
 }
 
-/// Runs a system call again while signals interrupt it.
+/// Retries a system call for as long as it fails with `EINTR`.
 pub(super) fn retry<T>(mut call: impl FnMut() -> rustix::io::Result<T>) -> io::Result<T> {
     loop {
         match call() {
@@ -188,12 +188,12 @@ impl<D: Driver> Disk for OsDisk<D> {
         for entry in self.spare.open(|| std::fs::read_dir(dir))? {
             let entry = entry?;
             let Ok(name) = entry.file_name().into_string() else { continue };
-            // Mostly known from the listing itself.
+            // The listing usually includes the file type, which saves a `stat`.
             if entry.file_type()?.is_dir() {
                 entries.push(Entry { name, is_dir: true, len: 0 });
                 continue;
             }
-            // A name may vanish between the listing and the look at it: background deletion.
+            // Background deletion may remove an entry between the listing and the `stat`.
             let metadata = match entry.metadata() {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 metadata => metadata?,
@@ -224,7 +224,8 @@ impl<D: Driver> Disk for OsDisk<D> {
 
     fn lock_file(&self, path: &Path) -> io::Result<Box<dyn FileLock>> {
         let file = self.spare.open(|| options(OpenMode::Create).open(path))?;
-        // The first also excludes other locks of this process; the second is the one that Java programs (Kafka) take.
+        // `flock` also excludes other locks within this process. The `fcntl` lock is the kind that Java programs such
+        // as Kafka take.
         retry(|| rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive))?;
         match retry(|| rustix::fs::fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive)) {
             Err(error) if error.raw_os_error() == Some(Errno::ACCESS.raw_os_error()) => Err(Errno::WOULDBLOCK.into()),
@@ -234,7 +235,7 @@ impl<D: Driver> Disk for OsDisk<D> {
     }
 }
 
-/// The lock goes with the descriptor.
+/// Closing the descriptor releases the lock.
 #[derive(Debug)]
 struct OsLock {
     _file: File,
@@ -247,14 +248,14 @@ struct OsFile<D> {
     file: Arc<OpenFile>,
     driver: Arc<D>,
     sync: SyncKind,
-    /// The kernel was told not to read ahead.
+    /// Kernel read-ahead has been disabled.
     advised: AtomicBool,
 }
 
-/// The most bytes one call writes or reads on Linux, rounded down.
+/// The maximum number of bytes that one Linux read or write call transfers, rounded down.
 pub(super) const MAX_CALL: usize = 1 << 30;
 
-/// Bytes of the page cache that are written back at a time: what others write and sync meets no more than that at the disk.
+/// Bytes of page cache written back per step. Other writes and syncs queue behind no more than this at the disk.
 const WRITE_BACK: u64 = 4 << 20;
 
 pub(super) fn read_fully(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
@@ -271,7 +272,7 @@ pub(super) fn read_fully(file: &File, buffer: &mut [u8], offset: u64) -> io::Res
 
 #[cfg(target_os = "linux")]
 pub(super) fn sync_file(file: &File, kind: SyncKind) -> io::Result<()> {
-    // Not retried whatever the error: see the module of group commit.
+    // Never retry a sync, whatever the error; the group commit documentation explains why.
     let synced = match kind {
         SyncKind::Data => rustix::fs::fdatasync(file),
         SyncKind::All => rustix::fs::fsync(file),
@@ -303,7 +304,7 @@ impl<D: Driver> DiskFile for OsFile<D> {
                 (index, skip) = (index + 1, 0);
                 continue;
             }
-            // The kernel takes at most 1,024 slices a call; the rest of a slice that was written in part goes first.
+            // The kernel accepts at most 1,024 slices per call. Finish a partially written slice first.
             let written = if skip == 0 {
                 let end = slices.len().min(index + 1024);
                 retry(|| rustix::io::pwritev(self.file.as_fd(), &slices[index..end], offset))?
@@ -375,14 +376,14 @@ impl<D: Driver> DiskFile for OsFile<D> {
         if !syscall::cachestat(self.file.as_fd(), offset, len).is_ok_and(|stat| stat.cached >= pages) {
             return false;
         }
-        // Pages that are just being read count already. They arrive in order: when the last one is there, all are.
+        // The count includes pages that are still being read. They arrive in order, so probing the last one is enough.
         let mut probe = Vec::with_capacity(1);
         self.read_cached(&mut probe, last, 1).is_ok_and(|read| read == 1)
     }
 
     fn no_read_ahead(&self) {
         if !self.advised.swap(true, Ordering::Relaxed) {
-            // A file system that does not know the advice does what it does.
+            // This is only a hint, and the file system may not support it.
             #[cfg(target_os = "linux")]
             let _ = rustix::fs::fadvise(self.file.as_fd(), 0, None, Advice::Random);
         }
@@ -394,7 +395,7 @@ impl<D: Driver> DiskFile for OsFile<D> {
             let len = (part.end - from).min(WRITE_BACK);
             let written = syscall::write_back(self.file.as_fd(), from, len);
             match written.as_ref().map_err(Errno::from_io_error) {
-                // The system or the container has no such call: the sync does all of it.
+                // The kernel or container does not offer this call, so leave all the work to the sync.
                 Err(Some(Errno::NOSYS | Errno::PERM | Errno::INVAL)) => break,
                 _ => written?,
             }

@@ -1,4 +1,4 @@
-//! Blocking work, much of it at a time: recovery, checkpoints and the end of many logs.
+//! Runs blocking work in parallel, for the recovery, checkpointing and shutdown of many logs.
 
 use std::{
     io,
@@ -15,16 +15,16 @@ use parking_lot::Mutex;
 use super::DiskFile;
 use crate::block_on::block_on;
 
-/// Files synced side by side.
+/// Number of files synced concurrently.
 const SYNCS: usize = 64;
 
-/// Syncs files, many at a time, as far as the results are taken: they come in the order of the files. Blocks.
+/// Syncs files in concurrent groups, lazily as the iterator is consumed. Results are in input order. Blocks.
 pub(crate) fn sync_all(files: &[Arc<dyn DiskFile>]) -> impl Iterator<Item = io::Result<()>> {
     files.chunks(SYNCS).flat_map(|files| block_on(join_all(files.iter().map(|file| file.sync()))))
 }
 
-/// Calls `work` on every item, on the calling thread and up to `threads - 1` more that end before this returns. Results come in
-/// the order of the items. With one thread the order of the calls is that of the items.
+/// Calls `work` on every item, using the calling thread and up to `threads - 1` scoped threads. Results are in input
+/// order. With one thread, so are the calls.
 pub fn map<T: Send, R: Send>(threads: usize, items: Vec<T>, work: impl Fn(T) -> R + Sync) -> Vec<R> {
     if threads <= 1 || items.len() <= 1 {
         return items.into_iter().map(work).collect();
@@ -41,7 +41,7 @@ pub fn map<T: Send, R: Send>(threads: usize, items: Vec<T>, work: impl Fn(T) -> 
     };
     thread::scope(|scope| {
         for index in 1..threads.min(slots.len()) {
-            // Fewer threads than asked for only take longer.
+            // A failed spawn only makes the work take longer.
             let builder = thread::Builder::new().name(format!("log-dir-{index}"));
             if builder.spawn_scoped(scope, run).is_err() {
                 break;

@@ -1,13 +1,14 @@
-//! A disk in memory that treats unsynced data as a power cut does, by seed.
+//! A seeded in-memory disk that simulates the effect of a power loss on unsynced data.
 //!
-//! Crash model. Every file and directory keeps the changes that no sync has covered. [`SimDisk::crash`] yields the disk at the
-//! next start: of the changes to a file each is kept, lost or torn into 512-byte sectors, some of which may hold garbage
-//! where no synced data was; the length may arrive without the data (zeros). Of the changes to the names in a directory a
-//! prefix or any subset is kept; a file whose name is lost is gone, synced or not. [`SimDisk::restart`] is the milder case:
-//! the process dies, the page cache lives.
+//! Every file and directory tracks the changes that no sync has covered. [`SimDisk::crash`] returns the disk as the
+//! next startup would find it. Each unsynced change to a file is kept, lost, or torn into 512-byte sectors, and sectors
+//! without synced data may hold garbage. A new length may persist without its data, which then reads as zeros. Of the
+//! unsynced changes to a directory, a prefix or an arbitrary subset survives. A file whose directory entry is lost is
+//! gone, even if it was synced. [`SimDisk::restart`] is the milder case: the process dies but the page cache survives.
 //!
-//! Equal seeds and equal calls give equal results: asynchronous calls complete after a number of polls drawn from the seed
-//! ([`SimDisk::set_slowness`]), and nothing else is random. Content is sparse and shared between a disk and its crash images.
+//! The same seed and calls give the same results. Asynchronous calls complete after a number of polls drawn from the
+//! seed ([`SimDisk::set_slowness`]), and there is no other source of randomness. File content is sparse and shared
+//! between a disk and its crash images.
 
 use std::{
     collections::BTreeMap,
@@ -39,48 +40,48 @@ use node::{DirNode, FileNode, NameChange, Node};
 #[derive(Clone)]
 pub struct SimDisk {
     shared: Arc<Mutex<State>>,
-    /// Handles of an earlier life of the process fail.
+    /// The process incarnation that owns this handle. Handles of earlier incarnations fail.
     life: u64,
 }
 
 impl fmt::Debug for SimDisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SimDisk").field("life", &self.life).finish_non_exhaustive()
+        f.debug_struct("SimDisk").field("incarnation", &self.life).finish_non_exhaustive()
     }
 }
 
-/// What was asked of a [`SimDisk`] so far.
+/// Cumulative operation counts of a [`SimDisk`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SimCounters {
     /// Reads of files, synchronous and asynchronous.
     pub reads: u64,
-    /// Bytes returned by them.
+    /// Bytes read.
     pub read_bytes: u64,
     /// Writes.
     pub writes: u64,
     /// Bytes written.
     pub written_bytes: u64,
-    /// Syncs of files that ended.
+    /// Completed file syncs.
     pub syncs: u64,
-    /// Direct writes that ended.
+    /// Completed direct writes.
     pub direct_writes: u64,
-    /// Syncs of directories that ended.
+    /// Completed directory syncs.
     pub dir_syncs: u64,
     /// Files opened.
     pub opens: u64,
 }
 
-/// Something that goes wrong with the files whose path contains the text; see [`SimDisk::inject`].
+/// A fault that affects files whose path contains the given string; see [`SimDisk::inject`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The next sync fails. What it should have made durable never becomes so, although readers still see it and later
-    /// syncs succeed: what Linux does.
+    /// The next sync fails. As on Linux, the data it covered never becomes durable, although readers still see it and
+    /// later syncs succeed.
     FailSync(String),
     /// The next write fails after half of it was written.
     FailWrite(String),
     /// Every read fails, until [`SimDisk::heal`].
     FailReads(String),
-    /// The next opening of a file for writing, rename or removal fails.
+    /// The next open for writing, rename or removal fails.
     FailNames(String),
 }
 
@@ -96,14 +97,14 @@ struct State {
     root: Arc<Mutex<DirNode>>,
     rng: StdRng,
     life: u64,
-    /// The machine is off: a crash image took its place.
+    /// The machine has lost power, and a crash image has replaced this disk.
     off: bool,
     capacity: u64,
     used: u64,
     slowness: u32,
     uncached_percent: u32,
     hasty: Option<String>,
-    /// No file can be opened.
+    /// Every open fails with `EMFILE`.
     crowded: bool,
     faults: Vec<Fault>,
     stall: Stall,
@@ -111,12 +112,12 @@ struct State {
     counters: SimCounters,
 }
 
-/// Which asynchronous operations do not end for now.
+/// Tracks which asynchronous operations are stalled.
 #[derive(Default)]
 struct Stall {
-    /// Operations that have begun so far.
+    /// The number of operations started so far.
     begun: u64,
-    /// Those with a greater number wait, of files whose path contains the text.
+    /// An operation stalls if its path contains the string and its sequence number is greater than this one.
     after: Option<(String, u64)>,
     waiting: Vec<Waker>,
 }
@@ -141,13 +142,13 @@ impl State {
         }
     }
 
-    /// The number of an operation that begins.
+    /// Assigns a sequence number to a new operation.
     fn begin(&mut self) -> u64 {
         self.stall.begun += 1;
         self.stall.begun
     }
 
-    /// Whether an operation may end; if not, it is polled again when it may.
+    /// Returns whether an operation may complete. If not, registers its waker.
     fn may_end(&mut self, number: u64, path: &Path, waker: &Waker) -> bool {
         let path = path.to_str().unwrap_or_default();
         let waits = self.stall.after.as_ref().is_some_and(|(part, after)| number > *after && path.contains(part));
@@ -161,7 +162,7 @@ impl State {
         if self.slowness == 0 { 0 } else { self.rng.random_range(0..=self.slowness) }
     }
 
-    /// Whether what is looked at now is in memory.
+    /// Decides at random whether a page cache lookup hits.
     fn draw_cached(&mut self) -> bool {
         self.uncached_percent == 0 || self.rng.random_range(0..100) >= self.uncached_percent
     }
@@ -175,7 +176,7 @@ impl State {
         if self.crowded { Err(rustix::io::Errno::MFILE.into()) } else { Ok(()) }
     }
 
-    /// Whether a fault of that kind is planned for the path; a fault that strikes once is taken off the plan.
+    /// Returns whether a fault of this kind is pending for the path. With `once`, also consumes the fault.
     fn faulty(&mut self, path: &Path, kind: impl Fn(&Fault) -> bool, once: bool) -> bool {
         let Some(path) = path.to_str() else { return false };
         let found = self.faults.iter().position(|fault| kind(fault) && path.contains(fault.path_part()));
@@ -191,7 +192,7 @@ fn eio(what: &str) -> io::Error {
 }
 
 impl SimDisk {
-    /// An empty disk of 1 TiB; the seed decides what crashes keep and how long asynchronous calls take.
+    /// Creates an empty 1 TiB disk. The seed determines what survives crashes and how long asynchronous calls take.
     pub fn new(seed: u64) -> SimDisk {
         SimDisk::of(DirNode::default(), StdRng::seed_from_u64(seed))
     }
@@ -200,21 +201,21 @@ impl SimDisk {
         SimDisk { shared: Arc::new(Mutex::new(State::new(root, rng))), life: 0 }
     }
 
-    /// The state, if this life of the process is still the current one.
+    /// Locks the state. Fails unless this handle belongs to the current process incarnation.
     fn state(&self) -> io::Result<MutexGuard<'_, State>> {
         let state = self.shared.lock();
         if state.off || state.life != self.life { Err(eio("the simulated machine is off")) } else { Ok(state) }
     }
 
-    /// Power cut: this disk and all its handles fail from now on; the disk at the next start is returned, without faults,
-    /// with the same capacity and slowness.
+    /// Simulates a power loss: this disk and all its handles fail from now on. Returns the disk as the next startup
+    /// finds it, with the same capacity and slowness and no faults.
     pub fn crash(&self) -> SimDisk {
         let image = self.crash_image();
         self.shared.lock().off = true;
         image
     }
 
-    /// What [`SimDisk::crash`] would return now, while this disk goes on.
+    /// Returns what [`SimDisk::crash`] would return now, but leaves this disk running.
     pub fn crash_image(&self) -> SimDisk {
         let mut state = self.shared.lock();
         let mut rng = StdRng::seed_from_u64(state.rng.random());
@@ -232,7 +233,8 @@ impl SimDisk {
         image
     }
 
-    /// The process is killed and started again: earlier handles and locks are gone, the page cache is as it was.
+    /// Simulates killing and restarting the process. Existing handles and locks become invalid, and the page cache is
+    /// preserved.
     pub fn restart(&self) -> SimDisk {
         let mut state = self.shared.lock();
         state.life += 1;
@@ -240,65 +242,66 @@ impl SimDisk {
         SimDisk { shared: self.shared.clone(), life: state.life }
     }
 
-    /// Plans a fault; faults of one kind strike in the order of their planning.
+    /// Injects a fault. Faults of the same kind fire in the order of injection.
     pub fn inject(&self, fault: Fault) {
         self.shared.lock().faults.push(fault);
     }
 
-    /// Takes back every fault that has not struck.
+    /// Removes all pending faults.
     pub fn heal(&self) {
         self.shared.lock().faults.clear();
     }
 
-    /// How many faults are planned that have not struck.
+    /// Returns the number of injected faults that have not fired yet.
     pub fn planned(&self) -> usize {
         self.shared.lock().faults.len()
     }
 
-    /// Files whose path contains the text are slow: asynchronous syncs and direct writes of theirs that begin from now on do not end before
-    /// this is called again, or [`SimDisk::go_on`]. Those that have begun end. Not for files of which somebody blocks a thread until they
-    /// are synced, if whoever would call this again needs that thread.
+    /// Stalls files whose path contains `path_part`. Asynchronous syncs and direct writes that start from now on do not
+    /// complete until the next call to this method or to [`SimDisk::go_on`]. Those already started complete. This
+    /// deadlocks if the thread that would end the stall blocks on a sync of such a file.
     pub fn stall(&self, path_part: &str) {
         let mut state = self.shared.lock();
         state.stall.after = Some((path_part.to_owned(), state.stall.begun));
         wake_all(state);
     }
 
-    /// The disk is as fast as ever.
+    /// Ends the stall.
     pub fn go_on(&self) {
         let mut state = self.shared.lock();
         state.stall.after = None;
         wake_all(state);
     }
 
-    /// Bytes that files take up.
+    /// Returns the number of bytes allocated to files.
     pub fn used(&self) -> u64 {
         self.shared.lock().used
     }
 
-    /// Sets the size of the file system; writes beyond it fail with `StorageFull` after what still fitted.
+    /// Sets the size of the file system. A write that exceeds it stores the part that fits and fails with
+    /// `StorageFull`.
     pub fn set_capacity(&self, bytes: u64) {
         self.shared.lock().capacity = bytes;
     }
 
-    /// Lets asynchronous calls take up to so many extra polls, drawn from the seed (default: none).
+    /// Makes asynchronous calls take up to `polls` extra polls, drawn from the seed (default: none).
     pub fn set_slowness(&self, polls: u32) {
         self.shared.lock().slowness = polls;
     }
 
-    /// Lets so many in a hundred looks at what is in memory ([`DiskFile::read_cached`], [`DiskFile::is_cached`]) find nothing there,
-    /// drawn from the seed (default: none).
+    /// Sets the percentage of page cache lookups ([`DiskFile::read_cached`], [`DiskFile::is_cached`]) that miss, drawn
+    /// from the seed (default: none).
     pub fn set_uncached(&self, percent: u32) {
         self.shared.lock().uncached_percent = percent;
     }
 
-    /// Lets syncs and direct writes of files whose path contains the text report success before they have their effect, which comes
-    /// with the next one of that file: an acknowledgement before the sync. For tests that must catch exactly that.
+    /// Makes syncs and direct writes of files whose path contains `path_part` report success early: each takes effect
+    /// only with the file's next one. Used to verify that tests detect an acknowledgement before the sync.
     pub fn set_hasty(&self, path_part: &str) {
         self.shared.lock().hasty = Some(path_part.to_owned());
     }
 
-    /// Whether the process has as many files open as it may: none is opened until it has fewer.
+    /// Simulates reaching the open file limit. While set, every open fails.
     pub fn set_out_of_descriptors(&self, crowded: bool) {
         self.shared.lock().crowded = crowded;
     }
@@ -318,13 +321,13 @@ impl SimDisk {
         Ok(())
     }
 
-    /// Finds or makes a file.
+    /// Looks up or creates a file.
     fn open_node(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<Mutex<FileNode>>> {
         let mut state = self.state()?;
         state.has_descriptors()?;
         let (dir, name) = parent_of(&state.root, path)?;
         if mode != OpenMode::Read && state.faulty(path, |fault| matches!(fault, Fault::FailNames(_)), true) {
-            return Err(eio("simulated error of a directory"));
+            return Err(eio("simulated directory error"));
         }
         let found = dir.lock().live.get(&name).cloned();
         let node = match (found, mode) {
@@ -342,13 +345,13 @@ impl SimDisk {
         Ok(node)
     }
 
-    /// What was asked so far, over all lives of the process; a crash image starts at zero.
+    /// Returns the operation counts across all process incarnations. A crash image starts at zero.
     pub fn counters(&self) -> SimCounters {
         self.shared.lock().counters
     }
 }
 
-/// Whoever waited looks again. Wakers run without the lock.
+/// Wakes all stalled operations, after releasing the lock.
 fn wake_all(mut state: MutexGuard<'_, State>) {
     let waiting = std::mem::take(&mut state.stall.waiting);
     drop(state);
@@ -363,9 +366,10 @@ fn wrong_kind(kind: io::ErrorKind, path: &Path) -> io::Error {
     io::Error::new(kind, path.display().to_string())
 }
 
-/// The names on the way to a path; parents (`..`) are refused.
+/// Splits a path into its components. Rejects `..`.
 fn components(path: &Path) -> io::Result<Vec<&str>> {
-    let invalid = || io::Error::new(io::ErrorKind::InvalidInput, format!("{} is no plain path", path.display()));
+    let invalid =
+        || io::Error::new(io::ErrorKind::InvalidInput, format!("{} is not a normalized UTF-8 path", path.display()));
     path.components()
         .filter(|part| !matches!(part, Component::RootDir | Component::CurDir))
         .map(|part| match part {
@@ -401,7 +405,7 @@ fn find_file(root: &Arc<Mutex<DirNode>>, path: &Path) -> io::Result<Arc<Mutex<Fi
     }
 }
 
-/// The directory that holds a path's last name, and that name.
+/// Returns the parent directory of a path and its last component.
 fn parent_of(root: &Arc<Mutex<DirNode>>, path: &Path) -> io::Result<(Arc<Mutex<DirNode>>, String)> {
     let mut names = components(path)?;
     let last = names.pop().ok_or_else(|| wrong_kind(io::ErrorKind::InvalidInput, path))?.to_owned();
@@ -419,7 +423,7 @@ fn allocated(dir: &DirNode) -> u64 {
         .sum()
 }
 
-/// Takes the name from a file: its room is free again, what is open stays readable.
+/// Unlinks a file. Its space is freed, but open handles can still read it.
 fn unlink(state: &mut State, node: &Node) {
     if let Node::File(file) = node {
         let mut file = file.lock();
@@ -463,7 +467,7 @@ impl Disk for SimDisk {
         same_directory(from, to)?;
         let mut state = self.state()?;
         if state.faulty(from, |fault| matches!(fault, Fault::FailNames(_)), true) {
-            return Err(eio("simulated error of a directory"));
+            return Err(eio("simulated directory error"));
         }
         let (dir, old) = parent_of(&state.root, from)?;
         let (_, new) = parent_of(&state.root, to)?;
@@ -486,7 +490,7 @@ impl Disk for SimDisk {
     fn move_file(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut state = self.state()?;
         if state.faulty(from, |fault| matches!(fault, Fault::FailNames(_)), true) {
-            return Err(eio("simulated error of a directory"));
+            return Err(eio("simulated directory error"));
         }
         let (source, old) = parent_of(&state.root, from)?;
         let (target, new) = parent_of(&state.root, to)?;
@@ -510,7 +514,7 @@ impl Disk for SimDisk {
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state()?;
         if state.faulty(path, |fault| matches!(fault, Fault::FailNames(_)), true) {
-            return Err(eio("simulated error of a directory"));
+            return Err(eio("simulated directory error"));
         }
         let (dir, name) = parent_of(&state.root, path)?;
         let file = find_file(&state.root, path)?;

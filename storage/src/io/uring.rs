@@ -1,12 +1,13 @@
-//! The disk on io_uring: syncs of a turn are issued together and run in the kernel side by side; cold reads take no thread.
+//! The io_uring disk. The syncs of a commit round are submitted together and run concurrently in the kernel, and cold
+//! reads occupy no thread.
 //!
-//! One thread owns the ring (single issuer, so the kernel takes no locks for it, and no operation is cancelled because the
-//! thread that submitted it ended). Callers hand it operations through an inbox and an eventfd that the ring polls; it
-//! submits all it finds there with one system call and completes callers through one-shot channels. Writes to the page
-//! cache do not pass the ring: on ext4 each would be handed to a kernel worker, `pwritev` on the caller's thread is cheaper.
+//! One thread owns the ring. With a single issuer the kernel needs no locks for it, and no operation is cancelled
+//! because its submitting thread exited. Callers put operations in an inbox and signal an eventfd that the ring polls.
+//! The thread submits the whole inbox with one system call and returns results through one-shot channels. Buffered
+//! writes bypass the ring: ext4 would hand each to a kernel worker, so `pwritev` on the caller's thread is cheaper.
 //!
-//! Operations own their buffers and descriptors until the kernel is done with them, whether or not anyone still waits.
-//! Dropping the disk waits for those under way and ends the thread.
+//! Operations own their buffers and descriptors until the kernel is done with them, even if the caller drops the
+//! future. Dropping the disk waits for in-flight operations and stops the thread.
 
 use std::{
     fmt,
@@ -31,10 +32,10 @@ mod ring;
 
 use ring::{Operation, Ring};
 
-/// Operations under way at one time; further ones wait for a slot.
+/// Maximum number of in-flight operations. Further ones wait for a slot.
 pub const MAX_IN_FLIGHT: u32 = 256;
 
-/// The disk on a ring; see the module.
+/// A disk backed by io_uring; see the module documentation.
 pub type UringDisk = OsDisk<RingDriver>;
 
 impl UringDisk {
@@ -46,7 +47,7 @@ impl UringDisk {
         let thread = thread::Builder::new().name("disk-ring".to_owned()).stack_size(128 << 10).spawn({
             let (wake, inbox) = (wake.clone(), inbox.clone());
             move || {
-                // The ring is made on the thread that will be its only issuer.
+                // Create the ring on the thread that will be its only issuer.
                 let (ring, outcome) = match Ring::new(MAX_IN_FLIGHT, wake) {
                     Ok(ring) => (Some(ring), Ok(())),
                     Err(error) => (None, Err(error)),
@@ -77,19 +78,19 @@ impl fmt::Debug for RingDriver {
     }
 }
 
-/// The callers' side of the ring's thread.
+/// The handle through which callers submit operations to the ring thread.
 #[derive(Clone)]
 struct Door {
     inbox: Arc<Mutex<Inbox>>,
     wake: Arc<OwnedFd>,
 }
 
-/// What callers left for the ring's thread; bounded by the slots.
+/// Operations queued for the ring thread. Bounded by the number of slots.
 #[derive(Default)]
 struct Inbox {
     operations: Vec<Pending>,
     closing: bool,
-    /// The ring failed; nothing is taken any more.
+    /// The ring has failed and accepts no more operations.
     broken: bool,
 }
 
@@ -98,7 +99,7 @@ impl Door {
         let first = {
             let mut inbox = self.inbox.lock();
             if inbox.broken {
-                return Err(io::Error::other("the io_uring of this disk failed"));
+                return Err(io::Error::other("io_uring is unusable after an earlier failure"));
             }
             if inbox.closing {
                 return Err(super::closed());
@@ -106,7 +107,7 @@ impl Door {
             inbox.operations.push(pending);
             inbox.operations.len() == 1
         };
-        // The thread empties the inbox as a whole: whoever came first rings for all.
+        // The thread drains the whole inbox, so only the first submitter needs to wake it.
         if first { self.ring_bell() } else { Ok(()) }
     }
 
@@ -116,7 +117,7 @@ impl Door {
     }
 }
 
-/// An operation with the one who waits for it.
+/// An operation and the channel for its result.
 pub(super) struct Pending {
     operation: Operation,
     reply: oneshot::Sender<io::Result<Operation>>,
@@ -182,7 +183,7 @@ impl Drop for RingDriver {
             return;
         }
         if let Some(thread) = self.thread.take() {
-            // The last handle may go with a reply on the ring's own thread, which cannot wait for its own end.
+            // The last handle may be dropped along with a reply on the ring thread, which cannot join itself.
             if thread.thread().id() != thread::current().id() {
                 let _ = thread.join();
             }
@@ -190,7 +191,7 @@ impl Drop for RingDriver {
     }
 }
 
-/// The life of the ring's thread: until the disk is dropped and nothing is under way.
+/// Runs the ring thread until the disk is dropped and no operation is in flight.
 fn drive(mut ring: Ring, inbox: &Mutex<Inbox>) {
     let mut ended = Vec::new();
     loop {
@@ -219,8 +220,8 @@ fn drive(mut ring: Ring, inbox: &Mutex<Inbox>) {
     }
 }
 
-/// Tells the one who waits, or gives the operation back because it is not complete: a read or write that came short of its
-/// buffer goes on, a read until the file ends.
+/// Sends the result to the caller, or returns the operation for resubmission if it is incomplete. A short read or write
+/// continues, except for a read at the end of the file.
 fn finish(mut pending: Pending, result: io::Result<usize>) -> Option<Pending> {
     let outcome = match (&mut pending.operation, result) {
         (Operation::Read { .. } | Operation::ReadPastCache { .. } | Operation::Write { .. }, Err(error))
@@ -254,14 +255,14 @@ fn finish(mut pending: Pending, result: io::Result<usize>) -> Option<Pending> {
     };
     let Pending { operation, reply, slot } = pending;
     drop(slot);
-    // Nobody may be waiting any more.
+    // The caller may have dropped the future.
     let _ = reply.send(outcome.map(|()| operation));
     None
 }
 
-/// The ring itself failed: nobody may be left waiting.
+/// Handles a failure of the ring itself by failing all queued and in-flight operations.
 fn give_up(ring: Ring, inbox: &Mutex<Inbox>, error: &io::Error) {
-    tracing::error!(%error, "the io_uring of this disk failed; all its operations fail from now on");
+    tracing::error!(%error, "io_uring failed; all further syncs and cold reads on this disk will fail. Restart the node");
     let waiting = {
         let mut inbox = inbox.lock();
         inbox.broken = true;

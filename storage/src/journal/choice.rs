@@ -1,43 +1,44 @@
-//! What goes where: the rules by which appends are left to the journal, and a turn's logs given to it or written to their files.
+//! Decides whether a log's staged data goes to the journal or straight to its segment files.
 //!
-//! A frame costs less than the sync of one file and takes any number of logs, and what is in one may be written late, in large
-//! pieces; but it is written twice. So what a log has is written to its file, once, past the page cache, when it is long enough to be worth a
-//! sync, and goes into the frame when it is not. A disk that falls behind thereby gets longer runs, and then less to do. When hardly a slot
-//! is free only small appends go to the journal, since a sync for few bytes is the dearest way to write them. Appends that need no sync
-//! gain nothing by it: two writes past the page cache cost more than one into it.
+//! A frame costs less than syncing one file and serves any number of logs, and its data can be written to the segments
+//! later in large pieces. The price is that the data is written twice. Data large enough to justify its own sync is
+//! therefore written once, to its file, with direct I/O; smaller data goes into the frame. A disk that falls behind
+//! thus gets larger writes, and so less work. When the journal is nearly full it accepts only small appends, for which
+//! a separate sync is most wasteful. Appends that need no sync gain nothing from the journal: two direct writes cost
+//! more than one buffered write.
 
-/// Sizes that decide.
+/// Size thresholds for routing a log's staged data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Rule {
-    /// Up to so many bytes of a log the journal is always right.
+    /// Data up to this size is journaled even when the journal is nearly full.
     pub(crate) small: usize,
-    /// From so many on a log is worth a sync of its file.
+    /// Data of at least this size justifies a sync of its own file.
     pub(crate) long: usize,
 }
 
-/// What the journal can take.
+/// The journal's current capacity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Room {
-    /// Bytes that a frame may still hold where it would be written.
+    /// Payload bytes that the next frame can hold at its position in the active slot.
     pub(crate) frame: usize,
-    /// Bytes that the longest frame of all holds.
+    /// Maximum payload bytes of any frame.
     pub(crate) longest: usize,
-    /// Hardly any of it is free.
+    /// The journal has almost no free slots.
     pub(crate) scarce: bool,
 }
 
-/// What becomes of what a log has staged.
+/// The destination of a log's staged data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Way {
-    /// It is in this turn's frame.
+    /// This round's frame.
     Frame,
-    /// It is in the next one's: this one is full.
+    /// The next round's frame, because this one is full.
     Later,
-    /// It is written to its files now, and synced if that is to be waited for.
+    /// The log's own files, which are written now and synced if an append waits for that.
     Files,
 }
 
-/// The way of each log of a turn, given the bytes that each has for the journal.
+/// Chooses a route for each log of a round, given the number of bytes that each offers.
 pub(crate) fn choose(offers: impl Iterator<Item = usize>, rule: Rule, room: Room) -> Vec<Way> {
     let mut left = room.frame;
     offers
@@ -73,7 +74,7 @@ mod tests {
         assert_eq!(
             ways,
             [Way::Frame, Way::Frame, Way::Frame, Way::Later, Way::Later],
-            "none is worth a sync of its own"
+            "none is large enough for its own sync"
         );
     }
 

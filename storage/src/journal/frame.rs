@@ -1,4 +1,4 @@
-//! The bytes of a frame: what one turn of group commit writes into the journal, at once.
+//! The on-disk format of a frame, the single journal write of one commit round.
 //!
 //! ```text
 //! header, 64 bytes                                   entry, 36 bytes, its name and its data
@@ -14,82 +14,82 @@
 //! 60  CRC-32C of the 60 bytes before
 //! ```
 //!
-//! Numbers are big-endian, as in Kafka's formats. A frame begins at a multiple of 4,096 bytes and is padded to one. All that
-//! tells where and when it was written is in the header, so that nothing that an earlier lap, another slot or another
-//! incarnation left behind is taken for a frame of the present one.
+//! Numbers are big-endian, as in Kafka's formats. A frame begins at a multiple of 4,096 bytes and is padded to one.
+//! The header records where and when it was written, so stale data from an earlier use of the slot, another slot or
+//! another incarnation is never mistaken for a current frame.
 
 use bytes::Bytes;
 
 use crate::io::{AlignedBuffer, direct::ALIGNMENT};
 
-/// Bytes of a frame before its entries.
+/// Size of the frame header.
 pub(crate) const HEADER_LEN: usize = 64;
 const ENTRY_LEN: usize = 36;
 const MAGIC: &[u8; 8] = b"goatQjrn";
 
-/// The longest name of a log's directory that an entry can carry.
+/// Maximum length of the log's directory name in an entry.
 pub(crate) const MAX_NAME_LEN: usize = 255;
 
 /// When and where a frame was written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stamp {
-    /// Of the journal.
+    /// The journal incarnation.
     pub(crate) incarnation: u64,
-    /// Of the frame in its incarnation, growing by one.
+    /// The frame's sequence number, consecutive within an incarnation.
     pub(crate) sequence: u64,
-    /// File of the journal.
+    /// Index of the slot file.
     pub(crate) slot: u32,
-    /// Place in that file.
+    /// Byte position in the slot file.
     pub(crate) position: u32,
 }
 
-/// Where bytes of a segment are.
+/// The location of an entry's data in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Place<'a> {
     /// Name of the log's directory.
     pub(crate) name: &'a str,
-    /// History of the log that the bytes belong to.
+    /// The log's history number when the data was appended.
     pub(crate) history: u64,
     /// Base offset of the segment.
     pub(crate) segment: i64,
-    /// Place in the segment.
+    /// Byte position in the segment.
     pub(crate) position: u64,
 }
 
 impl Place<'_> {
-    /// Bytes that an entry takes in a frame beside its data.
+    /// Returns the size of an entry, excluding its data.
     pub(crate) fn len(&self) -> usize {
         ENTRY_LEN + self.name.len()
     }
 }
 
-/// Bytes of a segment, to be found again at their place.
+/// A journal entry: segment data and the location to replay it to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Entry<'a> {
-    /// The place.
+    /// Where the data belongs.
     pub(crate) place: Place<'a>,
     /// Whole batches.
     pub(crate) data: &'a [u8],
 }
 
-/// A frame being put together.
+/// Builds a frame.
 #[derive(Debug)]
 pub(crate) struct FrameBuilder {
     buffer: AlignedBuffer,
     entries: u32,
-    /// Of the entries so far.
+    /// Running CRC of the entries.
     crc: u32,
 }
 
 impl FrameBuilder {
-    /// Into that buffer, whose content is replaced; it has room for a header at least.
+    /// Starts a frame in `buffer`, replacing its content. The buffer must be large enough for a header.
     pub(crate) fn new(mut buffer: AlignedBuffer) -> FrameBuilder {
         buffer.clear();
         let _room = buffer.push(&[0; HEADER_LEN]);
         FrameBuilder { buffer, entries: 0, crc: 0 }
     }
 
-    /// Adds an entry, its data in pieces. False, and nothing is added, when there is no room for it.
+    /// Adds an entry whose data is given in chunks. Returns false, adding nothing, if it does not fit.
     #[must_use]
     pub(crate) fn push(&mut self, place: &Place<'_>, data: &[Bytes]) -> bool {
         let len = data.iter().map(Bytes::len).sum::<usize>();
@@ -109,13 +109,13 @@ impl FrameBuilder {
         self.entries += 1;
         let mut pieces = [&head, place.name.as_bytes()].into_iter().chain(data.iter().map(|piece| &piece[..]));
         pieces.all(|piece| {
-            // Copied while it is at hand: a whole frame is longer than what a core keeps near.
+            // Checksum and copy each piece while it is in the CPU cache, which a whole frame would exceed.
             self.crc = crc32c::crc32c_append(self.crc, piece);
             self.buffer.push(piece)
         })
     }
 
-    /// Stamps and pads it.
+    /// Writes the header and pads the frame.
     pub(crate) fn finish(self, stamp: Stamp) -> AlignedBuffer {
         let FrameBuilder { mut buffer, entries, crc } = self;
         let content = buffer.len() - HEADER_LEN;
@@ -125,7 +125,7 @@ impl FrameBuilder {
         head[16..24].copy_from_slice(&stamp.sequence.to_be_bytes());
         head[24..28].copy_from_slice(&stamp.slot.to_be_bytes());
         head[28..32].copy_from_slice(&stamp.position.to_be_bytes());
-        // The room of a buffer is far below 4 GiB.
+        // Buffers are far smaller than 4 GiB.
         head[32..36].copy_from_slice(&u32::try_from(content).unwrap_or(u32::MAX).to_be_bytes());
         head[36..40].copy_from_slice(&entries.to_be_bytes());
         head[40..44].copy_from_slice(&crc.to_be_bytes());
@@ -141,7 +141,7 @@ fn number<const N: usize>(bytes: &[u8], at: usize) -> Option<[u8; N]> {
     bytes.get(at..at.checked_add(N)?)?.try_into().ok()
 }
 
-/// The stamp of a frame, if the header is whole; nothing is said of its entries.
+/// Returns the stamp of a frame if its header is intact. Does not validate the entries.
 pub(crate) fn parse_stamp(bytes: &[u8]) -> Option<Stamp> {
     let head = bytes.get(..HEADER_LEN)?;
     let crc = u32::from_be_bytes(number(head, HEADER_LEN - 4)?);
@@ -154,8 +154,8 @@ pub(crate) fn parse_stamp(bytes: &[u8]) -> Option<Stamp> {
     })
 }
 
-/// The entries of the frame that these bytes begin with, and its padded length; `None` unless it is whole and carries that
-/// stamp.
+/// Parses the frame at the start of `bytes` and returns its entries and padded length. Returns `None` unless the frame
+/// is intact and has the expected stamp.
 pub(crate) fn parse(bytes: &[u8], expected: Stamp) -> Option<(Vec<Entry<'_>>, usize)> {
     if parse_stamp(bytes)? != expected {
         return None;
@@ -249,17 +249,17 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_damaged_frame_is_none(at in 0usize..200, bit in 0u8..8) {
+        fn a_corrupt_frame_is_rejected(at in 0usize..200, bit in 0u8..8) {
             let mut bytes = frame(&[entry("a-0", &[3; 100])]).to_vec();
             bytes[at] ^= 1 << bit;
             prop_assert_eq!(parse(&bytes, STAMP), None);
         }
 
         #[test]
-        fn no_bytes_are_too_strange(bytes in proptest::collection::vec(any::<u8>(), 0..300), whole in any::<bool>()) {
+        fn arbitrary_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300), whole in any::<bool>()) {
             let mut bytes = bytes;
             if whole && bytes.len() >= HEADER_LEN {
-                // Right checksums over nonsense.
+                // Put valid checksums on random content.
                 bytes[..8].copy_from_slice(MAGIC);
                 let len = (bytes.len() - HEADER_LEN) as u32;
                 bytes[32..36].copy_from_slice(&len.to_be_bytes());

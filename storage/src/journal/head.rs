@@ -1,29 +1,31 @@
-//! The head of the journal: which of its frames count.
+//! The journal's head file, which records which frames are valid.
 //!
 //! ```text
 //! goatq-journal 1
 //! incarnation 7
-//! void 17 orders-0          frames hold nothing of orders-0 from a history before 17
-//! crc 1a2b3c4d              CRC-32C of all before, in hex
+//! void 17 orders-0          entries of orders-0 from histories before 17 are invalid
+//! crc 1a2b3c4d              CRC-32C of all preceding lines, in hex
 //! ```
 //!
-//! Replaced as a whole, durably. Frames of another incarnation are worth nothing, so that raising it empties the journal.
+//! The file is replaced atomically and durably. Frames of any other incarnation are invalid, so incrementing it empties
+//! the journal.
 
 use std::{collections::BTreeMap, fmt::Write, io, path::Path};
 
 use crate::io::{Disk, read_small_file, replace_file};
 
-/// Its name; those of the slots begin with it. Not a directory: Kafka takes every directory beside its logs for one.
+/// The name of the head file, and the prefix of the slot files. They are not in a subdirectory, because Kafka would
+/// take it for a partition.
 pub(crate) const FILE_NAME: &str = ".goatq-journal";
 const MAX_LEN: usize = 64 << 20;
 const FIRST_LINE: &str = "goatq-journal 1";
 
-/// What the file says.
+/// The content of the head file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Head {
-    /// Of the frames that count.
+    /// The incarnation whose frames are valid.
     pub(crate) incarnation: u64,
-    /// By directory name of a log: the first history of it whose entries count.
+    /// The first valid history of each log, by directory name.
     pub(crate) voids: BTreeMap<String, u64>,
 }
 
@@ -39,22 +41,22 @@ impl Head {
         text
     }
 
-    /// The reason when the content is not one.
+    /// Parses a head file, or returns the reason it is invalid.
     pub(crate) fn parse(content: &[u8]) -> Result<Head, String> {
-        let text = std::str::from_utf8(content).map_err(|_| "it is not text".to_owned())?;
-        let at = text.rfind("crc ").ok_or("it has no checksum")?;
+        let text = std::str::from_utf8(content).map_err(|_| "not valid UTF-8".to_owned())?;
+        let at = text.rfind("crc ").ok_or("missing checksum")?;
         let (before, crc) = text.split_at(at);
         if crc.trim_end() != format!("crc {:08x}", crc32c::crc32c(before.as_bytes())) {
-            return Err("its checksum is wrong".to_owned());
+            return Err("checksum mismatch".to_owned());
         }
         let mut lines = before.lines();
         let first = lines.next().unwrap_or_default();
         if first != FIRST_LINE {
-            return Err(format!("{first:?} is not a version that this program knows"));
+            return Err(format!("unsupported version {first:?}"));
         }
         let mut head = Head::default();
         for line in lines {
-            let unusable = || format!("unusable line {line:?}");
+            let unusable = || format!("malformed line {line:?}");
             match line.split_once(' ').ok_or_else(unusable)? {
                 ("incarnation", number) => head.incarnation = number.parse().map_err(|_| unusable())?,
                 ("void", rest) => {
@@ -67,7 +69,7 @@ impl Head {
         Ok(head)
     }
 
-    /// The head in a directory; `None` when there is none.
+    /// Reads the head file of a directory. Returns `None` if it does not exist.
     pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Head>> {
         let path = dir.join(FILE_NAME);
         let content = match read_small_file(disk, &path, MAX_LEN) {
@@ -76,8 +78,8 @@ impl Head {
         };
         let damaged = |reason| {
             let text = format!(
-                "{} is damaged ({reason}): what was acknowledged just before the last crash may be in the journal only. Restore \
-                 that file; or remove it to start without",
+                "{} is corrupt ({reason}). Records acknowledged just before the last crash may exist only in the \
+                 journal. Restore the file, or remove it to start without those records",
                 path.display()
             );
             io::Error::new(io::ErrorKind::InvalidData, text)
@@ -85,7 +87,7 @@ impl Head {
         Head::parse(&content).map(Some).map_err(damaged)
     }
 
-    /// Replaces it, durably. Blocks.
+    /// Replaces the head file durably. Blocks.
     pub(crate) fn write(&self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         replace_file(disk, &dir.join(FILE_NAME), self.encode().as_bytes())
     }

@@ -1,4 +1,4 @@
-//! Making the journal's files, when there was use for one.
+//! Creates the journal's files on demand.
 
 use std::{
     io::{self, IoSlice},
@@ -9,18 +9,19 @@ use std::{
 use super::{Journal, Phase, Slot, head};
 use crate::io::{DirectFile, Disk, OpenMode};
 
-/// Bytes of zeros written and synced at a time: turns wait for no more than that. A whole slot at once held them up for 44 ms.
+/// Bytes of zeros written and synced per step, which bounds the delay for commit rounds. A whole slot at once would
+/// stall them for tens of milliseconds.
 const ZEROS: usize = 1 << 20;
 
-/// The file of a slot.
+/// Returns the path of a slot file.
 pub(super) fn slot_path(dir: &Path, slot: usize) -> PathBuf {
     dir.join(format!("{}-{slot}", head::FILE_NAME))
 }
 
 impl Journal {
-    /// Makes what turns asked for since the last call: begins the incarnation of this life, adds as many slots as there are. A disk without room or
-    /// without direct writes means no journal, or a smaller one, and is no error. To be called about
-    /// once a second. Blocks.
+    /// Grows the journal if commit rounds have requested it since the last call: starts this process's incarnation if
+    /// necessary, and doubles the number of slots. A full disk or a lack of direct writes is not an error; it results
+    /// in a smaller journal or none. Call it about once a second. Blocks.
     pub fn prepare(&self) -> io::Result<()> {
         if !self.wanted.swap(false, Ordering::Relaxed) || self.state.lock().closed {
             return Ok(());
@@ -29,19 +30,20 @@ impl Journal {
         let outcome = self.begin().and_then(|()| (0..wanted).try_for_each(|_| self.add_slot()));
         match outcome {
             Err(error) if error.kind() == io::ErrorKind::Unsupported => {
-                tracing::info!(dir = %self.dir.display(), %error, "no journal: every turn syncs files");
+                tracing::info!(dir = %self.dir.display(), %error, "journal disabled because the disk does not support it; every commit will sync segment files");
                 self.give_up();
                 Ok(())
             }
             Err(error) if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
-                tracing::debug!(dir = %self.dir.display(), %error, "no room for more of the journal");
+                tracing::debug!(dir = %self.dir.display(), %error, "disk full; cannot grow the journal");
                 Ok(())
             }
             other => other,
         }
     }
 
-    /// Makes the frames of all earlier lives worthless, once, before the first of this one.
+    /// Starts a new incarnation, which invalidates all earlier frames. Runs once, before this process writes its first
+    /// frame.
     fn begin(&self) -> io::Result<()> {
         let mut voids = self.voids.lock();
         if self.state.lock().begun {
@@ -69,7 +71,7 @@ impl Journal {
         if slot == 0 && !file.is_direct() {
             tracing::info!(
                 dir = %self.dir.display(),
-                "this file system has no direct writes: the journal is written through the page cache and synced"
+                "file system does not support direct I/O; the journal will use buffered writes and syncs"
             );
         }
         let mut state = self.state.lock();
@@ -80,8 +82,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Writes a slot full of zeros, so that later writes change neither its length nor where it lies. One that an earlier life
-    /// left is taken as it is: its frames are of an earlier incarnation.
+    /// Fills a slot file with zeros, so that later writes change neither its length nor its block allocation. An
+    /// existing file of the right size is reused as is, since its frames belong to an earlier incarnation.
     fn fill(disk: &dyn Disk, path: &Path, len: u64) -> io::Result<()> {
         let file = disk.open(path, OpenMode::Create)?;
         if file.len()? == len {

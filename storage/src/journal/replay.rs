@@ -1,4 +1,4 @@
-//! A start after a crash: what the frames hold is written into the segments where it is not.
+//! Journal replay after a crash: writes journaled data to the segments that lack it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,27 +18,27 @@ use crate::{
     segment::format::{FileKind, FileName},
 };
 
-/// A file that is longer is no slot.
+/// Maximum size of a slot file.
 const MAX_SLOT_BYTES: u64 = 64 << 20;
-/// Nobody has so many.
+/// Upper bound on the number of slots, far above any real configuration.
 const MAX_SLOTS: usize = 1 << 10;
 
-/// What a start found in the journal.
+/// Statistics of a journal replay.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Replayed {
-    /// Frames that counted.
+    /// Valid frames found.
     pub frames: u64,
-    /// Bytes that were written into segments because they were not there.
+    /// Bytes that were missing from segments and were rewritten.
     pub bytes: u64,
-    /// Segment files that frames spoke of.
+    /// Segment files that the frames referenced.
     pub files: usize,
 }
 
-/// The segment files met so far, by directory of the log and base offset.
+/// The segment files opened so far, by log name and base offset.
 type Touched = BTreeMap<(String, i64), Arc<dyn DiskFile>>;
 
-/// Brings the segments up to what the journal says, durably, and then empties it. The head as it is afterwards. `synced` gets the
-/// segment files that were synced.
+/// Replays the journal into the segments, syncs them and empties the journal. Returns the new head, and adds the synced
+/// segment files to `synced`.
 pub(super) fn replay(
     disk: &dyn Disk,
     dir: &Path,
@@ -62,28 +62,30 @@ pub(super) fn replay(
             replay_slot(disk, dir, &head, stamp, threads, &mut touched, &mut replayed)?;
         }
         replayed.files = touched.len();
-        // Also where nothing had to be written: what a killed process wrote may be in memory only.
+        // Sync even the files that needed no write: a killed process may have left their data in the page cache only.
         for (log, segment) in touched.keys() {
             synced.entry(log.clone()).or_default().insert(*segment);
         }
         let files: Vec<Arc<dyn DiskFile>> = touched.into_values().collect();
         parallel::sync_all(&files).collect::<io::Result<()>>()?;
         let Replayed { frames, bytes, files } = replayed;
-        tracing::info!(dir = %dir.display(), frames, bytes, files, "the journal of the last run was played back");
+        tracing::info!(dir = %dir.display(), frames, bytes, files, "replayed journal after unclean shutdown");
     }
     head = Head { incarnation: head.incarnation.saturating_add(1), voids: BTreeMap::new() };
     head.write(disk, dir)?;
     Ok((head, replayed))
 }
 
-/// Without a head nothing says which frames count, and incarnations begin again: no frame may be left that one of them would take for its own.
+/// Removes all slot files. Without a head file, incarnation numbers start over, so a leftover frame could later be
+/// mistaken for a valid one.
 fn remove_slots(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let is_slot = |name: &str| name.strip_prefix(FILE_NAME).is_some_and(|rest| rest.starts_with('-'));
     let slots = disk.list(dir)?.into_iter().filter(|entry| is_slot(&entry.name));
     slots.into_iter().try_for_each(|slot| disk.remove_file(&dir.join(slot.name)))
 }
 
-/// The slots that begin with a frame of the incarnation, in the order of these.
+/// Returns the first sequence number and the index of each slot that starts with a frame of this incarnation, in
+/// sequence order.
 fn present_slots(disk: &dyn Disk, dir: &Path, incarnation: u64) -> io::Result<Vec<(u64, u32)>> {
     let mut slots = Vec::new();
     for (number, slot) in (0..MAX_SLOTS).zip(0u32..) {
@@ -132,7 +134,7 @@ fn replay_slot(
     let opened = parallel::map(threads, work.into_iter().collect(), |((name, segment), entries)| {
         let known = touched.get(&(name.to_owned(), segment)).cloned();
         let file = match known.map_or_else(|| disk.open(&segment_path(dir, name, segment), OpenMode::Write), Ok) {
-            // Deleted, or taken away by retention.
+            // The log was deleted, or retention removed the segment.
             Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
                 return Ok(None);
             }
@@ -155,14 +157,14 @@ fn segment_path(dir: &Path, name: &str, segment: i64) -> PathBuf {
     dir.join(name).join(FileName::live(segment, FileKind::Log).to_string())
 }
 
-/// Whether an entry names a place where a segment can be.
+/// Returns whether an entry refers to a possible segment location.
 fn is_plain(entry: &Entry<'_>) -> bool {
     let end = entry.place.position.saturating_add(entry.data.len() as u64);
     let named = !entry.place.name.contains('/') && parse_partition_dir(entry.place.name).is_some();
     named && entry.place.segment >= 0 && end <= i32::MAX as u64
 }
 
-/// Writes what is not there. How many bytes.
+/// Writes an entry's data unless the segment already has it. Returns the number of bytes written.
 fn write_again(file: &dyn DiskFile, entry: &Entry<'_>) -> io::Result<u64> {
     let mut there = vec![0; entry.data.len()];
     let read = file.read_at(&mut there, entry.place.position)?;

@@ -1,4 +1,5 @@
-//! The journal alone; with logs and crashes it is in `storage/tests/crash.rs`, `journal.rs` and `group_commit_model.rs`.
+//! Tests of the journal in isolation. The `crash`, `journal` and `group_commit_model` tests combine it with logs and
+//! crashes.
 
 use super::*;
 use crate::{
@@ -41,7 +42,7 @@ fn open(disk: &SimDisk) -> (Arc<Journal>, Replayed) {
     Journal::open(Arc::new(disk.clone()), Path::new(DIR), LIMITS, false, 1).unwrap()
 }
 
-/// A journal with so many slots.
+/// Opens a journal with the given number of slots.
 fn ready(disk: &SimDisk, slots: usize) -> Arc<Journal> {
     let (journal, _) = open(disk);
     for _ in 0..slots {
@@ -56,7 +57,7 @@ fn recent(disk: &SimDisk, name: &str, history: u64, position: u64, data: &[u8]) 
     Recent { name: name.into(), history, segment: 0, position, data: vec![Bytes::copy_from_slice(data)], file }
 }
 
-/// Writes one frame; whether the journal took it.
+/// Writes one frame. Returns whether the journal accepted the data.
 fn commit(journal: &Journal, recent: &Recent) -> bool {
     let (ways, frame) = journal.admit(&[Offer { owner: 7, staged: std::slice::from_ref(recent) }]);
     let Some(frame) = frame else { return false };
@@ -64,7 +65,7 @@ fn commit(journal: &Journal, recent: &Recent) -> bool {
     ways == [Way::Frame]
 }
 
-/// The segment of a log after the machine went down and the journal was played back.
+/// Returns the content of a log's segment after a power loss and a journal replay.
 fn after_crash(disk: &SimDisk, name: &str) -> Vec<u8> {
     let disk = disk.crash_image();
     open(&disk);
@@ -101,7 +102,7 @@ fn what_a_crash_took_is_written_again() {
     assert_eq!(after_crash(&disk, "a-0"), b"first second");
     assert_eq!(after_crash(&disk, "b-0"), b"");
     disk.remove_dir_all(&Path::new(DIR).join("a-0")).unwrap();
-    assert_eq!(after_crash(&disk, "b-0"), b"", "a log that is gone is passed over");
+    assert_eq!(after_crash(&disk, "b-0"), b"", "a deleted log is skipped");
 }
 
 #[test]
@@ -109,7 +110,8 @@ fn an_earlier_lap_is_never_read() {
     let disk = disk_with_logs(&["a-0", "b-0"]);
     let journal = ready(&disk, 2);
     for round in 0..20u8 {
-        // Frames of one page: two to a slot. The second one of each lap is left behind by the next lap's first.
+        // Each frame is one page, so a slot holds two. When a slot is reused, its old second frame follows the new
+        // first one.
         let data = [round; 10];
         assert!(commit(&journal, &recent(&disk, "a-0", 0, 0, &data)), "round {round}");
         assert_eq!(after_crash(&disk, "a-0"), data, "the newest wins");
@@ -117,7 +119,7 @@ fn an_earlier_lap_is_never_read() {
             journal.release(&due);
         }
     }
-    // Another life, whose frames have the sequences that frames of the life before had at their places.
+    // A new incarnation reuses the sequence numbers that the previous one had at the same positions.
     let disk = disk.restart();
     let journal = ready(&disk, 1);
     assert!(commit(&journal, &recent(&disk, "b-0", 0, 0, b"new")));
@@ -135,7 +137,7 @@ fn a_history_that_ended_does_not_come_back() {
     let disk = disk_with_logs(&["a-0"]);
     let journal = ready(&disk, 1);
     journal.void(["a-0"], 5).unwrap();
-    // A turn that was under way then, and one that began afterwards.
+    // One round was in progress during the invalidation; the other started after it.
     assert!(commit(&journal, &recent(&disk, "a-0", 4, 0, b"old")));
     assert!(commit(&journal, &recent(&disk, "a-0", 5, 0, b"new")));
     assert_eq!(after_crash(&disk, "a-0"), b"new");
@@ -178,7 +180,7 @@ fn a_clean_end_leaves_it_empty_and_an_end_by_another_program_counts() {
     assert!(commit(&journal, &bytes));
     let crashed = disk.crash_image();
     journal.close().unwrap();
-    assert!(!commit(&journal, &bytes), "no frames after the end");
+    assert!(!commit(&journal, &bytes), "no frames after close");
     let disk = disk.crash();
     assert_eq!(open(&disk).1, Replayed::default());
     assert_eq!(after_crash(&disk, "a-0"), b"bytes", "it was synced");

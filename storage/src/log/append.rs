@@ -1,4 +1,5 @@
-//! Appends: offsets are assigned, producers checked, bytes written, indexes kept in step; all under the log's lock.
+//! The append path: assigns offsets, validates producer state, writes the data and updates the indexes, all under the
+//! log's lock.
 
 use std::{
     io::{self, IoSlice},
@@ -22,7 +23,7 @@ use crate::{
     },
 };
 
-/// What is left to do once the lock is given back.
+/// Work to do after the lock is released.
 #[derive(Debug, Default)]
 struct Afterwards {
     sync: bool,
@@ -30,7 +31,7 @@ struct Afterwards {
     bytes: u64,
 }
 
-/// The marker that a batch is; `None` for all other batches, and for markers nobody can read.
+/// Parses a batch as a transaction marker. Returns `None` for other batches and for unreadable markers.
 pub(super) fn end_marker(batch: &Batch) -> Option<EndMarker> {
     let marker = control::end_txn_marker(batch).ok().flatten()?;
     Some(EndMarker { commit: marker.committed, coordinator_epoch: marker.coordinator_epoch })
@@ -78,7 +79,7 @@ impl Log {
             }
             rest = behind;
         }
-        let last = batches.last().expect("an append without batches was refused").header();
+        let last = batches.last().expect("empty appends are rejected earlier").header();
         let stamped = options.origin != Origin::Replication && last.timestamp_type() == TimestampType::LogAppendTime;
         Ok(Appended {
             base_offset,
@@ -89,7 +90,7 @@ impl Log {
         })
     }
 
-    /// Refuses what cannot be appended whatever the batches say.
+    /// Runs the checks that do not depend on the content of the batches.
     fn admit(&self, state: &State, batches: &[Batch], origin: Origin) -> Result<(), AppendError> {
         if self.health().is_poisoned() {
             return Err(AppendError::Poisoned);
@@ -103,12 +104,13 @@ impl Log {
         if (origin == Origin::Client && !self.health().has_room()) || state.staging.is_stuck() {
             return Err(AppendError::OutOfSpace);
         }
-        // What the node writes itself is little, and the metadata log must not be refused anything.
+        // Only clients are limited: internal writes are small, and the metadata log must never be rejected.
         if origin == Origin::Client && state.staging.in_flight() && self.mark.has_staged_too_much() {
             return Err(AppendError::Behind);
         }
         let sizes = batches.iter().map(|batch| batch.size() as u64);
-        // The leader has let a replicated batch pass, under settings that may have changed; positions must hold it anyway.
+        // The leader already accepted a replicated batch, possibly under another config. It only has to fit a 32-bit
+        // position.
         let (size, limit) = match origin {
             Origin::Replication => (sizes.max().unwrap_or(0), i32::MAX as u64),
             _ => (sizes.sum(), state.config.segment_limit()),
@@ -116,7 +118,7 @@ impl Log {
         if size > limit { Err(AppendError::TooLarge { size, limit }) } else { Ok(()) }
     }
 
-    /// Appends batches that go to one segment. The earlier append if the run is a repetition.
+    /// Appends batches that all go to one segment. If they are duplicates, returns the result of the original append.
     fn append_run(
         &self,
         state: &mut State,
@@ -166,8 +168,8 @@ impl Log {
         Ok(None)
     }
 
-    /// Notes aborted transactions in the index before their markers are written: without it readers would take their records for committed ones.
-    /// Where that was noted.
+    /// Adds aborted transactions to the transaction index before their markers are written; otherwise readers would
+    /// treat their records as committed. Returns the position of the new index entries.
     fn note(&self, state: &State, aborted: &[AbortedTxn]) -> Result<Option<u64>, AppendError> {
         if aborted.is_empty() {
             return Ok(None);
@@ -180,19 +182,19 @@ impl Log {
                 let refused = if is_out_of_descriptors(&error) { error.into() } else { AppendError::OutOfSpace };
                 Err(self.undo_note(state, Some(end), refused))
             }
-            Err(error) => Err(self.poison("write of a transaction index", error).into()),
+            Err(error) => Err(self.poison("transaction index write", error).into()),
         }
     }
 
-    /// The markers were not written: what was noted of their transactions goes.
+    /// Rolls back the transaction index entries of markers that could not be written.
     fn undo_note(&self, state: &State, noted: Option<u64>, error: AppendError) -> AppendError {
         let Some(noted) = noted else { return error };
         let undone = state.writer.segment.txn_index.get().and_then(|file| file.truncate(noted));
-        undone.map_or_else(|error| self.poison("write of a transaction index", error).into(), |()| error)
+        undone.map_or_else(|error| self.poison("transaction index write", error).into(), |()| error)
     }
 
-    /// Writes the bytes of batches at the end of the growing segment, or takes them on for later, and takes them into its indexes.
-    /// `kept` are their bytes. Whether they are in the file.
+    /// Writes or stages batches at the end of the active segment, and indexes them. `encoded` holds their bytes.
+    /// Returns true if they were written to the file.
     fn write(&self, state: &mut State, run: &[Batch], kept: &[[Bytes; 2]], now_ms: i64) -> Result<bool, AppendError> {
         Self::settle_start(state, now_ms)?;
         if self.is_to_stage(state, run.iter().map(|batch| batch.size() as u64).sum()) {
@@ -208,8 +210,8 @@ impl Log {
         for batch in run {
             let position = state.writer.size();
             match state.writer.added(position, batch.header()) {
-                // The entries stay in memory until there is room.
-                Err(error) if !is_refusal(&error) => return Err(self.poison("write of an index", error).into()),
+                // If the disk is full, the index entries stay in memory until space is freed.
+                Err(error) if !is_refusal(&error) => return Err(self.poison("index write", error).into()),
                 _ => {}
             }
             state.unproven_bytes = state.unproven_bytes.saturating_add(batch.size() as u64);
@@ -217,7 +219,8 @@ impl Log {
         Ok(true)
     }
 
-    /// The first append after a start sees to it that where the segment ended is synced with it, if the start did not have to.
+    /// On the first append after startup, schedules a sync of the active segment if recovery skipped it, so that the
+    /// segment's length is durable along with the new data.
     fn settle_start(state: &mut State, now_ms: i64) -> io::Result<()> {
         if state.unsettled {
             let file = state.writer.segment.log.get()?;
@@ -227,7 +230,8 @@ impl Log {
         Ok(())
     }
 
-    /// After a failed write: a full disk takes nothing away, so the file is cut back to what it was; anything else is the end.
+    /// Handles a failed write. A full disk destroys no data, so the file is truncated to its previous length. Any other
+    /// error poisons the directory.
     fn undo_write(&self, file: &dyn DiskFile, position: u64, error: io::Error) -> AppendError {
         if is_refusal(&error) && file.truncate(position).is_ok() {
             return AppendError::OutOfSpace;
@@ -235,11 +239,11 @@ impl Log {
         self.poison("append", error).into()
     }
 
-    /// Seals the growing segment and begins the next one, with the addition as its first content. The log is as it was when that
-    /// fails for want of room or descriptors.
+    /// Seals the active segment and starts a new one for the pending append. The log is unchanged if this fails for
+    /// lack of disk space or file descriptors.
     pub(super) fn roll(&self, state: &mut State, addition: &Addition, now_ms: i64) -> Result<(), AppendError> {
         Self::settle_start(state, now_ms)?;
-        // If it can be: nothing is held up otherwise.
+        // Write out staged data if possible, but do not wait for an in-flight write.
         self.settle(state).map_err(refused)?;
         let mut base_offset = state.end;
         if relative(base_offset, addition.last_offset).is_none() {
@@ -260,7 +264,7 @@ impl Log {
             state.unproven.push(old.segment.clone());
             state.sealed.insert(old.segment.base_offset, old.segment);
         } else {
-            // An empty segment that could not take the batch because its offsets are too far on.
+            // The old segment is empty: the batch's offsets were too far above its base offset.
             old.segment.remove().map_err(|error| self.poison("removing an empty segment", error))?;
         }
         state.changes += 1;
@@ -270,43 +274,43 @@ impl Log {
         Ok(())
     }
 
-    /// Everything about a roll that can fail harmlessly: the end of the old file, the new one, the rest of the old indexes, the
-    /// producer snapshot. What is to be synced: the new file and the directory.
+    /// Runs the steps of a roll that can fail safely: trims the old file, creates the new one, completes the old
+    /// indexes and writes the producer snapshot. Returns the new file and the directory, which must be synced.
     fn prepare_roll(&self, state: &mut State, segment: &Segment) -> io::Result<[Arc<dyn DiskFile>; 2]> {
         let file = segment.log.get_or_create()?;
         let dir = self.resources.disk().open_dir(&self.dir)?;
         if state.staging.is_idle() {
-            // Else whoever writes the rest does it.
+            // Otherwise the file is trimmed when its remaining staged data is written.
             state.writer.trim()?;
         }
         file.truncate(0)?;
         segment.reserve(&state.config)?;
         let sealed = state.writer.seal();
-        sealed.map_err(|error| if is_refusal(&error) { error } else { self.poison("write of an index", error) })?;
+        sealed.map_err(|error| if is_refusal(&error) { error } else { self.poison("index write", error) })?;
         match self.write_snapshot(state.end, &state.producers) {
             Ok(()) => drop(state.snapshots.insert(state.end)),
-            // It only saves time.
+            // The snapshot only speeds up recovery.
             Err(error) if is_refusal(&error) => {}
-            Err(error) => return Err(self.poison("producer snapshot", error)),
+            Err(error) => return Err(self.poison("producer snapshot write", error)),
         }
         Ok([file, dir])
     }
 }
 
-/// What an append is told that changed nothing.
+/// Converts the I/O error of an append that changed nothing.
 fn refused(error: io::Error) -> AppendError {
     let is_full = is_refusal(&error) && !is_out_of_descriptors(&error);
     if is_full { AppendError::OutOfSpace } else { error.into() }
 }
 
-/// Sets offsets and epoch, or checks those that replication brings.
+/// Assigns offsets and the leader epoch, or validates the offsets of a replicated batch.
 fn place(batch: &mut Batch, next: i64, options: AppendOptions) -> Result<(), AppendError> {
     if options.origin != Origin::Replication {
         if batch.header().last_offset_delta < 0 {
-            return Err(AppendError::Malformed("a negative span of offsets"));
+            return Err(AppendError::Malformed("negative last offset delta"));
         }
         let assigned = batch.assign(next, options.leader_epoch);
-        return assigned.map_err(|_| AppendError::Malformed("the log has no offsets left"));
+        return assigned.map_err(|_| AppendError::Malformed("offset overflow"));
     }
     let header = batch.header();
     if header.base_offset < next {
@@ -335,7 +339,7 @@ fn find_duplicate(stage: &Stage<'_>, batch: &Batch, origin: Origin, start: i64) 
     })
 }
 
-/// How many of the batches go to the segment that the first of them goes to.
+/// Returns how many of the leading batches go to the same segment.
 fn run_length(state: &State, batches: &[Batch]) -> usize {
     let limit = state.config.segment_limit();
     let first = batches[0].header();

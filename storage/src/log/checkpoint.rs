@@ -1,5 +1,5 @@
-//! Checkpoints: everything that a start after a crash would otherwise have to find out from the batches is written and synced,
-//! so that the scan begins there.
+//! Checkpoints write and sync all the state that crash recovery would otherwise rebuild from the batches, so that its
+//! scan can start at the recovery point.
 
 use std::{collections::BTreeSet, io, ops::Range, sync::Arc};
 
@@ -13,26 +13,27 @@ use crate::{
     segment::Segment,
 };
 
-/// So much at the end of a growing segment is left to the sync. Appends wait for the page that they continue while it is on its way to the disk, with
-/// all that goes before it; the longest pages have this length.
+/// Bytes at the end of the active segment that writeback leaves to the sync. An append blocks while the page it
+/// extends, and everything queued before it, is being written. This is the size of the largest pages.
 const GROWING: u64 = 2 << 20;
 
-/// What is appended while the rest is written is written then, so many times.
+/// Number of writeback passes. Each covers the data appended during the previous one.
 const PASSES: usize = 3;
 
-/// What a checkpoint writes, taken under the lock.
+/// The state that a checkpoint writes, captured under the lock.
 struct Plan {
     batch: SyncBatch,
     snapshot: Vec<u8>,
-    /// Unless their file is up to date.
+    /// `None` if the leader epoch file is up to date.
     epochs: Option<Epochs>,
-    /// Segments whose indexes are to be synced, the growing one among them.
+    /// Segments whose indexes must be synced, including the active one.
     segments: Vec<Arc<Segment>>,
     bytes: u64,
 }
 
 impl Log {
-    /// When the last [`Self::checkpoint`] was, if enough happened since for another: 16 MiB, or anything at all for a minute.
+    /// Returns the time of the last [`Self::checkpoint`] if another is due: after 16 MiB of appends, or after a minute
+    /// with any append.
     pub fn checkpoint_due(&self, now_ms: i64) -> Option<i64> {
         let state = self.state.lock();
         let waited = now_ms.saturating_sub(state.last_checkpoint_ms);
@@ -43,24 +44,25 @@ impl Log {
         due.then_some(state.last_checkpoint_ms)
     }
 
-    /// Bytes appended since the last checkpoint: what a start after a crash has to read.
+    /// Returns the bytes appended since the last checkpoint, which crash recovery would have to scan.
     pub fn unproven_bytes(&self) -> u64 {
         self.state.lock().unproven_bytes
     }
 
-    /// Proves everything appended so far: writes what is not in the files, and syncs segments, indexes, epochs and a producer
-    /// snapshot. Returns the new recovery point; after a crash, a scan begins there if the directory wrote it to its
-    /// checkpoint file. It is the old one where group commit writes for too long. Blocks.
+    /// Checkpoints everything appended so far: writes out staged data and syncs segments, indexes, leader epochs and a
+    /// producer snapshot. Returns the new recovery point, where crash recovery starts once the directory has saved it
+    /// in its checkpoint file. Returns the old one if an in-flight group commit write takes too long. Blocks.
     pub fn checkpoint(&self, now_ms: i64) -> Result<i64, LogError> {
         self.prove(now_ms, false)
     }
 
-    /// Ends appends and makes everything durable, for a clean shutdown. Returns the recovery point, which is the end. Blocks.
+    /// Stops appends and makes everything durable, for a clean shutdown. Returns the recovery point, which equals the
+    /// log end offset. Blocks.
     pub fn close(&self, now_ms: i64) -> Result<i64, LogError> {
         self.prove(now_ms, true)
     }
 
-    /// Has the system write most of what is about to be synced.
+    /// Writes back most of the dirty pages ahead of the sync.
     fn write_back(&self) -> Result<(), LogError> {
         let (sealed, growing, unproven) = {
             let state = self.state.lock();
@@ -100,17 +102,17 @@ impl Log {
                     return Ok(state.end);
                 }
                 if !closing && !self.settle_soon(&mut state)? {
-                    // The next round will find it written.
+                    // The write should be done by the next maintenance round.
                     return Ok(state.recovery_point);
                 }
                 let plan = plan(&mut state).map_err(|error| self.failed_checkpoint(error))?;
-                // Only once nothing can fail any more but the disk.
+                // Close only now, when disk errors are the only remaining way to fail.
                 state.closed |= closing;
                 plan
             };
             self.carry_out(&plan)?;
             let mut state = self.state.lock();
-            // A failed sync is reported once: if somebody else's had failed, the one just done would not say so.
+            // The kernel reports a sync error only once. If another thread got it, our sync would still have succeeded.
             if self.health().is_poisoned() {
                 return Err(LogError::Poisoned);
             }
@@ -119,7 +121,7 @@ impl Log {
             state.snapshots.insert(end);
             state.durable_snapshot = end;
             state.recovery_point = end;
-            // The last one was growing then: if it was sealed since, that is not synced.
+            // The last segment was active at planning time. If it has been sealed since, its final state is not synced.
             let sealed = plan.segments.split_last().map_or(&[][..], |(_, sealed)| sealed);
             state.unproven.retain(|segment| !sealed.iter().any(|synced| Arc::ptr_eq(synced, segment)));
             state.unproven_bytes = state.unproven_bytes.saturating_sub(plan.bytes);
@@ -132,7 +134,8 @@ impl Log {
         Ok(end)
     }
 
-    /// For want of room only the recovery point stays where it is.
+    /// Poisons the directory, unless it only ran out of space or descriptors. In that case the recovery point simply
+    /// does not advance.
     fn failed_checkpoint(&self, error: io::Error) -> io::Error {
         if is_refusal(&error) { error } else { self.poison("checkpoint", error) }
     }
@@ -143,18 +146,19 @@ impl Log {
         if let Some(epochs) = &plan.epochs {
             files::write_epochs(disk, &self.dir, epochs).map_err(|error| self.failed_checkpoint(error))?;
         }
-        // Last: syncs the directory, and with it the names of the indexes.
+        // This comes last because it syncs the directory, and with it the entries of the index files.
         let written = files::replace_snapshot(disk, &self.dir, plan.batch.end, &plan.snapshot);
         written.map_err(|error| self.failed_checkpoint(error))
     }
 
-    /// A failed sync is never harmless, whatever it says; a file that could not be opened for it is none.
+    /// Poisons the directory after a failed sync, whatever the error. Running out of descriptors to open the file is
+    /// not a failed sync.
     pub(super) fn failed_sync(&self, error: io::Error) -> io::Error {
         if is_out_of_descriptors(&error) { error } else { self.poison("sync", error) }
     }
 
-    /// Keeps the snapshots at the begin of a segment, as Kafka does, and the two newest proven ones: the directory may not have
-    /// remembered the last checkpoint yet.
+    /// Removes old producer snapshots. Keeps those at segment base offsets, as Kafka does, and the two newest
+    /// checkpointed ones, because the directory may not have saved the latest recovery point yet.
     pub(super) fn drop_snapshots(&self, state: &mut State) {
         let recovery_point = state.recovery_point;
         let newest: Vec<i64> = state.snapshots.range(..=recovery_point).rev().take(2).copied().collect();
@@ -163,21 +167,21 @@ impl Log {
             |offset: i64| offset < recovery_point && !newest.contains(&offset) && bases.binary_search(&offset).is_err();
         let disk = self.resources.disk().as_ref();
         if let Err(error) = files::remove_snapshots(disk, &self.dir, &mut state.snapshots, stray) {
-            // They are tried again next time, and do no harm until then.
-            tracing::warn!(log = %self.name, %error, "old producer snapshots could not be removed");
+            // The leftovers are harmless, and the next call retries.
+            tracing::warn!(log = %self.name, %error, "failed to remove old producer snapshots; retrying at the next checkpoint");
         }
     }
 }
 
-/// Whether a checkpoint would write what is there already. A log that never had a record needs none.
+/// Returns whether a checkpoint would have nothing new to write. A log that has never held a record needs none.
 fn is_proven(state: &State) -> bool {
     let snapshot = state.durable_snapshot == state.end || state.end == 0;
     let written = state.unsynced.is_empty() && state.staging.is_idle();
     snapshot && state.recovery_point == state.end && written && state.unproven.is_empty()
 }
 
-/// Has the growing segment's file end where its batches do: others who take the log over look at nothing else. Whether that is a change, which is
-/// to be synced.
+/// Trims the zero padding from the active segment, because other programs that take over the log rely on the file
+/// length. Returns whether the file changed and needs a sync.
 pub(super) fn trim(state: &mut State, now_ms: i64) -> io::Result<bool> {
     let longer = state.writer.trim()?;
     if longer {

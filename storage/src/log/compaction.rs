@@ -1,12 +1,12 @@
-//! Compaction of a log: what may be compacted, and how the result takes the place of the segments.
+//! Log compaction: selects the cleanable segments and swaps in the result.
 //!
-//! The result of a group of segments replaces them in steps, each durable before the next:
-//! 1. `.cleaned`: written and synced; a crash removes it;
-//! 2. `.swap`: from here on a start completes the replacement;
-//! 3. the segments it was made from become `.deleted`;
-//! 4. the result loses its suffix.
+//! A compacted segment replaces its source segments in four steps, each durable before the next:
+//! 1. It is written and synced as `.cleaned`. Recovery deletes such a file.
+//! 2. It is renamed to `.swap`. From here on, recovery completes the replacement.
+//! 3. The source segments are renamed to `.deleted`.
+//! 4. The `.swap` suffix is removed.
 //!
-//! Indexes change their names before their `.log` file does, so that it is never found without them.
+//! Indexes are renamed before their `.log` file, so that it never appears without them.
 
 use std::{io, sync::Arc};
 
@@ -33,23 +33,23 @@ use crate::{
     },
 };
 
-/// A sealed segment and where it ends.
+/// A sealed segment and its end offset.
 type Bounded = (Arc<Segment>, i64);
 
-/// The segments of a log as compaction sees them.
+/// The cleanable segments of a log, split into clean and dirty.
 struct Parts {
-    /// Compacted before.
+    /// Already compacted.
     clean: Vec<Bounded>,
-    /// To be compacted.
+    /// Not compacted yet.
     dirty: Vec<Bounded>,
     first_dirty: i64,
-    /// When the log was last cut. If that happens again, what was found out about keys does not hold any more.
+    /// The change counter at the last truncation. Another truncation invalidates the offset map.
     truncated_at: u64,
 }
 
 impl Log {
-    /// How much there is to compact; `None` when the policy says no, nothing may be compacted, or the log has turned out to be
-    /// [uncleanable](Self::uncleanable). Blocks.
+    /// Returns how much there is to compact. Returns `None` if the cleanup policy excludes compaction, no segment is
+    /// eligible, or the log is [uncleanable](Self::uncleanable). Blocks.
     pub fn cleanable(&self, now_ms: i64, high_watermark: i64) -> Option<Cleanable> {
         let config = self.config();
         let durable = {
@@ -72,13 +72,13 @@ impl Log {
         Some(Cleanable { dirty_ratio, due })
     }
 
-    /// Why the log is not compacted any more: what in it cannot be read. Until it is opened again.
+    /// Returns the read error that made the log uncleanable, if any. Compaction stays off until the log is reopened.
     pub fn uncleanable(&self) -> Option<String> {
         self.state.lock().uncleanable.clone()
     }
 
-    /// Whole sealed segments below everything that holds compaction back: the high watermark and what is durable, open transactions,
-    /// and `min.compaction.lag.ms`.
+    /// Selects the sealed segments that lie entirely below the high watermark, the durable end and any open
+    /// transaction, and that are older than `min.compaction.lag.ms`.
     fn parts(&self, config: &LogConfig, now_ms: i64, high_watermark: i64) -> Result<Parts, LogError> {
         let (sealed, bound, first_dirty, truncated_at) = {
             let mut state = self.state.lock();
@@ -88,7 +88,7 @@ impl Log {
             (bounded(&state), bound, state.first_dirty, state.truncated_at)
         };
         let lowest = sealed.first().map_or(0, |(segment, _)| segment.base_offset);
-        // A remembered offset that cannot be is as good as none.
+        // Ignore a checkpointed dirty offset that is out of range.
         let known = sealed.last().is_some_and(|(_, end)| (lowest..=*end).contains(&first_dirty));
         let first_dirty = if known { first_dirty } else { lowest };
         let mut parts = Parts { clean: Vec::new(), dirty: Vec::new(), first_dirty, truncated_at };
@@ -114,8 +114,9 @@ impl Log {
         Ok(!block_on(reader.is_older(&view, cutoff_ms, now_ms))?)
     }
 
-    /// Compacts once over what is dirty, as far as the map holds; does nothing unless the policy says so. A log with data that
-    /// cannot be read is left as it is from there on, and is [uncleanable](Self::uncleanable). Blocks.
+    /// Runs one compaction over as much of the dirty section as fits in the offset map. Does nothing unless the cleanup
+    /// policy includes compaction. Corrupt data stops the run and makes the log [uncleanable](Self::uncleanable).
+    /// Blocks.
     pub fn compact(&self, options: CompactOptions<'_>) -> Result<Compacted, LogError> {
         let _only_one = self.compaction.lock();
         let config = self.config();
@@ -123,11 +124,11 @@ impl Log {
         if !config.cleanup_policy.compact || self.uncleanable().is_some() || self.is_held() {
             return Ok(done);
         }
-        // What is known of producers and transactions must not depend on batches that go, so the newest snapshot comes from behind
-        // them. And only what is behind a recovery point has to be without gaps.
+        // Checkpoint first. Producer and transaction state must not depend on batches that get removed, so the newest
+        // snapshot has to be later than them. Also, recovery allows offset gaps only below the recovery point.
         let proven = self.checkpoint(options.now_ms)?;
         let parts = self.parts(&config, options.now_ms, options.high_watermark.min(proven))?;
-        // Whoever deletes the log waits for this run.
+        // Deleting the log waits for this run, so the throttle also checks whether to abort.
         let CompactOptions { throttle: caller, now_ms, map_bytes, seed, .. } = options;
         let truncated_at = parts.truncated_at;
         let is_whole = |state: &State| self.writable(state).is_ok() && state.truncated_at == truncated_at;
@@ -166,7 +167,7 @@ impl Log {
         Ok(Compacted { bytes_before, bytes_after, records_before, records_after, ..done })
     }
 
-    /// What a failed read means: the end of compaction, unless what was to be read was truncated meanwhile or the log is over.
+    /// Handles a failed read. Corruption makes the log uncleanable, unless the log was truncated or closed meanwhile.
     fn unreadable(&self, error: ReadError, truncated_at: u64) -> Result<LogError, LogError> {
         let mut state = self.state.lock();
         self.writable(&state)?;
@@ -174,13 +175,14 @@ impl Log {
         if let LogError::Damaged(reason) = &error
             && state.truncated_at == truncated_at
         {
-            tracing::error!(log = %self.name, %reason, "the log cannot be compacted");
+            tracing::error!(log = %self.name, %reason, "compaction found corrupt data; marking the log uncleanable until it is repaired or reopened");
             state.uncleanable = Some(reason.to_string());
         }
         Ok(error)
     }
 
-    /// Both passes. The offset up to which the log is compacted; `None` when there was nothing to do, or the log changed under it.
+    /// Runs both passes. Returns the new first dirty offset, or `None` if there was nothing to do or the log changed
+    /// concurrently.
     fn compact_parts(
         &self,
         config: &LogConfig,
@@ -225,7 +227,7 @@ impl Log {
                     self.replace(&group, &cleaned, truncated_at, cleaner.now_ms).map_err(CleanError::Write)?
                 }
                 Err(error) => {
-                    // What cannot be removed now is removed at the next start.
+                    // If the removal fails, the next startup cleans up.
                     let _ = written.remove();
                     return Err(error);
                 }
@@ -237,7 +239,7 @@ impl Log {
         Ok(Some(mapped_to))
     }
 
-    /// The aborted transactions that overlap a range of offsets.
+    /// Returns the aborted transactions that overlap an offset range.
     pub(super) fn aborted_in(&self, from: i64, to: i64) -> Result<Vec<AbortedTxn>, CleanError> {
         let segments = self.segments_with_txns(from);
         let mut found = Vec::new();
@@ -249,8 +251,8 @@ impl Log {
         Ok(found)
     }
 
-    /// Puts a compacted segment in the place of those it was made from. False when they are no longer all there, or the log was cut after
-    /// `truncated_at`.
+    /// Replaces a group of segments with their compacted segment. Returns false if any of them is gone or the log has
+    /// been truncated since `truncated_at`.
     pub(super) fn replace(
         &self,
         group: &[Bounded],
@@ -280,12 +282,13 @@ impl Log {
             self.end_history(&mut state)?
         };
         self.leave_journal(&ended)?;
-        // A start from a snapshot that is older would look for the rest in batches that are gone: the last ones of a producer whose
-        // newer ones a crash takes, or the marker of a transaction that was open then.
+        // Recovery from an older snapshot would need batches that compaction removes: a producer's last batches if a
+        // crash loses its newer ones, or the marker of a transaction that was open at the snapshot.
         files::remove_snapshots(disk, &self.dir, &mut self.state.lock().snapshots, |offset| offset < end)?;
         self.remove_doomed_of(group.iter().map(|(segment, _)| segment.base_offset))?;
-        // What stops half-way is completed by the next start, whatever was appended or compacted after it: so that must not be.
-        self.swap(group, cleaned).map_err(|error| self.poison("swap of segments", error))?;
+        // The next startup completes an interrupted swap, regardless of later appends or compactions. Poison the
+        // directory so that there are none.
+        self.swap(group, cleaned).map_err(|error| self.poison("segment swap", error))?;
         let mut state = self.state.lock();
         for (segment, _) in group {
             state.sealed.remove(&segment.base_offset);
@@ -293,13 +296,13 @@ impl Log {
             self.doom(&mut state, segment.clone(), now_ms);
         }
         state.sealed.insert(cleaned.base_offset, cleaned.clone());
-        // Memory must not show what is gone.
+        // The tail cache must not serve removed records.
         state.tail.drop_before(end);
         self.drop_snapshots(&mut state);
         Ok(true)
     }
 
-    /// Steps 2 to 4.
+    /// Runs steps 2 to 4 of the module documentation.
     fn swap(&self, group: &[Bounded], cleaned: &Segment) -> io::Result<()> {
         let disk = self.resources.disk().as_ref();
         cleaned.rename_durably(disk, &self.dir, Suffix::Swap)?;
@@ -322,7 +325,7 @@ fn inherit_age(group: &[Bounded], cleaned: &Segment) {
     }
 }
 
-/// The sealed segments with their ends.
+/// Returns the sealed segments with their end offsets.
 fn bounded(state: &State) -> Vec<Bounded> {
     let ends = state.segments().skip(1).map(|segment| segment.base_offset);
     state.sealed.values().cloned().zip(ends).collect()
@@ -336,7 +339,7 @@ fn first_timestamp(segment: &Segment) -> Option<i64> {
     Some(header_timestamp(&found.header)).filter(|first| *first >= 0).or_else(|| segment.modified_ms().ok()?)
 }
 
-/// Neighbours that fit in one segment together, by size and by offsets.
+/// Groups adjacent segments whose combined size and offset range fit in one segment.
 fn groups(segments: Vec<Bounded>, limit: u64) -> Vec<Vec<Bounded>> {
     let mut groups: Vec<Vec<Bounded>> = Vec::new();
     let mut size = 0;

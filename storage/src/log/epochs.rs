@@ -1,24 +1,24 @@
-//! The leader epochs of a log and where each began (KIP-101, KIP-320), with their file `leader-epoch-checkpoint`.
+//! The leader epoch cache (KIP-101, KIP-320) and its file, `leader-epoch-checkpoint`.
 //!
-//! The file is Kafka's: a line with the version 0, one with the number of entries, then one per entry, `<epoch> <first offset>`.
-//! It is written by checkpoints only; what came later is found again in the batches.
+//! The file has Kafka's format: a line with version 0, a line with the number of entries, then one `<epoch> <start
+//! offset>` line per entry. Appends do not write it, checkpoints do; recovery rebuilds later epochs from the batches.
 
 use std::fmt::Write;
 
 /// Name of the file.
 pub(crate) const EPOCHS_FILE: &str = "leader-epoch-checkpoint";
 
-/// The longest file that is read.
+/// Maximum accepted file size.
 pub(crate) const MAX_EPOCHS_BYTES: usize = 16 << 20;
 
-/// Epochs with the offsets of their first records; both grow.
+/// Leader epochs and their start offsets, both ascending.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Epochs {
     entries: Vec<(i32, i64)>,
 }
 
 impl Epochs {
-    /// Notes that a batch of an epoch begins at an offset. Whether that was news.
+    /// Records that a batch of `epoch` starts at `offset`. Returns whether the epoch is new.
     pub(crate) fn assign(&mut self, epoch: i32, offset: i64) -> bool {
         if epoch < 0 || self.latest().is_some_and(|latest| epoch <= latest) {
             return false;
@@ -36,8 +36,8 @@ impl Epochs {
         &self.entries
     }
 
-    /// The newest epoch that is not above `epoch`, and where it ends; `None` when `epoch` is above all. An epoch below all
-    /// ends where the first one begins.
+    /// Returns the latest epoch at or below `epoch` and its end offset, or `None` if `epoch` is above all known epochs.
+    /// An epoch below all known ones ends where the first one starts.
     pub(crate) fn end_offset(&self, epoch: i32, log_end: i64) -> Option<(i32, i64)> {
         if epoch < 0 {
             return None;
@@ -52,18 +52,19 @@ impl Epochs {
         }
     }
 
-    /// Where each but the oldest begins.
+    /// Returns the start offsets of all epochs but the oldest.
     pub(crate) fn starts(&self) -> Vec<i64> {
         self.entries.iter().skip(1).map(|(_, first)| *first).collect()
     }
 
-    /// The log now ends at an offset.
+    /// Removes the epochs that start at or after the new log end offset.
     pub(crate) fn truncate_end(&mut self, end: i64) {
         let kept = self.entries.partition_point(|(_, first)| *first < end);
         self.entries.truncate(kept);
     }
 
-    /// The log now begins at an offset: the epoch it belongs to begins there.
+    /// Removes the epochs before the new log start offset, and moves the start of the epoch that contains it up to that
+    /// offset.
     pub(crate) fn truncate_start(&mut self, start: i64) {
         let before = self.entries.partition_point(|(_, first)| *first <= start);
         if before > 0 {
@@ -72,7 +73,7 @@ impl Epochs {
         }
     }
 
-    /// The content of the file.
+    /// Encodes the checkpoint file.
     pub(crate) fn encode(&self) -> String {
         let mut text = format!("0\n{}\n", self.entries.len());
         for (epoch, offset) in &self.entries {
@@ -82,7 +83,7 @@ impl Epochs {
         text
     }
 
-    /// Reads the content of the file; `None` when it is damaged.
+    /// Parses the checkpoint file. Returns `None` if it is corrupt.
     pub(crate) fn decode(text: &str) -> Option<Epochs> {
         let mut lines = text.lines();
         if lines.next()?.trim() != "0" {
@@ -117,10 +118,10 @@ mod tests {
     fn end_offsets_are_kafkas() {
         let known = epochs(&[(2, 10), (4, 30), (7, 40)]);
         assert_eq!(known.end_offset(7, 55), Some((7, 55)));
-        assert_eq!(known.end_offset(8, 55), None, "above all");
+        assert_eq!(known.end_offset(8, 55), None, "above all known epochs");
         assert_eq!(known.end_offset(4, 55), Some((4, 40)));
-        assert_eq!(known.end_offset(5, 55), Some((4, 40)), "the next lower one");
-        assert_eq!(known.end_offset(1, 55), Some((1, 10)), "below all");
+        assert_eq!(known.end_offset(5, 55), Some((4, 40)), "the next lower epoch");
+        assert_eq!(known.end_offset(1, 55), Some((1, 10)), "below all known epochs");
         assert_eq!(known.end_offset(-1, 55), None);
         assert_eq!(epochs(&[]).end_offset(0, 0), None);
     }

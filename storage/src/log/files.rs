@@ -23,7 +23,7 @@ use crate::{
     segment::format::{FileKind, FileName},
 };
 
-/// Checks the topic id of a directory, or writes it where there is none.
+/// Verifies the topic ID in `partition.metadata`, or writes it if it is missing.
 pub(super) fn check_metadata(disk: &dyn Disk, dir: &Path, topic_id: Uuid) -> Result<(), OpenError> {
     let path = dir.join(partition_metadata::FILE_NAME);
     let content = match read_small_file(disk, &path, partition_metadata::MAX_LEN) {
@@ -40,7 +40,7 @@ pub(super) fn check_metadata(disk: &dyn Disk, dir: &Path, topic_id: Uuid) -> Res
     Err(OpenError::TopicIdMismatch { found: found.to_string(), expected: topic_id.to_string() })
 }
 
-/// The epochs in their file; `None` when it is missing or damaged.
+/// Reads the leader epoch file. Returns `None` if it is missing or corrupt.
 pub(super) fn read_epochs(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Epochs>> {
     let content = match read_small_file(disk, &dir.join(EPOCHS_FILE), MAX_EPOCHS_BYTES) {
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::FileTooLarge) => return Ok(None),
@@ -49,7 +49,7 @@ pub(super) fn read_epochs(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Epoc
     Ok(std::str::from_utf8(&content).ok().and_then(Epochs::decode))
 }
 
-/// Replaces the file of the epochs, durably.
+/// Replaces the leader epoch file durably.
 pub(super) fn write_epochs(disk: &dyn Disk, dir: &Path, epochs: &Epochs) -> io::Result<()> {
     replace_file(disk, &dir.join(EPOCHS_FILE), epochs.encode().as_bytes())
 }
@@ -58,7 +58,7 @@ fn snapshot_path(dir: &Path, offset: i64) -> PathBuf {
     dir.join(FileName::live(offset, FileKind::Snapshot).to_string())
 }
 
-/// The producers as of an offset; `None` when the snapshot is missing or damaged.
+/// Reads the producer snapshot at `offset`. Returns `None` if it is missing or corrupt.
 pub(super) fn read_snapshot(disk: &dyn Disk, dir: &Path, offset: i64) -> io::Result<Option<ProducerState>> {
     let path = snapshot_path(dir, offset);
     let content = match read_small_file(disk, &path, MAX_SNAPSHOT_BYTES) {
@@ -68,18 +68,18 @@ pub(super) fn read_snapshot(disk: &dyn Disk, dir: &Path, offset: i64) -> io::Res
     match snapshot::decode(&content) {
         Ok(state) => Ok(Some(state)),
         Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "a producer snapshot is not used");
+            tracing::warn!(path = %path.display(), %error, "ignoring corrupt producer snapshot; rebuilding producer state from another snapshot or the log");
             Ok(None)
         }
     }
 }
 
-/// Writes the producers as of an offset, durably.
+/// Writes the producer snapshot at `offset` durably.
 pub(super) fn replace_snapshot(disk: &dyn Disk, dir: &Path, offset: i64, content: &[u8]) -> io::Result<()> {
     replace_file(disk, &snapshot_path(dir, offset), content)
 }
 
-/// Removes snapshots. Whether there were any.
+/// Removes the snapshots whose offsets match the predicate. Returns whether there were any.
 pub(super) fn remove_snapshots(
     disk: &dyn Disk,
     dir: &Path,
@@ -98,7 +98,8 @@ pub(super) fn remove_snapshots(
 }
 
 impl Log {
-    /// Writes the producers as of an offset, to be synced by a later checkpoint. One that is there already says the same.
+    /// Writes the producer snapshot at `offset`, leaving the sync to a later checkpoint. An existing snapshot at that
+    /// offset is equivalent and is kept.
     pub(super) fn write_snapshot(&self, offset: i64, producers: &ProducerState) -> io::Result<()> {
         let path = snapshot_path(&self.dir, offset);
         let file = match self.resources.disk().open(&path, OpenMode::CreateNew) {

@@ -1,11 +1,11 @@
-//! Runs on their way to their segments: whole blocks past the page cache.
+//! In-flight writes of staged runs to their segments, in whole blocks with direct I/O.
 //!
-//! The last block is filled up with zeros, and written again with what comes behind: the *edge*, what the file has in it, is
-//! kept in memory for that. So a write is one operation for the disk. What was acknowledged in that block is written again as
-//! it was, and a sector is old or new, never mixed: no crash takes it away.
+//! The last block is padded with zeros and rewritten with the next data. Its content, the *partial block*, is kept in
+//! memory for that, so each write is a single disk operation. Acknowledged bytes in that block are rewritten unchanged
+//! and sector writes are atomic, so a crash cannot lose them.
 //!
-//! A segment may thus be longer than its batches, by less than a block of zeros. That ends when it is sealed or the log is closed; a
-//! start after a crash knows what it is (`log/recovery.rs`).
+//! A segment file can therefore end in less than one block of zero padding. The padding is trimmed when the segment is
+//! sealed or the log is closed, and crash recovery recognises it.
 
 use std::{io, sync::Arc};
 
@@ -25,17 +25,17 @@ use crate::{
 #[derive(Debug)]
 struct Flying {
     run: Run,
-    /// The file, if that goes past the page cache.
+    /// The direct I/O handle, if the write uses one.
     direct: Option<Arc<dyn DirectFile>>,
-    /// From its first byte on.
+    /// The direct write covers the run from its first byte.
     whole: bool,
 }
 
-/// Runs being written.
+/// The runs of one in-flight write.
 #[derive(Debug)]
 pub(super) struct Flight {
     runs: Vec<Flying>,
-    /// Where the next one begins: the log is written up to there in the end.
+    /// The offset up to which the log is written once this write completes.
     end: i64,
 }
 
@@ -53,41 +53,42 @@ impl Flight {
     }
 }
 
-/// The segment that was written last past the page cache.
+/// The segment most recently written with direct I/O.
 #[derive(Debug)]
 pub(super) struct Target {
     segment: i64,
     file: Arc<dyn DirectFile>,
-    /// Where the last such write ended.
+    /// End position of the last direct write.
     end: u64,
-    /// What the file has between the begin of that block and there.
+    /// The file's content from the start of the last block up to `end`.
     edge: Bytes,
 }
 
 impl Target {
-    /// What the file has in the block where a run begins: nothing if it begins with a block. `None` when that is not known, since
-    /// the write before went through the page cache.
+    /// Returns the bytes that precede a run in its first block, which are empty if the run is block-aligned. Returns
+    /// `None` if they are unknown because the previous write was buffered.
     pub(super) fn edge_before(&self, run: &Run) -> Option<Bytes> {
         let known = self.segment == run.segment.base_offset && self.end == run.position;
         known.then(|| self.edge.clone())
     }
 
-    /// A run of at least a block was written to it.
+    /// Records a completed direct write of a run of at least one block.
     fn written(&mut self, run: &Run) {
         if self.segment == run.segment.base_offset {
             self.end = run.end();
-            // A copy: this is kept for longer than what producers sent.
+            // Copy the bytes, because they outlive the producers' buffers.
             self.edge = run.bytes(self.end - self.end % BLOCK, self.end).concat().into();
         }
     }
 }
 
 impl Log {
-    /// Begins a write of what is staged: short runs at once, long ones by the caller.
+    /// Starts writing staged data. Writes short runs immediately, and returns the blocks of long ones for the caller to
+    /// write.
     pub(super) fn begin_flight(&self, what: What) -> io::Result<Option<Vec<BlockWrite>>> {
         let mut state = self.state.lock();
         let state = &mut *state;
-        // A write that nobody waits for.
+        // Requeue the runs of an abandoned write, if any.
         state.staging.take_back();
         let (runs, end) = state.staging.take(what, state.end);
         if runs.is_empty() {
@@ -135,7 +136,7 @@ impl Log {
         Ok(Some(BlockWrite { file, position, chunks: run.bytes(position, run.end()) }))
     }
 
-    /// The segment, opened for direct writes; `None` where there are none.
+    /// Opens the run's segment for direct writes. Returns `None` if they are unavailable.
     fn open_direct(&self, state: &mut State, run: &Run) -> io::Result<Option<Arc<dyn DirectFile>>> {
         let segment = run.segment.base_offset;
         if let Some(target) = state.staging.target.as_ref().filter(|target| target.segment == segment) {
@@ -146,12 +147,12 @@ impl Log {
         }
         match self.resources.disk().open_direct(&run.segment.log.path(), OpenMode::Write) {
             Ok(file) if file.is_direct() => {
-                // Of a segment that begins, everything is known.
+                // At the start of a segment, the partial block is known to be empty.
                 let target = Target { segment, file: file.clone(), end: 0, edge: Bytes::new() };
                 state.staging.target = Some(target);
                 Ok(Some(file))
             }
-            // Taken away by retention, or renamed for it.
+            // Retention has deleted or renamed the segment.
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) if error.kind() != io::ErrorKind::Unsupported => Err(error),
             _ => {
@@ -161,7 +162,7 @@ impl Log {
         }
     }
 
-    /// Ends the write of what was staged. An error means that nothing has become of it.
+    /// Completes the in-flight write. On error, its data stays staged.
     pub(super) fn end_flight(&self, result: io::Result<DirectMode>) -> io::Result<()> {
         let before = self.durable_end();
         let (after, outcome) = {
@@ -187,7 +188,7 @@ impl Log {
         let mode = match result {
             Ok(mode) => mode,
             Err(error) => {
-                // Some of it may be on its way, with zeros where other bytes are to be soon.
+                // Wait for pieces still in flight: their zero padding could overwrite data written next.
                 let ended = direct().try_for_each(|(_, file)| file.wait_until_idle());
                 state.staging.flight = Some(flight);
                 state.staging.take_back();
@@ -201,26 +202,26 @@ impl Log {
         for (run, _) in direct() {
             state.staging.target.iter_mut().for_each(|target| target.written(run));
         }
-        // Nothing else of the log waits for a sync.
+        // A durable write makes the log durable only if nothing else needs a sync.
         let alone = matches!(&flight.runs[..], [flying] if flying.whole) && state.unsynced.is_empty();
         let end = flight.end;
         let runs: Vec<Run> = flight.into_runs().collect();
         self.landed(state, &runs, end, if alone { mode } else { DirectMode::Plain })
     }
 
-    /// The files have what these runs hold: the log is written up to `end`.
+    /// Records that these runs are in their files, so the log is written up to `end`.
     pub(super) fn landed(&self, state: &mut State, runs: &[Run], end: i64, mode: DirectMode) -> io::Result<()> {
         state.changes += 1;
-        // Before any file is cut to its length: several runs may be of one segment.
+        // Update all sizes before trimming any file, because several runs may share a segment.
         runs.iter().for_each(|run| run.segment.set_size(run.end()));
         for run in runs {
             if Arc::ptr_eq(&run.segment, &state.writer.segment) {
                 state.writer.filled_up = true;
             } else {
-                // It was sealed meanwhile.
+                // The segment was sealed meanwhile.
                 run.segment.trim(&*run.file).map_err(|error| self.poison("append", error))?;
             }
-            // What is framed is synced before the journal forgets it.
+            // The journal syncs the files of journaled runs itself, before it frees their slots.
             if mode == DirectMode::Plain && !run.framed {
                 state.mark_unsynced(&run.file, state.staging.at_ms);
             }
@@ -235,7 +236,8 @@ impl Log {
         Ok(())
     }
 
-    /// What is staged waits for room; after any other failure the directory is no longer used.
+    /// Handles a failed write. If space or descriptors ran out, the data stays staged for a retry. Any other error
+    /// poisons the directory.
     pub(super) fn stuck(&self, state: &mut State, error: io::Error) -> io::Error {
         if is_refusal(&error) {
             state.staging.stuck = true;

@@ -1,7 +1,7 @@
-//! Healing: a sealed segment that is damaged is replaced by one with the batches of another replica.
+//! Segment repair: replaces a corrupt sealed segment with batches fetched from another replica.
 //!
-//! The new segment is written beside the old one and takes its place as a compacted one would (see [`super::compaction`]), so a crash leaves
-//! one or the other. Readers go on meanwhile; the old files are removed when their delay is over.
+//! The new segment is written next to the old one and swapped in like a compacted segment (see [`super::compaction`]),
+//! so a crash leaves one or the other. Reads continue meanwhile. The old files are removed after the delete delay.
 
 use std::{
     io::{self, IoSlice},
@@ -23,23 +23,23 @@ use crate::{
     },
 };
 
-/// A healing under way; there is one of a log at a time, and no compaction beside it. Dropped before its end it leaves everything as it
-/// was.
+/// A segment repair in progress. A log has at most one at a time, and is not compacted meanwhile. Dropping it
+/// unfinished leaves the log unchanged.
 #[derive(Debug)]
 pub struct Healing {
     log: Arc<Log>,
     damaged: Arc<Segment>,
-    /// Where the damaged segment ends.
+    /// End offset of the corrupt segment.
     end: i64,
     aborted: Vec<AbortedTxn>,
     out: SegmentWriter,
     next_offset: i64,
-    /// When the log was last cut.
+    /// The change counter at the log's last truncation.
     truncated_at: u64,
     finished: bool,
 }
 
-/// Keeps a log from being compacted until it is dropped.
+/// A guard that pauses compaction of a log until dropped.
 #[derive(Debug)]
 pub struct Uncompacted(Arc<Log>);
 
@@ -49,7 +49,7 @@ impl Drop for Uncompacted {
     }
 }
 
-/// Held while a log is healed.
+/// Set while a segment of the log is being repaired.
 #[derive(Debug, Default)]
 pub(super) struct HealingMark(AtomicBool);
 
@@ -60,23 +60,24 @@ impl HealingMark {
 }
 
 impl Log {
-    /// Keeps the log as it is but for what is appended, cut off and deleted at its ends: no compaction begins. Blocks while one runs.
+    /// Pauses compaction, so that the log changes only at its ends, by appends, truncation and deletion. Blocks until a
+    /// running compaction finishes.
     pub fn hold_compaction(self: &Arc<Self>) -> Uncompacted {
         let _no_compaction = self.compaction.lock();
         self.holds.fetch_add(1, Ordering::AcqRel);
         Uncompacted(self.clone())
     }
 
-    /// Whether no compaction may begin.
+    /// Returns whether compaction is paused.
     pub(super) fn is_held(&self) -> bool {
         self.healing.is_set() || self.holds.load(Ordering::Acquire) > 0
     }
 
-    /// Begins to heal the sealed segment that begins at `base_offset`; `None` when there is none (any more), or another healing is under
-    /// way. Blocks while a compaction runs.
+    /// Starts repairing the sealed segment at `base_offset`. Returns `None` if there is no such segment or another
+    /// repair is in progress. Blocks until a running compaction finishes.
     ///
     /// # Errors
-    /// When the log is closed or failed, or nothing can be written beside the segment.
+    /// Returns an error if the log is closed or has failed, or if the replacement file cannot be created.
     pub fn heal(self: &Arc<Self>, base_offset: i64, now_ms: i64) -> Result<Option<Healing>, LogError> {
         let _no_compaction = self.compaction.lock();
         let (damaged, end, config, (truncated_at, start)) = {
@@ -94,7 +95,7 @@ impl Log {
         let segment = Segment::new(&self.resources.files, &self.dir, base_offset, 0, Suffix::Cleaned);
         let builder = IndexBuilder::new(base_offset, config.index_interval_bytes);
         let out = SegmentWriter::new(Arc::new(segment), builder, (0, 0), now_ms);
-        // Nobody has what was deleted.
+        // No replica serves records below the log start offset.
         let next_offset = base_offset.max(start);
         let log = self.clone();
         let healing = Healing { log, damaged, end, aborted, out, next_offset, truncated_at, finished: false };
@@ -105,21 +106,21 @@ impl Log {
 }
 
 impl Healing {
-    /// The next offset that is wanted; the [end](Self::end) when all are there.
+    /// Returns the next offset to fetch. It equals the [end](Self::end) once all batches have been added.
     pub fn next_offset(&self) -> i64 {
         self.next_offset
     }
 
-    /// Where the segment ends.
+    /// Returns the segment's end offset.
     pub fn end(&self) -> i64 {
         self.end
     }
 
-    /// Takes batches in that another replica has from [`Self::next_offset`] on, with their offsets and epochs as there and their CRCs checked.
-    /// What is beyond the segment is left out. Blocks.
+    /// Adds batches fetched from another replica, starting at [`Self::next_offset`]. They keep their offsets and
+    /// epochs, and their CRCs must already be verified. Batches past the end of the segment are ignored. Blocks.
     ///
     /// # Errors
-    /// When they do not go on where they have to, or cannot be written.
+    /// Returns an error if the batches do not continue at the expected offset or cannot be written.
     pub fn add(&mut self, batches: &[Batch]) -> io::Result<()> {
         let dense = !self.log.config().cleanup_policy.compact;
         let file = self.out.segment.log.get_or_create()?;
@@ -132,13 +133,16 @@ impl Healing {
                 self.next_offset = self.end;
                 break;
             }
-            // The first one may begin with what was deleted.
+            // The first batch may start below the log start offset.
             let begins = self.out.size() == 0 && header.base_offset <= self.next_offset;
             let fits = (begins || header.base_offset >= self.next_offset) && header.next_offset() <= self.end;
             if !fits || (dense && !begins && header.base_offset != self.next_offset) {
                 let (from, to) = (header.base_offset, header.next_offset());
                 let (next, end) = (self.next_offset, self.end);
-                return Err(io::Error::other(format!("a batch of {from}..{to} where one of {next}..{end} is wanted")));
+                return Err(io::Error::other(format!(
+                    "segment repair received a batch with offsets {from}..{to}, expected the next batch of \
+                 {next}..{end}"
+                )));
             }
             let position = self.out.size();
             let chunks = batch.chunks();
@@ -150,14 +154,16 @@ impl Healing {
         Ok(())
     }
 
-    /// Puts what was taken in, all of it, in the place of the damaged segment. False when that is no longer there. Blocks.
+    /// Replaces the corrupt segment with the added batches. Returns false if that segment no longer exists. Blocks.
     ///
     /// # Errors
-    /// When something is missing, or the files cannot be replaced.
+    /// Returns an error if batches are missing or the files cannot be replaced.
     pub fn finish(mut self, now_ms: i64) -> Result<bool, LogError> {
         if self.next_offset < self.end {
             let (next, end) = (self.next_offset, self.end);
-            return Err(LogError::Io(io::Error::other(format!("nothing from offset {next} to {end}"))));
+            return Err(LogError::Io(io::Error::other(format!(
+                "segment repair is incomplete: offsets {next}..{end} are missing"
+            ))));
         }
         self.out.seal().map_err(LogError::Io)?;
         if self.damaged.has_txns() {
@@ -165,7 +171,7 @@ impl Healing {
         }
         let group = [(self.damaged.clone(), self.end)];
         let replaced = self.log.replace(&group, &self.out.segment, self.truncated_at, now_ms);
-        // If the directory was given up half-way, the next start needs the new segment.
+        // If the directory was poisoned in mid-swap, the next startup needs the new segment.
         self.finished = replaced.is_ok() || self.log.health().is_poisoned();
         let replaced = replaced.map_err(LogError::Io)?;
         if replaced {
@@ -178,7 +184,7 @@ impl Healing {
 impl Drop for Healing {
     fn drop(&mut self) {
         if !self.finished {
-            // What cannot be removed now is removed at the next start.
+            // If the removal fails, the next startup cleans up.
             let _ = self.out.segment.remove();
         }
         self.log.healing.0.store(false, Ordering::Release);

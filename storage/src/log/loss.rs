@@ -1,14 +1,15 @@
-//! What recovery could not keep of a log.
+//! Detects and records data that recovery could not keep.
 //!
-//! After a crash the first damage behind the recovery point is taken for the end of the log. Mostly it is: an append that nobody was told of. But
-//! where a bit has flipped in a segment, acknowledged records follow, and whoever relies on what this log acknowledged has to hear of it:
+//! After a crash, recovery treats the first corruption past the recovery point as the log end. Usually it is just an
+//! unacknowledged, torn append. But after a bit flip, acknowledged records may follow it, and the replication layer
+//! must learn that they are gone:
 //!
-//! - *whole batches lie behind the damage*: it may be that (or writes that a power cut has let through out of order);
-//! - *the log ends before an offset below which it had everything*, by its recovery point or by what was committed: it is that. So is a log
-//!   whose directory was taken away.
+//! - *Valid batches follow the corruption*: loss is suspected. A power loss that reordered writes looks the same.
+//! - *The log ends below its recovery point or a committed offset*: loss is certain. So it is if the log's directory
+//!   has disappeared.
 //!
-//! This is written to `.goatq-loss` in the log's directory, durably, *before* anything is cut: the cut takes the evidence away. The note stays over
-//! restarts until somebody was told ([`Log::forget_loss`]).
+//! The loss is recorded durably in `.goatq-loss` in the log's directory *before* the truncation, which destroys the
+//! evidence. The marker survives restarts until the loss has been reported ([`Log::forget_loss`]).
 
 use std::{io, path::Path, sync::Arc};
 
@@ -20,35 +21,36 @@ use crate::{
     segment::cursor::{Cursor, WHOLE_WINDOW},
 };
 
-/// The name of the note.
+/// Name of the loss marker file.
 pub(super) const FILE_NAME: &str = ".goatq-loss";
 const MAX_LEN: usize = 64;
-/// What a note says that knows no offset.
+/// The marker's content for a suspected loss, whose offset is unknown.
 const SUSPECTED: i64 = -1;
-/// How far behind damage a whole batch is looked for: further than batches are long, and a moment's work.
+/// Bytes to search for a valid batch after corrupt data: more than the size of a batch, yet quick to scan.
 const SEARCH: u64 = 8 << 20;
 
-/// A log ends before what it had acknowledged, or may do so.
+/// A certain or suspected loss of acknowledged records at the end of a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Loss {
-    /// It had everything below this offset. `None`: only whole batches were found behind the damage, which may have been acknowledged.
+    /// The log once held everything below this offset. `None` if the loss is only suspected, because valid and possibly
+    /// acknowledged batches followed the corruption.
     pub until: Option<i64>,
 }
 
 impl Loss {
-    /// Both together.
+    /// Merges two losses, keeping the higher offset.
     #[must_use]
     pub fn and(self, other: Loss) -> Loss {
         Loss { until: self.until.max(other.until) }
     }
 
-    /// Writes the note into the directory of a log, durably.
+    /// Writes the marker durably to the log's directory.
     pub(crate) fn write(self, disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         replace_file(disk, &dir.join(FILE_NAME), format!("{}\n", self.until.unwrap_or(SUSPECTED)).as_bytes())
     }
 }
 
-/// What an earlier start has noted. One that cannot be read says that there was something.
+/// Reads the marker left by an earlier startup. An unparsable marker counts as a suspected loss.
 pub(super) fn read(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Loss>> {
     let content = match read_small_file(disk, &dir.join(FILE_NAME), MAX_LEN) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -59,28 +61,29 @@ pub(super) fn read(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Loss>> {
     Ok(Some(Loss { until: offset.filter(|offset| *offset >= 0) }))
 }
 
-/// Notes a loss beside what was noted before. Both together.
+/// Merges a loss with the previously recorded one, then persists and returns the result.
 fn note(disk: &dyn Disk, dir: &Path, before: Option<Loss>, loss: Loss) -> io::Result<Loss> {
     let both = before.map_or(loss, |before| before.and(loss));
     if before == Some(both) {
         return Ok(both);
     }
-    tracing::warn!(dir = %dir.display(), until = ?both.until, "the log ends before what it may have acknowledged");
+    tracing::warn!(dir = %dir.display(), until = ?both.until, "possible data loss: acknowledged records may be missing from the end of the log; marking this replica as \
+     incomplete");
     match both.write(disk, dir) {
-        // No reason not to open the log: this process knows.
+        // Open the log anyway: the loss is still recorded in memory.
         Err(error) if is_refusal(&error) => Ok(both),
         written => written.map(|()| both),
     }
 }
 
 impl Loader<'_> {
-    /// Notes, before anything is cut, what the log is about to lose.
+    /// Records a loss. Must be called before the log is truncated.
     pub(super) fn note_loss(&self, known: &mut Option<Loss>, loss: Loss) -> Result<(), OpenError> {
         *known = Some(note(self.disk(), self.dir(), *known, loss)?);
         Ok(())
     }
 
-    /// Whether there is a whole batch of offsets from `floor` on in a segment behind `position`.
+    /// Returns whether the segment has a valid batch from `position` on, with offsets at or above `floor`.
     pub(super) fn has_batch_behind(
         &self,
         file: Arc<dyn DiskFile>,
@@ -96,15 +99,15 @@ impl Loader<'_> {
 }
 
 impl Log {
-    /// What the log lost without anybody having been told.
+    /// Returns the loss that has not been reported yet, if any.
     pub fn loss(&self) -> Option<Loss> {
         *self.loss.lock()
     }
 
-    /// Notes that the log, which ends before `offset`, had everything below it. Durable when it returns. Blocks.
+    /// Records that the log once held everything below `offset` but now ends before it. Durable on return. Blocks.
     ///
     /// # Errors
-    /// It could not be written down; this process knows.
+    /// Returns an error if the marker cannot be written. The loss is still recorded in memory.
     pub fn note_loss(&self, offset: i64) -> io::Result<()> {
         let mut known = self.loss.lock();
         let loss = Loss { until: Some(offset) };
@@ -113,18 +116,20 @@ impl Log {
         noted.map(drop)
     }
 
-    /// What was committed from `offset` on is given up: somebody has elected a leader without it. Durable when it returns. Blocks.
+    /// Lowers the checkpointed high watermark to `offset`, after an unclean election chose a leader without the later
+    /// committed records. Durable on return. Blocks.
     ///
     /// # Errors
-    /// It could not be written down.
+    /// Returns an error if the checkpoint file cannot be written.
     pub fn give_up_committed(&self, offset: i64) -> io::Result<()> {
         self.checkpoints.lower_high_watermark(&self.name, offset)
     }
 
-    /// Whoever has to know was told of the loss. Durable when it returns. Blocks.
+    /// Clears the loss after it has been reported. Durable on return. Blocks.
     ///
     /// # Errors
-    /// The note could not be removed; the next start tells it again, which takes the replica out of sync once more than needed.
+    /// Returns an error if the marker cannot be removed. The next startup then reports the loss again, which needlessly
+    /// takes the replica out of the ISR once more.
     pub fn forget_loss(&self) -> io::Result<()> {
         let mut known = self.loss.lock();
         if known.take().is_none() {

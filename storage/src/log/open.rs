@@ -1,7 +1,8 @@
-//! Opening a log: what the directory holds, what a crash left half done, and the state that follows.
+//! Opens a log: lists its files, completes operations that a crash interrupted, and builds the in-memory state.
 //!
-//! Order: names first (leftovers removed, finished compactions taken over), then the segments ([`super::recovery`]), then what is
-//! derived from them, epochs and producers ([`super::replay`]). All of it can be interrupted and repeated.
+//! First, leftover files are removed and pending compaction swaps are completed. Then the segments are recovered
+//! ([`super::recovery`]), and finally leader epochs and producer state are derived from them ([`super::replay`]). Every
+//! step can be interrupted and repeated.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -29,7 +30,7 @@ use crate::{
     },
 };
 
-/// What the directory of a log holds.
+/// The live files in a log's directory.
 #[derive(Debug, Default)]
 pub(super) struct Inventory {
     /// Lengths of the `.log` files by base offset.
@@ -38,26 +39,26 @@ pub(super) struct Inventory {
     pub(super) txns: BTreeSet<i64>,
     /// Offsets of producer snapshots.
     pub(super) snapshots: BTreeSet<i64>,
-    /// What earlier starts could not keep, and nobody was told of.
+    /// A loss that an earlier startup recorded and that has not been reported yet.
     pub(super) loss: Option<Loss>,
 }
 
-/// What the directory of a log lists.
+/// The parsed listing of a log's directory.
 #[derive(Debug, Default)]
 struct Names {
     /// Files of the log, with their lengths.
     files: Vec<(FileName, u64)>,
-    /// There is a note of a loss.
+    /// The directory contains a loss marker.
     has_loss: bool,
 }
 
-/// Files to be synced before anybody hears of a log.
+/// Files that must be synced before the log is exposed.
 pub(crate) type Unsynced = Vec<Arc<dyn DiskFile>>;
 
-/// What whoever opens a log has found out about it already, since the process started.
+/// Facts about a log that the caller has already established since startup.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Known {
-    /// `partition.metadata` names the topic's id.
+    /// `partition.metadata` holds the expected topic ID.
     pub(crate) topic_id: bool,
     /// Base offsets of segments whose `.log` file was synced.
     pub(crate) synced: BTreeSet<i64>,
@@ -80,7 +81,7 @@ impl Loader<'_> {
         &self.options.dir
     }
 
-    /// A segment of this log.
+    /// Creates the handle for a segment of this log.
     pub(super) fn segment(&self, inventory: &Inventory, base_offset: i64, len: u64) -> Arc<Segment> {
         let segment = Segment::new(&self.resources.files, self.dir(), base_offset, len, Suffix::None);
         if inventory.txns.contains(&base_offset) {
@@ -89,7 +90,7 @@ impl Loader<'_> {
         Arc::new(segment)
     }
 
-    /// The files in the directory; `None` when there is no directory.
+    /// Lists the log's files. Returns `None` if the directory does not exist.
     fn names(&self) -> Result<Option<Names>, OpenError> {
         let entries = match self.disk().list(self.dir()) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -101,7 +102,7 @@ impl Loader<'_> {
         Ok(Some(Names { files, has_loss }))
     }
 
-    /// Makes the directory when it is missing, and sees to it that it belongs to the topic. What is in it.
+    /// Creates the directory if it is missing, verifies or writes its topic ID, and returns its listing.
     fn make_dir(&self, known: &Known) -> Result<Names, OpenError> {
         let names = self.names()?;
         if names.is_none() {
@@ -116,7 +117,7 @@ impl Loader<'_> {
         Ok(names.unwrap_or_default())
     }
 
-    /// Removes leftovers among what the directory holds, and takes over what compaction had finished.
+    /// Removes leftover files, completes pending compaction swaps, and returns the live files.
     fn inventory(&self, Names { files: mut names, has_loss }: Names) -> Result<Inventory, OpenError> {
         let found = names.len();
         let leftover = |name: &FileName| matches!(name.suffix, Suffix::Deleted | Suffix::Cleaned | Suffix::Tmp);
@@ -128,7 +129,7 @@ impl Loader<'_> {
             names.iter().map(|(name, _)| *name).filter(|name| name.suffix == Suffix::Swap).collect();
         let complete: BTreeSet<i64> =
             swaps.iter().filter(|name| name.kind == FileKind::Log).map(|name| name.base_offset).collect();
-        // Without its log the index of a swap is worth nothing.
+        // A `.swap` index is useless without its `.log` file.
         for name in swaps.into_iter().filter(|name| !complete.contains(&name.base_offset)) {
             self.remove(name)?;
             names.retain(|(other, _)| *other != name);
@@ -170,8 +171,8 @@ impl Loader<'_> {
         Ok(true)
     }
 
-    /// A compaction had written its result and died before it had replaced the segments: finishes that. The result holds
-    /// everything of the segments between its first and last offset.
+    /// Completes a swap that was interrupted after compaction had written its result. The result replaces all segments
+    /// between its first and last offset.
     fn take_over(&self, base_offset: i64) -> Result<(), OpenError> {
         let swap = |kind| FileName { base_offset, kind, suffix: Suffix::Swap };
         let file = self.disk().open(&self.dir().join(swap(FileKind::Log).to_string()), OpenMode::Read)?;
@@ -190,13 +191,13 @@ impl Loader<'_> {
     }
 }
 
-/// Segments in recycled files, by base offset.
+/// Returns the base offsets of the segments in recycled files.
 fn recycled_segments(names: &[(FileName, u64)]) -> Vec<i64> {
     let recycled = names.iter().filter(|(name, _)| name.suffix == Suffix::Recycled && name.kind == FileKind::Log);
     recycled.map(|(name, _)| name.base_offset).collect()
 }
 
-/// Opens a log: the state to begin with, and what has to be synced before anybody may hear of it.
+/// Loads a log. Returns its initial state, the files to sync before exposing it, and any detected loss.
 pub(super) fn load(
     resources: &Arc<LogResources>,
     options: OpenOptions,

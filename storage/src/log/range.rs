@@ -1,4 +1,4 @@
-//! A part of a segment's file, to be sent as it is.
+//! A range of a segment file, for zero-copy sends.
 
 use std::{fmt, io, os::fd::BorrowedFd, sync::Arc};
 
@@ -22,53 +22,53 @@ impl fmt::Debug for FileRange {
 }
 
 impl FileRange {
-    /// `len` bytes of a file, from `position` on.
+    /// Creates a range of `len` bytes starting at `position`.
     pub fn new(file: Arc<dyn DiskFile>, position: u64, len: u64) -> FileRange {
         FileRange { file, position, len }
     }
 
-    /// Bytes left.
+    /// Returns the number of bytes remaining.
     pub fn len(&self) -> u64 {
         self.len
     }
 
-    /// Whether none are left.
+    /// Returns whether no bytes remain.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// Where the range begins in its file.
+    /// Returns the file position at which the range starts.
     pub fn position(&self) -> u64 {
         self.position
     }
 
-    /// The file's descriptor, for sendfile; `None` where there is none.
+    /// Returns the file descriptor for sendfile, if there is one.
     pub fn as_fd(&self) -> Option<BorrowedFd<'_>> {
         self.file.as_fd()
     }
 
-    /// The first `most` bytes, or all.
+    /// Returns a prefix of at most `max_bytes`.
     #[must_use]
     pub fn first(&self, most: u64) -> FileRange {
         FileRange { len: self.len.min(most), ..self.clone() }
     }
 
-    /// Takes bytes off the front, at most all.
+    /// Removes up to `bytes` bytes from the front.
     pub fn advance(&mut self, bytes: u64) {
         let bytes = bytes.min(self.len);
         self.position += bytes;
         self.len -= bytes;
     }
 
-    /// Whether all of it is in memory at this moment, as far as that can be known.
+    /// Returns whether the whole range is currently known to be in the page cache.
     pub fn is_cached(&self) -> bool {
         self.file.is_cached(self.position, self.len)
     }
 
-    /// Appends the bytes to `buffer` if all are in memory; whether it did. Never waits.
+    /// Appends the bytes to `buffer` if all are in the page cache, and returns whether it did. Never blocks.
     ///
     /// # Errors
-    /// When the file cannot be read.
+    /// Returns an error if the file cannot be read.
     pub fn copy_cached(&self, buffer: &mut Vec<u8>) -> io::Result<bool> {
         let before = buffer.len();
         let len = usize::try_from(self.len).map_err(io::Error::other)?;
@@ -79,10 +79,10 @@ impl FileRange {
         Ok(copied == len)
     }
 
-    /// The bytes, read without blocking the caller, unchecked.
+    /// Reads the bytes without blocking the caller. Does not verify CRCs.
     ///
     /// # Errors
-    /// When the file cannot be read, or has become shorter.
+    /// Returns an error if the file cannot be read or has been truncated.
     pub async fn load(self) -> io::Result<Bytes> {
         let len = usize::try_from(self.len).map_err(io::Error::other)?;
         let bytes = self.file.read(self.position, len).await?;

@@ -1,4 +1,5 @@
-//! Reads by offset: which segment, which bounds. The bytes come from the tail in memory or from [`super::slice`].
+//! Plans reads by offset: selects the segment and the bounds. The data comes from the tail cache or from
+//! [`super::slice`].
 
 use std::sync::{Arc, atomic::Ordering};
 
@@ -43,7 +44,7 @@ impl Log {
         Ok(LogSlice::disk(self.pending(&state, range)))
     }
 
-    /// A read from the disk, planned anew.
+    /// Replans a disk read against the current segments.
     pub(super) fn plan_disk_read(self: Arc<Self>, range: Range) -> Result<Pending, ReadError> {
         let state = self.state.lock();
         check_range(&state, range.offset)?;
@@ -55,8 +56,8 @@ impl Log {
         Pending { log: self.clone(), range, place: place(state, segment), cold: false }
     }
 
-    /// Where a read at an offset goes on that found nothing in a segment: in the one behind it, or, when compaction has replaced it
-    /// meanwhile, in what is there now.
+    /// Returns the segment in which to continue a read that found nothing in `segment`: the next one or, if compaction
+    /// has replaced `segment`, the one that now covers `offset`.
     pub(super) fn segment_behind(&self, segment: &Arc<Segment>, offset: i64) -> Option<Place> {
         let state = self.state.lock();
         let live = state.segments().any(|live| Arc::ptr_eq(live, segment));

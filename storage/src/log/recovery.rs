@@ -1,15 +1,15 @@
-//! Recovery of segments: finds the end of the log and repairs the indexes of what is not proven.
+//! Segment recovery: finds the log end and rebuilds the indexes of uncheckpointed data.
 //!
-//! - After a clean shutdown only the last segment is looked at, behind the last entry of its index.
-//! - Otherwise the scan begins at the recovery point. What lies before it was synced and checkpointed; of what lies behind it the
-//!   CRC-valid prefix is kept, and the rest, later segments included, was never acknowledged and is cut off.
-//! - Damage before the recovery point is bit rot: it stays where it is, readers of it get an error, and what lies behind it is kept.
-//!   The same goes for everything when the recovery point is not known.
+//! - After a clean shutdown, only the last segment is scanned, from its last index entry.
+//! - Otherwise the scan starts at the recovery point. Data before it was synced and checkpointed. After it, the prefix
+//!   with valid CRCs is kept. The remainder, including later segments, was never acknowledged and is truncated.
+//! - Corruption before the recovery point is bit rot. It is left in place, reading it returns an error, and the data
+//!   after it is kept. If the recovery point is unknown, all corruption is treated this way.
 //!
-//! Where that cuts off more than an append that nobody was told of, it is noted first ([`super::loss`]).
+//! If the truncation may remove more than an unacknowledged append, the loss is recorded first ([`super::loss`]).
 //!
-//! What is kept is synced before anybody hears of it, unless it is proven; what has to be is collected in [`Syncs`], so that the files of
-//! many logs can be synced together.
+//! Recovered data that is not checkpointed must be synced before the log is exposed. [`Syncs`] collects those files, so
+//! that many logs can be synced together.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -41,64 +41,64 @@ use crate::{
     },
 };
 
-/// About so many entries of an index are compared with the batches that they name.
+/// Approximate number of index entries to verify against their batches.
 const PROBES: u64 = 4;
 
-/// What recovery leaves to be synced.
+/// The syncs that recovery leaves to its caller.
 #[derive(Debug, Default)]
 pub(super) struct Syncs {
-    /// Before anybody hears of what was found.
+    /// Files to sync before the log is exposed.
     pub(super) files: Unsynced,
-    /// Nothing was found that is not proven, so the growing segment was not synced, wherever a killed process, or this start, has cut
-    /// it: that is due before anything new counts.
+    /// Recovery found only checkpointed data and so did not sync the active segment, although a killed process or this
+    /// recovery may have truncated it. It must be synced before new data is acknowledged.
     pub(super) unsettled: bool,
 }
 
-/// The segments of a log, whole once [`Syncs::files`] are synced.
+/// The recovered segments of a log. They are durable once [`Syncs::files`] are synced.
 #[derive(Debug)]
 pub(super) struct Recovered {
     pub(super) sealed: BTreeMap<i64, Arc<Segment>>,
     pub(super) writer: SegmentWriter,
     pub(super) end: i64,
     pub(super) epochs: Epochs,
-    /// Sealed segments whose indexes were built again.
+    /// Sealed segments whose indexes were rebuilt.
     pub(super) unproven: Vec<Arc<Segment>>,
-    /// Bytes that the scan looked at.
+    /// The number of bytes scanned.
     pub(super) unproven_bytes: u64,
     pub(super) syncs: Syncs,
-    /// What could not be kept.
+    /// The data loss detected, if any.
     pub(super) loss: Option<Loss>,
 }
 
-/// How much of a segment is believed.
+/// How much of a segment recovery trusts.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Trust {
-    /// Index entries below are believed, batches below are not checked against their CRC.
+    /// Below this offset, index entries are trusted and batch CRCs are not verified.
     pub(super) below: i64,
-    /// Damage from here on is the end of the log; before it, it is skipped.
+    /// Corruption at or after this offset ends the log. Earlier corruption is skipped.
     pub(super) cut_from: i64,
 }
 
-/// A segment after its scan.
+/// The result of scanning a segment.
 #[derive(Debug)]
 pub(super) struct Scanned {
     pub(super) writer: SegmentWriter,
-    /// Behind its last batch.
+    /// The offset after the last batch.
     pub(super) end: i64,
-    /// The file was cut: nothing behind it counts.
+    /// The scan stopped at corruption that ends the log. Everything after it is discarded.
     cut: bool,
-    /// Bytes at the end of the file that are no batches but must be kept.
+    /// The file ends in corrupt bytes that must be kept.
     damaged_tail: bool,
-    /// The index files hold less than they did, or than the recovery point covers.
+    /// The index files were truncated, or lack entries below the recovery point.
     reindexed: bool,
     scanned_bytes: u64,
 }
 
-/// The beginnings of both indexes of a segment, as far as they belong together.
+/// Mutually consistent prefixes of a segment's offset index and time index.
 type Believed = (Prefix<OffsetEntry>, Prefix<TimeEntry>);
 
 impl Loader<'_> {
-    /// Whether everything below an offset is on the disk, without another sync.
+    /// Returns whether everything below `end` is known to be durable without another sync.
     fn proves(&self, end: i64) -> bool {
         self.options.clean || self.options.recovery_point.is_some_and(|point| point >= end)
     }
@@ -111,12 +111,12 @@ impl Loader<'_> {
         }
     }
 
-    /// Looks at a segment from where its index can be believed, and builds the rest of the index again, in memory: the files hold
-    /// what is believed.
+    /// Scans a segment from its last trusted index entry and rebuilds the remaining entries in memory. The index files
+    /// keep only the trusted ones.
     pub(super) fn scan(&self, segment: Arc<Segment>, trust: Trust, epochs: &mut Epochs) -> Result<Scanned, OpenError> {
         let (len, base_offset) = (segment.size(), segment.base_offset);
         let file = segment.log.get()?;
-        // A few bytes here and there, else each look at them would read a window ahead.
+        // The probes are small and scattered, and each would otherwise trigger kernel read-ahead.
         file.no_read_ahead();
         let (mut writer, index_cut) = self.resume(segment, trust.below)?;
         let (start, entries) = (writer.size(), writer.offset_entries());
@@ -140,13 +140,14 @@ impl Loader<'_> {
                 Err(error @ WalkError::Invalid { .. }) => error,
             };
             cursor.rewind(position, floor);
-            // Whatever is proven was batches.
+            // Zeros can be padding only past the checkpointed data.
             writer.filled_up = floor >= trust.below && block_on(cursor.is_filled_up(BLOCK))?;
             if writer.filled_up {
                 break;
             }
             let path = writer.segment.log.path();
-            tracing::warn!(path = %path.display(), offset = floor, %error, "the log is damaged here");
+            tracing::warn!(path = %path.display(), offset = floor, %error, "recovery found a corrupt or incomplete batch; truncating the log there if it is past the recovery \
+             point, otherwise skipping it");
             scanned.cut = floor >= trust.cut_from;
             if scanned.cut {
                 break;
@@ -162,8 +163,8 @@ impl Loader<'_> {
         Ok(Scanned { writer, end: cursor.floor(), cut, damaged_tail, reindexed, scanned_bytes })
     }
 
-    /// A writer that stands before the batch of the last index entry that can be believed; at the begin when there is none. What
-    /// the index files hold behind it is cut off. Whether there was anything.
+    /// Returns a writer positioned before the batch of the last trusted index entry, or at the segment start if there
+    /// is none. Truncates the index files after that entry, and also returns whether this removed anything.
     fn resume(&self, segment: Arc<Segment>, below: i64) -> Result<(SegmentWriter, bool), OpenError> {
         let interval = self.options.config.index_interval_bytes;
         let resumed = self.believed(&segment, below)?;
@@ -184,8 +185,8 @@ impl Loader<'_> {
         Ok((writer, cut))
     }
 
-    /// The beginnings of both indexes that belong together and can be believed. A few entries are looked at; all of them only
-    /// where these do not fit the batches.
+    /// Returns the trusted, mutually consistent prefixes of both indexes. Samples a few entries, and reads all of them
+    /// only if the samples do not match the batches.
     fn believed(&self, segment: &Arc<Segment>, below: i64) -> Result<Option<Believed>, OpenError> {
         let base = segment.base_offset;
         let (Some(offsets), Some(times)) = (existing(&segment.offset_index)?, existing(&segment.time_index)?) else {
@@ -210,8 +211,9 @@ impl Loader<'_> {
         Ok(fits.then_some((offsets_all, times)))
     }
 
-    /// Whether offset entries name batches, and none of these is newer than the last time entry says: the last one and some
-    /// before it, back to what the time entry speaks of. Where timestamps do not grow that may be far.
+    /// Returns whether sampled offset index entries point to batches, none of them newer than the last time index
+    /// entry. Samples the last entry and several earlier ones, because the last time entry can be far back if
+    /// timestamps do not increase.
     fn fits(
         &self,
         segment: &Arc<Segment>,
@@ -228,7 +230,7 @@ impl Loader<'_> {
             let mut cursor = Cursor::new(log.clone(), segment.base_offset, position, segment.size(), BATCH_HEADER_LEN);
             let Ok(Some(found)) = block_on(cursor.next()) else { return Ok(false) };
             let named = found.header.last_offset() == segment.base_offset + i64::from(entry.relative_offset);
-            // Batches with timestamps call for time entries: without any, the time index was lost.
+            // Batches with timestamps require time index entries. If there are none, the time index was lost.
             if !named || found.header.max_timestamp > newest {
                 return Ok(false);
             }
@@ -236,7 +238,7 @@ impl Loader<'_> {
         Ok(true)
     }
 
-    /// Whether there is anything in a segment that is about to be dropped.
+    /// Returns whether a segment that is about to be deleted contains a valid batch.
     fn has_batches(&self, inventory: &Inventory, base_offset: i64) -> Result<bool, OpenError> {
         let file = self.segment(inventory, base_offset, 0).log.get()?;
         self.has_batch_behind(file, base_offset, 0, base_offset)
@@ -251,7 +253,7 @@ impl Loader<'_> {
         Ok(())
     }
 
-    /// Makes the first, empty segment of a log.
+    /// Creates the first, empty segment of a log.
     fn begin_at(&self, base_offset: i64) -> Result<SegmentWriter, OpenError> {
         let segment = self.segment(&Inventory::default(), base_offset, 0);
         segment.log.get_or_create()?.truncate(0)?;
@@ -260,7 +262,7 @@ impl Loader<'_> {
     }
 }
 
-/// The file of an index, if there is one.
+/// Opens an index file, if it exists.
 fn existing(slot: &Arc<FileSlot>) -> Result<Option<Arc<dyn DiskFile>>, OpenError> {
     match slot.get() {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
@@ -287,7 +289,7 @@ struct Trusted {
     damaged_tail: bool,
 }
 
-/// The next batch, with its CRC checked if it reaches beyond what is believed.
+/// Returns the next batch, verifying its CRC if it extends past the trusted offset.
 async fn next_checked(
     cursor: &mut Cursor,
     trusted_below: i64,
@@ -299,28 +301,29 @@ async fn next_checked(
     Ok(Some(found))
 }
 
-/// The segments from the first one that has to be looked at.
+/// Returns the base offset of the first segment that must be scanned.
 fn first_touched(loader: &Loader<'_>, inventory: &Inventory) -> Option<i64> {
     let segments = &inventory.segments;
     match (loader.options.clean, loader.options.recovery_point) {
         (true, _) => segments.keys().next_back().copied(),
         (false, Some(point)) => {
-            // One that ends at the point may have been cut to its length since.
+            // Include a segment that ends exactly at the recovery point: it may have been trimmed since.
             segments.range(..point).next_back().or_else(|| segments.iter().next()).map(|(base, _)| *base)
         }
         (false, None) => segments.keys().next().copied(),
     }
 }
 
-/// Whether a segment is what comes behind `end`; if not, what was between them never got to the disk.
+/// Returns whether the segment at `base_offset` continues the log at `end`. If not, the data in between never reached
+/// the disk.
 fn follows(loader: &Loader<'_>, base_offset: i64, end: i64) -> bool {
     let Some(point) = loader.options.recovery_point else { return true };
-    // A roll leaves a gap only when offsets jump by more than a segment can express.
+    // A roll leaves a gap only if offsets jump by more than a relative offset can represent.
     let gap = base_offset.saturating_sub(end);
     loader.options.clean || base_offset <= point || gap == 0 || gap > i64::from(i32::MAX)
 }
 
-/// Brings the segments of a directory in order.
+/// Recovers the segments of a log.
 pub(super) fn recover(loader: &Loader<'_>, inventory: &mut Inventory, known: &Known) -> Result<Recovered, OpenError> {
     let mut epochs = read_epochs(loader, inventory)?;
     let mut kept = Kept { loss: inventory.loss, ..Kept::default() };
@@ -346,7 +349,7 @@ pub(super) fn recover(loader: &Loader<'_>, inventory: &mut Inventory, known: &Kn
                 loader.note_loss(&mut kept.loss, Loss::default())?;
             }
             for (base, _) in rest[index..].iter().rev() {
-                tracing::warn!(dir = %loader.dir().display(), base, "a segment behind the end of the log is dropped");
+                tracing::warn!(dir = %loader.dir().display(), base, "deleting segment past the recovered log end offset");
                 loader.drop_segment(inventory, *base)?;
             }
             kept.renamed = true;
@@ -359,14 +362,14 @@ pub(super) fn recover(loader: &Loader<'_>, inventory: &mut Inventory, known: &Kn
         kept.unproven_bytes += scanned.scanned_bytes;
         last = Some(scanned);
     }
-    let Some(last) = last else { return Err(std::io::Error::other("no segment was looked at").into()) };
+    let Some(last) = last else { return Err(std::io::Error::other("recovery scanned no segment").into()) };
     let end = end_of_log(loader, last, known, &mut kept)?;
     finish(loader, kept, end, epochs)
 }
 
-/// The epochs in their file, also those behind the recovery point: a checkpoint writes them once their batches are synced, and a
-/// truncation takes them out before it touches a batch. The batches alone do not say where an epoch began when compaction or
-/// retention took its first ones.
+/// Loads the leader epoch file, including entries past the recovery point. Those are safe: a checkpoint writes them
+/// only after syncing their batches, and a truncation removes them before touching a batch. The batches alone do not
+/// show where an epoch started once compaction or retention has removed its first ones.
 fn read_epochs(loader: &Loader<'_>, inventory: &Inventory) -> Result<Epochs, OpenError> {
     match files::read_epochs(loader.disk(), loader.dir())? {
         Some(known) => Ok(known),
@@ -374,17 +377,17 @@ fn read_epochs(loader: &Loader<'_>, inventory: &Inventory) -> Result<Epochs, Ope
     }
 }
 
-/// What is kept of a log, but for its growing segment.
+/// The recovered parts of a log, excluding its active segment.
 #[derive(Debug, Default)]
 struct Kept {
     sealed: BTreeMap<i64, Arc<Segment>>,
     unproven: Vec<Arc<Segment>>,
     unproven_bytes: u64,
-    /// To be synced.
+    /// Files to sync.
     files: Vec<Arc<dyn DiskFile>>,
-    /// Files came or went that the directory may not know durably.
+    /// Files were created or removed, so the directory needs a sync.
     renamed: bool,
-    /// What could not be kept.
+    /// The data loss detected, if any.
     loss: Option<Loss>,
 }
 
@@ -394,7 +397,7 @@ impl Kept {
         writer.trim()?;
         writer.seal()?;
         if scanned.damaged_tail {
-            // Who reads there is to meet the damage, and not to be led past it.
+            // Keep the corrupt bytes in range, so that readers get an error instead of silently skipping them.
             writer.segment.set_size(writer.segment.log.get()?.len()?);
         }
         self.files.extend(writer.segment.files()?);
@@ -404,8 +407,8 @@ impl Kept {
     }
 }
 
-/// Cuts off what is not part of the last segment. A tail that is damaged though it was proven is kept, and appends go to
-/// another segment behind all that was ever acknowledged.
+/// Truncates invalid data from the last segment. A corrupt tail below the recovery point is kept instead, and appends
+/// continue in a new segment above all acknowledged offsets.
 fn end_of_log(
     loader: &Loader<'_>,
     mut last: Scanned,
@@ -419,7 +422,7 @@ fn end_of_log(
     }
     let segment = last.writer.segment.clone();
     let (file, size) = (segment.log.get()?, last.writer.size());
-    // Zeros in the last block may stay: the next write begins there.
+    // Zero padding in the last block can stay, because the next write starts there.
     let longer = !last.writer.filled_up && file.len()? != size;
     if longer {
         if loader.has_batch_behind(file.clone(), segment.base_offset, size, last.end)? {
@@ -446,7 +449,8 @@ fn finish(
     let start = loader.options.log_start_offset;
     let known = epochs.entries().len();
     if end < start {
-        // All that is left lies below the start: the log goes on there, and nobody knows in which epoch what is missing before it was written.
+        // All remaining data is below the log start offset, so restart the log there. The epochs of the missing records
+        // before it are unknown.
         for segment in kept.sealed.values().rev().chain(std::iter::once(&writer.segment)) {
             segment.remove()?;
         }
@@ -466,7 +470,7 @@ fn finish(
     if news && writer.size() == 0 {
         kept.files.push(writer.segment.log.get()?);
     }
-    // A checkpoint behind the begin of the segment has synced the names of its files, as does a clean end.
+    // A clean shutdown, or a checkpoint above the segment's base offset, has already synced its directory entries.
     let point = loader.options.recovery_point;
     let named = loader.options.clean || point.is_some_and(|point| point > writer.segment.base_offset);
     if kept.renamed || !named {

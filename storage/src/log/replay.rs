@@ -1,4 +1,4 @@
-//! What is derived from the batches of a log: its producers, and its epochs when their file is lost.
+//! Rebuilds the state that derives from a log's batches: producer state, and leader epochs if their file is lost.
 
 use std::sync::Arc;
 
@@ -26,10 +26,10 @@ use crate::{
     },
 };
 
-/// Puts the producers of a newly opened log together: from a snapshot, and the batches behind it.
+/// Rebuilds the producer state of a newly opened log from a snapshot and the batches after it.
 ///
-/// Every snapshot up to the end of the log is true: one that speaks of records that a crash took is removed before anything else
-/// is appended. But the transaction indexes are only proven up to the recovery point, so they are built again from there.
+/// Every snapshot up to the log end is valid, because one that covers records lost in a crash is removed before the
+/// next append. The transaction indexes are durable only up to the recovery point, so they are rebuilt from there.
 pub(super) fn rebuild_producers(loader: &Loader<'_>, state: &mut State) -> Result<(), OpenError> {
     let (dir, end) = (loader.dir(), state.end);
     let first = state.segments().next().map_or(end, |segment| segment.base_offset);
@@ -39,22 +39,22 @@ pub(super) fn rebuild_producers(loader: &Loader<'_>, state: &mut State) -> Resul
         (false, None) => first,
     };
     let proven = proven.max(first);
-    // One that is left from an earlier growth must not be found when the log has grown past it again.
+    // Remove snapshots past the log end, or they would look valid once the log grows past them again.
     if files::remove_snapshots(loader.disk(), dir, &mut state.snapshots, |offset| offset > end)? {
         loader.disk().sync_dir(dir)?;
     }
     let (from, mut producers) = load_snapshot(loader.disk(), dir, state, first, proven)?;
-    // Not those of the batches behind it: their records may be old and their producers about to try again.
+    // Expire before the replay: producers of later batches may have old timestamps and still be about to retry.
     producers.expire(loader.now_ms, loader.options.config.producer_id_expiration_ms);
     if from > proven {
-        // Only a snapshot knows the producers whose records were deleted; only the batches know the transactions.
+        // Only the snapshot has the producers whose records were deleted, and only the batches have the transactions.
         replay(loader.resources, state, first, proven)?;
         state.producers = producers;
         replay(loader.resources, state, from, i64::MAX)?;
     } else {
         state.producers = producers;
-        // Behind what is proven there may be entries for records that a crash took. What is proven stays as it is: nothing would
-        // sync it again.
+        // Past the recovery point, the transaction index may have entries for records lost in a crash. Leave
+        // checkpointed entries untouched, because nothing would sync them again.
         replay(loader.resources, state, from, proven)?;
     }
     if loader.options.clean && from == end {
@@ -63,8 +63,9 @@ pub(super) fn rebuild_producers(loader: &Loader<'_>, state: &mut State) -> Resul
     Ok(())
 }
 
-/// The snapshot to begin with, and its offset: the newest one from the begin of the log to what is proven, or else the next one
-/// behind that. One from before the begin does not know what was deleted since, so it comes last. No producers when there is none.
+/// Loads the snapshot to start from and returns it with its offset. Prefers the newest one in `first..=checkpointed`,
+/// then the next one above that range. A snapshot below `first` is the last resort, because it misses the records
+/// deleted since. Returns empty state if there is none.
 pub(super) fn load_snapshot(
     disk: &dyn Disk,
     dir: &std::path::Path,
@@ -85,8 +86,8 @@ pub(super) fn load_snapshot(
     Ok((first, ProducerState::default()))
 }
 
-/// Takes the batches from `from` on into the producers. Aborted transactions whose markers are at or behind `noted` are noted
-/// in the transaction indexes anew.
+/// Applies the batches from offset `from` on to the producer state. Rewrites the transaction index entries whose abort
+/// markers are at or after `reindex_from`.
 pub(super) fn replay(
     resources: &Arc<LogResources>,
     state: &mut State,
@@ -150,7 +151,7 @@ fn replay_segment(
     }
 }
 
-/// The end of a transaction. A damaged one tells nothing, a disk that does not answer is an error.
+/// Loads a transaction marker. Returns `None` if it is corrupt, and an error if the read fails.
 async fn load_marker(cursor: &mut Cursor, found: &Found) -> std::io::Result<Option<EndMarker>> {
     match cursor.load(found).await {
         Ok(bytes) => Ok(Batch::parse(bytes).ok().and_then(|batch| end_marker(&batch))),
@@ -166,7 +167,7 @@ fn as_io(error: ReadError) -> std::io::Error {
     }
 }
 
-/// Drops the entries of a transaction index from an offset on, and whatever is damaged.
+/// Truncates a transaction index at the first entry that is corrupt or whose marker is at or after `from`.
 fn cut_txns(segment: &Segment, from: i64) -> Result<(), std::io::Error> {
     if !segment.has_txns() {
         return Ok(());
@@ -192,7 +193,7 @@ fn cut_txns(segment: &Segment, from: i64) -> Result<(), std::io::Error> {
     Ok(())
 }
 
-/// The epochs of all batches. Segments that begin in one epoch and whose successor begins in the same hold nothing new.
+/// Rebuilds the leader epochs from the batches. Skips a segment if the next one starts in the same epoch.
 pub(super) fn rebuild_epochs(loader: &Loader<'_>, inventory: &Inventory) -> Result<Epochs, OpenError> {
     let segments: Vec<(i64, u64)> = inventory.segments.iter().map(|(base, len)| (*base, *len)).collect();
     let cursor = |(base, len): (i64, u64)| -> Result<Cursor, OpenError> {

@@ -1,4 +1,4 @@
-//! What makes a log shorter at its front: retention by time and size, DeleteRecords, and the removal of files after a while.
+//! Deletes from the start of a log: retention by time and size, DeleteRecords, and the delayed removal of files.
 
 use std::{collections::VecDeque, io, sync::Arc};
 
@@ -14,10 +14,10 @@ use crate::{
     segment::{Segment, reader::View, writer::Addition},
 };
 
-/// A log as retention sees it.
+/// A snapshot of the log state that retention needs.
 struct Survey {
     config: Arc<LogConfig>,
-    /// All segments with their ends, the growing one last.
+    /// All segments with their end offsets. The last one is active.
     segments: Vec<(Arc<Segment>, i64)>,
     start: i64,
     end: i64,
@@ -29,7 +29,7 @@ struct Survey {
 }
 
 impl Survey {
-    /// How many segments may go, from the oldest on.
+    /// Returns how many of the oldest segments can be deleted.
     fn expired(&self, log: &Log, now_ms: i64, high_watermark: i64) -> Result<usize, LogError> {
         let mut excess =
             i64::try_from(self.size).unwrap_or(i64::MAX).saturating_sub(self.config.retention_bytes.max(0));
@@ -61,9 +61,9 @@ impl Survey {
 }
 
 impl Log {
-    /// Makes everything below `offset` unreadable (DeleteRecords, or what the leader says); segments go with the next
-    /// [`Self::retain`]. The log start offset after it. Not remembered over a restart before the directory has written its
-    /// checkpoint.
+    /// Advances the log start offset, for DeleteRecords or to follow the leader, and returns the resulting value. The
+    /// next [`Self::retain`] deletes the segments below it. The change survives a restart only once the directory has
+    /// written its checkpoint.
     pub fn advance_start_offset(&self, offset: i64, high_watermark: i64) -> Result<i64, LogError> {
         let mut state = self.state.lock();
         self.writable(&state)?;
@@ -79,7 +79,7 @@ impl Log {
         Ok(state.start)
     }
 
-    /// Removes segments that retention by time, size or start offset allows to go, none at or above the high watermark. Segments
+    /// Deletes segments past the retention time or size or below the log start, up to the high watermark. Segments
     /// whose records carry no timestamps age from their last append. Blocks.
     pub fn retain(&self, now_ms: i64, high_watermark: i64) -> Result<Retained, LogError> {
         // This may scan segments, so it first runs without the structure lock. The second run reports any error.
@@ -93,8 +93,9 @@ impl Log {
         Ok(self.try_retain(now_ms, high_watermark, true)?.unwrap_or_default())
     }
 
-    /// `None` when a checkpoint is due first: what is known of producers must outlive their records, so there has to be a durable
-    /// snapshot from behind the segments that go. After one, segments that it does not cover stay.
+    /// Deletes expired segments, or returns `None` if a checkpoint is needed first. Producer state must outlive the
+    /// records, so a durable snapshot has to cover the deleted segments. If `checkpointed` is set, segments that are
+    /// still not covered are kept.
     fn try_retain(&self, now_ms: i64, high_watermark: i64, checkpointed: bool) -> Result<Option<Retained>, LogError> {
         let _structure = self.structure.lock();
         let survey = self.survey()?;
@@ -133,7 +134,7 @@ impl Log {
         })
     }
 
-    /// Begins a new segment so that the growing one grows no more. False when something was appended since the log ended at `end`.
+    /// Rolls the active segment. Returns false, without rolling, if the log end offset is no longer `end`.
     fn roll_at(&self, end: i64, now_ms: i64) -> Result<bool, LogError> {
         let mut state = self.state.lock();
         if state.end != end {
@@ -150,13 +151,13 @@ impl Log {
         Ok(true)
     }
 
-    /// Takes the oldest segment out of the log. Durable before the next one goes, so that a crash leaves no gap.
+    /// Removes the oldest segment from the log. Each removal is durable before the next, so that a crash leaves no gap.
     fn remove_oldest(&self, segment: &Arc<Segment>, now_ms: i64) -> Result<(), LogError> {
         let disk = self.resources.disk();
         self.remove_doomed_of(std::iter::once(segment.base_offset))?;
         let renamed = segment.rename_deleted(&self.dir).and_then(|()| disk.sync_dir(&self.dir));
         renamed.map_err(|error| match is_out_of_descriptors(&error) {
-            // It is renamed and still there: the next run goes on.
+            // The segment is renamed but still part of the log. The next run finishes the removal.
             true => error,
             false => self.poison("removing a segment", error),
         })?;
@@ -166,7 +167,7 @@ impl Log {
         let first = state.segments().next().map_or(state.end, |first| first.base_offset);
         state.start = state.start.max(first);
         state.first_dirty = state.first_dirty.max(state.start);
-        // Not up to the start: that may fall back to here in a crash.
+        // Use the first segment's base offset, because a crash may reset the log start offset to it.
         state.epochs.truncate_start(first);
         self.doom(&mut state, segment.clone(), now_ms);
         self.drop_snapshots(&mut state);
@@ -174,13 +175,14 @@ impl Log {
         Ok(())
     }
 
-    /// Lets the files of a segment, renamed already, go after the delay.
+    /// Schedules the already renamed files of a segment for removal after the delete delay.
     pub(super) fn doom(&self, state: &mut State, segment: Arc<Segment>, now_ms: i64) {
         let due_ms = now_ms.saturating_add(state.config.file_delete_delay_ms);
         state.doomed.push_back(Doomed { due_ms, segment });
     }
 
-    /// Removes the files of segments of these base offsets that wait for their end: others are about to take their names.
+    /// Immediately removes the files pending deletion at these base offsets, because their names are about to be
+    /// reused.
     pub(super) fn remove_doomed_of(&self, base_offsets: impl Iterator<Item = i64>) -> io::Result<()> {
         for base_offset in base_offsets {
             let doomed = std::mem::take(&mut self.state.lock().doomed);
@@ -194,7 +196,8 @@ impl Log {
         Ok(())
     }
 
-    /// Removes files of segments that were removed `file.delete.delay.ms` ago. The number of files. Blocks.
+    /// Removes the files of segments deleted at least `file.delete.delay.ms` ago. Returns the number of files removed.
+    /// Blocks.
     pub fn purge(&self, now_ms: i64) -> Result<usize, LogError> {
         let due: VecDeque<Doomed> = {
             let mut state = self.state.lock();

@@ -1,4 +1,5 @@
-//! Batches that were taken on and are in no file: the very buffers that producers sent, and how they get into their segment.
+//! Runs of staged batches, which are not in any file yet. A run holds the buffers that producers sent and writes them
+//! to its segment.
 
 use std::{
     io::{self, IoSlice},
@@ -15,13 +16,13 @@ use crate::{
     segment::Segment,
 };
 
-/// What is written past the page cache is whole blocks of this length.
+/// The block size of direct writes.
 pub(super) const BLOCK: u64 = ALIGNMENT as u64;
 
-/// What the last block of a segment is filled up with.
+/// Padding for the last block of a segment.
 static ZEROS: [u8; ALIGNMENT] = [0; ALIGNMENT];
 
-/// Bytes that count for all logs of a directory until they are dropped.
+/// Bytes charged to the directory's staged-bytes counter until this is dropped.
 #[derive(Debug)]
 pub(super) struct Held {
     bytes: u64,
@@ -45,7 +46,7 @@ impl Drop for Held {
     }
 }
 
-/// Batches that lie behind each other in a segment.
+/// Staged batches that are contiguous in one segment.
 #[derive(Debug)]
 pub(super) struct Run {
     pub(super) segment: Arc<Segment>,
@@ -53,13 +54,13 @@ pub(super) struct Run {
     pub(super) position: u64,
     pub(super) len: u64,
     pub(super) chunks: Vec<Bytes>,
-    /// The end of the log before it.
+    /// The log end offset before this run was appended.
     pub(super) from: i64,
-    /// It was offered to the journal: nothing is added to it any more.
+    /// The run has been offered to the journal and can no longer be extended.
     pub(super) offered: bool,
-    /// It is in the journal, durably.
+    /// The run is durable in the journal.
     pub(super) framed: bool,
-    /// Some of it is, and in no file: then the journal has to keep it until all of this is written.
+    /// Part of the run is durable only in the journal, which must keep it until the whole run is written.
     pub(super) partly: bool,
     pub(super) held: Held,
 }
@@ -73,7 +74,7 @@ impl Run {
         Arc::ptr_eq(&self.segment, segment) && self.end() == position
     }
 
-    /// The bytes between two positions in it.
+    /// Returns the run's bytes between two segment positions.
     pub(super) fn bytes(&self, from: u64, to: u64) -> Vec<Bytes> {
         let mut at = self.position;
         let mut found = Vec::new();
@@ -90,8 +91,9 @@ impl Run {
         found
     }
 
-    /// Writes it through the page cache. Where the write before went past that, `edge` is what the file has in the block where this
-    /// begins; whole blocks are written then, since the system would have to read them otherwise.
+    /// Writes the run through the page cache. If the previous write was direct, `partial_block` holds the bytes that
+    /// precede the run in its first block. Whole blocks are then written, so that the kernel does not have to read them
+    /// first.
     pub(super) fn write(&self, edge: &[u8]) -> io::Result<()> {
         let fill = if edge.is_empty() { 0 } else { self.end().next_multiple_of(BLOCK) - self.end() };
         let zeros = &ZEROS[..usize::try_from(fill).map_err(io::Error::other)?];
@@ -99,12 +101,12 @@ impl Run {
         write(&*self.file, parts, self.position - edge.len() as u64)
     }
 
-    /// Writes what lies before a position in it through the page cache.
+    /// Writes the part of the run before position `end` through the page cache.
     pub(super) fn write_before(&self, end: u64) -> io::Result<()> {
         write(&*self.file, self.bytes(self.position, end).iter().map(|chunk| &chunk[..]), self.position)
     }
 
-    /// Takes in one that lies behind it. They are framed if both are.
+    /// Appends the directly following run. The result is journaled only if both were.
     fn join(&mut self, mut other: Run) {
         self.len += other.len;
         self.partly |= other.partly || self.framed || other.framed;
@@ -120,7 +122,7 @@ fn write<'a>(file: &dyn DiskFile, parts: impl Iterator<Item = &'a [u8]>, positio
     if slices.is_empty() { Ok(()) } else { file.write_at(&slices, position) }
 }
 
-/// Runs that lie behind each other become one.
+/// Merges contiguous runs.
 pub(super) fn joined(runs: impl IntoIterator<Item = Run>) -> Vec<Run> {
     let mut joined: Vec<Run> = Vec::new();
     for run in runs {

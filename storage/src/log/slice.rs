@@ -1,4 +1,4 @@
-//! What a read found, in memory or still on disk.
+//! The result of a log read, either in memory or still on disk.
 
 use std::{
     io,
@@ -20,13 +20,13 @@ use crate::{
     },
 };
 
-/// How many sequential readers of a log are remembered.
+/// Number of sequential readers per log whose positions are cached.
 const HINTS: usize = 16;
 
-/// Where a reader will go on: offset, content id of the segment's file, position.
+/// A reader's next position: offset, content ID of the segment file, and byte position.
 type Hint = (i64, u64, u64);
 
-/// Where readers that go through the log in order will go on, and the slot that was filled last.
+/// The next positions of sequential readers, and the index of the slot filled last.
 #[derive(Debug, Default)]
 pub(super) struct Hints {
     places: Mutex<(usize, [Option<Hint>; HINTS])>,
@@ -39,7 +39,7 @@ impl Hints {
         found.map(|place| place.2)
     }
 
-    /// Remembers where the reader that was at `from` goes on; its own earlier place is given up.
+    /// Stores the next position of the reader that was at offset `from`, replacing its previous hint.
     fn remember(&self, from: i64, place: Hint) {
         let mut places = self.places.lock();
         let (oldest, slots) = &mut *places;
@@ -56,37 +56,38 @@ impl Hints {
 #[derive(Debug)]
 pub(super) struct Place {
     pub(super) segment: Arc<Segment>,
-    /// Of the growing segment.
+    /// Set for the active segment.
     pub(super) view: Option<View>,
-    /// All its batches are below.
+    /// All of the segment's batches are below this offset.
     pub(super) end_offset: i64,
 }
 
-/// A read of a segment that is still to be done.
+/// A planned segment read that has not run yet.
 #[derive(Debug)]
 pub(super) struct Pending {
     pub(super) log: Arc<Log>,
     pub(super) range: Range,
     pub(super) place: Place,
-    /// Known to be cold: read only when it is its turn, so that readers of old data do not fill the queue of the disk.
+    /// The data is known to be uncached. The read waits for a permit, so that catch-up consumers do not fill the disk
+    /// queue.
     pub(super) cold: bool,
 }
 
-/// Where the bytes of a slice are.
+/// The location of a slice's data.
 #[derive(Debug)]
 pub enum Located {
-    /// Here: chunks as [`LogSlice::load`] gives them.
+    /// In memory, as the chunks that [`LogSlice::load`] would return.
     Memory(Vec<Bytes>),
-    /// In a file that was in the page cache before this read. They were not looked at, as little as Kafka does; the consumer's check
-    /// of the CRCs is the one that counts.
+    /// In a file range that was already in the page cache. As in Kafka, the broker does not validate these bytes; the
+    /// consumer verifies the CRCs.
     Cached {
         /// Whole batches.
         range: FileRange,
         /// All records of the range are below this offset.
         end_offset: i64,
     },
-    /// On a disk, or fetched from it to find this out: the slice again, to be loaded. [`LogSlice::max_len`] is what that gives unless
-    /// the log changes meanwhile.
+    /// On disk, or cached only by this lookup. The caller must load the slice, which yields [`LogSlice::max_len`] bytes
+    /// unless the log changes meanwhile.
     Cold(LogSlice),
 }
 
@@ -96,7 +97,7 @@ enum Content {
     Disk(Box<Pending>),
 }
 
-/// What a read found: whole batches, in memory or still on disk.
+/// The result of a log read: whole batches, either in memory or still on disk.
 #[derive(Debug)]
 pub struct LogSlice {
     content: Content,
@@ -111,14 +112,14 @@ impl LogSlice {
         LogSlice { content: Content::Disk(Box::new(pending)) }
     }
 
-    /// Nothing there (yet). A slice that comes from the disk counts as not empty, though its bytes may turn out to be none when
-    /// compaction took what was there.
+    /// Returns whether there is no data yet. A slice on disk is never considered empty, although it may load no bytes
+    /// if compaction has removed its records.
     pub fn is_empty(&self) -> bool {
         matches!(&self.content, Content::Memory { chunks, .. } if chunks.is_empty())
     }
 
-    /// Bytes: exact when [`Self::in_memory`], otherwise the most that [`Self::load`] gives (but for a first batch that alone
-    /// is bigger).
+    /// Returns the size in bytes. It is exact for a slice that is [`Self::in_memory`]. Otherwise it is an upper bound
+    /// for [`Self::load`], which only an oversized first batch can exceed.
     pub fn max_len(&self) -> usize {
         match &self.content {
             Content::Memory { len, .. } => *len,
@@ -129,7 +130,7 @@ impl LogSlice {
         }
     }
 
-    /// The bytes, when no disk is needed for them.
+    /// Returns the data if it is available without disk I/O.
     pub fn in_memory(&self) -> Option<&[Bytes]> {
         match &self.content {
             Content::Memory { chunks, .. } => Some(chunks),
@@ -137,10 +138,10 @@ impl LogSlice {
         }
     }
 
-    /// Finds out where the bytes are, never blocking. What is in the page cache is found without being read.
+    /// Locates the data without blocking. Data in the page cache is located without being read.
     ///
     /// # Errors
-    /// When the log no longer has the offset, or what is on the disk around the ends of the range is damaged.
+    /// Returns an error if the log no longer contains the offset, or the data near either end of the range is corrupt.
     pub async fn locate(self) -> Result<Located, ReadError> {
         match self.content {
             Content::Memory { chunks, .. } => Ok(Located::Memory(chunks)),
@@ -148,9 +149,9 @@ impl LogSlice {
         }
     }
 
-    /// The bytes, from the disk where needed, never blocking. Each batch that comes from a disk was checked against its CRC.
-    /// Each chunk is a part of a batch or several: only their concatenation has a meaning; it is a sequence of whole batches, the
-    /// first of which may begin below the offset asked for.
+    /// Loads the data without blocking, and verifies the CRC of every batch read from disk. Chunk boundaries are
+    /// arbitrary. Concatenated, the chunks are a sequence of whole batches, the first of which may start below the
+    /// requested offset.
     pub async fn load(self) -> Result<Vec<Bytes>, ReadError> {
         match self.content {
             Content::Memory { chunks, .. } => Ok(chunks),
@@ -158,10 +159,10 @@ impl LogSlice {
         }
     }
 
-    /// [`Self::load`] on a thread that may block.
+    /// Runs [`Self::load`] on a thread that may block.
     ///
     /// # Errors
-    /// As there.
+    /// Returns the same errors as `load`.
     pub fn load_now(self) -> Result<Vec<Bytes>, ReadError> {
         block_on(self.load())
     }
@@ -191,7 +192,7 @@ impl Pending {
 
     async fn locate(mut self: Box<Self>) -> Result<Located, ReadError> {
         let mut found_anew = false;
-        // What was read ahead need not be looked for, which would bring blocks of it into memory one by one.
+        // Skip the lookup for read-ahead data, since it would pull blocks into the page cache one by one.
         if let Some(first) = self.first_ahead() {
             self.range.max_bytes = self.range.max_bytes.clamp(first, LONGEST.max(first));
             return Ok(self.cold());
@@ -204,7 +205,7 @@ impl Pending {
                     let cold =
                         extent.cold || self.log.resources.ahead.has(content_id, extent.start) || !range.is_cached();
                     if cold || !self.place.segment.expose(content_id, extent.end) {
-                        // A part at a time, of which memory can be promised.
+                        // Limit the read to a size for which memory can be reserved.
                         let most = LONGEST.max(usize::try_from(extent.first).unwrap_or(usize::MAX));
                         self.range.max_bytes = usize::try_from(range.len()).unwrap_or(usize::MAX).min(most);
                         self.remember(self.range.offset, extent.start);
@@ -222,7 +223,7 @@ impl Pending {
         }
     }
 
-    /// Bytes of the first batch of the range, if that is read ahead and the batch may be given.
+    /// Returns the size of the range's first batch, if it has been read ahead and the size limit admits it.
     fn first_ahead(&self) -> Option<usize> {
         let content_id = self.place.segment.log.content_id();
         let position = self.log.hints.find(self.range.offset, content_id)?;
@@ -235,13 +236,13 @@ impl Pending {
         Located::Cold(LogSlice { content: Content::Disk(self) })
     }
 
-    /// Turns to the segment behind; false when there is none.
+    /// Moves to the next segment. Returns false if there is none.
     fn go_on(&mut self) -> bool {
         let next = self.log.segment_behind(&self.place.segment, self.range.offset);
         next.map(|place| self.place = place).is_some()
     }
 
-    /// After a failure: when the segment was compacted or removed and purged since the read was planned, it is planned anew, once.
+    /// Replans the read, once, if it failed because the segment has been compacted or deleted and its files removed.
     fn find_anew(&mut self, error: ReadError, found_anew: &mut bool) -> Result<(), ReadError> {
         match &error {
             ReadError::Io(cause) if cause.kind() == io::ErrorKind::NotFound && !*found_anew => {
@@ -260,7 +261,7 @@ impl Pending {
         }
     }
 
-    /// Where the batch with the first offset of the range is, if that is known.
+    /// Returns the cached position of the batch that contains the range's first offset, if any.
     fn hint(&self, view: &View) -> Option<u64> {
         let hint = self.log.hints.find(self.range.offset, self.place.segment.log.content_id());
         hint.filter(|position| *position <= view.end)
@@ -276,7 +277,7 @@ impl Pending {
         let reader = self.log.reader(&config);
         let view = self.view(&reader).await?;
         let hint = self.hint(&view);
-        // The few bytes looked at here would make the kernel read megabytes at once, and writes wait behind them.
+        // These small reads would trigger megabytes of kernel read-ahead, which would delay writes.
         self.place.segment.log.get()?.no_read_ahead();
         match reader.locate(&view, self.range, self.place.end_offset, hint).await {
             Err(ReadError::Corrupt { .. }) if hint.is_some() => {
@@ -301,9 +302,9 @@ impl Pending {
         if let Some(position) = hint {
             let bytes = match ahead.take(content_id, position).or_else(|| ahead.read(&next(position, None))) {
                 Some(coming) => {
-                    // More of it would be read from the disk by itself.
+                    // Anything beyond the read-ahead buffer would need a separate disk read.
                     range.max_bytes = range.max_bytes.min(coming.len);
-                    // What went wrong there is met again.
+                    // If the read-ahead failed, the read below hits the same error.
                     coming.bytes.await.unwrap_or_default()
                 }
                 None => Bytes::new(),
@@ -312,7 +313,7 @@ impl Pending {
         }
         let read = match reader.read(&view, range, prepared).await {
             Err(ReadError::Corrupt { .. }) if hint.is_some() => reader.read(&view, self.range, None).await?,
-            // A batch that is longer than the part.
+            // The batch is larger than the read-ahead buffer.
             Ok(read) if read.next.is_none() && !read.exhausted && range.max_bytes < self.range.max_bytes => {
                 reader.read(&view, self.range, None).await?
             }

@@ -1,15 +1,16 @@
-//! Appends that are written late: taken on in memory, made durable by the journal, and written to their segment by group commit
-//! once they are many.
+//! Staged appends: buffered in memory, made durable by the journal, and written to their segment by group commit once
+//! enough have accumulated.
 //!
-//! A page of the page cache costs more than the bytes in it: it has to be found, filled, written back and given up. So what is
-//! appended goes into a frame of the journal, which makes it durable, and stays in the log's *runs*, the very buffers that
-//! producers sent (`log/run.rs`), until there is a megabyte of it or the journal needs its room. Then it goes to the segment past the page
-//! cache (`log/flight.rs`). Short runs go through it: they are not worth a write of their own.
+//! A page cache page costs more than copying its bytes: it must be allocated, filled, written back and reclaimed. An
+//! append therefore goes into a journal frame, which makes it durable, and stays in the log's *runs* (`run.rs`), which
+//! hold the buffers that producers sent. Once a megabyte has accumulated or the journal needs the space, the runs are
+//! written to the segment with direct I/O (`flight.rs`). Short runs go through the page cache, because they do not
+//! justify a disk write of their own.
 //!
-//! What is staged has its offsets, is in the indexes, and is in no file: [`State::written`](super::state::State::written) says how
-//! far the files go. It counts once it is *framed*: all of it is in the journal. Readers find it in the
-//! tail, which keeps all that is not written. The batches of a log are written in their order: as long as something is staged, all
-//! that comes is staged behind it.
+//! Staged batches have offsets and index entries but are not in a segment file;
+//! [`State::written`](super::state::State::written) is the offset at which the files end. A run may be acknowledged
+//! once all of it is in the journal. Readers get staged batches from the tail cache, which pins them. Batches are
+//! written in log order, so while anything is staged, all later appends are staged too.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -30,29 +31,29 @@ use crate::{
     segment::Segment,
 };
 
-/// A write that takes longer than this never ends.
+/// A write that takes longer than this is considered hung.
 const LONGEST_FLIGHT: Duration = Duration::from_secs(30);
 
-/// How long a checkpoint waits for a write.
+/// How long a checkpoint waits for an in-flight write.
 const PATIENCE: Duration = Duration::from_millis(100);
 
-/// A run that has become so long is followed by another: frames are bounded.
+/// A new run starts at this size, because frames are limited in size.
 const LONGEST_RUN: u64 = 1 << 20;
 
-/// What a log has taken on and not written.
+/// The data that a log has accepted but not yet written to its segments.
 #[derive(Debug, Default)]
 pub(super) struct Staging {
     runs: Vec<Run>,
     pub(super) flight: Option<Flight>,
-    /// The disk had no room for it.
+    /// The last write failed for lack of disk space or file descriptors.
     pub(super) stuck: bool,
-    /// Where the last write past the page cache went.
+    /// The target of the last direct write.
     pub(super) target: Option<Target>,
-    /// When the last of it came, wall time.
+    /// Wall-clock time of the last staged append.
     pub(super) at_ms: i64,
-    /// Where the oldest began when [`Staging::is_old`] was asked last.
+    /// Start offset of the oldest run at the last call of [`Staging::is_old`].
     seen: Option<i64>,
-    /// Where the log ended when [`Staging::is_at_rest`] was asked last.
+    /// The log end offset at the last call of [`Staging::is_at_rest`].
     ended: i64,
 }
 
@@ -61,47 +62,47 @@ impl Staging {
         self.flight.iter().flat_map(Flight::runs).chain(&self.runs)
     }
 
-    /// Whether all is written.
+    /// Returns whether everything has been written.
     pub(super) fn is_idle(&self) -> bool {
         self.runs.is_empty() && self.flight.is_none()
     }
 
-    /// Whether group commit is writing.
+    /// Returns whether a group commit write is in flight.
     pub(super) fn in_flight(&self) -> bool {
         self.flight.is_some()
     }
 
-    /// Whether there was no room for what is staged: nothing more can be taken on.
+    /// Returns whether staged data is waiting for disk space. The log accepts no appends meanwhile.
     pub(super) fn is_stuck(&self) -> bool {
         self.stuck
     }
 
-    /// Bytes that are not in a file.
+    /// Returns the number of staged bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.all().map(|run| run.len).sum()
     }
 
-    /// Bytes that only the journal has, as far as nobody is writing them.
+    /// Returns the number of bytes that are only in the journal and are not being written.
     pub(super) fn framed_bytes(&self) -> u64 {
         self.runs.iter().take_while(|run| run.framed).map(|run| run.len).sum()
     }
 
-    /// Where the first batch begins that is neither in a file nor in the journal.
+    /// Returns the start offset of the first run that is neither in a file nor in the journal.
     pub(super) fn first_unframed(&self) -> Option<i64> {
         self.all().find(|run| !run.framed).map(|run| run.from)
     }
 
-    /// Where the first batch begins that is on its way to a file and not in the journal.
+    /// Returns the start offset of the first in-flight run that is not in the journal.
     pub(super) fn first_unframed_in_flight(&self) -> Option<i64> {
         self.flight.iter().flat_map(Flight::runs).find(|run| !run.framed).map(|run| run.from)
     }
 
-    /// Whether a segment has bytes that are not in its file yet.
+    /// Returns whether a segment has staged data.
     pub(super) fn concerns(&self, segment: &Arc<Segment>) -> bool {
         self.all().any(|run| Arc::ptr_eq(&run.segment, segment))
     }
 
-    /// Whether the oldest of it was there already when this was asked the last time.
+    /// Returns whether the oldest run was already staged at the previous call.
     pub(super) fn is_old(&mut self) -> bool {
         let oldest = self.all().next().map(|run| run.from);
         if oldest.is_none() {
@@ -110,17 +111,17 @@ impl Staging {
         oldest.is_some() && std::mem::replace(&mut self.seen, oldest) == oldest
     }
 
-    /// Whether there is nothing, and the log still ends at `end`, where it did when this was asked the last time.
+    /// Returns whether nothing is staged and the log end offset, `end`, is unchanged since the previous call.
     pub(super) fn is_at_rest(&mut self, end: i64) -> bool {
         std::mem::replace(&mut self.ended, end) == end && self.is_idle()
     }
 
-    /// Forgets all of it: the log is cut or given up.
+    /// Discards all staged data, when the log is truncated or abandoned.
     pub(super) fn clear(&mut self) {
         *self = Staging::default();
     }
 
-    /// What is to go into the journal: all that is not in it, but for what is on its way to a file.
+    /// Returns the runs to offer to the journal: all that are neither journaled nor in flight.
     pub(super) fn offer(&mut self, name: &Arc<str>, history: u64) -> Vec<Recent> {
         let unframed = self.runs.iter_mut().filter(|run| !run.framed);
         let offers = unframed.map(|run| {
@@ -137,21 +138,22 @@ impl Staging {
         offers.collect()
     }
 
-    /// What was offered when the log ended at `end` is in the journal.
+    /// Marks the offered runs below offset `end` as journaled.
     pub(super) fn framed(&mut self, end: i64) {
         let flying = self.flight.iter_mut().flat_map(Flight::runs_mut);
         let offered = flying.chain(&mut self.runs).filter(|run| run.offered && run.from < end);
         offered.for_each(|run| run.framed = true);
     }
 
-    /// What was in flight is to be written again.
+    /// Requeues the in-flight runs so that they are written again.
     pub(super) fn take_back(&mut self) {
         let Some(flight) = self.flight.take() else { return };
         let later = std::mem::take(&mut self.runs);
         self.runs = flight.into_runs().chain(later).collect();
     }
 
-    /// Takes out what is to be written of a log that ends at `end`, and where the rest begins.
+    /// Takes the runs to write, given the log end offset `end`. Also returns the offset at which the remaining runs
+    /// start.
     pub(super) fn take(&mut self, what: What, end: i64) -> (Vec<Run>, i64) {
         let count = match what {
             What::All => self.runs.len(),
@@ -162,23 +164,24 @@ impl Staging {
         (std::mem::replace(&mut self.runs, later), end)
     }
 
-    /// What the file has in the block where a run begins, see [`Target::edge_before`].
+    /// Returns the bytes that precede a run in its first block; see [`Target::edge_before`].
     pub(super) fn edge_before(&self, run: &Run) -> Option<Bytes> {
         self.target.as_ref()?.edge_before(run)
     }
 }
 
 impl Log {
-    /// Whether batches are to be staged.
+    /// Returns whether an append should be staged.
     pub(super) fn is_to_stage(&self, state: &mut State, bytes: u64) -> bool {
         if !state.staging.is_idle() {
-            // What is in memory is bounded. While group commit writes, it is about to become less.
+            // Bound memory use: at the limit, write out the staged data. If a write is in flight, it will free memory
+            // soon.
             return !self.mark.has_staged_enough() || !matches!(self.settle(state), Ok(true));
         }
         state.waits_for_syncs() && !self.mark.has_staged_enough() && self.mark.stages(bytes)
     }
 
-    /// Takes batches on at the end of the growing segment; `kept` are their bytes.
+    /// Stages batches at the end of the active segment. `encoded` holds their bytes.
     pub(super) fn stage(
         &self,
         state: &mut State,
@@ -209,8 +212,8 @@ impl Log {
         for batch in batches {
             let position = state.writer.size();
             match state.writer.staged(position, batch.header()) {
-                // The entries stay in memory until there is room.
-                Err(error) if !is_refusal(&error) => return Err(self.poison("write of an index", error)),
+                // If the disk is full, the index entries stay in memory until space is freed.
+                Err(error) if !is_refusal(&error) => return Err(self.poison("index write", error)),
                 _ => {}
             }
             state.unproven_bytes = state.unproven_bytes.saturating_add(batch.size() as u64);
@@ -218,7 +221,8 @@ impl Log {
         Ok(())
     }
 
-    /// Writes what is staged through the page cache, unless group commit is writing. Whether everything is written.
+    /// Writes the staged data through the page cache, unless a group commit write is in flight. Returns whether
+    /// everything is written.
     pub(super) fn settle(&self, state: &mut State) -> io::Result<bool> {
         if state.staging.in_flight() {
             return Ok(false);
@@ -233,22 +237,24 @@ impl Log {
         let (before, end) = (state.durable, state.end);
         self.landed(state, &runs, end, DirectMode::Plain)?;
         if state.durable > before {
-            // Who waits for it is told by the next turn: this may be called with locks held that the listener takes.
+            // Leave the notification to the next commit round, because the caller may hold locks that the listener
+            // takes.
             state.untold = true;
             self.mark.mark();
         }
         Ok(true)
     }
 
-    /// Everything is written when this returns. Blocks while group commit writes.
+    /// Writes out all staged data. Blocks while a group commit write is in flight.
     pub(super) fn settle_fully(&self, state: &mut MutexGuard<'_, State>) -> io::Result<()> {
         if self.settle_within(state, LONGEST_FLIGHT)? {
             return Ok(());
         }
-        Err(io::Error::new(io::ErrorKind::TimedOut, "a write of the log does not end"))
+        Err(io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for a segment write to complete"))
     }
 
-    /// The same for a checkpoint, which can be tried again. Whether everything is written.
+    /// Writes out staged data with a short timeout, for a checkpoint, which can be retried. Returns whether everything
+    /// is written.
     pub(super) fn settle_soon(&self, state: &mut MutexGuard<'_, State>) -> io::Result<bool> {
         self.settle_within(state, PATIENCE)
     }
@@ -262,7 +268,7 @@ impl Log {
         Ok(true)
     }
 
-    /// Waits until everything that was appended before this call is written, or the log has ended.
+    /// Waits until everything appended before this call is written, or the log is closed.
     pub(super) async fn written(&self) -> io::Result<()> {
         let target = self.log_end_offset();
         loop {

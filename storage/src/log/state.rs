@@ -1,4 +1,4 @@
-//! What a log holds behind its lock.
+//! The state that a log's lock protects.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -20,66 +20,75 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Unsynced {
     pub(super) file: Arc<dyn DiskFile>,
-    /// [`State::changes`] as of the last of them.
+    /// [`State::changes`] at the file's latest change.
     pub(super) change: u64,
 }
 
-/// Files of a removed segment that wait for readers under way.
+/// A deleted segment whose files are kept for in-flight reads.
 #[derive(Debug)]
 pub(super) struct Doomed {
     pub(super) due_ms: i64,
     pub(super) segment: Arc<Segment>,
 }
 
-/// Everything about a log that changes.
+/// The mutable state of a log.
 ///
-/// Invariants: `start <= end`; `recovery_point <= written <= end`, and `written == end` when nothing is staged; segments do not overlap
-/// and the writer's is the last one. With [`Durability::Fsync`] `durable == synced`: what lies below was synced, or is in the
-/// journal. With [`Durability::PageCache`] `durable` is all that is in the files or in the journal.
+/// ```text
+///        recovery_point              written         end
+/// -------------|------------------------|-------------|
+/// checkpointed | in the segment files   | staged      |
+/// ```
+///
+/// Invariants:
+/// - `start <= end` and `recovery_point <= written <= end`; `written == end` when nothing is staged.
+/// - Segments do not overlap, and the writer's segment is the last.
+/// - With [`Durability::Fsync`], `durable == synced`: everything below is synced or in the journal.
+/// - With [`Durability::PageCache`], `durable` covers everything in the files or in the journal.
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) config: Arc<LogConfig>,
     pub(super) sealed: BTreeMap<i64, Arc<Segment>>,
     pub(super) writer: SegmentWriter,
-    /// First offset that may be read.
+    /// The log start offset.
     pub(super) start: i64,
-    /// Offset of the next record.
+    /// The log end offset.
     pub(super) end: i64,
-    /// Everything below is in the files.
+    /// Everything below this offset is in the segment files.
     pub(super) written: i64,
-    /// What lies behind that.
+    /// The data between `written` and `end`.
     pub(super) staging: Staging,
-    /// Everything below counts as durable.
+    /// Everything below this offset may be acknowledged.
     pub(super) durable: i64,
-    /// Everything below was synced, or is in the journal.
+    /// Everything below this offset is synced or in the journal.
     pub(super) synced: i64,
-    /// Everything below was checkpointed.
+    /// Everything below this offset is checkpointed.
     pub(super) recovery_point: i64,
     pub(super) epochs: Epochs,
-    /// What their file says, as far as this process knows.
+    /// The content of the leader epoch file, if known.
     pub(super) epochs_on_disk: Option<Epochs>,
     pub(super) producers: ProducerState,
     /// Offsets of the producer snapshots on disk.
     pub(super) snapshots: BTreeSet<i64>,
-    /// Offset of the newest of them that this process has synced, -1 for none.
+    /// Offset of the newest snapshot that this process has synced, or -1.
     pub(super) durable_snapshot: i64,
     pub(super) tail: Tail,
     /// Counts appends and truncations.
     pub(super) changes: u64,
-    /// [`State::changes`] as of the last truncation: a sync that began before it proves nothing.
+    /// [`State::changes`] at the last truncation. A sync that started earlier is ignored.
     pub(super) truncated_at: u64,
     pub(super) unsynced: Vec<Unsynced>,
-    /// The growing segment has to be synced before anything new counts.
+    /// The active segment must be synced before new data is acknowledged.
     pub(super) unsettled: bool,
-    /// Ends when the segments are changed by anything but an append.
+    /// The history number in this log's journal entries. It changes whenever the segments are modified other than by an
+    /// append.
     pub(super) history: u64,
-    /// When the oldest unsynced append happened, wall time.
+    /// Wall-clock time of the oldest unsynced append.
     pub(super) unsynced_since_ms: Option<i64>,
     /// With page-cache durability: `flush.messages` was reached, and the durable end waits for a sync.
     pub(super) flushing: bool,
-    /// The durable end has moved without the listener having been told.
+    /// The durable end has advanced, but the listener has not been notified yet.
     pub(super) untold: bool,
-    /// Group commit is to sync what is written, though no append waits for it.
+    /// Group commit should sync the written data, even though no append waits for it.
     pub(super) sync_wanted: bool,
     /// Segments sealed since the last checkpoint: their indexes are not synced.
     pub(super) unproven: Vec<Arc<Segment>>,
@@ -87,16 +96,16 @@ pub(super) struct State {
     pub(super) unproven_bytes: u64,
     pub(super) last_checkpoint_ms: i64,
     pub(super) doomed: VecDeque<Doomed>,
-    /// First offset that was not compacted yet.
+    /// The first offsets not yet compacted.
     pub(super) first_dirty: i64,
     /// Why the log cannot be compacted.
     pub(super) uncleanable: Option<String>,
-    /// No appends any more.
+    /// The log accepts no more appends.
     pub(super) closed: bool,
 }
 
 impl State {
-    /// The segment that holds an offset, or the first one behind it.
+    /// Returns the segment that contains `offset`, or else the first one after it.
     pub(super) fn segment_at(&self, offset: i64) -> Arc<Segment> {
         if offset >= self.writer.segment.base_offset {
             return self.writer.segment.clone();
@@ -106,19 +115,20 @@ impl State {
         found.map_or_else(|| self.writer.segment.clone(), |(_, segment)| segment.clone())
     }
 
-    /// The segment behind the one of that base offset.
+    /// Returns the segment after the one at `base_offset`.
     pub(super) fn segment_after(&self, base_offset: i64) -> Option<Arc<Segment>> {
         let next = self.sealed.range(base_offset.saturating_add(1)..).next();
         let last = &self.writer.segment;
         next.map(|(_, segment)| segment).or_else(|| (last.base_offset > base_offset).then_some(last)).cloned()
     }
 
-    /// All segments, oldest first.
+    /// Iterates over all segments, oldest first.
     pub(super) fn segments(&self) -> impl Iterator<Item = &Arc<Segment>> {
         self.sealed.values().chain(std::iter::once(&self.writer.segment))
     }
 
-    /// A segment as it is now, if it is still to grow or to be written; nobody may build its indexes again then.
+    /// Returns a view of the segment if it is active or still has staged data. The indexes of such a segment must not
+    /// be rebuilt.
     pub(super) fn growing_view(&self, segment: &Arc<Segment>) -> Option<View> {
         if Arc::ptr_eq(segment, &self.writer.segment) {
             return Some(self.writer_view());
@@ -133,7 +143,7 @@ impl State {
         })
     }
 
-    /// The growing segment as it is now.
+    /// Returns a view of the active segment.
     pub(super) fn writer_view(&self) -> View {
         let (offset_entries, time_entries) = self.writer.written();
         let (max_timestamp, max_timestamp_offset) = self.writer.max_timestamp();
@@ -148,19 +158,19 @@ impl State {
         }
     }
 
-    /// The epochs from the log start on; those of what is stored may begin earlier.
+    /// Returns the leader epochs from the log start offset on. The stored epochs may start earlier.
     pub(super) fn readable_epochs(&self) -> Epochs {
         let mut epochs = self.epochs.clone();
         epochs.truncate_start(self.start);
         epochs
     }
 
-    /// Bytes of all segments.
+    /// Returns the total size of all segments in bytes.
     pub(super) fn size(&self) -> u64 {
         self.segments().map(|segment| segment.size()).sum()
     }
 
-    /// Notes a change of a file that is still to be synced.
+    /// Records that a file has unsynced changes.
     pub(super) fn mark_unsynced(&mut self, file: &Arc<dyn DiskFile>, now_ms: i64) {
         self.unsynced_since_ms.get_or_insert(now_ms);
         let change = self.changes;
@@ -170,23 +180,23 @@ impl State {
         }
     }
 
-    /// Whether appends wait for group commit, or soon will.
+    /// Returns whether appends wait for group commit, or eventually will.
     pub(super) fn waits_for_syncs(&self) -> bool {
-        // Kafka's largest value means never, as well as what no number of messages reaches.
+        // Kafka's maximum, `i64::MAX`, and anything above it mean never.
         self.config.durability == Durability::Fsync || self.config.flush_messages < i64::MAX.unsigned_abs()
     }
 
-    /// From where on the tail must keep what it has: nothing else can serve it.
+    /// Returns the offset from which the tail cache must keep batches, because no file has them yet.
     pub(super) fn pinned(&self) -> i64 {
         if self.staging.is_idle() { i64::MAX } else { self.written }
     }
 
-    /// Everything below is in a file or in the journal.
+    /// Returns the offset below which everything is in a segment file or in the journal.
     fn secured(&self) -> i64 {
         self.staging.first_unframed().unwrap_or(self.end)
     }
 
-    /// Decides how far the log counts as durable after an append. Whether group commit has to act.
+    /// Updates the durable end after an append. Returns whether group commit has work to do.
     pub(super) fn appended(&mut self) -> bool {
         if self.staging.is_idle() {
             self.written = self.end;
@@ -199,19 +209,19 @@ impl State {
         self.waits_for_turn() || self.staging.first_unframed().is_some()
     }
 
-    /// Whether what is written does not count before it is synced.
+    /// Returns whether written data must be synced before it is acknowledged.
     fn waits_for_turn(&self) -> bool {
         self.config.durability == Durability::Fsync || self.flushing
     }
 
-    /// How far the log counts as durable.
+    /// Advances the durable end as far as the durability mode allows.
     pub(super) fn count_durable(&mut self) {
         let end = if self.waits_for_turn() { self.synced } else { self.secured() };
         self.durable = self.durable.max(end);
     }
 
-    /// What has to be synced, and how far the log is durable then. With `staged`, all that is not in the journal has to get
-    /// there. `None` when there is nothing to do.
+    /// Returns the files to sync and the resulting durable end, or `None` if there is nothing to do. `staged` is the
+    /// data that must also be written to the journal.
     pub(super) fn sync_batch(&mut self, staged: Vec<Recent>) -> Option<SyncBatch> {
         let wanted = self.sync_wanted || self.waits_for_turn();
         let files = if wanted { &self.unsynced[..] } else { &[] };
@@ -230,7 +240,7 @@ impl State {
         })
     }
 
-    /// All that a batch asked for has succeeded.
+    /// Applies a sync batch that has completed successfully.
     pub(super) fn complete(&mut self, batch: &SyncBatch) {
         if batch.generation < self.truncated_at {
             return;
@@ -246,7 +256,7 @@ impl State {
         self.count_durable();
     }
 
-    /// Something became durable: if that is all, nobody waits for a sync.
+    /// Clears the pending sync requests if no unsynced file remains.
     pub(super) fn settled(&mut self) {
         if self.unsynced.is_empty() {
             (self.unsynced_since_ms, self.sync_wanted) = (None, false);
@@ -254,8 +264,8 @@ impl State {
         }
     }
 
-    /// Where a segment's lifetime is shortened to, so that segments of many logs do not roll together: another share of
-    /// `segment.jitter.ms` for each, without randomness.
+    /// Returns the active segment's roll jitter, which keeps logs from rolling all at once. It is a deterministic
+    /// fraction of `segment.jitter.ms` that differs per log and segment.
     pub(super) fn jitter_ms(&self, log_hash: u64) -> i64 {
         let most = self.config.segment_jitter_ms.min(self.config.segment_ms).max(0).unsigned_abs();
         if most == 0 {

@@ -1,4 +1,4 @@
-//! The log's part in group commit.
+//! The log's side of group commit.
 
 use std::{io, sync::Arc};
 
@@ -57,12 +57,11 @@ impl Syncable for Log {
             let mut state = self.state.lock();
             let (end, at_ms) = (state.end, state.staging.at_ms);
             let rests = state.staging.is_at_rest(end) && !state.closed;
-            let trimmed = rests
-                && trim_and_reserve(&mut state, at_ms).unwrap_or_else(|error| {
-                    // It only makes the file what other programs expect; the next call tries again.
-                    tracing::debug!(log = %self.name, %error, "the last block of a segment could not be trimmed");
-                    false
-                });
+            let trimmed = rests && trim_and_reserve(&mut state, at_ms).unwrap_or_else(|error| {
+                // Trimming only matters to other programs that read the file. The next call retries.
+                tracing::debug!(log = %self.name, %error, "failed to trim padding from the active segment; retrying");
+                false
+            });
             (trimmed, state.staging.is_old())
         };
         if trimmed {
@@ -77,7 +76,7 @@ impl Syncable for Log {
     }
 }
 
-/// Cutting the file gives back the room that it has in advance: that is taken once more.
+/// Trims the padding and preallocates again, because truncating a file releases its preallocated space.
 fn trim_and_reserve(state: &mut State, now_ms: i64) -> io::Result<bool> {
     let trimmed = trim(state, now_ms)?;
     if trimmed {
@@ -86,27 +85,28 @@ fn trim_and_reserve(state: &mut State, now_ms: i64) -> io::Result<bool> {
     Ok(trimmed)
 }
 
-/// A history of the log that has just ended, see [`Journal::void`](crate::journal::Journal).
+/// A log history that has just ended; see [`Journal::void`](crate::journal::Journal).
 #[derive(Debug)]
 pub(super) struct EndedHistory {
-    /// To be synced before it may be voided, if what it says is to stay; none where there is no journal.
+    /// Files to sync before the history is invalidated, if its data must be kept. Empty without a journal.
     files: Vec<Arc<dyn DiskFile>>,
-    /// The one that has begun.
+    /// The number of the new history.
     pub(super) next: u64,
 }
 
 impl Log {
-    /// Makes the segments independent of the journal before they are changed by anything but an append: syncs what only the journal
-    /// keeps, and voids the history that has ended. Blocks.
+    /// Makes the segments independent of the journal, before any change other than an append. Syncs the data that is
+    /// durable only in the journal, then invalidates the ended history. Blocks.
     pub(super) fn leave_journal(&self, ended: &EndedHistory) -> io::Result<()> {
         ended.files.iter().try_for_each(|file| file.sync_now()).map_err(|error| self.failed_sync(error))?;
         self.void_journal(ended.next)
     }
 
-    /// Begins a new history of the log. Nothing is staged: what only the journal has would be voided with the old one.
+    /// Starts a new log history. Nothing may be staged, because data that is only in the journal would be invalidated
+    /// with the old history.
     pub(super) fn end_history(&self, state: &mut State) -> io::Result<EndedHistory> {
         if !state.staging.is_idle() {
-            return Err(io::Error::other("what is staged has to be written first"));
+            return Err(io::Error::other("staged data must be written before its journal entries are invalidated"));
         }
         state.history = self.mark.begin_history();
         let mut ended = EndedHistory { files: Vec::new(), next: state.history };
@@ -117,26 +117,26 @@ impl Log {
         Ok(ended)
     }
 
-    /// What the journal holds of earlier histories does not count any more, durably.
+    /// Durably invalidates this log's journal entries from before `history`.
     pub(super) fn void_journal(&self, history: u64) -> io::Result<()> {
         self.mark.journal().map_or(Ok(()), |journal| journal.void([&*self.name], history))
     }
 
-    /// Tells the listener how far the log is durable now.
+    /// Notifies the listener of the current durable end.
     pub(super) fn tell_durable(&self) {
         let _in_order = self.telling.lock();
         let listener = self.listener.lock().clone();
         listener.on_durable(self.durable_end());
     }
 
-    /// Whether `flush.ms` asks for a sync now (page-cache durability); then call [`Self::flush`].
+    /// Returns whether `flush.ms` requires a sync now, under page-cache durability. If so, call [`Self::flush`].
     pub fn flush_needed(&self, now_ms: i64) -> bool {
         let state = self.state.lock();
         let since = state.unsynced_since_ms.map(|since| now_ms.saturating_sub(since));
         since.is_some_and(|waited| waited >= state.config.flush_ms)
     }
 
-    /// Asks group commit to sync what is unsynced.
+    /// Requests that group commit sync all unsynced data.
     pub fn flush(&self) {
         self.state.lock().sync_wanted = true;
         self.mark.mark();

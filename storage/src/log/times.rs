@@ -1,4 +1,4 @@
-//! Reads by time, and aborted transactions: what is found through the other indexes.
+//! Timestamp and aborted-transaction lookups, using the time index and the transaction index.
 
 use std::{io, sync::Arc};
 
@@ -13,11 +13,11 @@ use crate::{
 /// Bytes of a transaction index read at a time.
 const TXN_CHUNK: usize = txn::ENTRY_SIZE * 1024;
 
-/// A segment, with its view if it still grows.
+/// A segment, with its view if it is still being written.
 type Aged = (Arc<Segment>, Option<View>);
 
 impl Log {
-    /// The first record at or after a time.
+    /// Returns the first record whose timestamp is at or after `timestamp`.
     pub async fn offset_for_timestamp(&self, timestamp: i64) -> Result<Option<TimestampOffset>, ReadError> {
         self.written().await?;
         let (segments, start, config) = self.segments_by_age();
@@ -35,7 +35,7 @@ impl Log {
         Ok(None)
     }
 
-    /// The first record with the greatest timestamp (KIP-734).
+    /// Returns the first record with the maximum timestamp (KIP-734).
     pub async fn max_timestamp_offset(&self) -> Result<Option<TimestampOffset>, ReadError> {
         self.written().await?;
         let (segments, start, config) = self.segments_by_age();
@@ -49,7 +49,7 @@ impl Log {
             reader.include_unindexed(view, largest).await?;
             largest = largest.max(view.facts.max_timestamp);
         }
-        // Among equals the oldest stays first.
+        // The sort is stable, so the oldest segment wins a tie.
         views.sort_by_key(|view| std::cmp::Reverse(view.facts.max_timestamp));
         let mut newest: Option<TimestampOffset> = None;
         for view in views.iter().filter(|view| view.end > 0 && view.facts.max_timestamp >= 0) {
@@ -65,7 +65,7 @@ impl Log {
         Ok(newest)
     }
 
-    /// All segments, with their views if they still grow.
+    /// Returns all segments, oldest first, with views of those still being written.
     fn segments_by_age(&self) -> (Vec<Aged>, i64, Arc<LogConfig>) {
         let state = self.state.lock();
         let segments = state.segments().map(|segment| (segment.clone(), state.growing_view(segment))).collect();
@@ -79,7 +79,7 @@ impl Log {
         }
     }
 
-    /// The segments with transaction indexes, from the one that holds an offset on.
+    /// Returns the segments that have a transaction index, starting with the one that contains `from`.
     pub(super) fn segments_with_txns(&self, from: i64) -> Vec<Arc<Segment>> {
         let state = self.state.lock();
         let first = state.segment_at(from).base_offset;
@@ -87,7 +87,7 @@ impl Log {
         behind.cloned().collect()
     }
 
-    /// The aborted transactions that a consumer of `from..upper` needs to know.
+    /// Returns the aborted transactions that overlap the fetched range `from..upper`.
     pub async fn aborted_transactions(&self, from: i64, upper: i64) -> Result<Vec<AbortedTxn>, ReadError> {
         let mut found = Vec::new();
         for segment in self.segments_with_txns(from) {
@@ -99,7 +99,8 @@ impl Log {
     }
 }
 
-/// Reads the transaction index of a segment. True when no later one can hold a transaction that begins before `upper`.
+/// Collects the matching entries of a segment's transaction index. Returns true if no later segment can hold a
+/// transaction that starts before `upper`.
 pub(super) async fn read_txns(
     segment: &Segment,
     from: i64,
@@ -114,7 +115,7 @@ pub(super) async fn read_txns(
     loop {
         let bytes = file.read(at, TXN_CHUNK).await?;
         for entry in bytes.chunks_exact(txn::ENTRY_SIZE) {
-            // Behind a damaged entry there is nothing to go by; recovery has built the rest.
+            // Nothing after a corrupt entry can be trusted; recovery has rebuilt the rest.
             let Some(aborted) = txn::decode(entry) else { return Ok(false) };
             if txn::concerns(&aborted, from, upper) {
                 found.push(aborted);

@@ -1,7 +1,7 @@
-//! Truncation: what a follower (or Raft) does with records that its leader does not have.
+//! Truncation, with which a follower or a Raft replica removes records that its leader does not have.
 //!
-//! What is cut off is durably gone before anything else is appended. Otherwise a crash could bring an old batch back behind
-//! new ones: it is whole, its CRC is right, and its offset fits.
+//! A truncation is durable before the next append. Otherwise a crash could resurrect an old batch after the new ones,
+//! complete, with a valid CRC and a plausible offset.
 
 use std::{io, sync::Arc};
 
@@ -22,20 +22,21 @@ use crate::{
     },
 };
 
-/// Where a log is cut.
+/// The point at which a log is truncated.
 #[derive(Clone, Copy, Debug)]
 struct Place {
     /// Base offset of the segment.
     segment: i64,
     position: u64,
-    /// Nothing at or behind it stays.
+    /// Everything at or after this offset is removed.
     offset: i64,
 }
 
 impl Log {
-    /// Removes everything from `offset` on: afterwards the log ends there, or at the begin of the batch that held it. Where that is
-    /// below the log start, nothing readable is left, and the log begins and ends at its start. An offset below the log start is
-    /// [`Self::truncate_fully_and_start_at`]. Durable when it returns. Blocks.
+    /// Removes everything from `offset` on. The log then ends at `offset`, or at the start of the batch that contained
+    /// it. If that batch starts below the log start offset, the log becomes empty at its start offset. If `offset`
+    /// itself is below the log start offset, this acts like [`Self::truncate_fully_and_start_at`]. Durable on return.
+    /// Blocks.
     pub fn truncate_to(&self, offset: i64) -> Result<(), LogError> {
         let _structure = self.structure.lock();
         let (start, end, recovery_point, segment, view) = {
@@ -52,7 +53,7 @@ impl Log {
         if offset < start {
             return self.restart_at(offset);
         }
-        // The batch that holds the offset goes as a whole: what is appended begins below `offset`.
+        // The batch that contains `offset` is removed whole, so the next append may start below `offset`.
         let cut = self.place_of(&segment, view, offset)?;
         if cut.offset < start {
             return self.restart_at(start);
@@ -69,7 +70,7 @@ impl Log {
         self.settle_fully(&mut state)?;
         self.part_from_journal(&mut state, true)?;
         let cut = self.cut(&mut state, cut, &mut truncation).and_then(|()| {
-            // The batch before may end below, where offsets have gaps.
+            // If offsets have gaps, the previous batch may end even lower.
             self.checkpoints.lower_recovery_point(&self.name, state.end)?;
             if state.end < start { self.remove_all(&mut state, start) } else { Ok(()) }
         });
@@ -77,7 +78,7 @@ impl Log {
         cut.map_err(|error| LogError::Io(self.poison("truncation", error)))
     }
 
-    /// Removes everything; the next record gets `offset`, which is the log start offset as well. Blocks.
+    /// Removes all records and sets both the log start offset and the log end offset to `offset`. Blocks.
     pub fn truncate_fully_and_start_at(&self, offset: i64) -> Result<(), LogError> {
         let _structure = self.structure.lock();
         self.writable(&self.state.lock())?;
@@ -94,16 +95,17 @@ impl Log {
         restarted.map_err(|error| LogError::Io(self.poison("truncation", error)))
     }
 
-    /// What the journal has of the log does not count any more; if some of the log `stays`, its files have that. Nothing is cut yet: a disk
-    /// without room for this refuses the truncation, and no more.
+    /// Invalidates the log's journal entries, first syncing its files if `keeps_data` is set. Nothing has been
+    /// truncated yet, so a full disk only fails the truncation, not the directory.
     fn part_from_journal(&self, state: &mut State, stays: bool) -> Result<(), LogError> {
         let ended = self.end_history(state)?;
         let parted = if stays { self.leave_journal(&ended) } else { self.void_journal(ended.next) };
         parted.map_err(|error| LogError::Io(if is_refusal(&error) { error } else { self.poison("truncation", error) }))
     }
 
-    /// The file of the epochs never names one that is no longer in the log: a start believes it. The other way round, that a crash
-    /// comes between, does no harm: the epochs of what is still there are found again behind the recovery point.
+    /// Removes the epochs from offset `from` on from the leader epoch file. Recovery trusts the file, so it must never
+    /// list an epoch that is no longer in the log. A crash before the truncation itself is harmless: recovery finds the
+    /// epochs again in the batches past the recovery point.
     fn forget_epochs(&self, from: i64) -> Result<(), LogError> {
         let mut epochs = {
             let mut state = self.state.lock();
@@ -134,11 +136,11 @@ impl Log {
     }
 
     fn cut(&self, state: &mut State, place: Place, truncation: &mut Truncation<'_>) -> io::Result<()> {
-        // What stays may be unsynced; afterwards only the cut itself is.
+        // Sync the data that is kept, so that only the truncation itself remains to be synced.
         for unsynced in std::mem::take(&mut state.unsynced) {
             unsynced.file.sync_now()?;
         }
-        // The first segment stays, if only to say where the log begins.
+        // Keep the first segment even if it becomes empty, because it marks the start of the log.
         let first = state.segments().next().map_or(place.offset, |segment| segment.base_offset);
         let gone = if first == place.offset { place.offset.saturating_add(1) } else { place.offset };
         self.doom_from(state, gone)?;
@@ -164,7 +166,7 @@ impl Log {
         self.truncated(state, end)
     }
 
-    /// Where the batch with an offset begins, or the first one behind it.
+    /// Returns the start of the batch that contains `offset`, or of the first batch after it.
     fn place_of(&self, segment: &Arc<Segment>, view: Option<View>, offset: i64) -> Result<Place, LogError> {
         let config = self.config();
         let reader = self.reader(&config);
@@ -188,8 +190,8 @@ impl Log {
         Ok(found?)
     }
 
-    /// Takes the segments that begin at or behind an offset out of the log, the last one first, so that what a crash leaves has
-    /// no gap. Their files are removed at once: nobody may read what was truncated.
+    /// Deletes the segments that start at or after `offset`, newest first so that a crash leaves no gap. Their files
+    /// are removed immediately, because truncated data must not be read.
     fn doom_from(&self, state: &mut State, offset: i64) -> io::Result<()> {
         let segments: Vec<Arc<Segment>> = state.segments().cloned().collect();
         let disk = self.resources.disk();
@@ -203,7 +205,7 @@ impl Log {
         Ok(())
     }
 
-    /// Cuts a segment, which becomes the growing one.
+    /// Truncates a segment, which becomes the active segment.
     fn shorten(&self, state: &State, segment: &Arc<Segment>, position: u64) -> io::Result<(SegmentWriter, i64)> {
         let file = segment.log.get()?;
         file.truncate(position)?;
@@ -248,7 +250,7 @@ impl Log {
         Ok(SegmentWriter::new(Arc::new(segment), builder, (0, 0), state.writer.created_ms))
     }
 
-    /// The log ends at `end` now, all of it synced.
+    /// Resets the state after a truncation: the log ends at `end` and is fully synced.
     fn truncated(&self, state: &mut State, end: i64) -> io::Result<()> {
         self.resources.disk().sync_dir(&self.dir)?;
         state.tail = Tail::default();

@@ -1,4 +1,4 @@
-//! What is said to a log and what it answers.
+//! Argument and result types of log operations.
 
 use std::path::PathBuf;
 
@@ -6,45 +6,45 @@ use goatq_protocol::Uuid;
 
 use crate::config::LogConfig;
 
-/// Who wrote a batch.
+/// The origin of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// A client: sequences are checked, the disk reserve is respected.
+    /// A client. Sequence numbers are validated and the disk reserve is enforced.
     Client,
-    /// A coordinator of this node: appended even when the disk reserve is reached.
+    /// A coordinator on this node. It may use the disk reserve.
     Coordinator,
-    /// The leader of the partition (or Raft): offsets and epochs are kept as they are.
+    /// The partition leader or the Raft leader. Offsets and epochs are preserved.
     Replication,
 }
 
-/// How batches are appended.
+/// Options for an append.
 #[derive(Clone, Copy, Debug)]
 pub struct AppendOptions {
     /// Leader epoch set in the batches unless they come from replication.
     pub leader_epoch: i32,
-    /// Who wrote them.
+    /// The origin of the batches.
     pub origin: Origin,
-    /// Wall time, milliseconds.
+    /// Wall-clock time in milliseconds.
     pub now_ms: i64,
 }
 
-/// What an append did.
+/// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     /// Offset of the first record.
     pub base_offset: i64,
     /// Offset of the last record.
     pub last_offset: i64,
-    /// The broker's time when the batches carry it (`LogAppendTime`), else -1.
+    /// The broker's timestamp if the batches use `LogAppendTime`, otherwise -1.
     pub log_append_time_ms: i64,
     /// The log start offset at the time of the append.
     pub log_start_offset: i64,
-    /// The batch was appended before (its sequence is one of the last five of its producer): nothing was written, the offsets
-    /// are those of the first time. They may not be durable yet.
+    /// The batch duplicates one of the producer's last five. Nothing was written, and the offsets are those of the
+    /// original append, which may not be durable yet.
     pub duplicate: bool,
 }
 
-/// A position found by time.
+/// The result of a timestamp lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimestampOffset {
     /// Timestamp of the record.
@@ -55,7 +55,7 @@ pub struct TimestampOffset {
     pub leader_epoch: i32,
 }
 
-/// One aborted transaction, as consumers with `read_committed` need it.
+/// An aborted transaction, as reported to `read_committed` consumers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AbortedTxn {
     /// Producer that aborted.
@@ -68,7 +68,7 @@ pub struct AbortedTxn {
     pub last_stable_offset: i64,
 }
 
-/// What the log knows of one producer.
+/// The state of one producer in a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ProducerInfo {
     /// Producer id.
@@ -85,67 +85,67 @@ pub struct ProducerInfo {
     pub current_txn_start_offset: i64,
 }
 
-/// What the log tells its directory to remember.
+/// Lets a log update its directory's checkpoint files.
 pub trait Checkpoints: Send + Sync + std::fmt::Debug {
-    /// Lowers the remembered recovery point of the log of that directory name to at most `offset`, durably when it returns.
-    /// Called before a truncation changes any file: what is appended after it is unproven again, so the remembered point
-    /// must not cover it.
+    /// Caps the checkpointed recovery point of the named log at `offset`. Durable on return. Called before a truncation
+    /// changes any file, because the old recovery point must not cover data appended afterwards.
     fn lower_recovery_point(&self, log: &str, offset: i64) -> std::io::Result<()>;
 
-    /// Lowers what is remembered to be committed of a log to at most `offset`, durably when it returns: what was committed is about to be
-    /// given up, and the next start must not look for it.
+    /// Caps the checkpointed high watermark of the named log at `offset`. Durable on return. Called before committed
+    /// records are discarded, so that the next startup does not report them as lost.
     fn lower_high_watermark(&self, log: &str, offset: i64) -> std::io::Result<()>;
 }
 
-/// What opening a log needs to know.
+/// Options for opening a log.
 #[derive(Clone, Debug)]
 pub struct OpenOptions {
-    /// The partition's directory; its last component is `<topic>-<partition>`. Made when missing.
+    /// The partition's directory, named `<topic>-<partition>`. Created if missing.
     pub dir: PathBuf,
     /// Topic id, written to and checked against `partition.metadata`; `None` for logs without one.
     pub topic_id: Option<Uuid>,
-    /// Settings.
+    /// The log's configuration.
     pub config: LogConfig,
     /// The directory was shut down cleanly: nothing has to be scanned.
     pub clean: bool,
-    /// The remembered recovery point: everything below is proven and is not scanned after a crash. `None` when the memory of it
-    /// was lost: everything is scanned, and nothing is dropped that could have been proven. 0 for a new log.
+    /// The checkpointed recovery point, below which crash recovery does not scan; 0 for a new log. `None` if the
+    /// checkpoint was lost: recovery then scans everything and drops nothing that may have been checkpointed.
     pub recovery_point: Option<i64>,
-    /// The remembered log start offset; 0 when unknown.
+    /// The checkpointed log start offset, or 0 if unknown.
     pub log_start_offset: i64,
-    /// The remembered first offset that was not compacted yet; 0 when unknown.
+    /// The checkpointed first dirty offset of compaction, or 0 if unknown.
     pub first_dirty_offset: i64,
 }
 
-/// What a run of retention removed.
+/// The segments that a retention run deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Retained {
     /// Segments removed.
     pub segments: usize,
-    /// Their bytes.
+    /// Their total size in bytes.
     pub bytes: u64,
 }
 
-/// What a compaction may use.
+/// Options for a compaction run.
 pub struct CompactOptions<'a> {
-    /// Wall time, milliseconds.
+    /// Wall-clock time in milliseconds.
     pub now_ms: i64,
     /// Nothing at or above it is compacted.
     pub high_watermark: i64,
-    /// Bytes for the map of keys (`log.cleaner.dedupe.buffer.size`).
+    /// Memory for the offset map (`log.cleaner.dedupe.buffer.size`).
     pub map_bytes: usize,
-    /// Random: keys the hash of the map.
+    /// A random seed for the offset map's hash function.
     pub seed: u64,
-    /// Called with the bytes just read or written; may wait (`log.cleaner.io.max.bytes.per.second`). False stops the run.
+    /// Called with the number of bytes just read or written. It may sleep (`log.cleaner.io.max.bytes.per.second`), or
+    /// return false to stop the run.
     pub throttle: &'a mut dyn FnMut(u64) -> bool,
 }
 
-/// What a compaction did.
+/// The result of a compaction run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Compacted {
-    /// Bytes of the segments before.
+    /// Size of the input segments.
     pub bytes_before: u64,
-    /// Bytes of what replaced them.
+    /// Size of the output segments.
     pub bytes_after: u64,
     /// Records read.
     pub records_before: u64,
@@ -158,7 +158,7 @@ pub struct Compacted {
 /// How much there is to compact.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Cleanable {
-    /// Share of bytes that were not compacted yet among all that could be, 0 to 1.
+    /// The fraction of cleanable bytes not yet compacted, from 0 to 1.
     pub dirty_ratio: f64,
     /// Whether compaction is due now, by ratio or by `max.compaction.lag.ms`.
     pub due: bool,

@@ -1,18 +1,18 @@
-//! `.kafka_cleanshutdown`: the last process ended in order, so nothing below the recovery points has to be scanned.
+//! `.kafka_cleanshutdown`: marks a clean shutdown, after which the logs need no recovery scan.
 
 /// Name of the file in a log directory.
 pub(super) const FILE_NAME: &str = ".kafka_cleanshutdown";
 
-/// Most bytes of such a file that are looked at.
+/// Maximum accepted file size.
 pub(super) const MAX_LEN: usize = 4096;
 
-/// The content of the file: the epoch that the broker had when it ended (KIP-966), -1 for none.
+/// Encodes the marker with the broker epoch at shutdown (KIP-966), or -1 for none.
 pub(super) fn encode(broker_epoch: i64) -> String {
     format!("{{\"version\":0,\"brokerEpoch\":{broker_epoch}}}")
 }
 
-/// The broker epoch in a file; `None` when there is none or the file cannot be understood. That the file is there says that the
-/// end was clean, whatever it holds: older releases of Kafka leave it empty.
+/// Parses the broker epoch. Returns `None` if it is absent or the file is malformed. The file's existence marks a clean
+/// shutdown regardless of its content; older Kafka releases leave it empty.
 pub(super) fn broker_epoch(content: &[u8]) -> Option<i64> {
     let text = std::str::from_utf8(content).ok()?;
     let (_, rest) = text.split_once("\"brokerEpoch\"")?;

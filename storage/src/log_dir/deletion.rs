@@ -1,4 +1,4 @@
-//! Logs that are deleted: their directories get another name at once, and go when readers had time to finish.
+//! Log deletion. A deleted log's directory is renamed immediately, and removed once readers have had time to finish.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -14,23 +14,23 @@ use super::{
 };
 use crate::{config::removals_of_a_round, io::is_refusal};
 
-/// A deleted log whose files are still there.
+/// A deleted log whose files have not been removed yet.
 #[derive(Debug)]
 pub(super) struct Doomed {
     path: PathBuf,
     remove_at_ms: i64,
 }
 
-/// What earlier processes deleted but did not remove.
+/// Returns the logs that earlier processes deleted but did not remove.
 pub(super) fn doomed_at_start(dir: &Path, directories: &BTreeSet<String>) -> VecDeque<Doomed> {
     let doomed = directories.iter().filter(|name| is_deleted_dir(name));
     doomed.map(|name| Doomed { path: dir.join(name), remove_at_ms: i64::MIN }).collect()
 }
 
 impl LogDir {
-    /// Deletes logs, open or not: their directories are renamed, durably, and removed `file.delete.delay.ms` later by
-    /// [`LogDir::maintain`]. Readers that hold their files are not disturbed. `unique` gives random ids. Partitions that are not
-    /// there are passed over. Blocks.
+    /// Deletes logs, whether open or not. Their directories are renamed durably, and [`LogDir::maintain`] removes them
+    /// after `file.delete.delay.ms`. Readers that hold their files are unaffected. `unique` generates random IDs.
+    /// Missing partitions are skipped. Blocks.
     pub fn delete_logs(
         &self,
         partitions: &[(&str, i32)],
@@ -40,9 +40,12 @@ impl LogDir {
         let step = Step(&self.path);
         let names: Vec<String> = partitions.iter().map(|(topic, partition)| partition_dir(topic, *partition)).collect();
         let delays = names.iter().map(|name| self.abandon(name)).collect::<Vec<_>>();
-        // A directory that is gone while it is remembered has vanished. Without room it goes all the same: that makes some.
+        // Remove the checkpoint entries first, or the next startup would report the logs as lost. Continue if the disk
+        // is full, since deleting frees space.
         match self.checkpoints.make_unknown(&names) {
-            Err(error) if !is_refusal(&error) => step.run("forgetting deleted logs", Err(error))?,
+            Err(error) if !is_refusal(&error) => {
+                step.run("removing deleted logs from the checkpoint files", Err(error))?
+            }
             _ => {}
         }
         for (name, delay) in names.into_iter().zip(delays) {
@@ -55,7 +58,7 @@ impl LogDir {
             let remove_at_ms = now_ms.saturating_add(delay);
             self.doomed.lock().push_back(Doomed { path: target, remove_at_ms });
         }
-        step.run("syncing its names", self.sync_names())
+        step.run("syncing the directory", self.sync_names())
     }
 
     /// Closes a log that is to be deleted, if it is open. How long its files stay, in ms.
@@ -65,7 +68,7 @@ impl LogDir {
         log.config().file_delete_delay_ms
     }
 
-    /// A share of what is due; all of it where room is short.
+    /// Removes some of the deleted logs that are due, or all of them if disk space is low.
     pub(super) fn remove_doomed(&self, now_ms: i64) -> io::Result<()> {
         let is_due = |doomed: &Doomed| doomed.remove_at_ms <= now_ms;
         let due = self.doomed.lock().iter().filter(|doomed| is_due(doomed)).count();
@@ -79,7 +82,7 @@ impl LogDir {
             let Some(doomed) = next else { break };
             match self.disk.remove_dir_all(&doomed.path) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                    // Behind the others: one that cannot go does not keep them.
+                    // Requeue at the back, so that one failing removal does not block the others.
                     self.doomed.lock().push_back(doomed);
                     outcome = Err(error);
                 }

@@ -1,14 +1,14 @@
-//! Why a log directory cannot be used, and what to do about it.
+//! Errors that make a log directory unusable.
 
 use std::{io, path::PathBuf};
 
 use super::{health::POISON_MARKER, meta_properties::FILE_NAME};
 use crate::io::is_refusal;
 
-/// Why [`LogDir::open`](super::LogDir::open) refused a directory. The texts say what to do.
+/// The reason [`LogDir::open`](super::LogDir::open) rejected a directory. The messages name the remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum LogDirError {
-    /// Another process has it.
+    /// Another process holds the directory's lock.
     #[error(
         "log directory {} is in use by another process (its .lock is held): stop that process, or choose another log.dirs",
         path.display()
@@ -17,80 +17,82 @@ pub enum LogDirError {
         /// The directory.
         path: PathBuf,
     },
-    /// A write or sync failed in it in an earlier life.
+    /// A write or sync failed in the directory during an earlier run.
     #[error(
-        "log directory {} was given up after an error of its disk ({reason}). What the disk holds since then is unknown. Repair or \
-         replace the disk and remount it (until then the page cache shows data that the disk does not have). If other replicas \
-         hold these partitions, empty the directory, and it is filled again. If this is the only copy, remove the file {POISON_MARKER} \
-         in it and start again: records acknowledged before the error are kept, later ones may be missing",
+        "log directory {} was taken offline after a disk error ({reason}), and its contents can no longer be \
+         trusted. Repair or replace the disk and remount it (until then the page cache may show data that is not \
+         on disk). If other replicas hold these partitions, empty the directory and they will be re-replicated. \
+         If this is the only copy, remove the file {POISON_MARKER} from it and restart: records acknowledged \
+         before the error are kept, later ones may be missing",
         path.display()
     )]
     Poisoned {
         /// The directory.
         path: PathBuf,
-        /// What failed.
+        /// The original failure.
         reason: String,
     },
-    /// It holds partitions but does not say whose.
+    /// The directory holds partitions but no `meta.properties`.
     #[error(
-        "log directory {} holds partitions but no {FILE_NAME}, so it cannot be told whose they are: restore that file, or choose an \
-         empty directory",
+        "log directory {} holds partitions but no {FILE_NAME}, so their cluster and node are unknown: restore \
+         that file, or choose an empty directory",
         path.display()
     )]
     NoIdentity {
         /// The directory.
         path: PathBuf,
     },
-    /// Its identity cannot be read.
-    #[error("{FILE_NAME} in log directory {} cannot be used: {reason}", path.display())]
+    /// `meta.properties` cannot be parsed.
+    #[error("{FILE_NAME} in log directory {} is invalid: {reason}", path.display())]
     UnusableIdentity {
         /// The directory.
         path: PathBuf,
-        /// What is wrong.
+        /// A description of the problem.
         reason: String,
     },
-    /// It belongs to another cluster.
+    /// The directory belongs to another cluster.
     #[error(
-        "log directory {} belongs to cluster {found}, this node to cluster {expected}: disks may have been exchanged. Mount the right \
-         one, or choose an empty directory",
+        "log directory {} belongs to cluster {found}, but this node belongs to cluster {expected}: disks may \
+         have been swapped. Mount the correct disk, or choose an empty directory",
         path.display()
     )]
     WrongCluster {
         /// The directory.
         path: PathBuf,
-        /// In the directory.
+        /// The cluster ID in the directory.
         found: String,
-        /// Of this node.
+        /// This node's cluster ID.
         expected: String,
     },
-    /// It belongs to another node.
+    /// The directory belongs to another node.
     #[error(
-        "log directory {} belongs to node {found}, this is node {expected}: disks may have been exchanged, or node.id was changed. \
-         Mount the right one, set node.id={found}, or choose an empty directory",
+        "log directory {} belongs to node {found}, but this is node {expected}: disks may have been swapped, or \
+         node.id was changed. Mount the correct disk, set node.id={found}, or choose an empty directory",
         path.display()
     )]
     WrongNode {
         /// The directory.
         path: PathBuf,
-        /// In the directory.
+        /// The node ID in the directory.
         found: i32,
-        /// Of this node.
+        /// This node's ID.
         expected: i32,
     },
-    /// The disk refused something.
+    /// An I/O operation failed.
     #[error("log directory {}: {what} failed: {source}", path.display())]
     Io {
         /// The directory.
         path: PathBuf,
-        /// What was tried.
+        /// The operation that failed.
         what: &'static str,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
 }
 
 impl LogDirError {
-    /// Whether it may be used later: there was no room, or no descriptor. Nothing is wrong with what is in it.
+    /// Returns whether the error is transient: disk space or file descriptors ran out, and the directory's data is
+    /// intact.
     pub fn may_pass(&self) -> bool {
         matches!(self, Self::Io { source, .. } if is_refusal(source))
     }

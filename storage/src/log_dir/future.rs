@@ -1,12 +1,12 @@
-//! Logs on their way from one log directory to another (KIP-113).
+//! Future logs: moves a log from one log directory to another (KIP-113).
 //!
-//! The copy grows in `<topic>-<partition>.<id>-future`, as with Kafka, and counts for nothing until it is taken over. It is taken over in an
-//! order that leaves, wherever a crash comes between, a log with all records that were there:
+//! As in Kafka, the copy is built in `<topic>-<partition>.<id>-future`, and is disposable until it is promoted.
+//! Promotion is ordered so that a crash at any point leaves a log with all records:
 //!
-//! 1. The copy is synced to its end. Nothing is appended to the log from here on.
-//! 2. The copy says how often the log has moved, one more than the log itself, and gets the log's name. Now both are there, and equal; at a
-//!    start the one that has moved more often counts.
-//! 3. The log is deleted where it was. Only then may records be appended to the copy.
+//! 1. The copy is fully synced. Nothing is appended to the source log from here on.
+//! 2. The copy records a move count one higher than the source's, and is renamed to the log's name. Both now exist and
+//!    are identical; at startup the higher move count wins.
+//! 3. The source log is deleted. Only then may records be appended to the copy.
 
 use std::{io, path::PathBuf, sync::Arc};
 
@@ -25,12 +25,12 @@ use crate::{
     log::Log,
 };
 
-/// Says how often the log has moved; missing where it never has.
+/// The file that holds the log's move count. Absent if the log has never moved.
 const MOVES: &str = ".goatq-moves";
-/// Bytes of that file at most.
+/// Maximum size of that file.
 const MAX_MOVES_LEN: usize = 32;
 
-/// The copy of a log that is on its way into a directory.
+/// The copy of a log that is being moved into this directory.
 #[derive(Debug)]
 pub struct FutureLog {
     log: Arc<Log>,
@@ -38,30 +38,31 @@ pub struct FutureLog {
 }
 
 impl FutureLog {
-    /// The copy.
+    /// Returns the copy.
     pub fn log(&self) -> &Arc<Log> {
         &self.log
     }
 }
 
 impl LogDir {
-    /// Partitions that were on their way here when the last process ended. Their copies are removed when they begin anew.
+    /// Returns the partitions that were being moved here when the previous process stopped. Their copies are removed
+    /// when the move restarts.
     pub fn found_futures(&self) -> &[(String, i32)] {
         &self.found_futures
     }
 
-    /// How often the log of a partition here has come from another directory; 0 where there is none.
+    /// Returns how many times a partition's log has moved between directories, or 0 if it is not here.
     pub fn moves(&self, topic: &str, partition: i32) -> u64 {
         let path = self.path.join(partition_dir(topic, partition)).join(MOVES);
         let content = read_small_file(&*self.disk, &path, MAX_MOVES_LEN).unwrap_or_default();
         std::str::from_utf8(&content).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0)
     }
 
-    /// Makes an empty copy for a log that is to come here, in place of earlier ones. `unique` is a random id. It is synced by its checkpoints
-    /// and when it is taken over, whatever the settings of the topic say. Blocks.
+    /// Creates an empty future log, replacing any earlier ones. `unique` is a random ID. Regardless of the topic
+    /// config, the log is synced only by checkpoints and on promotion. Blocks.
     ///
     /// # Errors
-    /// See [`OpenLogError`]; the directory has the log already, or cannot take it.
+    /// Returns an [`OpenLogError`] if the directory already has the log or cannot create it.
     pub fn begin_future(&self, request: LogRequest, unique: Uuid, now_ms: i64) -> Result<FutureLog, OpenLogError> {
         let name = self.check_name(&request)?;
         let future = future_dir(&name, unique).ok_or(OpenLogError::UnusableName(name))?;
@@ -76,10 +77,10 @@ impl LogDir {
         Ok(FutureLog { log: opened.log, path })
     }
 
-    /// Removes the copies of a log that was to come here. Blocks.
+    /// Removes all future logs of a partition. Blocks.
     ///
     /// # Errors
-    /// When the disk refuses to.
+    /// Returns any I/O error.
     pub fn remove_futures(&self, topic: &str, partition: i32) -> io::Result<()> {
         for entry in self.disk.list(&self.path)? {
             if parse_future_dir(&entry.name) == Some((topic, partition)) {
@@ -89,10 +90,10 @@ impl LogDir {
         Ok(())
     }
 
-    /// Gives up a copy. Blocks.
+    /// Discards a future log. Blocks.
     ///
     /// # Errors
-    /// When the disk refuses to remove it; then it is removed when the log is to come here again.
+    /// Returns an error if it cannot be removed. The next move of the partition to this directory then removes it.
     pub fn discard_future(&self, future: &FutureLog) -> io::Result<()> {
         future.log.abandon();
         match self.disk.remove_dir_all(&future.path) {
@@ -101,11 +102,12 @@ impl LogDir {
         }
     }
 
-    /// Steps 1 and 2 of the module: the copy becomes the log of this directory, and is opened as such. `moves` is one more than the log's own
-    /// [`Self::moves`]. The caller sees to it that nothing is appended to either before the log is deleted where it was. Blocks.
+    /// Promotes a future log and reopens it as this directory's log (steps 1 and 2 in the module documentation).
+    /// `moves` is the source's [`Self::moves`] plus one. The caller must not append to either log until the source is
+    /// deleted. Blocks.
     ///
     /// # Errors
-    /// See [`OpenLogError`]. Where the copy has the log's name by then, the directory has failed.
+    /// See [`OpenLogError`]. An error after the rename also fails the directory.
     pub fn take_over(
         &self,
         future: &FutureLog,
@@ -121,7 +123,7 @@ impl LogDir {
             other => OpenLogError::Log(OpenError::from(io::Error::other(other))),
         })?;
         future.log.abandon();
-        // What was remembered of a log that was here before proves nothing of this one.
+        // The checkpoints of an earlier log with this name do not apply to this one.
         self.forget_predecessors(std::slice::from_ref(&name)).map_err(made)?;
         replace_file(&*self.disk, &future.path.join(MOVES), format!("{moves}\n").as_bytes()).map_err(made)?;
         self.disk.rename(&future.path, &self.path.join(&name)).map_err(made)?;
@@ -131,16 +133,19 @@ impl LogDir {
             self.sync_opened(vec![opened]).pop().unwrap_or(Err(OpenLogError::UnusableName(name.clone())))
         });
         let log = opened.inspect_err(|error| {
-            self.health.fail(&format!("{name} came here and does not open: {error}"), error.may_pass());
+            self.health.fail(
+                &format!("failed to open {name} after moving it to this log directory: {error}"),
+                error.may_pass(),
+            );
         })?;
         self.checkpoints.know(&name, remembered);
         Ok(log)
     }
 
-    /// Writes down what is remembered of logs that came here. Blocks.
+    /// Writes the checkpoint files, including the entries of newly promoted logs. Blocks.
     ///
     /// # Errors
-    /// When the disk refuses to.
+    /// Returns any I/O error.
     pub fn remember_arrivals(&self) -> io::Result<()> {
         self.checkpoints.write()
     }

@@ -1,4 +1,5 @@
-//! Whether a log directory may still be written to: poisoned or not, room or not.
+//! Tracks whether a log directory accepts writes: whether it is *poisoned* (offline after a failure), and whether it
+//! has free space.
 
 use std::{
     io,
@@ -16,13 +17,14 @@ use crate::io::{Disk, IoFuture, OpenMode, Space};
 #[cfg(test)]
 mod tests;
 
-/// Name of the file that says a directory must not be used any more.
+/// Name of the marker file that keeps a failed directory from being opened again.
 pub const POISON_MARKER: &str = ".goatq-poisoned";
 
-/// How much of a file system is kept free of client data, so that fetches, deletes, commits and Raft can go on when it is full.
+/// Disk space that client data may not use, so that fetches, deletes, offset commits and Raft keep working when the
+/// disk fills up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reserve {
-    /// Bytes; the smaller of the two limits counts.
+    /// The reserve in bytes. The smaller of the two limits applies.
     pub bytes: u64,
     /// Percent of the file system's size.
     pub percent: u8,
@@ -36,29 +38,29 @@ impl Default for Reserve {
 }
 
 impl Reserve {
-    /// The reserve on a file system of that size, in bytes.
+    /// Returns the reserve in bytes for a file system of this size.
     pub fn on(&self, space: Space) -> u64 {
         self.bytes.min(space.total / 100 * u64::from(self.percent.min(100)))
     }
 
-    /// Whether there is room for client data. Once there is none, a quarter more than the reserve must be free again, so that
-    /// the answer does not change with every batch.
+    /// Returns whether there is space for client data. Once space has run out, free space must reach 125% of the
+    /// reserve, so that the result does not flap with every batch.
     pub fn room(&self, space: Space, had_room: bool) -> bool {
         let reserve = self.on(space);
         space.available >= if had_room { reserve } else { reserve + reserve / 4 }
     }
 
-    /// Bytes that may be appended before the free space has to be looked up again.
+    /// Returns how many bytes may be appended between checks of the free space.
     pub fn check_interval(&self, space: Space) -> u64 {
         (self.on(space) / 8).clamp(64 << 10, 16 << 20)
     }
 }
 
-/// Why nothing is written to a directory any more.
+/// The reason a directory no longer accepts writes.
 #[derive(Debug)]
 struct Stop {
     reason: String,
-    /// What is on the disk cannot be trusted either.
+    /// The data on disk cannot be trusted either.
     is_damage: bool,
 }
 
@@ -76,7 +78,7 @@ pub struct DirHealth {
 }
 
 impl DirHealth {
-    /// The health of the directory `path`.
+    /// Creates the health state of the directory at `path`.
     pub fn new(disk: Arc<dyn Disk>, path: &Path, reserve: Reserve) -> Arc<DirHealth> {
         Arc::new(DirHealth {
             disk,
@@ -85,41 +87,43 @@ impl DirHealth {
             stopped: OnceLock::new(),
             had_room: AtomicBool::new(true),
             appended: AtomicU64::new(0),
-            // The first append looks at once and learns how often is often enough.
+            // The first append checks the free space, which also sets the real interval.
             check_interval: AtomicU64::new(0),
             wake: Notify::new(),
         })
     }
 
-    /// The directory.
+    /// Returns the directory's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Whether a write or sync failed here, or one that had to be was refused. Then nothing is acknowledged any more until the process is started on a repaired or
-    /// replaced directory.
+    /// Returns whether a write or sync has failed, or a mandatory write ran out of resources. Nothing is then
+    /// acknowledged until the process restarts with a repaired or replaced directory.
     pub fn is_poisoned(&self) -> bool {
         self.stopped.get().is_some()
     }
 
-    /// Why the directory is poisoned.
+    /// Returns the reason the directory is poisoned, if it is.
     pub fn poison_reason(&self) -> Option<&str> {
         self.stopped.get().map(|stop| stop.reason.as_str())
     }
 
-    /// Stops the directory for good: a write or sync failed. The first reason stays. Returns at once; the group-commit loop tells
-    /// the logs and leaves a marker on the disk.
+    /// Takes the directory offline permanently, after a failed write or sync. Only the first reason is kept. Returns
+    /// immediately; the group commit loop notifies the logs and writes the marker file.
     pub fn poison(&self, reason: &str) {
         self.stop(Stop { reason: reason.to_owned(), is_damage: true });
     }
 
-    /// Stops the directory for the rest of the process: what cannot be left out was refused for want of room or of descriptors. What is on the
-    /// disk is whole, so there is no marker, and the next start goes on with it.
+    /// Takes the directory offline until the process restarts, after a mandatory operation ran out of disk space or
+    /// file descriptors. The data on disk is intact, so no marker is written and the next startup uses the directory
+    /// again.
     pub fn give_up(&self, reason: &str) {
         self.stop(Stop { reason: reason.to_owned(), is_damage: false });
     }
 
-    /// Stops the directory as something failed that could not be left out: for the rest of the process if the failure may pass, else for good.
+    /// Takes the directory offline after a mandatory operation failed: until restart if the failure is transient,
+    /// otherwise permanently.
     pub fn fail(&self, reason: &str, may_pass: bool) {
         if may_pass { self.give_up(reason) } else { self.poison(reason) }
     }
@@ -127,54 +131,58 @@ impl DirHealth {
     fn stop(&self, stop: Stop) {
         let reason = stop.reason.clone();
         if self.stopped.set(stop).is_ok() {
-            tracing::error!(dir = %self.path.display(), reason, "log directory failed: nothing is written to it any more");
+            tracing::error!(dir = %self.path.display(), reason, "log directory failed and is now offline; it accepts no more writes. Fix the cause and restart the \
+             node");
             self.wake();
         }
     }
 
-    /// Whether client data may be appended. False once less than the reserve is free, until there is a quarter more than it.
+    /// Returns whether client data may be appended. Becomes false when free space drops below the reserve, and true
+    /// again at 125% of the reserve.
     pub fn has_room(&self) -> bool {
         self.had_room.load(Ordering::Relaxed)
     }
 
-    /// Whether so many bytes can be added and the reserve stays free.
+    /// Returns whether `bytes` can be added without using the reserve.
     pub fn has_room_for(&self, bytes: u64) -> bool {
         self.check_space().is_ok_and(|space| space.available.saturating_sub(bytes) > self.reserve.on(space))
     }
 
-    /// To be called for every append: after every few MiB the free space is looked up (a system call of about a
-    /// microsecond).
+    /// Records an append; call it for each one. Checks the free space every few MiB, with a system call of about a
+    /// microsecond.
     pub fn appended(&self, bytes: u64) {
         let appended = self.appended.fetch_add(bytes, Ordering::Relaxed) + bytes;
         if appended >= self.check_interval.load(Ordering::Relaxed) {
-            // Failing to look says nothing about the room; what fails on a full disk is the write itself.
+            // Ignore a failed check. If the disk is full, the write itself will fail.
             let _ = self.check_space();
         }
     }
 
-    /// Looks the free space up now and decides anew whether there is room. To be called about once a second as well: what is
-    /// removed, here or by others, must be noticed while nothing is appended.
+    /// Checks the free space now and updates the state. Also call it about once a second, to notice space that this or
+    /// another process frees while nothing is appended.
     pub fn check_space(&self) -> io::Result<Space> {
         self.appended.store(0, Ordering::Relaxed);
         let space = self.disk.space(&self.path)?;
         self.check_interval.store(self.reserve.check_interval(space), Ordering::Relaxed);
         let had_room = self.had_room.load(Ordering::Relaxed);
         let room = self.reserve.room(space, had_room);
-        // Two lookups may race; only one of them changes the state and says so.
+        // Two checks may race. Only one of them changes the state and logs it.
         if self.had_room.compare_exchange(had_room, room, Ordering::Relaxed, Ordering::Relaxed).is_ok()
             && room != had_room
         {
             let (dir, available, reserve) = (self.path.display(), space.available, self.reserve.on(space));
             if room {
-                tracing::info!(%dir, available, reserve, "there is room again: client data is accepted");
+                tracing::info!(%dir, available, reserve, "free disk space is back above the reserve; accepting produce requests again");
             } else {
-                tracing::warn!(%dir, available, reserve, "the disk reserve is reached: client data is refused");
+                tracing::warn!(%dir, available, reserve, "disk full: free space is below the reserve; rejecting produce requests until space is freed. \
+                 Delete data, lower retention or grow the disk");
             }
         }
         Ok(space)
     }
 
-    /// Leaves the marker for the next start, as well as the failing disk allows, if the directory is damaged.
+    /// Writes the poison marker for the next startup if the data cannot be trusted. This is best effort, since the disk
+    /// is failing.
     pub(crate) async fn leave_marker(&self) {
         let Some(Stop { reason, is_damage: true }) = self.stopped.get() else { return };
         let marker = self.path.join(POISON_MARKER);
@@ -188,7 +196,8 @@ impl DirHealth {
             Err(error) => Err(error),
         };
         if let Err(error) = outcome {
-            tracing::error!(marker = %marker.display(), %error, "the failed directory could not be marked");
+            tracing::error!(marker = %marker.display(), %error, "failed to write the failure marker of an offline log directory; the next startup may not detect the \
+             failure. Check the disk before restarting");
         }
     }
 
@@ -197,7 +206,7 @@ impl DirHealth {
         self.wake.notify_one();
     }
 
-    /// Completes after the next (or the last unseen) [`DirHealth::wake`]. For one waiter.
+    /// Waits for the next [`DirHealth::wake`], or returns immediately if one is pending. Supports a single waiter.
     pub(crate) async fn woken(&self) {
         self.wake.notified().await;
     }

@@ -1,8 +1,8 @@
-//! `.goatq-lives`: the names of the processes that used the directory, the newest last.
+//! `.goatq-lives`: the incarnation IDs of the processes that have used the directory, oldest first.
 //!
-//! Each process makes up a name and writes it here before it tells anybody. Who knows the last process that served can so tell the directory
-//! that it left from an older copy of it, and from another one: there that name is missing. A process that ended before it could tell its
-//! name to anybody does no harm, the names before its own are still there.
+//! Each process generates an ID and writes it here before announcing it. A node that knows the last incarnation that
+//! served can therefore distinguish its directory from an older copy or a different directory, where that ID is
+//! missing. A process that dies before announcing its ID is harmless, because the earlier IDs are still listed.
 
 use std::{io, path::Path};
 
@@ -13,13 +13,13 @@ use crate::io::{Disk, read_small_file, replace_file};
 /// Name of the file in a log directory.
 pub(super) const FILE_NAME: &str = ".goatq-lives";
 
-/// Names that are kept: so many processes may end one after the other before they are known.
+/// The number of IDs kept. It bounds how many processes in a row may die before announcing theirs.
 const MAX_LIVES: usize = 64;
 
-/// Bytes of such a file at most.
+/// Maximum accepted file size.
 const MAX_LEN: usize = 4096;
 
-/// The names in the file; none when there is no file, or one that cannot be understood.
+/// Reads the incarnation IDs. Returns none if the file is missing or malformed.
 pub(super) fn read(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<Uuid>> {
     match read_small_file(disk, &dir.join(FILE_NAME), MAX_LEN) {
         Ok(content) => Ok(parse(&content).unwrap_or_default()),
@@ -32,7 +32,7 @@ fn parse(content: &[u8]) -> Option<Vec<Uuid>> {
     std::str::from_utf8(content).ok()?.lines().map(|line| line.parse().ok()).collect()
 }
 
-/// Adds a name, durably.
+/// Adds an incarnation ID durably.
 pub(super) fn add(disk: &dyn Disk, dir: &Path, before: &[Uuid], name: Uuid) -> io::Result<()> {
     let kept = &before[before.len().saturating_sub(MAX_LIVES - 1)..];
     let lines: String = kept.iter().chain([&name]).map(|name| format!("{name}\n")).collect();

@@ -1,4 +1,4 @@
-//! The logs of a directory: opening, deleting, checkpoints, the end.
+//! Manages the logs of a directory: opening, maintenance, checkpoints and shutdown.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,43 +21,43 @@ use crate::{
     log::{Known, Log, Loss, OpenOptions},
 };
 
-/// A log to be opened or made.
+/// A request to open or create a log.
 #[derive(Clone, Debug)]
 pub struct LogRequest {
-    /// Topic; a name that Kafka allows.
+    /// The topic name, which must be legal in Kafka.
     pub topic: String,
     /// Partition, not negative.
     pub partition: i32,
-    /// Incarnation of the topic; `None` for logs without one (the metadata log).
+    /// The topic ID, or `None` for a log without one (the metadata log).
     pub topic_id: Option<Uuid>,
-    /// Settings.
+    /// The log's configuration.
     pub config: LogConfig,
-    /// Who is told of durability.
+    /// Receives the log's durability notifications.
     pub listener: Arc<dyn DurableListener>,
 }
 
-/// Why a log of a directory could not be opened or made.
+/// The reason a log could not be opened or created.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenLogError {
-    /// It is open.
-    #[error("log {0} is open already")]
+    /// The log is already open.
+    #[error("log {0} is already open")]
     AlreadyOpen(String),
-    /// The name is no partition's.
-    #[error("{0:?} is not a name for the directory of a partition")]
+    /// The name is not a valid partition directory name.
+    #[error("{0:?} is not a valid partition directory name")]
     UnusableName(String),
-    /// The directory failed before.
-    #[error("the log directory failed earlier")]
+    /// The log directory is offline after an earlier failure.
+    #[error("log directory is offline after an earlier failure")]
     Poisoned,
-    /// The directory could not make room for a new log.
-    #[error("making the log's directory failed: {0}")]
+    /// The partition directory could not be created.
+    #[error("failed to create the partition directory: {0}")]
     Make(Arc<io::Error>),
-    /// The log itself.
+    /// Opening or recovering the log itself failed.
     #[error(transparent)]
     Log(#[from] OpenError),
 }
 
 impl OpenLogError {
-    /// Whether it may succeed later: there was no room, or no descriptor. Nothing is wrong with the log.
+    /// Returns whether the error is transient: disk space or file descriptors ran out, and the log is intact.
     pub fn may_pass(&self) -> bool {
         match self {
             Self::Make(error) => is_refusal(error),
@@ -67,24 +67,24 @@ impl OpenLogError {
     }
 }
 
-/// Why the upkeep or the end of a directory failed.
+/// The reason the maintenance or shutdown of a directory failed.
 #[derive(Debug, thiserror::Error)]
 pub enum MaintenanceError {
     /// Some logs failed; the work was done for the others.
     #[error("{failed}")]
     Logs {
-        /// Which, and why.
+        /// The failed logs and their errors.
         failed: FailedLogs,
     },
-    /// The directory failed before.
-    #[error("the log directory failed earlier")]
+    /// The log directory is offline after an earlier failure.
+    #[error("log directory is offline after an earlier failure")]
     Poisoned,
-    /// The disk refused something.
+    /// An I/O operation failed.
     #[error(transparent)]
     Io(#[from] io::Error),
 }
 
-/// Logs that failed, by name of their directory.
+/// Failed logs and their errors, by directory name.
 #[derive(Debug, Default)]
 pub struct FailedLogs(pub Vec<(String, LogError)>);
 
@@ -108,10 +108,10 @@ impl fmt::Display for FailedLogs {
     }
 }
 
-/// Logs that are opened before what they leave to be synced is.
+/// The number of logs that are opened before their files are synced together.
 const TOGETHER: usize = 256;
 
-/// A log that counts once these files are synced.
+/// An opened log that may be used once these files are synced.
 pub(super) struct Opened {
     name: String,
     pub(super) log: Arc<Log>,
@@ -119,24 +119,24 @@ pub(super) struct Opened {
 }
 
 impl LogDir {
-    /// The open log of a partition.
+    /// Returns the log of a partition, if it is open.
     pub fn log(&self, topic: &str, partition: i32) -> Option<Arc<Log>> {
         self.logs.lock().get(&partition_dir(topic, partition)).cloned()
     }
 
-    /// All open logs, by name of their directory.
+    /// Returns all open logs, ordered by directory name.
     pub fn logs(&self) -> Vec<Arc<Log>> {
         self.logs.lock().values().cloned().collect()
     }
 
-    /// Opens or makes one log; see [`LogDir::open_logs`].
+    /// Opens or creates one log; see [`LogDir::open_logs`].
     pub fn open_log(&self, request: LogRequest, now_ms: i64) -> Result<Arc<Log>, OpenLogError> {
         let name = partition_dir(&request.topic, request.partition);
         self.open_logs(vec![request], now_ms).pop().unwrap_or(Err(OpenLogError::UnusableName(name)))
     }
 
-    /// Opens logs, makes those that are not there, and repairs what a crash left of the others, several at a time. One result for
-    /// each request, in order. Blocks.
+    /// Opens logs in parallel, creating missing ones and recovering the others. Returns one result per request, in
+    /// order. Blocks.
     pub fn open_logs(&self, requests: Vec<LogRequest>, now_ms: i64) -> Vec<Result<Arc<Log>, OpenLogError>> {
         let mut names = BTreeSet::new();
         let checked: Vec<Result<(String, LogRequest), OpenLogError>> = requests
@@ -146,7 +146,7 @@ impl LogDir {
                 if names.insert(name.clone()) { Ok((name, request)) } else { Err(OpenLogError::AlreadyOpen(name)) }
             })
             .collect();
-        // The names of new logs are durable before a record in them can be.
+        // A new log's directory must be durable before any record in it can be.
         let made = self.make_missing(&names).map_err(Arc::new);
         let mut opened = Vec::with_capacity(checked.len());
         let mut checked = checked.into_iter();
@@ -165,7 +165,7 @@ impl LogDir {
         }
     }
 
-    /// Syncs what recovery left to be synced, of all these logs together; then they count.
+    /// Syncs the files that recovery left unsynced, for all these logs together, then registers the logs.
     pub(super) fn sync_opened(&self, opened: Vec<Result<Opened, OpenLogError>>) -> Vec<Result<Arc<Log>, OpenLogError>> {
         let of = |(at, opened): (usize, &Result<Opened, OpenLogError>)| {
             let unsynced = opened.as_ref().map_or(&[][..], |opened| &opened.unsynced);
@@ -178,7 +178,7 @@ impl LogDir {
         let count_in = |(at, opened): (usize, Result<Opened, OpenLogError>)| {
             let Opened { name, log, .. } = opened?;
             if let Some(error) = failed.remove(&at) {
-                self.health.poison(&format!("syncing {name} at the start failed: {error}"));
+                self.health.poison(&format!("failed to sync {name} after recovery: {error}"));
                 return Err(OpenLogError::Log(error.into()));
             }
             self.unopened.lock().remove(&name);
@@ -208,7 +208,7 @@ impl LogDir {
             }
         }
         if missing.is_empty() {
-            // Those that are there may be so since an attempt that was cut short.
+            // An interrupted earlier attempt may have created the directories without syncing them.
             return if self.unsynced_names.load(Ordering::SeqCst) { self.sync_names() } else { Ok(()) };
         }
         self.void_journal(&missing)?;
@@ -217,38 +217,39 @@ impl LogDir {
             let path = self.path.join(name);
             self.disk.create_dir_all(&path)?;
             if let Some(end) = self.checkpoints.vanished(name) {
-                // The new log has to tell what it lacks, else its replica would pass for complete.
+                // Record the loss in the new log; otherwise the replica would appear complete.
                 Loss { until: Some(end) }.write(&*self.disk, &path)?;
             }
         }
         self.sync_names()?;
-        // Last: until then it says of vanished logs that they are. An attempt that fails here, or before, is made again.
+        // Do this last, because the checkpoint entries are the evidence of vanished logs. A failure here or earlier is
+        // retried.
         self.checkpoints.make_unknown(&missing)
     }
 
-    /// What is remembered of logs that had these names is forgotten, durably.
+    /// Durably removes the checkpoint and journal entries of earlier logs with these names.
     pub(super) fn forget_predecessors(&self, names: &[String]) -> io::Result<()> {
         self.checkpoints.make_unknown(names)?;
         self.void_journal(names)
     }
 
-    /// What the journal has of logs that had these names counts no more, durably.
+    /// Durably invalidates the journal entries of earlier logs with these names.
     fn void_journal(&self, names: &[String]) -> io::Result<()> {
         self.commit.void_journal(names.iter().map(String::as_str)).inspect_err(|error| {
             if !is_refusal(error) {
-                self.health.poison(&format!("writing the journal's head failed: {error}"));
+                self.health.poison(&format!("failed to write the journal head file: {error}"));
             }
         })
     }
 
-    /// Makes the names in the directory durable; failing to poisons it, unless there was no descriptor for it.
+    /// Syncs the directory's entries. A failure poisons the directory, unless file descriptors ran out.
     pub(super) fn sync_names(&self) -> io::Result<()> {
-        // Before: what changes meanwhile is not covered.
+        // Clear the flag first, because the sync does not cover concurrent changes.
         self.unsynced_names.store(false, Ordering::SeqCst);
         self.disk.sync_dir(&self.path).inspect_err(|error| {
             self.unsynced_names.store(true, Ordering::SeqCst);
             if !is_out_of_descriptors(error) {
-                self.health.poison(&format!("syncing the log directory failed: {error}"));
+                self.health.poison(&format!("failed to sync the log directory: {error}"));
             }
         })
     }
@@ -278,21 +279,21 @@ impl LogDir {
         Ok(Opened { name, log, unsynced })
     }
 
-    /// What was known to be committed of a log (its high watermark) when [`LogDir::set_high_watermarks`] was last written; `None` for one that
-    /// it never said anything of. The log may end before it: what a crash of the page cache lost.
+    /// Returns a log's checkpointed high watermark, or `None` if [`LogDir::set_high_watermarks`] never recorded one.
+    /// The log may end below it if a crash lost page cache data.
     pub fn high_watermark(&self, topic: &str, partition: i32) -> Option<i64> {
         self.checkpoints.high_watermark(&partition_dir(topic, partition))
     }
 
-    /// Takes note of the high watermarks of logs, by [`Log::name`]; those of logs that are not open here are passed over. They are written
-    /// with the next [`LogDir::maintain`] or [`LogDir::close_clean`], to Kafka's `replication-offset-checkpoint`.
+    /// Records high watermarks by [`Log::name`], skipping logs that are not open here. The next [`LogDir::maintain`] or
+    /// [`LogDir::close_clean`] writes them to Kafka's `replication-offset-checkpoint`.
     pub fn set_high_watermarks<'a>(&self, offsets: impl Iterator<Item = (&'a str, i64)>) {
-        // Held, so that none is noted of a log that is being deleted.
+        // Hold the lock so that nothing is recorded for a log that is being deleted.
         let logs = self.logs.lock();
         self.checkpoints.set_high_watermarks(offsets.filter(|(name, _)| logs.contains_key(*name)));
     }
 
-    /// What the directory knows of a log that nobody has touched since it was opened.
+    /// Returns the facts established at startup about a log that has not been touched since.
     fn known(&self, name: &str, request: &LogRequest) -> Known {
         let order =
             |found: &FoundPartition| (found.topic.as_str(), found.partition).cmp(&(&request.topic, request.partition));
@@ -304,15 +305,15 @@ impl LogDir {
         }
     }
 
-    /// What a directory has to do about once a second: looks up the free space, writes the checkpoints of logs that are due, removes
-    /// files of deleted logs. Blocks; one run at a time, a second one returns at once.
+    /// Runs periodic maintenance: checks the free space, writes due checkpoints and removes the files of deleted logs.
+    /// Call it about once a second. Blocks, but returns immediately if another run is in progress.
     pub fn maintain(&self, now_ms: i64) -> Result<(), MaintenanceError> {
         let Some(_running) = self.maintenance.try_lock() else { return Ok(()) };
         self.resources.ahead.expire(now_ms);
         self.prepare_journal();
         self.commit.upkeep();
         self.health.check_space()?;
-        // Before anything is written: a full disk must not keep what would make room.
+        // Delete before writing anything, so that a full disk cannot prevent freeing space.
         let removed = self.remove_doomed(now_ms);
         if !self.health.is_poisoned() {
             self.checkpoint_logs(now_ms, false)?;
@@ -323,8 +324,8 @@ impl LogDir {
     fn prepare_journal(&self) {
         let prepared = self.commit.journal().map_or(Ok(()), |journal| journal.prepare());
         if let Err(error) = prepared {
-            // Nothing relies on it yet; it is tried again when it is asked for again.
-            tracing::warn!(dir = %self.path.display(), %error, "the journal could not be made");
+            // Nothing depends on the new files yet. The next request for them triggers a retry.
+            tracing::warn!(dir = %self.path.display(), %error, "failed to create journal files; continuing without them and retrying when needed");
         }
     }
 
@@ -349,17 +350,18 @@ impl LogDir {
         for (name, log, point) in proven.into_iter().chain(untouched) {
             match point {
                 Ok(point) => self.checkpoints.propose(&name, stamp, remember(&log, point)),
-                // It was deleted meanwhile.
+                // The log was deleted meanwhile.
                 Err(LogError::Closed) => {}
                 Err(error) => failed.add(name, error),
             }
         }
-        // What succeeded is written even where another log failed.
+        // Save the successful checkpoints even if other logs failed.
         self.checkpoints.write()?;
         failed.into_result()
     }
 
-    /// Proves logs side by side, so that their syncs share what the file system commits: each with its recovery point.
+    /// Checkpoints logs in parallel, so that their syncs share file system commits. Returns each log with its recovery
+    /// point.
     fn prove(
         &self,
         logs: BTreeMap<String, Arc<Log>>,
@@ -371,8 +373,8 @@ impl LogDir {
         })
     }
 
-    /// The end in order: closes all logs, writes the checkpoints and the marker that lets the next start trust them, and lets
-    /// [`LogDir::run`] end. A directory that failed gets no marker. `broker_epoch` is the epoch of the broker now, -1 for
+    /// Shuts down cleanly: closes all logs, writes the checkpoint files and the clean shutdown marker, and makes
+    /// [`LogDir::run`] return. A failed directory gets no marker. `broker_epoch` is the current broker epoch, or -1 for
     /// none (KIP-966). Blocks.
     pub fn close_clean(&self, broker_epoch: i64, now_ms: i64) -> Result<(), MaintenanceError> {
         let _running = self.maintenance.lock();
@@ -391,17 +393,18 @@ impl LogDir {
             return Err(MaintenanceError::Poisoned);
         }
         self.checkpoints.write()?;
-        // Logs that are open by other means may have something in it.
+        // Logs that were opened separately may still have data in the journal.
         let closed = self.commit.journal().map_or(Ok(()), |journal| journal.close());
         closed.inspect_err(|error| {
             if !is_refusal(error) {
-                self.health.poison(&format!("closing the journal failed: {error}"));
+                self.health.poison(&format!("failed to close the journal: {error}"));
             }
         })?;
         let unopened = self.unopened.lock().clone();
         if self.last_shutdown == LastShutdown::Unclean && !unopened.is_empty() {
-            // The marker would prove logs that nobody looked at since the crash before.
-            tracing::warn!(dir = %self.path.display(), ?unopened, "no marker of a clean end: some logs were never recovered");
+            // The marker would skip recovery for logs that have not been recovered since the previous crash.
+            tracing::warn!(dir = %self.path.display(), ?unopened, "not writing the clean shutdown marker because some logs were never recovered; the next startup will \
+             run recovery");
             return Ok(());
         }
         let marker = self.path.join(clean_shutdown::FILE_NAME);
@@ -409,7 +412,7 @@ impl LogDir {
     }
 }
 
-/// The logs whose checkpoints are due, as far as a round writes them.
+/// Returns the logs whose checkpoints are due, up to the per-round limit.
 fn waiting(logs: &BTreeMap<String, Arc<Log>>, now_ms: i64) -> BTreeSet<String> {
     let due = logs.iter().filter_map(|(name, log)| Some((log.checkpoint_due(now_ms)?, name)));
     let mut due: Vec<(i64, &String)> = due.collect();
@@ -417,7 +420,8 @@ fn waiting(logs: &BTreeMap<String, Arc<Log>>, now_ms: i64) -> BTreeSet<String> {
     due.into_iter().take(CHECKPOINTS_OF_A_ROUND).map(|(_, name)| name.clone()).collect()
 }
 
-/// The logs with the most unproven data, without which the others are within a limit together.
+/// Returns the logs with the most uncheckpointed data, as many as needed to bring the total of the others within
+/// `limit`.
 fn crowded(logs: &BTreeMap<String, Arc<Log>>, limit: u64) -> BTreeSet<String> {
     let mut unproven: Vec<(u64, &String)> = logs.iter().map(|(name, log)| (log.unproven_bytes(), name)).collect();
     unproven.sort_unstable_by(|a, b| b.cmp(a));

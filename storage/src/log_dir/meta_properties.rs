@@ -7,7 +7,7 @@ use goatq_protocol::Uuid;
 /// Name of the file in a log directory.
 pub(super) const FILE_NAME: &str = "meta.properties";
 
-/// Most bytes of such a file that are looked at.
+/// Maximum accepted file size.
 pub(super) const MAX_LEN: usize = 64 << 10;
 
 /// The identity of a log directory.
@@ -22,33 +22,34 @@ pub struct MetaProperties {
 }
 
 impl MetaProperties {
-    /// Reads a file; the reason when it cannot be used.
+    /// Parses the file, or returns the reason it is invalid.
     pub fn parse(content: &[u8]) -> Result<MetaProperties, String> {
-        let properties = properties(std::str::from_utf8(content).map_err(|_| "it is not text".to_owned())?)?;
+        let properties = properties(std::str::from_utf8(content).map_err(|_| "it is not valid UTF-8".to_owned())?)?;
         let get = |key: &str| properties.get(key).map(String::as_str);
         let required = |key: &str| get(key).ok_or_else(|| format!("it has no {key}"));
         match required("version")? {
             "1" => {}
             "0" => {
                 return Err(
-                    "it is from Kafka with ZooKeeper; migrate that cluster to KRaft with Kafka first".to_owned()
+                    "it was written by Kafka in ZooKeeper mode; use Kafka to migrate that cluster to KRaft first"
+                        .to_owned(),
                 );
             }
-            other => return Err(format!("its version is {other}; this program knows version 1")),
+            other => return Err(format!("its version is {other}; only version 1 is supported")),
         }
         let node_id = required("node.id")?;
         let directory_id = get("directory.id").map(|id| match Uuid::from_str(id) {
             Ok(id) if !id.is_reserved() => Ok(id),
-            _ => Err(format!("directory.id {id:?} is no directory id")),
+            _ => Err(format!("directory.id {id:?} is not a valid directory ID")),
         });
         Ok(MetaProperties {
             cluster_id: required("cluster.id")?.to_owned(),
-            node_id: node_id.parse().map_err(|_| format!("node.id {node_id:?} is no number"))?,
+            node_id: node_id.parse().map_err(|_| format!("node.id {node_id:?} is not a number"))?,
             directory_id: directory_id.transpose()?,
         })
     }
 
-    /// The content of the file.
+    /// Encodes the file.
     pub fn encode(&self) -> String {
         let mut text = String::from("#\n");
         let mut line = |key: &str, value: &str| {
@@ -65,7 +66,7 @@ impl MetaProperties {
     }
 }
 
-/// Escapes what Java's properties give a meaning to.
+/// Escapes the characters that are special in Java properties files.
 fn escape(value: &str) -> String {
     value.chars().fold(String::with_capacity(value.len()), |mut text, char| {
         if matches!(char, ':' | '=' | '#' | '!' | '\\') {
@@ -115,10 +116,10 @@ mod tests {
             (b"version=2\n", "version is 2"),
             (b"version=1\nnode.id=1\n", "no cluster.id"),
             (b"version=1\ncluster.id=x\n", "no node.id"),
-            (b"version=1\ncluster.id=x\nnode.id=one\n", "no number"),
-            (b"version=1\ncluster.id=x\nnode.id=1\ndirectory.id=AAAAAAAAAAAAAAAAAAAAAA\n", "no directory id"),
+            (b"version=1\ncluster.id=x\nnode.id=one\n", "not a number"),
+            (b"version=1\ncluster.id=x\nnode.id=1\ndirectory.id=AAAAAAAAAAAAAAAAAAAAAA\n", "not a valid directory ID"),
             (b"version=1\ncluster.id=x\\", "escape"),
-            (b"\xff", "not text"),
+            (b"\xff", "not valid UTF-8"),
         ] {
             let error = MetaProperties::parse(content).unwrap_err();
             assert!(error.contains(reason), "{error}");

@@ -4,13 +4,13 @@ use std::fmt::Write;
 
 use goatq_protocol::Uuid;
 
-/// Most bytes of a file name on the file systems in use.
+/// Maximum file name length in bytes on the supported file systems.
 const MAX_NAME: usize = 255;
 
-/// What the name of a directory that waits for its removal ends with.
+/// Suffix of a directory that is pending removal.
 const DELETED: &str = "-delete";
 
-/// What the name of a directory ends with that is the copy of a log on its way here.
+/// Suffix of a future log's directory.
 const FUTURE: &str = "-future";
 
 /// The end of the name of a quarantined log.
@@ -19,12 +19,13 @@ const STRAY: &str = "-stray";
 /// The end of the name of a quarantined future copy.
 const FUTURE_STRAY: &str = "-future-stray";
 
-/// The directory of a partition: `<topic>-<partition>`.
+/// Returns a partition's directory name, `<topic>-<partition>`.
 pub fn partition_dir(topic: &str, partition: i32) -> String {
     format!("{topic}-{partition}")
 }
 
-/// The topic and partition of a directory name; `None` for anything else, such as directories being deleted or moved.
+/// Parses a directory name into topic and partition. Returns `None` for other names, such as those of deleted or future
+/// logs.
 pub fn parse_partition_dir(name: &str) -> Option<(&str, i32)> {
     let (topic, partition) = name.rsplit_once('-')?;
     let digits = !partition.is_empty() && partition.bytes().all(|byte| byte.is_ascii_digit());
@@ -32,8 +33,8 @@ pub fn parse_partition_dir(name: &str) -> Option<(&str, i32)> {
     (!topic.is_empty() && digits && plain).then(|| partition.parse().ok().map(|partition| (topic, partition)))?
 }
 
-/// What a partition's directory is called from its deletion until its removal: `<topic>-<partition>.<unique>-delete`, cut
-/// where the whole would be too long for a file name, as Kafka does it.
+/// Returns the directory name of a deleted partition, `<topic>-<partition>.<unique>-delete`. As in Kafka, it is
+/// shortened to fit the file name limit.
 pub(super) fn deleted_dir(name: &str, unique: Uuid) -> String {
     shortened(name, &suffix(unique, DELETED))
 }
@@ -57,8 +58,8 @@ fn shortened(name: &str, suffix: &str) -> String {
     format!("{}{suffix}", &name[..kept])
 }
 
-/// What the copy of a log is called while it is on its way: `<topic>-<partition>.<unique>-future`; `None` where that is too long for a
-/// file name.
+/// Returns the directory name of a future log, `<topic>-<partition>.<unique>-future`, or `None` if it would be too
+/// long.
 pub(super) fn future_dir(name: &str, unique: Uuid) -> Option<String> {
     Some(format!("{name}{}", suffix(unique, FUTURE))).filter(|name| name.len() <= MAX_NAME)
 }
@@ -71,12 +72,12 @@ fn suffix(unique: Uuid, kind: &str) -> String {
     }) + kind
 }
 
-/// Whether a directory of that name waits for its removal.
+/// Returns whether the name is that of a directory pending removal.
 pub(super) fn is_deleted_dir(name: &str) -> bool {
     before_suffix(name, DELETED).is_some()
 }
 
-/// The topic and partition of the copy of a log on its way.
+/// Parses a future log's directory name into topic and partition.
 pub(super) fn parse_future_dir(name: &str) -> Option<(&str, i32)> {
     before_suffix(name, FUTURE).and_then(parse_partition_dir)
 }

@@ -29,39 +29,40 @@ use crate::{
 #[cfg(test)]
 mod tests;
 
-/// Everything below is proven to be on the disk.
+/// Recovery points: everything below them is known to be on disk.
 pub(super) const RECOVERY_POINTS: &str = "recovery-point-offset-checkpoint";
-/// First offset that may be read, where it is not simply the first that is stored.
+/// Log start offsets, which may be above the first stored offset.
 pub(super) const LOG_START_OFFSETS: &str = "log-start-offset-checkpoint";
-/// First offset that was not compacted yet.
+/// The first offsets not yet compacted.
 pub(super) const CLEANER_OFFSETS: &str = "cleaner-offset-checkpoint";
-/// End of what is known to be committed, of logs with replicas elsewhere.
+/// High watermarks of logs that have other replicas.
 pub(super) const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
 
-/// Most bytes of such a file that are looked at: far more than a directory's partitions need.
+/// Maximum accepted file size, far more than a directory's partitions need.
 const MAX_LEN: usize = 64 << 20;
 
 /// Offsets by directory name (`<topic>-<partition>`).
 pub(super) type Offsets = BTreeMap<String, i64>;
 
-/// Reads a file; the reason when it is damaged. An empty one holds nothing: Kafka makes them so.
+/// Parses a checkpoint file, or returns the reason it is corrupt. An empty file has no entries; Kafka creates them that
+/// way.
 pub(super) fn parse(content: &[u8]) -> Result<Offsets, String> {
-    let text = std::str::from_utf8(content).map_err(|_| "it is not text".to_owned())?;
+    let text = std::str::from_utf8(content).map_err(|_| "not valid UTF-8".to_owned())?;
     let mut lines = text.lines();
     let Some(version) = lines.next() else { return Ok(Offsets::new()) };
     if version != "0" {
         return Err(format!("unknown version {version:?}"));
     }
     let count = lines.next().unwrap_or_default();
-    let count: usize = count.parse().map_err(|_| format!("{count:?} is no number of lines"))?;
+    let count: usize = count.parse().map_err(|_| format!("invalid number of lines {count:?}"))?;
     let mut offsets = Offsets::new();
     let mut seen = 0;
     for line in lines.filter(|line| !line.is_empty()) {
-        let (name, offset) = parse_line(line).ok_or_else(|| format!("unusable line {line:?}"))?;
+        let (name, offset) = parse_line(line).ok_or_else(|| format!("malformed line {line:?}"))?;
         offsets.insert(name, offset);
         seen += 1;
     }
-    if seen == count { Ok(offsets) } else { Err(format!("{seen} lines where {count} are announced")) }
+    if seen == count { Ok(offsets) } else { Err(format!("found {seen} entries, expected {count}")) }
 }
 
 fn parse_line(line: &str) -> Option<(String, i64)> {
@@ -71,7 +72,7 @@ fn parse_line(line: &str) -> Option<(String, i64)> {
     (words.next().is_none() && partition >= 0 && offset >= 0).then(|| (partition_dir(topic, partition), offset))
 }
 
-/// The content of a file. Names that are no partition's are left out.
+/// Encodes a checkpoint file, skipping names that are not partition directories.
 pub(super) fn encode(offsets: &Offsets) -> String {
     let lines: Vec<(&str, i32, i64)> = offsets
         .iter()
@@ -85,7 +86,7 @@ pub(super) fn encode(offsets: &Offsets) -> String {
     text
 }
 
-/// One file and what it should hold.
+/// One checkpoint file, with its current and its last written entries.
 #[derive(Debug)]
 struct Table {
     file: &'static str,
@@ -94,13 +95,13 @@ struct Table {
 }
 
 impl Table {
-    /// What the last process left, and whether the file was there and whole. Losing it costs time, never data.
+    /// Loads a checkpoint file, and returns whether it existed and was intact. Losing it costs time, never data.
     fn load(disk: &dyn Disk, dir: &Path, file: &'static str) -> io::Result<(Table, bool)> {
         let (now, intact) = match read_small_file(disk, &dir.join(file), MAX_LEN) {
             Ok(content) => match parse(&content) {
                 Ok(offsets) => (offsets, true),
                 Err(reason) => {
-                    tracing::warn!(dir = %dir.display(), file, reason, "damaged checkpoint file: starting without it");
+                    tracing::warn!(dir = %dir.display(), file, reason, "corrupt checkpoint file; starting without it");
                     (Offsets::new(), false)
                 }
             },
@@ -126,14 +127,14 @@ struct Tables {
     start: Table,
     cleaner: Table,
     high_watermarks: Table,
-    /// Logs whose recovery point was lost and that were not proven since. While there are any, the file of recovery points is
-    /// not written: a log that it does not name is a new one.
+    /// Logs whose recovery point was lost and that have not been checkpointed since. The recovery point file is not
+    /// written while there are any, because a log missing from it is treated as new.
     lost: BTreeSet<String>,
-    /// Logs that are remembered and not there: nobody has deleted them.
+    /// Logs that have checkpoint entries but no directory, although the broker did not delete them.
     vanished: BTreeSet<String>,
-    /// Counts lowered recovery points.
+    /// A logical clock that ticks whenever a recovery point is lowered.
     clock: u64,
-    /// When a name's point was last lowered in the present round.
+    /// The clock value at which each log's recovery point was last lowered in the current round.
     lowered: BTreeMap<String, u64>,
 }
 
@@ -142,7 +143,7 @@ impl Tables {
         [&mut self.recovery, &mut self.start, &mut self.cleaner, &mut self.high_watermarks]
     }
 
-    /// Those that logs report of themselves.
+    /// Returns the tables whose offsets the logs themselves report.
     fn of_logs(&mut self) -> [&mut Table; 3] {
         [&mut self.recovery, &mut self.start, &mut self.cleaner]
     }
@@ -153,17 +154,17 @@ impl Tables {
     }
 }
 
-/// What a directory remembers of one log.
+/// The checkpointed offsets of one log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Remembered {
-    /// `None`: what it was is lost.
+    /// `None` if the recovery point was lost.
     pub(super) recovery_point: Option<i64>,
     pub(super) log_start_offset: i64,
     pub(super) first_dirty_offset: i64,
 }
 
 impl OffsetCheckpoints {
-    /// Loads the files; of logs that are not there only [`OffsetCheckpoints::vanished`] is known.
+    /// Loads the checkpoint files. Entries of missing logs are available only through [`OffsetCheckpoints::vanished`].
     pub(super) fn load(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -181,13 +182,13 @@ impl OffsetCheckpoints {
         let lowered = BTreeMap::new();
         let mut tables =
             Tables { recovery, start, cleaner, high_watermarks, lost, vanished: BTreeSet::new(), clock: 0, lowered };
-        // Of vanished logs the files go on telling until they are made anew, or deleted.
+        // Keep the entries of vanished logs until the logs are recreated or deleted.
         let is_known = |name: &String| logs.contains(name) || vanished.contains(name);
         tables.all().into_iter().for_each(|table| table.now.retain(|name, _| is_known(name)));
         tables.vanished = vanished;
         let checkpoints = OffsetCheckpoints { disk, dir: dir.to_owned(), health, tables: Mutex::new(tables) };
         if !intact && logs.is_empty() {
-            // From now on a missing file is a lost one.
+            // Create the file, so that from now on its absence means that it was lost.
             checkpoints.write_table(&mut checkpoints.tables.lock().recovery)?;
         }
         Ok(checkpoints)
@@ -204,7 +205,7 @@ impl OffsetCheckpoints {
         }
     }
 
-    /// Where a log ended, at least, that somebody but this program took away before it was opened.
+    /// Returns a lower bound on the end offset of a log whose directory was removed externally before startup.
     pub(super) fn vanished(&self, name: &str) -> Option<i64> {
         let tables = self.tables.lock();
         let end = |table: &Table| table.now.get(name).copied();
@@ -223,22 +224,24 @@ impl OffsetCheckpoints {
         self.tables.lock().lost.insert(name.to_owned());
     }
 
-    /// Whether the files say something of an earlier log of that name: [`OffsetCheckpoints::make_unknown`] has not succeeded since.
+    /// Returns whether the files still have entries of an earlier log with this name, because
+    /// [`OffsetCheckpoints::make_unknown`] has not succeeded yet.
     pub(super) fn has_predecessor(&self, name: &str) -> bool {
         let mut tables = self.tables.lock();
         let is_stale = |table: &mut Table| table.on_disk.contains_key(name) && !table.now.contains_key(name);
         tables.vanished.contains(name) || tables.all().into_iter().any(is_stale)
     }
 
-    /// Begins a round of checkpoints; rounds do not overlap. The stamp tells [`OffsetCheckpoints::propose`] what happened since.
+    /// Starts a checkpoint round. Rounds must not overlap. [`OffsetCheckpoints::propose`] uses the returned stamp to
+    /// detect later changes.
     pub(super) fn begin_round(&self) -> u64 {
         let mut tables = self.tables.lock();
         tables.lowered.clear();
         tables.clock
     }
 
-    /// Takes what a log of that name reported, unless its point was lowered or forgotten since the stamp: then the report may
-    /// be of a state that is gone.
+    /// Stores the offsets that a log reported. Ignores them as possibly stale if its recovery point was lowered or
+    /// removed after `stamp`.
     pub(super) fn propose(&self, name: &str, stamp: u64, values: Remembered) {
         let mut tables = self.tables.lock();
         if tables.lowered.get(name).is_some_and(|lowered| *lowered > stamp) {
@@ -254,10 +257,10 @@ impl OffsetCheckpoints {
         }
     }
 
-    /// Takes what is known of a log that was opened just now, whatever rounds are under way.
+    /// Stores the offsets of a newly opened log, overriding any round in progress.
     pub(super) fn know(&self, name: &str, values: Remembered) {
         let mut tables = self.tables.lock();
-        // A round that began earlier knows nothing of this log.
+        // Reports from a round that started earlier do not apply to this log.
         tables.lower(name);
         let values = [values.recovery_point.unwrap_or(0), values.log_start_offset, values.first_dirty_offset];
         for (table, value) in tables.of_logs().into_iter().zip(values).filter(|(_, value)| *value > 0) {
@@ -265,12 +268,12 @@ impl OffsetCheckpoints {
         }
     }
 
-    /// End of what was known to be committed of a log.
+    /// Returns the recorded high watermark of a log.
     pub(super) fn high_watermark(&self, name: &str) -> Option<i64> {
         self.tables.lock().high_watermarks.now.get(name).copied()
     }
 
-    /// Takes note of what is known to be committed; it is written with the next [`OffsetCheckpoints::write`].
+    /// Records high watermarks. The next [`OffsetCheckpoints::write`] persists them.
     pub(super) fn set_high_watermarks<'a>(&self, offsets: impl Iterator<Item = (&'a str, i64)>) {
         let mut tables = self.tables.lock();
         for (name, offset) in offsets {
@@ -281,7 +284,7 @@ impl OffsetCheckpoints {
         }
     }
 
-    /// The log of that name is gone; its entries leave the files with the next [`OffsetCheckpoints::write`].
+    /// Removes the entries of a deleted log. The next [`OffsetCheckpoints::write`] persists the removal.
     pub(super) fn forget(&self, name: &str) {
         let mut tables = self.tables.lock();
         tables.lower(name);
@@ -292,8 +295,8 @@ impl OffsetCheckpoints {
         }
     }
 
-    /// The logs of these names go, or new ones begin. What the files still say of them would prove data that is not there: it is
-    /// removed first.
+    /// Durably removes the entries of these logs, before they are deleted or recreated. Stale entries would vouch for
+    /// data that does not exist.
     pub(super) fn make_unknown(&self, names: &[String]) -> io::Result<()> {
         names.iter().for_each(|name| self.forget(name));
         let mut tables = self.tables.lock();
@@ -315,9 +318,10 @@ impl OffsetCheckpoints {
         let written = replace_file(&*self.disk, &self.dir.join(table.file), encode(&table.now).as_bytes());
         match written {
             Ok(()) => table.on_disk.clone_from(&table.now),
-            // Without room or descriptors the old file stays; anything else says that the disk fails.
+            // If disk space or descriptors ran out, the old file is still intact. Any other error means that the disk
+            // is failing.
             Err(error) if !is_refusal(&error) => {
-                self.health.poison(&format!("writing {} failed: {error}", table.file));
+                self.health.poison(&format!("failed to write {}: {error}", table.file));
                 return Err(error);
             }
             Err(error) => return Err(error),

@@ -1,4 +1,4 @@
-//! Whose a directory is, and how it is found. What its logs do is in `storage/tests/log_dir.rs`.
+//! Tests of directory identity and discovery. The `log_dir` integration test covers the logs.
 
 use std::io::IoSlice;
 
@@ -44,7 +44,7 @@ fn write(disk: &SimDisk, name: &str, content: &str) {
 
 #[track_caller]
 fn refusal(disk: &SimDisk, advice: &str) {
-    let error = open(disk).expect_err("it is not to be opened").to_string();
+    let error = open(disk).expect_err("opening should fail").to_string();
     assert!(error.contains(DIR) && error.contains(advice), "{error}");
 }
 
@@ -110,7 +110,7 @@ fn a_directory_that_failed_is_refused_until_someone_decides() {
     refusal(&disk, "remove the file .goatq-poisoned");
     disk.remove_file(&Path::new(DIR).join(POISON_MARKER)).unwrap();
     open(&disk).unwrap();
-    // Not even readable.
+    // An unreadable marker also counts.
     disk.create_dir_all(&Path::new(DIR).join(POISON_MARKER)).unwrap();
     refusal(&disk, "Repair or replace");
 }
@@ -141,7 +141,7 @@ fn a_directory_of_kafka_is_understood() {
     dir.maintain(0).unwrap();
     let left: Vec<String> = disk.list(Path::new(DIR)).unwrap().into_iter().map(|entry| entry.name).collect();
     assert!(!left.iter().any(|name| name.ends_with("-delete")), "{left:?}");
-    assert!(left.iter().any(|name| name.ends_with("-future")), "what is not understood is left alone: {left:?}");
+    assert!(left.iter().any(|name| name.ends_with("-future")), "the future log must be left alone: {left:?}");
 }
 
 #[test]
@@ -209,7 +209,7 @@ fn what_a_start_has_to_read_is_bounded_for_all_logs_together() {
         assert!(unproven <= 10_000, "{unproven} bytes in round {round}");
     }
     let never = logs.iter().filter(|log| log.recovery_point() == 0).count();
-    assert!((1..9).contains(&never), "those with the most go first: {never}");
+    assert!((1..9).contains(&never), "logs with the most data are checkpointed first: {never}");
 }
 
 fn request(partition: i32) -> LogRequest {
@@ -253,14 +253,14 @@ fn what_is_in_no_file_and_not_in_the_journal_does_not_count() {
     dir.maintain(0).unwrap();
     append(1_000);
     let framed = log.begin_sync().unwrap();
-    assert_eq!(framed.staged.len(), 1, "the journal is there");
+    assert_eq!(framed.staged.len(), 1, "the journal is ready");
     log.complete_sync(&framed);
-    // There is no room for a write that takes what is framed and more. It is made again while the next turn begins.
+    // A write of both journaled and unjournaled data fails with a full disk. It is retried while the next round starts.
     append(2_000);
     log.begin_write(What::All).unwrap().unwrap();
     append(3_000);
     log.complete_write(Err(io::ErrorKind::StorageFull.into())).unwrap_err();
     log.begin_write(What::Journaled).unwrap().unwrap();
     let next = log.begin_sync().unwrap();
-    assert_eq!((next.staged.len(), next.end), (1, 1), "what is being written counts when it is there");
+    assert_eq!((next.staged.len(), next.end), (1, 1), "in-flight data is not durable until its write completes");
 }

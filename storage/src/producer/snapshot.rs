@@ -1,12 +1,12 @@
-//! Producer snapshots: `%020d.snapshot`, the producers as of the offset in the name.
+//! Producer snapshots: `%020d.snapshot` holds the producer state as of the offset in its name.
 //!
-//! Kafka's format, version 1: version i16, CRC-32C u32 of everything behind it, number of producers i32, and for each producer
-//! 46 bytes: id i64, epoch i16, last sequence i32, last offset i64, offset delta i32, timestamp i64, coordinator epoch i32, first
-//! offset of the open transaction i64 (-1 for none).
+//! The format is Kafka's version 1: version i16, CRC-32C u32 of all following bytes, producer count i32, then 46 bytes
+//! per producer: ID i64, epoch i16, last sequence i32, last offset i64, offset delta i32, timestamp i64, coordinator
+//! epoch i32, and first offset of the open transaction i64 (-1 for none).
 //!
-//! Kafka keeps the last batch only, so after its restart the repeat of an earlier one is an error. We append a section that Kafka does
-//! not read (the CRC covers it): `gqb1`, number of producers i32, for each the id i64, a count u8 and that many earlier batches of
-//! 24 bytes (last sequence i32, last offset i64, offset delta i32, timestamp i64). A snapshot without it is as good.
+//! Kafka saves only the last batch, so after a restart it rejects a retry of an earlier one. goatQ appends an optional
+//! section that the CRC covers and Kafka ignores: `gqb1`, producer count i32, then per producer the ID i64, a count u8
+//! and that many earlier batches of 24 bytes (last sequence i32, last offset i64, offset delta i32, timestamp i64).
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,23 +17,23 @@ const HEADER_SIZE: usize = 10;
 const ENTRY_SIZE: usize = 46;
 const EARLIER_MAGIC: &[u8; 4] = b"gqb1";
 
-/// The longest snapshot that is read: several times what [`super::state::MAX_PRODUCERS`] need.
+/// Maximum accepted snapshot size: several times what [`super::state::MAX_PRODUCERS`] producers need.
 pub(crate) const MAX_SNAPSHOT_BYTES: usize = 64 << 20;
 
-/// Why a snapshot cannot be used.
+/// The reason a snapshot is invalid.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum SnapshotError {
-    #[error("the snapshot is cut short")]
+    #[error("snapshot is truncated")]
     Short,
-    #[error("snapshot version {0} is unknown")]
+    #[error("unsupported snapshot version {0}")]
     Version(i16),
-    #[error("the snapshot's CRC does not match")]
+    #[error("snapshot CRC mismatch")]
     Crc,
-    #[error("the snapshot has a field that cannot be: {0}")]
+    #[error("snapshot has an invalid field: {0}")]
     Field(&'static str),
 }
 
-/// The bytes of a snapshot.
+/// Encodes a snapshot.
 pub(crate) fn encode(state: &ProducerState) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEADER_SIZE + state.len() * ENTRY_SIZE);
     bytes.extend_from_slice(&VERSION.to_be_bytes());
@@ -70,7 +70,7 @@ fn put_batch(bytes: &mut Vec<u8>, batch: &KnownBatch) {
 fn put_entry(bytes: &mut Vec<u8>, id: i64, producer: &Producer) {
     let none = KnownBatch { last_sequence: -1, last_offset: -1, offset_delta: 0, timestamp: producer.last_timestamp };
     let mut last = producer.batches.back().copied().unwrap_or(none);
-    // Markers move this as well.
+    // Transaction markers also update this timestamp.
     last.timestamp = producer.last_timestamp;
     bytes.extend_from_slice(&id.to_be_bytes());
     bytes.extend_from_slice(&producer.epoch.to_be_bytes());
@@ -82,7 +82,7 @@ fn put_entry(bytes: &mut Vec<u8>, id: i64, producer: &Producer) {
 fn put_earlier(bytes: &mut Vec<u8>, id: i64, producer: &Producer) {
     let earlier = producer.batches.len() - 1;
     bytes.extend_from_slice(&id.to_be_bytes());
-    bytes.push(u8::try_from(earlier).expect("at most five batches are known"));
+    bytes.push(u8::try_from(earlier).expect("at most five batches are retained"));
     for batch in producer.batches.iter().take(earlier) {
         put_batch(bytes, batch);
     }
@@ -111,7 +111,7 @@ impl Cursor<'_> {
         self.take().map(i64::from_be_bytes)
     }
 
-    /// A count of things of at least `size` bytes each, all of which must be there.
+    /// Reads an element count, and checks that the remaining input can hold that many elements of `size` bytes.
     fn count(&mut self, size: usize) -> Result<usize, SnapshotError> {
         let count = usize::try_from(self.i32()?).map_err(|_| SnapshotError::Field("count"))?;
         if count > self.rest.len() / size {
@@ -152,7 +152,7 @@ impl Cursor<'_> {
     }
 }
 
-/// The producers in the bytes of a snapshot.
+/// Decodes a snapshot.
 pub(crate) fn decode(bytes: &[u8]) -> Result<ProducerState, SnapshotError> {
     let mut cursor = Cursor { rest: bytes };
     let version = cursor.i16()?;
@@ -247,7 +247,7 @@ mod tests {
         }
 
         #[test]
-        fn a_damaged_snapshot_is_refused(state in state(), at: prop::sample::Index, bit in 0..8_u8, cut: prop::sample::Index) {
+        fn a_corrupt_snapshot_is_rejected(state in state(), at: prop::sample::Index, bit in 0..8_u8, cut: prop::sample::Index) {
             let bytes = encode(&state);
             let mut flipped = bytes.clone();
             flipped[at.index(bytes.len())] ^= 1 << bit;
@@ -258,7 +258,7 @@ mod tests {
 
     #[test]
     fn producers_without_sequences_are_known_again() {
-        // So coordinators write offsets into transactions.
+        // Coordinators write transactional offset commits this way.
         let mut state = ProducerState::default();
         for base_offset in 0..3 {
             let options = BatchOptions { producer_id: 7, producer_epoch: 2, transactional: true, ..Default::default() };

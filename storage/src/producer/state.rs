@@ -1,12 +1,13 @@
-//! The rules of idempotent and transactional producers (KIP-98), as Kafka applies them.
+//! Validation of idempotent and transactional producers (KIP-98), following Kafka's rules.
 //!
-//! - The last five batches of each producer are known: a repeat of one of them is a duplicate, anything else must follow in
-//!   sequence. Sequences wrap from `i32::MAX` to 0.
-//! - A batch of an older epoch is refused, a newer epoch begins at sequence 0. A producer of whom nothing is known (any more)
-//!   may go on at any sequence.
-//! - The first batch of a transaction opens it, a marker ends it. What is in or behind an open transaction is not stable.
+//! - The last five batches of each producer are retained. A retry of one of them is a duplicate; any other batch must
+//!   have the next sequence number. Sequences wrap from `i32::MAX` to 0.
+//! - A batch with an older epoch is rejected, and a newer epoch starts at sequence 0. An unknown or expired producer
+//!   may start at any sequence.
+//! - A transaction opens with its first batch and ends with a marker. Offsets from the start of an open transaction on
+//!   are unstable.
 //!
-//! Batches from replication are taken as they are: the leader has checked them.
+//! Replicated batches are not validated, because the leader has done that.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -17,16 +18,16 @@ use crate::{
     log::{AbortedTxn, Origin, ProducerInfo},
 };
 
-/// How many batches of a producer are known for duplicates.
+/// The number of batches retained per producer for duplicate detection.
 pub(crate) const KNOWN_BATCHES: usize = 5;
 
-/// Most producers known of one log. Beyond it those idle longest are forgotten, as if they had expired.
+/// Maximum number of producers per log. Above it, the longest-idle producers are evicted as if they had expired.
 pub(crate) const MAX_PRODUCERS: usize = 100_000;
 
-/// One of the last batches of a producer.
+/// Metadata of one of a producer's recent batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct KnownBatch {
-    /// -1 for none: so coordinators write offsets into transactions.
+    /// -1 if the batch has no sequence, as in a coordinator's transactional offset commits.
     pub(crate) last_sequence: i32,
     pub(crate) last_offset: i64,
     pub(crate) offset_delta: i32,
@@ -43,12 +44,12 @@ impl KnownBatch {
         }
     }
 
-    /// Offset of its first record.
+    /// Returns the offset of the first record.
     pub(crate) fn base_offset(&self) -> i64 {
         self.last_offset.saturating_sub(i64::from(self.offset_delta))
     }
 
-    /// Sequence of its first record.
+    /// Returns the sequence number of the first record.
     pub(crate) fn base_sequence(&self) -> i32 {
         let first = i64::from(self.last_sequence) - i64::from(self.offset_delta);
         // Sequences wrap at 2^31.
@@ -56,10 +57,10 @@ impl KnownBatch {
     }
 }
 
-/// One producer.
+/// The state of one producer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Producer {
-    /// Newest epoch; -1 when only created by an unknown one.
+    /// The latest epoch, or -1 for a producer not seen before.
     pub(crate) epoch: i16,
     /// Epoch of the coordinator of its last marker, -1 for none.
     pub(crate) coordinator_epoch: i32,
@@ -67,7 +68,7 @@ pub(crate) struct Producer {
     pub(crate) last_timestamp: i64,
     /// First offset of the open transaction.
     pub(crate) txn_first_offset: Option<i64>,
-    /// Its last batches, oldest first, at most [`KNOWN_BATCHES`].
+    /// The producer's last batches, oldest first, up to [`KNOWN_BATCHES`].
     pub(crate) batches: VecDeque<KnownBatch>,
 }
 
@@ -156,24 +157,24 @@ struct CompletedTxn {
     aborted: bool,
 }
 
-/// What batches about to be appended change; see [`ProducerState::stage`].
+/// The state changes of a pending append; see [`ProducerState::stage`].
 #[derive(Debug, Default)]
 pub(crate) struct Changes {
     producers: Vec<(i64, Producer)>,
     completed: Vec<CompletedTxn>,
 }
 
-/// The producers of one log.
+/// The producer state of one log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ProducerState {
     producers: BTreeMap<i64, Producer>,
-    /// Open transactions: first offset, producer.
+    /// Open transactions: first offset to producer ID.
     open: BTreeMap<i64, i64>,
-    /// Ended transactions whose marker may still be above the high watermark: first offset, offset of the marker.
+    /// Completed transactions whose marker may still be above the high watermark: first offset to marker offset.
     unreplicated: BTreeMap<i64, i64>,
 }
 
-/// A check of batches against the state, without changing it.
+/// Validates batches against the state and collects their changes, without applying them.
 pub(crate) struct Stage<'a> {
     state: &'a ProducerState,
     origin: Origin,
@@ -181,7 +182,7 @@ pub(crate) struct Stage<'a> {
 }
 
 impl Stage<'_> {
-    /// The batch that this one repeats.
+    /// Returns the earlier batch that this one duplicates, if any.
     pub(crate) fn duplicate(&self, header: &BatchHeader) -> Option<KnownBatch> {
         let producer = self.state.producers.get(&header.producer_id)?;
         if producer.epoch != header.producer_epoch {
@@ -193,7 +194,7 @@ impl Stage<'_> {
         producer.batches.iter().find(same).copied()
     }
 
-    /// Checks the next batch, whose offsets are set, and notes what it changes.
+    /// Validates the next batch, whose offsets must be assigned, and records its changes.
     pub(crate) fn add(&mut self, header: &BatchHeader, marker: Option<EndMarker>) -> Result<(), AppendError> {
         let emptied = header.is_control() && header.record_count == 0;
         if !header.has_producer_id() || (header.is_control() && marker.is_none() && !emptied) {
@@ -215,7 +216,7 @@ impl Stage<'_> {
                 self.changes.completed.extend(completed);
                 Ok(())
             }
-            // Compaction leaves a marker without its record if it is all that tells of the producer: its epoch is what counts.
+            // Compaction leaves an empty marker batch if it is the producer's last trace. Its epoch still applies.
             None if emptied => {
                 producer.begin_epoch(header.producer_epoch);
                 producer.last_timestamp = header.max_timestamp;
@@ -225,7 +226,7 @@ impl Stage<'_> {
         }
     }
 
-    /// What all batches change together.
+    /// Returns the combined changes of all batches.
     pub(crate) fn finish(self) -> Changes {
         self.changes
     }
@@ -237,7 +238,7 @@ fn add_data(producer: &mut Producer, header: &BatchHeader, origin: Origin) -> Re
     }
     if origin == Origin::Client {
         if header.base_sequence < 0 || header.producer_epoch < 0 {
-            return Err(AppendError::Malformed("a producer id without epoch or sequence"));
+            return Err(AppendError::Malformed("producer ID is set but the epoch or sequence is missing"));
         }
         producer.check_sequence(header)?;
     }
@@ -279,7 +280,7 @@ fn end_txn(
 }
 
 impl ProducerState {
-    /// From the entries of a snapshot.
+    /// Builds the state from snapshot entries.
     pub(crate) fn from_producers(producers: impl IntoIterator<Item = (i64, Producer)>) -> ProducerState {
         let mut state = ProducerState::default();
         for (id, producer) in producers {
@@ -291,19 +292,20 @@ impl ProducerState {
         state
     }
 
-    /// Begins the check of batches that come together.
+    /// Starts validating the batches of one append.
     pub(crate) fn stage(&self, origin: Origin) -> Stage<'_> {
         Stage { state: self, origin, changes: Changes::default() }
     }
 
-    /// The aborted transactions that staged changes end, with their last stable offsets: they are to be noted in the index.
+    /// Returns the transactions that the pending changes abort, with their last stable offsets, for the transaction
+    /// index.
     pub(crate) fn aborted(&self, changes: &Changes) -> Vec<AbortedTxn> {
         let ended: BTreeSet<i64> = changes.completed.iter().map(|txn| txn.first_offset).collect();
         let begun = changes.producers.iter().filter_map(|(_, producer)| producer.txn_first_offset);
         let before = self.open.keys().find(|first| !ended.contains(first)).copied();
         let mut first_open = begun.chain(before).min().unwrap_or(i64::MAX);
         let mut aborted = Vec::new();
-        // From the last one back: each was open while those before it ended.
+        // Iterate backwards, because each transaction was still open when the earlier ones ended.
         for txn in changes.completed.iter().rev() {
             if txn.aborted {
                 aborted.push(AbortedTxn {
@@ -319,7 +321,7 @@ impl ProducerState {
         aborted
     }
 
-    /// Makes staged changes true.
+    /// Applies pending changes.
     pub(crate) fn apply(&mut self, changes: Changes) {
         for (id, producer) in changes.producers {
             if let Some(first) = producer.txn_first_offset {
@@ -334,10 +336,10 @@ impl ProducerState {
         self.bound();
     }
 
-    /// Takes a batch of the log in, as recovery does. The aborted transaction if it ends one.
+    /// Applies a batch from the log during recovery. Returns the transaction that it aborts, if any.
     pub(crate) fn replay(&mut self, header: &BatchHeader, marker: Option<EndMarker>) -> Option<AbortedTxn> {
         let mut stage = self.stage(Origin::Replication);
-        // Replication is never refused.
+        // Replicated batches are never rejected.
         stage.add(header, marker).ok()?;
         let changes = stage.finish();
         let aborted = self.aborted(&changes).pop();
@@ -345,7 +347,7 @@ impl ProducerState {
         aborted
     }
 
-    /// Forgets the tenth that was idle longest when there are too many; open transactions stay.
+    /// Evicts the longest-idle tenth of the producers if there are too many. Producers with open transactions are kept.
     fn bound(&mut self) {
         if self.producers.len() <= MAX_PRODUCERS {
             return;
@@ -358,7 +360,8 @@ impl ProducerState {
         }
     }
 
-    /// The first offset that is not stable for reasons of transactions, given the high watermark.
+    /// Returns the first offset of the earliest transaction that is open or whose marker is not below the high
+    /// watermark.
     pub(crate) fn first_unstable_offset(&mut self, high_watermark: i64) -> Option<i64> {
         self.unreplicated.retain(|_, last| *last >= high_watermark);
         let open = self.open.first_key_value().map(|(first, _)| *first);
@@ -366,12 +369,13 @@ impl ProducerState {
         open.into_iter().chain(unreplicated).min()
     }
 
-    /// Whether no transaction is open or just ended: then everything below the high watermark is stable.
+    /// Returns whether no transaction is open or unreplicated, so that everything below the high watermark is stable.
     pub(crate) fn all_stable(&self) -> bool {
         self.open.is_empty() && self.unreplicated.is_empty()
     }
 
-    /// Forgets producers without an open transaction whose last record is older than `expiration_ms`. How many.
+    /// Expires producers that have no open transaction and whose last record is older than `expiration_ms`. Returns
+    /// their number.
     pub(crate) fn expire(&mut self, now_ms: i64, expiration_ms: i64) -> usize {
         let before = self.producers.len();
         self.producers.retain(|_, producer| {
@@ -384,22 +388,22 @@ impl ProducerState {
         before - self.producers.len()
     }
 
-    /// All producers by id.
+    /// Iterates over all producers in ID order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (i64, &Producer)> {
         self.producers.iter().map(|(id, producer)| (*id, producer))
     }
 
-    /// How many producers there are.
+    /// Returns the number of producers.
     pub(crate) fn len(&self) -> usize {
         self.producers.len()
     }
 
-    /// What DescribeProducers tells.
+    /// Describes all producers, for DescribeProducers.
     pub(crate) fn describe(&self) -> Vec<ProducerInfo> {
         self.iter().map(|(id, producer)| producer.describe(id)).collect()
     }
 
-    /// The same of one producer, if it is known.
+    /// Describes one producer, if it is known.
     pub(crate) fn describe_one(&self, id: i64) -> Option<ProducerInfo> {
         self.producers.get(&id).map(|producer| producer.describe(id))
     }

@@ -1,4 +1,4 @@
-//! Walks over the batches of a segment, front to back, trusting nothing.
+//! Iterates forward over the batches of a segment, validating each.
 
 use std::{io, sync::Arc};
 
@@ -7,41 +7,41 @@ use goatq_protocol::record::{BATCH_HEADER_LEN, BatchHeader};
 
 use crate::io::DiskFile;
 
-/// Bytes read at a time by a walk over headers: small, so that big batches are jumped over.
+/// Read size for scanning headers. It is small, so that large batches are skipped rather than read.
 pub(crate) const HEADER_WINDOW: usize = 16 << 10;
 
-/// Bytes read at a time by a walk that looks at every byte.
+/// Read size for scans that read every byte.
 pub(crate) const WHOLE_WINDOW: usize = 256 << 10;
 
-/// The CRC of a batch covers everything from here.
+/// Position within a batch at which the CRC coverage starts.
 const CRC_START: u64 = 21;
 
 const HEADER_LEN: u64 = BATCH_HEADER_LEN as u64;
 
-/// A batch in a segment.
+/// The header and position of a batch in a segment.
 #[derive(Clone, Debug)]
 pub(crate) struct Found {
-    /// Where it begins in the file.
+    /// The batch's start position in the file.
     pub(crate) position: u64,
     pub(crate) header: BatchHeader,
 }
 
 impl Found {
-    /// Its bytes, header included.
+    /// Returns the batch size, including the header.
     pub(crate) fn len(&self) -> u64 {
         self.header.size() as u64
     }
 
-    /// Where the next batch begins.
+    /// Returns the position of the next batch.
     pub(crate) fn end(&self) -> u64 {
         self.position + self.len()
     }
 }
 
-/// Why a walk ended early.
+/// The reason a scan ended early.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum WalkError {
-    /// There is no batch at the position, or a damaged one.
+    /// The data at the position is not a valid batch.
     #[error("position {position}: {reason}")]
     Invalid { position: u64, reason: String },
     #[error(transparent)]
@@ -52,12 +52,12 @@ fn invalid(position: u64, reason: impl ToString) -> WalkError {
     WalkError::Invalid { position, reason: reason.to_string() }
 }
 
-/// A walk over the batches between two positions of a segment.
+/// A cursor over the batches between two positions of a segment.
 #[derive(Debug)]
 pub(crate) struct Cursor {
     file: Arc<dyn DiskFile>,
     base_offset: i64,
-    /// Offsets never go back.
+    /// The lowest valid base offset of the next batch, since offsets never decrease.
     floor: i64,
     position: u64,
     end: u64,
@@ -68,7 +68,7 @@ pub(crate) struct Cursor {
 }
 
 impl Cursor {
-    /// Begins at `position`, which must be the begin of a batch, and ends at `end`. `window` bytes are read at a time.
+    /// Creates a cursor from `position`, which must be a batch boundary, to `end`. It reads `window` bytes at a time.
     pub(crate) fn new(file: Arc<dyn DiskFile>, base_offset: i64, position: u64, end: u64, window: usize) -> Cursor {
         Cursor {
             file,
@@ -83,40 +83,41 @@ impl Cursor {
         }
     }
 
-    /// Gives the cursor what was read before, from the position on.
+    /// Seeds the cursor with bytes already read from `position`.
     pub(crate) fn with_window(mut self, position: u64, bytes: Bytes) -> Cursor {
         (self.window_at, self.window) = (position, bytes);
         self
     }
 
-    /// Where the next batch begins.
+    /// Returns the position of the next batch.
     pub(crate) fn position(&self) -> u64 {
         self.position
     }
 
-    /// Whether something of what it looked at had to come from the disk: it is in memory only since then, and nobody has checked it.
+    /// Returns whether the cursor had to read from disk. Such data is cached only because of this scan, and is
+    /// unverified.
     pub(crate) fn is_cold(&self) -> bool {
         self.cold
     }
 
-    /// Goes back to where this cursor was, by its position and floor of then.
+    /// Restores an earlier position and floor of this cursor.
     pub(crate) fn rewind(&mut self, position: u64, floor: i64) {
         (self.position, self.floor) = (position, floor);
     }
 
-    /// No batch from here on may begin below this offset.
+    /// Returns the lowest valid base offset of the next batch.
     pub(crate) fn floor(&self) -> i64 {
         self.floor
     }
 
-    /// The next batch, by its header; `None` at the end. After an error the cursor stays where it is.
+    /// Reads the next batch header, or returns `None` at the end. The cursor does not advance on error.
     pub(crate) async fn next(&mut self) -> Result<Option<Found>, WalkError> {
         let left = self.end.saturating_sub(self.position);
         if left == 0 {
             return Ok(None);
         }
         if left < HEADER_LEN {
-            return Err(invalid(self.position, format!("{left} bytes are less than a batch header")));
+            return Err(invalid(self.position, format!("incomplete batch header: only {left} bytes remain")));
         }
         let position = self.position;
         let bytes = self.fill(position, HEADER_LEN).await?;
@@ -132,15 +133,18 @@ impl Cursor {
         let Found { position, header } = found;
         let refuse = |reason: String| Err(invalid(*position, reason));
         if header.batch_length < 0 || found.len() < HEADER_LEN || found.len() > self.end - position {
-            return refuse(format!("batch of length {} does not fit", header.batch_length));
+            return refuse(format!("invalid batch length {}", header.batch_length));
         }
         if header.base_offset < self.floor {
-            return refuse(format!("offset {} where at least {} is due", header.base_offset, self.floor));
+            return refuse(format!("base offset {} is below the expected minimum {}", header.base_offset, self.floor));
         }
         let last = header.base_offset.checked_add(i64::from(header.last_offset_delta));
         let relative = last.and_then(|last| super::relative(self.base_offset, last));
         if header.last_offset_delta < 0 || relative.is_none() || last == Some(i64::MAX) {
-            return refuse(format!("offsets {} + {} do not fit", header.base_offset, header.last_offset_delta));
+            return refuse(format!(
+                "base offset {} with last offset delta {} is out of range",
+                header.base_offset, header.last_offset_delta
+            ));
         }
         Ok(())
     }
@@ -155,36 +159,37 @@ impl Cursor {
             crc = crc32c::crc32c_append(crc, &bytes);
             at += len;
         }
-        if crc == found.header.crc { Ok(()) } else { Err(invalid(found.position, "the CRC does not match")) }
+        if crc == found.header.crc { Ok(()) } else { Err(invalid(found.position, "CRC mismatch")) }
     }
 
-    /// The bytes of a batch, and whether their CRC is right.
+    /// Reads a whole batch and verifies its CRC.
     pub(crate) async fn load(&mut self, found: &Found) -> Result<Bytes, WalkError> {
         let bytes = self.fill(found.position, found.len()).await?;
         if crc32c::crc32c(&bytes[CRC_START as usize..]) != found.header.crc {
-            return Err(invalid(found.position, "the CRC does not match"));
+            return Err(invalid(found.position, "CRC mismatch"));
         }
         Ok(bytes)
     }
 
-    /// What lies between two positions, if the last read brought all of it: for handing out many batches as one slice.
+    /// Returns the bytes between two positions if the current window holds them all, so that many batches can share one
+    /// slice.
     pub(crate) fn in_window(&self, from: u64, to: u64) -> Option<Bytes> {
         let start = usize::try_from(from.checked_sub(self.window_at)?).ok()?;
         let end = usize::try_from(to.checked_sub(self.window_at)?).ok()?;
         (start <= end && end <= self.window.len()).then(|| self.window.slice(start..end))
     }
 
-    /// Exactly `len` bytes at a position, which are before the end of the walk.
+    /// Returns exactly `len` bytes at position `at`. The range must lie before the cursor's end.
     async fn fill(&mut self, at: u64, len: u64) -> Result<Bytes, WalkError> {
         if let Some(bytes) = self.in_window(at, at + len) {
             return Ok(bytes);
         }
         let wanted = len.max(self.window_len as u64).min(self.end.saturating_sub(at));
-        let wanted = usize::try_from(wanted).map_err(|_| invalid(at, "too long for this machine"))?;
+        let wanted = usize::try_from(wanted).map_err(|_| invalid(at, "read size exceeds the address space"))?;
         let mut buffer = Vec::new();
         self.window = match self.file.read_cached(&mut buffer, at, wanted)? {
             read if read == wanted => Bytes::from(buffer),
-            // What is there is read again with the rest: the driver looks into memory first.
+            // The cached part is read again with the remainder; the driver checks the page cache first.
             _ => {
                 self.cold = true;
                 self.file.read(at, wanted).await?
@@ -194,7 +199,7 @@ impl Cursor {
         self.in_window(at, at + len).ok_or_else(|| invalid(at, "the file is shorter than expected"))
     }
 
-    /// Whether the rest is zeros that fill up a block of so many bytes.
+    /// Returns whether the remaining bytes are zero padding up to a multiple of `block`.
     pub(crate) async fn is_filled_up(&mut self, block: u64) -> io::Result<bool> {
         let left = self.end.saturating_sub(self.position);
         if left >= block || !self.end.is_multiple_of(block) {
@@ -207,12 +212,13 @@ impl Cursor {
         }
     }
 
-    /// Looks for the next whole batch behind damage, byte by byte. The cursor then stands before it; false when there is none.
+    /// Searches byte by byte for the next valid batch after corrupt data, and positions the cursor before it. Returns
+    /// false if there is none.
     pub(crate) async fn resync(&mut self) -> io::Result<bool> {
         self.resync_from(self.position + 1).await
     }
 
-    /// The same, from where the cursor stands.
+    /// Like `resync`, but the search includes the current position.
     pub(crate) async fn resync_here(&mut self) -> io::Result<bool> {
         self.resync_from(self.position).await
     }

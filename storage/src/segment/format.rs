@@ -1,17 +1,17 @@
 //! Names of the files in a partition's directory.
 //!
-//! `%020d.log`, `.index`, `.timeindex`, `.txnindex` by the base offset of their segment, and `%020d.snapshot` by the offset as of
-//! which it holds the producers; `.told` is the manifest of a recycled file. A suffix says that the file is not part of the log (any more, or yet):
+//! `%020d.log`, `.index`, `.timeindex`, `.txnindex` carry their segment's base offset, and `%020d.snapshot` the offset
+//! of its producer state. `.told` is the manifest of a recycled file. A suffix marks a file that is not live:
 //!
-//! - `.deleted`: removed, waiting for readers under way; removed at start;
+//! - `.deleted`: kept for in-flight reads; removed at start;
 //! - `.cleaned`: being written by compaction; removed at start;
-//! - `.swap`: written by compaction and complete, about to replace the segments it was made from; taken over at start;
+//! - `.swap`: complete compaction output, about to replace its source segments; startup completes the swap;
 //! - `.recycled`: a segment that an earlier version wrote into a reused file; recovered at start, see `log/recycled.rs`;
-//! - `.tmp`: an index or snapshot being written anew; removed at start.
+//! - `.tmp`: an index or snapshot being rewritten; removed at start.
 
 use std::fmt;
 
-/// What a file holds.
+/// The type of a file, given by its extension.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FileKind {
     Log,
@@ -44,7 +44,7 @@ impl FileKind {
     }
 }
 
-/// Whether a file is part of the log.
+/// The suffix that marks a file's lifecycle state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Suffix {
     None,
@@ -71,7 +71,7 @@ impl Suffix {
     }
 }
 
-/// The name of a file of a log.
+/// The parsed name of a file in a partition directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct FileName {
     pub(crate) base_offset: i64,
@@ -80,12 +80,12 @@ pub(crate) struct FileName {
 }
 
 impl FileName {
-    /// The name of a live file.
+    /// Returns the name of a live file, without a suffix.
     pub(crate) fn live(base_offset: i64, kind: FileKind) -> FileName {
         FileName { base_offset, kind, suffix: Suffix::None }
     }
 
-    /// Takes a name apart; `None` for files that are no part of a segment.
+    /// Parses a file name. Returns `None` if the file does not belong to a segment.
     pub(crate) fn parse(name: &str) -> Option<FileName> {
         let (digits, rest) = name.split_at_checked(20)?;
         if !digits.bytes().all(|byte| byte.is_ascii_digit()) {

@@ -1,5 +1,4 @@
-//! Finds where whole batches lie in a segment, by the index instead of by a look at each: for readers that are sent parts of
-//! the file as they are.
+//! Finds the file range of whole batches for zero-copy fetches, using the index instead of reading every batch.
 
 use super::{
     cursor::{Cursor, Found, HEADER_WINDOW, WalkError},
@@ -7,36 +6,36 @@ use super::{
 };
 use crate::{error::ReadError, index::offset::OffsetEntry};
 
-/// Bytes read at a time by the steps that follow a jump: some headers of small batches, and little of a big one.
+/// Read size after an index jump: several headers of small batches, but little of a large batch.
 const STEP_WINDOW: usize = 4 << 10;
 
-/// Whole batches that lie behind each other in a segment.
+/// A contiguous range of whole batches in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Extent {
     pub(crate) start: u64,
     pub(crate) end: u64,
-    /// Bytes of the first batch.
+    /// Size of the first batch.
     pub(crate) first: u64,
-    /// No record of the batches has this offset or one behind it, and the next batch does not begin before it.
+    /// All records in the extent are below this offset, and the next batch starts at or after it.
     pub(crate) next_offset: i64,
-    /// To find it something of it was read from the disk: what is in the page cache now says nothing of what was there before.
+    /// Locating the extent required a disk read, so the page cache no longer shows whether it was cached before.
     pub(crate) cold: bool,
 }
 
-/// What a segment has of a range.
+/// The result of locating a range in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Located {
     Extent(Extent),
-    /// The first batch may not be read, or is too big.
+    /// The first batch reaches the upper bound or exceeds the size limit.
     Nothing,
-    /// The segment has nothing at or behind the offset.
+    /// The segment has no data at or after the offset.
     Exhausted,
 }
 
 impl Reader<'_> {
-    /// Where the whole batches of a range lie: the same as [`Reader::read`] gives, though up to `index.interval.bytes` and a batch
-    /// fewer. The headers of the first batch and of those around the end are looked at, nothing between. All batches of the
-    /// segment are below `end_offset`. `hint` is the position of the batch with the range's first offset, if it is known.
+    /// Locates the batches that [`Reader::read`] would return, possibly short by up to `index.interval.bytes` plus one
+    /// batch. Reads only the headers of the first batch and of those near the end. All batches of the segment must be
+    /// below `end_offset`. `hint` is the position of the batch that contains the range's first offset, if known.
     pub(crate) async fn locate(
         &self,
         view: &View,
@@ -76,8 +75,8 @@ impl Reader<'_> {
         Ok(Located::Extent(self.extend(view, range, cursor, extent, limit).await?))
     }
 
-    /// Adds the batches behind an extent up to a position: those before the last entry of the index there at once, the rest
-    /// one by one. `cursor` stands at its end.
+    /// Extends an extent up to position `limit`: jumps to the last index entry before it, then adds batches one by one.
+    /// `cursor` must be at the end of the extent.
     async fn extend(
         &self,
         view: &View,
@@ -100,7 +99,7 @@ impl Reader<'_> {
             extent.cold |= cursor.is_cold();
             let found = match found {
                 Ok(Some(found)) => found,
-                // What lies before the damage can be served.
+                // The batches before the corruption can still be served.
                 Ok(None) | Err(WalkError::Invalid { .. }) => return Ok(extent),
                 Err(WalkError::Io(error)) => return Err(error.into()),
             };
@@ -111,8 +110,8 @@ impl Reader<'_> {
         }
     }
 
-    /// The batch that the last index entry names which is not beyond the limits, if it is behind the extent and really there;
-    /// and a cursor behind it.
+    /// Returns the batch of the last index entry within the limits, and a cursor positioned after it. Returns `None` if
+    /// the entry is not past the extent or does not match the segment.
     async fn jump(
         &self,
         view: &View,
@@ -132,7 +131,8 @@ impl Reader<'_> {
         }
     }
 
-    /// The last index entry that names a batch at or before a position and wholly below an offset.
+    /// Returns the last index entry whose batch starts at or before position `limit` and lies entirely below offset
+    /// `upper`.
     async fn last_entry_before(&self, view: &View, limit: u64, upper: i64) -> Result<Option<OffsetEntry>, ReadError> {
         let base = view.segment.base_offset;
         let before = |entry: &OffsetEntry| {

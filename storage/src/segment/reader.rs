@@ -1,6 +1,7 @@
-//! Finds things in a segment through its indexes, checks what they say, and builds them again when they lie.
+//! Looks up offsets and timestamps in a segment through its indexes, verifies the entries, and rebuilds corrupt
+//! indexes.
 //!
-//! All of it is asynchronous and holds at most one window of the segment in memory.
+//! All operations are asynchronous and hold at most one window of the segment in memory.
 
 use std::{io, sync::Arc};
 
@@ -25,32 +26,32 @@ use crate::{
     log::TimestampOffset,
 };
 
-/// Batches behind the last entry of an index from which it counts as left behind, if they are also this many bytes.
+/// An index is stale if the data after its last entry exceeds both this many batches and this many bytes.
 const STALE_BATCHES: u64 = 64;
 const STALE_BYTES: u64 = 64 * 4096;
 
-/// About so many entries of an index are compared with the batches that they name.
+/// Approximate number of index entries to verify against their batches.
 const PROBES: u64 = 16;
 
-/// A segment as it was at one moment: its batches up to `end`, and its index entries.
+/// A point-in-time view of a segment: its batches up to `end`, and its index entries.
 #[derive(Clone, Debug)]
 pub(crate) struct View {
     pub(crate) segment: Arc<Segment>,
     /// Bytes of whole batches.
     pub(crate) end: u64,
-    /// What is in the index files.
+    /// A summary of the index files.
     pub(crate) facts: IndexFacts,
-    /// Entries of the growing segment that are not in the files yet.
+    /// Index entries of the active segment that are not in the files yet.
     pub(crate) pending_offsets: Vec<OffsetEntry>,
     pub(crate) pending_times: Vec<TimeEntry>,
-    /// Whether it no longer grows: then its index files may be replaced.
+    /// Whether the segment is sealed. Only then may its index files be replaced.
     pub(crate) sealed: bool,
 }
 
-/// What is read of a segment.
+/// The bounds of a segment read.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Range {
-    /// Begin with the batch that holds this offset or the first one behind it.
+    /// The read starts with the batch that contains this offset, or the first one after it.
     pub(crate) offset: i64,
     /// Batches that reach this offset are left out.
     pub(crate) upper_bound: i64,
@@ -59,16 +60,16 @@ pub(crate) struct Range {
     pub(crate) min_one_batch: bool,
 }
 
-/// What was read.
+/// The result of a segment read.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReadBatches {
     /// Whole batches.
     pub(crate) chunks: Vec<Bytes>,
-    /// Offset behind the last one, and where the next one begins; `None` when nothing was read.
+    /// The offset and file position after the last batch, or `None` if nothing was read.
     pub(crate) next: Option<(i64, u64)>,
-    /// Bytes of that one, if it was looked at.
+    /// Size of the next batch, if its header was read.
     pub(crate) next_len: Option<u64>,
-    /// The segment has nothing at or behind the offset.
+    /// The segment has no data at or after the offset.
     pub(crate) exhausted: bool,
 }
 
@@ -76,13 +77,13 @@ pub(crate) struct ReadBatches {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reader<'a> {
     pub(crate) blocks: &'a BlockCache,
-    /// For indexes that are built again.
+    /// The index interval in bytes, for rebuilding indexes.
     pub(crate) interval: u32,
-    /// Most bytes a batch may inflate to.
+    /// Maximum decompressed size of a batch.
     pub(crate) max_decompressed: u64,
 }
 
-/// A walk that met damage is an answer for the client, not a reason to stop.
+/// Converts a scan error to a read error. Corruption is returned to the client and does not stop the broker.
 pub(crate) fn damage(segment: &Segment, offset: i64, error: WalkError) -> ReadError {
     match error {
         WalkError::Io(error) => ReadError::Io(error),
@@ -100,7 +101,7 @@ impl<'a> Reader<'a> {
         SparseIndex { slot: &view.segment.offset_index, blocks: self.blocks, entries: view.facts.offset_entries }
     }
 
-    /// The last index entry at or before an offset.
+    /// Returns the last index entry at or before `offset`.
     async fn floor(&self, view: &View, offset: i64) -> io::Result<Option<OffsetEntry>> {
         let relative = offset.saturating_sub(view.segment.base_offset);
         let before = |entry: &OffsetEntry| i64::from(entry.relative_offset) <= relative;
@@ -112,7 +113,8 @@ impl<'a> Reader<'a> {
         Ok(found.map(|(_, entry)| entry))
     }
 
-    /// A cursor that stands before the batch with `offset`, or some way before it. An index that lies is built again first.
+    /// Returns a cursor at or before the batch that contains `offset`. Rebuilds a sealed segment's indexes if the entry
+    /// turns out to be wrong.
     pub(crate) async fn seek(&self, view: &View, offset: i64, window: usize) -> Result<Cursor, ReadError> {
         let base = view.segment.base_offset;
         let file = view.segment.log.get()?;
@@ -127,7 +129,7 @@ impl<'a> Reader<'a> {
         Ok(cursor(0))
     }
 
-    /// A cursor before the batch that an index entry names; `None` when it is not there.
+    /// Returns a cursor before the batch that an index entry points to, or `None` if that batch is not there.
     pub(super) async fn seek_entry(
         &self,
         view: &View,
@@ -147,8 +149,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Whole batches of a range. `hint` is the position of the batch with the range's first offset, if it is known, with what was
-    /// read ahead from there on.
+    /// Reads the whole batches of a range. `hint`, if given, is the position of the batch that contains the range's
+    /// first offset, with any bytes read ahead from there.
     pub(crate) async fn read(
         &self,
         view: &View,
@@ -165,12 +167,12 @@ impl<'a> Reader<'a> {
         };
         let mut batches = Collector::default();
         let mut exhausted = true;
-        // What cannot hold another batch is not read for one: it might be a whole window from the disk.
+        // Stop once not even a header fits, because reading it might fetch a whole window from disk.
         while batches.is_empty() || batches.len + BATCH_HEADER_LEN as u64 <= range.max_bytes as u64 {
             let found = match cursor.next().await {
                 Ok(Some(found)) => found,
                 Ok(None) => break,
-                // What lies before the damage can be served.
+                // The batches before the corruption can still be served.
                 Err(WalkError::Invalid { .. }) if !batches.is_empty() => break,
                 Err(error) => return Err(damage(&view.segment, range.offset, error)),
             };
@@ -193,7 +195,7 @@ impl<'a> Reader<'a> {
         Ok(batches.finish(exhausted))
     }
 
-    /// The first record at or after a time, among those from `start` on.
+    /// Returns the first record from offset `start` on whose timestamp is at or after `timestamp`.
     pub(crate) async fn find_time(
         &self,
         view: &View,
@@ -231,8 +233,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The first record with the greatest timestamp, among those from `start` on. Where compaction has emptied the batch that the
-    /// index names, or it lies before `start`, the others are looked at.
+    /// Returns the first record with the maximum timestamp from offset `start` on. Falls back to a scan if the indexed
+    /// batch is below `start` or compaction has emptied it.
     pub(crate) async fn find_newest(&self, view: &View, start: i64) -> Result<Option<TimestampOffset>, ReadError> {
         let found = self.find_time(view, view.facts.max_timestamp, start).await?;
         if found.is_some() {
@@ -244,7 +246,7 @@ impl<'a> Reader<'a> {
             if found.header.record_count == 0 || found.header.last_offset() < start {
                 continue;
             }
-            // The header speaks of records before `start`, too.
+            // The header's maximum timestamp also covers records below `start`.
             newest = newest.max(if found.header.base_offset < start || is_understated(&found.header) {
                 yield_now().await;
                 let bytes = cursor.load(&found).await.map_err(|error| damage(&view.segment, start, error))?;
@@ -259,7 +261,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The first record of a batch at or after a time and an offset.
+    /// Returns the first record of a batch that is at or after both `timestamp` and offset `start`.
     fn first_record(
         &self,
         view: &View,
@@ -277,7 +279,7 @@ impl<'a> Reader<'a> {
         Ok(first)
     }
 
-    /// The greatest timestamp of a batch's records at or after an offset.
+    /// Returns the maximum timestamp of a batch's records from offset `start` on.
     fn newest_in(&self, view: &View, found: &Found, bytes: Bytes, start: i64) -> Result<Option<i64>, ReadError> {
         let mut newest = None;
         self.visit_records(view, found, bytes, start, |record| newest = newest.max(Some(record.timestamp)))?;
@@ -318,8 +320,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// What the indexes of a sealed segment hold, checked against its batches the first time it is asked for. Indexes that are
-    /// missing, padded, damaged or left behind are built again.
+    /// Returns a view of a sealed segment. On first use, verifies the indexes against the batches and rebuilds them if
+    /// they are missing, padded, corrupt or stale.
     pub(crate) async fn view(&self, segment: &Arc<Segment>) -> Result<View, ReadError> {
         let mut view = View {
             segment: segment.clone(),
@@ -339,7 +341,7 @@ impl<'a> Reader<'a> {
         Ok(view)
     }
 
-    /// Facts that the batches behind the last entries agree with; `None` when they do not.
+    /// Returns the index summary, or `None` if the batches after the last entries contradict it.
     async fn verify(&self, view: &mut View) -> Result<Option<IndexFacts>, ReadError> {
         let segment = view.segment.clone();
         let counts = async {
@@ -368,8 +370,8 @@ impl<'a> Reader<'a> {
         Ok(agrees.then_some(view.facts))
     }
 
-    /// Whether the newest time entry is true, no batch behind it is newer, and not much of the segment lies behind the last offset
-    /// entry.
+    /// Returns whether the last time index entry is correct, no later batch is newer, and little data follows the last
+    /// offset index entry.
     async fn agrees_with_tail(&self, view: &View, known: i64) -> Result<bool, ReadError> {
         let last = match view.facts.offset_entries.checked_sub(1) {
             Some(last) => self.offsets(view).get::<OffsetEntry>(last).await?,
@@ -389,8 +391,8 @@ impl<'a> Reader<'a> {
         loop {
             let found = match cursor.next().await {
                 Ok(Some(found)) => found,
-                // An entry for an offset that is not there was never written. Damage is met again, and reported, by whoever
-                // reads there.
+                // An entry for an offset that the segment lacks is invalid. Corruption is reported later, by the read
+                // that hits it.
                 Ok(None) | Err(WalkError::Invalid { .. }) => return Ok(met),
                 Err(WalkError::Io(error)) => return Err(error.into()),
             };
@@ -413,9 +415,9 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Compares some of the offset entries behind an offset with the batches that they name, instead of reading all of what may be
-    /// most of a segment where timestamps do not grow. A cursor before the batch of the last one; `None` when one is missing or
-    /// newer than the time index knows.
+    /// Verifies a sample of the offset index entries after an offset against their batches. This avoids scanning most
+    /// of a segment whose timestamps do not increase. Returns a cursor before the last entry's batch, or `None` if a
+    /// batch is missing or newer than the time index.
     async fn probe(&self, view: &View, known: i64) -> Result<Option<Cursor>, ReadError> {
         let offsets = self.offsets(view);
         let relative = known.saturating_sub(view.segment.base_offset);
@@ -442,7 +444,7 @@ impl<'a> Reader<'a> {
     /// Builds the indexes of a sealed segment from its batches and replaces the files.
     async fn rebuild(&self, view: &View) -> Result<IndexFacts, ReadError> {
         let segment = &view.segment;
-        tracing::warn!(segment = %segment.log.path().display(), "building the indexes of a segment again");
+        tracing::warn!(segment = %segment.log.path().display(), "rebuilding missing, stale or corrupt segment indexes");
         let mut cursor = Cursor::new(segment.log.get()?, segment.base_offset, 0, view.end, HEADER_WINDOW);
         let mut builder = IndexBuilder::new(segment.base_offset, self.interval);
         loop {
@@ -478,14 +480,14 @@ fn encode<E: Entry>(entries: &[E]) -> Vec<u8> {
     bytes
 }
 
-/// Puts batches that lie behind each other in one read into one slice.
+/// Merges adjacent batches from the same read into one slice.
 #[derive(Default)]
 struct Collector {
     chunks: Vec<Bytes>,
     len: u64,
     next: Option<(i64, u64)>,
     next_len: Option<u64>,
-    /// The batches not in `chunks` yet: where they begin and end, and the slice so far.
+    /// Start position, end position and data of the batches not yet in `chunks`.
     run: Option<(u64, u64, Bytes)>,
 }
 

@@ -1,9 +1,9 @@
-//! The growing segment: appends batches and keeps its indexes in step, by Kafka's rules.
+//! The active segment's writer: tracks appended batches and maintains the indexes by Kafka's rules.
 //!
-//! An index entry is due before a batch when more than `index.interval.bytes` of batches came since the last one; it names that
-//! batch. A time entry is written with it if the greatest timestamp has grown, and one more when the segment is sealed. Entries are
-//! kept in memory until there are a few hundred, then written, unsynced: a checkpoint syncs them, and what a crash takes is built
-//! again from the batches.
+//! A batch gets an offset index entry if more than `index.interval.bytes` were appended since the last entry. A time
+//! index entry accompanies it if the maximum timestamp has increased, and a final one is added when the segment is
+//! sealed. Entries are buffered until there are a few hundred, then written without a sync. A checkpoint syncs them,
+//! and recovery rebuilds any that a crash loses.
 
 use std::{
     io::{self, IoSlice},
@@ -22,7 +22,7 @@ use crate::{
 /// Entries kept in memory before they are written.
 const PENDING_ENTRIES: usize = 256;
 
-/// The entries that the batches of a segment call for.
+/// Generates the index entries for a segment's batches.
 #[derive(Clone, Debug)]
 pub(crate) struct IndexBuilder {
     base_offset: i64,
@@ -32,13 +32,13 @@ pub(crate) struct IndexBuilder {
     max_timestamp_offset: i64,
     last_offset_entry: Option<OffsetEntry>,
     last_time_entry: Option<TimeEntry>,
-    /// Entries not yet taken.
+    /// Entries not yet written.
     pub(crate) offsets: Vec<OffsetEntry>,
     pub(crate) times: Vec<TimeEntry>,
 }
 
 impl IndexBuilder {
-    /// For a segment without batches.
+    /// Creates a builder for an empty segment.
     pub(crate) fn new(base_offset: i64, interval: u32) -> IndexBuilder {
         IndexBuilder {
             base_offset,
@@ -53,7 +53,7 @@ impl IndexBuilder {
         }
     }
 
-    /// Goes on at the batch that the offset entry names; that batch is to be added next.
+    /// Resumes at the batch that the offset entry points to. That batch must be added next.
     pub(crate) fn resume(
         base_offset: i64,
         interval: u32,
@@ -69,7 +69,7 @@ impl IndexBuilder {
         }
     }
 
-    /// Takes the next batch in.
+    /// Indexes the next batch.
     pub(crate) fn add(&mut self, position: u64, header: &BatchHeader) {
         if header.max_timestamp > self.max_timestamp {
             self.max_timestamp = header.max_timestamp;
@@ -90,7 +90,7 @@ impl IndexBuilder {
         self.bytes_since_entry = self.bytes_since_entry.saturating_add(header.size() as u64);
     }
 
-    /// Adds the entry that says the greatest timestamp of the segment, unless the last one does.
+    /// Adds a time index entry for the segment's maximum timestamp, unless the last entry already has it.
     pub(crate) fn add_time(&mut self) {
         let Some(relative_offset) = relative(self.base_offset, self.max_timestamp_offset) else { return };
         let entry = TimeEntry { timestamp: self.max_timestamp, relative_offset };
@@ -100,13 +100,13 @@ impl IndexBuilder {
         }
     }
 
-    /// Greatest timestamp so far, and the last offset of the first batch that has it.
+    /// Returns the maximum timestamp so far and the last offset of the first batch that has it.
     pub(crate) fn max_timestamp(&self) -> (i64, i64) {
         (self.max_timestamp, self.max_timestamp_offset)
     }
 }
 
-/// Batches that are to go to one segment.
+/// A summary of batches about to be appended to one segment.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Addition {
     pub(crate) base_offset: i64,
@@ -116,7 +116,7 @@ pub(crate) struct Addition {
 }
 
 impl Addition {
-    /// Of at least one batch, with their offsets set.
+    /// Summarises one or more batches whose offsets are assigned.
     pub(crate) fn of(batches: &[Batch]) -> Addition {
         Addition {
             base_offset: batches.first().map_or(0, |batch| batch.header().base_offset),
@@ -127,15 +127,16 @@ impl Addition {
     }
 }
 
-/// The last segment of a log.
+/// The writer of a log's active segment.
 #[derive(Debug)]
 pub(crate) struct SegmentWriter {
     pub(crate) segment: Arc<Segment>,
-    /// When this process made or opened it, wall time: its age when records have no timestamps.
+    /// Wall-clock time at which this process created or opened the segment. Determines its age if records have no
+    /// timestamps.
     pub(crate) created_ms: i64,
-    /// Greatest timestamp of the first batch, from which the age of the segment counts.
+    /// Maximum timestamp of the first batch, from which the segment's age is measured.
     pub(crate) first_timestamp: Option<i64>,
-    /// Zeros may lie behind its batches, up to the end of the last block.
+    /// The file may have zero padding after its batches, up to the end of the last block.
     pub(crate) filled_up: bool,
     builder: IndexBuilder,
     /// Bytes of all batches, written or staged.
@@ -145,7 +146,7 @@ pub(crate) struct SegmentWriter {
 }
 
 impl SegmentWriter {
-    /// For a segment whose indexes hold exactly the entries that the builder knows of.
+    /// Creates a writer. The segment's index files must match the builder's state exactly.
     pub(crate) fn new(segment: Arc<Segment>, builder: IndexBuilder, written: (u64, u64), created_ms: i64) -> Self {
         let (offsets_written, times_written) = written;
         let size = segment.size();
@@ -153,38 +154,38 @@ impl SegmentWriter {
         SegmentWriter { segment, created_ms, first_timestamp, filled_up, builder, size, offsets_written, times_written }
     }
 
-    /// Bytes of all batches, also of those that are not in the file yet.
+    /// Returns the size of all batches, including staged ones.
     pub(crate) fn size(&self) -> u64 {
         self.size
     }
 
-    /// Greatest timestamp so far, and the last offset of the first batch that has it.
+    /// Returns the maximum timestamp so far and the last offset of the first batch that has it.
     pub(crate) fn max_timestamp(&self) -> (i64, i64) {
         self.builder.max_timestamp()
     }
 
-    /// Entries in the files.
+    /// Returns the number of entries in the offset index file and the time index file.
     pub(crate) fn written(&self) -> (u64, u64) {
         (self.offsets_written, self.times_written)
     }
 
-    /// Entries of the offset index, in the file or not.
+    /// Returns the number of offset index entries, written or buffered.
     pub(crate) fn offset_entries(&self) -> u64 {
         self.offsets_written + self.builder.offsets.len() as u64
     }
 
-    /// Entries that are in memory only.
+    /// Returns the buffered entries.
     pub(crate) fn pending(&self) -> (&[OffsetEntry], &[TimeEntry]) {
         (&self.builder.offsets, &self.builder.times)
     }
 
-    /// Whether an index has no room for what one more batch may call for.
+    /// Returns whether either index is too full for another batch.
     fn index_full(&self, config: &LogConfig) -> bool {
         self.offsets_written + self.builder.offsets.len() as u64 >= config.max_offset_entries()
             || self.times_written + self.builder.times.len() as u64 >= config.max_time_entries()
     }
 
-    /// Whether batches must go to a new segment. `jitter_ms` is taken off the segment's lifetime.
+    /// Returns whether the append requires a new segment. `jitter_ms` is subtracted from the segment's lifetime.
     pub(crate) fn must_roll(&self, config: &LogConfig, jitter_ms: i64, now_ms: i64, addition: &Addition) -> bool {
         if relative(self.segment.base_offset, addition.last_offset).is_none() {
             return true;
@@ -201,13 +202,14 @@ impl SegmentWriter {
             || self.index_full(config)
     }
 
-    /// Takes in a batch that was written at a position at or behind the end. Index entries are written when there are many.
+    /// Records a batch written at `position`, at or after the current end. Writes the buffered index entries once there
+    /// are enough.
     pub(crate) fn added(&mut self, position: u64, header: &BatchHeader) -> io::Result<()> {
         self.segment.set_size(position + header.size() as u64);
         self.staged(position, header)
     }
 
-    /// The same for a batch that is written later.
+    /// Records a staged batch, which is indexed now and written later.
     pub(crate) fn staged(&mut self, position: u64, header: &BatchHeader) -> io::Result<()> {
         self.first_timestamp.get_or_insert(header_timestamp(header));
         self.segment.unindexed.lock().observe(position, header);
@@ -216,14 +218,14 @@ impl SegmentWriter {
         if self.builder.offsets.len() >= PENDING_ENTRIES { self.write_indexes() } else { Ok(()) }
     }
 
-    /// Writes the entries that are in memory only and name batches that are in the file.
+    /// Writes the buffered index entries whose batches are in the file.
     pub(crate) fn write_indexes(&mut self) -> io::Result<()> {
         let (offsets, times) = self.written_entries();
         write_entries(&self.segment.offset_index, &mut self.offsets_written, &mut self.builder.offsets, offsets)?;
         write_entries(&self.segment.time_index, &mut self.times_written, &mut self.builder.times, times)
     }
 
-    /// How many of the entries in memory name batches that are in the file.
+    /// Returns how many buffered entries of each index point to batches in the file.
     fn written_entries(&self) -> (usize, usize) {
         let (offsets, times) = self.pending();
         if self.segment.size() == self.size {
@@ -235,20 +237,20 @@ impl SegmentWriter {
         (named, times.partition_point(|time| time.relative_offset <= last))
     }
 
-    /// The entries in memory that name batches in the file.
+    /// Returns the buffered entries that point to batches in the file.
     pub(crate) fn readable(&self) -> (&[OffsetEntry], &[TimeEntry]) {
         let ((offsets, times), (named, timed)) = (self.pending(), self.written_entries());
         (&offsets[..named], &times[..timed])
     }
 
-    /// Ends the file where its batches end. Whether that is a change, which is to be synced.
+    /// Trims the zero padding. Returns whether the file changed and needs a sync.
     pub(crate) fn trim(&mut self) -> io::Result<bool> {
         let longer = self.filled_up && self.segment.trim(&*self.segment.log.get()?)?;
         self.filled_up = false;
         Ok(longer)
     }
 
-    /// Completes the indexes: the segment does not grow any more.
+    /// Seals the segment by completing its indexes.
     pub(crate) fn seal(&mut self) -> io::Result<()> {
         self.builder.add_time();
         let (offsets, times) = (self.builder.offsets.len(), self.builder.times.len());
@@ -265,7 +267,7 @@ impl SegmentWriter {
     }
 }
 
-/// Appends the first `count` entries to an index file, which is made when missing even if there are none.
+/// Appends the first `count` entries to an index file. Creates the file if it is missing, even if `count` is 0.
 fn write_entries<E: Entry>(
     slot: &Arc<FileSlot>,
     written: &mut u64,

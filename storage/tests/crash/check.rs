@@ -1,4 +1,4 @@
-//! Compares a log with what it should be.
+//! Checks a log against the model.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use super::{
     model::{Entry, Expected, Model, records_of},
 };
 
-/// The whole comparison.
+/// Runs all checks.
 pub(crate) fn check(bench: &Bench, model: &Model, compacts: bool, rng: &mut StdRng) {
     let log = &bench.log;
     assert_eq!(log.log_end_offset(), model.end, "end");
@@ -35,7 +35,11 @@ fn check_records(batches: &[Batch], model: &Model, start: i64, compacts: bool) {
         let header = batch.header();
         if let Some(next) = next {
             let follows = if compacts { header.base_offset >= next } else { model.is_boundary(header.base_offset) };
-            assert!(follows && header.base_offset >= next, "batch at {} behind {next}", header.base_offset);
+            assert!(
+                follows && header.base_offset >= next,
+                "batch at {}, but the previous one ends at {next}",
+                header.base_offset
+            );
         }
         next = Some(header.next_offset());
         for record in records_of(batch) {
@@ -53,7 +57,7 @@ fn check_records(batches: &[Batch], model: &Model, start: i64, compacts: bool) {
 }
 
 fn check_record(record: &Record, expected: &BTreeMap<i64, Expected<'_>>, header: &BatchHeader) {
-    let known = expected.get(&record.offset).unwrap_or_else(|| panic!("offset {} was never given out", record.offset));
+    let known = expected.get(&record.offset).unwrap_or_else(|| panic!("offset {} was never assigned", record.offset));
     let same = known.record.key == record.key
         && known.record.value == record.value
         && known.record.timestamp == record.timestamp
@@ -61,7 +65,7 @@ fn check_record(record: &Record, expected: &BTreeMap<i64, Expected<'_>>, header:
     assert!(same, "offset {}: {record:?} instead of {known:?}", record.offset);
 }
 
-/// Reads from anywhere begin with the batch that holds the offset.
+/// Checks that a read at any offset starts with the batch that contains it.
 fn check_reads(bench: &Bench, batches: &[Batch], rng: &mut StdRng) {
     let (start, end) = (bench.log.log_start_offset(), bench.log.log_end_offset());
     for _ in 0..10 {
@@ -100,9 +104,9 @@ fn check_epochs(bench: &Bench, model: &Model, start: i64, compacts: bool) {
         expected.drain(..before - 1);
         expected[0].1 = start;
     }
-    // The epochs of an empty log are forgotten with its segments.
+    // An empty log loses its epochs along with its segments.
     if compacts {
-        // The first batches of an epoch may have gone, or all.
+        // Compaction may have removed the first batches of an epoch, or all of them.
         for (epoch, first) in bench.log.epochs() {
             let known = expected.iter().find(|(known, _)| *known == epoch);
             assert!(known.is_some_and(|(_, begin)| *begin <= first), "epoch {epoch} from {first} in {expected:?}");
@@ -113,14 +117,15 @@ fn check_epochs(bench: &Bench, model: &Model, start: i64, compacts: bool) {
     }
 }
 
-/// Epochs with the batches that they begin with, by base offset: where offsets have a gap there are several ways to say it.
+/// Normalises each epoch's start to the base offset of its first batch, because an offset gap allows several equivalent
+/// starts.
 fn by_batches(epochs: &[(i32, i64)], model: &Model, start: i64) -> Vec<(i32, i64)> {
     let readable = |entry: &Entry| entry.last_offset >= start;
     let mut named: Vec<(i32, i64)> = Vec::new();
     for (epoch, first) in epochs {
         let begins = |(base, entry): &(&i64, &Entry)| readable(entry) && (*first <= start || **base >= *first);
         let begin = model.batches.iter().find(begins).map_or(model.end, |(base, _)| *base);
-        // An epoch without a batch says nothing.
+        // Ignore an epoch without batches.
         if named.last().is_some_and(|(_, last)| *last == begin) {
             named.pop();
         }
@@ -156,14 +161,15 @@ fn check_aborted(bench: &Bench, model: &Model, start: i64, compacts: bool) {
         found.iter().map(|txn| (txn.producer_id, txn.first_offset, txn.last_offset)).collect();
     let mut expected = model.aborted_txns();
     expected.retain(|(_, _, last)| *last >= start);
-    // Of a transaction that began before the start, or was compacted, only what is left may be known; and nothing if nothing is.
+    // For a transaction that was compacted or began before the log start, the index may cover only the remaining part,
+    // or omit it if nothing remains.
     for (producer, first, last) in &found {
         let known = expected.iter().find(|(id, _, marker)| (id, marker) == (producer, last));
         let begins = |begin: i64| begin == *first || (begin < *first && (compacts || begin < start));
         assert!(known.is_some_and(|(_, begin, _)| begins(*begin)), "{producer}: {first}..{last} in {expected:?}");
     }
     let told: BTreeSet<(i64, i64)> = found.iter().map(|(id, _, last)| (*id, *last)).collect();
-    assert_eq!(told.len(), found.len(), "a transaction twice in {found:?}");
+    assert_eq!(told.len(), found.len(), "duplicate transaction in {found:?}");
     expected.retain(|(id, first, last)| {
         *first >= start.max(model.compacted_to) || (!compacts && model.has_data(*id, start, *last))
     });
@@ -183,8 +189,8 @@ fn number(bytes: &[u8]) -> i64 {
     bytes.iter().fold(if bytes[0] & 0x80 != 0 { -1 } else { 0 }, |number, byte| number << 8 | i64::from(*byte))
 }
 
-/// Segments are batches from begin to end, but for what the last block of the growing one is filled up with; and every entry of
-/// every index names a batch that is there.
+/// Checks that segments consist entirely of batches, apart from the active segment's padding, and that every index
+/// entry points to a batch.
 fn check_indexes(bench: &Bench) {
     let growing = bench.files().into_iter().map(|(name, _)| name).filter(|name| name.ends_with(".log")).max();
     for (name, _) in bench.files() {

@@ -1,10 +1,10 @@
-//! What a log should hold: everything that was appended, by offset, and what may have gone since.
+//! The reference model of a log: everything appended, by offset, and what may have been removed since.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use goatq_protocol::record::{Batch, Record};
 
-/// What a batch does to transactions.
+/// The role of a batch in transactions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Data { transactional: bool },
@@ -29,16 +29,16 @@ pub(crate) struct Expected<'a> {
     pub(crate) aborted: bool,
 }
 
-/// The log as it should be.
+/// The expected state of the log.
 #[derive(Debug, Default)]
 pub(crate) struct Model {
     pub(crate) batches: BTreeMap<i64, Entry>,
     pub(crate) end: i64,
     /// Everything below was acknowledged.
     pub(crate) acked: i64,
-    /// The log start may be anywhere from what was remembered to this.
+    /// The log start offset may be anywhere from its checkpointed value up to this one.
     pub(crate) max_start: i64,
-    /// Nothing below was compacted yet is untrue from here on.
+    /// Nothing at or above this offset has been compacted.
     pub(crate) compacted_to: i64,
 }
 
@@ -47,7 +47,7 @@ pub(crate) fn records_of(batch: &Batch) -> Vec<Record> {
 }
 
 impl Model {
-    /// A batch was appended.
+    /// Records an appended batch.
     pub(crate) fn append(&mut self, batch: &Batch, base_offset: i64, epoch: i32, kind: Kind) {
         let mut batch = batch.clone();
         batch.assign(base_offset, epoch).unwrap();
@@ -63,7 +63,7 @@ impl Model {
         self.end = header.next_offset();
     }
 
-    /// The log ends at an offset now, the end of some batch, or its start inside the batch that went.
+    /// Truncates the model to `end`, which is a batch boundary or a log start offset inside a removed batch.
     pub(crate) fn cut(&mut self, end: i64) {
         self.batches.retain(|_, entry| entry.last_offset < end);
         self.end = end;
@@ -71,18 +71,18 @@ impl Model {
         self.compacted_to = self.compacted_to.min(end);
     }
 
-    /// Whether a batch ends at an offset, or the log begins there.
+    /// Returns whether `offset` is a batch boundary or the start of the log.
     pub(crate) fn is_boundary(&self, offset: i64) -> bool {
         let before = self.batches.range(..offset).next_back();
         before.is_none_or(|(_, entry)| entry.last_offset < offset)
     }
 
-    /// The transactions that are open: producer and first offset.
+    /// Returns the first offset of each open transaction, by producer.
     pub(crate) fn open_txns(&self) -> BTreeMap<i64, i64> {
         self.open_txns_at(self.end)
     }
 
-    /// The transactions that are open as of an offset.
+    /// Returns the transactions that are open as of offset `end`.
     pub(crate) fn open_txns_at(&self, end: i64) -> BTreeMap<i64, i64> {
         let mut open = BTreeMap::new();
         for (base, entry) in self.batches.range(..end) {
@@ -98,7 +98,7 @@ impl Model {
         open
     }
 
-    /// Aborted transactions: producer, first offset, offset of the marker.
+    /// Returns the producer, first offset and marker offset of each aborted transaction.
     pub(crate) fn aborted_txns(&self) -> Vec<(i64, i64, i64)> {
         let (mut open, mut aborted) = (BTreeMap::new(), Vec::new());
         for (base, entry) in &self.batches {
@@ -117,7 +117,7 @@ impl Model {
         aborted
     }
 
-    /// Whether a producer has data in a range of offsets.
+    /// Returns whether a producer has data in an offset range.
     pub(crate) fn has_data(&self, producer: i64, from: i64, to: i64) -> bool {
         let is_data = |(_, entry): (&i64, &Entry)| {
             matches!(entry.kind, Kind::Data { .. })
@@ -127,7 +127,7 @@ impl Model {
         self.batches.range(..to).any(is_data)
     }
 
-    /// All records with what is known of them, by offset.
+    /// Returns all expected records, by offset.
     pub(crate) fn records(&self) -> BTreeMap<i64, Expected<'_>> {
         let aborted = self.aborted_txns();
         let mut records = BTreeMap::new();
@@ -144,8 +144,8 @@ impl Model {
         records
     }
 
-    /// Offsets that compaction must not have taken: the newest value of each key among what is committed, and all that lies
-    /// behind what was compacted.
+    /// Returns the offsets that compaction must retain: the latest committed value of each key, and everything past the
+    /// compacted section.
     pub(crate) fn must_stay(&self) -> BTreeSet<i64> {
         let records = self.records();
         let mut newest = BTreeMap::new();
@@ -161,7 +161,7 @@ impl Model {
         records.iter().filter(stays).map(|(offset, _)| *offset).collect()
     }
 
-    /// The last sequence of every producer.
+    /// Returns the last sequence number of every producer.
     pub(crate) fn last_sequences(&self) -> BTreeMap<i64, i32> {
         let mut last = BTreeMap::new();
         for entry in self.batches.values() {

@@ -1,13 +1,13 @@
-//! Which seeds a test lives through.
+//! Selects the seeds that a test runs.
 
 use std::ops::Range;
 
-/// A number in the environment.
+/// Reads a number from an environment variable.
 pub(crate) fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok().map(|text| text.parse().unwrap_or_else(|_| panic!("{variable}={text}")))
 }
 
-/// The one of `GOATQ_SEED`, the first `GOATQ_SEEDS`, or the first `usual` ones.
+/// Returns the single seed `GOATQ_SEED`, else the first `GOATQ_SEEDS` seeds, else the first `default_count`.
 pub(crate) fn chosen(usual: u64) -> Range<u64> {
     match number("GOATQ_SEED") {
         Some(seed) => seed..seed + 1,

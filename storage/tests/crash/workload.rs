@@ -1,4 +1,4 @@
-//! A random life of a log.
+//! A random workload that takes a log through several restarts.
 
 use std::{
     collections::BTreeMap,
@@ -23,7 +23,7 @@ use super::{
     model::{Kind, Model},
 };
 
-/// How often what was exercised; a test that stops exercising something must say so.
+/// Counts the scenarios exercised, so that the test fails if it stops covering one.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Coverage {
     lives: u64,
@@ -89,15 +89,15 @@ impl Coverage {
             self.rewritten,
             self.blocks_written,
         ];
-        assert!(all.iter().all(|count| *count > 0), "something is no longer exercised: {self:?}");
+        assert!(all.iter().all(|count| *count > 0), "a scenario is no longer exercised: {self:?}");
     }
 }
 
-/// A producer and what it has not heard of yet.
+/// A producer and its unacknowledged batches.
 #[derive(Debug, Default)]
 struct Producer {
     next_sequence: i32,
-    /// Batches without an acknowledgement, oldest first, with their offsets; at most five.
+    /// Up to five unacknowledged batches with their offsets, oldest first.
     in_flight: Vec<(Batch, i64)>,
 }
 
@@ -107,18 +107,18 @@ struct Life {
     producers: BTreeMap<i64, Producer>,
     epoch: i32,
     compacts: bool,
-    /// Appends come from a leader elsewhere, offsets jump, and the tail may be truncated.
+    /// The log is a follower: appends are replicated, offsets have gaps, and the tail may be truncated.
     follows: bool,
     /// Retention deletes segments as fast as they are rolled.
     churns: bool,
     rng: StdRng,
-    /// Draws what concerns the journal, if there is one: seeds without it stay what they were.
+    /// A separate RNG for journal decisions, so that they do not affect seeds without a journal.
     journal_rng: Option<StdRng>,
-    /// Draws the big batches, if there are such.
+    /// A separate RNG for large batches, if they are enabled.
     big_rng: Option<StdRng>,
     values: u64,
     coverage: Coverage,
-    /// Print every event: a single seed is replayed.
+    /// Print every event. Set when a single seed is replayed.
     verbose: bool,
 }
 
@@ -139,7 +139,7 @@ fn config(rng: &mut StdRng) -> LogConfig {
     }
 }
 
-/// A journal so small that its slots are used again after a few turns.
+/// Returns limits so small that journal slots are reused after a few commit rounds.
 fn small_journal(rng: &mut StdRng) -> JournalLimits {
     JournalLimits {
         slot_bytes: 4096 * rng.random_range(1..6),
@@ -155,8 +155,8 @@ fn small_journal(rng: &mut StdRng) -> JournalLimits {
     }
 }
 
-/// Lives through one seed, with or without a journal. With `big`, batches are sometimes as big as some blocks, and the page cache may
-/// be all that is waited for. The disk acknowledges too early what concerns files whose path contains `hasty`.
+/// Runs one seed, with or without a journal. With `big`, some batches span several blocks, and page-cache durability
+/// may be chosen. The disk acknowledges syncs early for files whose path contains `early_ack`.
 pub(crate) fn live(seed: u64, verbose: bool, (journaled, big): (bool, bool), hasty: Option<&str>) -> Coverage {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut config = config(&mut rng);
@@ -224,19 +224,19 @@ impl Life {
     }
 
     fn bench(&self) -> &Bench {
-        self.bench.as_ref().expect("a log is open but in a restart")
+        self.bench.as_ref().expect("the log is open except during a restart")
     }
 
-    /// One event. False when the directory is poisoned and this life is over.
+    /// Runs one random event. Returns false if the directory is poisoned and needs a restart.
     fn step(&mut self) -> bool {
-        // Now and then a log that was fast has become slow.
+        // Occasionally a busy log goes idle.
         let pause = if self.churns && self.rng.random_bool(0.02) { 700_000 } else { 0 };
         let advance = pause + self.rng.random_range(0..50);
-        self.bench.as_mut().expect("a log is open but in a restart").now_ms += advance;
+        self.bench.as_mut().expect("the log is open except during a restart").now_ms += advance;
         let (what, event): (&str, fn(&mut Life)) = match self.rng.random_range(0..100) {
             0..45 => ("append", Life::append),
-            45..60 => ("turn", Life::turn),
-            60..65 => ("turn with appends", Life::turn_with_appends_meanwhile),
+            45..60 => ("commit", Life::turn),
+            60..65 => ("commit with appends", Life::turn_with_appends_meanwhile),
             65..72 => ("checkpoint", Life::checkpoint),
             72..77 => ("retain", Life::retain),
             77..80 => ("delete records", Life::delete_records),
@@ -245,7 +245,7 @@ impl Life {
             90..93 => ("truncate", Life::truncate),
             93..95 => ("inject", Life::inject),
             95..97 => ("epoch", |life| life.epoch += 1),
-            _ => ("look", Life::look),
+            _ => ("verify", Life::look),
         };
         event(self);
         self.say(what);
@@ -336,14 +336,14 @@ impl Life {
         if self.bench().commit.health().is_poisoned() {
             return self.note_possible(&batches);
         }
-        // Without a new segment only the first of them may be there.
+        // If a roll failed, only the leading batches were appended.
         let end = self.bench().log.log_end_offset();
         for batch in batches.iter().filter(|batch| batch.header().last_offset() < end) {
             self.model.append(batch, batch.header().base_offset, self.epoch, Kind::Data { transactional: false });
         }
     }
 
-    /// Appends that failed may be found after the next start all the same.
+    /// Records failed appends, which may still appear after the next restart.
     fn note_possible(&mut self, batches: &[Batch]) {
         let mut next = self.model.end;
         for batch in batches {
@@ -361,14 +361,14 @@ impl Life {
         let options = AppendOptions { leader_epoch: self.epoch, origin: Origin::Client, now_ms: self.bench().now_ms };
         match self.bench().log.append(vec![batch.clone()], options) {
             Ok(done) => {
-                assert!(!done.duplicate, "a new batch taken for a repetition");
-                assert_eq!(done.base_offset, self.model.end, "offsets are dense");
+                assert!(!done.duplicate, "a new batch was treated as a duplicate");
+                assert_eq!(done.base_offset, self.model.end, "offsets are contiguous");
                 self.model.append(&batch, done.base_offset, self.epoch, Kind::Data { transactional });
                 self.coverage.appends += 1;
                 self.coverage.rolls += u64::from(self.bench().log.segment_count() > segments);
                 self.sent(batch, producer, done.base_offset);
             }
-            // No new segment could be made; nothing has happened.
+            // The roll failed, so the log is unchanged.
             Err(AppendError::Io(_)) if !self.bench().commit.health().is_poisoned() => {}
             Err(error) => {
                 assert!(self.bench().commit.health().is_poisoned(), "{error}");
@@ -385,7 +385,7 @@ impl Life {
         state.in_flight.push((batch, base_offset));
     }
 
-    /// Takes in how far the log is durable, as a partition would.
+    /// Acknowledges everything below the durable end, as a partition would.
     fn acknowledge(&mut self) {
         let durable = self.bench().log.durable_end();
         assert!(durable >= self.model.acked, "the durable end went back to {durable}");
@@ -407,8 +407,8 @@ impl Life {
         let Some(rng) = &mut self.journal_rng else { return };
         let (prepare, write, free) = (rng.random_bool(0.3), rng.random_bool(0.3), rng.random_bool(0.5));
         if prepare {
-            // A fault only means that there is none yet.
-            let _ = self.bench().commit.journal().expect("a bench has one").prepare();
+            // An injected fault only delays the creation of the journal.
+            let _ = self.bench().commit.journal().expect("the harness always has a journal").prepare();
         }
         if write {
             wait(self.bench().commit.write_late());
@@ -418,7 +418,7 @@ impl Life {
         }
     }
 
-    /// Group commit is under way, or writes late, while more is appended; perhaps it never ends.
+    /// Appends while a commit round or a background write is in flight, and may cancel it.
     fn turn_with_appends_meanwhile(&mut self) {
         let commit = self.bench().commit.clone();
         let what = self.journal_rng.as_mut().map_or(9, |rng| rng.random_range(0..4));
@@ -449,7 +449,7 @@ impl Life {
             self.bench().remember();
         }
         let (start, first_dirty) = (self.bench().log.log_start_offset(), self.bench().log.first_dirty_offset());
-        let bench = self.bench.as_mut().expect("a log is open but in a restart");
+        let bench = self.bench.as_mut().expect("the log is open except during a restart");
         (bench.start, bench.first_dirty) = (start, first_dirty);
         self.acknowledge();
     }
@@ -461,7 +461,7 @@ impl Life {
         self.coverage.retained += retained.map_or(0, |retained| retained.segments as u64);
         self.model.max_start = self.model.max_start.max(self.bench().log.log_start_offset());
         if self.bench().commit.health().is_poisoned() {
-            // A segment may be gone though the log does not say so.
+            // A segment may be deleted even though the log start offset does not show it.
             self.model.max_start = self.model.end;
         }
     }
@@ -533,11 +533,12 @@ impl Life {
                 self.model.max_start = self.model.max_start.min(end).max(log.log_start_offset());
                 self.coverage.truncated += 1;
             }
-            // Some of it may be gone; the batch that holds the offset goes as a whole, and a gap before it.
+            // The truncation may be partly done. It removes the whole batch that contains the offset, and any gap
+            // before it.
             Err(_) => {
                 let kept = self.model.batches.values().filter(|entry| entry.last_offset < offset);
                 let cut = kept.map(|entry| entry.last_offset + 1).max().unwrap_or(0);
-                // Below the start all of it goes, and the start may be forgotten.
+                // Truncating below the log start removes everything, and the start offset may be lost too.
                 let cut = if cut < log.log_start_offset() { 0 } else { cut };
                 self.model.acked = self.model.acked.min(cut);
             }
@@ -565,25 +566,30 @@ impl Life {
     }
 
     fn look(&mut self) {
-        // A reader may stumble over a fault as well; that is not what is looked at.
+        // Clear the faults: reads could hit them too, and that is not under test here.
         self.bench().disk.heal();
         if self.rng.random_bool(0.5) {
-            // Writes what is staged.
+            // A timestamp lookup writes out the staged data.
             drop(wait(self.bench().log.offset_for_timestamp(0)));
         }
-        check(self.bench.as_ref().expect("a log is open but in a restart"), &self.model, self.compacts, &mut self.rng);
+        check(
+            self.bench.as_ref().expect("the log is open except during a restart"),
+            &self.model,
+            self.compacts,
+            &mut self.rng,
+        );
     }
 
     fn restart(&mut self) {
         let syncs = self.syncs();
-        let bench = self.bench.take().expect("a log is open but in a restart");
+        let bench = self.bench.take().expect("the log is open except during a restart");
         bench.disk.heal();
         let poisoned = bench.commit.health().is_poisoned();
         let end = match self.rng.random_range(0..4) {
             0 if !poisoned => End::Clean,
-            // What a failed sync lost is still in the page cache: the machine has to go down for the truth to come out.
+            // Data lost by a failed sync is still in the page cache. Only a power loss reveals the loss.
             1 if !poisoned => End::Kill,
-            // A power cut takes what was acknowledged without a sync, but nothing that is proven.
+            // A power loss may drop records acknowledged without a sync, but no checkpointed ones.
             2 if self.churns => {
                 let proven = bench.remembered.recovery_points.lock().get("t-0").copied().unwrap_or(0);
                 self.model.acked = self.model.acked.min(proven);
@@ -605,22 +611,29 @@ impl Life {
         let bench = bench.reopen(end).unwrap();
         self.coverage.replayed += bench.replayed.frames;
         self.coverage.rewritten += bench.replayed.bytes;
-        assert!(end != End::Clean || bench.replayed.bytes == 0, "nothing is missing: {:?}", bench.replayed);
+        assert!(
+            end != End::Clean || bench.replayed.bytes == 0,
+            "a clean shutdown needs no replay: {:?}",
+            bench.replayed
+        );
         let (log_start, log_end) = (bench.log.log_start_offset(), bench.log.log_end_offset());
         assert!(log_end >= self.model.acked, "acknowledged below {}, but the log ends at {log_end}", self.model.acked);
-        // A log of which nothing is left ends where it begins, which may be within a batch.
+        // An empty log ends at its start offset, which may be inside a batch.
         let empty = log_end == log_start;
         let ends = log_end <= self.model.end && (empty || self.model.is_boundary(log_end));
         assert!(ends, "the log ends at {log_end}");
         let whole = log_end == self.model.end;
-        assert!(whole || end == End::Crash || (end == End::Kill && staged > 0), "only power cuts take what is written");
+        assert!(
+            whole || end == End::Crash || (end == End::Kill && staged > 0),
+            "only a power loss may drop written data"
+        );
         assert!(log_start <= self.model.max_start, "the log begins at {log_start}, not {}", self.model.max_start);
-        assert_eq!(bench.log.durable_end(), log_end, "what recovery keeps is durable");
+        assert_eq!(bench.log.durable_end(), log_end, "recovered data is durable");
         self.coverage.lost_batches += self.model.batches.range(log_end..).count() as u64;
         self.model.cut(log_end);
         self.model.acked = log_end;
         if self.churns && end == End::Crash {
-            // Producers have lost what they were told of, and begin anew behind what is left.
+            // Acknowledged batches were lost, so the producers resume after their last surviving batch.
             let last: BTreeMap<i64, i32> = self.model.last_sequences().into_iter().collect();
             for (id, producer) in &mut self.producers {
                 let next_sequence = last.get(id).map_or(0, |last| last + 1);
@@ -634,14 +647,14 @@ impl Life {
         self.look();
     }
 
-    /// Producers send again what they had no answer to, in order.
+    /// Resends each producer's unacknowledged batches, in order.
     fn resend(&mut self) {
         for id in self.producers.keys().copied().collect::<Vec<_>>() {
-            let in_flight = std::mem::take(&mut self.producers.get_mut(&id).expect("it is there").in_flight);
+            let in_flight = std::mem::take(&mut self.producers.get_mut(&id).expect("the producer exists").in_flight);
             for (batch, base_offset) in in_flight {
                 let survived = base_offset + i64::from(batch.header().last_offset_delta) < self.model.acked;
                 if !survived && !batch.header().is_transactional() && self.model.open_txns().contains_key(&id) {
-                    // The marker before it was lost; its coordinator writes it again.
+                    // The preceding marker was lost, so the coordinator writes it again.
                     self.end_txn_of(id);
                 }
                 let options =
@@ -656,7 +669,7 @@ impl Life {
                     self.model.append(&batch, done.base_offset, self.epoch, Kind::Data { transactional });
                     self.coverage.resent_anew += 1;
                 }
-                self.producers.get_mut(&id).expect("it is there").in_flight.push((batch, done.base_offset));
+                self.producers.get_mut(&id).expect("the producer exists").in_flight.push((batch, done.base_offset));
             }
         }
     }

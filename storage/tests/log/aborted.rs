@@ -1,4 +1,4 @@
-//! What is noted of aborted transactions.
+//! Tests of the aborted transaction index.
 
 use goatq_protocol::record::{Batch, BatchOptions, control::EndTxnMarker};
 use goatq_storage::{
@@ -26,7 +26,8 @@ fn abort(producer_id: i64) -> Batch {
     EndTxnMarker { committed: false, coordinator_epoch: 0 }.to_batch(producer_id, 0, 1_000).unwrap()
 }
 
-/// A follower gets many batches at a time. Who reads from it up to the end of the inner transaction has to hear of the outer one as well.
+/// A follower appends many batches at once. A consumer that fetches from it up to the end of the inner transaction must
+/// also receive the outer aborted one.
 #[test]
 fn transactions_within_each_other_are_noted_alike_one_by_one_and_together() {
     let (outer, inner) = (7, 8);
@@ -55,8 +56,8 @@ fn transactions_within_each_other_are_noted_alike_one_by_one_and_together() {
     }
 }
 
-/// The disk gives room in blocks of 4 KiB: the entry in the index takes one, and the marker another, since the first batch fills its own.
-/// Whichever finds none, nothing has happened.
+/// The disk allocates 4 KiB blocks. The index entry needs one and the marker another, since the first batch fills its
+/// own. If either allocation fails, the append must have no effect.
 #[test]
 fn a_marker_without_room_leaves_the_transaction_open() {
     for blocks in 0..3 {

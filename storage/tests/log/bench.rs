@@ -1,4 +1,4 @@
-//! A log on a simulated disk, with what a log directory gives it.
+//! A test harness: one log on a simulated disk, with the services that a log directory would provide.
 
 use std::{
     collections::BTreeMap,
@@ -22,7 +22,7 @@ use goatq_storage::{
 };
 use parking_lot::Mutex;
 
-/// Waits for a future of the simulated disk, which needs nothing but polls.
+/// Runs a future to completion by busy polling, which is all that the simulated disk needs.
 pub(crate) fn wait<F: Future>(future: F) -> F::Output {
     let mut future = pin!(future);
     loop {
@@ -32,7 +32,7 @@ pub(crate) fn wait<F: Future>(future: F) -> F::Output {
     }
 }
 
-/// The checkpoint files of a log directory, always durable.
+/// An always durable stand-in for the checkpoint files of a log directory.
 #[derive(Debug, Default)]
 pub(crate) struct Remembered {
     pub(crate) recovery_points: Mutex<BTreeMap<String, i64>>,
@@ -51,10 +51,10 @@ impl Checkpoints for Remembered {
     }
 }
 
-/// How the last life of the log ended.
+/// How the log is shut down before it is reopened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
-    /// Closed.
+    /// A clean shutdown.
     Clean,
     /// The process was killed.
     Kill,
@@ -62,7 +62,7 @@ pub(crate) enum End {
     Crash,
 }
 
-/// A log and what surrounds it.
+/// A log and its dependencies.
 pub(crate) struct Bench {
     pub(crate) disk: SimDisk,
     pub(crate) remembered: Arc<Remembered>,
@@ -72,9 +72,9 @@ pub(crate) struct Bench {
     pub(crate) config: LogConfig,
     pub(crate) limits: CacheLimits,
     pub(crate) journal: JournalLimits,
-    /// What this start found in the journal.
+    /// The result of the journal replay at this startup.
     pub(crate) replayed: Replayed,
-    /// What the log-start-offset-checkpoint says.
+    /// The value in `log-start-offset-checkpoint`.
     pub(crate) start: i64,
     pub(crate) first_dirty: i64,
     pub(crate) now_ms: i64,
@@ -101,7 +101,7 @@ impl Bench {
         Bench::open(disk, remembered, config, (limits, journal), 0, true, 0, 1_000).unwrap()
     }
 
-    #[expect(clippy::too_many_arguments, reason = "the life before, taken apart")]
+    #[expect(clippy::too_many_arguments, reason = "takes the fields of the previous harness individually")]
     fn open(
         disk: SimDisk,
         remembered: Arc<Remembered>,
@@ -144,7 +144,7 @@ impl Bench {
         })
     }
 
-    /// Ends this life and begins the next one.
+    /// Shuts the log down in the given way and reopens it.
     pub(crate) fn reopen(self, end: End) -> Result<Bench, OpenError> {
         if end == End::Clean {
             self.log.close(self.now_ms).unwrap();
@@ -159,7 +159,7 @@ impl Bench {
         Bench::open(disk, remembered, config, (limits, journal), start, end == End::Clean, first_dirty, now_ms)
     }
 
-    /// What the log directory does after a checkpoint.
+    /// Saves the recovery point, as the log directory does after a checkpoint.
     pub(crate) fn remember(&self) {
         self.remembered.recovery_points.lock().insert("t-0".to_owned(), self.log.recovery_point());
     }
@@ -169,7 +169,7 @@ impl Bench {
         self.remember();
     }
 
-    /// A turn of group commit.
+    /// Runs one commit round.
     pub(crate) fn sync(&self) -> usize {
         wait(self.commit.turn())
     }
@@ -183,14 +183,14 @@ impl Bench {
         self.log.append(vec![batch], options)
     }
 
-    /// All batches from the log start on, read in steps of so many bytes.
+    /// Reads all batches from the log start, `max_bytes` at a time.
     pub(crate) fn read_all(&self, max_bytes: usize) -> Vec<Batch> {
         let mut batches = Vec::new();
         let mut offset = self.log.log_start_offset();
         while offset < self.log.log_end_offset() {
             let slice = self.log.read(offset, max_bytes, i64::MAX, true).unwrap();
             let read = batches_of(&wait(slice.load()).unwrap());
-            // Compaction may have taken all that was left.
+            // Compaction may have removed all remaining records.
             let Some(last) = read.last() else { break };
             offset = last.header().next_offset();
             batches.extend(read);
@@ -198,20 +198,20 @@ impl Bench {
         batches
     }
 
-    /// Names and lengths of the files of the log.
+    /// Returns the names and lengths of the log's files.
     pub(crate) fn files(&self) -> Vec<(String, u64)> {
         let entries = self.disk.list(&dir()).unwrap();
         entries.into_iter().map(|entry| (entry.name, entry.len)).collect()
     }
 }
 
-/// The batches in chunks of a read.
+/// Parses the chunks of a read into batches.
 pub(crate) fn batches_of(chunks: &[Bytes]) -> Vec<Batch> {
     let bytes = Bytes::from(chunks.concat());
     split(&bytes).map(|batch| batch.unwrap()).collect()
 }
 
-/// A batch of records with these keys and values and one timestamp.
+/// Builds a batch of records with these keys and values and a single timestamp.
 pub(crate) fn batch(options: BatchOptions, timestamp: i64, records: &[(Option<&str>, Option<&str>)]) -> Batch {
     let mut builder = BatchBuilder::new(options);
     for (key, value) in records {

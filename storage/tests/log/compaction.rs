@@ -1,4 +1,4 @@
-//! Compaction against a naive model, and through a power cut at each of its disk operations.
+//! Tests compaction against a naive model, and with a power loss at each of its disk operations.
 
 #[path = "compaction/checks.rs"]
 mod checks;
@@ -61,7 +61,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_compacted_log_says_what_the_whole_log_said(seed: u64, steps in proptest::collection::vec(step(), 1..120)) {
+    fn a_compacted_log_matches_the_model(seed: u64, steps in proptest::collection::vec(step(), 1..120)) {
         let mut world = World::new(seed, config());
         for step in steps {
             world.step(step);
@@ -100,7 +100,7 @@ fn a_deleted_log_ends_its_compaction() {
     let mut calls = 0;
     let outcome = world.compact_raw(1 << 16, &mut |_| {
         calls += 1;
-        // Only this once: another thread would wait here for the run to end.
+        // Close the log only once. A deleting thread would block here until the run ends.
         if calls == 1 {
             std::thread::scope(|scope| {
                 scope.spawn(|| close(&log));
@@ -115,10 +115,11 @@ fn close(log: &Log) {
     log.close(1_000).unwrap();
 }
 
-/// After an unclean election a follower is cut below its high watermark, perhaps while it compacts: what was superseded counts again.
+/// After an unclean election, a follower may be truncated below its high watermark during a compaction. Superseded
+/// records then become the latest again.
 #[test]
 fn what_a_cut_brings_back_is_not_compacted_away() {
-    // Up to where the segment with offset 9 has been replaced.
+    // Truncate at every step until the segment with offset 9 has been replaced.
     for calls in 1..=65 {
         let mut world = World::new(1, config());
         for offset in 0..60 {
@@ -139,11 +140,11 @@ fn what_a_cut_brings_back_is_not_compacted_away() {
         let slice = log.read(9, 1 << 20, i64::MAX, true).unwrap();
         let found = batches_of(&wait(slice.load()).unwrap());
         let header = found[0].header();
-        assert_eq!((header.base_offset, header.record_count), (9, 1), "cut at call {calls}");
+        assert_eq!((header.base_offset, header.record_count), (9, 1), "truncated at call {calls}");
     }
 }
 
-/// Who copies a compacted log has to know where each epoch ended: followers that come back ask for it.
+/// A replica that copies a compacted log must learn where each epoch ended, because returning followers query that.
 #[test]
 fn a_copy_of_a_compacted_log_knows_its_epochs() {
     let bench = Bench::new(1, config());
@@ -169,7 +170,7 @@ fn a_copy_of_a_compacted_log_knows_its_epochs() {
     }
 }
 
-/// Found by the first test above: the header of a batch that begins before the start of the log speaks of what is gone, too.
+/// Regression test: the header of a batch that straddles the log start offset also covers deleted records.
 #[test]
 fn the_newest_record_is_one_that_the_log_still_has() {
     let mut world = World::new(0, config());
@@ -187,7 +188,7 @@ fn the_newest_record_is_one_that_the_log_still_has() {
     world.step(Step::Reopen { end: End::Crash, lose_snapshots: true });
 }
 
-/// Found by the first test above: a marker whose record compaction removed still tells of its producer.
+/// Regression test: a marker batch that compaction has emptied still restores its producer's state.
 #[test]
 fn an_emptied_marker_tells_of_its_producer() {
     let mut world = World::new(0, config());
@@ -204,8 +205,8 @@ fn an_emptied_marker_tells_of_its_producer() {
     world.step(Step::Reopen { end: End::Crash, lose_snapshots: true });
 }
 
-/// Found by the first test above: putting the producers together from the batches wrote the entries of aborted transactions anew,
-/// and a power cut took them.
+/// Regression test: rebuilding producer state from the batches must not rewrite durable transaction index entries,
+/// which a power loss could then drop.
 #[test]
 fn an_aborted_transaction_stays_aborted_when_snapshots_are_lost_twice() {
     for seed in 0..30 {

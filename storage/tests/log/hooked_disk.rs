@@ -1,4 +1,4 @@
-//! A simulated disk that tells before it changes something.
+//! A simulated disk that calls a hook before each mutating operation.
 
 use std::{
     fmt,
@@ -11,14 +11,14 @@ use std::{
 use bytes::Bytes;
 use goatq_storage::io::{Disk, DiskFile, Entry, FileLock, IoFuture, OpenMode, Space, sim::SimDisk};
 
-/// What is about to happen to a path.
+/// The kind of operation about to run on a path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// A name in a directory is made, changed, removed or synced.
+    /// A directory entry is created, renamed, removed or synced.
     Names,
-    /// A file is written or cut.
+    /// A file is written or truncated.
     Content,
-    /// A file or directory is synced by one who waits for it.
+    /// A file or directory is synced with a blocking call.
     Sync,
 }
 

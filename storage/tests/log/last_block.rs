@@ -1,4 +1,4 @@
-//! What is written past the page cache is whole blocks: what the last one is filled up with, and when that goes.
+//! Tests of the zero padding that direct writes leave in a segment's last block, and of when it is trimmed.
 
 use std::{
     future::Future,
@@ -17,7 +17,7 @@ use super::bench::{Bench, End, batch, wait};
 
 const LIMITS: CacheLimits = CacheLimits { open_files: 8, index_bytes: 64 << 10, tail_bytes: 16 << 10 };
 
-/// What a log has for a turn goes past the page cache from 5,000 bytes on.
+/// A log's data for one commit round is written with direct I/O if it is at least 5,000 bytes.
 pub(crate) const JOURNAL: JournalLimits = JournalLimits {
     slot_bytes: 64 << 10,
     slots: 2,
@@ -31,7 +31,7 @@ pub(crate) const JOURNAL: JournalLimits = JournalLimits {
     patience: 0,
 };
 
-/// A log with one batch, beside a journal that is ready.
+/// Creates a log with one batch and a ready journal.
 fn begin(config: LogConfig) -> Bench {
     let bench = Bench::with_journal(1, config, LIMITS, JOURNAL);
     append(&bench, 10);
@@ -39,7 +39,7 @@ fn begin(config: LogConfig) -> Bench {
     bench
 }
 
-/// Appends a record of so many bytes, durably.
+/// Appends a record of `len` bytes and commits it.
 fn append(bench: &Bench, len: usize) {
     let value = "x".repeat(len);
     bench.append(batch(BatchOptions::default(), 1_000, &[(Some("k"), Some(value.as_str()))])).unwrap();
@@ -47,7 +47,7 @@ fn append(bench: &Bench, len: usize) {
     assert_eq!(bench.log.durable_end(), bench.log.log_end_offset(), "acknowledged");
 }
 
-/// Lengths of the segments' files, and of the batches in them.
+/// Returns the length of each segment file, and the total size of the batches.
 fn lengths(bench: &Bench) -> (Vec<u64>, u64) {
     let files = bench.files().into_iter().filter(|(name, _)| name.ends_with(".log"));
     let batches = bench.read_all(1 << 20).iter().map(|batch| batch.size() as u64).sum();
@@ -57,7 +57,7 @@ fn lengths(bench: &Bench) -> (Vec<u64>, u64) {
 #[test]
 fn a_long_run_is_durable_with_one_operation_of_whole_blocks() {
     let bench = begin(LogConfig::default());
-    // Goes on in a block that was written through the page cache: that is synced.
+    // This append continues a block that was written through the page cache, so it needs a sync.
     append(&bench, 6_000);
     for _ in 0..3 {
         let before = bench.disk.counters();
@@ -99,7 +99,7 @@ fn a_start_takes_what_fills_the_last_block_for_the_end_and_goes_on_there() {
         append(&bench, 6_000);
         let before = lengths(&bench);
         let bench = bench.reopen(end).unwrap();
-        assert_eq!(lengths(&bench), before, "{end:?}: nothing is cut");
+        assert_eq!(lengths(&bench), before, "{end:?}: nothing is truncated");
         assert_eq!(bench.log.loss(), None);
         append(&bench, 10);
         append(&bench, 6_000);
@@ -109,8 +109,8 @@ fn a_start_takes_what_fills_the_last_block_for_the_end_and_goes_on_there() {
     }
 }
 
-/// A write past the page cache is under way when the segment is sealed, so that two runs of it are left for the page cache: the file is cut to its
-/// length once both are there.
+/// The segment is sealed during a direct write, leaving two more runs to write through the page cache. The file must be
+/// trimmed only after both are written.
 #[test]
 fn a_segment_that_was_sealed_during_a_write_keeps_all_of_its_end() {
     for end in [End::Clean, End::Kill] {
@@ -126,7 +126,7 @@ fn a_segment_that_was_sealed_during_a_write_keeps_all_of_its_end() {
             assert!(writing.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
             assert!(bench.log.is_written_late());
             give(2_000);
-            // That run is in the journal now, what comes is another one.
+            // This journals the current run, so the next append starts a new one.
             bench.sync();
             give(2_000);
             give(25_000);

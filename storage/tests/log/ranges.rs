@@ -1,4 +1,4 @@
-//! What is sent from files: the same batches that a look at each of them would give.
+//! Tests that zero-copy file ranges hold the same batches as a batch-by-batch read.
 
 use std::{
     future::Future,
@@ -24,7 +24,7 @@ fn sized(base_offset: i64, size: usize, count: usize) -> Batch {
     batch(BatchOptions { base_offset, ..BatchOptions::default() }, 1_000, &vec![(None, Some(value.as_str())); count])
 }
 
-/// A log of batches with so many records of so many bytes and gaps of offsets before them, synced.
+/// Creates a synced log. Each batch is given as record size, record count and preceding offset gap.
 fn bench(seed: u64, batches: &[(usize, usize, i64)], config: LogConfig, limits: CacheLimits) -> Bench {
     let bench = Bench::with_limits(seed, config, limits);
     for (size, count, gap) in batches {
@@ -35,7 +35,7 @@ fn bench(seed: u64, batches: &[(usize, usize, i64)], config: LogConfig, limits: 
     bench
 }
 
-/// The bytes of a slice, and below which offset they end if that is told.
+/// Returns the bytes of a slice, and their end offset if the log reports one.
 fn bytes_of(slice: LogSlice) -> Result<(Vec<Bytes>, Option<i64>), ReadError> {
     match wait(slice.locate())? {
         Located::Memory(chunks) => Ok((chunks, None)),
@@ -64,13 +64,13 @@ fn config() -> LogConfig {
     LogConfig { segment_bytes: 8_000, index_interval_bytes: 600, ..LogConfig::default() }
 }
 
-/// Size of a record, records, gap before the batch.
+/// Generates batches as record size, record count and preceding offset gap.
 fn batches() -> impl Strategy<Value = Vec<(usize, usize, i64)>> {
     let gap = prop_oneof![4 => Just(0_i64), 1 => 1..50_i64];
     prop::collection::vec((prop_oneof![0..60_usize, 0..2_000_usize], 1..4_usize, gap), 1..60)
 }
 
-/// What is asked of a log, in thousandths of its offsets.
+/// Generates read requests, with offsets in thousandths of the log end offset.
 fn question() -> impl Strategy<Value = (i64, usize, i64, bool)> {
     (0..1_000_i64, prop_oneof![0..300_usize, 0..10_000_usize], 0..1_200_i64, any::<bool>())
 }
@@ -79,9 +79,9 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
     #[test]
-    fn a_range_is_what_its_batches_are(
+    fn a_range_matches_its_batches(
         written in batches(),
-        questions in prop::collection::vec(question(), 1..30),
+        requests in prop::collection::vec(question(), 1..30),
         (seed, uncached, slowness) in (any::<u64>(), prop_oneof![Just(0), 0..100_u32], 0..4_u32),
     ) {
         let bench = bench(seed, &written, config(), LIMITS);
@@ -90,9 +90,9 @@ proptest! {
         bench.disk.set_uncached(uncached);
         bench.disk.set_slowness(slowness);
         let end = bench.log.log_end_offset();
-        for (offset, max_bytes, upper, min_one) in questions {
+        for (offset, max_bytes, upper, min_one) in requests {
             let (offset, upper) = (end * offset / 1_000, end * upper / 1_000);
-            let (chunks, told) = bytes_of(bench.log.read(offset, max_bytes, upper, min_one).unwrap()).unwrap();
+            let (chunks, reported_end) = bytes_of(bench.log.read(offset, max_bytes, upper, min_one).unwrap()).unwrap();
             let got = batches_of(&chunks);
             let due: Vec<&Batch> = all
                 .iter()
@@ -106,19 +106,20 @@ proptest! {
             let total: usize = got.iter().map(Batch::size).sum();
             prop_assert!(total <= max_bytes || (got.len() == 1 && min_one), "{total} of {max_bytes}");
             let next = due.get(got.len());
-            if let (Some(told), Some(last)) = (told, got.last()) {
-                prop_assert!(told >= last.header().next_offset());
+            if let (Some(reported_end), Some(last)) = (reported_end, got.last()) {
+                prop_assert!(reported_end >= last.header().next_offset());
                 let following = all.iter().find(|batch| batch.header().base_offset > last.header().last_offset());
-                prop_assert!(following.is_none_or(|following| told <= following.header().base_offset));
+                prop_assert!(following.is_none_or(|following| reported_end <= following.header().base_offset));
             }
-            // What was left out did not fit, but for what the index does not resolve and what another segment holds.
+            // An empty result means that the first batch did not fit. Others may also stop early at an index entry or a
+            // segment end.
             if let Some(next) = next.filter(|_| got.is_empty()) {
                 prop_assert!(next.size() > max_bytes && !min_one);
             }
         }
     }
 
-    /// A reader that goes from range to range misses nothing and gets nothing twice, whatever is cached.
+    /// A sequential reader gets every batch exactly once, regardless of what is cached.
     #[test]
     fn a_reader_gets_everything_once(
         written in batches(),
@@ -141,12 +142,12 @@ proptest! {
         prop_assert_eq!(got, all.iter().map(Batch::to_bytes).collect::<Vec<_>>());
     }
 
-    /// An index that lies leads nobody to a wrong batch.
+    /// A corrupt index never yields a wrong batch.
     #[test]
-    fn a_damaged_index_misleads_nobody(
+    fn a_corrupt_index_never_yields_wrong_batches(
         written in batches(),
         flips in prop::collection::vec((0..30_u64, 0..16_u64, 0..8_u8), 1..10),
-        questions in prop::collection::vec(question(), 1..10),
+        requests in prop::collection::vec(question(), 1..10),
     ) {
         let bench = bench(1, &written, config(), CacheLimits { index_bytes: 0, ..LIMITS });
         let all = bench.read_all(1 << 20);
@@ -154,11 +155,11 @@ proptest! {
             bench.files().into_iter().map(|(name, _)| name).filter(|name| name.ends_with(".index")).collect();
         for (at, file, bit) in flips {
             let Some(name) = indexes.get(file as usize % indexes.len().max(1)) else { continue };
-            // Behind the end of a short index there is nothing to flip.
+            // The position may be past the end of a short index.
             let _ = bench.disk.flip_bit(&super::bench::dir().join(name), at, bit);
         }
         let end = bench.log.log_end_offset();
-        for (offset, max_bytes, upper, _) in questions {
+        for (offset, max_bytes, upper, _) in requests {
             let (offset, upper) = (end * offset / 1_000, end * upper / 1_000);
             let (chunks, _) = bytes_of(bench.log.read(offset, max_bytes, upper, true).unwrap()).unwrap();
             let got = batches_of(&chunks);
@@ -254,13 +255,13 @@ fn rot_of_cold_data_is_noticed() {
     bench.disk.flip_bit(&path, 500, 3).unwrap();
     bench.disk.set_uncached(100);
     let slice = bench.log.read(0, 1 << 20, i64::MAX, true).unwrap();
-    let Located::Cold(slice) = wait(slice.locate()).unwrap() else { panic!("nothing is in memory") };
+    let Located::Cold(slice) = wait(slice.locate()).unwrap() else { panic!("expected a cold read") };
     assert!(matches!(wait(slice.load()), Err(ReadError::Corrupt { offset: 0, position: 0, .. })));
     let slice = bench.log.read(1, 1 << 20, i64::MAX, true).unwrap();
-    assert_eq!(batches_of(&bytes_of(slice).unwrap().0).len(), 4, "what lies behind it can be read");
+    assert_eq!(batches_of(&bytes_of(slice).unwrap().0).len(), 4, "batches after the corruption are readable");
 }
 
-/// To find where a range lies brings its begin into memory: of small batches all there is.
+/// Locating a range pulls its start into the page cache. With small batches, that can be the whole range.
 #[test]
 fn rot_of_what_was_cold_a_moment_ago_is_noticed() {
     let bench = bench(1, &[(1_000, 1, 0); 5], LogConfig { segment_bytes: 1 << 20, ..config() }, LIMITS);
@@ -274,11 +275,13 @@ fn rot_of_what_was_cold_a_moment_ago_is_noticed() {
         bench.disk.set_uncached(0);
         if now.is_pending() {
             waited += 1;
-            let Located::Cold(slice) = wait(looking).unwrap() else { panic!("it came from the disk") };
+            let Located::Cold(slice) = wait(looking).unwrap() else {
+                panic!("expected a cold read, since locating went to disk")
+            };
             assert!(matches!(wait(slice.load()), Err(ReadError::Corrupt { offset: 0, position: 0, .. })));
         }
     }
-    assert!(waited > 0, "a disk that is slow");
+    assert!(waited > 0, "at least one lookup should wait for the disk");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Scripts of what a log does: `testdata/log/*.txt`. With `REWRITE=1` the answers are written anew.
+//! Data-driven log tests in `testdata/log/*.txt`. `REWRITE=1` regenerates the expected output.
 
 use std::collections::HashMap;
 
@@ -62,7 +62,7 @@ fn configure(config: &mut LogConfig, args: &Args<'_>) {
     }
 }
 
-/// The records of an append, one a line: `key=value`, `key` for a tombstone, `=value` without a key.
+/// Parses the records of an append, one per line: `key=value`, `key` for a tombstone, or `=value` for a null key.
 fn records(input: &str) -> Vec<(Option<&str>, Option<&str>)> {
     let record = |line| match str::split_once(line, '=') {
         Some((key, value)) => ((!key.is_empty()).then_some(key), Some(value)),
@@ -272,7 +272,7 @@ impl Script {
                 bench.sync();
                 Ok(())
             }
-            // Perhaps the directory dies before it has written the recovery point.
+            // Simulates a crash before the directory has saved the recovery point.
             "checkpoint" if args.flag("forget") => log.checkpoint(bench.now_ms).map(drop),
             "checkpoint" => {
                 bench.checkpoint();

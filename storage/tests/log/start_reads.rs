@@ -1,11 +1,11 @@
-//! How much a start reads after the process was killed: what is unproven, and little else, however big the log.
+//! Tests that recovery after a kill reads little more than the uncheckpointed data, regardless of the log's size.
 
 use goatq_protocol::record::BatchOptions;
 use goatq_storage::config::LogConfig;
 
 use super::bench::{Bench, End, batch, wait};
 
-/// What a start may read beside unproven batches, in bytes.
+/// Bytes that recovery may read in addition to the uncheckpointed batches.
 const MOST: u64 = 160 << 10;
 
 fn grow(bench: &Bench, batches: usize, time_of: impl Fn(usize) -> i64) {
@@ -17,7 +17,7 @@ fn grow(bench: &Bench, batches: usize, time_of: impl Fn(usize) -> i64) {
     bench.sync();
 }
 
-/// Bytes read by a start after the log had grown so much, was proven, and grew again.
+/// Returns the bytes that recovery reads from a log with these numbers of batches before and after its checkpoint.
 fn read_at_start(proven: usize, unproven: usize, segment_bytes: u32, time_of: fn(usize) -> i64) -> u64 {
     let bench = Bench::new(1, LogConfig { segment_bytes, ..LogConfig::default() });
     grow(&bench, proven, time_of);
@@ -27,7 +27,7 @@ fn read_at_start(proven: usize, unproven: usize, segment_bytes: u32, time_of: fn
     let bench = bench.reopen(End::Kill).unwrap();
     assert_eq!(bench.log.log_end_offset(), (proven + unproven) as i64);
     let read = bench.disk.counters().read_bytes - before;
-    // The newest segment of what was proven, when somebody looks for a time in it.
+    // Timestamp lookups must still cover the checkpointed data.
     let newest = wait(bench.log.max_timestamp_offset()).unwrap().unwrap();
     assert_eq!(newest.timestamp, (0..proven.max(unproven)).map(time_of).max().unwrap());
     read
@@ -50,10 +50,13 @@ fn a_start_reads_what_is_unproven_and_little_else() {
     for time_of in [constant, growing, backwards] {
         for segment_bytes in [1 << 30, 500_000] {
             let all_proven = read_at_start(6000, 0, segment_bytes, time_of);
-            assert!(all_proven <= MOST, "{all_proven} bytes of a log that is proven");
+            assert!(all_proven <= MOST, "read {all_proven} bytes of a fully checkpointed log");
             let some_unproven = read_at_start(6000, 50, segment_bytes, time_of);
-            // Once for the checks, once for the producers, a window further at each end.
-            assert!(some_unproven <= MOST + 2 * 50 * 2200, "{some_unproven} bytes for 100 KiB of unproven batches");
+            // The batches are read twice, for CRCs and for producer state, with an extra window at each end.
+            assert!(
+                some_unproven <= MOST + 2 * 50 * 2200,
+                "read {some_unproven} bytes for 100 KiB of uncheckpointed batches"
+            );
         }
     }
 }
@@ -69,7 +72,7 @@ fn a_look_at_a_proven_segment_reads_little_of_it() {
         wait(bench.log.offset_for_timestamp(time_of(0))).unwrap().unwrap();
         wait(bench.log.max_timestamp_offset()).unwrap().unwrap();
         let read = bench.disk.counters().read_bytes - before;
-        // Some windows for each of the samples of its index, the same for the other segment.
+        // Allow a few windows per sampled index entry, in both segments.
         assert!(read <= 1 << 20, "{read} bytes of 12 MB");
     }
 }

@@ -1,4 +1,4 @@
-//! A log that is deleted while its checkpoint is being written.
+//! Tests deleting a log while its checkpoint is being written.
 
 use std::{
     path::Path,
@@ -16,10 +16,10 @@ use super::{
     request,
 };
 
-/// Whom a sync of a segment tells that it has begun, and whose word it then waits for.
+/// The channels on which a segment sync signals that it has started, and then waits to continue.
 type Gate = (mpsc::Sender<()>, mpsc::Receiver<()>);
 
-/// A simulated disk whose next sync of a `.log` file waits at the gate.
+/// Creates a simulated disk whose next sync of a `.log` file waits at the gate.
 fn gated_disk(gate: Arc<Mutex<Option<Gate>>>) -> HookedDisk {
     HookedDisk::new(SimDisk::new(1), move |change, path| {
         let is_log = path.extension().is_some_and(|extension| extension == "log");
@@ -50,7 +50,7 @@ fn a_deletion_waits_for_a_checkpoint_and_never_takes_its_files_away() {
             dir.delete_logs(&[("t", 0)], 0, || Uuid([1; 16])).unwrap();
             deleted.send(()).unwrap();
         });
-        // Long enough for a deletion that does not wait to be over.
+        // This is long enough for the deletion to finish if it did not wait.
         is_deleted.recv_timeout(Duration::from_millis(100)).unwrap_err();
         go_on.send(()).unwrap();
         is_deleted.recv().unwrap();

@@ -1,4 +1,5 @@
-//! A process that has as many files open as it may has no failed disk: what needs a file is refused, and goes on when there is one again.
+//! Running out of file descriptors is not a disk failure: operations that need one are rejected, and work again once
+//! descriptors are free.
 
 use super::*;
 
@@ -20,10 +21,10 @@ fn appends_that_need_a_file_are_refused_and_go_on() {
         refused += usize::from(append_as(&log, &[1; 900], Origin::Client).is_err());
         commit(&dir);
     }
-    assert!(refused > 10, "a segment takes four batches");
+    assert!(refused > 10, "a segment holds four batches");
     let end = log.log_end_offset();
-    assert_eq!(log.durable_end(), end, "what was taken is made durable");
-    // Upkeep fails, and harms nothing.
+    assert_eq!(log.durable_end(), end, "accepted appends become durable");
+    // Maintenance fails harmlessly.
     dir.set_high_watermarks([("t-0", end)].into_iter());
     let _ = dir.maintain(60_000);
     let _ = dir.checkpoint(60_000);
@@ -42,7 +43,7 @@ fn appends_that_need_a_file_are_refused_and_go_on() {
     assert_eq!(dir.open_log(small(), 0).unwrap().log_end_offset(), end + 20);
 }
 
-/// What was half made while there were no descriptors is durable once it counts.
+/// A log whose creation first failed for lack of descriptors is durable once a retry succeeds.
 #[test]
 fn a_log_that_was_half_made_is_there_after_a_crash() {
     for seed in 0..20 {

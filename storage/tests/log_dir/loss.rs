@@ -1,4 +1,4 @@
-//! What recovery cannot keep is noted before it is cut, and told until somebody knows.
+//! Tests that recovery records data loss before truncating, and keeps reporting it until it is cleared.
 
 use std::io::IoSlice;
 
@@ -8,13 +8,13 @@ use super::*;
 
 const SUSPECTED: Option<Loss> = Some(Loss { until: None });
 
-/// Segments of some batches each.
+/// Requests a log whose segments hold a few batches each.
 fn small(topic: &str) -> LogRequest {
     let config = LogConfig { segment_bytes: 4_096, ..LogConfig::default() };
     LogRequest { config, ..request(topic, 0) }
 }
 
-/// A log of several segments, all of it acknowledged, and the segments' files.
+/// Creates a fully acknowledged log of several segments, and returns their paths.
 fn acknowledged(disk: &SimDisk) -> Vec<PathBuf> {
     let dir = open(disk);
     let log = dir.open_log(small("t"), 0).unwrap();
@@ -41,10 +41,10 @@ fn a_flipped_bit_behind_the_recovery_point_is_told_until_somebody_knows() {
     disk.flip_bit(&segments[1], 100, 3).unwrap();
     let disk = disk.restart();
     let (dir, log) = reopen(&disk);
-    assert!(log.log_end_offset() < 20, "what follows is cut");
+    assert!(log.log_end_offset() < 20, "the log is truncated at the corruption");
     assert_eq!(log.loss(), SUSPECTED);
     drop((dir, log));
-    // The cut has taken the evidence away, the note is there whatever happens.
+    // The truncation destroyed the evidence, but the marker survives any restart.
     for disk in [disk.crash_image(), disk.restart()] {
         let (_dir, log) = reopen(&disk);
         assert_eq!(log.loss(), SUSPECTED);
@@ -88,7 +88,7 @@ fn nothing_is_told_where_nothing_was_acknowledged() {
         drop((dir, log));
         let (_dir, log) = reopen(&disk.crash());
         assert!(log.log_end_offset() >= 20);
-        assert_eq!(log.loss(), None, "one append that was under way, seed {seed}");
+        assert_eq!(log.loss(), None, "one in-flight append, seed {seed}");
     }
 }
 
@@ -116,7 +116,11 @@ fn a_directory_that_was_taken_away_is_told() {
     disk.remove_dir_all(&Path::new(DIR).join("t-0")).unwrap();
     let (_dir, log) = reopen(&disk);
     assert_eq!((log.log_end_offset(), log.loss()), (0, Some(Loss { until: Some(20) })));
-    assert_eq!(reopen(&disk.crash()).1.loss(), Some(Loss { until: Some(20) }), "until somebody knows");
+    assert_eq!(
+        reopen(&disk.crash()).1.loss(),
+        Some(Loss { until: Some(20) }),
+        "the loss is reported until it is cleared"
+    );
 }
 
 #[test]
@@ -128,7 +132,8 @@ fn a_vanished_log_is_remembered_until_it_is_made_anew() {
     drop((dir, log));
     let disk = disk.restart();
     disk.remove_dir_all(&Path::new(DIR).join("t-0")).unwrap();
-    // A life that writes the files, but opens no log; then one that cannot write the note at first.
+    // One run writes the checkpoint files without opening the log. The next fails to write the marker on its first
+    // attempt.
     let dir = open(&disk);
     dir.open_log(small("other"), 0).unwrap();
     dir.checkpoint(0).unwrap();
@@ -154,12 +159,16 @@ fn damage_at_the_proven_end_is_told_and_met_by_readers() {
         drop((dir, log));
         let disk = disk.restart();
         let file = disk.open(segments.last().unwrap(), OpenMode::Write).unwrap();
-        // The header of the last batch.
+        // Zero the header of the last batch.
         let position = file.len().unwrap() - batch(0, &[1; 900]).size() as u64;
         file.write_at(&[IoSlice::new(&[0; 61])], position).unwrap();
         let (_dir, log) = reopen(&disk);
-        assert_eq!((log.log_end_offset(), log.loss()), (20, Some(Loss { until: Some(20) })), "in order: {in_order}");
-        assert!(log.read(19, 1 << 20, 20, true).unwrap().load_now().is_err(), "in order: {in_order}");
+        assert_eq!(
+            (log.log_end_offset(), log.loss()),
+            (20, Some(Loss { until: Some(20) })),
+            "clean shutdown: {in_order}"
+        );
+        assert!(log.read(19, 1 << 20, 20, true).unwrap().load_now().is_err(), "clean shutdown: {in_order}");
     }
 }
 

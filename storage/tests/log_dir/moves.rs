@@ -1,4 +1,4 @@
-//! A log moves to another directory: whatever moment a crash comes at, the log is whole in one of them.
+//! Tests moving a log between directories. After a crash at any point, one of them holds the complete log.
 
 use std::{
     path::Path,
@@ -44,7 +44,7 @@ fn copy(from: &Arc<Log>, to: &Log) {
     to.append(batches, options).unwrap();
 }
 
-/// Moves the log of `t-0` from one directory to the other; what it has then.
+/// Moves `t-0` from one directory to the other. Returns the moved log and its content.
 fn move_log(from: &LogDir, to: &LogDir) -> (Arc<Log>, Vec<u8>) {
     let log = from.log("t", 0).unwrap();
     let future = to.begin_future(request("t", 0), Uuid([5; 16]), 0).unwrap();
@@ -56,7 +56,7 @@ fn move_log(from: &LogDir, to: &LogDir) -> (Arc<Log>, Vec<u8>) {
     (moved, bytes)
 }
 
-/// The directory that counts for the log, by how often it has moved.
+/// Returns the directory with the authoritative copy: the one with the higher move count.
 fn home(dirs: &[Arc<LogDir>; 2]) -> &Arc<LogDir> {
     let has = |dir: &&Arc<LogDir>| dir.found().iter().any(|found| found.topic == "t" && found.partition == 0);
     dirs.iter().filter(has).max_by_key(|dir| dir.moves("t", 0)).expect("the log is gone")
@@ -128,7 +128,7 @@ fn a_copy_that_is_not_finished_counts_for_nothing() {
     let dirs = open_both(&disk);
     assert!(dirs[1].found().is_empty());
     assert_eq!(dirs[1].found_futures(), [("t".to_owned(), 0)]);
-    // It begins anew, and may be given up.
+    // The move restarts from scratch and can be cancelled.
     let future = dirs[1].begin_future(request("t", 0), Uuid([4; 16]), 0).unwrap();
     assert_eq!(future.log().log_end_offset(), 0);
     dirs[1].discard_future(&future).unwrap();

@@ -1,4 +1,4 @@
-//! A disk that has no room, or little.
+//! Tests with a full or nearly full disk.
 
 use std::{path::Path, sync::Arc};
 
@@ -15,7 +15,7 @@ use super::{DIR, append, append_as, commit, config, open, request};
 
 const MIB: u64 = 1 << 20;
 
-/// Appends until there is no room; how often there was.
+/// Appends until space runs out, and returns the number of successful appends.
 fn until_refused(log: &Log, origin: Origin) -> i64 {
     let mut appended = 0;
     let refusal = loop {
@@ -40,20 +40,20 @@ fn below_the_reserve_clients_are_refused_and_coordinators_are_not() {
     append_as(&log, b"offsets", Origin::Coordinator).unwrap();
     assert_eq!(commit(&dir), 1);
     assert_eq!(log.durable_end(), appended + 1);
-    // Somebody frees room; the state is left by itself.
+    // Once space is freed, the directory recovers automatically.
     disk.set_capacity(60 * MIB);
     dir.maintain(0).unwrap();
     append(&log, b"x");
     assert!(!dir.health().is_poisoned());
 }
 
-/// A log that takes the room of its segments in advance, if it is to.
+/// Opens a log, optionally with preallocated segments.
 fn open_log(dir: &LogDir, preallocate: bool, durability: Durability) -> Arc<Log> {
     let config = LogConfig { segment_bytes: 1 << 20, preallocate, durability, ..LogConfig::default() };
     dir.open_log(LogRequest { config, ..request("t", 0) }, 0).unwrap()
 }
 
-/// What a full disk takes of a log that is new, was cut, or was opened after a kill.
+/// Returns whether a full disk accepts an append to a log that is new, truncated, or reopened after a kill.
 fn taken_when_full(preallocate: bool, durability: Durability) -> [bool; 3] {
     let disk = SimDisk::new(1);
     let dir = open(&disk);
@@ -63,7 +63,8 @@ fn taken_when_full(preallocate: bool, durability: Durability) -> [bool; 3] {
         disk.set_capacity(disk.used());
         let appended = append_as(log, &one, Origin::Coordinator);
         commit(dir);
-        // What the journal has made durable needs room when it is written to its segment. The checkpoint's own files have none.
+        // Journaled data needs space when it is written to its segment. There is no space for the checkpoint's own
+        // files.
         let _ = dir.checkpoint(0);
         let written = log.staged_bytes() == 0;
         disk.set_capacity(64 * MIB);
@@ -107,7 +108,7 @@ fn room_that_was_taken_in_advance_is_there_when_the_disk_is_full() {
     }
 }
 
-/// Records that are in the journal and in no file, and behind them some that their segment has no room for.
+/// Records that are only in the journal are followed by records for which the segment has no space.
 #[test]
 fn the_journal_keeps_what_has_found_no_room_in_its_segment() {
     let disk = SimDisk::new(1);
@@ -152,5 +153,5 @@ fn the_journal_keeps_what_has_found_no_room_in_its_segment() {
     let disk = disk.crash();
     let dir = open(&disk);
     let log = dir.open_log(request("t", 0), 0).unwrap();
-    assert!(log.log_end_offset() >= 2, "an acknowledged record is gone: the log ends at {}", log.log_end_offset());
+    assert!(log.log_end_offset() >= 2, "an acknowledged record was lost: the log ends at {}", log.log_end_offset());
 }

@@ -1,4 +1,4 @@
-//! What was read, as the reply says it.
+//! Builds the Fetch response from the per-partition read results.
 
 use bytestring::ByteString;
 use goatq_protocol::message::fetch::{
@@ -14,12 +14,12 @@ use super::super::partition_error::leader_hint;
 use super::load::Found;
 use crate::fetch::session::{Asked, Finished, PartitionKey, Told, TopicKey};
 
-/// Version from which clients know KAFKA_STORAGE_ERROR.
+/// First version whose clients understand KAFKA_STORAGE_ERROR.
 const STORAGE_ERROR_VERSION: i16 = 6;
-/// Version from which replies say where the leader is.
+/// First version whose responses include the current leader's endpoint.
 const LEADER_HINTS: i16 = 16;
 
-/// One partition's part of the answer.
+/// The fetch result for one partition.
 #[derive(Debug)]
 pub(super) struct Answer {
     pub(super) error: ErrorCode,
@@ -27,12 +27,12 @@ pub(super) struct Answer {
     pub(super) last_stable_offset: i64,
     pub(super) log_start_offset: i64,
     pub(super) diverging: Option<(i32, i64)>,
-    /// The follower to read from.
+    /// The follower the consumer should fetch from instead.
     pub(super) nearer: Option<i32>,
-    /// `Some` for readers with `read_committed`.
+    /// `Some` for `read_committed` consumers.
     pub(super) aborted: Option<Vec<AbortedTxn>>,
     pub(super) records: Found,
-    /// There will be nothing more before the watch says so.
+    /// The partition is idle and need not be read again until its watch fires.
     pub(super) watched: bool,
 }
 
@@ -52,7 +52,7 @@ impl Answer {
     }
 }
 
-/// What the session has to know of each answer.
+/// Summarizes each result for the fetch session.
 pub(super) fn told(answers: &[(Asked, Answer)]) -> Vec<(&Asked, Told)> {
     let told = |answer: &Answer| Told {
         records: answer.records.len() > 0,
@@ -65,7 +65,7 @@ pub(super) fn told(answers: &[(Asked, Answer)]) -> Vec<(&Asked, Told)> {
     answers.iter().map(|(asked, answer)| (asked, told(answer))).collect()
 }
 
-/// The reply, with those answers that the session wants told, and the parts of files that belong into it.
+/// Builds the response from the results the session selected, and returns it with the file ranges to send zero-copy.
 pub(super) fn response(
     cx: &RequestContext,
     answers: Vec<(Asked, Answer)>,
@@ -141,7 +141,7 @@ fn partition_data(
     }
 }
 
-/// Who leads, for a client that asked the wrong node or has an old epoch.
+/// Returns the current leader for a client that fetched from the wrong broker or with a stale epoch.
 fn hint(
     cx: &RequestContext,
     key: &PartitionKey,

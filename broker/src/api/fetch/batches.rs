@@ -1,4 +1,4 @@
-//! Walking over batches that are cut into chunks anywhere.
+//! Iterates over record batches that are split into chunks at arbitrary boundaries.
 
 use bytes::Bytes;
 use goatq_protocol::record::{BATCH_HEADER_LEN, BatchHeader};
@@ -9,7 +9,7 @@ struct Chunks<'a> {
 }
 
 impl Chunks<'_> {
-    /// Fills `out`; false when there is not enough.
+    /// Fills `out`. Returns false if too few bytes remain.
     fn read(&mut self, mut out: &mut [u8]) -> bool {
         while !out.is_empty() {
             if self.current.is_empty() && !self.next() {
@@ -24,7 +24,7 @@ impl Chunks<'_> {
         true
     }
 
-    /// Passes over `len` bytes; false when there are not so many.
+    /// Skips `len` bytes. Returns false if too few bytes remain.
     fn skip(&mut self, mut len: usize) -> bool {
         while len > self.current.len() {
             len -= self.current.len();
@@ -47,12 +47,12 @@ impl Chunks<'_> {
     }
 }
 
-/// Where a batch is, and what can be told of it from its header.
+/// A batch's position and header fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::api) struct Span {
     pub(in crate::api) first: i64,
     pub(in crate::api) last: i64,
-    /// Bytes before it.
+    /// Byte position of the batch within the chunks.
     position: usize,
     len: usize,
     pub(in crate::api) producer_id: i64,
@@ -60,7 +60,7 @@ pub(in crate::api) struct Span {
     pub(in crate::api) is_control: bool,
 }
 
-/// All whole batches.
+/// Returns the spans of all complete batches.
 pub(in crate::api) fn spans(chunks: &[Bytes]) -> Vec<Span> {
     let mut chunks = Chunks { rest: chunks.iter(), current: &[] };
     let (mut spans, mut position) = (Vec::new(), 0);
@@ -86,7 +86,7 @@ pub(in crate::api) fn spans(chunks: &[Bytes]) -> Vec<Span> {
     spans
 }
 
-/// The batches from the one with `first` to the one with `last`, still in pieces.
+/// Returns the chunks covering the batches that contain offsets `first` through `last`, without copying.
 pub(in crate::api) fn slice(chunks: &[Bytes], spans: &[Span], first: i64, last: i64) -> Vec<Bytes> {
     let mut wanted = spans.iter().filter(|span| span.last >= first && span.first <= last);
     let Some(begin) = wanted.next() else { return Vec::new() };
@@ -102,7 +102,7 @@ pub(in crate::api) fn slice(chunks: &[Bytes], spans: &[Span], first: i64, last: 
     chunks.iter().filter_map(cut).collect()
 }
 
-/// The offset behind the last of these batches.
+/// Returns the offset following the last batch.
 pub(super) fn end_of(chunks: &[Bytes]) -> Option<i64> {
     let mut chunks = Chunks { rest: chunks.iter(), current: &[] };
     let mut end = None;

@@ -1,7 +1,8 @@
-//! Where the records of a fetch come from, within what may be held in memory.
+//! Loads a fetch's records within the response memory budget.
 //!
-//! What producers just sent is in memory. What is in the page cache is named as a part of its file, for the connection to send from
-//! there; small parts are copied instead, which is cheaper than a system call for each. The rest is loaded from its disk.
+//! Recently produced records are already in memory. Records in the page cache are returned as file ranges for the
+//! connection to send zero-copy, except that small ranges are copied, which is cheaper than one system call each.
+//! Everything else is read from disk.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,14 +23,14 @@ use crate::node::Node;
 use crate::partition::{Partition, PartitionRead, PartitionReadError};
 use crate::purgatory::Watch;
 
-/// Shortest time that a reply waits for memory when others hold all of it.
+/// Minimum time a response waits for memory when the budget is exhausted.
 const MEMORY_WAIT: Duration = Duration::from_millis(500);
 
-/// Up to this size a part of a file is copied into the reply.
+/// File ranges up to this size are copied into the response.
 const COPY_BYTES: u64 = 8 << 10;
 
-/// Bytes that one reply loads from a disk, but for a first batch that is larger: a reader of old data gets smaller replies,
-/// and while it works on one of them others have the disk and the memory.
+/// Maximum bytes one response reads from disk, unless its first batch is larger. Catch-up consumers get smaller
+/// responses, leaving the disk and memory to other clients while they process each one.
 const COLD_BYTES: usize = 1 << 20;
 
 /// Records of one partition.
@@ -37,7 +38,7 @@ const COLD_BYTES: usize = 1 << 20;
 pub(super) enum Found {
     Memory(Vec<Bytes>),
     File(FileRange),
-    /// From a disk, and in memory now.
+    /// Read from disk into memory.
     Disk(Vec<Bytes>),
 }
 
@@ -60,12 +61,12 @@ impl Found {
     }
 }
 
-/// Where the records of a partition are.
+/// The location of a partition's records.
 enum Source {
     Memory(Vec<Bytes>),
-    /// With the offset that all of them are below.
+    /// A file range and the exclusive end offset of its records.
     File(FileRange, i64),
-    /// A small part of a file.
+    /// A file range small enough to copy.
     Copy(FileRange, i64),
     Cold(LogSlice),
 }
@@ -73,7 +74,7 @@ enum Source {
 impl Source {
     const NOTHING: Self = Self::Memory(Vec::new());
 
-    /// Bytes of memory that they take until they are sent.
+    /// Returns the bytes of memory the records occupy until they are sent.
     fn held(&self) -> usize {
         match self {
             Self::Memory(chunks) => chunks.iter().map(Bytes::len).sum(),
@@ -92,26 +93,26 @@ impl Reading<'_> {
         }
     }
 
-    /// Finds the records, and brings into memory what cannot be sent from where it is; with what that holds of the response
-    /// budget.
+    /// Locates the records and loads those that cannot be sent in place. Also returns their charge against the response
+    /// memory budget.
     pub(super) async fn load(self) -> (Vec<(Asked, Answer)>, Watch, Option<Charge>) {
         let Self { cx, wanted, deadline, targets, mut watch, kind, .. } = self;
         let mut sources = Vec::with_capacity(targets.len());
         let mut parts = Vec::with_capacity(targets.len());
         let mut cold = 0;
         for target in targets {
-            // Each fetch of a follower says of every partition that it keeps up.
+            // A follower's partitions never go idle, because each fetch must report its progress on all of them.
             let may_rest = kind != Kind::Sessionless && wanted.follower.is_none();
             let watched = may_rest && target.is_quiet(cx, wanted.isolation, &mut watch);
             let Target { asked, partition, read, diverging, nearer, .. } = target;
             let log_start = match (&partition, &read) {
-                // A follower that is too far behind goes on where this log begins.
+                // A follower that has fallen out of range resumes from this log's start offset.
                 (Ok(partition), Err(ErrorCode::OffsetOutOfRange)) if wanted.follower.is_some() => {
                     partition.log_start_offset()
                 }
                 _ => -1,
             };
-            // What goes to a replica was looked at, also where it comes from the page cache.
+            // Records sent to a follower are always verified, even when they come from the page cache.
             let verified = wanted.follower.is_some();
             let place = (asked.position.fetch_offset, verified);
             let (part, mut source) = locate(partition, read, place, diverging, watched).await;
@@ -139,7 +140,7 @@ impl Reading<'_> {
     }
 }
 
-/// Records have gone to a follower.
+/// Records bytes sent to a follower in the metrics and the replication throttle.
 fn count_copied(node: &Node, partition: &Partition, bytes: u64) {
     let counts = &node.metrics.replication;
     counts.bytes_out.add(bytes);
@@ -151,7 +152,7 @@ fn count_copied(node: &Node, partition: &Partition, bytes: u64) {
     }
 }
 
-/// A partition that can be answered.
+/// A partition whose read succeeded.
 struct Part {
     partition: Arc<Partition>,
     fetch_offset: i64,
@@ -193,8 +194,8 @@ async fn locate(
     (Ok(part), source)
 }
 
-/// Takes from the response budget what the records will occupy. When there is less, the reply holds less; when there is
-/// nothing in time, it holds no records but those that are sent from files.
+/// Reserves memory for the records from the response budget. If only some is available, the response shrinks. If none
+/// becomes available in time, it keeps only the records sent directly from files.
 async fn pay(budget: &MemoryBudget, deadline: Instant, sources: &mut [Source]) -> Option<Charge> {
     let (mut total, mut first) = (0_usize, 0);
     for held in sources.iter().map(Source::held) {
@@ -220,7 +221,7 @@ async fn pay(budget: &MemoryBudget, deadline: Instant, sources: &mut [Source]) -
     paid.map(|(_, charge)| charge)
 }
 
-/// Keeps the first records that take memory and as many of the others as fit in `bytes`.
+/// Keeps the first source that needs memory, plus as many others as fit in `bytes`.
 fn cut(sources: &mut [Source], bytes: usize, mut first: bool) {
     let mut left = bytes;
     for source in sources {
@@ -237,7 +238,7 @@ fn cut(sources: &mut [Source], bytes: usize, mut first: bool) {
     }
 }
 
-/// Copies the small parts of files into one buffer. One that is no longer in memory stays what it is.
+/// Copies the small file ranges into one buffer. A range that has left the page cache remains a file range.
 fn copy(sources: &mut [Source]) {
     let small = |source: &Source| if let Source::Copy(range, _) = source { range.len() } else { 0 };
     let total: u64 = sources.iter().map(small).sum();
@@ -313,12 +314,12 @@ impl Part {
         Ok((records, Some(aborted)))
     }
 
-    /// Notes a failure; what the client is told of it.
+    /// Logs and counts a read failure, and returns the error code for the client.
     fn failed(&self, error: &PartitionReadError) -> ErrorCode {
         let (partition, offset) = (&self.partition, self.fetch_offset);
-        // What retention has taken since the first look is no fault.
+        // Retention may have deleted the records since they were located, which is not a fault.
         if !matches!(error, PartitionReadError::OutOfRange { .. }) {
-            tracing::error!(?partition, offset, %error, "loading records failed");
+            tracing::error!(?partition, offset, %error, "failed to load records for Fetch; returning an error for the partition");
         }
         partition.counts().failed_fetch_requests.add(1);
         damage_code(partition, error)

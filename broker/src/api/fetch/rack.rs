@@ -1,9 +1,9 @@
-//! From which replica a consumer is to read (KIP-392): the rule of Kafka's `RackAwareReplicaSelector`. Pure.
+//! Preferred read replica selection (KIP-392), following Kafka's `RackAwareReplicaSelector`. Pure logic with no I/O.
 
 use crate::replication::leader::FollowerState;
 
-/// The follower that a consumer in `rack` is sent to; `None` when it is to read from the leader. That is so when the leader is in that
-/// rack, or nobody is. Among several of the rack it is who has most, and of these who has caught up last.
+/// Selects the follower for a consumer in `rack`. Returns `None`, meaning the leader, if the leader is in that rack or
+/// no replica is. Within the rack, the highest log end offset wins, then the most recent catch-up time.
 pub(super) fn choose<'a>(
     rack: &str,
     leader: i32,
@@ -15,7 +15,7 @@ pub(super) fn choose<'a>(
         return None;
     }
     let near = followers.iter().filter(|follower| is_near(follower.node));
-    // Equals go to the lower id.
+    // Ties go to the lower broker id.
     near.max_by_key(|follower| (follower.end, follower.caught_up, std::cmp::Reverse(follower.node)))
         .map(|follower| follower.node)
 }
@@ -34,12 +34,16 @@ mod tests {
     fn consumers_read_in_their_own_rack() {
         let racks = |node| [None, Some("a"), Some("b"), Some("b"), Some("c")][usize::try_from(node).unwrap()];
         let followers = [follower(2, 10, 1), follower(3, 10, 2), follower(4, 9, 3)];
-        assert_eq!(choose("a", 1, &followers, racks), None, "the leader is near");
-        assert_eq!(choose("d", 1, &followers, racks), None, "nobody is");
+        assert_eq!(choose("a", 1, &followers, racks), None, "the leader is in the rack");
+        assert_eq!(choose("d", 1, &followers, racks), None, "no replica is in the rack");
         assert_eq!(choose("c", 1, &followers, racks), Some(4));
-        assert_eq!(choose("b", 1, &followers, racks), Some(3), "who caught up last");
+        assert_eq!(choose("b", 1, &followers, racks), Some(3), "the most recently caught-up follower wins");
         assert_eq!(choose("b", 1, &[follower(2, 10, 1), follower(3, 10, 1)], racks), Some(2));
-        assert_eq!(choose("b", 1, &[follower(2, 11, 1), follower(3, 10, 2)], racks), Some(2), "who has most");
+        assert_eq!(
+            choose("b", 1, &[follower(2, 11, 1), follower(3, 10, 2)], racks),
+            Some(2),
+            "the highest log end offset wins"
+        );
         assert_eq!(choose("b", 0, &[], racks), None);
     }
 }

@@ -1,4 +1,4 @@
-//! Looking at the partitions of a fetch until there is enough or time is over.
+//! Polls a fetch's partitions until `min_bytes` is available or the wait expires.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::partition::{Partition, PartitionRead, PartitionReadError, TopicPartit
 use crate::purgatory::{OffsetGate, Watch, Watched};
 use crate::replication::leader::{FollowerFetch, FollowerRefusal, Standing, has_diverged};
 
-/// What the whole request asks for.
+/// Request-level fetch parameters.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Wanted {
     pub(super) min_bytes: usize,
@@ -26,7 +26,7 @@ pub(super) struct Wanted {
     pub(super) max_wait: Duration,
     pub(super) isolation: Isolation,
     pub(super) follower: Option<Follower>,
-    /// A consumer that knows that it may read from followers.
+    /// Whether the client is a consumer that supports fetching from followers.
     pub(super) any_replica: bool,
 }
 
@@ -34,39 +34,39 @@ pub(super) struct Wanted {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Follower {
     pub(super) node: i32,
-    /// The epoch of its registration, -1 if it does not say.
+    /// The follower's broker epoch, or -1 if it sent none.
     pub(super) broker_epoch: i64,
 }
 
-/// A partition of the request.
+/// One partition being fetched.
 pub(super) struct Target {
     pub(super) asked: Asked,
-    /// Known to this node, or why not.
+    /// The local replica, or the lookup error.
     pub(super) partition: Result<Arc<Partition>, ErrorCode>,
-    /// The newest look at it.
+    /// The result of the latest read.
     pub(super) read: Result<PartitionRead, ErrorCode>,
     pub(super) diverging: Option<(i32, i64)>,
-    /// The follower that the consumer is sent to.
+    /// The follower to redirect the consumer to.
     pub(super) nearer: Option<i32>,
-    /// There was nothing to read, and the watch has not said that this changed.
+    /// The last read found nothing, and the watch has not fired since.
     settled: bool,
 }
 
-/// A fetch under way.
+/// A fetch in progress.
 pub(super) struct Reading<'a> {
     pub(super) cx: &'a RequestContext,
     pub(super) wanted: Wanted,
     pub(super) deadline: Instant,
-    /// By turn.
+    /// Sorted by session index.
     pub(super) targets: Vec<Target>,
-    /// Keeps a place at what is quiet in the session, and while the request waits at all that it named.
+    /// Watches the session's idle partitions and, while the request waits, every partition it named.
     pub(super) watch: Watch,
     pub(super) kind: Kind,
-    /// Partitions of the session that are no targets.
+    /// Number of idle session partitions, which are not in `targets`.
     quiet: usize,
-    /// What leaders have to know of the follower's broker; taken by the first look, which is when it fetched.
+    /// The follower and its broker's status. Consumed by the first poll, which records the follower's fetch.
     arriving: Option<(Follower, Option<Standing>)>,
-    /// Where the consumer is, if leaders look at that.
+    /// The consumer's rack, if rack-aware replica selection applies.
     rack: Option<ByteString>,
 }
 
@@ -78,7 +78,7 @@ impl<'a> Reading<'a> {
         Self { cx, wanted, deadline: Instant::now() + wanted.max_wait, targets, watch, kind, quiet, arriving, rack }
     }
 
-    /// Looks until there are enough bytes or something else to tell, or the time is over.
+    /// Polls until enough bytes are available, something else needs an immediate response, or the wait expires.
     pub(super) async fn until_enough(&mut self) {
         let mut over = false;
         loop {
@@ -96,15 +96,16 @@ impl<'a> Reading<'a> {
         }
     }
 
-    /// Whether waiting is for nothing: none of what was asked for is here. Followers are told of any such partition: this node may not have
-    /// heard yet that it leads it, and they ask again soon.
+    /// Returns whether waiting is pointless because none of the requested partitions is hosted here. For a follower,
+    /// one missing partition is enough: this broker may not have learned yet that it is the leader, and the follower
+    /// retries soon.
     fn is_hopeless(&self) -> bool {
         let mut targets = self.targets.iter();
         let missing = |target: &Target| target.partition.is_err();
         if self.wanted.follower.is_some() { targets.any(missing) } else { self.quiet == 0 && targets.all(missing) }
     }
 
-    /// Sleeps until one of the partitions has moved; false when time is over before.
+    /// Waits until a watched partition advances. Returns false on timeout or shutdown.
     async fn woken(&mut self) -> bool {
         let cx = self.cx;
         tokio::select! {
@@ -113,8 +114,8 @@ impl<'a> Reading<'a> {
         }
     }
 
-    /// Takes note of the partitions that the watch has named. False when the request is to be answered: one of them is gone, or
-    /// the session is no longer that of this request.
+    /// Marks the partitions whose watch fired for rereading. Returns false if the request must complete now, because
+    /// one of them is gone or the request no longer owns the session.
     fn hear(&mut self) -> bool {
         let mut others = Vec::new();
         for turn in self.watch.take_woken() {
@@ -137,7 +138,7 @@ impl<'a> Reading<'a> {
         all_there
     }
 
-    /// Reads every partition anew that may have changed. How many bytes there are, and whether there is something to tell at once.
+    /// Rereads every partition that may have changed. Returns the bytes available and whether to respond immediately.
     fn look(&mut self) -> (usize, bool) {
         let mut planner = Planner::new(self.wanted.max_bytes, self.cx.node.fetch.max_bytes);
         let (mut bytes, mut tell_now, mut looks) = (0, false, 0);
@@ -148,7 +149,7 @@ impl<'a> Reading<'a> {
             let partition = match &target.partition {
                 Ok(partition) => partition,
                 Err(error) => {
-                    // Who leads it now is to be found out at once.
+                    // Respond immediately so the client can find the new leader.
                     tell_now |= *error == ErrorCode::NotLeaderOrFollower;
                     continue;
                 }
@@ -159,7 +160,7 @@ impl<'a> Reading<'a> {
             if let Some(rack) = &self.rack {
                 target.nearer = nearer(self.cx, partition, position, rack);
             }
-            // Who is sent elsewhere, or has to wait, gets nothing now.
+            // Redirected consumers and throttled followers get no records.
             let none = target.nearer.is_some() || waits.as_ref().is_some_and(|waits| waits(partition));
             let bounds = if none { None } else { Some(planner.next_read(position.max_bytes)) };
             tell_now |= target.nearer.is_some();
@@ -191,7 +192,7 @@ impl<'a> Reading<'a> {
         (bytes, tell_now)
     }
 
-    /// Which partitions have to wait because replicas of them are copied too fast, if any have to.
+    /// If the leader replication quota is exceeded, returns a predicate that selects the throttled partitions.
     fn throttled(&self) -> Option<impl Fn(&Partition) -> bool + use<>> {
         let follower = self.wanted.follower?;
         let node = &self.cx.node;
@@ -202,7 +203,7 @@ impl<'a> Reading<'a> {
         })
     }
 
-    /// Takes a place at every partition for when it has more than what was seen.
+    /// Registers a watch on each partition, to fire when it advances past the last read.
     fn take_places(&mut self) -> Watched {
         for target in self.targets.iter_mut().filter(|target| !target.settled) {
             match target.watch(self.cx, self.wanted.isolation, &mut self.watch) {
@@ -229,25 +230,25 @@ fn targets(cx: &RequestContext, follows: bool, asked: Vec<Asked>) -> Vec<Target>
 }
 
 impl Target {
-    /// Whether there was nothing to read, and there will not be before the watch says so.
+    /// Returns whether the partition had nothing to read and is being watched for new records.
     pub(super) fn is_quiet(&self, cx: &RequestContext, isolation: Isolation, watch: &mut Watch) -> bool {
         self.settled || self.is_empty(isolation) && self.watch(cx, isolation, watch) == Some(Watched::Placed)
     }
 
-    /// Takes a place for when there is more than what was seen. `None` for a partition that failed.
+    /// Registers a watch for records beyond the last read. Returns `None` if the partition failed.
     fn watch(&self, cx: &RequestContext, isolation: Isolation, watch: &mut Watch) -> Option<Watched> {
         let (partition, seen) = (self.partition.as_ref().ok()?, self.seen(isolation)?);
         let goal = seen.max(self.asked.position.fetch_offset).saturating_add(1);
         Some(watch.place(self.asked.turn, gate(partition, isolation), goal, &cx.node.fetch.waiting))
     }
 
-    /// Nothing was there to read, whatever the limits.
+    /// Returns whether there was nothing to read, regardless of size limits.
     fn is_empty(&self, isolation: Isolation) -> bool {
         let told = self.diverging.is_some() || self.nearer.is_some();
         !told && self.seen(isolation).is_some_and(|seen| seen <= self.asked.position.fetch_offset)
     }
 
-    /// The end of what could be read at the last look.
+    /// Returns the readable end offset as of the last read.
     fn seen(&self, isolation: Isolation) -> Option<i64> {
         let read = self.read.as_ref().ok()?;
         Some(match isolation {
@@ -268,7 +269,7 @@ fn gate(partition: &Partition, isolation: Isolation) -> &Arc<OffsetGate> {
 
 enum Found {
     Records(PartitionRead),
-    /// The reader's log stops to agree with this one where this epoch ends.
+    /// The fetcher's log diverges from this one at the given epoch and end offset.
     Diverging(PartitionRead, (i32, i64)),
 }
 
@@ -293,14 +294,14 @@ fn read(
         Ok(read) => Ok(Found::Records(read)),
         Err(error) => {
             if !matches!(error, PartitionReadError::OutOfRange { .. }) {
-                tracing::error!(?partition, offset = position.fetch_offset, %error, "reading failed");
+                tracing::error!(?partition, offset = position.fetch_offset, %error, "failed to read the log for Fetch; returning an error for the partition");
             }
             Err(damage_code(partition, &error))
         }
     }
 }
 
-/// The follower that a consumer in `rack` is sent to.
+/// Returns the follower to redirect a consumer in `rack` to, if any.
 fn nearer(cx: &RequestContext, partition: &Partition, position: &Position, rack: &str) -> Option<i32> {
     if !partition.is_leader() {
         return None;
@@ -316,7 +317,7 @@ fn nearer(cx: &RequestContext, partition: &Partition, position: &Position, rack:
     choose(rack, cx.node.id, &followers, rack_of)
 }
 
-/// A follower's request has arrived, and its log is a part of this one: the leader takes note of where it is.
+/// Records a follower's fetch position on the leader, once its log is known not to diverge.
 fn arrive(
     partition: &Partition,
     position: &Position,
@@ -326,25 +327,25 @@ fn arrive(
     let (offset, log_start) = (position.fetch_offset, position.log_start_offset);
     let fetch = FollowerFetch { node, broker_epoch, offset, log_start };
     partition.on_follower_fetch(fetch, standing, now).map_err(|refusal| match refusal {
-        // It may know of a newer assignment than this node.
+        // The follower may have seen a newer assignment than this broker.
         FollowerRefusal::NotAReplica if position.current_leader_epoch >= 0 => ErrorCode::UnknownLeaderEpoch,
         FollowerRefusal::NotAReplica | FollowerRefusal::StaleBroker => ErrorCode::NotLeaderOrFollower,
     })
 }
 
-/// A topic, if it is here and the client may read it.
+/// A topic lookup: the local topic, if any, or an authorization error.
 type Visible = Result<Option<Arc<TopicPartitions>>, ErrorCode>;
 
-/// Finds partitions; consecutive ones are mostly of one topic.
+/// Looks up partitions, caching the last topic because consecutive partitions usually share it.
 struct Topics<'a> {
     cx: &'a RequestContext,
-    /// It is for a broker, which needs another right than consumers.
+    /// Whether this is a follower fetch, which requires ClusterAction instead of Read.
     follows: bool,
     last: Option<(TopicKey, Visible)>,
 }
 
 impl Topics<'_> {
-    /// Whether the client may read a topic. Of one that it names by an id that nobody knows there is nothing to hide.
+    /// Authorizes reading a topic. Unknown topic ids pass, since they reveal nothing.
     fn check(&self, key: &TopicKey, found: Option<&TopicPartitions>) -> Result<(), ErrorCode> {
         if self.follows {
             let allowed = self.cx.check_cluster(AclOperation::ClusterAction);

@@ -74,7 +74,7 @@ async fn append_apart(
     match work.await.map_err(JoinError::try_into_panic) {
         Ok(Some(appended)) => appended,
         Err(Ok(panic)) => std::panic::resume_unwind(panic),
-        // The connection has gone or the node stops: nobody polls this then.
+        // The connection has closed or the node is shutting down, so this future is not polled again.
         Ok(None) | Err(Err(_)) => std::future::pending().await,
     }
 }

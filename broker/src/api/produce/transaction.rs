@@ -1,4 +1,5 @@
-//! Records that begin a transaction in their partition: they are appended once its coordinator has agreed.
+//! Appends a transaction's first batch in a partition once the coordinator confirms that the partition is in the
+//! transaction.
 
 use bytestring::ByteString;
 use goatq_controller::image::AclOperation;
@@ -15,9 +16,9 @@ use crate::coordinator::txn::error::TxnError;
 use crate::coordinator::txn::request::AddRequest;
 use crate::partition::{Admission, AppendError, ClientAppend};
 
-/// The version from which partitions are taken into the transaction here (KIP-890).
+/// First version for which the broker adds partitions to the transaction implicitly (KIP-890).
 const ADDS: i16 = 12;
-/// The version that knows of transactions that can only be aborted.
+/// First version that supports TRANSACTION_ABORTABLE.
 const ABORTABLE: i16 = 11;
 
 /// Checks a request's transactional batches before any batch is appended: they need a transactional id that the client
@@ -34,7 +35,8 @@ pub(super) fn check(cx: &RequestContext, request: &ProduceRequest) -> Result<(),
     if producers.all(|producer| producer == first) { Ok(()) } else { Err(ErrorCode::InvalidProducerIdMapping) }
 }
 
-/// Asks the coordinator of the transaction, and appends what it agrees to. What is to be waited for.
+/// Checks the partitions with the transaction coordinator and appends to those it accepts. Returns the acknowledgements
+/// to wait for.
 pub(super) async fn begin(
     cx: &RequestContext,
     id: &ByteString,
@@ -79,7 +81,8 @@ pub(super) async fn begin(
     pending
 }
 
-/// What the producer is told. Older ones do not try again after the errors of coordinators, which they do not ask here.
+/// Maps a coordinator error to a Produce error. Older producers do not expect coordinator errors from Produce and would
+/// not retry them.
 fn refusal(error: TxnError, version: i16) -> Failure {
     let code = match error {
         TxnError::Concurrent if version >= ADDS => ErrorCode::ConcurrentTransactions,

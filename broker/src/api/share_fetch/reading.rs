@@ -1,4 +1,4 @@
-//! Finding records that a member of a share group may have, and waiting for them.
+//! Finds, waits for and acquires records for a share group member.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,12 +26,12 @@ use crate::purgatory::{Place, Signal};
 use crate::share::led::{Led, Reading};
 use crate::share::partition::{Batch, Wish};
 
-/// Bytes read of a partition at a time, but for a first batch that is larger.
+/// Maximum bytes per partition read, unless the first batch is larger.
 const MOST: usize = 1 << 20;
-/// Shortest time that a reply waits for memory when others hold all of it.
+/// Minimum time a response waits for memory when the budget is exhausted.
 const MEMORY_WAIT: Duration = Duration::from_millis(500);
 
-/// What a request asks for.
+/// Request-level fetch parameters.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Wanted<'a> {
     pub(super) group: &'a ByteString,
@@ -42,21 +42,21 @@ pub(super) struct Wanted<'a> {
     pub(super) max_bytes: i32,
     pub(super) max_records: i64,
     pub(super) batch_size: i64,
-    /// Not more records than that, even if batches are cut.
+    /// Treats `max_records` as a strict limit, even if that splits a batch.
     pub(super) exact: bool,
 }
 
-/// Batches, and what of them is the member's.
+/// Record batches, and the offset ranges in them that the member acquired.
 type Given = (Vec<Bytes>, Vec<AcquiredRecords>);
 
-/// What was found of a partition.
+/// The fetch result for one partition.
 pub(super) struct Found {
     pub(super) topic: Uuid,
     pub(super) partition: i32,
     pub(super) outcome: Result<Given, WireError>,
 }
 
-/// A partition in which there is something, while nobody else reads from it for the group.
+/// A partition with records available. Holds the share partition's fetch lock.
 struct Lead<'a> {
     led: &'a Arc<Led>,
     partition: Arc<Partition>,
@@ -65,7 +65,7 @@ struct Lead<'a> {
     _reading: Reading<'a>,
 }
 
-/// A request for records.
+/// A share fetch in progress.
 pub(super) struct Reader<'a> {
     pub(super) cx: &'a RequestContext,
     pub(super) wanted: Wanted<'a>,
@@ -75,7 +75,7 @@ type Partitions = Vec<(Uuid, i32)>;
 type Opened = Vec<((Uuid, i32), Result<(Arc<Partition>, Arc<Led>), WireError>)>;
 
 impl Reader<'_> {
-    /// Looks until the member has enough, or something is wrong, or time is over.
+    /// Polls until the member has acquired enough records, an error occurs or the wait expires.
     pub(super) async fn run(&self, partitions: Partitions) -> (Vec<Found>, Option<Charge>) {
         if partitions.is_empty() || self.wanted.max_records <= 0 || self.wanted.max_bytes <= 0 {
             let failed = partitions.into_iter().filter_map(|(topic, partition)| {
@@ -88,7 +88,7 @@ impl Reader<'_> {
             let opened = self.open(&partitions).await;
             let is_last = Instant::now() >= deadline || self.cx.node.fetch.stopping.is_cancelled();
             let signal = Signal::default();
-            // Places first: what comes while it is looked is not missed.
+            // Register watches before polling, so that records arriving in between are not missed.
             let places = self.take_places(&opened, &signal);
             let (leads, mut found) = self.look(&opened);
             let bytes: usize = leads.iter().map(|lead| lead.slice.max_len()).sum();
@@ -99,7 +99,8 @@ impl Reader<'_> {
                     return (found, charge);
                 }
                 if bytes > 0 {
-                    // There was nothing for the group in it, or others were quicker: what comes behind may be there already.
+                    // The batches had nothing deliverable, or another member acquired them first. Later records may
+                    // already be available.
                     continue;
                 }
             } else {
@@ -135,7 +136,7 @@ impl Reader<'_> {
         if self.wanted.rules.read_committed { Isolation::LastStableOffset } else { Isolation::HighWatermark }
     }
 
-    /// Places where it is told that there may be more.
+    /// Registers watches that fire when more records may be available.
     fn take_places(&self, opened: &Opened, signal: &Signal) -> Vec<Place> {
         let waiting = &self.cx.node.fetch.waiting;
         let mut places = Vec::new();
@@ -151,7 +152,7 @@ impl Reader<'_> {
         places
     }
 
-    /// Sleeps until something may have changed, or a record that somebody has is free again.
+    /// Waits until a watch fires, an acquisition lock expires or the deadline passes.
     async fn wait(&self, opened: &Opened, signal: &Signal, deadline: Instant) {
         let leds = opened.iter().filter_map(|(_, opened)| opened.as_ref().ok());
         let now = self.cx.node.clock.monotonic();
@@ -163,7 +164,7 @@ impl Reader<'_> {
         }
     }
 
-    /// Where there is something to be read, and what is wrong elsewhere.
+    /// Returns the partitions with records to read, and the errors of those that failed.
     fn look<'a>(&self, opened: &'a Opened) -> (Vec<Lead<'a>>, Vec<Found>) {
         let mut planner = Planner::new(self.wanted.max_bytes, self.cx.node.fetch.max_bytes);
         let (mut leads, mut found) = (Vec::new(), Vec::new());
@@ -177,7 +178,7 @@ impl Reader<'_> {
                 }
             };
             let Some(bounds) = planner.next_read(i32::try_from(MOST).unwrap_or(i32::MAX)) else { break };
-            // Who reads for the group tells when it has.
+            // If another member holds the fetch lock, it wakes this request on release.
             let Some(reading) = led.begin_reading() else { continue };
             let Some(offset) = led.next_offset(&self.cx.node.shares, &self.wanted.rules) else { continue };
             match partition.read(offset, Some(bounds), self.isolation()) {
@@ -187,10 +188,10 @@ impl Reader<'_> {
                         leads.push(Lead { led, partition: partition.clone(), offset, slice, _reading: reading });
                     }
                 }
-                // Retention was quicker: it is looked again from where the log begins now.
+                // Retention deleted the records first. Poll again from the new log start offset.
                 Err(PartitionReadError::OutOfRange { .. }) => led.tell(),
                 Err(error) => {
-                    tracing::error!(?partition, offset, %error, "reading failed");
+                    tracing::error!(?partition, offset, %error, "failed to read the log for ShareFetch; returning an error for the partition");
                     let code = damage_code(partition, &error);
                     fail((code, code.name().into()));
                 }
@@ -199,7 +200,7 @@ impl Reader<'_> {
         (leads, found)
     }
 
-    /// Reads what was found, and takes what the member may have.
+    /// Loads the candidates' batches and acquires the available records for the member.
     async fn take(&self, leads: Vec<Lead<'_>>, deadline: Instant) -> (Vec<Found>, Option<Charge>) {
         let bytes: usize = leads.iter().map(|lead| lead.slice.max_len()).sum();
         if bytes == 0 {
@@ -228,7 +229,7 @@ impl Reader<'_> {
     async fn take_one(&self, lead: Lead<'_>, records: i64) -> Result<Given, WireError> {
         let Lead { led, partition, offset, slice: wanted, _reading } = lead;
         let failed = |error: PartitionReadError| {
-            tracing::error!(?partition, offset, %error, "loading records failed");
+            tracing::error!(?partition, offset, %error, "failed to load records for ShareFetch; returning an error for the partition");
             let code = damage_code(&partition, &error);
             (code, ByteString::from_static(code.name()))
         };
@@ -253,7 +254,7 @@ impl Reader<'_> {
         Ok((records, acquired.collect()))
     }
 
-    /// Which batches the group may read: no markers, and nothing of transactions that were aborted.
+    /// Marks which batches are deliverable. Control batches and aborted transactions are not.
     async fn readable(
         &self,
         partition: &Partition,
@@ -270,7 +271,7 @@ impl Reader<'_> {
             let is_aborted =
                 aborted.iter().any(|txn| txn.producer_id == span.producer_id && txn.first_offset <= span.last);
             if span.is_control && is_aborted {
-                // What its producer wrote behind its end belongs to another.
+                // The producer's records after this marker belong to a new transaction.
                 aborted.retain(|txn| txn.producer_id != span.producer_id || txn.first_offset > span.last);
             }
             let is_readable = !(span.is_control || span.is_transactional && is_aborted);

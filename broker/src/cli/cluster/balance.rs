@@ -1,4 +1,4 @@
-//! Replicas moved by hand with the balancer's own rule: what a cluster answers becomes its [`Load`], and a plan becomes requests.
+//! Adapts the controller's balancer for the CLI: builds a [`Load`] from admin responses and turns a plan into requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,20 +11,20 @@ use goatq_protocol::message::{
 
 use super::TIMEOUT_MS;
 
-/// What brokers answered.
+/// The admin responses that describe the cluster.
 #[derive(Debug, Default)]
 pub(super) struct Answers {
     pub(super) cluster: DescribeClusterResponse,
     pub(super) metadata: MetadataResponse,
     pub(super) moving: ListPartitionReassignmentsResponse,
-    /// Log directories of each broker that was reached.
+    /// Log directories of each reachable broker.
     pub(super) directories: BTreeMap<i32, Vec<DescribeLogDirsResult>>,
-    /// Brokers that shall have no replicas.
+    /// Brokers being drained.
     pub(super) drained: BTreeSet<i32>,
 }
 
 impl Answers {
-    /// The cluster as the balancer sees it. Who is fenced keeps what it has.
+    /// Builds the balancer's view of the cluster. Fenced brokers keep their replicas.
     pub(super) fn load(&self) -> Load {
         let brokers = self.cluster.brokers.iter().map(|broker| {
             let directories = self.directories.get(&broker.broker_id);
@@ -79,7 +79,7 @@ impl Answers {
     }
 }
 
-/// Changes of replicas as a request.
+/// Builds the reassignment request for a set of replica changes.
 pub(super) fn reassignment(changes: &[ReplicaChange]) -> AlterPartitionReassignmentsRequest {
     let mut topics: BTreeMap<&str, Vec<ReassignablePartition>> = BTreeMap::new();
     for change in changes {

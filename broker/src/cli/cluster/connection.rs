@@ -1,4 +1,4 @@
-//! One connection to a broker, for commands: a request at a time.
+//! A broker connection for CLI commands, with one request in flight at a time.
 
 use std::io;
 use std::time::Duration;
@@ -11,20 +11,20 @@ use tokio::time::timeout;
 use crate::net::client::{Client, ClientError};
 use crate::net::transport::Transport;
 
-/// How long connecting and an answer may take. Longer than a broker waits for the active controller.
+/// Connect and request timeout. Longer than the broker's own timeout for the active controller.
 const PATIENCE: Duration = Duration::from_secs(35);
-/// Longest answer that is read.
+/// Maximum response size.
 const MAX_ANSWER: usize = 256 << 20;
-const OPEN_ONLY: &str = "goatq's own commands need a listener without TLS and SASL; Kafka's tools work on all of them";
+const OPEN_ONLY: &str = "goatq commands require a PLAINTEXT listener; use Kafka's tools for TLS and SASL listeners";
 
-/// See the module.
+/// A plaintext connection to one broker.
 pub(super) struct Connection {
     client: Client,
     server: String,
 }
 
 impl Connection {
-    /// Connects to the first of several `host:port` that answers.
+    /// Connects to the first reachable server in a comma-separated `host:port` list.
     pub(super) async fn open(servers: &str) -> anyhow::Result<Self> {
         let mut last = None;
         for server in servers.split(',').map(str::trim).filter(|server| !server.is_empty()) {
@@ -38,17 +38,19 @@ impl Connection {
                     return Ok(Self { client, server: server.to_owned() });
                 }
                 Ok(Err(error)) => last = Some(anyhow::Error::new(error).context(server.to_owned())),
-                Err(_) => last = Some(anyhow::anyhow!("{server} does not answer")),
+                Err(_) => last = Some(anyhow::anyhow!("timed out connecting to {server}")),
             }
         }
-        Err(last.unwrap_or_else(|| anyhow::anyhow!("no server is given")).context("no broker is reached"))
+        Err(last
+            .unwrap_or_else(|| anyhow::anyhow!("no bootstrap server specified"))
+            .context("cannot connect to any broker"))
     }
 
-    /// Asks, and waits for the answer.
+    /// Sends a request and waits for the response.
     pub(super) async fn ask<R: Request>(&mut self, request: &R, version: i16) -> anyhow::Result<R::Response> {
-        let about = format!("{} of {}", R::KEY, self.server);
+        let about = format!("{} request to {}", R::KEY, self.server);
         let answer = timeout(PATIENCE, self.exchange(request, version)).await;
-        answer.with_context(|| format!("{about}: no answer in time"))?.with_context(|| about)
+        answer.with_context(|| format!("{about}: timed out"))?.with_context(|| about)
     }
 
     async fn exchange<R: Request>(&mut self, request: &R, version: i16) -> anyhow::Result<R::Response> {

@@ -1,4 +1,4 @@
-//! Brokers made even, and one emptied, with the balancer's own rule.
+//! `goatq cluster balance` and `goatq cluster drain`, using the same planner as the controller's balancer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
@@ -17,15 +17,15 @@ use super::balance::{Answers, reassignment};
 use super::connection::Connection;
 use super::{Server, TIMEOUT_MS, brokers, metadata, moving, sound};
 
-/// Between two looks at what is under way.
+/// Interval between checks on reassignment progress.
 const PAUSE: Duration = Duration::from_millis(500);
-/// The kind of resource that brokers are.
+/// The broker config resource type.
 const BROKER: i8 = 4;
-/// Operations on values that are lists.
+/// IncrementalAlterConfigs operations on list values.
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
-/// Makes brokers even.
+/// Balances the cluster.
 pub(super) async fn balance(server: &Server, dry_run: bool) -> anyhow::Result<ExitCode> {
     let mut connection = Connection::open(&server.bootstrap_server).await?;
     if dry_run {
@@ -36,19 +36,22 @@ pub(super) async fn balance(server: &Server, dry_run: bool) -> anyhow::Result<Ex
     Ok(if stuck == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Says what would be moved off a broker.
+/// Prints the moves that draining a broker would make.
 pub(super) async fn would_drain(server: &Server, broker: i32) -> anyhow::Result<ExitCode> {
     let mut connection = Connection::open(&server.bootstrap_server).await?;
     let load = look(&mut connection, Some(broker)).await?;
     Ok(would_change(&plan(&load, Goals::Repair, &Limits::UNBOUNDED)))
 }
 
-/// Empties a broker. It gets nothing new from the first moment on.
+/// Drains a broker. It stops receiving new replicas immediately.
 pub(super) async fn drain(server: &Server, broker: i32, wait: bool) -> anyhow::Result<ExitCode> {
     let mut connection = Connection::open(&server.bootstrap_server).await?;
     set_drained(&mut connection, broker, APPEND).await?;
     if !wait {
-        println!("broker {broker} gets no new replicas; goatq cluster status shows how many it has left");
+        println!(
+            "broker {broker} is marked for draining and gets no new replicas; run goatq cluster status to follow \
+         progress"
+        );
         return Ok(ExitCode::SUCCESS);
     }
     settle(&mut connection, Goals::Repair).await?;
@@ -58,15 +61,16 @@ pub(super) async fn drain(server: &Server, broker: i32, wait: bool) -> anyhow::R
     Ok(if left == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Lets a broker have replicas again.
+/// Cancels a drain, so the broker can be assigned replicas again.
 pub(super) async fn undo(server: &Server, broker: i32) -> anyhow::Result<ExitCode> {
     let mut connection = Connection::open(&server.bootstrap_server).await?;
     set_drained(&mut connection, broker, SUBTRACT).await?;
-    println!("broker {broker} may get replicas; goatq cluster balance gives it some at once");
+    println!("broker {broker} can be assigned replicas again; run goatq cluster balance to move some to it now");
     Ok(ExitCode::SUCCESS)
 }
 
-/// Changes what has to change until there is nothing left, together with whoever else does so; how many partitions cannot change.
+/// Plans and applies changes until none remain, allowing for concurrent reassignments from other sources. Returns the
+/// number of partitions that cannot be moved.
 async fn settle(connection: &mut Connection, goals: Goals) -> anyhow::Result<usize> {
     let mut told = 0;
     loop {
@@ -74,7 +78,7 @@ async fn settle(connection: &mut Connection, goals: Goals) -> anyhow::Result<usi
         let plan = plan(&load, goals, &Limits::default());
         if plan.changes.is_empty() && !load.is_moving() {
             show_stuck(&plan);
-            println!("{told} partitions were changed, {} cannot be", plan.stuck.len());
+            println!("{told} partitions reassigned, {} cannot be moved", plan.stuck.len());
             return Ok(plan.stuck.len());
         }
         plan.changes.iter().for_each(show);
@@ -86,12 +90,12 @@ async fn settle(connection: &mut Connection, goals: Goals) -> anyhow::Result<usi
     }
 }
 
-/// The cluster as it is, with another broker among those that shall have no replicas.
+/// Fetches the current cluster load, treating `drained` as an additional draining broker.
 async fn look(connection: &mut Connection, drained: Option<i32>) -> anyhow::Result<Load> {
     let cluster = brokers(connection).await?;
     let mut directories = BTreeMap::new();
     for broker in cluster.brokers.iter().filter(|broker| !broker.is_fenced) {
-        // Without its sizes a cluster can be made even in all else.
+        // Skip unreachable brokers: replica and leader counts can be balanced without partition sizes.
         let address = format!("{}:{}", broker.host, broker.port);
         let Ok(mut one) = Connection::open(&address).await else { continue };
         if let Ok(answer) = one.ask(&DescribeLogDirsRequest { topics: None }, 5).await {
@@ -132,7 +136,7 @@ async fn set_drained(connection: &mut Connection, broker: i32, operation: i8) ->
     Ok(())
 }
 
-/// Has replicas changed, and what only changes its order led by the first one.
+/// Submits the reassignments, and runs a preferred leader election for partitions whose replicas were only reordered.
 async fn change(connection: &mut Connection, changes: &[ReplicaChange]) -> anyhow::Result<()> {
     let answer = connection.ask(&reassignment(changes), 1).await?;
     sound(answer.error_code, answer.error_message.as_deref())?;
@@ -176,7 +180,8 @@ fn show(change: &ReplicaChange) {
 fn show_stuck(plan: &Plan) {
     for (topic, partition, reason) in &plan.stuck {
         println!(
-            "{topic}-{partition}: stays although {reason}: no other broker that serves can have it, or nobody leads it"
+            "{topic}-{partition}: stays in place although {reason}: no eligible broker is available, or the \
+             partition has no leader"
         );
     }
 }

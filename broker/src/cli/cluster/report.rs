@@ -1,4 +1,4 @@
-//! What a cluster looks like: pure, from what brokers answer.
+//! Builds the cluster status report from admin responses, with no I/O.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,10 +7,10 @@ use goatq_protocol::message::describe_quorum::{DescribeQuorumPartition, Describe
 use goatq_protocol::message::{DescribeClusterResponse, ListPartitionReassignmentsResponse, MetadataResponse};
 use serde::Serialize;
 
-/// Partitions that are named in a table at most.
+/// Maximum number of partitions listed in the text output.
 const NAMED: usize = 20;
 
-/// The cluster.
+/// The cluster status.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub(super) struct Report {
     cluster_id: String,
@@ -18,13 +18,13 @@ pub(super) struct Report {
     nodes: Vec<NodeRow>,
     topics: usize,
     partitions: usize,
-    /// Partitions that nobody leads.
+    /// Number of partitions with no leader.
     leaderless: usize,
-    /// Partitions with fewer replicas in sync than they have.
+    /// Number of partitions whose ISR is smaller than their replica set.
     under_replicated: usize,
-    /// Partitions that their first replica does not lead.
+    /// Number of partitions not led by their preferred replica.
     not_preferred: usize,
-    /// All partitions that are not as they should be.
+    /// Partitions that are leaderless, under-replicated or being reassigned.
     troubled: Vec<PartitionRow>,
     /// A lost quorum, and full or offline disks, each with its remedy.
     problems: Vec<String>,
@@ -44,21 +44,21 @@ struct Quorum {
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 struct NodeRow {
     id: i32,
-    /// Where clients reach it; null for a node that is no broker.
+    /// Advertised address; null for a controller-only node.
     address: Option<String>,
     rack: Option<String>,
-    /// Whether it serves; null for a node that is no broker.
+    /// Whether the broker is fenced; null for a controller-only node.
     fenced: Option<bool>,
     leads: usize,
     replicas: usize,
     in_sync: usize,
     /// `leader`, `voter` or `observer`.
     quorum: Option<&'static str>,
-    /// Entries of the metadata log that it lacks, as far as the leader knows; null if it does not.
+    /// Metadata log lag in entries, as seen by the quorum leader; null if unknown.
     metadata_lag: Option<i64>,
 }
 
-/// A partition that is not as it should be.
+/// A partition that needs attention.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 struct PartitionRow {
     topic: String,
@@ -70,7 +70,7 @@ struct PartitionRow {
     removing: Vec<i32>,
 }
 
-/// What brokers answered.
+/// The admin responses that describe the cluster.
 pub(super) struct Answers<'a> {
     pub(super) cluster: &'a DescribeClusterResponse,
     pub(super) metadata: &'a MetadataResponse,
@@ -79,7 +79,7 @@ pub(super) struct Answers<'a> {
 }
 
 impl Report {
-    /// The cluster as it was answered.
+    /// Builds the report.
     pub(super) fn of(answers: &Answers<'_>, problems: Vec<String>) -> Self {
         let quorum = answers.quorum;
         let ids = |replicas: &[DescribeQuorumReplica]| replicas.iter().map(|replica| replica.replica_id).collect();
@@ -174,7 +174,7 @@ fn nodes(answers: &Answers<'_>) -> BTreeMap<i32, NodeRow> {
     nodes
 }
 
-/// Numbers as `1,2,3`.
+/// Formats ids as `1,2,3`.
 fn list(ids: &[i32]) -> String {
     ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
@@ -193,7 +193,8 @@ impl fmt::Display for Report {
         let (partitions, topics) = (self.partitions, self.topics);
         writeln!(
             f,
-            "{topics} topics, {partitions} partitions: {} without leader, {} under-replicated, {} not led by their first replica\n",
+            "{topics} topics, {partitions} partitions: {} without leader, {} under-replicated, {} not led by \
+             their preferred replica\n",
             self.leaderless, self.under_replicated, self.not_preferred
         )?;
         let width =
@@ -221,18 +222,18 @@ impl fmt::Display for Report {
         }
         for (at, row) in self.troubled.iter().take(NAMED).enumerate() {
             if at == 0 {
-                writeln!(f, "\nPartitions to look at:")?;
+                writeln!(f, "\nPartitions that need attention:")?;
             }
             let leader = if row.leader < 0 { "none".to_owned() } else { row.leader.to_string() };
             let (replicas, in_sync) = (list(&row.replicas), list(&row.in_sync));
             write!(f, "  {}-{}  leader {leader}  replicas {replicas}  in sync {in_sync}", row.topic, row.partition)?;
             if !row.adding.is_empty() || !row.removing.is_empty() {
-                write!(f, "  moving: adds {} removes {}", list(&row.adding), list(&row.removing))?;
+                write!(f, "  reassigning: adding {} removing {}", list(&row.adding), list(&row.removing))?;
             }
             writeln!(f)?;
         }
         match self.troubled.len().checked_sub(NAMED) {
-            Some(more) if more > 0 => writeln!(f, "  and {more} more (--json names all)"),
+            Some(more) if more > 0 => writeln!(f, "  and {more} more (use --json to list all)"),
             _ => Ok(()),
         }
     }

@@ -1,4 +1,5 @@
-//! Partitions that nobody can lead without loss: what each replica has of them, and the election that somebody asks for.
+//! `goatq cluster unclean`: shows each replica's log end offset for leaderless partitions, and runs unclean elections
+//! on request.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -13,23 +14,23 @@ use goatq_protocol::message::{ElectLeadersRequest, ListOffsetsRequest, MetadataR
 use super::connection::Connection;
 use super::{TIMEOUT_MS, sound};
 
-/// Kafka's number of the election.
+/// Kafka's election type for an unclean election.
 const UNCLEAN: i8 = 1;
-/// Who asks any replica, leader or not.
+/// Replica id that lets ListOffsets query any replica, not just the leader.
 const DEBUGGING: i32 = -2;
 
-/// A partition without leader.
+/// A partition with no leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Risk {
     pub(super) topic: String,
     pub(super) partition: i32,
     in_sync: Vec<i32>,
-    /// In order of preference; where its log ends, if it was reached.
+    /// Replicas in election order, each with its log end offset if it was reachable.
     replicas: Vec<(i32, Option<i64>)>,
 }
 
 impl Risk {
-    /// Who would lead: the first that serves, with the end of its log.
+    /// Returns the replica that would be elected, which is the first reachable one, and its log end offset.
     fn leader(&self) -> Option<(i32, i64)> {
         self.replicas.iter().find_map(|(id, end)| Some((*id, (*end)?)))
     }
@@ -37,30 +38,27 @@ impl Risk {
 
 impl fmt::Display for Risk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "{}-{}: nobody leads; in sync last: {:?}", self.topic, self.partition, self.in_sync)?;
+        writeln!(f, "{}-{}: no leader; last ISR: {:?}", self.topic, self.partition, self.in_sync)?;
         for (id, end) in &self.replicas {
             match end {
-                Some(end) => writeln!(f, "  replica {id} ends at {end}")?,
-                None => writeln!(f, "  replica {id} is not reached")?,
+                Some(end) => writeln!(f, "  replica {id} has log end offset {end}")?,
+                None => writeln!(f, "  replica {id} is unreachable")?,
             }
         }
         let Some((leader, end)) = self.leader() else { return writeln!(f, "  no replica can be elected") };
-        writeln!(
-            f,
-            "  an unclean election makes {leader} the leader; what is only on others from offset {end} on is lost:"
-        )?;
+        writeln!(f, "  an unclean election would make {leader} the leader and lose all records from offset {end}:")?;
         for (id, of) in self.replicas.iter().filter(|(id, _)| *id != leader) {
             match of {
                 Some(of) if *of > end => writeln!(f, "    {} offsets of replica {id}", of - end)?,
                 Some(_) => {}
-                None => writeln!(f, "    whatever replica {id} has")?,
+                None => writeln!(f, "    any such records on unreachable replica {id}")?,
             }
         }
         Ok(())
     }
 }
 
-/// The partitions without leader, with nothing known of their replicas yet.
+/// Returns the leaderless partitions, with log end offsets not yet filled in.
 pub(super) fn leaderless(metadata: &MetadataResponse) -> Vec<Risk> {
     let named = metadata.topics.iter().filter_map(|topic| Some((topic.name.as_deref()?, &topic.partitions)));
     let all = named.flat_map(|(name, partitions)| partitions.iter().map(move |partition| (name, partition)));
@@ -74,7 +72,7 @@ pub(super) fn leaderless(metadata: &MetadataResponse) -> Vec<Risk> {
     leaderless.map(risk).collect()
 }
 
-/// Asks the replicas that serve where their logs end.
+/// Fetches the log end offset of each reachable replica.
 async fn look(metadata: &MetadataResponse, risks: &mut [Risk]) {
     for broker in &metadata.brokers {
         let server = format!("{}:{}", broker.host, broker.port);
@@ -86,7 +84,7 @@ async fn look(metadata: &MetadataResponse, risks: &mut [Risk]) {
     }
 }
 
-/// Puts replicas that came back without what they had behind the others, as the controller does when it elects.
+/// Sorts replicas that restarted with data loss last, as the controller does in an election.
 async fn order(connection: &mut Connection, risks: &mut [Risk]) -> anyhow::Result<()> {
     let topics: BTreeSet<&str> = risks.iter().map(|risk| risk.topic.as_str()).collect();
     let topics = topics.into_iter().map(|name| TopicRequest { name: name.into() }).collect();
@@ -114,12 +112,12 @@ async fn end_of(connection: &mut Connection, topic: &str, partition_index: i32) 
     let request = ListOffsetsRequest { replica_id: DEBUGGING, topics, ..ListOffsetsRequest::default() };
     let answer = connection.ask(&request, 9).await?;
     let partition = answer.topics.into_iter().flat_map(|topic| topic.partitions).next();
-    let partition = partition.context("nothing is said of the partition")?;
+    let partition = partition.context("the ListOffsets response contains no partition")?;
     sound(partition.error_code, None)?;
     Ok(partition.offset)
 }
 
-/// Shows what is at risk, and holds the elections if that is wanted.
+/// Prints the potential data loss and, if `elect` is set, runs the elections.
 pub(super) async fn run(connection: &mut Connection, only: Option<&str>, elect: bool) -> anyhow::Result<ExitCode> {
     let metadata = super::metadata(connection).await?;
     let mut risks = leaderless(&metadata);
@@ -132,7 +130,9 @@ pub(super) async fn run(connection: &mut Connection, only: Option<&str>, elect: 
         return Ok(ExitCode::SUCCESS);
     }
     if !elect {
-        println!("if a replica that was in sync can come back, start its broker instead; --elect holds the elections");
+        println!(
+            "to avoid data loss, restart a broker from the last ISR; otherwise pass --elect to run unclean elections"
+        );
         return Ok(ExitCode::FAILURE);
     }
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
@@ -166,7 +166,7 @@ mod tests {
         let risk = Risk { topic: "t".to_owned(), partition: 3, in_sync: vec![1], replicas };
         assert_eq!(risk.leader(), Some((2, 90)));
         let text = risk.to_string();
-        assert!(text.contains("10 offsets of replica 3") && text.contains("whatever replica 1 has"), "{text}");
+        assert!(text.contains("10 offsets of replica 3") && text.contains("unreachable replica 1"), "{text}");
         assert!(!text.contains("of replica 4"), "{text}");
         let alone = Risk { replicas: vec![(1, None)], ..risk };
         assert!(alone.to_string().contains("no replica can be elected"));

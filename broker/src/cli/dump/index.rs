@@ -1,4 +1,4 @@
-//! Indexes: offsets to positions, times to offsets, aborted transactions.
+//! Dumps offset, time and transaction indexes.
 
 use std::io::Write;
 
@@ -6,7 +6,7 @@ use goatq_storage::io::DiskFile;
 
 use super::read_all;
 
-/// No index grows larger.
+/// Maximum index file size.
 const MAX_INDEX: u64 = 1 << 30;
 
 fn i64_at(entry: &[u8], at: usize) -> i64 {
@@ -17,7 +17,7 @@ fn i32_at(entry: &[u8], at: usize) -> i32 {
     entry.get(at..).and_then(|rest| rest.first_chunk()).map_or(0, |bytes| i32::from_be_bytes(*bytes))
 }
 
-/// Prints entries of one size; `show` gives the text and what has to grow from entry to entry.
+/// Prints fixed-size entries. `show` returns an entry's text and a key that must not decrease.
 fn entries<K: PartialOrd + Default>(
     file: &dyn DiskFile,
     size: usize,
@@ -40,7 +40,7 @@ fn entries<K: PartialOrd + Default>(
         last = Some(key);
     }
     if rest > 0 {
-        writeln!(out, "{rest} bytes too many at the end")?;
+        writeln!(out, "{rest} unexpected bytes at the end")?;
     }
     Ok(sound && rest == 0)
 }

@@ -1,4 +1,4 @@
-//! Segments: batches and, on demand, their records.
+//! Dumps a segment's batches and, optionally, their records.
 
 use std::io::Write;
 
@@ -7,7 +7,7 @@ use goatq_protocol::record::control::control_record;
 use goatq_protocol::record::{BATCH_HEADER_LEN, Batch, BatchHeader, Limits, Record, TimestampType};
 use goatq_storage::io::DiskFile;
 
-/// A batch that claims to be larger than this is taken for damage.
+/// A batch length above this is treated as corruption.
 const MAX_BATCH: usize = 1 << 30;
 
 pub(super) fn dump(file: &dyn DiskFile, start: i64, records: bool, out: &mut dyn Write) -> anyhow::Result<bool> {
@@ -16,7 +16,7 @@ pub(super) fn dump(file: &dyn DiskFile, start: i64, records: bool, out: &mut dyn
     let (mut position, mut sound) = (0_u64, true);
     while position < len {
         let Some(batch) = read_batch(file, position, len)? else {
-            writeln!(out, "{} bytes that are no whole batch at position {position}", len - position)?;
+            writeln!(out, "{} bytes of truncated or corrupt data at position {position}", len - position)?;
             return Ok(false);
         };
         let valid = batch.verify_crc().is_ok();
@@ -30,7 +30,7 @@ pub(super) fn dump(file: &dyn DiskFile, start: i64, records: bool, out: &mut dyn
     Ok(sound)
 }
 
-/// The batch at a position; None when there is none that is whole.
+/// Reads the batch at `position`. Returns `None` if there is no complete batch.
 fn read_batch(file: &dyn DiskFile, position: u64, len: u64) -> anyhow::Result<Option<Batch>> {
     let mut head = [0; BATCH_HEADER_LEN];
     let read = file.read_at(&mut head, position)?;
@@ -84,7 +84,7 @@ fn describe_records(batch: &Batch, out: &mut dyn Write) -> std::io::Result<bool>
         match record {
             Ok(record) => describe_record(batch, &record, out)?,
             Err(error) => {
-                writeln!(out, "| damaged: {error}")?;
+                writeln!(out, "| corrupt: {error}")?;
                 return Ok(false);
             }
         }

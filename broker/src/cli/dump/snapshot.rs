@@ -1,4 +1,4 @@
-//! Snapshots of producers' state.
+//! Dumps producer state snapshots.
 
 use std::io::Write;
 
@@ -8,7 +8,7 @@ use goatq_storage::io::DiskFile;
 use super::read_all;
 
 const MAX_SNAPSHOT: u64 = 1 << 30;
-/// Version, checksum, number of entries.
+/// Header length: version, checksum and entry count.
 const HEAD: usize = 10;
 const ENTRY: usize = 46;
 
@@ -40,7 +40,7 @@ pub(super) fn dump(file: &dyn DiskFile, out: &mut dyn Write) -> anyhow::Result<b
         )?;
     }
     if !content.is_empty() {
-        writeln!(out, "{} bytes too many at the end", content.len())?;
+        writeln!(out, "{} unexpected bytes at the end", content.len())?;
     }
     Ok(valid && content.is_empty())
 }

@@ -18,7 +18,7 @@ pub(super) fn dump(file: &dyn DiskFile, out: &mut dyn Write) -> anyhow::Result<b
             Ok(true)
         }
         _ => {
-            writeln!(out, "not text, and not a kind of file that is known by its ending")?;
+            writeln!(out, "the file extension is not recognized and the content is not text")?;
             Ok(false)
         }
     }

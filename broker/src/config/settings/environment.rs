@@ -1,28 +1,29 @@
-//! Settings in environment variables: `GOATQ_LOG_DIRS` and, as the image of Apache Kafka has it, `KAFKA_LOG_DIRS`.
+//! Reads settings from environment variables such as `GOATQ_LOG_DIRS` or, as in the Apache Kafka image,
+//! `KAFKA_LOG_DIRS`.
 //!
-//! `_` stands for `.`, `__` for `_`, `___` for `-`. A variable of ours wins over the same one of Kafka's.
+//! `_` maps to `.`, `__` to `_`, and `___` to `-`. A `GOATQ_` variable overrides the matching `KAFKA_` one.
 
 use super::{Entry, Origin, Problem};
 use crate::config::table;
 
-/// Variables with our prefix that are not settings.
+/// `GOATQ_` variables that are not config keys.
 const OURS: &[&str] = &["GOATQ_CONFIG", "GOATQ_LOG"];
 
-/// What was found in the environment.
+/// The settings found in the environment.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Environment {
-    /// Settings, weaker ones first.
+    /// Settings in ascending order of precedence.
     pub entries: Vec<Entry>,
-    /// Variables that look like settings and are not.
+    /// Variables that look like settings but match no key.
     pub warnings: Vec<Problem>,
 }
 
-/// The key that a variable's name (without prefix) stands for.
+/// Converts a variable name, without its prefix, to a config key.
 fn key_of(name: &str) -> String {
     name.replace("___", "-").replace("__", "\u{0}").replace('_', ".").replace('\u{0}', "_").to_ascii_lowercase()
 }
 
-/// Whether Kubernetes made the variable, for a service that happens to have the name of the program.
+/// Returns whether Kubernetes injected the variable for a Service that happens to be named goatq or kafka.
 fn is_service_link(name: &str) -> bool {
     let port = |rest: &str| rest.is_empty() || rest.starts_with('_');
     name.contains("SERVICE_HOST")
@@ -32,8 +33,8 @@ fn is_service_link(name: &str) -> bool {
         || name.contains("_PORT_")
 }
 
-/// Picks the settings out of the environment. A variable with our prefix must name a key (the check comes later); one
-/// with Kafka's prefix that names none is reported, because other programs use that prefix too.
+/// Extracts settings from the environment. A `GOATQ_` variable must name a key, which is validated later. An unknown
+/// `KAFKA_` variable is only a warning, because other programs use that prefix too.
 pub fn read(variables: impl Iterator<Item = (String, String)>) -> Environment {
     let mut variables: Vec<_> = variables.collect();
     variables.sort();

@@ -6,8 +6,8 @@ use goatq_storage::properties::{self, Property};
 
 use super::{Entry, Origin};
 
-/// Reads settings; every text is a legal properties file. A key that is given twice keeps its last value, as in Java.
-/// `path` is for messages only.
+/// Parses a properties file; any input is valid. As in Java, the last value of a duplicate key wins. `path` is used
+/// only in messages.
 pub fn parse(text: &str, path: &Path) -> Vec<Entry> {
     let entry = |property: Property| Entry {
         name: property.key,

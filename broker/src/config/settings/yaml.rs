@@ -1,4 +1,4 @@
-//! Settings in YAML: keys as they are (`log.dirs: /data`), nested (`log: {dirs: /data}`) or both.
+//! Reads YAML settings with flat keys (`log.dirs: /data`), nested keys (`log: {dirs: /data}`) or a mix.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -9,19 +9,19 @@ use serde_saphyr::Spanned;
 
 use super::{Entry, Origin};
 
-/// Deeper nesting than any key has parts is an error, not a configuration.
+/// Maximum nesting depth, which exceeds the number of components in any key.
 const MAX_DEPTH: usize = 16;
 
-/// Why a text is not a set of settings.
+/// An error parsing YAML settings.
 #[derive(Debug, thiserror::Error)]
 pub enum YamlError {
     /// Not YAML, or YAML beyond the parser's limits.
     #[error("not valid YAML: {0}")]
     Syntax(String),
-    /// The document is something else than a map of keys.
-    #[error("a configuration is a map of keys and values")]
+    /// The top level of the document is not a map.
+    #[error("the configuration must be a map of keys and values")]
     NotAMap,
-    /// One key has two values, as it is and nested or nested in two places.
+    /// A key is defined twice, through different flat or nested spellings.
     #[error("line {line}: {key} is given twice")]
     Twice {
         /// The key.
@@ -29,7 +29,7 @@ pub enum YamlError {
         /// Line of the second value.
         line: usize,
     },
-    /// A map or a list where a plain value is needed.
+    /// A map or list appears where a scalar is required.
     #[error("line {line}: {key} needs a plain value or a list of plain values")]
     NotPlain {
         /// The key.
@@ -37,7 +37,7 @@ pub enum YamlError {
         /// Line of the value.
         line: usize,
     },
-    /// More levels of maps than a key has parts.
+    /// Maps are nested deeper than any key allows.
     #[error("line {line}: {key} is nested too deeply")]
     TooDeep {
         /// The key so far.
@@ -47,7 +47,7 @@ pub enum YamlError {
     },
 }
 
-/// A piece of YAML of unknown shape.
+/// An untyped YAML value.
 enum Node {
     Null,
     Scalar(String),

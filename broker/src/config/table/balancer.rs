@@ -1,19 +1,20 @@
-//! What keeps brokers even. None of these keys is Kafka's.
+//! Balancer keys, all specific to goatQ.
 
 use crate::config::key::Valid::{Any, AtLeast, OneOf};
 use crate::config::key::keys;
 
 keys! { pub(super) KEYS:
     "balancer.drain" List Some(""), Medium Cluster Any, Honoured
-        "Ids of brokers that shall have no replicas: they get no new ones, and what they have moves to others. Set by goatq \
-         cluster drain.";
+        "Ids of brokers to drain: they get no new replicas, and their existing replicas move to other brokers. \
+         Set by goatq cluster drain.";
     "balancer.interval.ms" Long Some("300000"), Low Cluster AtLeast(1), Honoured
-        "How often the active controller looks whether brokers have about as many replicas, bytes and leaders as one another.";
+        "How often the active controller checks whether replicas, disk usage and leaders are balanced across \
+         brokers.";
     "balancer.mode" Text Some("even"), Medium Cluster OneOf(&["off", "repair", "even"]), Honoured
-        "What the active controller does by itself. repair: it replaces what a lost broker held, and empties those of \
-         balancer.drain. even: it keeps brokers even besides. off: nothing.";
+        "Automatic reassignment by the active controller. repair: replace the replicas of lost brokers and drain \
+         the brokers in balancer.drain. even: also keep brokers balanced. off: disabled.";
     "balancer.moves.per.broker" Int Some("10"), Low Cluster AtLeast(1), Honoured
-        "Replicas that the active controller has one broker get at a time.";
+        "Maximum number of replicas the balancer moves onto one broker concurrently.";
     "balancer.repair.delay.ms" Long Some("600000"), Medium Cluster AtLeast(0), Honoured
-        "A broker that does not serve for this long is lost: others get what it held.";
+        "How long a broker can be offline before it is considered lost and its replicas are reassigned.";
 }

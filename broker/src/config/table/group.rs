@@ -1,4 +1,4 @@
-//! Keys of groups, and what brokers say about them.
+//! Group config keys, and the broker keys that set their defaults and bounds.
 
 use super::{NO_STREAMS, OWN_ASSIGNMENT};
 use crate::config::key::Valid::{Any, AtLeast, OneOf, ShareStart};
@@ -7,26 +7,28 @@ use crate::config::key::keys;
 keys! { pub(super) KEYS:
     "consumer.assignment.interval.ms" Int Some("1000"), Medium Cluster AtLeast(0), Inert OWN_ASSIGNMENT;
     "consumer.heartbeat.interval.ms" Int Some("5000"), Medium Cluster AtLeast(1), Honoured
-        "How often members of the consumer group are to be heard of.";
+        "Heartbeat interval for members of the consumer group.";
     "consumer.session.timeout.ms" Int Some("45000"), Medium Cluster AtLeast(1), Honoured
-        "A member of the consumer group that was not heard of for this long is no member any more.";
+        "A member that sends no heartbeat for this long is removed from the consumer group.";
     "share.assignment.interval.ms" Int Some("1000"), Medium Cluster AtLeast(0), Inert OWN_ASSIGNMENT;
     "share.auto.offset.reset" Text Some("latest"), Medium Cluster ShareStart, Honoured
-        "Where the share group begins with a partition: latest, earliest, or by_duration:PnDTnHnMn.nS before now.";
+        "The share group's initial position in a partition: latest, earliest, or by_duration:PnDTnHnMn.nS before \
+         the current time.";
     "share.delivery.count.limit" Int Some("5"), Medium Cluster AtLeast(2), Honoured
-        "How often a record is given to members of the share group before it is given up.";
+        "Maximum number of delivery attempts before the share group archives a record.";
     "share.heartbeat.interval.ms" Int Some("5000"), Medium Cluster AtLeast(1), Honoured
-        "How often members of the share group are to be heard of.";
+        "Heartbeat interval for members of the share group.";
     "share.isolation.level" Text Some("read_uncommitted"), Medium Cluster OneOf(&["read_committed", "read_uncommitted"]),
-        Honoured "Whether the share group is given records of transactions only once these are committed.";
+        Honoured "Isolation level of the share group. With read_committed, transactional records are delivered only after \
+         they commit.";
     "share.partition.max.record.locks" Int Some("2000"), Medium Cluster AtLeast(100), Honoured
-        "Records of a partition that the share group may have under way.";
+        "Maximum number of in-flight records per partition for the share group.";
     "share.record.lock.duration.ms" Int Some("30000"), Medium Cluster AtLeast(1000), Honoured
-        "How long a member of the share group has a record before others may get it.";
+        "How long a member holds a record's acquisition lock before the record can be redelivered.";
     "share.renew.acknowledge.enable" Boolean Some("true"), Medium Cluster Any, Honoured
-        "Whether members of the share group may ask for more time.";
+        "Whether members of the share group may renew acquisition locks.";
     "share.session.timeout.ms" Int Some("45000"), Medium Cluster AtLeast(1), Honoured
-        "A member of the share group that was not heard of for this long is no member any more.";
+        "A member that sends no heartbeat for this long is removed from the share group.";
     "streams.assignment.interval.ms" Int Some("1000"), Medium Cluster AtLeast(0), Refused NO_STREAMS;
     "streams.heartbeat.interval.ms" Int Some("5000"), Medium Cluster AtLeast(1), Refused NO_STREAMS;
     "streams.initial.rebalance.delay.ms" Int Some("3000"), Medium Cluster AtLeast(0), Refused NO_STREAMS;
@@ -34,15 +36,15 @@ keys! { pub(super) KEYS:
     "streams.session.timeout.ms" Int Some("45000"), Medium Cluster AtLeast(1), Refused NO_STREAMS;
 }
 
-/// What brokers say about a key of groups.
+/// The broker keys that set a group key's default and bounds.
 pub(crate) struct Bounds {
-    /// The key.
+    /// The group key.
     pub(crate) group: &'static str,
-    /// Its default.
+    /// The broker key for the default.
     pub(crate) default: &'static str,
-    /// The least that a group may have.
+    /// The broker key for the minimum.
     pub(crate) least: &'static str,
-    /// The most.
+    /// The broker key for the maximum.
     pub(crate) most: &'static str,
 }
 

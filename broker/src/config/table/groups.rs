@@ -7,7 +7,7 @@ use crate::config::key::keys;
 keys! { pub(super) KEYS:
     "delete.records.purgatory.purge.interval.requests" Int Some("1"), Medium ReadOnly Any, Inert OWN_PURGATORY;
     "fetch.max.bytes" Int Some("57671680"), Medium ReadOnly AtLeast(1024), Honoured
-        "Upper bound of the records in one reply of Fetch; a single larger batch is still sent.";
+        "Maximum bytes of records in a Fetch response. A single larger batch is still returned.";
     "fetch.purgatory.purge.interval.requests" Int Some("1000"), Medium ReadOnly Any, Inert OWN_PURGATORY;
     "group.coordinator.append.linger.ms" Int Some("-1"), Medium ReadOnly AtLeast(-1), Inert OWN_RUNTIME;
     "group.coordinator.background.threads" Int Some("2"), High ReadOnly AtLeast(1), Inert OWN_RUNTIME;
@@ -19,32 +19,32 @@ keys! { pub(super) KEYS:
     "group.initial.rebalance.delay.ms" Int Some("3000"), Medium ReadOnly Any, Honoured
         "How long an empty classic group waits for more members when the first one joins.";
     "group.max.session.timeout.ms" Int Some("1800000"), Medium ReadOnly Any, Honoured
-        "Longest session timeout that a member of a classic group may ask for.";
+        "Maximum session timeout a classic group member may request.";
     "group.max.size" Int Some("2147483647"), Medium ReadOnly AtLeast(1), Honoured
-        "Members that one classic group may have.";
+        "Maximum number of members in a classic group.";
     "group.min.session.timeout.ms" Int Some("6000"), Medium ReadOnly Any, Honoured
-        "Shortest session timeout that a member of a classic group may ask for.";
+        "Minimum session timeout a classic group member may request.";
     "max.incremental.fetch.session.cache.slots" Int Some("1000"), Medium ReadOnly AtLeast(0), Honoured
-        "Fetch sessions that are kept.";
+        "Maximum number of cached incremental fetch sessions.";
     "offset.metadata.max.bytes" Int Some("4096"), High ReadOnly Any, Honoured
-        "Longest text that a client may commit with an offset.";
+        "Maximum size of the metadata committed with an offset.";
     "offsets.commit.timeout.ms" Int Some("5000"), High ReadOnly AtLeast(1), Honoured
-        "How long a commit waits until it is durable.";
+        "How long an offset commit may wait to become durable before it times out.";
     "offsets.load.buffer.size" Int Some("5242880"), High ReadOnly AtLeast(1), Honoured
-        "Bytes read at a time when offsets and groups are loaded.";
+        "Read size in bytes when the group coordinator loads offsets and groups.";
     "offsets.retention.check.interval.ms" Long Some("600000"), High ReadOnly AtLeast(1), Honoured
-        "How often offsets are checked for that.";
+        "How often the group coordinator checks for expired offsets.";
     "offsets.retention.minutes" Int Some("10080"), High ReadOnly AtLeast(1), Honoured
-        "How long offsets are kept after their group is empty, or after they were committed by a consumer without \
-         group.";
+        "How long offsets are retained after their group becomes empty or, for standalone consumers, after they \
+         are committed.";
     "offsets.topic.compression.codec" Int Some("0"), High ReadOnly Any, Honoured
-        "Compression of __consumer_offsets: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.";
+        "Compression codec for __consumer_offsets: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.";
     "offsets.topic.num.partitions" Int Some("50"), High ReadOnly AtLeast(1), Honoured
-        "Partitions of __consumer_offsets; do not change once it exists.";
+        "Number of partitions in __consumer_offsets. Do not change it after the topic is created.";
     "offsets.topic.replication.factor" Short Some("3"), High ReadOnly AtLeast(1), Honoured
-        "Replicas of __consumer_offsets when it is created, which waits until there are as many brokers. When it is not set: as many as \
-         there are brokers, at most three.";
+        "Replication factor of __consumer_offsets. The topic is not created until this many brokers are \
+         available. If unset, the number of brokers is used, up to three.";
     "offsets.topic.segment.bytes" Int Some("104857600"), High ReadOnly AtLeast(1), Honoured
-        "Size of segments of __consumer_offsets.";
+        "Segment size of __consumer_offsets, in bytes.";
     "producer.purgatory.purge.interval.requests" Int Some("1000"), Medium ReadOnly Any, Inert OWN_PURGATORY;
 }

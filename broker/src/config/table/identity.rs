@@ -1,4 +1,4 @@
-//! Who the node is, and the metadata quorum.
+//! Node identity and the metadata quorum.
 
 use super::{NO_QUOTAS, OWN_METADATA_LOG, OWN_RAFT, OWN_START};
 use crate::config::key::Valid::{Any, AtLeast, ListOf};
@@ -6,47 +6,48 @@ use crate::config::key::keys;
 
 keys! { pub(super) KEYS:
     "broker.heartbeat.interval.ms" Int Some("2000"), Medium ReadOnly Any, Honoured
-        "How often a broker tells the active controller that it is alive.";
+        "Interval between broker heartbeats to the active controller.";
     "broker.id" Int Some("-1"), High ReadOnly Any, Honoured
-        "Older name of node.id: when set, it must agree with it.";
+        "Legacy name for node.id. If set, it must equal node.id.";
     "broker.rack" Text None, Medium ReadOnly Any, Honoured
-        "Rack or zone of this node, told to clients and used when replicas are placed.";
+        "Rack or zone of this node. Advertised to clients and used for rack-aware replica placement.";
     "broker.session.timeout.ms" Int Some("9000"), Medium ReadOnly Any, Honoured
-        "A broker that the active controller has not heard for this long is fenced: it leads nothing and clients no longer \
-         see it.";
+        "A broker that sends no heartbeat for this long is fenced: it loses leadership and is no longer \
+         advertised to clients.";
     "cluster.id" Text None, Medium ReadOnly Any, Honoured
-        "Id that a new cluster is given: 22 characters of URL-safe base64. A data directory that already has one \
-         must agree. Made up when unset by a node that forms its cluster alone; all nodes of a larger one need the same.";
+        "Cluster id: 22 characters of URL-safe base64. Must match any existing data directory. A single-node \
+         cluster generates one if unset; in a larger cluster, set the same id on every node.";
     "controller.listener.names" List Some("CONTROLLER"), High ReadOnly Any, Honoured
-        "Listeners reserved for the nodes of the cluster to reach its controllers: they are taken out of the listeners for \
-         clients.";
+        "Names of the listeners that nodes use to reach the controllers. These are not used as client listeners.";
     "controller.performance.always.log.threshold.ms" Long Some("2000"), Medium ReadOnly AtLeast(0), Inert OWN_RAFT;
     "controller.performance.sample.period.ms" Long Some("60000"), Medium ReadOnly AtLeast(100), Inert OWN_RAFT;
     "controller.quorum.append.linger.ms" Int Some("25"), Medium ReadOnly AtLeast(0), Inert OWN_RAFT;
     "controller.quorum.auto.join.enable" Boolean Some("false"), Low ReadOnly Any, Honoured
-        "Whether a controller that is none of the voters gets itself a vote once it has the metadata (KIP-1186).";
+        "Whether an observer controller automatically becomes a voter once it has caught up with the metadata \
+         log (KIP-1186).";
     "controller.quorum.bootstrap.servers" List Some(""), High ReadOnly Any, Honoured
-        "Where a node finds the controllers, as host:port; any of them will do. A controller with this and without \
-         controller.quorum.voters joins them: it follows the metadata and may be given a vote. Not needed beside \
-         controller.quorum.voters.";
+        "Controller addresses (host:port) used to discover the quorum; one reachable controller is enough. A \
+         controller that sets this without controller.quorum.voters joins as an observer and can be promoted to \
+         voter. Not needed if controller.quorum.voters is set.";
     "controller.quorum.election.backoff.max.ms" Int Some("1000"), High ReadOnly AtLeast(0), Inert OWN_RAFT;
     "controller.quorum.election.timeout.ms" Int Some("1000"), High ReadOnly AtLeast(0), Honoured
-        "A controller that does not hear the active one for this long, and up to twice as long, calls an election.";
+        "A voter starts an election after losing contact with the active controller for between one and two \
+         times this timeout.";
     "controller.quorum.fetch.max.bytes" Int Some("1048576"), Low ReadOnly AtLeast(1), Inert OWN_RAFT;
     "controller.quorum.fetch.snapshot.max.bytes" Int Some("1048576"), Low ReadOnly AtLeast(1), Inert OWN_RAFT;
     "controller.quorum.fetch.timeout.ms" Int Some("2000"), High ReadOnly AtLeast(0), Inert OWN_RAFT;
     "controller.quorum.request.timeout.ms" Int Some("2000"), Medium ReadOnly AtLeast(0), Honoured
-        "A connection between nodes on which an answer is overdue for this long is closed and made anew.";
+        "How long a node waits for a quorum response before it closes the connection and reconnects.";
     "controller.quorum.retry.backoff.ms" Int Some("20"), Low ReadOnly AtLeast(0), Inert OWN_RAFT;
     "controller.quorum.voters" List Some(""), High ReadOnly Any, Honoured
-        "The controllers that form the metadata quorum, as id@host:port: 1, 3 or 5 of them, the same on all nodes. Empty on a \
-         node that is its own only controller.";
+        "The 1, 3 or 5 voters of the metadata quorum, as id@host:port. Must be the same on all nodes. Leave \
+         empty on a node that is the only controller.";
     "controller.quota.window.num" Int Some("11"), Low ReadOnly AtLeast(1), Inert NO_QUOTAS;
     "controller.quota.window.size.seconds" Int Some("1"), Low ReadOnly AtLeast(1), Inert NO_QUOTAS;
     "controller.socket.timeout.ms" Int Some("30000"), Medium ReadOnly Any, Inert OWN_RAFT;
     "early.start.listeners" List None, High ReadOnly Any, Inert OWN_START;
     "initial.broker.registration.timeout.ms" Int Some("60000"), Medium ReadOnly Any, Inert
-        "A broker that does not reach the controllers goes on trying, and says so.";
+        "A broker that cannot reach the controllers logs a warning and retries indefinitely.";
     "internal.metadata.delete.delay.millis" Long Some("60000"), Low ReadOnly Any, Inert OWN_METADATA_LOG;
     "internal.metadata.log.segment.bytes" Int None, Low ReadOnly Any, Inert OWN_METADATA_LOG;
     "internal.metadata.max.batch.size.in.bytes" Int Some("8388608"), Low ReadOnly Any, Inert OWN_METADATA_LOG;
@@ -61,8 +62,7 @@ keys! { pub(super) KEYS:
     "metadata.max.retention.bytes" Long Some("104857600"), High ReadOnly Any, Inert OWN_METADATA_LOG;
     "metadata.max.retention.ms" Long Some("604800000"), High ReadOnly Any, Inert OWN_METADATA_LOG;
     "node.id" Int Some("1"), High ReadOnly AtLeast(0), Honoured
-        "Identity of this node in its cluster, 0 or more. Never give the id of a lost node to another one unless its \
-         disk was wiped.";
+        "Unique, non-negative id of this node. Never reuse a lost node's id unless its disk has been wiped.";
     "process.roles" List Some("broker,controller"), High ReadOnly ListOf(&["broker", "controller"]), Honoured
-        "What the process does: serve clients (broker), form the metadata quorum (controller), or both.";
+        "Roles of this process: broker (serves clients), controller (runs the metadata quorum), or both.";
 }

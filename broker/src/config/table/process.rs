@@ -1,4 +1,4 @@
-//! Metrics, telemetry and the process as such.
+//! Metrics, telemetry and process-wide settings.
 
 use super::{NO_PROVIDERS, NO_REPORTERS, NO_TELEMETRY, NO_UNSTABLE, OWN_METRICS, OWN_THREADS};
 use crate::config::key::Valid::{Any, AtLeast};

@@ -6,12 +6,12 @@ use crate::config::key::keys;
 
 keys! { pub(super) KEYS:
     "allow.everyone.if.no.acl.found" Boolean Some("false"), Low ReadOnly Any, Honoured
-        "With an authorizer: everybody may do everything with resources that no access rule is about.";
+        "Whether the authorizer allows all operations on resources that have no ACLs.";
     "authorizer.class.name" Text Some(""), Low ReadOnly OneOf(&["", STANDARD_AUTHORIZER]), Honoured
-        "What clients may do. Empty: everything. org.apache.kafka.metadata.authorizer.StandardAuthorizer: what access rules allow \
-         (kafka-acls.sh), and super users everything.";
+        "Set to org.apache.kafka.metadata.authorizer.StandardAuthorizer to enforce ACLs (managed with \
+         kafka-acls.sh) for all but super users. Empty disables authorization.";
     "connection.failed.authentication.delay.ms" Int Some("100"), Low ReadOnly AtLeast(0), Honoured
-        "How long a client that has not proved who it is waits for the answer.";
+        "How long the broker delays its response after authentication fails.";
     "connections.max.reauth.ms" Long Some("0"), Medium ReadOnly Any, Refused NO_SECURITY;
     "delegation.token.expiry.check.interval.ms" Long Some("3600000"), Low ReadOnly AtLeast(1), Inert NO_SECURITY;
     "delegation.token.expiry.time.ms" Long Some("86400000"), Medium ReadOnly AtLeast(1), Inert NO_SECURITY;
@@ -21,10 +21,11 @@ keys! { pub(super) KEYS:
     "sasl.client.callback.handler.class" Class None, Medium ReadOnly Any, Refused NO_SECURITY;
     "sasl.enabled.mechanisms" List Some("SCRAM-SHA-256,SCRAM-SHA-512"), Medium ReadOnly
         ListOf(&["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]), Honoured
-        "How clients may prove who they are on listeners with SASL.";
+        "SASL mechanisms that the broker accepts.";
     "sasl.jaas.config" Password None, Medium ReadOnly Any, Honoured
-        "Users, as Kafka writes them: those of PLAIN in `PlainLoginModule required user_ada=\"password\";`, and one of SCRAM that is \
-         there from the beginning in `ScramLoginModule required username=\"admin\" password=\"password\";`. kafka-configs.sh makes others.";
+        "Users in Kafka's JAAS format. Define PLAIN users with `PlainLoginModule required \
+         user_ada=\"password\";` and an initial SCRAM user with `ScramLoginModule required username=\"admin\" \
+         password=\"password\";`. Create further SCRAM users with kafka-configs.sh.";
     "sasl.kerberos.kinit.cmd" Text Some("/usr/bin/kinit"), Medium ReadOnly Any, Refused NO_SECURITY;
     "sasl.kerberos.min.time.before.relogin" Long Some("60000"), Medium ReadOnly Any, Refused NO_SECURITY;
     "sasl.kerberos.principal.to.local.rules" List Some("DEFAULT"), Medium ReadOnly Any, Refused NO_SECURITY;
@@ -85,14 +86,15 @@ keys! { pub(super) KEYS:
     "ssl.key.password" Password None, Medium ReadOnly Any, Refused NO_SECURITY;
     "ssl.keymanager.algorithm" Text Some("SunX509"), Medium ReadOnly Any, Refused NO_SECURITY;
     "ssl.keystore.certificate.chain" Password None, Medium ReadOnly Any, Honoured
-        "The certificates that listeners with TLS show, as PEM, the listener's own first.";
+        "PEM certificate chain for TLS listeners, with the server certificate first.";
     "ssl.keystore.key" Password None, Medium ReadOnly Any, Honoured
-        "The private key of these certificates, as PEM, not encrypted.";
+        "Unencrypted PEM private key for ssl.keystore.certificate.chain.";
     "ssl.keystore.location" Text None, Medium ReadOnly Any, Honoured
-        "A PEM file with the private key and the certificates that listeners with TLS show. It is read again when it has changed.";
+        "Path to a PEM file with the private key and certificate chain for TLS listeners. Reloaded when it \
+         changes.";
     "ssl.keystore.password" Password None, Medium ReadOnly Any, Refused NO_SECURITY;
     "ssl.keystore.type" Text Some("JKS"), Medium ReadOnly Any, Honoured
-        "Must be PEM where there is a key store.";
+        "Keystore format. Must be PEM if a keystore is configured.";
     "ssl.principal.mapping.rules" Text Some("DEFAULT"), Low ReadOnly Any, Refused NO_SECURITY;
     "ssl.protocol" Text Some("TLSv1.3"), Medium ReadOnly Any, Refused NO_SECURITY;
     "ssl.provider" Text None, Medium ReadOnly Any, Refused NO_SECURITY;
@@ -103,6 +105,6 @@ keys! { pub(super) KEYS:
     "ssl.truststore.password" Password None, Medium ReadOnly Any, Refused NO_SECURITY;
     "ssl.truststore.type" Text Some("JKS"), Medium ReadOnly Any, Refused NO_SECURITY;
     "super.users" Text None, Medium ReadOnly Any, Honoured
-        "With an authorizer: who may do everything, as User:name, separated by semicolons. User:ANONYMOUS is whoever need not say who he is: \
-         where brokers have a listener of their own, that is they.";
+        "Semicolon-separated principals (User:name) that bypass ACLs. User:ANONYMOUS covers every \
+         unauthenticated connection, including other brokers on the inter-broker listener.";
 }

@@ -1,4 +1,4 @@
-//! Keys of topics.
+//! Topic config keys.
 
 use super::{BY_HAND, NO_DLQ, NO_TIERING};
 use crate::config::key::Valid::{Any, AnyOf, AtLeast, Between, GzipLevel, OneOf, Ratio, ThrottledReplicas};
@@ -6,60 +6,61 @@ use crate::config::key::keys;
 
 keys! { pub(super) KEYS:
     "cleanup.policy" List Some("delete"), Medium Cluster AnyOf(&["compact", "delete"]), Honoured
-        "What happens to old segments: delete by age and size, compact to the last record of each key, or both.";
+        "Cleanup policy: delete (remove old segments by age and size), compact (keep the latest record per key), \
+         or both.";
     "compression.gzip.level" Int Some("-1"), Medium Cluster GzipLevel, Honoured
-        "Level of gzip when compression.type is gzip; -1 is the library's default.";
+        "Compression level when compression.type is gzip; -1 is the library default.";
     "compression.lz4.level" Int Some("9"), Medium Cluster Between(1, 17), Honoured
-        "Level of lz4 when compression.type is lz4.";
+        "Compression level when compression.type is lz4.";
     "compression.type" Text Some("producer"),
         Medium Cluster OneOf(&["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"]), Honoured
-        "How batches are stored: producer keeps what was sent, anything else compresses again what was sent \
-         otherwise.";
+        "Compression codec for stored batches. producer keeps the producer's codec; any other value recompresses \
+         batches that use a different one.";
     "compression.zstd.level" Int Some("3"), Medium Cluster Between(-131072, 22), Honoured
-        "Level of zstd when compression.type is zstd.";
+        "Compression level when compression.type is zstd.";
     "delete.retention.ms" Long Some("86400000"), Medium Cluster AtLeast(0), Honoured
-        "How long a tombstone stays visible after it was compacted.";
+        "How long tombstones are retained after compaction.";
     "durability" Text Some("fsync"), Medium Cluster OneOf(&["fsync", "page-cache"]), Honoured
-        "What an acknowledged record can survive. fsync: a power cut, because it is synced to disk (in groups) \
-         before the acknowledgement. page-cache: the death of the process only; then flush.messages and flush.ms \
-         apply.";
+        "Durability of acknowledged records. fsync: records are synced to disk by group commit before they are \
+         acknowledged, and survive power loss. page-cache: records survive only a process crash, and \
+         flush.messages and flush.ms apply.";
     "errors.deadletterqueue.group.enable" Boolean Some("false"), Medium Cluster Any, Refused NO_DLQ;
     "file.delete.delay.ms" Long Some("60000"), Medium Cluster AtLeast(0), Honoured
         "How long files of deleted segments stay on disk before they are removed.";
     "flush.messages" Long Some("9223372036854775807"), Medium Cluster AtLeast(1), Honoured
-        "Records after which the log is synced when durability is page-cache.";
+        "Number of records after which the log is synced to disk when durability is page-cache.";
     "flush.ms" Long Some("9223372036854775807"), Medium Cluster AtLeast(0), Honoured
-        "Time after which unsynced records are synced when durability is page-cache.";
+        "Maximum time records remain unsynced when durability is page-cache.";
     "follower.replication.throttled.replicas" List Some(""), Medium Cluster ThrottledReplicas, Honoured
-        "Replicas that follower.replication.throttled.rate holds for, as partition:broker, or * for all.";
+        "Replicas subject to follower.replication.throttled.rate, as partition:broker pairs, or * for all.";
     "index.interval.bytes" Int Some("4096"), Medium Cluster AtLeast(0), Honoured
-        "Bytes of records between two entries of the offset index.";
+        "Bytes of records between offset index entries.";
     "leader.replication.throttled.replicas" List Some(""), Medium Cluster ThrottledReplicas, Honoured
-        "Replicas that leader.replication.throttled.rate holds for, as partition:broker, or * for all.";
+        "Replicas subject to leader.replication.throttled.rate, as partition:broker pairs, or * for all.";
     "local.retention.bytes" Long Some("-2"), Medium Cluster AtLeast(-2), Inert NO_TIERING;
     "local.retention.ms" Long Some("-2"), Medium Cluster AtLeast(-2), Inert NO_TIERING;
     "max.compaction.lag.ms" Long Some("9223372036854775807"), Medium Cluster AtLeast(1), Honoured
         "Time after which a record is compacted even if the log is mostly clean.";
     "max.decompressed.message.bytes" Int Some("2147483639"), Medium Cluster Between(1, 2147483639), Honoured
-        "Most bytes that a compressed batch may inflate to wherever the broker has to look inside.";
+        "Maximum decompressed size of a batch, enforced whenever the broker decompresses it.";
     "max.message.bytes" Int Some("1048588"), Medium Cluster AtLeast(0), Honoured
-        "Largest batch of records that is accepted, after compression, bytes.";
+        "Maximum record batch size in bytes, after compression.";
     "message.timestamp.after.max.ms" Long Some("3600000"), Medium Cluster AtLeast(0), Honoured
-        "How far a record's time may lie ahead of that of the broker; CreateTime only.";
+        "How far a record's timestamp may be ahead of the broker's clock. Applies only to CreateTime.";
     "message.timestamp.before.max.ms" Long Some("9223372036854775807"), Medium Cluster AtLeast(0), Honoured
-        "How far a record's time may lie before that of the broker; CreateTime only.";
+        "How far a record's timestamp may be behind the broker's clock. Applies only to CreateTime.";
     "message.timestamp.type" Text Some("CreateTime"), Medium Cluster OneOf(&["CreateTime", "LogAppendTime"]), Honoured
-        "Whether records keep the time their producer gave (CreateTime) or get the time of the append \
+        "Whether records keep the producer's timestamp (CreateTime) or get the broker's append time \
          (LogAppendTime).";
     "min.cleanable.dirty.ratio" Double Some("0.5"), Medium Cluster Ratio(0.0, 1.0), Honoured
-        "Share of the log that must be uncompacted before it is compacted again.";
+        "Minimum ratio of uncompacted to total bytes for the log to be eligible for compaction.";
     "min.compaction.lag.ms" Long Some("0"), Medium Cluster AtLeast(0), Honoured
-        "Time that a record stays uncompacted at least.";
+        "Minimum time a record remains uncompacted.";
     "min.insync.replicas" Int Some("1"), Medium Cluster AtLeast(1), Honoured
-        "Replicas that must have a record before a write with acks=all is acknowledged; with fewer in sync it is \
-         refused.";
+        "Minimum number of in-sync replicas that must have an acks=all write. With a smaller ISR, the write is \
+         rejected.";
     "preallocate" Boolean Some("false"), Medium Cluster Any, Honoured
-        "Whether a new segment file takes its whole size on disk at once.";
+        "Whether to preallocate the full size of new segment files.";
     "remote.copy.lag.bytes" Long Some("-1"), Medium Cluster AtLeast(-1), Inert NO_TIERING;
     "remote.copy.lag.ms" Long Some("0"), Medium Cluster AtLeast(-1), Inert NO_TIERING;
     "remote.log.copy.disable" Boolean Some("false"), Medium Cluster Any, Inert NO_TIERING;
@@ -68,19 +69,19 @@ keys! { pub(super) KEYS:
     "retention.bytes" Long Some("-1"), Medium Cluster Any, Honoured
         "Size of a partition above which its oldest segments are deleted; -1 for no limit.";
     "retention.ms" Long Some("604800000"), Medium Cluster AtLeast(-1), Honoured
-        "How long records are kept under the policy delete; -1 for ever.";
+        "How long records are retained under the delete policy; -1 for no limit.";
     "segment.bytes" Int Some("1073741824"), Medium Cluster AtLeast(1048576), Honoured
-        "Size at which a segment file is closed and the next one begins.";
+        "Size in bytes at which the active segment rolls.";
     "segment.index.bytes" Int Some("10485760"), Medium Cluster AtLeast(4), Honoured
-        "Largest size of an index file; a segment whose index is full is closed.";
+        "Maximum size of an index file. The segment rolls when its index is full.";
     "segment.jitter.ms" Long Some("0"), Medium Cluster AtLeast(0), Honoured
-        "Random part by which segment.ms is shortened, so that segments do not roll all at once.";
+        "Maximum random jitter subtracted from segment.ms, so that segments do not all roll at once.";
     "segment.ms" Long Some("604800000"), Medium Cluster AtLeast(1), Honoured
-        "Age at which a segment is closed even if it is not full.";
+        "Age at which the active segment rolls even if it is not full.";
     "unclean.leader.election.enable" Boolean Some("false"), Medium Cluster Any, Refused BY_HAND;
 }
 
-/// Broker keys that give a topic key its default, first one first, each with the factor into the topic's unit.
+/// The broker keys that supply each topic key's default, in order of precedence, with their unit conversion factors.
 pub(super) const SYNONYMS: &[(&str, &[(&str, i64)])] = &[
     ("cleanup.policy", &[("log.cleanup.policy", 1)]),
     ("compression.gzip.level", &[("compression.gzip.level", 1)]),

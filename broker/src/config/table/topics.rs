@@ -1,4 +1,4 @@
-//! Making and deleting topics.
+//! Topic creation and deletion.
 
 use super::{BY_HAND, NO_JAVA};
 use crate::config::key::Valid::{Any, AtLeast};
@@ -7,20 +7,19 @@ use crate::config::key::keys;
 keys! { pub(super) KEYS:
     "alter.config.policy.class.name" Class None, Low ReadOnly Any, Refused NO_JAVA;
     "auto.create.topics.enable" Boolean Some("true"), High ReadOnly Any, Honoured
-        "Whether a topic that a client asks for is created with the defaults of the broker. Defaults to false as \
-         soon as a listener is reachable from outside the machine.";
+        "Whether unknown topics are created with the broker's defaults when a client requests them. Defaults to \
+         false if a client listener is reachable from other machines.";
     "create.topic.policy.class.name" Class None, Low ReadOnly Any, Refused NO_JAVA;
     "default.replication.factor" Int Some("1"), Medium ReadOnly Any, Honoured
-        "Replicas of a topic that is created without a number. When it is not set: as many as there are brokers, at \
-         most three.";
+        "Default replication factor for new topics. If unset, the number of brokers is used, up to three.";
     "delete.topic.enable" Boolean Some("true"), High ReadOnly Any, Honoured
         "Whether topics can be deleted; otherwise DeleteTopics is refused.";
     "max.request.partition.size.limit" Int Some("2000"), Medium ReadOnly AtLeast(1), Honoured
-        "Most partitions in one reply of DescribeTopicPartitions.";
+        "Maximum number of partitions in a DescribeTopicPartitions response.";
     "min.insync.replicas" Int Some("1"), High Cluster AtLeast(1), Honoured
-        "Replicas that must have a record before a write with acks=all is acknowledged; with fewer in sync it is \
-         refused.";
+        "Minimum number of in-sync replicas that must have an acks=all write. With a smaller ISR, the write is \
+         rejected.";
     "num.partitions" Int Some("1"), Medium ReadOnly AtLeast(1), Honoured
-        "Partitions of a topic that is created without a number.";
+        "Default number of partitions for new topics.";
     "unclean.leader.election.enable" Boolean Some("false"), High ReadOnly Any, Refused BY_HAND;
 }

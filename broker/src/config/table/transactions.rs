@@ -6,32 +6,32 @@ use crate::config::key::keys;
 
 keys! { pub(super) KEYS:
     "add.partitions.to.txn.retry.backoff.max.ms" Int Some("100"), High ReadOnly AtLeast(0), Honoured
-        "How long a request about a transaction may wait for the end of the one before.";
+        "Maximum time a transactional request waits for the previous transaction to complete.";
     "add.partitions.to.txn.retry.backoff.ms" Int Some("20"), High ReadOnly AtLeast(1), Honoured
-        "How often it is looked whether that has ended, where nobody says so.";
+        "How often a waiting request rechecks the previous transaction if it is not notified of completion.";
     "producer.id.expiration.check.interval.ms" Int Some("600000"), Low ReadOnly AtLeast(1), Honoured
-        "How often producers are checked for that.";
+        "How often the broker checks for expired producer ids.";
     "producer.id.expiration.ms" Int Some("86400000"), Low Cluster AtLeast(1), Honoured
-        "State of a producer that has not written for this long is dropped.";
+        "How long a partition retains a producer's state after its last write.";
     "transaction.abort.timed.out.transaction.cleanup.interval.ms" Int Some("10000"), Low ReadOnly AtLeast(1),
         Inert OWN_TIMEOUTS;
     "transaction.max.timeout.ms" Int Some("900000"), High ReadOnly AtLeast(1), Honoured
         "Longest transaction timeout that InitProducerId accepts.";
     "transaction.partition.verification.enable" Boolean Some("true"), Low ReadOnly Any, Refused ALWAYS_VERIFIED;
     "transaction.remove.expired.transaction.cleanup.interval.ms" Int Some("3600000"), Low ReadOnly AtLeast(1), Honoured
-        "How often transactional ids are checked for transactional.id.expiration.ms.";
+        "How often the coordinator removes transactional ids that have exceeded transactional.id.expiration.ms.";
     "transaction.state.log.load.buffer.size" Int Some("5242880"), High ReadOnly AtLeast(1), Honoured
-        "Bytes read at a time when transactions are loaded.";
+        "Read size in bytes when the transaction coordinator loads its state.";
     "transaction.state.log.min.isr" Int Some("2"), High ReadOnly AtLeast(1), Honoured
-        "Replicas of __transaction_state that have to be in sync, where there are as many.";
+        "min.insync.replicas for __transaction_state, capped at its replication factor.";
     "transaction.state.log.num.partitions" Int Some("50"), High ReadOnly AtLeast(1), Honoured
-        "Partitions of __transaction_state; do not change once it exists.";
+        "Number of partitions in __transaction_state. Do not change it after the topic is created.";
     "transaction.state.log.replication.factor" Short Some("3"), High ReadOnly AtLeast(1), Honoured
-        "Replicas of __transaction_state when it is created, which waits until there are as many brokers. When it is not set: as many as \
-         there are brokers, at most three.";
+        "Replication factor of __transaction_state. The topic is not created until this many brokers are \
+         available. If unset, the number of brokers is used, up to three.";
     "transaction.state.log.segment.bytes" Int Some("104857600"), High ReadOnly AtLeast(1), Honoured
-        "Size of segments of __transaction_state.";
+        "Segment size of __transaction_state, in bytes.";
     "transaction.two.phase.commit.enable" Boolean Some("false"), Low ReadOnly Any, Refused NO_2PC;
     "transactional.id.expiration.ms" Int Some("604800000"), High ReadOnly AtLeast(1), Honoured
-        "A transactional id that nobody has used for this long is forgotten.";
+        "How long a transactional id can be unused before it expires.";
 }

@@ -1,12 +1,15 @@
-//! Consumer groups (KIP-848): members say in heartbeats what they subscribe to and what they hold, and the coordinator assigns.
+//! Consumer groups (KIP-848): members report their subscriptions and owned partitions in heartbeats, and the
+//! coordinator computes the assignment.
 //!
-//! A group has an *epoch*, which grows when its members, what they subscribe to, or the topics behind that change. For each epoch `assignor`
-//! decides who is to hold what, the *target*. Every member is led there by itself (`reconcile`): first it gives up what others are to have, then it
-//! gets what nobody holds any more. So no partition has two holders, and who keeps its partitions never stops. Members have an epoch of
-//! their own, by which a message that comes late is known.
+//! The *group epoch* is bumped whenever the members, their subscriptions or the subscribed topics change. For each
+//! epoch, `assignor` computes a *target assignment*. Each member converges on it independently (`reconcile`): it first
+//! revokes the partitions it is losing, then receives new ones as their previous owners release them. A partition
+//! therefore never has two owners, and unaffected members keep consuming. Each member's own epoch identifies stale
+//! requests.
 //!
-//! All of it is durable: it changes by [`ConsumerGroup::replay`] alone. `heartbeat` and `leave` are the rules, `subscription` finds the topics,
-//! `records` are the formats of the log. `classic` are the rules for members that use the classic protocol, `migration` how a group gets such members.
+//! Durable state changes only through [`ConsumerGroup::replay`]. `heartbeat` and `leave` hold the logic, `subscription`
+//! resolves topics, and `records` defines the log formats. `classic` handles members that use the classic protocol, and
+//! `migration` converts groups between the protocols.
 
 pub(crate) mod assignor;
 mod classic;
@@ -33,36 +36,36 @@ pub(crate) use records::Change;
 use subscription::CachedTopics;
 pub(super) use subscription::hash;
 
-/// Limits of consumer groups, from the broker's configuration.
+/// Consumer group limits, from the broker configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ConsumerRules {
-    /// `group.consumer.session.timeout.ms`: what a member has that was not heard of since its group was loaded.
+    /// `group.consumer.session.timeout.ms`: applies to a member until its first heartbeat after the group is loaded.
     pub(crate) session_timeout: Duration,
     /// `group.consumer.max.size`.
     pub(crate) max_members: usize,
-    /// `group.consumer.assignors`, at least one: the first counts where members want none.
+    /// `group.consumer.assignors`, never empty. The first is the default.
     pub(crate) assignors: Vec<Assignor>,
-    /// `group.consumer.migration.policy` lets classic groups that are in use become consumer groups.
+    /// Whether `group.consumer.migration.policy` allows upgrading non-empty classic groups.
     pub(crate) upgrades: bool,
-    /// It lets them become classic groups again.
+    /// Whether the policy allows downgrading to a classic group.
     pub(crate) downgrades: bool,
 }
 
-/// Where a consumer group is in its life.
+/// The state of a consumer group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ConsumerState {
     /// No members.
     Empty,
-    /// Something changed for which partitions were not assigned yet.
+    /// The group epoch is ahead of the target assignment.
     Assigning,
-    /// Members are on their way to what they are to hold.
+    /// Members are converging on the target assignment.
     Reconciling,
-    /// Every member holds what it is to hold.
+    /// Every member has reached its target assignment.
     Stable,
 }
 
 impl ConsumerState {
-    /// Kafka's name.
+    /// Returns Kafka's name for the state.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -73,30 +76,31 @@ impl ConsumerState {
     }
 }
 
-/// A consumer group. Members are those that have a [`Subscriber`]; their other parts may come in any order from a log that was compacted.
+/// A consumer group. A member exists if it has a [`Subscriber`] record; after compaction, its other records may be
+/// replayed in any order.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct ConsumerGroup {
-    /// Grows with every change that calls for another assignment.
+    /// The group epoch, bumped by every change that requires a new assignment.
     pub(super) epoch: i32,
-    /// Of the topics subscribed to, as they were at that epoch.
+    /// Hash of the subscribed topics' metadata at that epoch.
     topics_hash: i64,
-    /// The epoch that the targets are for.
+    /// The epoch of the target assignment.
     assigned_epoch: i32,
     members: BTreeMap<ByteString, Arc<Subscriber>>,
     targets: BTreeMap<ByteString, Partitions>,
     holdings: BTreeMap<ByteString, Holding>,
-    /// Member by instance id.
+    /// Maps static instance ids to member ids.
     statics: BTreeMap<ByteString, ByteString>,
-    /// Who holds a partition, or still has to give it up.
+    /// Each partition's current owner, including owners that have yet to revoke it.
     holders: BTreeMap<(Uuid, i32), ByteString>,
-    /// What was found in the metadata last; not durable.
+    /// When the subscriptions were last resolved against the metadata. Not durable.
     cached_topics: Option<CachedTopics>,
-    /// Members of the classic protocol that have to join, or to ask for their assignment, before a timer ends; not durable.
+    /// Classic protocol members that must send JoinGroup or SyncGroup before their rebalance timer fires. Not durable.
     awaited: BTreeSet<ByteString>,
 }
 
 impl ConsumerGroup {
-    /// Takes a record of the log in.
+    /// Applies a log record.
     pub(super) fn replay(&mut self, change: Change) {
         match change {
             Change::Epoch(value) => (self.epoch, self.topics_hash) = value.unwrap_or_default(),
@@ -140,7 +144,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// What the log alone decides, to compare with the replay of the log.
+    /// Returns only the durable state, for comparison with a replay of the log.
     pub(super) fn durable(&self) -> Self {
         Self { cached_topics: None, awaited: BTreeSet::new(), ..self.clone() }
     }
@@ -171,7 +175,7 @@ impl ConsumerGroup {
         self.members.iter()
     }
 
-    /// What a member holds; nothing in epoch 0 if it never got anything.
+    /// Returns a member's current assignment, or an empty one at epoch 0 if it has none.
     fn holding(&self, id: &str) -> Holding {
         self.holdings.get(id).cloned().unwrap_or_default()
     }
@@ -180,7 +184,7 @@ impl ConsumerGroup {
         self.targets.get(id).cloned().unwrap_or_default()
     }
 
-    /// Records without which there is no such group.
+    /// Returns the tombstones that delete the group.
     pub(super) fn end(&self) -> Vec<Change> {
         let ids: BTreeSet<&ByteString> =
             self.members.keys().chain(self.targets.keys()).chain(self.holdings.keys()).collect();
@@ -189,7 +193,7 @@ impl ConsumerGroup {
     }
 }
 
-/// Records without which a member is none.
+/// Returns the tombstones that delete a member.
 fn without(id: &ByteString) -> [Change; 3] {
     [Change::Holding(id.clone(), None), Change::Target(id.clone(), None), Change::Member(id.clone(), None)]
 }

@@ -1,4 +1,4 @@
-//! DescribeGroups, ListGroups and what metrics show.
+//! DescribeGroups, ListGroups and the group snapshots for metrics.
 
 use bytestring::ByteString;
 
@@ -8,14 +8,14 @@ use super::shard::GroupShard;
 use super::state::{Group, GroupState};
 use crate::metrics::lag::GroupSnapshot;
 
-/// Types of groups, by Kafka's names.
+/// Kafka's group type names.
 const CLASSIC: &str = "classic";
 const CONSUMER: &str = "consumer";
 const SHARE: &str = "share";
 
 impl Group {
     fn describe(&self) -> DescribedGroup {
-        // What members said and the protocol they share mean something in a stable group only.
+        // The protocol and member metadata are meaningful only in a stable group.
         let protocol = self.protocol.as_ref().filter(|_| self.state == GroupState::Stable);
         DescribedGroup {
             state: self.state,
@@ -61,7 +61,7 @@ impl GroupShard {
         classic.chain(consumers).chain(shares).filter(wanted).collect()
     }
 
-    /// At most `max` groups for metrics.
+    /// Returns snapshots of up to `max` groups, for metrics.
     pub(super) fn snapshot(&self, max: usize) -> Vec<GroupSnapshot> {
         let classic = self.groups.values().map(|group| (&group.id, group.state.name(), group.member_count()));
         let consumers = self.consumers.iter().map(|(id, group)| (id, group.state().name(), group.member_count()));

@@ -1,10 +1,10 @@
-//! What can be wrong with a request to a group, in the coordinator's own words.
+//! Group coordinator errors.
 
 use crate::coordinator::runtime::log::WriteError;
 use crate::coordinator::runtime::shard::CallError;
 use crate::re2::PatternError;
 
-/// Why a group refused a request, or why a part of it failed.
+/// The reason a group request, or part of one, failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum GroupError {
     /// The group id is empty where that is not allowed.
@@ -13,22 +13,22 @@ pub(crate) enum GroupError {
     /// The session timeout is outside `group.min.session.timeout.ms` and `group.max.session.timeout.ms`.
     #[error("the session timeout is out of range")]
     InvalidSessionTimeout,
-    /// No member of this id, or no group.
+    /// The member or its group does not exist.
     #[error("the member is unknown")]
     UnknownMember,
     /// Another member holds the group instance id.
     #[error("another member joined with the same group instance id")]
     FencedInstance,
-    /// The generation is not the group's.
+    /// The request's generation is not the group's current one.
     #[error("the generation is not current")]
     IllegalGeneration,
-    /// The group rebalances: the member has to join again.
+    /// The group is rebalancing, so the member must rejoin.
     #[error("the group is rebalancing")]
     RebalanceInProgress,
-    /// The member's protocol type or protocols do not fit the group's.
-    #[error("the protocol does not fit the group")]
+    /// The member's protocol type or protocols are incompatible with the group's.
+    #[error("the protocol is incompatible with the group")]
     InconsistentProtocol,
-    /// The member has to join again with the id that comes with the answer (KIP-394).
+    /// The member must rejoin with the id returned in the response (KIP-394).
     #[error("a member id is required")]
     MemberIdRequired,
     /// The group has `group.max.size` members.
@@ -37,7 +37,7 @@ pub(crate) enum GroupError {
     /// There is no such group.
     #[error("the group does not exist")]
     GroupNotFound,
-    /// There is a group of that id, but no classic one.
+    /// The group exists but is not a classic group.
     #[error("the group is not a classic group")]
     NotClassic,
     /// The group has members.
@@ -47,42 +47,42 @@ pub(crate) enum GroupError {
     #[error("the group is subscribed to the topic")]
     SubscribedToTopic,
     /// The metadata of an offset is longer than `offset.metadata.max.bytes`.
-    #[error("the metadata of the offset is too long")]
+    #[error("the offset metadata exceeds offset.metadata.max.bytes")]
     OffsetMetadataTooLarge,
     /// A transaction that is still open wrote a newer offset.
     #[error("the offset is part of an open transaction")]
     UnstableOffset,
-    /// The producer of the transaction is known with a later epoch.
-    #[error("the producer has a later epoch")]
+    /// The transactional producer was fenced by a newer epoch.
+    #[error("the producer was fenced by a newer epoch")]
     ProducerFenced,
-    /// The member's epoch is not the one that it has: it has to give up everything and join again.
-    #[error("the member epoch is not the one that the coordinator knows")]
+    /// The member epoch is fenced. The member must abandon its partitions and rejoin.
+    #[error("the member epoch is fenced; the member must abandon its partitions and rejoin")]
     FencedEpoch,
-    /// The member's epoch is over, or not known to it yet.
+    /// The request's member epoch is not the current one.
     #[error("the member epoch is not current")]
     StaleEpoch,
-    /// The static member of that instance id is still there.
+    /// The static member with this instance id has not left yet.
     #[error("another member holds the group instance id")]
     UnreleasedInstance,
     /// There is no assignor of that name.
     #[error("the assignor is not one of group.consumer.assignors")]
     UnsupportedAssignor,
-    /// A regular expression that is none, or too large.
+    /// The subscription regex is invalid or too large.
     #[error("invalid regular expression: {0}")]
     InvalidPattern(PatternError),
-    /// The version of the request does not fit members of consumer groups.
-    #[error("members of consumer groups have to use a newer version of the request")]
+    /// The request version is too old for consumer group members.
+    #[error("consumer group members must use a newer request version")]
     TooOld,
     /// This node does not coordinate the group.
     #[error("this node does not coordinate the group")]
     NotCoordinator,
-    /// The coordinator loads, or has too much to do; ask again later.
+    /// The coordinator is loading or overloaded; the client should retry.
     #[error("the coordinator is loading")]
     Loading,
-    /// The coordinator cannot write at present.
+    /// The coordinator cannot currently write to its log.
     #[error("the coordinator is not available")]
     NotAvailable,
-    /// Larger than the coordinator can store, or an answer of the wrong kind: not the client's fault to mend.
+    /// The record is too large to store, or the shard returned the wrong response type. The client cannot correct this.
     #[error("the request could not be stored")]
     Unexpected,
 }

@@ -1,4 +1,4 @@
-//! What is forgotten: offsets by age, offsets of deleted topics, groups that are empty or deleted by request.
+//! Removes expired offsets, offsets of deleted topics, empty groups, and groups deleted on request.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -18,12 +18,12 @@ use super::state::{Group, GroupState};
 use super::turn::{GroupTimer, Turn};
 use crate::coordinator::runtime::machine::CallId;
 
-/// Groups looked at in one go, so that the shard's lock is never held for long.
+/// Groups examined per pass, which bounds how long the shard lock is held.
 const GROUPS_PER_PASS: usize = 500;
-/// Pause between two goes of one round.
+/// Delay between the passes of one expiry scan.
 const PASS_PAUSE: Duration = Duration::from_millis(20);
 
-/// What the age of a group's offsets is measured from.
+/// The point from which offset retention is measured.
 enum Age {
     /// From when the group became empty.
     SinceEmpty(i64),
@@ -32,7 +32,7 @@ enum Age {
 }
 
 impl Group {
-    /// How the group's offsets age; `None` while they do not (KIP-211).
+    /// Returns the basis for expiring the group's offsets, or `None` if they cannot currently expire (KIP-211).
     fn age(&self) -> Option<Age> {
         match (&self.protocol_type, self.state) {
             (None, _) => Some(Age::SinceCommit),
@@ -59,7 +59,7 @@ impl Age {
 }
 
 impl GroupShard {
-    /// The expiry timer is due: goes on with the round, or begins one.
+    /// Handles the expiry timer by continuing the current scan or starting a new one.
     pub(super) fn expire(&mut self, turn: &mut Turn<'_>) {
         let start = self.expiry_cursor.take().map_or(Bound::Unbounded, Bound::Excluded);
         let behind = (start, Bound::Unbounded);
@@ -91,7 +91,7 @@ impl GroupShard {
             age => self
                 .expire_offsets(turn, &group.id, &age.unwrap_or(Age::SinceCommit), |topic| group.is_subscribed(topic)),
         };
-        // Who was given a member id is about to join.
+        // Keep the group if a pending member is about to join.
         if !kept && group.state == GroupState::Empty && group.pending_joins.is_empty() {
             turn.write(GroupRecord::no_group(&group.id));
         }
@@ -105,7 +105,7 @@ impl GroupShard {
         }
     }
 
-    /// Forgets offsets that are too old, unless they are in use. Whether any are left.
+    /// Deletes expired offsets that are not in use. Returns whether any offsets remain.
     fn expire_offsets(&self, turn: &mut Turn<'_>, id: &ByteString, age: &Age, is_used: impl Fn(&str) -> bool) -> bool {
         let mut kept = self.offsets.has_open(id);
         let now_ms = turn.now.wall_ms;
@@ -124,7 +124,7 @@ impl GroupShard {
         kept
     }
 
-    /// DeleteGroups: one outcome per group.
+    /// Handles DeleteGroups, returning one result per group.
     pub(super) fn delete_groups(&self, turn: &mut Turn<'_>, call: CallId, ids: &[ByteString]) {
         let distinct: BTreeSet<&ByteString> = ids.iter().collect();
         for id in distinct.into_iter().filter(|id| self.refuse_delete(id).is_none()) {
@@ -151,7 +151,7 @@ impl GroupShard {
         (!is_empty).then_some(GroupError::NonEmptyGroup)
     }
 
-    /// Topics are gone: so are their offsets, unless a topic of the same name is there again and has offsets already.
+    /// Deletes the offsets of deleted topics, except those already committed for a recreated topic of the same name.
     pub(super) fn delete_topics(&self, turn: &mut Turn<'_>, call: CallId, deleted: &[(ByteString, Uuid)]) {
         self.delete_shared_topics(turn, &deleted.iter().map(|(_, id)| *id).collect());
         let deleted: BTreeMap<&ByteString, Uuid> = deleted.iter().map(|(topic, id)| (topic, *id)).collect();

@@ -1,4 +1,4 @@
-//! Heartbeat, and what happens without.
+//! Classic group heartbeats and session expiry.
 
 use bytestring::ByteString;
 
@@ -8,7 +8,7 @@ use super::state::{Group, GroupState};
 use super::turn::Turn;
 
 impl Group {
-    /// A Heartbeat for this group. One that comes while members join says so to the member, and counts.
+    /// Handles Heartbeat. During the join phase it returns REBALANCE_IN_PROGRESS, but still renews the session.
     pub(super) fn heartbeat(&self, turn: &mut Turn<'_>, request: &HeartbeatRequest) -> Result<(), GroupError> {
         self.check_member(&request.member, request.instance.as_ref())?;
         if request.generation != self.generation {
@@ -28,7 +28,7 @@ impl Group {
         }
     }
 
-    /// The session of a member, or of an id that never joined, has run out.
+    /// Handles the session timeout of a member, or of a pending member that never joined.
     pub(super) fn on_session_timer(&mut self, turn: &mut Turn<'_>, id: &ByteString) {
         if self.pending_joins.remove(id) {
             self.go_on(turn);
@@ -38,12 +38,12 @@ impl Group {
         if member.is_kept_alive() {
             return;
         }
-        tracing::info!(group = %self.id, member = %id, "the session of a member has run out");
+        tracing::info!(group = %self.id, member = %id, "session timeout expired; removing member from group");
         self.drop_member(turn, id);
-        self.after_removal(turn, "the session of a member has run out");
+        self.after_removal(turn, "member session timed out");
     }
 
-    /// Members were removed: the others share what those had.
+    /// Starts or advances a rebalance to redistribute the partitions of removed members.
     pub(super) fn after_removal(&mut self, turn: &mut Turn<'_>, reason: &str) {
         match self.state {
             GroupState::CompletingRebalance | GroupState::Stable => self.prepare_rebalance(turn, reason),

@@ -12,7 +12,7 @@ use crate::coordinator::runtime::log::WriteError;
 use crate::coordinator::runtime::machine::CallId;
 
 impl Group {
-    /// A JoinGroup for this group.
+    /// Handles JoinGroup.
     pub(super) fn join(&mut self, turn: &mut Turn<'_>, call: CallId, request: &JoinRequest) {
         if !self.has_room(turn, &request.member) {
             self.drop_member(turn, &request.member);
@@ -23,7 +23,7 @@ impl Group {
         } else if request.member.is_empty() {
             self.join_new(turn, call, request);
         } else if self.pending_joins.contains(&request.member) {
-            // An id that was handed out belongs to a dynamic member.
+            // Pending member ids are issued only to dynamic members.
             if request.instance.is_some() {
                 turn.refuse_join(call, GroupError::UnknownMember, &request.member);
             } else {
@@ -36,7 +36,7 @@ impl Group {
         }
     }
 
-    /// Whether `group.max.size` admits the member. While members join again, those who come first stay.
+    /// Returns whether `group.max.size` admits the member. During a rebalance, the first members to rejoin are kept.
     fn has_room(&self, turn: &Turn<'_>, member: &ByteString) -> bool {
         let max = turn.rules.max_members;
         let known = self.member(member);
@@ -61,12 +61,13 @@ impl Group {
         } else if self.pending_joins.len() >= turn.rules.max_pending_members {
             turn.refuse_join(call, GroupError::GroupFull, &ByteString::new());
         } else {
-            // Who does not come back with the id it is given is a client that gave up, not a member to wait for.
+            // A client that does not rejoin with its id within the session timeout has given up, and must not block the
+            // rebalance.
             self.pending_joins.insert(id.clone());
             let session = GroupTimer::Session(self.id.clone(), id.clone());
             turn.set_timer(session, millis(request.session_timeout_ms));
-            // Once the group, if it is a new one, is in the log, and no later: whoever does not hear of it in time gets another id, and the
-            // group waits for all of them.
+            // Respond as soon as a new group's record is appended, without waiting for commit. A client that times out
+            // would be issued another id, and the group would wait for all of them.
             let refused = JoinRefused { error: GroupError::MemberIdRequired, member: id };
             turn.reply_appended(call, GroupResponse::Join(Err(refused)));
         }
@@ -85,7 +86,7 @@ impl Group {
         let session = GroupTimer::Session(self.id.clone(), member.id.clone());
         self.insert(member);
         turn.set_timer(session, turn.rules.new_member_timeout);
-        self.rebalance_or_go_on(turn, "a member joins");
+        self.rebalance_or_go_on(turn, "new member joined");
     }
 
     fn rejoin(&mut self, turn: &mut Turn<'_>, call: CallId, request: &JoinRequest) {
@@ -93,26 +94,26 @@ impl Group {
         let same = self.member(id).is_some_and(|member| member.offers(&request.protocols));
         let leads = self.is_leader(id);
         match self.state {
-            // It did not get the answer to its join.
+            // The member missed its JoinGroup response.
             GroupState::CompletingRebalance if same => {
                 let joined = self.joined(id, leads);
                 turn.reply_joined(call, joined);
             }
-            // A follower that changes nothing gets its assignment from the next SyncGroup. A leader has something
-            // new to assign, such as partitions that were added.
+            // An unchanged follower gets its assignment from the next SyncGroup. A rejoining leader triggers a
+            // rebalance, because it may have new partitions to assign.
             GroupState::Stable if same && !leads => {
                 let joined = self.joined(id, false);
                 turn.reply_joined(call, joined);
             }
             GroupState::PreparingRebalance | GroupState::CompletingRebalance | GroupState::Stable => {
                 self.wait_again(turn, call, id, request);
-                self.rebalance_or_go_on(turn, "a member joins again");
+                self.rebalance_or_go_on(turn, "member rejoined");
             }
             GroupState::Empty | GroupState::Dead => turn.refuse_join(call, GroupError::UnknownMember, id),
         }
     }
 
-    /// Lets a member's join wait, in place of one that may wait already: its client has given that up.
+    /// Parks the member's JoinGroup, failing any earlier pending one, which the client has abandoned.
     fn wait_again(&mut self, turn: &mut Turn<'_>, call: CallId, id: &ByteString, request: &JoinRequest) {
         let before = self.member(id).and_then(|member| member.joining);
         self.update(id, |member| {
@@ -124,8 +125,8 @@ impl Group {
         }
     }
 
-    /// A static member came back without its id: the new id takes the place of the old one, which is fenced. In a
-    /// stable group that changes nothing for the others, unless it changes the protocol (KIP-345).
+    /// Handles a static member that rejoins without its member id: the new id replaces the old one, which is fenced. A
+    /// stable group does not rebalance unless the selected protocol changes (KIP-345).
     fn replace(
         &mut self,
         turn: &mut Turn<'_>,
@@ -152,15 +153,15 @@ impl Group {
                 let skips_assignment = request.skips_assignment;
                 turn.out.written = Some(Written::Replaced { group, member, before, call, skips_assignment });
             }
-            // The leader may be assigning to the old id already.
+            // The group leader may already be assigning partitions to the old id.
             GroupState::Stable | GroupState::CompletingRebalance => {
-                self.prepare_rebalance(turn, "a static member joins");
+                self.prepare_rebalance(turn, "static member rejoined");
             }
             GroupState::PreparingRebalance | GroupState::Empty | GroupState::Dead => self.go_on(turn),
         }
     }
 
-    /// Ends what a static member's former self waits for.
+    /// Fails the pending calls of a replaced static member.
     fn fence(&mut self, turn: &mut Turn<'_>, old: &ByteString) {
         turn.forget_session(&self.id, old);
         let joining = self.member(old).and_then(|member| member.joining);
@@ -173,7 +174,7 @@ impl Group {
         }
     }
 
-    /// The record of a replacement is committed, or failed.
+    /// Handles the write result of a static member replacement.
     pub(super) fn on_replaced(
         &mut self,
         turn: &mut Turn<'_>,
@@ -184,7 +185,7 @@ impl Group {
     ) {
         let waits = self.member(new).is_some_and(|member| member.joining == Some(call));
         if !waits || self.state != GroupState::Stable {
-            // A rebalance that began meanwhile answers the call, or has done so.
+            // A rebalance started in the meantime and is responsible for the response.
             return;
         }
         self.update(new, |member| member.joining = None);
@@ -200,13 +201,14 @@ impl Group {
         if skips_assignment {
             joined.skip_assignment = leads;
         } else if leads {
-            // An old client that is told to lead would assign; as a follower it just asks for what it had.
+            // An old client would recompute the assignment if named leader. As a follower, it just syncs its previous
+            // one.
             joined.leader = before.leader.clone().unwrap_or_default();
         }
         turn.reply_joined(call, joined);
     }
 
-    /// Takes a replacement back that the log did not take.
+    /// Rolls back a replacement whose write failed.
     fn restore(&mut self, turn: &mut Turn<'_>, new: &ByteString, before: &Replaced) {
         turn.forget_session(&self.id, new);
         self.remove(new);

@@ -1,4 +1,4 @@
-//! LeaveGroup: by the members themselves, or by an administrator who names static ones by their instance.
+//! LeaveGroup, sent by members themselves or by an administrator removing static members by instance id.
 
 use super::error::GroupError;
 use super::request::LeavingMember;
@@ -6,7 +6,7 @@ use super::state::Group;
 use super::turn::Turn;
 
 impl Group {
-    /// A LeaveGroup for this group: one outcome per member.
+    /// Handles LeaveGroup, returning one result per member.
     pub(super) fn leave(&mut self, turn: &mut Turn<'_>, members: &[LeavingMember]) -> Vec<Option<GroupError>> {
         let outcomes: Vec<_> = members.iter().map(|leaving| self.leave_one(turn, leaving).err()).collect();
         if outcomes.iter().any(Option::is_none) {
@@ -26,7 +26,7 @@ impl Group {
             leaving.member.clone()
         };
         let reason = leaving.reason.as_deref().unwrap_or("not given");
-        tracing::info!(group = %self.id, member = %id, reason, "a member leaves");
+        tracing::info!(group = %self.id, member = %id, reason, "member left the group");
         self.drop_member(turn, &id);
         Ok(())
     }

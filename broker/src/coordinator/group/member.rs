@@ -7,7 +7,7 @@ use super::request::{DescribedMember, JoinRequest, JoinedMember, Protocol};
 pub(super) use crate::coordinator::own::{own, own_bytes};
 use crate::coordinator::runtime::machine::CallId;
 
-/// A member with all that is known about it, stored or not.
+/// A member's durable and in-memory state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Member {
     pub(super) id: ByteString,
@@ -19,16 +19,17 @@ pub(super) struct Member {
     /// In order of preference.
     pub(super) protocols: Vec<Protocol>,
     pub(super) assignment: Bytes,
-    /// The JoinGroup that waits for the others.
+    /// The pending JoinGroup call, waiting for the other members.
     pub(super) joining: Option<CallId>,
-    /// The SyncGroup that waits for the leader.
+    /// The pending SyncGroup call, waiting for the leader's assignment.
     pub(super) syncing: Option<CallId>,
-    /// Never part of a generation: it cannot send heartbeats, so waiting does not keep it alive.
+    /// Whether the member has yet to complete its first join. It cannot heartbeat, so a pending call does not keep it
+    /// alive.
     pub(super) is_new: bool,
 }
 
 impl Member {
-    /// A member on its first join. Its call is not attached yet.
+    /// Creates a member from its first JoinGroup. The caller attaches the pending call.
     pub(super) fn joining(id: &ByteString, request: &JoinRequest) -> Self {
         Self {
             id: own(id),
@@ -45,28 +46,28 @@ impl Member {
         }
     }
 
-    /// What the member said about itself under a protocol; empty if it does not support it.
+    /// Returns the member's metadata for a protocol, or empty bytes if it does not support it.
     pub(super) fn metadata(&self, protocol: Option<&ByteString>) -> Bytes {
         let offered = protocol.and_then(|name| self.protocols.iter().find(|offer| offer.name == *name));
         offered.map(|offer| offer.metadata.clone()).unwrap_or_default()
     }
 
-    /// Whether it joins with exactly the protocols it has.
+    /// Returns whether `protocols` equals the member's current protocols.
     pub(super) fn offers(&self, protocols: &[Protocol]) -> bool {
         self.protocols == protocols
     }
 
-    /// Whether a session timeout is to be ignored because the member waits for the group, not the group for it.
+    /// Returns whether to ignore a session timeout because the member is blocked on the group.
     pub(super) fn is_kept_alive(&self) -> bool {
         !self.is_new && (self.joining.is_some() || self.syncing.is_some())
     }
 
-    /// How the leader sees it.
+    /// Returns the member as listed in the group leader's JoinGroup response.
     pub(super) fn as_joined(&self, protocol: Option<&ByteString>) -> JoinedMember {
         JoinedMember { member: self.id.clone(), instance: self.instance.clone(), metadata: self.metadata(protocol) }
     }
 
-    /// How DescribeGroups shows it, with its metadata under `protocol` if that is given.
+    /// Returns the member as listed by DescribeGroups, with its metadata for `protocol` if given.
     pub(super) fn as_described(&self, protocol: Option<&ByteString>) -> DescribedMember {
         DescribedMember {
             member: self.id.clone(),
@@ -79,7 +80,7 @@ impl Member {
     }
 }
 
-/// Protocols that do not keep the frame alive that they were read from.
+/// Copies protocols so that they do not keep the request buffer alive.
 pub(super) fn own_protocols(protocols: &[Protocol]) -> Vec<Protocol> {
     protocols.iter().map(|offer| Protocol { name: own(&offer.name), metadata: own_bytes(&offer.metadata) }).collect()
 }

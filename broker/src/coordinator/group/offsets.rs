@@ -18,7 +18,7 @@ use super::turn::Turn;
 use super::unsettled::OffsetKey;
 use crate::coordinator::runtime::machine::{CallId, Position};
 
-/// An offset and where its record is in the log.
+/// A committed offset and the log offset of its record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Committed {
     pub(super) value: StoredOffset,
@@ -31,16 +31,16 @@ type IsUsed<'a> = Box<dyn Fn(&str) -> bool + 'a>;
 /// Offsets of one group, by topic and partition.
 pub(super) type TopicOffsets = BTreeMap<ByteString, BTreeMap<i32, Committed>>;
 
-/// Offsets of all groups of a shard. Durable state: changed by replay alone.
+/// The offsets of all groups in a shard. This is durable state, changed only by replay.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct OffsetStore {
     groups: BTreeMap<ByteString, TopicOffsets>,
-    /// By producer: what its open transaction would commit.
+    /// Pending transactional offsets, by producer id.
     open: BTreeMap<i64, BTreeMap<ByteString, TopicOffsets>>,
 }
 
 impl OffsetStore {
-    /// Offsets of a group, if it has any.
+    /// Returns a group's offsets, if it has any.
     pub(super) fn of(&self, group: &str) -> Option<&TopicOffsets> {
         self.groups.get(group)
     }
@@ -49,12 +49,12 @@ impl OffsetStore {
         self.groups.get(group)?.get(topic)?.get(&partition)
     }
 
-    /// The offset of a partition as it is, committed or about to be.
+    /// Returns a partition's latest offset, even if its record is still above the high watermark.
     pub(super) fn value(&self, (group, topic, partition): &OffsetKey) -> Option<&StoredOffset> {
         self.get(group, topic, *partition).map(|committed| &committed.value)
     }
 
-    /// What the open transaction of a producer would change.
+    /// Returns the keys written by a producer's open transaction.
     pub(super) fn open_of(&self, producer: i64) -> Vec<OffsetKey> {
         let groups = self.open.get(&producer).into_iter().flatten();
         let topics = groups.flat_map(|(group, topics)| topics.iter().map(move |(topic, of)| (group, topic, of)));
@@ -62,12 +62,12 @@ impl OffsetStore {
         keys.collect()
     }
 
-    /// Whether the offset, if there is one, can be of the topic with this id.
+    /// Returns whether the stored offset, if any, could belong to the topic with this id.
     pub(super) fn may_be_of(&self, group: &str, topic: &str, partition: i32, id: Uuid) -> bool {
         self.get(group, topic, partition).is_none_or(|offset| is_same_topic(offset.value.topic_id, id))
     }
 
-    /// Whether an open transaction would change the offset.
+    /// Returns whether an open transaction has a pending offset for the partition.
     pub(super) fn is_open(&self, group: &str, topic: &str, partition: i32) -> bool {
         let holds = |groups: &BTreeMap<ByteString, TopicOffsets>| {
             groups.get(group).and_then(|topics| topics.get(topic)).is_some_and(|parts| parts.contains_key(&partition))
@@ -75,12 +75,12 @@ impl OffsetStore {
         self.open.values().any(holds)
     }
 
-    /// Whether an open transaction has offsets of the group.
+    /// Returns whether an open transaction has pending offsets for the group.
     pub(super) fn has_open(&self, group: &str) -> bool {
         self.open.values().any(|groups| groups.contains_key(group))
     }
 
-    /// Every partition of the group that has an offset, or would have one if an open transaction were committed.
+    /// Returns every partition for which the group has a committed or pending transactional offset.
     pub(super) fn partitions_of(&self, group: &str) -> Vec<(ByteString, i32)> {
         let open = self.open.values().filter_map(|groups| groups.get(group));
         let all = self.groups.get(group).into_iter().chain(open);
@@ -93,12 +93,12 @@ impl OffsetStore {
         found
     }
 
-    /// Groups with offsets, of open transactions too.
+    /// Returns the groups with committed or pending transactional offsets.
     pub(super) fn groups(&self) -> impl Iterator<Item = &ByteString> {
         self.groups.keys().chain(self.open.values().flat_map(BTreeMap::keys))
     }
 
-    /// Takes the record of an offset.
+    /// Applies an offset record.
     pub(super) fn replay(
         &mut self,
         at: Position,
@@ -118,8 +118,8 @@ impl OffsetStore {
         groups.entry(group).or_default().entry(topic).or_default().insert(partition, committed);
     }
 
-    /// Ends a transaction; returns the groups that have offsets of it now. Of an offset that was committed outside
-    /// the transaction as well, the later record counts.
+    /// Applies a transaction marker and returns the groups whose offsets it committed. If an offset was also committed
+    /// outside the transaction, the later record wins.
     pub(super) fn replay_transaction_end(&mut self, producer: i64, committed: bool) -> Vec<ByteString> {
         let Some(groups) = self.open.remove(&producer).filter(|_| committed) else { return Vec::new() };
         let names = groups.keys().cloned().collect();
@@ -152,8 +152,9 @@ fn remove(groups: &mut BTreeMap<ByteString, TopicOffsets>, group: &str, topic: &
 }
 
 impl Group {
-    /// Whether a client may commit offsets: a member of the present generation, or anybody while there are none. With a transaction, anybody
-    /// who does not claim to be a member, and in a rebalance as well: the transaction fences whoever was replaced.
+    /// Validates an offset commit. Members of the current generation may commit, and so may non-members while the group
+    /// is empty. Transactional commits are also allowed from non-members and during a rebalance, because producer
+    /// fencing excludes zombies.
     fn check_commit(&self, request: &CommitRequest) -> Result<(), GroupError> {
         let outside = request.generation < 0 && request.member.is_empty() && request.instance.is_none();
         if request.generation < 0 && self.state == GroupState::Empty {
@@ -166,7 +167,7 @@ impl Group {
         if request.generation != self.generation {
             return Err(GroupError::IllegalGeneration);
         }
-        // The member cannot have worked in this generation yet.
+        // The member has no assignment in this generation yet, so it has nothing to commit.
         if self.state == GroupState::CompletingRebalance && request.transaction.is_none() {
             return Err(GroupError::RebalanceInProgress);
         }
@@ -176,7 +177,7 @@ impl Group {
     fn check_offset_delete(&self) -> Result<(), GroupError> {
         match self.state {
             GroupState::Empty | GroupState::Dead => Ok(()),
-            // Only of consumer groups is it known what they use.
+            // Subscriptions are known only for the consumer protocol type.
             _ if self.is_consumer_group() => Ok(()),
             _ => Err(GroupError::NonEmptyGroup),
         }
@@ -236,7 +237,7 @@ impl GroupShard {
         expire_ms: Option<i64>,
     ) -> Result<(), GroupError> {
         let metadata = offset.metadata.as_ref().map(own).unwrap_or_default();
-        // Kafka counts in Java's characters.
+        // Kafka measures the length in UTF-16 code units.
         let max = turn.rules.max_offset_metadata;
         if metadata.len() > max && metadata.encode_utf16().count() > max {
             return Err(GroupError::OffsetMetadataTooLarge);
@@ -255,14 +256,14 @@ impl GroupShard {
         Ok(())
     }
 
-    /// The offsets of a group. A group that does not exist has none, which is no error.
+    /// Returns a group's offsets. An unknown group has none, which is not an error.
     pub(super) fn fetch(&self, request: &FetchRequest) -> Result<Vec<FetchedTopic>, GroupError> {
         self.consumers.get(&request.group).map_or(Ok(()), |group| group.check_fetch(request))?;
         let Some(topics) = &request.topics else { return Ok(self.fetch_all(request)) };
         let fetch = |(topic, topic_id, partitions): &(ByteString, Uuid, Vec<i32>)| {
             let offsets = partitions.iter().map(|partition| {
                 let known = self.told(request, topic, *partition);
-                // A topic that was made anew under the same name has no offsets.
+                // A topic recreated under the same name does not inherit the old offsets.
                 let known = known.filter(|offset| is_same_topic(offset.topic_id, *topic_id));
                 self.fetch_offset(request, topic, *partition, known)
             });
@@ -290,7 +291,8 @@ impl GroupShard {
         topics
     }
 
-    /// The offset that is told: what is committed, or about to be when it has to be stable.
+    /// Returns the offset to report: the value as of the high watermark or, with `require_stable`, the latest one
+    /// written.
     fn told(&self, request: &FetchRequest, topic: &ByteString, partition: i32) -> Option<&StoredOffset> {
         let key = (request.group.clone(), topic.clone(), partition);
         let committed = if request.require_stable { None } else { self.unsettled.committed(&key) };
@@ -318,7 +320,7 @@ impl GroupShard {
         }
     }
 
-    /// Which topics a group consumes, if its offsets may be deleted.
+    /// Checks that the group allows offset deletion, and returns a predicate for the topics it subscribes to.
     fn offsets_in_use(&self, id: &ByteString) -> Result<IsUsed<'_>, GroupError> {
         if let Some(group) = self.consumers.get(id) {
             return Ok(Box::new(group.subscribes()));
@@ -354,7 +356,7 @@ impl GroupShard {
     }
 }
 
-/// Whether two topic ids can be the same topic's; all zeros is unknown.
+/// Returns whether two topic ids may refer to the same topic. The zero id means unknown.
 fn is_same_topic(one: Uuid, other: Uuid) -> bool {
     one == Uuid::ZERO || other == Uuid::ZERO || one == other
 }

@@ -1,4 +1,4 @@
-//! From one generation to the next: preparing, collecting joins, forming, waiting for the assignment.
+//! The classic rebalance: prepare, collect joins, form the new generation and wait for its assignment.
 
 use std::time::Duration;
 
@@ -13,13 +13,13 @@ use super::state::{Group, GroupState, JoinPhase};
 use super::turn::{Assignments, GroupTimer, Turn, Written};
 use crate::coordinator::runtime::log::WriteError;
 
-/// Pause before a record that the log refused is offered again.
+/// Delay before retrying a failed write of the group record.
 const STORE_AGAIN: Duration = Duration::from_secs(1);
-/// Shortest time between two looks whether a static member has come: its own rebalance timeout may be none at all.
+/// Minimum interval between checks for absent static members, whose rebalance timeout may be zero.
 const WAIT_AGAIN: Duration = Duration::from_secs(1);
 
 impl Group {
-    /// Starts a rebalance if the state allows one, else sees whether the one under way can go on.
+    /// Starts a rebalance, or tries to complete the join phase of the one in progress.
     pub(super) fn rebalance_or_go_on(&mut self, turn: &mut Turn<'_>, reason: &str) {
         if self.state == GroupState::PreparingRebalance {
             self.go_on(turn);
@@ -28,7 +28,7 @@ impl Group {
         }
     }
 
-    /// Ends the join phase if everybody is there. The initial one always lasts its time.
+    /// Completes the join phase if all members have joined. The initial rebalance delay always runs in full.
     pub(super) fn go_on(&mut self, turn: &mut Turn<'_>) {
         let may_end = self.state == GroupState::PreparingRebalance && self.join_phase == JoinPhase::Rejoin;
         if may_end && self.all_joined() {
@@ -36,9 +36,9 @@ impl Group {
         }
     }
 
-    /// Asks all members to join again. An empty group is given time to gather more members.
+    /// Starts a rebalance, requiring all members to rejoin. An empty group first waits for more members.
     pub(super) fn prepare_rebalance(&mut self, turn: &mut Turn<'_>, reason: &str) {
-        tracing::info!(group = %self.id, generation = self.generation, state = self.state.name(), reason, "rebalance");
+        tracing::info!(group = %self.id, generation = self.generation, state = self.state.name(), reason, "preparing to rebalance group");
         if self.state == GroupState::CompletingRebalance {
             self.withdraw_assignment(turn, GroupError::RebalanceInProgress);
         }
@@ -65,7 +65,7 @@ impl Group {
         turn.set_timer(GroupTimer::Join(self.id.clone()), delay);
     }
 
-    /// The join timer is due: the initial delay is prolonged while members keep coming and time remains.
+    /// Handles the join timer. The initial delay is extended while members keep arriving and time remains.
     pub(super) fn on_join_timer(&mut self, turn: &mut Turn<'_>) {
         if self.state != GroupState::PreparingRebalance {
             return;
@@ -79,7 +79,7 @@ impl Group {
         }
     }
 
-    /// Forms the next generation from those who joined. Static members are waited for beyond that (KIP-345).
+    /// Forms the next generation from the members that joined. Absent static members are retained (KIP-345).
     pub(super) fn complete_join(&mut self, turn: &mut Turn<'_>) {
         turn.cancel_timer(GroupTimer::Join(self.id.clone()));
         let absent = |member: &&Member| member.joining.is_none() && member.instance.is_none();
@@ -88,7 +88,7 @@ impl Group {
             self.drop_member(turn, id);
         }
         if !self.elect_leader() && self.member_count() > 0 {
-            // Static members only, none of which came: their sessions decide.
+            // Only static members remain and none has rejoined. Wait until one does or their sessions expire.
             self.join_phase = JoinPhase::Rejoin;
             turn.set_timer(GroupTimer::Join(self.id.clone()), self.rebalance_timeout().max(WAIT_AGAIN));
             return;
@@ -104,11 +104,11 @@ impl Group {
             self.enter(GroupState::CompletingRebalance, turn.now.wall_ms);
             self.announce_generation(turn);
         }
-        tracing::info!(group = %self.id, generation = self.generation, members = self.member_count(), "generation");
+        tracing::info!(group = %self.id, generation = self.generation, members = self.member_count(), "group formed a new generation");
     }
 
-    /// Stores a group without members. Until that is done the log still has the last generation that had some, who would
-    /// have to time out once more after a load.
+    /// Writes the record for an empty group. Until then the log holds the last non-empty generation, whose members
+    /// would have to time out again after a reload.
     pub(super) fn store_empty(&mut self, turn: &mut Turn<'_>) {
         if self.state == GroupState::Empty {
             self.unstored = false;
@@ -117,7 +117,7 @@ impl Group {
         }
     }
 
-    /// The record of an empty group is committed, or failed: then it is tried again. One that is late is in the log.
+    /// Handles the write result for an empty group, retrying on failure. A timed-out write is already in the log.
     pub(super) fn on_emptied(&mut self, turn: &mut Turn<'_>, result: Result<(), WriteError>) {
         if let Err(error) = result
             && error != WriteError::TimedOut
@@ -140,7 +140,7 @@ impl Group {
         turn.set_timer(GroupTimer::Sync(self.id.clone()), self.rebalance_timeout());
     }
 
-    /// Answers the join of a member that waits with the present generation.
+    /// Responds to a member's pending JoinGroup with the current generation.
     fn finish_join(&mut self, turn: &mut Turn<'_>, id: &ByteString) {
         let Some(call) = self.member(id).and_then(|member| member.joining) else { return };
         let joined = self.joined(id, self.is_leader(id));
@@ -148,7 +148,7 @@ impl Group {
         self.update(id, |member| member.joining = None);
     }
 
-    /// The present generation as a member is told it, with all members if `listing`.
+    /// Builds a member's JoinGroup result, with the member list if `include_members` is set.
     pub(super) fn joined(&self, member: &ByteString, listing: bool) -> Joined {
         let members = if listing {
             self.members().map(|one| one.as_joined(self.protocol.as_ref())).collect()
@@ -166,7 +166,7 @@ impl Group {
         }
     }
 
-    /// Gives every member its assignment: the group is stable.
+    /// Distributes the assignments and marks the group stable.
     pub(super) fn assign(&mut self, turn: &mut Turn<'_>, assignments: &Assignments) {
         let group = self.id.clone();
         let (protocol_type, protocol) = (self.protocol_type.clone(), self.protocol.clone());
@@ -177,7 +177,7 @@ impl Group {
                 let assignment = member.assignment.clone();
                 let synced = Synced { protocol_type: protocol_type.clone(), protocol: protocol.clone(), assignment };
                 turn.reply(call, GroupResponse::Sync(Ok(synced)));
-                // The session may have run out, without effect, while the answer was waited for.
+                // Restart the session timer, which may have fired and been ignored while the call was pending.
                 turn.keep_alive(&group, member);
             }
         }
@@ -185,7 +185,7 @@ impl Group {
         turn.counts.rebalances = turn.counts.rebalances.saturating_add(1);
     }
 
-    /// Nobody gets an assignment in this generation; those who wait for one are told why.
+    /// Clears this generation's assignments and fails pending SyncGroup calls with `error`.
     pub(super) fn withdraw_assignment(&mut self, turn: &mut Turn<'_>, error: GroupError) {
         let group = self.id.clone();
         for id in self.member_ids() {
@@ -198,7 +198,7 @@ impl Group {
         }
     }
 
-    /// Members of the generation that never asked for their assignment are removed.
+    /// Removes the members that did not send SyncGroup in time.
     pub(super) fn on_sync_timer(&mut self, turn: &mut Turn<'_>) {
         let waiting = matches!(self.state, GroupState::CompletingRebalance | GroupState::Stable);
         if !waiting || self.pending_syncs.is_empty() {
@@ -207,10 +207,10 @@ impl Group {
         for id in std::mem::take(&mut self.pending_syncs) {
             self.drop_member(turn, &id);
         }
-        self.prepare_rebalance(turn, "members did not ask for their assignment");
+        self.prepare_rebalance(turn, "members did not send SyncGroup within the rebalance timeout");
     }
 
-    /// Removes a member with its session; calls of it that wait are told that it is unknown.
+    /// Removes a member and its session timer. Its pending calls fail with UNKNOWN_MEMBER_ID.
     pub(super) fn drop_member(&mut self, turn: &mut Turn<'_>, id: &ByteString) {
         turn.forget_session(&self.id, id);
         let Some(member) = self.remove(id) else { return };

@@ -1,5 +1,6 @@
-//! Records of `__consumer_offsets`, in Kafka's formats: group metadata (key version 2) and committed offsets (key
-//! versions 0 and 1); those of consumer and share groups are in `consumer/records` and `share/records`. Kinds of streams groups are skipped.
+//! `__consumer_offsets` records in Kafka's formats: group metadata (key version 2) and committed offsets (key versions
+//! 0 and 1). Consumer and share group records are in `consumer/records` and `share/records`. Streams group records are
+//! skipped.
 
 use std::sync::Arc;
 
@@ -18,19 +19,19 @@ use super::share;
 use super::state::Group;
 use crate::coordinator::runtime::machine::{EncodedRecord, RecordError};
 
-/// Version of the key of an offset that is written.
+/// Key version written for offsets.
 const OFFSET_KEY: i16 = 1;
-/// Version of an offset's value; one with a time to expire at has to be [`EXPIRING_OFFSET_VALUE`].
+/// Value version written for offsets. An offset with an explicit expiry time requires [`EXPIRING_OFFSET_VALUE`].
 const OFFSET_VALUE: i16 = 4;
 const EXPIRING_OFFSET_VALUE: i16 = 1;
-/// Version of the key of a group.
+/// Key version of group metadata.
 const GROUP_KEY: i16 = 2;
-/// Keys from this version on are of share groups, and of protocols that came later.
+/// First key version used by share groups and later protocols.
 const FIRST_OF_SHARES: i16 = 10;
-/// Version of a group's value.
+/// Value version of group metadata.
 const GROUP_VALUE: i16 = 3;
 
-/// A member as the log has it.
+/// A member as stored in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct StoredMember {
     pub(crate) id: ByteString,
@@ -39,24 +40,24 @@ pub(crate) struct StoredMember {
     pub(crate) client_host: ByteString,
     pub(crate) rebalance_timeout_ms: i32,
     pub(crate) session_timeout_ms: i32,
-    /// What it said about itself under the group's protocol.
+    /// The member's metadata for the group's selected protocol.
     pub(crate) subscription: Bytes,
     pub(crate) assignment: Bytes,
 }
 
-/// A generation of a group as the log has it.
+/// A group generation as stored in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct StoredGroup {
     pub(crate) protocol_type: Option<ByteString>,
     pub(crate) generation: i32,
     pub(crate) protocol: Option<ByteString>,
     pub(crate) leader: Option<ByteString>,
-    /// When the group came into the state it was stored in, in wall time.
+    /// Wall-clock time at which the group entered the stored state.
     pub(crate) since_ms: Option<i64>,
     pub(crate) members: Vec<StoredMember>,
 }
 
-/// A committed offset as the log has it.
+/// A committed offset as stored in the log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct StoredOffset {
     pub(crate) offset: i64,
@@ -64,13 +65,13 @@ pub(crate) struct StoredOffset {
     pub(crate) leader_epoch: i32,
     pub(crate) metadata: ByteString,
     pub(crate) commit_ms: i64,
-    /// When it goes whatever the group does, if the client asked for that.
+    /// Expiry time requested by the client, if any. It overrides the group's retention.
     pub(crate) expire_ms: Option<i64>,
     /// All zeros if unknown.
     pub(crate) topic_id: Uuid,
 }
 
-/// A record of the group coordinator. No value is a tombstone.
+/// A group coordinator record. A `None` value is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum GroupRecord {
     Group { group: ByteString, value: Option<Arc<StoredGroup>> },
@@ -80,12 +81,12 @@ pub(crate) enum GroupRecord {
 }
 
 impl GroupRecord {
-    /// The record of a group's present generation.
+    /// Builds the record for a group's current generation.
     pub(super) fn group(group: &Group, assignment: impl Fn(&Member) -> Bytes) -> Self {
         Self::Group { group: group.id.clone(), value: Some(Arc::new(group.to_stored(assignment))) }
     }
 
-    /// The record of a group that nobody has joined yet.
+    /// Builds the record for a newly created, empty group.
     pub(super) fn new_group(group: &Group) -> Self {
         let value = StoredGroup {
             protocol_type: None,
@@ -98,17 +99,17 @@ impl GroupRecord {
         Self::Group { group: group.id.clone(), value: Some(Arc::new(value)) }
     }
 
-    /// The end of a group.
+    /// Builds a group tombstone.
     pub(super) fn no_group(group: &ByteString) -> Self {
         Self::Group { group: group.clone(), value: None }
     }
 
-    /// The end of an offset.
+    /// Builds an offset tombstone.
     pub(super) fn no_offset(group: &ByteString, topic: &ByteString, partition: i32) -> Self {
         Self::Offset { group: group.clone(), topic: topic.clone(), partition, value: None }
     }
 
-    /// The log's form.
+    /// Encodes the record for the log.
     pub(super) fn encode(&self) -> Result<EncodedRecord, RecordError> {
         match self {
             Self::Group { group, value } => {
@@ -128,7 +129,7 @@ impl GroupRecord {
         }
     }
 
-    /// The typed form of a record of the log, copied out of it; `None` for a kind that is not known.
+    /// Decodes a log record into owned data. Returns `None` for unknown record types.
     pub(super) fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Self>, RecordError> {
         let (version, body) = split_version(key.clone()).map_err(unreadable("key"))?;
         match version {
@@ -206,7 +207,7 @@ fn read_group(bytes: &Bytes) -> Result<StoredGroup, RecordError> {
         instance: member.group_instance_id.as_ref().map(own),
         client_id: own(&member.client_id),
         client_host: own(&member.client_host),
-        // The oldest version has one timeout for both.
+        // Version 0 uses the session timeout as the rebalance timeout.
         rebalance_timeout_ms: match member.rebalance_timeout {
             -1 => member.session_timeout,
             timeout => timeout,
@@ -233,7 +234,7 @@ pub(super) fn unreadable(what: &'static str) -> impl Fn(DecodeError) -> RecordEr
     move |error| RecordError { what, why: error.to_string() }
 }
 
-/// The key of a part of a consumer or share group, or, with a member, of a part of that. `version` says which.
+/// Encodes the key of a consumer or share group record, per group or per member. `version` selects the record type.
 pub(super) fn part_key(group: &ByteString, member: Option<&ByteString>, version: i16) -> Result<Bytes, RecordError> {
     let group_id = group.clone();
     match member.cloned() {
@@ -242,13 +243,13 @@ pub(super) fn part_key(group: &ByteString, member: Option<&ByteString>, version:
     }
 }
 
-/// The group that such a key names.
+/// Decodes a per-group key into the group id.
 pub(super) fn read_part_key(key: Bytes, version: i16) -> Result<ByteString, RecordError> {
     let key = GroupPartKey::from_bytes(key, version).map_err(unreadable("group part key"))?;
     Ok(own(&key.group_id))
 }
 
-/// The group and the member.
+/// Decodes a per-member key into the group id and member id.
 pub(super) fn read_member_key(key: Bytes, version: i16) -> Result<(ByteString, ByteString), RecordError> {
     let key = GroupMemberKey::from_bytes(key, version).map_err(unreadable("group member key"))?;
     Ok((own(&key.group_id), own(&key.member_id)))

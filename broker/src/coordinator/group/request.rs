@@ -1,4 +1,4 @@
-//! What clients ask of groups and what they are told: one current type per API, whatever its version on the wire.
+//! Group coordinator requests and responses, with one version-independent type per API.
 
 use std::sync::Arc;
 
@@ -14,12 +14,12 @@ use super::state::GroupState;
 use crate::config::group::MemberTimes;
 use crate::partition::TxnWriter;
 
-/// An embedded protocol a member can use, in its order of preference.
+/// An embedded protocol that a member supports. Members list them in order of preference.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Protocol {
-    /// Name, for consumers that of the assignor.
+    /// The protocol name. For consumers, the assignor name.
     pub(crate) name: ByteString,
-    /// What the leader of the group is told about the member, for consumers its subscription.
+    /// Opaque metadata for the group leader. For consumers, the subscription.
     pub(crate) metadata: Bytes,
 }
 
@@ -37,17 +37,17 @@ pub(crate) struct JoinRequest {
     pub(crate) rebalance_timeout_ms: i32,
     pub(crate) protocol_type: ByteString,
     pub(crate) protocols: Vec<Protocol>,
-    /// What the member is called if it has no id yet.
+    /// The id to assign if the member has none.
     pub(crate) new_member: ByteString,
-    /// A member without an id has to join a second time with the id it is given (KIP-394).
+    /// Whether a new member must rejoin with its assigned id (KIP-394).
     pub(crate) two_steps: bool,
-    /// The client understands "you are the leader, but need not assign" (KIP-814).
+    /// Whether the client supports `skip_assignment` (KIP-814).
     pub(crate) skips_assignment: bool,
-    /// The topics that there are.
+    /// The current metadata image.
     pub(crate) image: Arc<MetadataImage>,
 }
 
-/// A member as its leader sees it.
+/// A member as listed in the group leader's JoinGroup response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct JoinedMember {
     pub(crate) member: ByteString,
@@ -55,7 +55,7 @@ pub(crate) struct JoinedMember {
     pub(crate) metadata: Bytes,
 }
 
-/// The member is part of a generation.
+/// A successful JoinGroup result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Joined {
     pub(crate) member: ByteString,
@@ -64,15 +64,15 @@ pub(crate) struct Joined {
     pub(crate) protocol: Option<ByteString>,
     pub(crate) leader: ByteString,
     pub(crate) skip_assignment: bool,
-    /// All members if this one leads and has to assign, else none.
+    /// The full member list for the group leader; empty for other members.
     pub(crate) members: Vec<JoinedMember>,
 }
 
-/// The member did not get in.
+/// A failed JoinGroup result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct JoinRefused {
     pub(crate) error: GroupError,
-    /// The id that the answer carries: with [`GroupError::MemberIdRequired`] the one to join with.
+    /// The member id for the response. With [`GroupError::MemberIdRequired`], the id to rejoin with.
     pub(crate) member: ByteString,
 }
 
@@ -83,13 +83,13 @@ pub(crate) struct SyncRequest {
     pub(crate) member: ByteString,
     pub(crate) instance: Option<ByteString>,
     pub(crate) generation: i32,
-    /// What the member believes the group uses; not checked when absent.
+    /// The protocol type the member expects; not checked if absent.
     pub(crate) protocol_type: Option<ByteString>,
-    /// As `protocol_type`.
+    /// The protocol name the member expects; not checked if absent.
     pub(crate) protocol: Option<ByteString>,
-    /// What the leader decided, by member.
+    /// The group leader's assignment for each member.
     pub(crate) assignments: Vec<(ByteString, Bytes)>,
-    /// The topics that there are.
+    /// The current metadata image.
     pub(crate) image: Arc<MetadataImage>,
 }
 
@@ -108,16 +108,16 @@ pub(crate) struct HeartbeatRequest {
     pub(crate) member: ByteString,
     pub(crate) instance: Option<ByteString>,
     pub(crate) generation: i32,
-    /// The topics that there are.
+    /// The current metadata image.
     pub(crate) image: Arc<MetadataImage>,
 }
 
-/// One member of a LeaveGroup. Without a member id the instance id names it.
+/// One member in a LeaveGroup request. If the member id is empty, the instance id identifies it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LeavingMember {
     pub(crate) member: ByteString,
     pub(crate) instance: Option<ByteString>,
-    /// Why, for the log.
+    /// The reason for leaving, used only for logging.
     pub(crate) reason: Option<ByteString>,
 }
 
@@ -149,11 +149,11 @@ pub(crate) struct CommitRequest {
     pub(crate) instance: Option<ByteString>,
     /// -1 for a client outside the group's membership.
     pub(crate) generation: i32,
-    /// Kept this long instead of the configured time, in milliseconds.
+    /// Overrides the configured offset retention, in milliseconds.
     pub(crate) retention_ms: Option<i64>,
-    /// A group that does not exist is called so; older clients are told that their generation is old (version 9).
+    /// Whether the client supports GROUP_ID_NOT_FOUND (version 9). Older clients get ILLEGAL_GENERATION.
     pub(crate) knows_group_not_found: bool,
-    /// Whose transaction the offsets are part of: they count once it is committed.
+    /// The transactional producer, if any. Its offsets take effect when the transaction commits.
     pub(crate) transaction: Option<TxnWriter>,
     pub(crate) topics: Vec<TopicToCommit>,
 }
@@ -167,13 +167,13 @@ pub(crate) struct FetchRequest {
     pub(crate) group: ByteString,
     /// Topics and partitions; `None` for all that have an offset. The id is all zeros if unknown.
     pub(crate) topics: Option<Vec<(ByteString, Uuid, Vec<i32>)>>,
-    /// An offset that an open transaction wrote is an error, not the older one.
+    /// Return an error, instead of the previous offset, while a transactional offset is pending.
     pub(crate) require_stable: bool,
-    /// Member and epoch of who asks, if it says so.
+    /// The requester's member id and epoch, if provided.
     pub(crate) member: Option<(ByteString, i32)>,
 }
 
-/// A committed offset, or why there is none: `offset` is -1 then.
+/// A committed offset. `offset` is -1 if there is none or on error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FetchedOffset {
     pub(crate) partition: i32,
@@ -198,7 +198,7 @@ pub(crate) struct DescribedMember {
     pub(crate) instance: Option<ByteString>,
     pub(crate) client_id: ByteString,
     pub(crate) client_host: ByteString,
-    /// Known in state Stable only.
+    /// Set only in the Stable state.
     pub(crate) metadata: Bytes,
     pub(crate) assignment: Bytes,
 }
@@ -208,7 +208,7 @@ pub(crate) struct DescribedMember {
 pub(crate) struct DescribedGroup {
     pub(crate) state: GroupState,
     pub(crate) protocol_type: ByteString,
-    /// Known in state Stable only.
+    /// Set only in the Stable state.
     pub(crate) protocol: ByteString,
     pub(crate) members: Vec<DescribedMember>,
 }
@@ -249,7 +249,7 @@ impl std::fmt::Debug for TopicFilter {
     }
 }
 
-/// ConsumerGroupHeartbeat of a member that stays. What is absent is as it was.
+/// ConsumerGroupHeartbeat from a joining or existing member. Absent fields are unchanged.
 #[derive(Debug, Clone)]
 pub(crate) struct ConsumerHeartbeat {
     pub(crate) group: ByteString,
@@ -262,38 +262,38 @@ pub(crate) struct ConsumerHeartbeat {
     pub(crate) client_host: ByteString,
     pub(crate) rebalance_timeout_ms: Option<i32>,
     pub(crate) topics: Option<Vec<ByteString>>,
-    /// Checked; empty for none any more.
+    /// An already validated regex. An empty one clears the regex subscription.
     pub(crate) pattern: Option<ByteString>,
     /// The topics that the member may describe. Its regular expression matches no others.
     pub(crate) describable: TopicFilter,
-    /// One that there is.
+    /// The name of a supported assignor.
     pub(crate) assignor: Option<ByteString>,
-    /// It is in fact a JoinGroup.
+    /// Set if this heartbeat was translated from a JoinGroup.
     pub(crate) classic: Option<Classic>,
-    /// What the member holds.
+    /// The partitions the member reports owning.
     pub(crate) held: Option<Partitions>,
-    /// What the group is configured with.
+    /// The group's session timeout and heartbeat interval.
     pub(crate) times: MemberTimes,
-    /// The topics that there are.
+    /// The current metadata image.
     pub(crate) image: Arc<MetadataImage>,
 }
 
-/// ConsumerGroupHeartbeat of a member that leaves.
+/// ConsumerGroupHeartbeat from a leaving member.
 #[derive(Debug, Clone)]
 pub(crate) struct ConsumerLeave {
     pub(crate) group: ByteString,
     pub(crate) member: ByteString,
     pub(crate) instance: Option<ByteString>,
-    /// It is a static member, and will be back.
+    /// Whether this is a static member leaving temporarily.
     pub(crate) returns: bool,
 }
 
-/// What a member of a consumer group is told.
+/// The result of a consumer or share group heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Heard {
     pub(crate) epoch: i32,
     pub(crate) interval_ms: i32,
-    /// What it may use from now on, if that is news.
+    /// The member's assignment, if it needs to be sent.
     pub(crate) assignment: Option<Partitions>,
 }
 
@@ -316,7 +316,7 @@ pub(crate) struct DescribedConsumers {
     pub(crate) members: Vec<DescribedConsumer>,
 }
 
-/// Which groups ListGroups is to show. An empty list lets all pass; names are compared without case.
+/// The ListGroups filter. An empty list matches everything, and names are case-insensitive.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct ListFilter {
     pub(crate) states: Vec<ByteString>,
@@ -339,7 +339,7 @@ pub(crate) enum GroupRequest {
     },
     Commit(CommitRequest),
     Fetch(FetchRequest),
-    /// OffsetDelete: topics and partitions.
+    /// Handles OffsetDelete for the given partitions.
     DeleteOffsets {
         group: ByteString,
         topics: Vec<(ByteString, Vec<i32>)>,
@@ -348,17 +348,17 @@ pub(crate) enum GroupRequest {
     DeleteGroups(Vec<ByteString>),
     Describe(ByteString),
     List(ListFilter),
-    /// Topics were deleted, by name and id: their offsets go too.
+    /// Deletes the offsets of these deleted topics, given by name and id.
     TopicsDeleted(Vec<(ByteString, Uuid)>),
 }
 
-/// The answer to a [`GroupRequest`] of the same name.
+/// The response to the [`GroupRequest`] variant of the same name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum GroupResponse {
     Join(Result<Joined, JoinRefused>),
     Sync(Result<Synced, GroupError>),
     Heartbeat(Result<(), GroupError>),
-    /// Also to [`GroupRequest::ConsumerLeave`].
+    /// Also the response to [`GroupRequest::ConsumerLeave`].
     ConsumerHeartbeat(Result<Heard, GroupError>),
     DescribeConsumers(Result<DescribedConsumers, GroupError>),
     Share(ShareGroupAnswer),

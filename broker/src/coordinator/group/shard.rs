@@ -1,4 +1,4 @@
-//! The state machine of one partition of `__consumer_offsets`: groups, their offsets, and who answers what.
+//! The state machine for one `__consumer_offsets` partition: its groups, their offsets and request dispatch.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::coordinator::runtime::log::WriteError;
 use crate::coordinator::runtime::machine::{CallId, Effects, EncodedRecord, Now, Position, RecordError, StateMachine};
 use crate::metrics::coordinator::GroupMetrics;
 
-/// What the log alone decides: classic groups, consumer groups, share groups, offsets.
+/// The state determined solely by the log: classic groups, consumer groups, share groups and offsets.
 pub(super) type Durable = (
     BTreeMap<ByteString, Option<Arc<StoredGroup>>>,
     BTreeMap<ByteString, ConsumerGroup>,
@@ -28,25 +28,25 @@ pub(super) type Durable = (
     OffsetStore,
 );
 
-/// Groups of one partition. Durable state: the offsets, which groups exist, and each one's `stored` record. The rest
-/// of a group is volatile; a load builds it from what is stored.
+/// The groups of one partition. The offsets, the set of groups and each group's `stored` record are durable. Other
+/// classic group state is volatile and is rebuilt from `stored` on load.
 pub(crate) struct GroupShard {
     pub(super) rules: Arc<GroupRules>,
     metrics: Arc<GroupMetrics>,
-    /// Classic groups. An id is in here, among [`Self::consumers`] or among [`Self::shares`].
+    /// Classic groups. A group id appears in only one of this map, [`Self::consumers`] and [`Self::shares`].
     pub(super) groups: BTreeMap<ByteString, Group>,
     pub(super) consumers: BTreeMap<ByteString, ConsumerGroup>,
     pub(super) shares: BTreeMap<ByteString, ShareGroup>,
     pub(super) offsets: OffsetStore,
     pub(super) unsettled: Unsettled,
-    /// The newest metadata that a member of a consumer group brought along.
+    /// The newest metadata image attached to any request so far.
     pub(super) metadata: Arc<MetadataImage>,
-    /// The last group that the round of expiry looked at.
+    /// The last group examined by the current expiry scan.
     pub(super) expiry_cursor: Option<ByteString>,
 }
 
 impl GroupShard {
-    /// An empty shard.
+    /// Creates an empty shard.
     pub(crate) fn new(rules: Arc<GroupRules>, metrics: Arc<GroupMetrics>) -> Self {
         Self {
             rules,
@@ -61,12 +61,12 @@ impl GroupShard {
         }
     }
 
-    /// Whether there are as many groups of all kinds as there may be.
+    /// Returns whether the shard has reached its limit on groups of all types.
     pub(super) fn is_full(&self) -> bool {
         self.groups.len() + self.consumers.len() + self.shares.len() >= self.rules.max_groups
     }
 
-    /// Runs a rule and collects its effects.
+    /// Runs an event handler and collects its effects.
     fn turn(&mut self, now: Now, rule: impl FnOnce(&mut Self, &mut Turn<'_>)) -> Effects<Self> {
         let rules = self.rules.clone();
         let mut turn = Turn::new(&rules, now);
@@ -78,7 +78,7 @@ impl GroupShard {
         turn.out
     }
 
-    /// Takes in which topics there are. Requests may overtake each other on their way here.
+    /// Adopts `image` if it is newer than the current one. Requests can arrive out of order.
     pub(super) fn learn(&mut self, image: &Arc<MetadataImage>) {
         if image.changed_index > self.metadata.changed_index {
             self.metadata = image.clone();
@@ -96,7 +96,7 @@ impl GroupShard {
             self.join_consumers(turn, call, request);
             return;
         }
-        // A member has its id from a group; that is gone.
+        // The member id was issued by a group that no longer exists.
         if !request.member.is_empty() {
             turn.refuse_join(call, GroupError::UnknownMember, &request.member);
             return;
@@ -114,16 +114,16 @@ impl GroupShard {
         }
         let mut group = Group::new(&request.group, Some(turn.now.wall_ms));
         group.join(turn, call, request);
-        // Also when its first member is refused, as in Kafka: the group is there, empty, until it expires.
+        // As in Kafka, the group is created even if its first member is rejected, and stays empty until it expires.
         turn.write(GroupRecord::new_group(&group));
         turn.out.written = Some(Written::Created { group: group.id.clone(), call });
         self.groups.insert(group.id.clone(), group);
     }
 
-    /// A new group did not get into the log: it never was.
+    /// Handles the write result for a new group, discarding the group on failure.
     fn on_created(&mut self, turn: &mut Turn<'_>, id: &ByteString, call: CallId, result: Result<(), WriteError>) {
         match result {
-            // Late is not lost: the log has the group.
+            // A timed-out write is already in the log, so keep the group.
             Ok(()) | Err(WriteError::TimedOut) => {}
             Err(error) => {
                 turn.refuse_join(call, error.into(), &ByteString::new());
@@ -170,7 +170,7 @@ impl GroupShard {
         turn.reply_committed(call, GroupResponse::Leave(Ok(outcomes)));
     }
 
-    /// What the log alone decides, to compare with the replay of the log.
+    /// Returns only the durable state, for comparison with a replay of the log.
     pub(super) fn durable(&self) -> Durable {
         let groups = self.groups.iter().map(|(id, group)| (id.clone(), group.stored.clone())).collect();
         let consumers = self.consumers.iter().map(|(id, group)| (id.clone(), group.durable())).collect();
@@ -183,7 +183,7 @@ impl GroupShard {
         if let Some(group) = self.consumers.get_mut(&id) {
             group.replay(change);
         } else if !change.removes() {
-            // What was there had offsets and nothing else.
+            // Any classic group with this id was a simple group that held only offsets.
             self.groups.remove(&id);
             self.consumers.entry(id.clone()).or_default().replay(change);
         }
@@ -231,12 +231,13 @@ impl StateMachine for GroupShard {
             GroupRequest::Commit(request) => shard.commit(turn, call, &request),
             GroupRequest::Fetch(request) => {
                 let topics = GroupResponse::Fetch(shard.fetch(&request));
-                // Whoever asks for stable offsets is told what is about to be committed, once it is.
+                // A stable fetch reads the latest writes, so its response waits until they are committed.
                 if request.require_stable { turn.reply_committed(call, topics) } else { turn.reply(call, topics) }
             }
             GroupRequest::DeleteOffsets { group, topics } => shard.delete_offsets(turn, call, &group, &topics),
             GroupRequest::DeleteGroups(groups) => shard.delete_groups(turn, call, &groups),
-            // What these two tell is how it is now. Where replicas are slow people look at them most.
+            // Describe and List return the current state without waiting for commit, because operators need them most
+            // when replication is slow.
             GroupRequest::Describe(group) => turn.reply(call, GroupResponse::Describe(shard.describe(&group))),
             GroupRequest::List(filter) => turn.reply(call, GroupResponse::List(shard.list(&filter))),
             GroupRequest::TopicsDeleted(topics) => shard.delete_topics(turn, call, &topics),
@@ -307,7 +308,7 @@ impl StateMachine for GroupShard {
                     turn.keep_alive(&group.id, member);
                 }
                 if group.member_count() > turn.rules.max_members {
-                    group.prepare_rebalance(turn, "the group is larger than is allowed now");
+                    group.prepare_rebalance(turn, "group exceeds group.max.size");
                 }
             }
             shard.consumers.iter().for_each(|(id, group)| group.watch_all(turn, id));
@@ -325,7 +326,7 @@ impl StateMachine for GroupShard {
                 self.groups.entry(group).or_insert_with_key(|id| Group::new(id, None)).stored = value;
             }
             GroupRecord::Offset { group, topic, partition, value } => {
-                // Offsets of a group without a record are those of a simple group.
+                // Offsets with no group record belong to a simple group.
                 if value.is_some() && !self.has_group(&group) {
                     self.groups.insert(group.clone(), Group::new(&group, None));
                 }

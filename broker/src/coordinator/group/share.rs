@@ -1,9 +1,10 @@
-//! Share groups (KIP-932): members say in heartbeats what they subscribe to, and are told which partitions to fetch from. Several may have the same: who
-//! gets which record is decided by the leader of the partition (`crate::share`).
+//! Share groups (KIP-932): members report their subscriptions in heartbeats and are assigned partitions to fetch from.
+//! Several members may share a partition; its leader decides which member gets each record (`crate::share`).
 //!
-//! Before anybody is told of a partition, the share coordinator has to have *begun* with it. The group says what is missing (`partitions`), whoever
-//! asked has that done, and says so. As nobody has to give up a partition before another gets it, each member is in the group's epoch as soon as it is
-//! heard of, and what it is assigned follows from the members and the partitions alone (`assignor`).
+//! The share coordinator must *initialize* a partition before it is assigned. The group reports uninitialized
+//! partitions (`partitions`), and the API handler initializes them and notifies the group. There is no revocation, so a
+//! member moves to the group epoch on its next heartbeat, and the assignment depends only on the members and partitions
+//! (`assignor`).
 
 mod assignor;
 mod heartbeat;
@@ -20,10 +21,10 @@ use goatq_protocol::Uuid;
 use super::consumer::Partitions;
 pub(crate) use records::Change;
 
-/// How partitions are assigned, as Kafka calls it.
+/// Kafka's name for the share group assignor.
 pub(crate) const ASSIGNOR: &str = "simple";
 
-/// What a member says about itself.
+/// A member's metadata and subscription.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Sharer {
     pub(crate) rack: Option<ByteString>,
@@ -32,41 +33,41 @@ pub(crate) struct Sharer {
     pub(crate) topics: BTreeSet<ByteString>,
 }
 
-/// What a member fetches from.
+/// A member's current assignment.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Share {
-    /// The epoch that its requests have to name.
+    /// The member epoch that its requests must carry.
     pub(crate) epoch: i32,
-    /// The one before: the answer that told the new one may have been lost.
+    /// The previous epoch, kept because the response carrying the new one may have been lost.
     pub(crate) previous_epoch: i32,
     pub(crate) partitions: Partitions,
 }
 
-/// What the share coordinator knows of a group, with the names of topics.
+/// Tracks which of the group's partitions have state on the share coordinator, with their topic names.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct States {
-    /// Partitions that it has begun with.
+    /// Initialized partitions.
     pub(crate) begun: BTreeMap<Uuid, (ByteString, BTreeSet<i32>)>,
-    /// Topics that it was asked to forget, and may not have.
+    /// Topics whose state deletion was requested but not yet confirmed.
     pub(crate) forgetting: BTreeMap<Uuid, ByteString>,
 }
 
-/// A share group. All of it but `looked` is durable: it changes by [`ShareGroup::replay`] alone.
+/// A share group. Everything except `last_refresh` is durable and changes only through [`ShareGroup::replay`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct ShareGroup {
-    /// Grows with every change that calls for another assignment.
+    /// The group epoch, bumped by every change that requires a new assignment.
     epoch: i32,
-    /// Of the partitions that were to be assigned at that epoch.
+    /// Hash of the assignable partitions at that epoch.
     partitions_hash: i64,
     members: BTreeMap<ByteString, Arc<Sharer>>,
     shares: BTreeMap<ByteString, Share>,
     states: States,
-    /// The metadata and the group's epoch at which nothing was to be done. Not durable.
+    /// The metadata index and group epoch at which the group was last up to date. Not durable.
     looked: Option<(i64, i32)>,
 }
 
 impl ShareGroup {
-    /// Takes a record of the log in.
+    /// Applies a log record.
     pub(super) fn replay(&mut self, change: Change) {
         match change {
             Change::Epoch(value) => (self.epoch, self.partitions_hash) = value.unwrap_or_default(),
@@ -81,7 +82,7 @@ impl ShareGroup {
         }
     }
 
-    /// What the log alone decides, to compare with the replay of the log.
+    /// Returns only the durable state, for comparison with a replay of the log.
     pub(super) fn durable(&self) -> Self {
         Self { looked: None, ..self.clone() }
     }
@@ -94,12 +95,12 @@ impl ShareGroup {
         self.members.len()
     }
 
-    /// Kafka's name for where the group is in its life.
+    /// Returns Kafka's name for the group's state.
     pub(super) fn state(&self) -> &'static str {
         if self.is_empty() { "Empty" } else { "Stable" }
     }
 
-    /// Records without which there is no such group. Its members are gone.
+    /// Returns the tombstones that delete the group, which must be empty.
     pub(super) fn end(&self) -> Vec<Change> {
         let ids: BTreeSet<&ByteString> = self.members.keys().chain(self.shares.keys()).collect();
         let parts = ids.into_iter().flat_map(without);
@@ -107,7 +108,7 @@ impl ShareGroup {
     }
 }
 
-/// Records without which a member is none.
+/// Returns the tombstones that delete a member.
 fn without(id: &ByteString) -> [Change; 2] {
     [Change::Share(id.clone(), None), Change::Member(id.clone(), None)]
 }

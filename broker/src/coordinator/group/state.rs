@@ -1,4 +1,4 @@
-//! One classic group: its data and the invariants between its parts. What moves it is in the other files.
+//! A classic group's data and invariants. The state transitions are in the sibling modules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,26 +13,26 @@ use super::member::{Member, own, own_protocols};
 use super::records::StoredGroup;
 use super::request::Protocol;
 
-/// The protocol type of consumers; only its metadata is understood here.
+/// The consumer protocol type, the only one whose metadata the coordinator parses.
 const CONSUMER: &str = "consumer";
 
-/// Where a group is in its life.
+/// The state of a classic group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum GroupState {
     /// No members; it may have offsets.
     Empty,
-    /// Members join, or join again.
+    /// Waiting for members to join or rejoin.
     PreparingRebalance,
-    /// A generation has formed and waits for its leader's assignment.
+    /// A generation has formed and is waiting for the leader's assignment.
     CompletingRebalance,
-    /// Every member can have its assignment.
+    /// Assignments are available to all members.
     Stable,
-    /// There is no such group. Only ever shown, never stored.
+    /// The group does not exist. Reported to clients, but never stored.
     Dead,
 }
 
 impl GroupState {
-    /// Kafka's name.
+    /// Returns Kafka's name for the state.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -44,55 +44,56 @@ impl GroupState {
     }
 }
 
-/// What the join timer of a group is for.
+/// The purpose of the group's join timer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum JoinPhase {
-    /// The first members of an empty group wait for more; this may be prolonged by `remaining`.
+    /// The initial rebalance delay of a previously empty group, extendable by up to `remaining`.
     Initial { delay: Duration, remaining: Duration },
-    /// Members of the last generation are given time to join again.
+    /// Waiting for the previous generation's members to rejoin.
     Rejoin,
 }
 
-/// A classic group. The live fields are what members see; `stored` is what the log says.
+/// A classic group. Members see the live fields; `stored` mirrors the log.
 #[derive(Debug, Clone)]
 pub(super) struct Group {
     pub(super) id: ByteString,
     pub(super) state: GroupState,
-    /// When `state` was entered, in wall time; unknown for groups made by a commit or stored by an old version.
+    /// Wall-clock time at which `state` was entered. Unknown for groups created by an offset commit or stored in an old
+    /// record version.
     pub(super) since_ms: Option<i64>,
     /// Set in [`GroupState::PreparingRebalance`] after [`GroupState::Empty`].
     pub(super) join_phase: JoinPhase,
-    /// A member joined since the initial delay was last prolonged.
+    /// Whether a member has joined since the initial delay was last extended.
     pub(super) prolong: bool,
     pub(super) generation: i32,
-    /// Absent until the first member joins: a group that only commits is a "simple" one.
+    /// `None` until the first member joins. A group used only for offset commits is a "simple" group.
     pub(super) protocol_type: Option<ByteString>,
     pub(super) protocol: Option<ByteString>,
     /// Present exactly when there are members.
     pub(super) leader: Option<ByteString>,
     members: BTreeMap<ByteString, Member>,
-    /// Member by instance id.
+    /// Maps static instance ids to member ids.
     statics: BTreeMap<ByteString, ByteString>,
-    /// Ids that were handed out and did not join with yet.
+    /// Member ids that have been issued but not yet used to join.
     pub(super) pending_joins: BTreeSet<ByteString>,
-    /// Members of the generation that did not ask for their assignment yet.
+    /// Members of this generation that have not sent SyncGroup yet.
     pub(super) pending_syncs: BTreeSet<ByteString>,
     /// The generation whose assignment was last written.
     pub(super) assigned: Option<i32>,
-    /// What the members of a consumer group consume, if that could be read.
+    /// The members' subscribed topics, if their metadata could be parsed.
     pub(super) topics: Option<BTreeSet<ByteString>>,
-    /// Members with a JoinGroup that waits.
+    /// Number of members with a pending JoinGroup.
     joining: usize,
-    /// By protocol name, how many members support it.
+    /// Number of members that support each protocol.
     support: BTreeMap<ByteString, usize>,
-    /// The last record of the group in the log.
+    /// The group's latest record in the log.
     pub(super) stored: Option<Arc<StoredGroup>>,
-    /// The group became empty, and the log refused to take that.
+    /// Whether the group became empty but writing that record failed.
     pub(super) unstored: bool,
 }
 
 impl Group {
-    /// A group without members that nobody joined yet.
+    /// Creates an empty group.
     pub(super) fn new(id: &ByteString, since_ms: Option<i64>) -> Self {
         Self {
             id: own(id),
@@ -117,7 +118,7 @@ impl Group {
         }
     }
 
-    /// The group as its record describes it: stable with its members, or empty.
+    /// Rebuilds a group from its record. It is Stable if it has members, and Empty otherwise.
     pub(super) fn from_stored(id: &ByteString, stored: &Arc<StoredGroup>) -> Self {
         let mut group = Self::new(id, stored.since_ms);
         group.generation = stored.generation;
@@ -173,7 +174,8 @@ impl Group {
         self.members.get(id)
     }
 
-    /// A member to change; not its `joining` and `protocols`, which [`Self::update`] keeps counts of.
+    /// Returns a member for modification. Change `joining` and `protocols` only through [`Self::update`], which
+    /// maintains their counts.
     pub(super) fn member_mut(&mut self, id: &str) -> Option<&mut Member> {
         self.members.get_mut(id)
     }
@@ -186,7 +188,7 @@ impl Group {
         self.leader.as_ref().is_some_and(|leader| *leader == *member)
     }
 
-    /// The member that holds an instance id.
+    /// Returns the member id for a static instance id.
     pub(super) fn static_member(&self, instance: &str) -> Option<&ByteString> {
         self.statics.get(instance)
     }
@@ -195,18 +197,18 @@ impl Group {
         self.protocol_type.as_ref().is_some_and(|kind| *kind == *CONSUMER)
     }
 
-    /// Whether everybody who may join has done so.
+    /// Returns whether all members, including pending ones, have joined.
     pub(super) fn all_joined(&self) -> bool {
         self.joining == self.members.len() && self.pending_joins.is_empty()
     }
 
-    /// Whether every member has what it was assigned, as far as anybody can tell.
+    /// Returns whether every member has received its assignment, as far as the coordinator knows.
     pub(super) fn is_settled(&self) -> bool {
         self.state == GroupState::Stable && self.joining == 0 && self.pending_syncs.is_empty()
     }
 
-    /// Adds a member, which must not be one yet, with neither its id nor its instance id. The first one leads and
-    /// decides the protocol type.
+    /// Adds a member whose id and instance id must both be new. The first member becomes leader and determines the
+    /// protocol type.
     pub(super) fn insert(&mut self, member: Member) {
         if let Some(instance) = &member.instance {
             self.statics.insert(instance.clone(), member.id.clone());
@@ -219,7 +221,7 @@ impl Group {
         self.members.insert(member.id.clone(), member);
     }
 
-    /// Takes a member out, or an id that did not join yet. Another member leads if this one did.
+    /// Removes a member or pending member. If it was the leader, another member takes over.
     pub(super) fn remove(&mut self, id: &str) -> Option<Member> {
         self.pending_joins.remove(id);
         self.pending_syncs.remove(id);
@@ -234,7 +236,8 @@ impl Group {
         Some(member)
     }
 
-    /// Changes what a join changes. The caller answers the join that waited before, if any.
+    /// Modifies a member and updates the join and protocol counts. The caller must respond to any pending JoinGroup it
+    /// replaces.
     pub(super) fn update(&mut self, id: &str, change: impl FnOnce(&mut Member)) {
         if let Some(mut member) = self.members.remove(id) {
             self.count(&member, false);
@@ -244,7 +247,7 @@ impl Group {
         }
     }
 
-    /// Gives a static member another id; everything else stays.
+    /// Changes a static member's id, keeping all its other state.
     pub(super) fn rename(&mut self, old: &ByteString, new: &ByteString) {
         let Some(mut member) = self.members.remove(old) else { return };
         member.id = own(new);
@@ -275,7 +278,7 @@ impl Group {
         }
     }
 
-    /// Whether somebody with these protocols can be a member beside those who are.
+    /// Returns whether these protocols are compatible with the existing members.
     pub(super) fn supports(&self, protocol_type: &str, protocols: &[Protocol]) -> bool {
         if self.state == GroupState::Empty {
             return !protocol_type.is_empty() && !protocols.is_empty();
@@ -288,8 +291,8 @@ impl Group {
         self.support.get(protocol).copied().unwrap_or(0)
     }
 
-    /// The protocol for the next generation: every member votes for the first of its list that all support; the most
-    /// votes win, and among equals what the leader likes best.
+    /// Selects the next generation's protocol. Each member votes for its first choice that all members support. The
+    /// most votes win, and the leader's preference breaks ties.
     pub(super) fn elect_protocol(&self) -> Option<ByteString> {
         let everybody = self.members.len();
         let mut votes: BTreeMap<&ByteString, usize> = BTreeMap::new();
@@ -304,7 +307,8 @@ impl Group {
         by_leader.chain(votes.keys().copied()).find(|name| votes.get(name) == Some(&most)).cloned()
     }
 
-    /// A leader among those who joined, the present one if possible. False when nobody joined.
+    /// Selects a leader from the members that have joined, preferring the current one. Returns false if none has
+    /// joined.
     pub(super) fn elect_leader(&mut self) -> bool {
         let Some(leader) = self.leader.as_ref().and_then(|id| self.members.get(id)) else { return false };
         if leader.joining.is_some() {
@@ -318,7 +322,7 @@ impl Group {
         false
     }
 
-    /// Whether a request comes from the member it says.
+    /// Validates a request's member id and instance id.
     pub(super) fn check_member(&self, member: &str, instance: Option<&ByteString>) -> Result<(), GroupError> {
         if let Some(instance) = instance {
             match self.statics.get(instance) {
@@ -330,17 +334,18 @@ impl Group {
         if self.members.contains_key(member) { Ok(()) } else { Err(GroupError::UnknownMember) }
     }
 
-    /// Time the members are given to join: the longest that one of them asks for.
+    /// Returns the maximum of the members' rebalance timeouts.
     pub(super) fn rebalance_timeout(&self) -> Duration {
         millis(self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0))
     }
 
-    /// Whether offsets of a topic are in use. A consumer group whose subscriptions cannot be read uses them all.
+    /// Returns whether a topic's offsets are in use. If a consumer group's subscriptions cannot be parsed, all topics
+    /// count as in use.
     pub(super) fn is_subscribed(&self, topic: &str) -> bool {
         self.topics.as_ref().map_or(self.is_consumer_group(), |topics| topics.contains(topic))
     }
 
-    /// What the members of a consumer group subscribe to under the present protocol.
+    /// Parses the members' subscribed topics for the current protocol.
     pub(super) fn read_topics(&self) -> Option<BTreeSet<ByteString>> {
         if !self.is_consumer_group() {
             return None;
@@ -352,7 +357,7 @@ impl Group {
         let mut topics = BTreeSet::new();
         for member in self.members.values() {
             let metadata = member.metadata(self.protocol.as_ref());
-            // Whatever its version, it begins with the topics, which is all that version 0 has.
+            // Every subscription version starts with the topic list, so decode it as version 0.
             let (_, body) = split_version(metadata).ok()?;
             let subscription = ConsumerProtocolSubscription::from_bytes(body, 0).ok()?;
             topics.extend(subscription.topics.iter().map(own));
@@ -360,7 +365,7 @@ impl Group {
         Some(topics)
     }
 
-    /// The live group in the form of its record, with these assignments.
+    /// Converts the group to its stored form, with the given assignments.
     pub(super) fn to_stored(&self, assignment: impl Fn(&Member) -> bytes::Bytes) -> StoredGroup {
         let members = self.members.values().map(|member| super::records::StoredMember {
             id: member.id.clone(),
@@ -383,12 +388,12 @@ impl Group {
     }
 }
 
-/// A duration from the wire; negative ones are none.
+/// Converts wire milliseconds to a duration, treating negative values as zero.
 pub(super) fn millis(ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(ms).unwrap_or(0))
 }
 
-/// Replaces a member's protocols and timeouts by those of a join.
+/// Updates a member's protocols and timeouts from a JoinGroup.
 pub(super) fn adopt(member: &mut Member, protocols: &[Protocol], rebalance_timeout_ms: i32, session_timeout_ms: i32) {
     member.protocols = own_protocols(protocols);
     member.rebalance_timeout_ms = rebalance_timeout_ms;

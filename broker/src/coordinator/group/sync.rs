@@ -12,7 +12,7 @@ use crate::coordinator::runtime::log::WriteError;
 use crate::coordinator::runtime::machine::CallId;
 
 impl Group {
-    /// A SyncGroup for this group.
+    /// Handles SyncGroup.
     pub(super) fn sync(&mut self, turn: &mut Turn<'_>, call: CallId, request: &SyncRequest) {
         if let Err(error) = self.check_sync(request) {
             turn.refuse_sync(call, error);
@@ -27,7 +27,7 @@ impl Group {
                 if let Some(before) = before {
                     turn.refuse_sync(before, GroupError::RebalanceInProgress);
                 }
-                // One that is on its way to the log counts for all of them.
+                // Write the assignment only once per generation, even if the leader retries.
                 if self.is_leader(&request.member) && self.assigned != Some(self.generation) {
                     self.store_assignment(turn, request);
                 }
@@ -67,7 +67,8 @@ impl Group {
         }
     }
 
-    /// Members get what the leader decided once it is in the log. Who was forgotten gets nothing.
+    /// Writes the leader's assignment, which members receive once it is committed. Omitted members get an empty
+    /// assignment.
     fn store_assignment(&mut self, turn: &mut Turn<'_>, request: &SyncRequest) {
         self.assigned = Some(self.generation);
         let mut assignments = Assignments::new();
@@ -80,7 +81,7 @@ impl Group {
         turn.out.written = Some(Written::Assigned { group: self.id.clone(), generation: self.generation, assignments });
     }
 
-    /// The record of an assignment is committed, or failed. Nothing to do when another rebalance began meanwhile.
+    /// Handles the assignment's write result. Does nothing if another rebalance has started.
     pub(super) fn on_assigned(
         &mut self,
         turn: &mut Turn<'_>,

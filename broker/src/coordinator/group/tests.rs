@@ -1,4 +1,4 @@
-//! Scripts for every rule, and random members who must end up in a stable group.
+//! Scripted tests for each rule, and randomized tests in which the group must converge to Stable.
 
 mod chaos;
 mod classic_client;
@@ -25,7 +25,7 @@ use crate::coordinator::placement::partition_of;
 use crate::coordinator::runtime::testing::TestShard;
 use crate::metrics::coordinator::GroupMetrics;
 
-/// What members of all groups are told.
+/// The session timeout and heartbeat interval of all test groups.
 const TIMES: MemberTimes = MemberTimes { session_timeout: Duration::from_secs(45), heartbeat_interval_ms: 5_000 };
 
 fn rules() -> GroupRules {
@@ -52,7 +52,7 @@ fn rules() -> GroupRules {
     }
 }
 
-/// Metadata with these topics, by name and number of partitions. Topic `t` has id 1, `u` 2 and so on.
+/// Builds metadata from (topic name, partition count) pairs. Topic `t` has id 1, `u` has id 2, and so on.
 fn metadata(topics: &[(String, i32)], changed_index: i64) -> Arc<MetadataImage> {
     let mut image = MetadataImage { changed_index, ..MetadataImage::default() };
     for (name, partitions) in topics {
@@ -70,7 +70,7 @@ fn metadata(topics: &[(String, i32)], changed_index: i64) -> Arc<MetadataImage> 
             }
             .into()
         }));
-        records.iter().for_each(|record| replay(&mut image, record).expect("topics that can be"));
+        records.iter().for_each(|record| replay(&mut image, record).expect("valid topic records"));
     }
     image.changed_index = changed_index;
     Arc::new(image)
@@ -85,24 +85,24 @@ fn shard(rules: GroupRules) -> TestShard<GroupShard> {
     TestShard::new(move || GroupShard::new(rules.clone(), metrics.clone()))
 }
 
-/// Invariant: durable state is the replay of the log; and a group at rest is what its record says.
+/// Checks two invariants: durable state equals a replay of the log, and an idle group matches its stored record.
 fn check_replay(shard: &TestShard<GroupShard>) {
     let live = shard.machine();
-    assert_eq!(live.durable(), shard.replayed().durable(), "live state is not the replay of the log");
+    assert_eq!(live.durable(), shard.replayed().durable(), "live state differs from a replay of the log");
     for group in live.groups.values() {
         let Some(stored) = &group.stored else { continue };
         let at_rest = matches!(group.state, GroupState::Stable | GroupState::Empty) && group.joining_count() == 0;
         if at_rest && !group.unstored {
             let mut now = group.to_stored(|member| member.assignment.clone());
             now.since_ms = stored.since_ms;
-            assert_eq!(now, **stored, "group {} is not what its record says", group.id);
+            assert_eq!(now, **stored, "group {} differs from its stored record", group.id);
         }
     }
 }
 
 #[test]
 fn groups_are_spread_as_kafka_does() {
-    // Java: "my-group".hashCode() is 1,154,318,116; "polygenelubricants" has the one hash without an absolute value.
+    // In Java, "polygenelubricants" hashes to Integer.MIN_VALUE, which has no absolute value.
     assert_eq!(partition_of("", 50), 0);
     assert_eq!(partition_of("a", 50), 97 % 50);
     assert_eq!(partition_of("polygenelubricants", 50), 0);
@@ -110,7 +110,7 @@ fn groups_are_spread_as_kafka_does() {
     assert_eq!(partition_of("a", 0), 0);
 }
 
-/// The definition of Java's hash, in other words: a polynomial in 31 over UTF-16, in 32 bits.
+/// Independently implements Java's string hash: a 32-bit polynomial in 31 over UTF-16 code units.
 fn java_partition(group: &str, partitions: i64) -> i32 {
     let units: Vec<u16> = group.encode_utf16().collect();
     let powers = (0..units.len()).rev().map(|power| (0..power).fold(1_i64, |p, _| (p * 31) % (1 << 32)));

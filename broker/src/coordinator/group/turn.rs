@@ -1,4 +1,4 @@
-//! What one event may use and bring about.
+//! The inputs and accumulated effects of one group coordinator event.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use super::shard::GroupShard;
 use super::state::millis;
 use crate::coordinator::runtime::machine::{CallId, Effects, Now, Release, TimerChange};
 
-/// Limits of groups, from the broker's configuration.
+/// Group limits, from the broker configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct GroupRules {
     /// `group.min.session.timeout.ms`.
@@ -26,11 +26,11 @@ pub(crate) struct GroupRules {
     pub(crate) initial_rebalance_delay: Duration,
     /// `group.max.size`.
     pub(crate) max_members: usize,
-    /// Member ids of one group that were handed out and not used yet. Kafka has no such bound.
+    /// Maximum member ids per group that have been issued but not yet used to join. Kafka has no such limit.
     pub(crate) max_pending_members: usize,
-    /// Groups of one shard. Kafka has no such bound.
+    /// Maximum groups per shard. Kafka has no such limit.
     pub(crate) max_groups: usize,
-    /// How long the first JoinGroup of a member may wait; it can send no heartbeat meanwhile. Five minutes in Kafka.
+    /// How long a new member's first JoinGroup may wait, during which it cannot heartbeat. Five minutes in Kafka.
     pub(crate) new_member_timeout: Duration,
     /// `offset.metadata.max.bytes`.
     pub(crate) max_offset_metadata: usize,
@@ -38,57 +38,57 @@ pub(crate) struct GroupRules {
     pub(crate) offsets_retention_ms: i64,
     /// `offsets.retention.check.interval.ms`.
     pub(crate) expiry_interval: Duration,
-    /// Of consumer groups.
+    /// Consumer group limits.
     pub(crate) consumers: ConsumerRules,
     /// `group.share.max.size`.
     pub(crate) max_sharers: usize,
-    /// `group.share.session.timeout.ms`: what a member has that was not heard of since its group was loaded.
+    /// `group.share.session.timeout.ms`: applies to a member until its first heartbeat after the group is loaded.
     pub(crate) sharer_session_timeout: Duration,
 }
 
-/// Key of a timer.
+/// Identifies a timer.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum GroupTimer {
-    /// A member, or somebody with a member id who did not join yet, was not heard of.
+    /// Session timeout of a classic member or pending member.
     Session(ByteString, ByteString),
-    /// Joining has lasted long enough.
+    /// End of the join phase.
     Join(ByteString),
-    /// Members of a generation did not ask for their assignment.
+    /// Deadline for the generation's members to send SyncGroup.
     Sync(ByteString),
-    /// A group that became empty is to be stored again.
+    /// Retries writing an empty group's record.
     Store(ByteString),
-    /// A member of a consumer or share group was not heard of.
+    /// Session timeout of a consumer or share group member.
     Member(ByteString, ByteString),
-    /// It did not give up partitions.
+    /// Rebalance timeout of a consumer group member.
     Rebalance(ByteString, ByteString),
-    /// Time to look for offsets and groups to forget.
+    /// Periodic scan for expired offsets and groups.
     Expiry,
 }
 
-/// What the leader decided, by member.
+/// The group leader's assignment for each member.
 pub(crate) type Assignments = BTreeMap<ByteString, Bytes>;
 
-/// What waits for a commit.
+/// Identifies a write whose result the shard is waiting for.
 #[derive(Debug, Clone)]
 pub(crate) enum Written {
-    /// A group that was just made: it goes again when the log does not take it.
+    /// A new group, which is discarded if the write fails.
     Created { group: ByteString, call: CallId },
     /// A group that became empty.
     Emptied { group: ByteString },
     /// The leader's assignment.
     Assigned { group: ByteString, generation: i32, assignments: Assignments },
-    /// A static member came back under another id while the group was stable.
+    /// A static member rejoined a stable group with a new member id.
     Replaced { group: ByteString, member: ByteString, before: Box<Replaced>, call: CallId, skips_assignment: bool },
 }
 
-/// A static member and leader as they were before a replacement.
+/// The static member and group leader before a replacement, kept for rollback.
 #[derive(Debug, Clone)]
 pub(crate) struct Replaced {
     pub(super) member: Member,
     pub(super) leader: Option<ByteString>,
 }
 
-/// An event under way: its time, the rules, and its effects so far.
+/// The context of the event being handled: its time, the group limits and the effects so far.
 pub(super) struct Turn<'a> {
     pub(super) rules: &'a GroupRules,
     pub(super) now: Now,
@@ -96,14 +96,14 @@ pub(super) struct Turn<'a> {
     pub(super) counts: Counts,
 }
 
-/// What metrics count.
+/// Metric increments from one event.
 #[derive(Debug, Default)]
 pub(super) struct Counts {
     /// Generations that became stable.
     pub(super) rebalances: u64,
     /// Offsets committed.
     pub(super) commits: u64,
-    /// Offsets that got too old.
+    /// Offsets expired.
     pub(super) expirations: u64,
     /// Offsets deleted by request.
     pub(super) deletions: u64,
@@ -114,17 +114,17 @@ impl<'a> Turn<'a> {
         Self { rules, now, out: Effects::default(), counts: Counts::default() }
     }
 
-    /// Answers a call at once.
+    /// Responds to a call immediately.
     pub(super) fn reply(&mut self, call: CallId, response: GroupResponse) {
         self.out.replies.push((call, response, Release::Now));
     }
 
-    /// Answers a call once the log has taken what this turn writes.
+    /// Responds to a call once this event's records are appended.
     pub(super) fn reply_appended(&mut self, call: CallId, response: GroupResponse) {
         self.out.replies.push((call, response, Release::Appended));
     }
 
-    /// Answers a call once everything before it is committed.
+    /// Responds to a call once all records appended so far are committed.
     pub(super) fn reply_committed(&mut self, call: CallId, response: GroupResponse) {
         self.out.replies.push((call, response, Release::Committed));
     }
@@ -153,7 +153,7 @@ impl<'a> Turn<'a> {
         self.out.timers.push(TimerChange::Cancel(timer));
     }
 
-    /// The member was heard of: its session begins anew.
+    /// Restarts a member's session timer.
     pub(super) fn keep_alive(&mut self, group: &ByteString, member: &Member) {
         let timer = GroupTimer::Session(group.clone(), member.id.clone());
         self.set_timer(timer, millis(member.session_timeout_ms));

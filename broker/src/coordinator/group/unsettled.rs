@@ -1,7 +1,7 @@
-//! What offsets were before changes that the log does not back yet.
+//! Keeps the previous values of offsets whose latest records are above the high watermark.
 //!
-//! Who asks for offsets is told what is committed, at once: as Kafka does, and when it matters most, while a replica is slow or gone. The state
-//! itself runs ahead of the high watermark.
+//! The shard's state runs ahead of the high watermark. This history lets OffsetFetch return the replicated value
+//! immediately, as Kafka does, even while a replica is slow or offline.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,7 +12,7 @@ use super::records::StoredOffset;
 /// Group, topic and partition.
 pub(super) type OffsetKey = (ByteString, ByteString, i32);
 
-/// Values before changes, the oldest first, each with the offset of the record that made the change.
+/// Previous values, oldest first, each with the log offset of the record that replaced it.
 type Before = VecDeque<(i64, Option<StoredOffset>)>;
 
 /// Changes above the high watermark.
@@ -20,14 +20,14 @@ type Before = VecDeque<(i64, Option<StoredOffset>)>;
 pub(super) struct Unsettled {
     high_watermark: i64,
     changes: BTreeMap<OffsetKey, Before>,
-    /// End of the last change.
+    /// The log offset following the latest change.
     end: i64,
-    /// Where the high watermark has to be for the next look at what can go.
+    /// The high watermark at which to prune next.
     next_sweep: i64,
 }
 
 impl Unsettled {
-    /// The log is committed up to here.
+    /// Advances the high watermark and prunes committed changes.
     pub(super) fn on_committed(&mut self, high_watermark: i64) {
         self.high_watermark = high_watermark;
         if self.changes.is_empty() || high_watermark < self.next_sweep {
@@ -37,12 +37,12 @@ impl Unsettled {
         self.next_sweep = self.end;
     }
 
-    /// Whether a record at this offset is still to be committed.
+    /// Returns whether the record at this log offset is still uncommitted.
     pub(super) fn is_above(&self, offset: i64) -> bool {
         offset >= self.high_watermark
     }
 
-    /// The record at `at`, which is still to be committed, changes what was `before`.
+    /// Records that the uncommitted record at `record_offset` replaced the value `before`.
     pub(super) fn changed(&mut self, at: i64, key: OffsetKey, before: Option<StoredOffset>) {
         let high_watermark = self.high_watermark;
         let known = self.changes.entry(key).or_default();
@@ -53,13 +53,14 @@ impl Unsettled {
         self.end = at.saturating_add(1);
     }
 
-    /// What is committed of an offset that has changed since: `Some(None)` if there was none. `None`: it is what it is.
+    /// Returns an offset's value as of the high watermark, or `Some(None)` if it had none. Returns `None` if the key
+    /// has no uncommitted changes.
     pub(super) fn committed(&self, key: &OffsetKey) -> Option<Option<&StoredOffset>> {
         let mut before = self.changes.get(key)?.iter();
         before.find(|(at, _)| *at >= self.high_watermark).map(|(_, value)| value.as_ref())
     }
 
-    /// Topics and partitions of a group that have changed.
+    /// Returns the group's partitions that have tracked changes.
     pub(super) fn of<'a>(&'a self, group: &'a ByteString) -> impl Iterator<Item = (&'a ByteString, i32)> {
         let first = (group.clone(), ByteString::new(), i32::MIN);
         let all = self.changes.range(first..).take_while(move |((of, _, _), _)| of == group);

@@ -1,4 +1,4 @@
-//! Records of a coordinator as batches.
+//! Packs coordinator records into record batches.
 
 use bytes::Bytes;
 use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
@@ -6,13 +6,13 @@ use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
 use super::machine::EncodedRecord;
 use crate::partition::ProducerEpoch;
 
-/// Upper bound of what a record takes in a batch beyond its key and value: five lengths and deltas.
+/// Upper bound on a record's size beyond its key and value: five lengths and deltas.
 const RECORD_OVERHEAD: usize = 48;
-/// Bytes of a batch that are not records.
+/// Size of the batch header.
 const BATCH_OVERHEAD: usize = 61;
 
-/// Cuts records into batches: one, or if they are `divisible` as many as it takes for none to exceed `max_bytes` (a
-/// single record that does stays alone). No records, no batches.
+/// Groups records into one batch or, if `divisible`, into as many as needed to stay within `max_bytes`. An oversized
+/// record gets its own batch. Empty input yields no batches.
 pub(super) fn cut(records: &[EncodedRecord], divisible: bool, max_bytes: usize) -> Vec<&[EncodedRecord]> {
     if !divisible {
         return if records.is_empty() { Vec::new() } else { vec![records] };
@@ -33,7 +33,7 @@ pub(super) fn cut(records: &[EncodedRecord], divisible: bool, max_bytes: usize) 
     parts
 }
 
-/// One batch of these records, which may be part of a transaction; `None` when they do not fit one.
+/// Builds one batch, optionally transactional. Returns `None` if the records do not fit.
 pub(super) fn build(records: &[EncodedRecord], transaction: Option<ProducerEpoch>, now_ms: i64) -> Option<Bytes> {
     let options = match transaction {
         Some(ProducerEpoch { id, epoch }) => {

@@ -1,4 +1,4 @@
-//! The task of one shard: loads it, then waits for commits and timers on its behalf.
+//! The per-shard task, which loads the shard and then waits for its commits and timers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use super::{MakeMachine, Shard, load, now};
 use crate::backoff::ExponentialBackoff;
 use crate::clock::Clock;
 
-/// First pause before a log that could not be read is read again; it doubles up to [`LONGEST_PAUSE`].
+/// Initial backoff after a failed log read. It doubles up to [`LONGEST_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 
@@ -29,7 +29,7 @@ pub(super) struct Driver<M: StateMachine> {
 enum DriveError {
     #[error("stopped: {0}")]
     Log(#[from] WriteError),
-    #[error("lost its leadership")]
+    #[error("lost partition leadership")]
     Lost,
 }
 
@@ -40,14 +40,17 @@ impl From<Lost> for DriveError {
 }
 
 impl<M: StateMachine> Driver<M> {
-    /// Ends when the shard is closed from outside, or closes it when its log fails or is led by somebody else.
+    /// Runs until the shard is closed. Closes it if the log fails or leadership is lost.
     pub(super) async fn run(self, loading: Loading) {
         let cancel = self.shard.cancel.clone();
         let ended = cancel.run_until_cancelled(self.drive(loading)).await;
         let (name, partition, epoch) = (self.name, self.shard.partition, self.shard.epoch);
         match ended {
-            None => tracing::debug!(name, partition, epoch, "shard unloaded"),
-            Some(error) => tracing::warn!(name, partition, epoch, %error, "shard stopped"),
+            None => tracing::debug!(name, partition, epoch, "unloaded coordinator partition"),
+            Some(error) => {
+                tracing::warn!(name, partition, epoch, %error, "coordinator partition stopped; its requests fail with NOT_COORDINATOR until the next leader \
+             election")
+            }
         }
         self.shard.close();
     }
@@ -59,7 +62,7 @@ impl<M: StateMachine> Driver<M> {
         }
     }
 
-    /// Replays the log. What cannot be read may be mended: by then it is tried again.
+    /// Replays the log, retrying read errors because a corrupt segment may be repaired.
     async fn load(&self) -> Result<(M, Loaded), WriteError> {
         let (name, partition, epoch) = (self.name, self.shard.partition, self.shard.epoch);
         let mut backoff = ExponentialBackoff::new(FIRST_PAUSE, LONGEST_PAUSE);
@@ -69,7 +72,7 @@ impl<M: StateMachine> Driver<M> {
                 Ok(loaded) => return Ok(loaded),
                 Err(LoadError::Log(error)) => return Err(error),
                 Err(LoadError::Read(error)) => {
-                    tracing::warn!(name, partition, epoch, %error, "shard not loaded, will be tried again");
+                    tracing::warn!(name, partition, epoch, %error, "failed to load coordinator partition; retrying");
                 }
             }
             tokio::time::sleep(backoff.next_delay()).await;
@@ -82,7 +85,7 @@ impl<M: StateMachine> Driver<M> {
         let took_ms = u64::try_from(self.clock.monotonic().saturating_sub(started).as_millis()).unwrap_or(u64::MAX);
         let (name, partition, epoch) = (self.name, self.shard.partition, self.shard.epoch);
         let (records, damaged) = (loaded.records, loaded.damaged);
-        tracing::debug!(name, partition, epoch, records, damaged, took_ms, "shard loaded");
+        tracing::debug!(name, partition, epoch, records, damaged, took_ms, "loaded coordinator partition");
         loading.done(&loaded);
         let core = ShardCore::new(machine, self.log.clone(), self.limits, loaded.end);
         self.shard.activate(core, now(&*self.clock))?;

@@ -6,30 +6,30 @@ use goatq_protocol::record::{self, Batch, Limits, control};
 use super::log::{CoordinatorLog, LogReadError, WriteError};
 use super::machine::{Position, StateMachine};
 
-/// Why a load ended early.
+/// The reason a load failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LoadError {
-    /// The log is damaged or cannot be read.
+    /// The log is corrupt or unreadable.
     #[error(transparent)]
     Read(#[from] LogReadError),
-    /// The log is not led by this node any more.
+    /// This node no longer leads the partition.
     #[error(transparent)]
     Log(#[from] WriteError),
 }
 
-/// What a load read.
+/// Statistics for one load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Loaded {
-    /// Records that the machine took.
+    /// Number of records replayed.
     pub(super) records: u64,
-    /// Records that it could not read; they are left out.
+    /// Number of records skipped because they could not be decoded.
     pub(super) damaged: u64,
-    /// End of the log.
+    /// The log end offset.
     pub(super) end: i64,
 }
 
-/// Replays everything that is in the log when this is called, once it is committed: an earlier leader may have left
-/// records that are not yet, and they will count.
+/// Waits for the current log end offset to commit, then replays up to it. The wait is needed because uncommitted
+/// records from the previous leader will still take effect.
 pub(super) async fn load<M: StateMachine>(
     mut machine: M,
     log: &dyn CoordinatorLog,
@@ -49,7 +49,7 @@ pub(super) async fn load<M: StateMachine>(
             // Compaction left nothing between here and the end.
             break;
         }
-        // A log of millions of records must not hold up the thread's other work.
+        // Yield so that a log with millions of records does not starve the thread's other tasks.
         tokio::task::yield_now().await;
     }
     Ok((loader.machine, loader.loaded))
@@ -58,7 +58,7 @@ pub(super) async fn load<M: StateMachine>(
 struct Loader<M> {
     machine: M,
     loaded: Loaded,
-    /// Offset after the last batch that was taken.
+    /// The offset following the last replayed batch.
     position: i64,
 }
 
@@ -91,7 +91,7 @@ impl<M: StateMachine> Loader<M> {
                 continue;
             }
             let at = Position { offset: record.offset, producer_id };
-            // Without a key it is not one of ours.
+            // Coordinator records always have a key.
             let Some(key) = record.key else { continue };
             match M::decode(&key, record.value.as_ref()) {
                 Ok(Some(typed)) => {
@@ -100,7 +100,7 @@ impl<M: StateMachine> Loader<M> {
                 }
                 Ok(None) => {}
                 Err(error) => {
-                    tracing::warn!(offset = record.offset, %error, "a record of a coordinator is left out");
+                    tracing::warn!(offset = record.offset, %error, "skipping corrupt record while loading coordinator state");
                     self.loaded.damaged = self.loaded.damaged.saturating_add(1);
                 }
             }

@@ -1,4 +1,4 @@
-//! What a coordinator is to the runtime: a state machine that turns events into effects.
+//! The interface between a coordinator and the runtime: a state machine that turns events into effects.
 
 use std::time::Duration;
 
@@ -7,29 +7,29 @@ use bytes::Bytes;
 use super::log::WriteError;
 use crate::partition::TxnWriter;
 
-/// One call of a client while it waits for its answer; unique within a shard as long as that is loaded.
+/// Identifies a call awaiting its response. Unique for as long as the shard stays loaded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct CallId(pub(crate) u64);
 
-/// The time of an event, as both clocks see it.
+/// The time of an event on both clocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Now {
-    /// Monotonic time: deadlines.
+    /// Monotonic time, for deadlines.
     pub(crate) monotonic: Duration,
-    /// Milliseconds since 1970-01-01 UTC: what is written into records, and retention.
+    /// Milliseconds since the Unix epoch, for record timestamps and retention.
     pub(crate) wall_ms: i64,
 }
 
-/// Where a replayed record stood in its log.
+/// A replayed record's position in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Position {
     /// Offset of the record.
     pub(crate) offset: i64,
-    /// The transaction it is part of, if any: it counts once that transaction is committed.
+    /// The producer id, if the record is transactional. It then takes effect when the transaction commits.
     pub(crate) producer_id: Option<i64>,
 }
 
-/// A record in the form of the log. No value is a tombstone.
+/// A serialized record. A `None` value is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct EncodedRecord {
     /// Key with its version prefix.
@@ -38,50 +38,49 @@ pub(crate) struct EncodedRecord {
     pub(crate) value: Option<Bytes>,
 }
 
-/// Why a record of the log could not be understood, or not be written.
+/// An error encoding or decoding a record.
 #[derive(Debug, thiserror::Error)]
 #[error("{what}: {why}")]
 pub(crate) struct RecordError {
-    /// Which part of the record.
+    /// The part of the record that failed.
     pub(crate) what: &'static str,
-    /// What is wrong with it.
+    /// The underlying error.
     pub(crate) why: String,
 }
 
-/// When an answer may leave.
+/// When a response may be sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Release {
-    /// At once: it tells nothing that the log has to back.
+    /// Immediately, because the response does not depend on the log.
     Now,
-    /// Once the log has taken the records of the same effects, committed or not.
+    /// Once the event's records are appended, without waiting for commit.
     Appended,
-    /// Once everything that was appended to the log so far, the records of the same effects included, is committed.
+    /// Once all records appended so far, including this event's, are committed.
     Committed,
 }
 
-/// A change of one timer.
+/// A timer update.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum TimerChange<T> {
-    /// Fires once at this monotonic time; replaces what was set for the same key.
+    /// Fires once at this monotonic time, replacing any timer with the same key.
     Set(T, Duration),
-    /// Does not fire any more.
+    /// Cancels the timer.
     Cancel(T),
 }
 
-/// What a state machine wants done after an event. The runtime does it in this order: timers, records (append, then
-/// replay), answers.
+/// The effects of one event. The runtime applies them in order: timers, records (append, then replay), responses.
 pub(crate) struct Effects<M: StateMachine + ?Sized> {
-    /// Written to the log as one batch: all or none, unless `divisible`.
+    /// Written atomically as one batch, unless `divisible` is set.
     pub(crate) records: Vec<M::Record>,
-    /// The records may be cut into several batches when one would be too large.
+    /// Whether the records may be split across batches if one would be too large.
     pub(crate) divisible: bool,
-    /// The records are part of this producer's transaction: they count once that is committed.
+    /// Writes the records in this producer's transaction, so they take effect when it commits.
     pub(crate) transaction: Option<TxnWriter>,
     /// Handed to [`StateMachine::on_written`] when the records are committed or known to have failed.
     pub(crate) written: Option<M::Written>,
-    /// Answers to calls. Those that wait for a commit become an error when the append fails.
+    /// Responses to calls. Those that depend on the write become errors if the append fails.
     pub(crate) replies: Vec<(CallId, M::Response, Release)>,
-    /// Timers.
+    /// Timer updates.
     pub(crate) timers: Vec<TimerChange<M::Timer>>,
 }
 
@@ -98,54 +97,53 @@ impl<M: StateMachine> Default for Effects<M> {
     }
 }
 
-/// The rules of one coordinator for one partition of its topic. Pure: time comes in, effects go out.
+/// A coordinator's logic for one partition of its topic. It is pure: time is passed in and effects are returned.
 ///
-/// A machine has two kinds of state. The *durable* part changes in [`replay`](Self::replay) and
-/// [`replay_transaction_end`](Self::replay_transaction_end) only, so that it equals the replay of the log. The
-/// *volatile* part (sessions, calls that wait, a rebalance under way) changes in events; a load starts it afresh.
+/// A machine has two kinds of state. *Durable* state changes only in [`replay`](Self::replay) and
+/// [`replay_transaction_end`](Self::replay_transaction_end), so it always equals a replay of the log. *Volatile* state
+/// (sessions, pending calls, a rebalance in progress) changes in event handlers and is reset on load.
 pub(crate) trait StateMachine: Send + 'static {
-    /// What clients ask.
+    /// A client request.
     type Request: Send;
-    /// What they are told.
+    /// The response to a request.
     type Response: Send + 'static;
-    /// One record of the log, typed.
+    /// A decoded log record.
     type Record: Send;
-    /// Key of a timer; the number of keys alive is bounded by the machine.
+    /// A timer key. The machine must bound the number of live keys.
     type Timer: Ord + Clone + Send;
-    /// What to do once records are committed.
+    /// A token identifying the work to do when a write completes.
     type Written: Send;
 
-    /// A client asks. The answer may come with these effects or with those of any later event.
+    /// Handles a request. The response may be in these effects or in those of any later event.
     fn on_request(&mut self, call: CallId, request: Self::Request, now: Now) -> Effects<Self>;
 
-    /// A timer is due.
+    /// Handles an expired timer.
     fn on_timer(&mut self, timer: Self::Timer, now: Now) -> Effects<Self>;
 
-    /// Records written together with this token are committed, or could not be appended, or were not committed in
-    /// time (they may still be committed later).
+    /// Handles the result of the write tagged with `token`. After a timeout, the records may still commit.
     fn on_written(&mut self, token: Self::Written, result: Result<(), WriteError>, now: Now) -> Effects<Self>;
 
-    /// The log is replayed as a whole; events follow.
+    /// Called once the whole log has been replayed, before any other event.
     fn on_loaded(&mut self, now: Now) -> Effects<Self>;
 
-    /// Takes one record of the log into the durable state, while loading and right after an append.
+    /// Applies a record to the durable state, during load and immediately after each append.
     fn replay(&mut self, at: Position, record: Self::Record);
 
-    /// The transaction of a producer ended with the marker at offset `at`; what was replayed with its id counts now, or never did.
+    /// Applies the transaction marker at offset `at`, committing or discarding the producer's pending records.
     fn replay_transaction_end(&mut self, at: i64, producer_id: i64, committed: bool);
 
-    /// The log is committed up to here. Told before each request and each record.
+    /// Reports the high watermark. Called before each request and before records are replayed.
     fn on_committed(&mut self, _high_watermark: i64) {}
 
-    /// The log's form of a record.
+    /// Encodes a record for the log.
     ///
     /// # Errors
-    /// When a part is longer than the format can express.
+    /// Fails if a field exceeds the format's length limit.
     fn encode(record: &Self::Record) -> Result<EncodedRecord, RecordError>;
 
-    /// The typed form of a record of the log; `None` for a kind this version does not know, which is skipped.
+    /// Decodes a log record. Returns `None` for types unknown to this version, which are skipped.
     ///
     /// # Errors
-    /// When a known kind is damaged.
+    /// Fails if a record of a known type is corrupt.
     fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Self::Record>, RecordError>;
 }

@@ -1,4 +1,4 @@
-//! The log of a coordinator over a partition of this node.
+//! Implements the coordinator log on top of a local partition.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ pub(crate) struct PartitionLog {
 }
 
 impl PartitionLog {
-    /// The partition as a coordinator's log, if this node leads it in `epoch`.
+    /// Wraps the partition, or returns `None` if this node does not lead it in `epoch`.
     pub(crate) fn new(partition: Arc<Partition>, epoch: i32) -> Option<Self> {
         let log = Self { partition, epoch };
         log.check_leader().is_ok().then_some(log)

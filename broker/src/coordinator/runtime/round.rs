@@ -1,4 +1,4 @@
-//! Counts what shards load together, so that the log has one line for all of them.
+//! Aggregates concurrent shard loads into a single log message.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use super::load::Loaded;
 use crate::clock::Clock;
 
-/// Loads that overlap in time. Clones share them.
+/// Tracks a set of overlapping shard loads. Clones share the same state.
 #[derive(Clone)]
 pub(super) struct LoadRound {
     name: &'static str,
@@ -23,7 +23,7 @@ struct State {
     sums: Sums,
 }
 
-/// What a round has loaded.
+/// Totals across the overlapping loads.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Sums {
     partitions: u64,
@@ -31,7 +31,7 @@ struct Sums {
     damaged: u64,
 }
 
-/// A shard that loads; dropping it without [`Self::done`] says that it did not get to the end.
+/// Guard for one shard load. Dropping it without calling [`Self::done`] counts the load as failed.
 pub(super) struct Loading {
     round: LoadRound,
     loaded: Option<(u64, u64)>,
@@ -42,7 +42,7 @@ impl LoadRound {
         Self { name, clock, state: Arc::default() }
     }
 
-    /// One more shard begins to load.
+    /// Registers the start of a shard load.
     pub(super) fn begin(&self) -> Loading {
         self.state.lock().begin(self.clock.monotonic());
         Loading { round: self.clone(), loaded: None }
@@ -57,7 +57,8 @@ impl State {
         self.loading += 1;
     }
 
-    /// One of them has loaded `(records, damaged)`, or failed. What all have, and how long it took, if it was the last.
+    /// Records a finished load as `(records, corrupt)`, or `None` on failure. Returns the totals and elapsed time if it
+    /// was the last one.
     fn end(&mut self, loaded: Option<(u64, u64)>, now: Duration) -> Option<(Sums, Duration)> {
         if let Some((records, damaged)) = loaded {
             self.sums.partitions += 1;
@@ -85,7 +86,7 @@ impl Drop for Loading {
         let ended = state.lock().end(self.loaded, clock.monotonic());
         if let Some((Sums { partitions, records, damaged }, took)) = ended {
             let took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
-            tracing::info!(name, partitions, records, damaged, took_ms, "coordinator loaded");
+            tracing::info!(name, partitions, records, damaged, took_ms, "finished loading coordinator partitions");
         }
     }
 }

@@ -1,10 +1,9 @@
-//! One loaded shard: a state machine with its log, timers and waiting calls. Synchronous.
+//! The synchronous core of a loaded shard: a state machine with its log, timers and pending calls.
 //!
-//! Order of things, and why it keeps live state equal to the replay of the log: an event's records are appended first;
-//! only what the log took is replayed into the state, at once, so that the next decision knows it. An answer that the
-//! log has to back is parked until everything appended before it is committed: readers therefore see committed state
-//! only, although decisions run ahead of the commit. When a commit is lost together with the leadership, the whole
-//! shard is dropped and loaded again; there is nothing to roll back.
+//! Live state always equals a replay of the log, because an event's records are appended first and only the appended
+//! ones are replayed. Replay is immediate, so the next event sees them. A response that depends on the log is parked
+//! until all earlier records are committed, so clients see only committed state even though the machine runs ahead. If
+//! uncommitted records are lost in a leader change, the whole shard is dropped and reloaded, so no rollback is needed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -18,38 +17,38 @@ use super::machine::{CallId, Effects, Now, Position, Release, StateMachine, Time
 use super::timer::TimerQueue;
 use crate::partition::{TxnEnd, TxnWriter};
 
-/// Why a call got no answer from the state machine.
+/// The reason a call got no response from the state machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CallError {
-    /// This node does not hold the shard (any more).
+    /// This node does not own the shard.
     #[error("this node is not the coordinator")]
     NotCoordinator,
     /// The shard's log is still being replayed.
     #[error("the coordinator is loading")]
     Loading,
-    /// Too many calls wait in this shard.
-    #[error("too many calls wait")]
+    /// The shard has too many pending calls.
+    #[error("the coordinator has too many pending requests")]
     Overloaded,
-    /// What the answer depends on was not written.
+    /// The write that the response depends on failed.
     #[error(transparent)]
     Write(#[from] WriteError),
 }
 
-/// What a [`CallError`] means to whoever asked.
+/// Classifies a [`CallError`] by what the caller should do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Trouble {
-    /// Another node has to be asked.
+    /// Find the new coordinator.
     NotCoordinator,
-    /// Ask again soon.
+    /// Retry shortly.
     Loading,
-    /// It may still be done; ask again later.
+    /// Retry later. The request may still take effect.
     NotAvailable,
-    /// Nothing that the asker could mend.
+    /// The caller cannot recover.
     Unexpected,
 }
 
 impl CallError {
-    /// See [`Trouble`].
+    /// Classifies the error; see [`Trouble`].
     pub(crate) fn trouble(self) -> Trouble {
         match self {
             Self::NotCoordinator | Self::Write(WriteError::NotLeader | WriteError::Storage) => Trouble::NotCoordinator,
@@ -62,21 +61,21 @@ impl CallError {
     }
 }
 
-/// Bounds of a shard.
+/// Per-shard limits.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ShardLimits {
-    /// How long an answer may wait for a commit.
+    /// How long a response may wait for a commit.
     pub(crate) write_timeout: Duration,
-    /// Calls that may wait at a time, in one shard.
+    /// Maximum number of pending calls.
     pub(crate) max_calls: usize,
     /// Bytes read at a time while loading.
     pub(crate) load_bytes: usize,
 }
 
-/// Where the answer to a call arrives.
+/// Receives the response to a call.
 pub(super) type Answer<M> = oneshot::Receiver<Result<<M as StateMachine>::Response, CallError>>;
 
-/// Something that waits until the log is committed up to `end`.
+/// Responses and a write token waiting for the log to commit up to `end`.
 struct InFlight<M: StateMachine> {
     end: i64,
     deadline: Duration,
@@ -84,17 +83,17 @@ struct InFlight<M: StateMachine> {
     replies: Vec<(CallId, M::Response)>,
 }
 
-/// What the driver of a shard has to wait for.
+/// The conditions on which the shard's driver must wake.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Waits {
     /// The earliest timer or write deadline.
     pub(super) deadline: Option<Duration>,
-    /// The end of the log that somebody waits to see committed.
+    /// The next high watermark that a pending write is waiting for.
     pub(super) commit: Option<i64>,
 }
 
 impl Waits {
-    /// Whether a driver that waits for `before` would miss something of `self`.
+    /// Returns whether a driver waiting on `before` would wake too late for `self`.
     pub(super) fn sooner_than(&self, before: &Self) -> bool {
         let earlier = match (self.deadline, before.deadline) {
             (Some(now), Some(then)) => now < then,
@@ -105,7 +104,7 @@ impl Waits {
     }
 }
 
-/// Says that this node does not lead the shard's partition in its epoch any more: the shard must be dropped.
+/// This node no longer leads the partition in the shard's epoch, so the shard must be dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Lost;
 
@@ -118,12 +117,12 @@ pub(super) struct ShardCore<M: StateMachine> {
     calls: BTreeMap<CallId, oneshot::Sender<Result<M::Response, CallError>>>,
     next_call: u64,
     in_flight: VecDeque<InFlight<M>>,
-    /// End of what this shard knows to be in the log.
+    /// The log end offset after this shard's last append or load.
     appended: i64,
 }
 
 impl<M: StateMachine> ShardCore<M> {
-    /// A shard whose machine replayed the log up to `loaded_end`. Call [`Self::start`] next.
+    /// Wraps a machine that has replayed the log up to `loaded_end`. Call [`Self::start`] next.
     pub(super) fn new(machine: M, log: Arc<dyn CoordinatorLog>, limits: ShardLimits, loaded_end: i64) -> Self {
         Self {
             log,
@@ -143,7 +142,7 @@ impl<M: StateMachine> ShardCore<M> {
         self.run(effects, now)
     }
 
-    /// Hands a request to the machine.
+    /// Passes a request to the machine.
     pub(super) fn call(&mut self, request: M::Request, now: Now) -> (Answer<M>, Result<(), Lost>) {
         let (sender, receiver) = oneshot::channel();
         if self.calls.len() >= self.limits.max_calls {
@@ -159,7 +158,8 @@ impl<M: StateMachine> ShardCore<M> {
         (receiver, result)
     }
 
-    /// Ends a transaction that the machine has records of. The end of what has to be committed for that to count.
+    /// Appends and replays a transaction marker. Returns the offset the high watermark must reach for it to be
+    /// committed.
     pub(super) fn end_transaction(&mut self, end: &TxnEnd, now: Now) -> Result<i64, WriteError> {
         let offset = self.log.end_transaction(end, now.wall_ms)?;
         self.machine.on_committed(self.log.high_watermark());
@@ -168,10 +168,10 @@ impl<M: StateMachine> ShardCore<M> {
         Ok(self.appended)
     }
 
-    /// Does what time and the log have brought: due timers, commits, write deadlines.
+    /// Processes commits, due timers and write timeouts.
     pub(super) fn turn(&mut self, now: Now) -> Result<(), Lost> {
         self.run(Effects::default(), now)?;
-        // Not more than there are: one that sets itself again and again for now does not keep all others waiting.
+        // Bound the loop so that a timer that keeps rescheduling itself for now cannot starve other work.
         for _ in 0..self.timers.len() {
             let Some(timer) = self.timers.pop_due(now.monotonic) else { break };
             let effects = self.machine.on_timer(timer, now);
@@ -190,34 +190,34 @@ impl<M: StateMachine> ShardCore<M> {
         Ok(())
     }
 
-    /// What to wait for before the next [`Self::turn`].
+    /// Returns what to wait for before the next [`Self::turn`].
     pub(super) fn waits(&self) -> Waits {
         let write = self.in_flight.front();
         let deadline = self.timers.next().into_iter().chain(write.map(|waiting| waiting.deadline)).min();
         Waits { deadline, commit: write.map(|waiting| waiting.end) }
     }
 
-    /// The machine, to look at.
+    /// Returns the state machine.
     pub(super) fn machine(&self) -> &M {
         &self.machine
     }
 
-    /// Its log.
+    /// Returns the shard's log.
     pub(super) fn log(&self) -> &Arc<dyn CoordinatorLog> {
         &self.log
     }
 
-    /// End of what it knows to be in the log.
+    /// Returns the log end offset after this shard's last append or load.
     pub(super) fn appended(&self) -> i64 {
         self.appended
     }
 
-    /// Whether all of its log is committed.
+    /// Returns whether the entire log is committed.
     pub(super) fn is_committed(&self) -> bool {
         self.log.high_watermark() >= self.log.end_offset()
     }
 
-    /// Ends all calls that wait.
+    /// Fails all pending calls.
     pub(super) fn fail_all(&mut self, error: CallError) {
         self.in_flight.clear();
         for (_, sender) in std::mem::take(&mut self.calls) {
@@ -292,7 +292,7 @@ impl<M: StateMachine> ShardCore<M> {
         let mut encoded = Vec::with_capacity(records.len());
         for record in records.as_slice() {
             encoded.push(M::encode(record).map_err(|error| {
-                tracing::warn!(%error, "a record of a coordinator cannot be written");
+                tracing::warn!(%error, "failed to encode coordinator record; rejecting the write");
                 WriteError::TooLarge
             })?);
         }
@@ -313,7 +313,7 @@ impl<M: StateMachine> ShardCore<M> {
 
     fn answer(&mut self, call: CallId, answer: Result<M::Response, CallError>) {
         if let Some(sender) = self.calls.remove(&call) {
-            // A client that went away does not read its answer.
+            // The client may have disconnected.
             let _ = sender.send(answer);
         }
     }

@@ -1,5 +1,5 @@
-//! A log in memory, whose commits a test can hold back and whose writes it can refuse, and a shard on it that runs on
-//! the test's time.
+//! Test support: an in-memory log that can stall commits and fail writes, and a shard that runs on it with a manual
+//! clock.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,10 +18,10 @@ use super::machine::{Now, StateMachine};
 use super::shard::{CallError, ShardCore, ShardLimits};
 use crate::partition::{Admission, TxnEnd};
 
-/// Wall time at the monotonic time 0.
+/// Wall-clock time at monotonic time 0.
 pub(crate) const WALL_START_MS: i64 = 1_000_000;
 
-/// A log in memory.
+/// An in-memory coordinator log.
 pub(crate) struct MemoryLog {
     state: Mutex<State>,
     high_watermark: watch::Sender<i64>,
@@ -40,14 +40,14 @@ impl MemoryLog {
         Arc::new(Self { state: Mutex::new(State::default()), high_watermark: watch::Sender::new(0) })
     }
 
-    /// A log with the same batches, all of them committed.
+    /// Returns a fully committed copy of the log.
     pub(crate) fn copy(&self) -> Arc<Self> {
         let state = self.state.lock();
         let copy = State { batches: state.batches.clone(), end: state.end, ..State::default() };
         Arc::new(Self { high_watermark: watch::Sender::new(copy.end), state: Mutex::new(copy) })
     }
 
-    /// Commits nothing more (`true`), or everything from now on (`false`).
+    /// Stalls (`true`) or resumes (`false`) commits.
     pub(crate) fn hold(&self, held: bool) {
         let mut state = self.state.lock();
         state.held = held;
@@ -56,13 +56,13 @@ impl MemoryLog {
         }
     }
 
-    /// Refuses every append, or takes them again.
+    /// Makes every append fail with this error, or succeed again if `None`.
     pub(crate) fn refuse(&self, refusal: Option<WriteError>) {
         self.state.lock().refusal = refusal;
         self.high_watermark.send_modify(|_| {});
     }
 
-    /// The batches from the one with this index on.
+    /// Returns the batches from `index` onwards.
     pub(crate) fn batches_from(&self, index: usize) -> Vec<Bytes> {
         self.state.lock().batches.get(index..).unwrap_or_default().to_vec()
     }
@@ -146,7 +146,7 @@ impl CoordinatorLog for MemoryLog {
     }
 }
 
-/// A shard on a [`MemoryLog`], driven by hand.
+/// A manually driven shard on a [`MemoryLog`].
 pub(crate) struct TestShard<M: StateMachine> {
     pub(crate) log: Arc<MemoryLog>,
     pub(crate) now: Now,
@@ -154,19 +154,19 @@ pub(crate) struct TestShard<M: StateMachine> {
     core: ShardCore<M>,
 }
 
-/// Where an answer arrives.
+/// Receives the response to a call.
 pub(crate) type TestAnswer<R> = oneshot::Receiver<Result<R, CallError>>;
 
 const LIMITS: ShardLimits =
     ShardLimits { write_timeout: Duration::from_secs(5), max_calls: 10_000, load_bytes: 10_000 };
 
 impl<M: StateMachine> TestShard<M> {
-    /// A shard on an empty log.
+    /// Creates a shard on an empty log.
     pub(crate) fn new(make: impl Fn() -> M + 'static) -> Self {
         let now = Now { monotonic: Duration::ZERO, wall_ms: WALL_START_MS };
         let log = MemoryLog::new();
         let mut core = ShardCore::new(make(), log.clone(), LIMITS, 0);
-        core.start(now).expect("a log in memory is not lost");
+        core.start(now).expect("the test shard keeps its leadership");
         Self { log, now, make: Box::new(make), core }
     }
 
@@ -176,16 +176,16 @@ impl<M: StateMachine> TestShard<M> {
 
     pub(crate) fn call(&mut self, request: M::Request) -> TestAnswer<M::Response> {
         let (answer, result) = self.core.call(request, self.now);
-        result.expect("the log is led by the test");
+        result.expect("the test shard keeps its leadership");
         answer
     }
 
-    /// Ends a transaction in the log.
+    /// Writes a transaction marker.
     pub(crate) fn end_transaction(&mut self, end: &TxnEnd) {
-        self.core.end_transaction(end, self.now).expect("the log is led by the test");
+        self.core.end_transaction(end, self.now).expect("the test shard keeps its leadership");
     }
 
-    /// Lets time pass; everything that falls due on the way happens at its time.
+    /// Advances the clock, firing each timer at its own deadline.
     pub(crate) fn advance(&mut self, by: Duration) {
         let until = self.now.monotonic + by;
         self.turn();
@@ -197,9 +197,9 @@ impl<M: StateMachine> TestShard<M> {
         self.turn();
     }
 
-    /// Takes notice of what the log has committed.
+    /// Processes commits and due timers.
     pub(crate) fn turn(&mut self) {
-        self.core.turn(self.now).expect("the log is led by the test");
+        self.core.turn(self.now).expect("the test shard keeps its leadership");
     }
 
     fn set_time(&mut self, monotonic: Duration) {
@@ -207,20 +207,20 @@ impl<M: StateMachine> TestShard<M> {
         self.now = Now { monotonic, wall_ms: WALL_START_MS + ms };
     }
 
-    /// What a replay of the whole log gives, committed or not.
+    /// Replays the whole log, including uncommitted records, into a fresh machine.
     pub(crate) fn replayed(&self) -> M {
-        let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime can be made");
+        let runtime = tokio::runtime::Builder::new_current_thread().build().expect("failed to build the Tokio runtime");
         let (machine, _) =
             runtime.block_on(load((self.make)(), &*self.log.copy(), LIMITS.load_bytes)).expect("readable");
         machine
     }
 
-    /// Drops the shard as a change of leaders does, and loads it again.
+    /// Drops and reloads the shard, as a leader change would.
     pub(crate) fn reload(&mut self) {
         self.core.fail_all(CallError::NotCoordinator);
         let machine = self.replayed();
         self.core = ShardCore::new(machine, self.log.clone(), LIMITS, self.log.end_offset());
-        self.core.start(self.now).expect("the log is led by the test");
+        self.core.start(self.now).expect("the test shard keeps its leadership");
         self.turn();
     }
 }

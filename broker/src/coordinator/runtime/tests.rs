@@ -1,4 +1,4 @@
-//! The runtime with a machine that adds numbers: loading, elections, losses.
+//! Tests loading, elections and leadership loss with a state machine that sums numbers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,18 +14,18 @@ use super::testing::MemoryLog;
 use super::{Runtime, RuntimeParts};
 use crate::clock::SystemClock;
 
-/// Adds numbers. Durable: the sum.
+/// Sums numbers. The sum is its durable state.
 #[derive(Default)]
 struct Adder {
     sum: u64,
-    /// Waits for the timer.
+    /// The call waiting for the timer.
     waiting: Option<CallId>,
 }
 
 enum Ask {
     Add(u64),
     Sum,
-    /// Answered by a timer.
+    /// Responds when a timer fires.
     Later,
 }
 
@@ -92,7 +92,7 @@ fn runtime() -> Runtime<Adder> {
     })
 }
 
-/// Asks until the shard is loaded.
+/// Sends a request, retrying while the shard is loading.
 async fn ask(runtime: &Runtime<Adder>, request: impl Fn() -> Ask) -> Result<u64, CallError> {
     loop {
         match runtime.call(0, request()).await {
@@ -103,7 +103,11 @@ async fn ask(runtime: &Runtime<Adder>, request: impl Fn() -> Ask) -> Result<u64,
 }
 
 fn run(test: impl Future<Output = ()>) {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime can be made").block_on(test);
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .expect("failed to build the Tokio runtime")
+        .block_on(test);
 }
 
 #[test]
@@ -116,7 +120,7 @@ fn a_shard_is_what_its_log_says_whoever_loads_it() {
         for number in 1..=100 {
             assert_eq!(ask(&runtime, || Ask::Add(number)).await, Ok(number * (number + 1) / 2));
         }
-        // What came before is ignored; a later epoch loads anew.
+        // Older epochs are ignored, and a newer one reloads the shard.
         runtime.elected(0, 2, MemoryLog::new());
         runtime.resigned(0, 2);
         assert_eq!(runtime.partitions(), [(0, 3)]);
@@ -162,7 +166,7 @@ fn a_load_waits_until_all_of_the_log_is_committed() {
             },
             async {}
         );
-        // Its client does not know, but it counts.
+        // The client sees an error, but the write takes effect.
         assert_eq!(lost, Err(CallError::NotCoordinator));
         assert_eq!(ask(&runtime, || Ask::Sum).await, Ok(3));
     });
@@ -181,7 +185,7 @@ fn a_lost_leadership_ends_what_waits() {
         });
         assert_eq!(lost, Err(CallError::NotCoordinator));
         assert_eq!(ask(&runtime, || Ask::Sum).await, Err(CallError::NotCoordinator));
-        // An append that finds out does the same.
+        // The same happens when an append discovers the lost leadership.
         let log = MemoryLog::new();
         runtime.elected(0, 1, log.clone());
         assert_eq!(ask(&runtime, || Ask::Sum).await, Ok(0));

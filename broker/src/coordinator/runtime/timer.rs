@@ -1,9 +1,9 @@
-//! Deadlines by key, in order.
+//! A keyed timer queue.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// At most one deadline per key; the earliest comes first, equal ones in the order they were set.
+/// Holds one deadline per key. Timers fire in deadline order, and ties in the order they were set.
 #[derive(Debug)]
 pub(super) struct TimerQueue<T> {
     by_time: BTreeMap<(Duration, u64), T>,
@@ -12,7 +12,7 @@ pub(super) struct TimerQueue<T> {
 }
 
 impl<T: Ord + Clone> TimerQueue<T> {
-    /// No timers.
+    /// Creates an empty queue.
     pub(super) fn new() -> Self {
         Self { by_time: BTreeMap::new(), by_key: BTreeMap::new(), next_sequence: 0 }
     }
@@ -26,24 +26,24 @@ impl<T: Ord + Clone> TimerQueue<T> {
         self.by_key.insert(key, slot);
     }
 
-    /// Forgets a key; nothing happens when it is not set.
+    /// Cancels a key's timer, if set.
     pub(super) fn cancel(&mut self, key: &T) {
         if let Some(slot) = self.by_key.remove(key) {
             self.by_time.remove(&slot);
         }
     }
 
-    /// How many are set.
+    /// Returns the number of timers.
     pub(super) fn len(&self) -> usize {
         self.by_key.len()
     }
 
-    /// The earliest deadline.
+    /// Returns the earliest deadline.
     pub(super) fn next(&self) -> Option<Duration> {
         self.by_time.first_key_value().map(|((at, _), _)| *at)
     }
 
-    /// Takes the earliest key whose deadline is not after `now`.
+    /// Removes and returns the earliest timer that is due at `now`.
     pub(super) fn pop_due(&mut self, now: Duration) -> Option<T> {
         if self.next()? > now {
             return None;

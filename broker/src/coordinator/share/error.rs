@@ -1,24 +1,24 @@
-//! What can be wrong with a question about the state of a share group's partition.
+//! Share coordinator errors.
 
 use crate::coordinator::runtime::shard::{CallError, Trouble};
 
-/// Why it was refused.
+/// The reason a share state request failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ShareStateError {
-    /// The group coordinator has not had it begun.
-    #[error("The group has not begun with this partition.")]
+    /// The group coordinator has not initialized the share partition.
+    #[error("The share partition is not initialized.")]
     NotBegun,
-    /// The partition has a later leader.
-    #[error("The partition has a later leader.")]
+    /// The request's leader epoch is stale.
+    #[error("The leader epoch is fenced by a newer partition leader.")]
     FencedLeader,
-    /// The group has begun anew since.
-    #[error("The offsets of the group were set since.")]
+    /// The request's state epoch is stale, because the share partition was reinitialized.
+    #[error("The state epoch is fenced because the group's offsets were reset.")]
     FencedState,
     /// There is no such partition.
     #[error("This server does not host this topic-partition.")]
     UnknownPartition,
-    /// More ranges of records than a leader may give out.
-    #[error("There is more to remember than there can be.")]
+    /// The state has more batches than a leader can have in flight, or an invalid batch.
+    #[error("The share partition's state batches are invalid or exceed the limit.")]
     TooMuch,
     /// The request names a partition below 0.
     #[error("The partition index must not be negative.")]
@@ -26,19 +26,19 @@ pub(crate) enum ShareStateError {
     /// A state batch cannot describe records of a log.
     #[error("A state batch needs non-negative offsets in ascending order and delivery state 0, 2 or 4.")]
     InvalidBatch,
-    /// This node does not coordinate it.
+    /// This node is not the share partition's coordinator.
     #[error("This is not the correct coordinator.")]
     NotCoordinator,
-    /// This node may not ask.
-    #[error("Only brokers may ask this.")]
+    /// The caller lacks the ClusterAction permission.
+    #[error("Cluster authorization failed: this inter-broker request requires ClusterAction.")]
     Denied,
-    /// Ask again soon.
+    /// The coordinator is loading; retry shortly.
     #[error("The coordinator is loading.")]
     Loading,
-    /// Ask again later.
+    /// The coordinator is unavailable; retry later.
     #[error("The coordinator is not available.")]
     NotAvailable,
-    /// An answer of the wrong kind.
+    /// An internal error, such as an unexpected response.
     #[error("The state could not be stored.")]
     Unexpected,
 }

@@ -1,7 +1,8 @@
-//! Records of `__share_group_state`, in Kafka's format: the state of a partition as a group has it.
+//! `__share_group_state` records, in Kafka's format.
 //!
-//! Kafka writes changes and now and then a whole state, and deletes the log below the oldest that counts. Here each record is a whole state and the
-//! log is compacted: mostly a state is no longer than a change, and there is nothing to look after. Changes are read all the same.
+//! Kafka writes updates with occasional snapshots, and deletes the log below the oldest one still needed. goatQ writes
+//! only snapshots and compacts the topic: a snapshot is rarely larger than an update, and no pruning is needed. Update
+//! records can still be read.
 
 use bytes::Bytes;
 use goatq_protocol::message::internal::{
@@ -15,30 +16,30 @@ use crate::coordinator::own::own;
 use crate::coordinator::runtime::machine::{EncodedRecord, RecordError};
 use crate::share::runs::Run;
 
-/// Versions of keys, which say what a record is.
+/// Key versions, which identify the record type.
 const SNAPSHOT: i16 = 0;
 const UPDATE: i16 = 1;
 /// The only version of each value.
 const VALUE: i16 = 0;
 
-/// What became of a partition as a group has it.
+/// A record for one share partition.
 #[derive(Debug, Clone)]
 pub(crate) struct ShareRecord {
     pub(super) key: ShareKey,
     pub(super) value: ShareValue,
 }
 
-/// What a record says.
+/// A record's value.
 #[derive(Debug, Clone)]
 pub(crate) enum ShareValue {
-    /// All that is known; no value is a tombstone.
+    /// A full snapshot. `None` is a tombstone.
     State(Option<Box<ShareState>>),
-    /// What has changed. Never written.
+    /// An incremental update. Read, but never written.
     Change(StateChange),
 }
 
 impl ShareRecord {
-    /// The log's form.
+    /// Encodes the record for the log.
     pub(super) fn encode(&self) -> Result<EncodedRecord, RecordError> {
         let unwritten = |error: EncodeError| RecordError { what: "share state", why: error.to_string() };
         let ShareKey { group, topic, partition } = &self.key;
@@ -47,13 +48,16 @@ impl ShareRecord {
         let value = match &self.value {
             ShareValue::State(state) => state.as_ref().map(|state| encode_versioned(&to_message(state), VALUE)),
             ShareValue::Change(_) => {
-                return Err(RecordError { what: "share state", why: "changes are not written".to_owned() });
+                return Err(RecordError {
+                    what: "share state",
+                    why: "writing update records is not supported".to_owned(),
+                });
             }
         };
         Ok(EncodedRecord { key, value: value.transpose().map_err(unwritten)? })
     }
 
-    /// The typed form of a record of the log, copied out of it; `None` for a kind that is not known.
+    /// Decodes a log record into owned data. Returns `None` for unknown record types.
     pub(super) fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Self>, RecordError> {
         let unreadable = |why: String| RecordError { what: "share state", why };
         let (version, body) = split_version(key.clone()).map_err(|error| unreadable(error.to_string()))?;
@@ -68,12 +72,12 @@ impl ShareRecord {
             Some(value) if version == UPDATE => {
                 let (_, read) = decode_versioned::<ShareUpdateValue>(value.clone())
                     .map_err(|error| unreadable(error.to_string()))?;
-                ShareValue::Change(change(read).ok_or_else(|| unreadable("unknown state of a record".to_owned()))?)
+                ShareValue::Change(change(read).ok_or_else(|| unreadable("unknown delivery state".to_owned()))?)
             }
             Some(value) => {
                 let (_, read) = decode_versioned::<ShareSnapshotValue>(value.clone())
                     .map_err(|error| unreadable(error.to_string()))?;
-                let state = from_message(read).ok_or_else(|| unreadable("unknown state of a record".to_owned()))?;
+                let state = from_message(read).ok_or_else(|| unreadable("unknown delivery state".to_owned()))?;
                 ShareValue::State(Some(Box::new(state)))
             }
         };
@@ -117,7 +121,7 @@ fn change(read: ShareUpdateValue) -> Option<StateChange> {
     })
 }
 
-/// The form of the wire and of the log.
+/// Converts an offset range to the state batch used on the wire and in the log.
 pub(crate) fn to_batch(run: Run<&Delivery>) -> StateBatch {
     StateBatch {
         first_offset: run.first,
@@ -127,7 +131,7 @@ pub(crate) fn to_batch(run: Run<&Delivery>) -> StateBatch {
     }
 }
 
-/// `None` when one of the states is none that is ever stored.
+/// Converts state batches to offset ranges. Returns `None` if any has a delivery state that is never persisted.
 pub(crate) fn from_batches(batches: Vec<StateBatch>) -> Option<Vec<Run<Delivery>>> {
     let run = |batch: StateBatch| {
         let value = Delivery { count: batch.delivery_count, fate: Fate::from_id(batch.delivery_state)? };

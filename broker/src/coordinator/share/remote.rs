@@ -1,4 +1,4 @@
-//! Questions about states to other brokers, in Kafka's words, and what their codes mean.
+//! Sends share state requests to other brokers using Kafka's APIs, and maps their error codes.
 
 use bytestring::ByteString;
 use goatq_protocol::ErrorCode;
@@ -38,13 +38,13 @@ const CODES: [(ShareStateError, ErrorCode); 9] = [
     (ShareStateError::Unexpected, ErrorCode::UnknownServerError),
 ];
 
-/// The error code of a refusal.
+/// Maps a share coordinator error to its error code.
 pub(crate) fn code(error: ShareStateError) -> ErrorCode {
     let known = CODES.iter().find(|(known, _)| *known == error);
     known.map_or(ErrorCode::InvalidRequest, |(_, code)| *code)
 }
 
-/// What another coordinator means by a code.
+/// Decodes a remote coordinator's error code.
 fn check(code: i16) -> Result<(), ShareStateError> {
     if code == ErrorCode::None.code() {
         return Ok(());
@@ -53,7 +53,7 @@ fn check(code: i16) -> Result<(), ShareStateError> {
     Err(known.map_or(ShareStateError::Unexpected, |(error, _)| *error))
 }
 
-/// Asks a broker that is taken for the coordinator.
+/// Forwards a request to the broker believed to be the coordinator.
 pub(super) async fn ask(colleagues: &Colleagues, broker: i32, request: ShareRequest) -> ShareAnswer {
     match request {
         ShareRequest::Begin { key, state_epoch, start_offset } => {
@@ -86,7 +86,7 @@ pub(super) async fn ask(colleagues: &Colleagues, broker: i32, request: ShareRequ
             let found = results.into_iter().flat_map(|topic| topic.partitions).next();
             summary(&found.ok_or(ShareStateError::Unexpected)?)
         }
-        // Each coordinator hears of it by itself.
+        // Each coordinator learns of topic deletions from its own metadata.
         ShareRequest::TopicsDeleted(_) => Ok(None),
     }
 }
@@ -94,7 +94,7 @@ pub(super) async fn ask(colleagues: &Colleagues, broker: i32, request: ShareRequ
 async fn send<R: Request>(colleagues: &Colleagues, broker: i32, request: R) -> Result<R::Response, ShareStateError> {
     let answer = colleagues.ask(broker, &request, R::VERSIONS.max).await;
     answer.map_err(|error| {
-        tracing::debug!(broker, %error, "the coordinator of a share group's partition is not reached");
+        tracing::debug!(broker, %error, "failed to reach the share coordinator");
         ShareStateError::NotAvailable
     })
 }

@@ -15,42 +15,42 @@ use crate::coordinator::runtime::machine::{
     CallId, Effects, EncodedRecord, Now, Position, RecordError, Release, StateMachine,
 };
 
-/// States of one shard.
+/// Maximum share partitions per shard.
 const MAX_STATES: usize = 1_000_000;
 
-/// What is asked.
+/// A request to a share coordinator shard.
 #[derive(Debug, Clone)]
 pub(crate) enum ShareRequest {
-    /// The group coordinator has a partition begun with.
+    /// The group coordinator initializes a share partition.
     Begin { key: ShareKey, state_epoch: i32, start_offset: i64 },
-    /// A leader asks what is known.
+    /// A partition leader reads the state, fencing earlier leaders.
     Lead { key: ShareKey, leader_epoch: i32 },
-    /// A leader tells what has changed.
+    /// A partition leader writes a state change.
     Write { key: ShareKey, change: StateChange },
-    /// How far the group is, without leading.
+    /// Reads the group's progress without fencing.
     Look(ShareKey),
-    /// The group coordinator has a partition forgotten.
+    /// The group coordinator deletes a share partition.
     Forget(ShareKey),
     /// Topics were deleted.
     TopicsDeleted(Vec<Uuid>),
 }
 
-/// What is known, if anything is.
+/// The result of a request. Reads return the state, if there is any.
 pub(crate) type ShareAnswer = Result<Option<Box<Standing>>, ShareStateError>;
 
-/// States of one partition of the topic. All of it is durable.
+/// The share partitions stored in one partition of the state topic. All of this state is durable.
 #[derive(Debug, Default)]
 pub(crate) struct ShareShard {
     states: BTreeMap<ShareKey, ShareState>,
 }
 
 impl ShareShard {
-    /// What the log alone decides, to compare with the replay of the log.
+    /// Returns the durable state, for comparison with a replay of the log.
     pub(super) fn durable(&self) -> &BTreeMap<ShareKey, ShareState> {
         &self.states
     }
 
-    /// What a request brings about, and its answer.
+    /// Computes a request's records and response.
     fn decide(
         &self,
         request: ShareRequest,
@@ -131,7 +131,7 @@ impl StateMachine for ShareShard {
     }
 
     fn replay_transaction_end(&mut self, _at: i64, _producer_id: i64, _committed: bool) {
-        // States are never written with a transaction.
+        // Share state is never written transactionally.
     }
 
     fn encode(record: &ShareRecord) -> Result<EncodedRecord, RecordError> {

@@ -1,4 +1,4 @@
-//! What is known of one partition as one group has it: where the group is, and what became of records behind that.
+//! The persisted state of one share partition: its start offset and the delivery states of later records.
 
 use bytestring::ByteString;
 use goatq_protocol::Uuid;
@@ -6,14 +6,14 @@ use goatq_protocol::Uuid;
 use super::error::ShareStateError;
 use crate::share::runs::{Run, Runs};
 
-/// Ranges of records that a state may have: as many as a partition's leader may have given out, and some.
+/// Maximum state batches per share partition: the most a leader can have in flight, plus headroom.
 const MAX_RUNS: usize = 20_000;
-/// Where a group begins is decided by its configuration, when the leader first looks.
+/// Start offset that the leader resolves from the group's offset reset config on first use.
 pub(crate) const NOT_BEGUN: i64 = -1;
-/// What a leader or an administrator does not say.
+/// Marks a start offset that a request leaves unchanged.
 const AS_IT_WAS: i64 = -1;
 
-/// A partition as a group has it.
+/// Identifies a share partition.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ShareKey {
     pub(crate) group: ByteString,
@@ -22,57 +22,57 @@ pub(crate) struct ShareKey {
 }
 
 impl ShareKey {
-    /// What FindCoordinator asks for, and the hash of which says which partition of `__share_group_state` has it.
+    /// Returns the FindCoordinator key, whose hash selects the `__share_group_state` partition.
     pub(crate) fn text(&self) -> String {
         format!("{}:{}:{}", self.group, self.topic, self.partition)
     }
 }
 
-/// What became of a record that nobody has at present, with Kafka's numbers. Later ones are more final.
+/// The persisted state of a record that is not currently acquired, with Kafka's codes. Later variants are more final.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Fate {
-    /// Somebody may have it.
+    /// Can be acquired.
     Available = 0,
-    /// Somebody has accepted it.
+    /// Accepted by a member.
     Acknowledged = 2,
-    /// Nobody gets it any more: it was rejected, given out too often, or is not there.
+    /// Never delivered again: the record was rejected, reached the delivery limit or does not exist.
     Archived = 4,
 }
 
 impl Fate {
-    /// By its number; `None` for one that is never stored.
+    /// Parses Kafka's code. Returns `None` for states that are never persisted.
     pub(crate) fn from_id(id: i8) -> Option<Self> {
         [Self::Available, Self::Acknowledged, Self::Archived].into_iter().find(|fate| *fate as i8 == id)
     }
 }
 
-/// A record's fate, and how often it was given out. The greater one is the newer one.
+/// A record's delivery count and state. A greater value is more recent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Delivery {
     pub(crate) count: i16,
     pub(crate) fate: Fate,
 }
 
-/// Where a group is with a partition.
+/// A share group's progress on one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Standing {
-    /// Grows when somebody sets where the group is to be.
+    /// Increases when the group's offsets are reset.
     pub(crate) state_epoch: i32,
-    /// Of the last leader of the partition that asked or wrote.
+    /// The highest leader epoch that has read or written this state.
     pub(crate) leader_epoch: i32,
-    /// The first record that is not done with (Kafka's SPSO), or [`NOT_BEGUN`].
+    /// The share-partition start offset (SPSO): the first record not yet completed, or [`NOT_BEGUN`].
     pub(crate) start_offset: i64,
-    /// Records behind `start_offset` that are done with, -1 if unknown.
+    /// Number of completed records after `start_offset`, or -1 if unknown.
     pub(crate) done: i32,
-    /// What became of records behind `start_offset`. Nothing is known of those that are missing.
+    /// Delivery states from `start_offset` onwards. Gaps have no recorded state.
     pub(crate) records: Runs<Delivery>,
 }
 
-/// The same as it is stored.
+/// A share partition snapshot, as stored in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ShareState {
     pub(crate) standing: Standing,
-    /// Grows with each record written.
+    /// Incremented for each snapshot written.
     pub(crate) snapshot_epoch: i32,
     /// Milliseconds since 1970-01-01 UTC.
     pub(crate) created_ms: i64,
@@ -80,24 +80,24 @@ pub(crate) struct ShareState {
     pub(crate) written_ms: i64,
 }
 
-/// What a leader has to say of a partition.
+/// A state update from the partition leader.
 #[derive(Debug, Clone)]
 pub(crate) struct StateChange {
-    /// The one it was told, -1 if it does not say.
+    /// The state epoch the leader read, or -1 if omitted.
     pub(crate) state_epoch: i32,
-    /// Its own, -1 if it does not say.
+    /// The leader's epoch, or -1 if omitted.
     pub(crate) leader_epoch: i32,
-    /// -1 if that is as it was.
+    /// The new start offset, or -1 if unchanged.
     pub(crate) start_offset: i64,
     pub(crate) done: i32,
     pub(crate) records: Vec<Run<Delivery>>,
 }
 
 impl ShareState {
-    /// A group begins with a partition, or begins anew. `None` when it has begun already.
+    /// Initializes or resets a share partition. Returns `None` if it is already initialized at this epoch.
     ///
     /// # Errors
-    /// When it has begun anew since the question was asked.
+    /// Fails if the stored state epoch is newer.
     pub(super) fn begin(
         before: Option<&Self>,
         state_epoch: i32,
@@ -124,20 +124,20 @@ impl ShareState {
         Ok(Some(Self { standing, snapshot_epoch, created_ms: now_ms, written_ms: now_ms }))
     }
 
-    /// A leader asks: from now on those before it are not listened to. `None` when that is so already.
+    /// Records a reading leader's epoch, which fences earlier leaders. Returns `None` if the epoch is unchanged.
     ///
     /// # Errors
-    /// When a later leader has asked or written.
+    /// Fails if a newer leader has read or written the state.
     pub(super) fn lead(&self, leader_epoch: i32, now_ms: i64) -> Result<Option<Self>, ShareStateError> {
         self.standing.check_leader(leader_epoch)?;
         let is_new = leader_epoch > self.standing.leader_epoch;
         Ok(is_new.then(|| self.next(Standing { leader_epoch, ..self.standing.clone() }, now_ms)))
     }
 
-    /// A leader tells what has changed.
+    /// Applies a leader's update.
     ///
     /// # Errors
-    /// When there is a later leader, or the group has begun anew, or there is more to remember than there can be.
+    /// Fails if the leader epoch or state epoch is stale, or the result has too many state batches.
     pub(super) fn write(&self, change: &StateChange, now_ms: i64) -> Result<Self, ShareStateError> {
         self.standing.check_leader(change.leader_epoch)?;
         if change.state_epoch >= 0 && change.state_epoch < self.standing.state_epoch {
@@ -158,7 +158,7 @@ impl ShareState {
 }
 
 impl Standing {
-    /// Takes in what has changed. Requests may overtake each other: what is older than what is known is left out.
+    /// Merges an update. Requests can arrive out of order, so values older than the stored ones are ignored.
     pub(crate) fn apply(&mut self, change: &StateChange) {
         self.leader_epoch = self.leader_epoch.max(change.leader_epoch);
         if change.start_offset == AS_IT_WAS || change.start_offset >= self.start_offset {
@@ -184,7 +184,7 @@ impl Standing {
     }
 }
 
-/// The offsets between `first` and `last` that nothing is known of.
+/// Returns the ranges from `first` through `last` that have no recorded state.
 fn missing(known: &Runs<Delivery>, first: i64, last: i64) -> Vec<(i64, i64)> {
     let mut next = first;
     let mut gaps = Vec::new();

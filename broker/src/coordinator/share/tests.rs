@@ -1,7 +1,7 @@
-//! Runs `testdata/share-states/*.txt`: what group coordinators and leaders ask, one line per question, and all that comes of it. After every line
-//! the live state is compared with the replay of the log.
+//! Runs the scripts in `testdata/share-states/*.txt`, which list one request per line followed by the expected output.
+//! After every line, the live state is compared with a replay of the log.
 //!
-//! `REWRITE=1 cargo test` writes what happens into the scripts.
+//! `REWRITE=1 cargo test` updates the expected output.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ fn scripts() {
     });
 }
 
-/// Kafka writes changes between whole states. A log that it has written is understood.
+/// Kafka writes update records between snapshots, and goatQ must be able to read them.
 #[test]
 fn changes_of_kafka_are_read() {
     let key = ShareStateKey { group_id: "g".into(), topic_id: super::Uuid::from_u128(1), partition: 0 };
@@ -40,10 +40,10 @@ fn changes_of_kafka_are_read() {
         let value = ShareUpdateValue { start_offset: 5, state_batches: vec![batch(state)], ..Default::default() };
         encode_versioned(&value, 0).expect("a short value")
     };
-    let read = ShareRecord::decode(&key, Some(&value(2))).expect("readable").expect("of a known kind");
-    let ShareValue::Change(change) = read.value else { panic!("not a change") };
+    let read = ShareRecord::decode(&key, Some(&value(2))).expect("readable").expect("a known record type");
+    let ShareValue::Change(change) = read.value else { panic!("expected an update record") };
     assert_eq!((change.start_offset, change.records.len()), (5, 1));
-    assert!(ShareRecord::decode(&key, Some(&value(1))).is_err(), "nobody stores that a member has a record");
+    assert!(ShareRecord::decode(&key, Some(&value(1))).is_err(), "the Acquired state is never persisted");
     assert!(ShareRecord::decode(&Bytes::from_static(b"\0"), None).is_err());
 }
 
@@ -57,7 +57,7 @@ impl Script {
         input.lines().flat_map(|line| self.line(line)).map(|line| line + "\n").collect()
     }
 
-    /// One line of a script, and all that came of it.
+    /// Runs one script line and returns its output.
     fn line(&mut self, line: &str) -> Vec<String> {
         let (directive, args) = Args::parse(line);
         let mut answer = None;
@@ -68,15 +68,19 @@ impl Script {
             "accept" => self.shard.log.refuse(None),
             _ => answer = Some(self.shard.call(request(&directive, &args))),
         }
-        assert!(args.left_over().is_empty(), "arguments without a meaning: {:?}", args.left_over());
+        assert!(args.left_over().is_empty(), "unused arguments: {:?}", args.left_over());
         self.shard.turn();
-        assert_eq!(self.shard.machine().durable(), self.shard.replayed().durable(), "live state is not the replay");
+        assert_eq!(
+            self.shard.machine().durable(),
+            self.shard.replayed().durable(),
+            "live state differs from a replay of the log"
+        );
         let mut lines = Vec::new();
         for batch in self.shard.log.batches_from(self.shown) {
             lines.extend(show_batch(batch));
             self.shown += 1;
         }
-        let answer = answer.map(|mut answer| show_answer(answer.try_recv().expect("an answer")));
+        let answer = answer.map(|mut answer| show_answer(answer.try_recv().expect("a response")));
         lines.extend(answer.map(|answer| format!("{directive}: {answer}")));
         lines
     }
@@ -105,22 +109,22 @@ fn request(directive: &str, args: &Args) -> ShareRequest {
     }
 }
 
-/// `5-7:accepted*2`: what became of records that were given out twice.
+/// Parses a state batch. `5-7:accepted*2` means offsets 5 to 7 were accepted with delivery count 2.
 fn record(text: &str) -> Run<Delivery> {
-    let (offsets, rest) = text.split_once(':').expect("offsets:fate*count");
+    let (offsets, rest) = text.split_once(':').expect("offsets:state*count");
     let (first, last) = offsets.split_once('-').unwrap_or((offsets, offsets));
     let (fate, count) = rest.split_once('*').unwrap_or((rest, "1"));
     let fate = match fate {
         "free" => Fate::Available,
         "accepted" => Fate::Acknowledged,
         "archived" => Fate::Archived,
-        other => panic!("no such fate: {other}"),
+        other => panic!("unknown delivery state: {other}"),
     };
     let value = Delivery { count: count.parse().expect("a number"), fate };
     Run { first: first.parse().expect("an offset"), last: last.parse().expect("an offset"), value }
 }
 
-/// The same the other way round.
+/// Formats state batches in the script syntax.
 pub(crate) fn show_records(records: &Runs<Delivery>) -> String {
     let records = records.iter().map(|run| {
         let fate = match run.value.fate {
@@ -139,13 +143,13 @@ fn show(standing: &Standing) -> String {
 }
 
 fn show_batch(batch: Bytes) -> Vec<String> {
-    let batch = Batch::parse(batch).expect("a batch of this log");
+    let batch = Batch::parse(batch).expect("a valid batch");
     let records = batch.records(Limits::default()).map(|record| {
-        let record = record.expect("a record of this log");
+        let record = record.expect("a valid record");
         let key = record.key.expect("a key");
         let ShareRecord { key, value } =
-            ShareRecord::decode(&key, record.value.as_ref()).expect("readable").expect("of a known kind");
-        let ShareValue::State(state) = value else { panic!("changes are not written") };
+            ShareRecord::decode(&key, record.value.as_ref()).expect("readable").expect("a known record type");
+        let ShareValue::State(state) = value else { panic!("update records are never written") };
         let state = state.map_or("ends".to_owned(), |state| show(&state.standing));
         format!("record: {}/{} {state}", key.group, key.partition)
     });

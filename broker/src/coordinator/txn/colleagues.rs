@@ -1,4 +1,4 @@
-//! Requests to other brokers, about transactions.
+//! A pooled client for coordinator requests to other brokers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,12 +10,12 @@ use tokio::time::timeout;
 
 use crate::fetcher::peers::{PeerError, TcpConnection, TcpPeers};
 
-/// Requests to one broker at a time, each on a connection of its own.
+/// Maximum concurrent requests per broker, each on its own connection.
 const AT_A_TIME: usize = 256;
-/// Connections to one broker that are kept while nothing is asked.
+/// Maximum idle connections kept per broker.
 const IDLE: usize = 8;
 
-/// The way to one broker.
+/// The connection pool for one broker.
 struct Way {
     room: Arc<Semaphore>,
     idle: Vec<TcpConnection>,
@@ -27,19 +27,20 @@ impl Default for Way {
     }
 }
 
-/// The way to other brokers. Each request has a connection for itself, so that none waits for another's.
+/// Sends requests to other brokers. Each request gets its own connection, which avoids head-of-line blocking.
 pub(crate) struct Colleagues {
     peers: TcpPeers,
     ways: Mutex<BTreeMap<i32, Way>>,
 }
 
 impl Colleagues {
-    /// Reaches them by these means.
+    /// Creates a client that connects through `peers`.
     pub(crate) fn new(peers: TcpPeers) -> Self {
         Self { peers, ways: Mutex::default() }
     }
 
-    /// Asks a broker, and waits for its answer. It may be asked twice: a connection may have ended while it was idle.
+    /// Sends a request and waits for the response. The request may be delivered twice, because it is retried if a
+    /// pooled connection turns out to be closed.
     ///
     /// # Errors
     /// See [`PeerError`].

@@ -1,4 +1,4 @@
-//! Sees to it that each partition of a transaction that has ended gets its marker.
+//! Delivers commit and abort markers to every partition of a prepared transaction.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -21,33 +21,33 @@ use crate::backoff::ExponentialBackoff;
 use crate::coordinator::runtime::shard::CallError;
 use crate::partition::TxnEnd;
 
-/// The version of WriteTxnMarkers that brokers speak with each other.
+/// WriteTxnMarkers version used between brokers.
 const VERSION: i16 = 2;
-/// First pause before markers are tried again; it doubles up to [`LONGEST_PAUSE`].
+/// Initial backoff before retrying markers. It doubles up to [`LONGEST_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
-/// Transactions whose markers are under way at a time, for each shard.
+/// Maximum transactions per shard with markers in flight.
 const UNDER_WAY: usize = 10_000;
 
-/// Looks after one shard, as long as that is led in one epoch.
+/// Sends the markers for one shard during one leader epoch.
 pub(super) struct Courier {
     pub(super) coordinator: Arc<TxnCoordinator>,
     pub(super) partition: i32,
     pub(super) epoch: i32,
 }
 
-/// This node does not lead the shard in its epoch any more: whoever does looks after what is left.
+/// This node no longer leads the shard in this epoch. The new leader sends the remaining markers.
 struct Over;
 
-/// What became of a marker.
+/// The result of writing one marker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Outcome {
     Written,
-    /// The producer has a later epoch: nothing is left to end.
+    /// The partition has seen a newer producer epoch, so the marker is obsolete.
     Past,
-    /// It is to be tried again, where the partition is led by then.
+    /// Retry on the partition's current leader.
     Again,
-    /// A later coordinator looks after the transaction.
+    /// A newer coordinator has taken over the transaction.
     Fenced,
 }
 
@@ -74,7 +74,7 @@ impl From<i16> for Outcome {
 }
 
 impl Courier {
-    /// Runs until the shard is led by somebody else, or in another epoch.
+    /// Runs until the shard's leader or leader epoch changes.
     pub(super) async fn run(self) {
         let mut under_way = FuturesUnordered::new();
         let mut after = 0;
@@ -92,7 +92,7 @@ impl Courier {
         }
     }
 
-    /// Transactions that have ended since the one with this number.
+    /// Waits for prepared transactions with a sequence number above `after`.
     async fn next(&self, after: u64) -> Result<Vec<Ending>, Over> {
         loop {
             let request = TxnRequest::NextEndings { epoch: self.epoch, after };
@@ -106,12 +106,15 @@ impl Courier {
         }
     }
 
-    /// Writes all markers of a transaction, and says so.
+    /// Writes all of a transaction's markers, then tells the shard to complete it.
     async fn deliver(&self, Ending { number, id, end, mut partitions }: Ending) -> Result<(), Over> {
         let mut backoff = ExponentialBackoff::new(FIRST_PAUSE, LONGEST_PAUSE);
         loop {
             let Some(left) = self.write(&end, partitions).await else {
-                tracing::warn!(transactional_id = &*id, "a later coordinator ends the transaction");
+                tracing::warn!(
+                    transactional_id = &*id,
+                    "transaction coordinator fenced; leaving the remaining markers to the new coordinator"
+                );
                 return Ok(());
             };
             partitions = left;
@@ -120,7 +123,11 @@ impl Courier {
             }
             let pause = backoff.next_delay();
             if pause >= LONGEST_PAUSE {
-                tracing::warn!(transactional_id = &*id, ?partitions, "the end of a transaction is still to be written");
+                tracing::warn!(
+                    transactional_id = &*id,
+                    ?partitions,
+                    "failed to write transaction markers to some partitions; retrying"
+                );
             }
             tokio::time::sleep(pause).await;
         }
@@ -136,8 +143,8 @@ impl Courier {
         Ok(())
     }
 
-    /// Writes a marker into each of these partitions. Those that are left to be tried again; what was deleted needs none. `None` when a later
-    /// coordinator does it.
+    /// Writes a marker to each partition, skipping deleted ones. Returns the partitions to retry, or `None` if this
+    /// coordinator is fenced.
     async fn write(&self, end: &TxnEnd, partitions: Vec<TopicPartition>) -> Option<Vec<TopicPartition>> {
         let mut left = Vec::new();
         let mut by_leader: BTreeMap<i32, Vec<TopicPartition>> = BTreeMap::new();
@@ -161,7 +168,11 @@ impl Courier {
             match outcome {
                 Outcome::Written => {}
                 Outcome::Past => {
-                    tracing::warn!(?end, ?partition, "the producer of a transaction has gone on before its end")
+                    tracing::warn!(
+                        ?end,
+                        ?partition,
+                        "transaction marker rejected because the partition has a newer producer epoch; skipping it"
+                    )
                 }
                 Outcome::Again => left.push(partition),
                 Outcome::Fenced => return None,
@@ -187,7 +198,8 @@ impl Courier {
     ) -> Vec<(TopicPartition, Outcome)> {
         let request = WriteTxnMarkersRequest { markers: vec![marker(end, &partitions)] };
         let answer = self.coordinator.parts.colleagues.ask(leader, &request, VERSION).await;
-        let answer = answer.inspect_err(|error| tracing::debug!(leader, %error, "a marker was not sent"));
+        let answer =
+            answer.inspect_err(|error| tracing::debug!(leader, %error, "WriteTxnMarkers request failed; retrying"));
         let codes = answer.map(codes).unwrap_or_default();
         let outcome = |partition: &TopicPartition| codes.get(partition).map_or(Outcome::Again, |code| (*code).into());
         partitions.into_iter().map(|partition| (partition.clone(), outcome(&partition))).collect()

@@ -1,26 +1,26 @@
-//! What can be wrong with a request to a transaction, in the coordinator's own words.
+//! Transaction coordinator errors.
 
 use crate::coordinator::runtime::shard::{CallError, Trouble};
 
-/// Why a request about a transaction was refused.
+/// The reason a transactional request failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum TxnError {
     /// The transactional id is the empty string.
     #[error("the transactional id is empty")]
     EmptyId,
-    /// The transactional id has another producer, or none.
-    #[error("the transactional id does not have this producer id")]
+    /// The transactional id is not mapped to this producer id.
+    #[error("the producer id is not assigned to this transactional id")]
     UnknownProducer,
-    /// The producer was replaced by a newer one, or its transaction took too long.
+    /// The producer was fenced by a newer instance or by a transaction timeout.
     #[error("there is a newer producer with the same transactional id")]
     Fenced,
-    /// The transaction before is still being ended; ask again.
-    #[error("the last transaction is still being ended")]
+    /// The previous transaction is still completing; the client should retry.
+    #[error("the previous transaction is still completing")]
     Concurrent,
-    /// What is asked does not fit the state of the transaction.
-    #[error("the transaction is in another state")]
+    /// The request is not valid in the transaction's current state.
+    #[error("the operation is invalid in the current transaction state")]
     InvalidState,
-    /// The partition is not part of the transaction: it can only be aborted.
+    /// The partition was not added to the transaction, which must now be aborted.
     #[error("the partition is not part of the transaction")]
     NotInTransaction,
     /// The partition does not exist.
@@ -32,13 +32,13 @@ pub(crate) enum TxnError {
     /// This node does not coordinate the transactional id.
     #[error("this node does not coordinate the transactional id")]
     NotCoordinator,
-    /// The coordinator loads, or has too much to do; ask again later.
+    /// The coordinator is loading or overloaded; the client should retry.
     #[error("the coordinator is loading")]
     Loading,
-    /// The coordinator cannot act at present.
+    /// The coordinator is temporarily unavailable.
     #[error("the coordinator is not available")]
     NotAvailable,
-    /// Larger than the coordinator can store, or an answer of the wrong kind: not the client's fault to mend.
+    /// The record is too large to store, or the shard returned the wrong response type. The client cannot correct this.
     #[error("the request could not be stored")]
     Unexpected,
 }

@@ -1,4 +1,4 @@
-//! Writing the ends of transactions into partitions that this node leads.
+//! Writes transaction markers to partitions this node leads.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,23 +10,23 @@ use crate::coordinator::runtime::shard::CallError;
 use crate::partition::{CommitError, PartitionRegistry, TxnEnd};
 use crate::topics::auto_create::InternalTopic;
 
-/// Why a partition did not get its marker.
+/// The reason a marker was not written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum MarkerError {
     /// This node does not lead the partition, or is not ready to.
     #[error("this node does not lead the partition")]
     NotLeader,
-    /// The producer is known with a later epoch: what the marker would end has ended.
-    #[error("the producer has a later epoch")]
+    /// The partition has seen a newer producer epoch, so the transaction has already ended.
+    #[error("the producer was fenced by a newer epoch")]
     ProducerFenced,
-    /// A later coordinator looks after the transaction.
-    #[error("there is a later transaction coordinator")]
+    /// A newer coordinator has taken over the transaction.
+    #[error("fenced by a newer transaction coordinator")]
     CoordinatorFenced,
-    /// The log directory failed, or has no room.
-    #[error("the log directory refuses it")]
+    /// The log directory has failed or is full.
+    #[error("the log directory has failed or is full")]
     Storage,
     /// Not committed in time.
-    #[error("not committed in time")]
+    #[error("timed out waiting for the marker to commit")]
     TimedOut,
 }
 
@@ -42,11 +42,11 @@ impl From<WriteError> for MarkerError {
     }
 }
 
-/// Writes markers.
+/// Writes transaction markers to local partitions.
 pub(crate) struct Markers {
     /// The partitions of this node.
     pub(crate) partitions: Arc<PartitionRegistry>,
-    /// Has the offsets that transactions commit.
+    /// Handles markers for transactional offset commits.
     pub(crate) groups: Arc<GroupCoordinator>,
     /// Source of time.
     pub(crate) clock: Arc<dyn Clock>,
@@ -55,10 +55,10 @@ pub(crate) struct Markers {
 }
 
 impl Markers {
-    /// Writes a marker, and waits until it is committed.
+    /// Writes a marker and waits for it to commit.
     ///
     /// # Errors
-    /// See [`MarkerError`]; after all but those that fence it may be tried again.
+    /// See [`MarkerError`]. All errors except fencing are retriable.
     pub(crate) async fn write(&self, topic: &str, index: i32, end: &TxnEnd) -> Result<(), MarkerError> {
         if topic == InternalTopic::ConsumerOffsets.name() {
             return self.groups.end_transaction(index, end).await.map_err(|error| match error {

@@ -1,4 +1,4 @@
-//! Records of `__transaction_state`, in Kafka's format: a transactional id and its last transaction.
+//! `__transaction_state` records, in Kafka's format. Each holds a transactional id and its latest transaction.
 
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -14,12 +14,12 @@ use crate::partition::ProducerEpoch;
 
 /// Version of the key.
 const KEY: i16 = 0;
-/// Version of the value: the first that knows of producer ids that change.
+/// Value version: the first with the previous and next producer ids.
 const VALUE: i16 = 1;
-/// The client's transaction version from which each transaction has an epoch of its own.
+/// First client transaction version that bumps the producer epoch on every transaction.
 const BUMPS: i16 = 2;
 
-/// What became of a transactional id. No value is a tombstone.
+/// The state of a transactional id. A `None` value is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TxnRecord {
     pub(super) id: ByteString,
@@ -27,7 +27,7 @@ pub(crate) struct TxnRecord {
 }
 
 impl TxnRecord {
-    /// The log's form.
+    /// Encodes the record for the log.
     pub(super) fn encode(&self) -> Result<EncodedRecord, RecordError> {
         let unwritten = |error: EncodeError| RecordError { what: "transactional id", why: error.to_string() };
         let key = encode_versioned(&TransactionLogKey { transactional_id: self.id.clone() }, KEY).map_err(unwritten)?;
@@ -35,7 +35,7 @@ impl TxnRecord {
         Ok(EncodedRecord { key, value: value.transpose().map_err(unwritten)? })
     }
 
-    /// The typed form of a record of the log, copied out of it; `None` for a kind that is not known.
+    /// Decodes a log record into owned data. Returns `None` for unknown record types.
     pub(super) fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Self>, RecordError> {
         let unreadable = |why: String| RecordError { what: "transactional id", why };
         let (version, body) = split_version(key.clone()).map_err(|error| unreadable(error.to_string()))?;
@@ -48,7 +48,9 @@ impl TxnRecord {
             Some(value) => {
                 let (_, message) = decode_versioned(value.clone()).map_err(|error| unreadable(error.to_string()))?;
                 let txn = from_message(&message);
-                Some(Box::new(txn.ok_or_else(|| unreadable(format!("state {}", message.transaction_status)))?))
+                Some(Box::new(
+                    txn.ok_or_else(|| unreadable(format!("unknown transaction state {}", message.transaction_status)))?,
+                ))
             }
         };
         Ok(Some(Self { id: own(&key.transactional_id), txn }))
@@ -73,7 +75,7 @@ fn to_message(txn: &Txn) -> TransactionLogValue {
     }
 }
 
-/// `None` when the state is none that is ever stored.
+/// Converts a stored value. Returns `None` for a transaction state that is never persisted.
 fn from_message(message: &TransactionLogValue) -> Option<Txn> {
     let topics = message.transaction_partitions.iter().flatten();
     let partitions = topics.flat_map(|topic| {

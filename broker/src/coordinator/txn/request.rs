@@ -1,4 +1,4 @@
-//! What is asked of transactions and what is answered.
+//! Transaction coordinator requests and responses.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,70 +9,70 @@ use super::error::TxnError;
 use super::state::{EndRequest, TopicPartition, Txn, TxnState};
 use crate::partition::{ProducerEpoch, TxnEnd};
 
-/// A producer begins, or goes on after an error.
+/// InitProducerId, from a producer that is starting or recovering from an error.
 #[derive(Debug, Clone)]
 pub(crate) struct InitRequest {
     pub(crate) id: ByteString,
     pub(crate) timeout_ms: i32,
-    /// What it was, if it goes on.
+    /// The id and epoch of a recovering producer.
     pub(crate) was: Option<ProducerEpoch>,
-    /// A producer id that nobody has had.
+    /// A newly allocated producer id, if the shard requested one.
     pub(crate) fresh: Option<i64>,
 }
 
-/// Partitions for the transaction of a producer.
+/// Partitions to add to, or verify in, a producer's transaction.
 #[derive(Debug, Clone)]
 pub(crate) struct AddRequest {
     pub(crate) id: ByteString,
     pub(crate) producer: ProducerEpoch,
     pub(crate) partitions: Vec<TopicPartition>,
-    /// The producer has an epoch for each transaction.
+    /// Whether the producer bumps its epoch on every transaction (transaction version 2).
     pub(crate) bumps: bool,
 }
 
-/// Which transactions are listed.
+/// The ListTransactions filter.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct TxnFilter {
     /// Empty for all.
     pub(crate) states: BTreeSet<TxnState>,
     /// Empty for all.
     pub(crate) producers: Arc<BTreeSet<i64>>,
-    /// Only those that have run for longer.
+    /// Matches only transactions that have run longer than this.
     pub(crate) longer_than_ms: Option<i64>,
 }
 
-/// What is asked.
+/// A request to a transaction coordinator shard.
 #[derive(Debug, Clone)]
 pub(crate) enum TxnRequest {
     /// InitProducerId.
     Init(InitRequest),
     /// AddPartitionsToTxn, AddOffsetsToTxn.
     Add(AddRequest),
-    /// Whether partitions are in the transaction.
+    /// Checks whether partitions are in the transaction.
     Verify(AddRequest),
     /// EndTxn.
     End { id: ByteString, end: EndRequest },
-    /// DescribeTransactions, for one.
+    /// DescribeTransactions for one transactional id.
     Describe(ByteString),
     /// ListTransactions.
     List(TxnFilter),
-    /// The courier of the shard in this epoch waits for transactions that are to get their markers, beyond the one with this number.
+    /// The marker sender for `epoch` waits for prepared transactions with a sequence number above `after`.
     NextEndings { epoch: i32, after: u64 },
-    /// The transaction of this number has all its markers.
+    /// All markers have been written for the transaction with this sequence number.
     Ended { id: ByteString, number: u64 },
 }
 
-/// A transaction that is to get its markers.
+/// A transaction in PrepareCommit or PrepareAbort, awaiting its markers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Ending {
-    /// Grows from one to the next, while the shard is loaded.
+    /// Sequence number, increasing for as long as the shard stays loaded.
     pub(crate) number: u64,
     pub(crate) id: ByteString,
     pub(crate) end: TxnEnd,
     pub(crate) partitions: Vec<TopicPartition>,
 }
 
-/// A transaction in a list.
+/// A ListTransactions entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ListedTxn {
     pub(crate) id: ByteString,
@@ -80,20 +80,20 @@ pub(crate) struct ListedTxn {
     pub(crate) state: TxnState,
 }
 
-/// What is answered.
+/// A response from a transaction coordinator shard.
 #[derive(Debug)]
 pub(crate) enum TxnResponse {
-    /// Who the producer is from now on.
+    /// The producer id and epoch to use next.
     Producer(Result<ProducerEpoch, TxnError>),
-    /// Ask again with a fresh one.
+    /// The caller must allocate a producer id and resend the request.
     NeedsProducerId,
-    /// The partitions are in the transaction; what is wrong with all of them.
+    /// A single result for all the partitions being added.
     Added(Result<(), TxnError>),
     /// Whether each partition is in the transaction.
     Verified(Result<Vec<bool>, TxnError>),
     Described(Option<Box<Txn>>),
     Listed(Vec<ListedTxn>),
-    /// At least one, unless somebody else waits for them now.
+    /// Empty only if the requesting marker sender has been superseded.
     Endings(Vec<Ending>),
     Ended,
 }

@@ -19,19 +19,19 @@ use crate::coordinator::runtime::machine::{
 };
 use crate::partition::TxnEnd;
 
-/// Transactional ids looked at in one go, so that the shard's lock is never held for long.
+/// Transactional ids examined per pass, which bounds how long the shard lock is held.
 const IDS_PER_PASS: usize = 1_000;
-/// Pause between two goes of one round.
+/// Delay between the passes of one expiry scan.
 const PASS_PAUSE: Duration = Duration::from_millis(20);
-/// How soon an abort that the log refused is tried again.
+/// Delay before retrying an abort whose write failed.
 const RETRY: Duration = Duration::from_secs(1);
-/// Endings told at a time.
+/// Maximum prepared transactions handed to the marker sender at once.
 const ENDINGS: usize = 1_000;
 
-/// Limits of transactions.
+/// Transaction limits.
 #[derive(Debug, Clone)]
 pub(crate) struct TxnRules {
-    /// Transactional ids of one shard.
+    /// Maximum transactional ids per shard.
     pub(crate) max_ids: usize,
     /// `transactional.id.expiration.ms`.
     pub(crate) id_expiration_ms: i64,
@@ -39,38 +39,39 @@ pub(crate) struct TxnRules {
     pub(crate) expiry_interval: Duration,
 }
 
-/// What waits for a time.
+/// Identifies a timer.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum TxnTimer {
-    /// The transaction of this id has taken too long.
+    /// The transaction timeout for this id.
     Timeout(ByteString),
-    /// Ids that nobody uses are looked for.
+    /// Periodic scan for expired transactional ids.
     Expiry,
 }
 
-/// What waits for a commit: transactions that are to get their markers.
+/// Write token for a prepare record. Markers are sent once it commits.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct HasEnded;
 
-/// A transactional id, and the number of its ending if its transaction is to get markers.
+/// A transactional id's state, and its sequence number if it is awaiting markers.
 #[derive(Debug)]
 struct Known {
     txn: Txn,
     ending: Option<u64>,
 }
 
-/// Transactional ids of one partition. Durable state: the ids. What follows from them: which transactions are to get markers.
+/// The transactional ids of one partition. The ids are the durable state, and the queue of prepared transactions is
+/// derived from them.
 pub(crate) struct TxnShard {
     rules: Arc<TxnRules>,
     /// Leader epoch of the partition.
     epoch: i32,
     ids: BTreeMap<ByteString, Known>,
-    /// Transactions that are to get their markers, in the order in which they ended.
+    /// Transactions awaiting markers, in the order they were prepared.
     endings: BTreeMap<u64, ByteString>,
     endings_so_far: u64,
-    /// Who writes markers waits for one beyond this.
+    /// The marker sender's pending call, and the last sequence number it has seen.
     courier: Option<(CallId, u64)>,
-    /// The last id that the round of expiry looked at.
+    /// The last id examined by the current expiry scan.
     expiry_cursor: Option<ByteString>,
 }
 
@@ -83,7 +84,7 @@ fn record(id: &ByteString, txn: Txn) -> TxnRecord {
 }
 
 impl TxnShard {
-    /// An empty shard of a partition that is led in an epoch.
+    /// Creates an empty shard for the given leader epoch.
     pub(crate) fn new(rules: Arc<TxnRules>, epoch: i32) -> Self {
         Self {
             rules,
@@ -111,7 +112,7 @@ impl TxnShard {
             }
         };
         match step {
-            // It has to be aborted first.
+            // The ongoing transaction must finish aborting first.
             Ok(Step::To(txn)) if was_ongoing => {
                 self.change(call, id, *txn, TxnResponse::Producer(Err(TxnError::Concurrent)))
             }
@@ -154,7 +155,7 @@ impl TxnShard {
         let producer = match txn.and_then(|txn| txn.end(end, now.wall_ms)) {
             Ok(Step::To(next)) => {
                 let producer = next.next_producer();
-                // Its time goes on: the log may refuse this.
+                // Leave the timeout timer running, in case the write fails.
                 return self.change(call, id, *next, TxnResponse::Producer(Ok(producer)));
             }
             Ok(Step::NeedsProducerId) => return answer(call, TxnResponse::NeedsProducerId),
@@ -164,7 +165,7 @@ impl TxnShard {
         answer(call, TxnResponse::Producer(producer))
     }
 
-    /// Writes what became of an id, then answers.
+    /// Writes the id's new state and responds once it is committed.
     fn change(&self, call: CallId, id: &ByteString, txn: Txn, response: TxnResponse) -> Effects<Self> {
         let written = txn.state.is_ending().then_some(HasEnded);
         Effects { records: vec![record(id, txn)], written, ..answer(call, response) }
@@ -186,7 +187,7 @@ impl TxnShard {
         wanted.map(listed).collect()
     }
 
-    /// Tells the courier what there is beyond what it knows, or lets it wait.
+    /// Hands newly prepared transactions to the marker sender, or leaves its call pending if there are none.
     fn tell_courier(&mut self) -> Effects<Self> {
         let Some((call, after)) = self.courier.take() else { return Effects::default() };
         let endings = self.endings.range((Bound::Excluded(after), Bound::Unbounded)).take(ENDINGS);
@@ -212,7 +213,7 @@ impl TxnShard {
     fn next_endings(&mut self, call: CallId, epoch: i32, after: u64) -> Effects<Self> {
         let nothing = |call| (call, TxnResponse::Endings(Vec::new()), Release::Now);
         if epoch != self.epoch {
-            // Its shard is gone.
+            // The sender belongs to a shard from another epoch.
             return Effects { replies: vec![nothing(call)], ..Effects::default() };
         }
         let before = self.courier.replace((call, after));
@@ -227,7 +228,7 @@ impl TxnShard {
         Effects { records: records.into_iter().collect(), ..answer(call, TxnResponse::Ended) }
     }
 
-    /// Forgets ids that nobody has used for long.
+    /// Deletes expired transactional ids.
     fn expire(&mut self, now: Now) -> Effects<Self> {
         let before = now.wall_ms.saturating_sub(self.rules.id_expiration_ms);
         let start = self.expiry_cursor.take().map_or(Bound::Unbounded, Bound::Excluded);
@@ -247,14 +248,15 @@ impl TxnShard {
         Effects { records, divisible: true, timers, ..Effects::default() }
     }
 
-    /// What the log alone decides, to compare with the replay of the log.
+    /// Returns only the durable state, for comparison with a replay of the log.
     pub(super) fn durable(&self) -> BTreeMap<ByteString, Txn> {
-        // The epoch before is not in the log.
+        // `last_epoch` is not persisted.
         self.ids.iter().map(|(id, known)| (id.clone(), Txn { last_epoch: -1, ..known.txn.clone() })).collect()
     }
 }
 
-/// When a transaction that is under way has taken too long. Wall time says how long it has run, as far as that can be.
+/// Builds the timeout timer for an ongoing transaction. The remaining time comes from the wall clock, clamped between
+/// zero and the full timeout.
 fn timeout(id: &ByteString, txn: &Txn, now: Now) -> TimerChange<TxnTimer> {
     let left_ms = txn.started_ms.saturating_add(txn.timeout_ms.into()).saturating_sub(now.wall_ms);
     let left = u64::try_from(left_ms.clamp(0, txn.timeout_ms.max(0).into())).unwrap_or(0);
@@ -290,9 +292,9 @@ impl StateMachine for TxnShard {
             return Effects::default();
         };
         let (producer, timeout_ms) = (txn.producer.id, txn.timeout_ms);
-        tracing::info!(transactional_id = &*id, producer, timeout_ms, "a transaction takes too long: it is aborted");
+        tracing::info!(transactional_id = &*id, producer, timeout_ms, "transaction timed out; aborting it");
         let fenced = txn.fence(now.wall_ms);
-        // If the log refuses it, it is tried again.
+        // This timer retries the abort if the write fails.
         let again = TimerChange::Set(TxnTimer::Timeout(id.clone()), now.monotonic.saturating_add(RETRY));
         Effects {
             records: vec![record(&id, fenced)],
@@ -303,7 +305,7 @@ impl StateMachine for TxnShard {
     }
 
     fn on_written(&mut self, HasEnded: HasEnded, _result: Result<(), WriteError>, _now: Now) -> Effects<Self> {
-        // What was not written is not there, what is not committed yet is told once it is.
+        // The result can be ignored: a failed append was never replayed, and the response itself waits for commit.
         self.tell_courier()
     }
 
@@ -329,7 +331,7 @@ impl StateMachine for TxnShard {
     }
 
     fn replay_transaction_end(&mut self, _at: i64, _producer_id: i64, _committed: bool) {
-        // Transactions are never written with a transaction.
+        // Transaction state is never written transactionally.
     }
 
     fn encode(record: &TxnRecord) -> Result<EncodedRecord, RecordError> {

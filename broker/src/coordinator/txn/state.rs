@@ -1,7 +1,7 @@
-//! A transactional id: its producer, its last transaction, and what becomes of them (KIP-98, KIP-360, KIP-890).
+//! The state and transitions of one transactional id (KIP-98, KIP-360, KIP-890).
 //!
-//! There are two kinds of clients. Older ones keep their epoch until they start again. Newer ones (transaction version 2) get another
-//! with the end of each transaction, so that whatever comes late of one is never taken for a part of the next.
+//! Older clients keep their producer epoch until they reinitialize. With transaction version 2, the epoch is bumped at
+//! the end of every transaction, so a delayed request can never be mistaken for part of the next one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,16 +11,16 @@ use super::error::TxnError;
 use crate::coordinator::own::own;
 use crate::partition::ProducerEpoch;
 
-/// Topic and index.
+/// A topic name and partition index.
 pub(crate) type TopicPartition = (ByteString, i32);
 
 /// No producer id, or no epoch.
 const NONE: i64 = -1;
 const NO_EPOCH: i16 = -1;
-/// The last epoch that a producer is given. One more is left, for fencing it.
+/// The highest epoch issued to a producer. One more is reserved for fencing it.
 const LAST_EPOCH: i16 = i16::MAX - 1;
 
-/// Partitions by their topics.
+/// Groups partitions by topic.
 pub(crate) fn by_topic<'a>(
     partitions: impl IntoIterator<Item = &'a TopicPartition>,
 ) -> BTreeMap<&'a ByteString, Vec<i32>> {
@@ -31,20 +31,20 @@ pub(crate) fn by_topic<'a>(
     topics
 }
 
-/// Where the last transaction is in its life. The numbers are those of the log.
+/// The state of the latest transaction. The discriminants are the values stored in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum TxnState {
-    /// There was none since the producer began.
+    /// No transaction has started since the producer was initialized.
     Empty = 0,
-    /// It has partitions.
+    /// Partitions have been added.
     Ongoing = 1,
-    /// It is committed; markers are being written.
+    /// The commit is decided and markers are being written.
     PrepareCommit = 2,
-    /// It is aborted; markers are being written.
+    /// The abort is decided and markers are being written.
     PrepareAbort = 3,
-    /// It was committed, and every partition has its marker.
+    /// Committed, with all markers written.
     CompleteCommit = 4,
-    /// It was aborted, and every partition has its marker.
+    /// Aborted, with all markers written.
     CompleteAbort = 5,
 }
 
@@ -58,7 +58,7 @@ impl TxnState {
         Self::CompleteAbort,
     ];
 
-    /// Kafka's name.
+    /// Returns Kafka's name for the state.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -70,68 +70,68 @@ impl TxnState {
         }
     }
 
-    /// The state of this name.
+    /// Parses Kafka's name for a state.
     pub(crate) fn from_name(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|state| state.name() == name)
     }
 
-    /// The state of this number.
+    /// Parses a stored state code.
     pub(super) fn from_id(id: i8) -> Option<Self> {
         Self::ALL.into_iter().find(|state| *state as i8 == id)
     }
 
-    /// Whether markers are being written.
+    /// Returns whether markers are being written.
     pub(super) fn is_ending(self) -> bool {
         matches!(self, Self::PrepareCommit | Self::PrepareAbort)
     }
 }
 
-/// A transactional id.
+/// The state of a transactional id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Txn {
     pub(crate) producer: ProducerEpoch,
-    /// Id that the producer had before, -1 for none.
+    /// The previous producer id, or -1 if none.
     pub(super) previous_id: i64,
-    /// Id that the producer goes on with once its transaction has ended, -1 for the same.
+    /// The producer id to use once this transaction completes, or -1 if unchanged.
     pub(super) next_id: i64,
-    /// The epoch before, as far as a client may ask for it again; -1 for none. Not in the log.
+    /// The previous epoch, which a retrying client may still send, or -1 if none. Not persisted.
     pub(super) last_epoch: i16,
     pub(crate) timeout_ms: i32,
     pub(crate) state: TxnState,
     pub(crate) partitions: BTreeSet<TopicPartition>,
-    /// Wall time, as `started_ms`.
+    /// Wall-clock time of the last update.
     pub(super) updated_ms: i64,
-    /// -1 if there was no transaction.
+    /// Wall-clock start time, or -1 if no transaction has started.
     pub(crate) started_ms: i64,
-    /// The producer has an epoch for each transaction.
+    /// Whether the producer bumps its epoch on every transaction (transaction version 2).
     pub(super) bumps: bool,
 }
 
-/// What a request makes of a transactional id.
+/// The effect of a request on a transactional id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Nothing: that has been done already.
+    /// No change, because the request was already applied.
     Stay,
-    /// This.
+    /// Move to this state.
     To(Box<Txn>),
-    /// It takes a producer id that nobody has had; ask again with one.
+    /// The caller must allocate a producer id and resend the request.
     NeedsProducerId,
 }
 
-/// Who asks for the end of a transaction, and for which.
+/// An EndTxn request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct EndRequest {
     pub(crate) producer: ProducerEpoch,
-    /// Commit; else abort.
+    /// True to commit, false to abort.
     pub(crate) committed: bool,
-    /// The client expects another epoch with the answer.
+    /// Whether the client expects a bumped epoch in the response.
     pub(crate) bumps: bool,
-    /// An id that nobody has had.
+    /// A newly allocated producer id, if the shard requested one.
     pub(crate) fresh: Option<i64>,
 }
 
 impl Txn {
-    /// A transactional id that is used for the first time.
+    /// Creates the state for a new transactional id.
     pub(super) fn new(producer_id: i64, timeout_ms: i32, now_ms: i64) -> Self {
         Self {
             producer: ProducerEpoch { id: producer_id, epoch: 0 },
@@ -147,12 +147,13 @@ impl Txn {
         }
     }
 
-    /// Who the producer is from the end of its transaction on.
+    /// Returns the producer id and epoch that apply once the transaction completes.
     pub(super) fn next_producer(&self) -> ProducerEpoch {
         if self.next_id == NONE { self.producer } else { ProducerEpoch { id: self.next_id, epoch: 0 } }
     }
 
-    /// A producer begins, or goes on after an error: then it says what it was. A transaction under way is aborted first.
+    /// Handles InitProducerId. A producer recovering from an error passes its `previous` id and epoch. Any ongoing
+    /// transaction is aborted first.
     pub(super) fn init(
         &self,
         timeout_ms: i32,
@@ -170,12 +171,13 @@ impl Txn {
         }
         let epoch = self.producer.epoch;
         if self.state == TxnState::Ongoing {
-            // Who was replaced does not abort what its successor does.
+            // A fenced producer must not abort its successor's transaction.
             let is_older = was.is_some_and(|was| was.id != self.producer.id || was.epoch < epoch);
             return if is_older { Err(TxnError::Fenced) } else { Ok(Step::To(Box::new(self.fence(now_ms)))) };
         }
         if let Some(was) = was.filter(|was| was.epoch != epoch) {
-            // The answer was lost, or its transaction took too long, unless somebody else has begun since: that forgets the epoch before.
+            // The previous epoch is valid after a lost response or a transaction timeout. A new producer instance
+            // clears `last_epoch`, which fences it.
             if was.epoch != self.last_epoch {
                 return Err(TxnError::Fenced);
             }
@@ -199,8 +201,8 @@ impl Txn {
         Step::To(Box::new(Self { state: TxnState::Empty, started_ms: -1, updated_ms: now_ms, timeout_ms, ..self }))
     }
 
-    /// Aborts the transaction under an epoch that its producer does not have. It gets that once it aborts the transaction itself, or begins anew;
-    /// if another producer is to begin, that one gets the next.
+    /// Aborts the transaction and bumps the epoch to fence the producer. That producer learns the new epoch when it
+    /// aborts or reinitializes; a new instance gets the one after.
     pub(super) fn fence(&self, now_ms: i64) -> Self {
         let last_epoch = self.producer.epoch;
         let producer = ProducerEpoch { epoch: last_epoch.saturating_add(1), ..self.producer };
@@ -222,7 +224,7 @@ impl Txn {
         if self.state.is_ending() { Err(TxnError::Concurrent) } else { Ok(()) }
     }
 
-    /// Takes partitions into the transaction, which begins with the first.
+    /// Adds partitions to the transaction, starting one if necessary.
     pub(super) fn add(
         &self,
         producer: ProducerEpoch,
@@ -243,13 +245,13 @@ impl Txn {
         Ok(Step::To(Box::new(next)))
     }
 
-    /// Whether each of these partitions is in the transaction.
+    /// Returns whether each partition is in the transaction.
     pub(super) fn verify(&self, producer: ProducerEpoch, partitions: &[TopicPartition]) -> Result<Vec<bool>, TxnError> {
         self.check_producer(producer)?;
         Ok(partitions.iter().map(|partition| self.partitions.contains(partition)).collect())
     }
 
-    /// The producer ends its transaction.
+    /// Handles EndTxn.
     pub(super) fn end(&self, request: EndRequest, now_ms: i64) -> Result<Step, TxnError> {
         use TxnState::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit};
         let EndRequest { producer, committed, bumps, .. } = request;
@@ -272,14 +274,15 @@ impl Txn {
                 Self { producer, ..self.clone() }.prepare(request, now_ms)
             }
             (CompleteCommit, true) | (CompleteAbort, false) if is_again || !bumps => Ok(Step::Stay),
-            // Its partitions come with the records: of a transaction without any nobody knew.
+            // With transaction version 2, Produce adds the partitions, so a client can abort a transaction the
+            // coordinator never saw.
             (Empty | CompleteCommit | CompleteAbort, false) if bumps && !is_again => self.prepare(request, now_ms),
             _ => Err(TxnError::InvalidState),
         }
     }
 
-    /// Whether the last transaction was that of this producer, with an epoch for each: it asks again since the answer was lost, or comes late to
-    /// one that took too long. After the last epoch there is only another id.
+    /// Returns whether the last epoch bump ended this producer's transaction, so that its EndTxn is a retry or follows
+    /// a timeout. After the maximum epoch, the producer can continue only with a new id.
     fn was_ended_by(&self, producer: ProducerEpoch) -> bool {
         let ProducerEpoch { id, epoch } = self.producer;
         let has_next = producer.id == id && producer.epoch.checked_add(1) == Some(epoch);
@@ -306,7 +309,7 @@ impl Txn {
         Ok(Step::To(Box::new(next)))
     }
 
-    /// Every partition has its marker.
+    /// Completes the transaction once all markers are written.
     pub(super) fn complete(&self, now_ms: i64) -> Self {
         let state = match self.state {
             TxnState::PrepareCommit => TxnState::CompleteCommit,
@@ -324,7 +327,7 @@ impl Txn {
         }
     }
 
-    /// Whether nothing would be lost if the id was forgotten, since it was last used before `before_ms`.
+    /// Returns whether the id has no active transaction and has been unused since `before_ms`.
     pub(super) fn is_expired(&self, before_ms: i64) -> bool {
         !self.state.is_ending() && self.state != TxnState::Ongoing && self.updated_ms <= before_ms
     }

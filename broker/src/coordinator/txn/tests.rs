@@ -1,7 +1,7 @@
-//! Runs `testdata/transactions/*.txt`: what a script does, one line per event, and all that comes of it. After every line the live state is
-//! compared with the replay of the log.
+//! Runs the scripts in `testdata/transactions/*.txt`, which list one event per line followed by the expected output.
+//! After every line, the live state is compared with a replay of the log.
 //!
-//! `REWRITE=1 cargo test` writes what happens into the scripts.
+//! `REWRITE=1 cargo test` updates the expected output.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ fn scripts() {
 fn next(step: Result<Step, TxnError>) -> Txn {
     match step {
         Ok(Step::To(txn)) => *txn,
-        other => panic!("nothing has changed: {other:?}"),
+        other => panic!("expected a state transition, got {other:?}"),
     }
 }
 
@@ -46,7 +46,7 @@ fn a_producer_that_has_used_up_its_epochs_gets_another_id() {
     assert_eq!(last.init(60_000, Some(was), None, 1), Ok(Step::NeedsProducerId));
     let fresh = next(last.init(60_000, Some(was), Some(8), 1));
     assert_eq!((fresh.producer, fresh.state), (ProducerEpoch { id: 8, epoch: 0 }, TxnState::Empty));
-    assert_eq!(fresh.init(60_000, Some(was), None, 2), Ok(Step::Stay), "the answer was lost");
+    assert_eq!(fresh.init(60_000, Some(was), None, 2), Ok(Step::Stay), "a retry after a lost response is idempotent");
 
     let partitions = [("a".into(), 0)];
     let ongoing = next(last.add(was, &partitions, true, 1));
@@ -58,7 +58,7 @@ fn a_producer_that_has_used_up_its_epochs_gets_another_id() {
     assert_eq!(ending.end(end, 3), Err(TxnError::Concurrent));
     let ended = ending.complete(3);
     assert_eq!(ended.producer, ProducerEpoch { id: 8, epoch: 0 });
-    assert_eq!(ended.end(end, 4), Ok(Step::Stay), "the answer was lost");
+    assert_eq!(ended.end(end, 4), Ok(Step::Stay), "a retry after a lost response is idempotent");
 
     let too_long = ongoing.fence(2).complete(3);
     let abort = EndRequest { committed: false, ..end };
@@ -104,13 +104,17 @@ impl Script {
         input.lines().flat_map(|line| self.line(line)).map(|line| line + "\n").collect()
     }
 
-    /// One line of a script, and all that came of it.
+    /// Runs one script line and returns its output.
     fn line(&mut self, line: &str) -> Vec<String> {
         let (directive, args) = Args::parse(line);
         self.step(&directive, &args);
-        assert!(args.left_over().is_empty(), "arguments without a meaning: {:?}", args.left_over());
+        assert!(args.left_over().is_empty(), "unused arguments: {:?}", args.left_over());
         self.shard.turn();
-        assert_eq!(self.shard.machine().durable(), self.shard.replayed().durable(), "live state is not the replay");
+        assert_eq!(
+            self.shard.machine().durable(),
+            self.shard.replayed().durable(),
+            "live state differs from a replay of the log"
+        );
         let mut lines = Vec::new();
         for batch in self.shard.log.batches_from(self.shown) {
             lines.extend(show_batch(batch));
@@ -180,12 +184,12 @@ fn request(directive: &str, args: &Args) -> TxnRequest {
 }
 
 fn show_batch(batch: bytes::Bytes) -> Vec<String> {
-    let batch = Batch::parse(batch).expect("a batch of this log");
+    let batch = Batch::parse(batch).expect("a valid batch");
     let records = batch.records(Limits::default()).map(|record| {
-        let record = record.expect("a record of this log");
+        let record = record.expect("a valid record");
         let key = record.key.expect("a key");
         let TxnRecord { id, txn } =
-            TxnRecord::decode(&key, record.value.as_ref()).expect("readable").expect("of a known kind");
+            TxnRecord::decode(&key, record.value.as_ref()).expect("readable").expect("a known record type");
         match txn {
             None => format!("record: {id} ends"),
             Some(txn) => format!("record: {id} {}", show(&txn)),

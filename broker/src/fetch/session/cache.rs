@@ -1,4 +1,4 @@
-//! Which sessions are kept, and which go when there are too many.
+//! The fetch session cache and its eviction policy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,12 +11,13 @@ use super::{
 /// Limits of the cache.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionConfig {
-    /// `max.incremental.fetch.session.cache.slots`: sessions at a time.
+    /// `max.incremental.fetch.session.cache.slots`: the maximum number of sessions.
     pub slots: usize,
-    /// A session unused for longer makes room for any other; one that lives longer may be displaced by a larger one.
+    /// A session idle for longer than this can be evicted by any new session; a session older than this, by a larger
+    /// one.
     pub eviction: Duration,
-    /// Partitions in all sessions together. A request that would exceed it gets no session, which costs the client
-    /// larger requests and nothing else.
+    /// Maximum number of partitions across all sessions. A request that would exceed it gets no session, which only
+    /// costs the client larger requests.
     pub max_partitions: usize,
 }
 
@@ -26,14 +27,14 @@ impl Default for SessionConfig {
     }
 }
 
-/// Numbers for metrics.
+/// Session statistics for metrics.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct SessionStats {
-    /// Sessions now.
+    /// Number of cached sessions.
     pub sessions: usize,
-    /// Partitions in them.
+    /// Number of partitions in those sessions.
     pub partitions: usize,
-    /// Sessions displaced since the start.
+    /// Sessions evicted since startup.
     pub evictions: u64,
 }
 
@@ -49,12 +50,12 @@ pub struct SessionCache<W> {
 }
 
 impl<W: Watches> SessionCache<W> {
-    /// An empty cache.
+    /// Creates an empty cache.
     pub fn new(config: SessionConfig) -> Self {
         Self { config, sessions: BTreeMap::new(), used: BTreeMap::new(), partitions: 0, evictions: 0 }
     }
 
-    /// Numbers for metrics.
+    /// Returns statistics for metrics.
     pub fn stats(&self) -> SessionStats {
         SessionStats { sessions: self.sessions.len(), partitions: self.partitions, evictions: self.evictions }
     }
@@ -94,7 +95,7 @@ impl<W: Watches> SessionCache<W> {
         self.used.insert((now, id), ());
         self.partitions = self.partitions - before + after;
         if after == 0 || self.partitions > self.config.max_partitions {
-            // The reply says "no session": the client goes on with a full request.
+            // The response carries no session id, so the client falls back to a full request.
             let partitions = session.asked(session.order.keys().copied());
             self.remove(id);
             return Ok(Begun { partitions, quiet: 0, watch: W::default(), kind: Kind::Sessionless });
@@ -104,8 +105,8 @@ impl<W: Watches> SessionCache<W> {
         Ok(Begun { partitions, quiet, watch, kind: Kind::Incremental { id, epoch: next_epoch(epoch) } })
     }
 
-    /// The partitions at these turns, which the watch that was lent to a request has named while it ran. `None` when the session is
-    /// no longer that of the request.
+    /// Returns the partitions at these session indexes, which the borrowed watch woke during the request. Returns
+    /// `None` if the session was evicted or has moved to another epoch.
     pub fn wake(&mut self, kind: Kind, turns: Vec<u64>) -> Option<Vec<Asked>> {
         let Kind::Incremental { id, epoch } = kind else { return None };
         let session = self.sessions.get_mut(&id).filter(|session| session.epoch == epoch)?;
@@ -113,11 +114,11 @@ impl<W: Watches> SessionCache<W> {
         Some(session.asked(turns.into_iter()))
     }
 
-    /// Takes what is about to be told of each partition, and says which of it the client has to hear. The watch is
-    /// given back with it. `fresh_id` gives random numbers for a new session.
+    /// Takes the read result of each partition and the borrowed watch, and returns which results to include in the
+    /// response. `fresh_id` supplies a random id for a new session.
     ///
     /// # Errors
-    /// [`SessionError::InvalidEpoch`] when another request used the session meanwhile.
+    /// Returns [`SessionError::InvalidEpoch`] if another request has used the session in the meantime.
     pub fn finish(
         &mut self,
         kind: Kind,
@@ -134,7 +135,8 @@ impl<W: Watches> SessionCache<W> {
                 Ok(Finished { session_id, include: everything() })
             }
             Kind::Incremental { id, epoch } => {
-                // Displaced meanwhile: this reply still stands, the next request will not find it.
+                // If the session was evicted in the meantime, this response is still valid; the next request will not
+                // find the session.
                 let Some(session) = self.sessions.get_mut(&id) else {
                     return Ok(Finished { session_id: id, include: everything() });
                 };
@@ -163,7 +165,7 @@ impl<W: Watches> SessionCache<W> {
         }
         let mut id = fresh_id().checked_abs().unwrap_or(1).max(1);
         while self.sessions.contains_key(&id) {
-            // At most as many steps as there are sessions.
+            // The number of iterations is bounded by the number of sessions.
             id = if id == i32::MAX { 1 } else { id + 1 };
         }
         let mut session = Session {
@@ -181,7 +183,7 @@ impl<W: Watches> SessionCache<W> {
             watch: None,
         };
         for (asked, _) in told {
-            // The same turns as in the request: places are watched under them already.
+            // Keep the request's session indexes: watchers are already registered under them.
             session.next_turn = asked.turn;
             session.append(Cached::new(asked.key.clone(), asked.position));
         }
@@ -193,7 +195,7 @@ impl<W: Watches> SessionCache<W> {
         id
     }
 
-    /// Whether there is a slot for a session of `size` partitions, after displacing another one if that is allowed.
+    /// Returns whether a slot is free for a session of `size` partitions, evicting another session if allowed.
     fn make_room(&mut self, privileged: bool, size: usize, now: Duration) -> bool {
         if self.sessions.len() < self.config.slots {
             return true;
@@ -221,7 +223,7 @@ impl<W: Watches> SessionCache<W> {
     }
 }
 
-/// A partition named twice is read once, as last named, in its first place.
+/// Removes duplicates. A repeated partition keeps its first position in the order and its last parameters.
 fn distinct(partitions: Vec<(PartitionKey, Position)>) -> Vec<Asked> {
     let mut places: BTreeMap<PartitionKey, usize> = BTreeMap::new();
     let mut distinct: Vec<Asked> = Vec::with_capacity(partitions.len());

@@ -4,7 +4,7 @@ use super::*;
 
 const NOW: Duration = Duration::from_secs(1);
 
-/// Names the turns that a test gives it, and notes which ones are left.
+/// Wakes the session indexes that the test sets, and records those that are no longer watched.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Named {
     woken: Vec<u64>,
@@ -34,12 +34,12 @@ fn finish_at(
     cache.finish(begun.kind, &told, begun.watch.clone(), now, || id)
 }
 
-/// Ends a request: what is told of its partitions, in order.
+/// Finishes a request with the given read results, in partition order.
 fn finish(cache: &mut Cache, begun: &Begun<Named>, told: &[Told], id: i32) -> Result<Finished, SessionError> {
     finish_at(cache, begun, told, NOW, id)
 }
 
-/// Keys and offsets of what is to be read.
+/// Returns the keys and positions of the partitions to read.
 fn read(begun: &Begun<Named>) -> Vec<(PartitionKey, Position)> {
     begun.partitions.iter().map(|asked| (asked.key.clone(), asked.position)).collect()
 }
@@ -72,7 +72,7 @@ fn quiet(high_watermark: i64) -> Told {
     Told { records: false, high_watermark, log_start_offset: 0, error: false, notable: false, watched: false }
 }
 
-/// Opens a session with `id` over these partitions, all told a high watermark of 10.
+/// Opens session `id` for these partitions, reporting a high watermark of 10 for each.
 fn open(cache: &mut Cache, id: i32, partitions: &[(&str, i32, i64)], now: Duration) -> i32 {
     let begun = cache.begin(request(0, 0, partitions), now).expect("new");
     let told = vec![quiet(10); partitions.len()];
@@ -91,14 +91,14 @@ fn incremental_requests_name_what_changed_and_replies_tell_what_is_new() {
     let mut cache = cache(10);
     assert_eq!(open(&mut cache, 42, &[("a", 0, 5), ("a", 1, 6), ("b", 0, 7)], NOW), 42);
 
-    // Nothing named: everything is read, only what is new is told.
+    // An empty request reads every partition but returns only changes.
     let begun = cache.begin(request(42, 1, &[]), NOW).expect("next epoch");
     assert_eq!(begun.partitions.len(), 3);
     let told = [quiet(10), quiet(11), Told { log_start_offset: 3, ..quiet(10) }];
     let finished = finish(&mut cache, &begun, &told, 0).expect("same epoch");
     assert_eq!(finished, Finished { session_id: 42, include: vec![false, true, true] });
 
-    // One moves on, one is forgotten, one is new.
+    // One partition advances, one is forgotten and one is added.
     let mut changed = request(42, 2, &[("a", 0, 9), ("c", 0, 1)]);
     changed.forgotten = vec![key("a", 1)];
     let begun = cache.begin(changed, NOW).expect("next epoch");
@@ -143,7 +143,7 @@ fn what_does_not_fit_a_session_is_refused() {
     let by_id = SessionRequest { uses_ids: true, ..request(42, 1, &[]) };
     assert_eq!(cache.begin(by_id, NOW), Err(SessionError::TopicIdMismatch));
 
-    // Two requests of one session at a time: the earlier one finds out.
+    // Of two concurrent requests on one session, the earlier one fails.
     let first = cache.begin(request(42, 1, &[]), NOW).expect("next epoch");
     cache.begin(request(42, 2, &[]), NOW).expect("next epoch");
     assert_eq!(finish(&mut cache, &first, &[quiet(10)], 0), Err(SessionError::InvalidEpoch));
@@ -178,16 +178,17 @@ fn full_cache_keeps_young_sessions_and_displaces_old_or_small_ones() {
     let old = NOW + Duration::from_secs(121);
     assert_eq!(open(&mut cache, 1, &[("a", 0, 0)], NOW), 1);
     assert_eq!(open(&mut cache, 2, &[("a", 0, 0), ("b", 0, 0)], NOW), 2);
-    // Both are young: no room.
+    // Both sessions are too young to evict.
     assert_eq!(open(&mut cache, 3, &[("a", 0, 0), ("b", 0, 0)], NOW), NO_SESSION);
-    // Both are in use, but have lived long enough: the smaller one makes room for a larger one, not for an equal one.
+    // Both are active but old enough: the smaller one is evicted for a larger session, though not for one of equal
+    // size.
     for id in [1, 2] {
         cache.begin(request(id, 1, &[]), old).expect("known");
     }
     assert_eq!(open(&mut cache, 4, &[("a", 0, 0)], old), NO_SESSION);
     assert_eq!(open(&mut cache, 5, &[("a", 0, 0), ("b", 0, 0)], old), 5);
     assert_eq!(cache.begin(request(1, 2, &[]), old), Err(SessionError::NotFound));
-    // One that was not used for long makes room for any.
+    // Any new session evicts one that has long been idle.
     assert_eq!(open(&mut cache, 6, &[("a", 0, 0)], old + Duration::from_secs(121)), 6);
     assert_eq!(cache.stats().evictions, 2);
 }
@@ -208,7 +209,7 @@ fn partitions_in_all_sessions_are_bounded() {
     let many: Vec<_> = (0..60).map(|index| ("a", index, 0)).collect();
     assert_eq!(open(&mut cache, 1, &many, NOW), 1);
     assert_eq!(open(&mut cache, 2, &many, NOW), NO_SESSION);
-    // A session that grows beyond the bound is answered without it.
+    // A session that grows past the limit is closed, and its request is served without a session.
     let more: Vec<_> = (0..60).map(|index| ("b", index, 0)).collect();
     let begun = cache.begin(request(1, 1, &more), NOW).expect("known");
     assert_eq!(begun.partitions.len(), 120);
@@ -236,14 +237,14 @@ fn a_thousand_quiet_partitions_cost_nothing() {
     finish(&mut cache, &begun, &[watched; 1_000], 42).expect("new");
     for epoch in 1..50 {
         let mut begun = cache.begin(request(42, epoch, &[("a", 5, 10)]), NOW).expect("next epoch");
-        assert_eq!(read(&begun), [(key("a", 5), position(10))], "what was named");
+        assert_eq!(read(&begun), [(key("a", 5), position(10))], "only the requested partition");
         assert_eq!(begun.quiet, 999);
-        begun.partitions.extend(cache.wake(begun.kind, vec![700, 5_000]).expect("its session"));
-        assert_eq!(begun.partitions.len(), 2, "what was named and what woke");
+        begun.partitions.extend(cache.wake(begun.kind, vec![700, 5_000]).expect("session is current"));
+        assert_eq!(begun.partitions.len(), 2, "the requested and the woken partition");
         let finished = finish(&mut cache, &begun, &[watched, watched], 0).expect("fresh");
         assert_eq!(finished.include, [false, false]);
     }
-    // The watch names some between two requests.
+    // The watch wakes partitions between two requests.
     let mut begun = cache.begin(request(42, 50, &[]), NOW).expect("next epoch");
     assert!(begun.partitions.is_empty() && begun.quiet == 1_000);
     begun.watch.woken = vec![3, 999];
@@ -252,7 +253,7 @@ fn a_thousand_quiet_partitions_cost_nothing() {
     assert_eq!(read(&begun), [(key("a", 3), position(10)), (key("a", 999), position(10))]);
     finish(&mut cache, &begun, &[watched, watched], 0).expect("fresh");
 
-    // Who wants to see something else, or has lost its watch, looks at everything.
+    // Changing the isolation level or losing the watch causes every partition to be read.
     let decided = SessionRequest { isolation: Isolation::LastStableOffset, ..request(42, 52, &[]) };
     assert_eq!(cache.begin(decided, NOW).expect("next epoch").partitions.len(), 1_000);
     assert_eq!(cache.begin(request(42, 53, &[]), NOW).expect("next epoch").partitions.len(), 1_000);
@@ -270,10 +271,10 @@ fn what_is_forgotten_or_served_is_not_watched_any_more() {
     finish(&mut cache, &begun, &[Told { records: true, watched: true, ..quiet(5) }], 0).expect("fresh");
     let begun = cache.begin(request(42, 2, &[]), NOW).expect("next epoch");
     assert_eq!(begun.watch.left, [1, 0]);
-    assert_eq!(read(&begun), [(key("a", 0), position(0))], "whoever got records is looked at again");
+    assert_eq!(read(&begun), [(key("a", 0), position(0))], "a partition that returned records is read again");
 }
 
-/// One step of a consumer and of its partitions.
+/// One step: log growth, consumer progress and an optional failing partition.
 type Step = (Vec<(usize, i64)>, Vec<(usize, i64)>, Option<usize>);
 
 fn step() -> impl Strategy<Value = Step> {
@@ -284,7 +285,7 @@ fn step() -> impl Strategy<Value = Step> {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Against a session in which everything is looked at each time: the client hears the same.
+    /// The client gets the same responses as from a session that reads every partition on every request.
     #[test]
     fn quiet_partitions_have_nothing_to_tell(steps in prop::collection::vec(step(), 1..30)) {
         let mut ends = [0_i64; 6];
@@ -294,14 +295,14 @@ proptest! {
         for cache in &mut caches {
             open(cache, 42, &all, NOW);
         }
-        // The offsets at which places are held, by turn.
+        // The watched offsets, by session index.
         let mut places: BTreeMap<u64, (usize, i64)> = BTreeMap::new();
         let mut woken = Vec::new();
         for (epoch, (growth, progress, failing)) in (1..).zip(steps) {
             for (at, by) in growth {
                 ends[at] += by;
             }
-            // Whoever fails says so.
+            // A failing partition wakes its watcher.
             places.retain(|turn, (at, goal)| {
                 let stays = ends[*at] < *goal && failing != Some(*at);
                 woken.extend((!stays).then_some(*turn));
@@ -317,7 +318,7 @@ proptest! {
             let heard: Vec<_> = caches.iter_mut().enumerate().map(|(which, cache)| {
                 let mut begun = cache.begin(request(42, epoch, &named), NOW).expect("next epoch");
                 if which == 0 {
-                    let more = cache.wake(begun.kind, std::mem::take(&mut woken)).expect("its session");
+                    let more = cache.wake(begun.kind, std::mem::take(&mut woken)).expect("session is current");
                     for asked in more {
                         if begun.partitions.iter().all(|other| other.turn != asked.turn) {
                             begun.partitions.push(asked);

@@ -1,17 +1,17 @@
-//! Lag in seconds: how long ago the high watermark was where a group's committed offset is now.
+//! Lag in seconds: how long ago the high watermark was at a group's current committed offset.
 //!
-//! Records need not be read for that: each scrape notes the high watermark of every partition that some group has yet to read
-//! from, and an offset in between gets a time in between. An offset from before the first note is placed by the speed since
-//! then. This is how kafka-lag-exporter defines the figure.
+//! This needs no record reads. Each scrape samples the high watermark of every partition on which a group lags, and
+//! offsets between samples are interpolated. Offsets before the first sample are extrapolated from the average rate
+//! since then. kafka-lag-exporter uses the same definition.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use goatq_protocol::Uuid;
 
-/// Notes of one partition; when there are more, every second one goes, so that old times are coarser than recent ones.
+/// Maximum samples per partition. Beyond this, every other sample is dropped, so older history is coarser.
 const NOTES: usize = 64;
-/// Scrapes that follow each other faster than this move the last note instead of adding one.
+/// More frequent scrapes replace the last sample instead of adding one.
 const GAP: Duration = Duration::from_secs(1);
 
 /// A partition of a topic.
@@ -23,14 +23,14 @@ struct Note {
     at: Duration,
 }
 
-/// Notes of the partitions that were looked at last; bounded by who calls [`Self::note`].
+/// Samples for the partitions in the latest scrape. The caller of [`Self::note`] bounds their number.
 #[derive(Debug, Default)]
 pub(crate) struct LagHistory {
     notes: BTreeMap<PartitionKey, VecDeque<Note>>,
 }
 
 impl LagHistory {
-    /// Takes in high watermarks at a monotonic time, and forgets the partitions that are not among them.
+    /// Records high watermarks at a monotonic time, and drops partitions that are not listed.
     pub(crate) fn note(&mut self, now: Duration, watermarks: impl IntoIterator<Item = (PartitionKey, i64)>) {
         let mut known = std::mem::take(&mut self.notes);
         for (key, offset) in watermarks {
@@ -40,7 +40,8 @@ impl LagHistory {
         }
     }
 
-    /// Seconds since the high watermark passed `committed`; None until two different ones were noted.
+    /// Returns the seconds since the high watermark passed `committed`, or `None` until two distinct values have been
+    /// sampled.
     pub(crate) fn seconds_behind(&self, key: PartitionKey, committed: i64, now: Duration) -> Option<f64> {
         let notes = self.notes.get(&key)?;
         let (first, last) = (notes.front()?, notes.back()?);
@@ -61,15 +62,16 @@ impl LagHistory {
     }
 }
 
-/// Keeps the notes in order of time and offset.
+/// Adds a sample, keeping the samples ordered by time and offset.
 fn add(notes: &mut VecDeque<Note>, note: Note) {
-    // A topic that was truncated or made anew under its id begins again.
+    // Reset the history if the log was truncated or recreated under the same id.
     if notes.back().is_some_and(|last| last.offset > note.offset) {
         notes.clear();
     }
     let before = notes.len().checked_sub(2).and_then(|at| notes.get(at).copied());
     if let (Some(before), Some(last)) = (before, notes.back_mut()) {
-        // Nothing was written since the note before the last: when the watermark came there is what counts.
+        // If nothing was written since the second-to-last sample, keep that one: it shows when the watermark reached
+        // this offset.
         if before.offset == note.offset || note.at.saturating_sub(before.at) < GAP {
             *last = note;
             return;
@@ -108,8 +110,8 @@ mod tests {
         let history = history(&[(100, 1000), (110, 2000), (120, 2500)]);
         assert_eq!(history.seconds_behind(KEY, 1500, at(120)), Some(15.0));
         assert_eq!(history.seconds_behind(KEY, 2250, at(121)), Some(6.0));
-        assert_eq!(history.seconds_behind(KEY, 2500, at(125)), Some(0.0), "all is read");
-        assert_eq!(history.seconds_behind(KEY, 250, at(120)), Some(30.0), "by the speed since the first");
+        assert_eq!(history.seconds_behind(KEY, 2500, at(125)), Some(0.0), "fully caught up");
+        assert_eq!(history.seconds_behind(KEY, 250, at(120)), Some(30.0), "extrapolated from the average rate");
         assert_eq!(history.seconds_behind((Uuid([8; 16]), 3), 0, at(120)), None);
     }
 

@@ -34,8 +34,8 @@ fn one_read_takes_a_large_frame_that_follows_another() {
     let large = framed(&vec![7; 70_000]);
     frames.buffer_for_read().extend_from_slice(&large);
     let first = frames.next_frame().expect("valid").expect("whole");
-    assert!(frames.is_released(), "no buffer that keeps the first frame's memory");
-    let room = frames.ahead().expect("a large one may follow");
+    assert!(frames.is_released(), "the buffer must not pin the first frame's memory");
+    let room = frames.ahead().expect("preallocates after a large frame");
     frames.make_room(room);
     let buffer = frames.buffer_for_read();
     assert!(buffer.capacity() > large.len() && buffer.capacity() < large.len() + 1024, "{}", buffer.capacity());
@@ -44,7 +44,7 @@ fn one_read_takes_a_large_frame_that_follows_another() {
     let second = frames.next_frame().expect("valid").expect("whole");
     assert_eq!(second.as_ptr(), at.wrapping_add(PREFIX_LEN), "it was not copied");
     assert_eq!(first, second);
-    // Small ones make that forgotten.
+    // A run of small frames turns preallocation off.
     for _ in 0..4 {
         frames.buffer_for_read().extend_from_slice(&framed(b"abcdefghij"));
         assert!(frames.next_frame().expect("valid").is_some());
@@ -109,7 +109,7 @@ fn a_frame_that_trickles_in_is_not_copied_at_every_read() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// However the bytes are cut on the way, the same frames come out and the buffer stays in proportion.
+    /// However the stream is split into reads, the frames are the same and the buffer size stays proportional.
     #[test]
     fn cuts_do_not_matter(
         bodies in prop::collection::vec(prop::collection::vec(any::<u8>(), 10..20_000), 1..5),

@@ -32,7 +32,7 @@ fn partial_writes_keep_the_rest_and_the_charge_until_the_last_byte() {
     assert_eq!((outbox.bytes(), outbox.written()), (0, 9));
 }
 
-/// A connected pair; the buffers are so small that nothing big goes in one call.
+/// Returns a connected pair with buffers small enough to force partial writes.
 async fn pair() -> (Stream, tokio::net::TcpStream) {
     let config = SocketConfig { send_buffer: Some(8 << 10), receive_buffer: None, ..SocketConfig::default() };
     let listener = Transport::System.bind("127.0.0.1:0".parse().unwrap(), &config).unwrap();
@@ -42,7 +42,7 @@ async fn pair() -> (Stream, tokio::net::TcpStream) {
     (listener.accept().await.unwrap().attach().unwrap(), client)
 }
 
-/// Writes all of an outbox; what arrived at the other side, and how the writing ended.
+/// Drains an outbox. Returns the bytes that the peer received and the result of writing.
 async fn drain(mut outbox: Outbox) -> (Vec<u8>, io::Result<()>) {
     let (mut stream, mut client) = pair().await;
     let reader = tokio::spawn(async move {
@@ -56,7 +56,7 @@ async fn drain(mut outbox: Outbox) -> (Vec<u8>, io::Result<()>) {
             ended = tokio::select! {
                 biased;
                 written = outbox.write(&mut side, false) => written.map(drop),
-                // Whatever it was doing is given up and begun again, as a connection does that has something else to do.
+                // Cancel and restart the write, as a connection does when another event arrives.
                 () = tokio::task::yield_now() => Ok(()),
             };
         }
@@ -75,7 +75,7 @@ fn file_on(disk: &dyn Disk, path: &Path, content: &[u8]) -> Arc<dyn DiskFile> {
     file
 }
 
-/// What a reply is made of: bytes in memory, or a part of the file.
+/// Generates a response chunk: in-memory bytes or a file range.
 fn piece() -> impl Strategy<Value = (bool, usize, usize)> {
     (any::<bool>(), 0..400_000_usize, prop_oneof![0..200_usize, 0..600_000_usize])
 }
@@ -83,8 +83,8 @@ fn piece() -> impl Strategy<Value = (bool, usize, usize)> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
-    /// Any mixture of memory and parts of files arrives as it was, through sendfile or, where there are no descriptors or the
-    /// cache is cold, through memory.
+    /// Any mix of memory and file chunks arrives intact: through sendfile, or through memory if the file has no
+    /// descriptor or is not cached.
     #[test]
     fn what_is_sent_arrives_in_order(pieces in prop::collection::vec(piece(), 1..8), cold in 0..100_u32, real in any::<bool>()) {
         let content = content(1 << 20);
@@ -135,7 +135,7 @@ async fn a_file_that_was_cut_ends_the_connection() {
         file.truncate(40_000).unwrap();
         let (received, ended) = drain(outbox).await;
         assert_eq!(ended.map_err(|error| error.kind()), Err(io::ErrorKind::UnexpectedEof));
-        assert!(received.len() <= 40_004, "nothing is made up");
+        assert!(received.len() <= 40_004, "no bytes past the end of the file are sent");
     }
 }
 

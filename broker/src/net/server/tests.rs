@@ -1,4 +1,4 @@
-//! Connections that move between threads in the middle of what they do.
+//! Tests connection migration between threads while requests are in flight.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use super::*;
 use crate::net::service::{Outcome, Reply, Started};
 use crate::net::transport::{Door, Network, Pipe};
 
-/// Answers a frame with itself; those that begin with `w` only once the gate is open.
+/// Echoes each frame. Frames starting with `w` wait until the gate opens.
 #[derive(Default)]
 struct Echo {
     gate: Arc<Notify>,
@@ -77,7 +77,7 @@ async fn a_connection_moves_with_what_it_has_read_started_and_not_sent() {
     let mut streams = Vec::new();
     for _ in 0..4 {
         let mut stream = TcpStream::connect(address).await.unwrap();
-        // One that waits, one answered behind it, and the beginning of a third.
+        // Send one blocked request, one that completes and queues after it, and part of a third.
         stream.write_all(&frame("waits for it")).await.unwrap();
         stream.write_all(&frame("comes second")).await.unwrap();
         stream.write_all(&frame("is not whole yet")[..9]).await.unwrap();
@@ -87,7 +87,7 @@ async fn a_connection_moves_with_what_it_has_read_started_and_not_sent() {
         tokio::task::yield_now().await;
     }
     assert_eq!(*service.threads.lock(), BTreeSet::from(["net-0".to_owned()]));
-    // The first thread is full: two of the four are to move, which they do when they next have something to do.
+    // The first thread is saturated, so two of the four connections migrate on their next event.
     for _ in 0..3 {
         server.state.seats.tick(0.1, &[1.0, 0.0], 2.0);
         server.state.seats.touch();
@@ -113,7 +113,7 @@ async fn a_connection_moves_with_what_it_has_read_started_and_not_sent() {
     tokio::task::spawn_blocking(|| threads.join()).await.unwrap();
 }
 
-/// Answers a frame with itself, and says when it is asked for the first one.
+/// Echoes each frame and signals when it receives "the first one".
 #[derive(Default)]
 struct Nudge {
     asked: Notify,
@@ -132,7 +132,7 @@ impl Service for Nudge {
     }
 }
 
-/// A network with one connection, which takes no time: what was written is there.
+/// A network with a single zero-latency connection.
 #[derive(Debug)]
 struct OneConnection(Mutex<Option<DuplexStream>>);
 
@@ -188,7 +188,7 @@ async fn in_a_crowd_what_comes_meanwhile_is_answered_with_the_same_write() {
         let read = stream.read(&mut bytes).await.unwrap();
         assert_eq!(bytes[..read], [frame("the first one"), frame("the second one")].concat());
     };
-    // A task of the same thread, as connections are.
+    // Run the client as a task on the same thread as the connections.
     let client = tokio::spawn(tokio::time::timeout(Duration::from_secs(60), client));
     client.await.unwrap().unwrap();
     assert_eq!(server.drain(Duration::from_secs(10)).await, 0);

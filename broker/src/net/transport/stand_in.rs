@@ -1,7 +1,7 @@
-//! A network that stands in for the system's: the seam for simulations.
+//! The interface through which simulations replace the OS network.
 //!
-//! It needs no more than streams of bytes. What only the system's sockets have (options, `sendfile`, descriptors) stays in the module
-//! above, and is passed over here.
+//! It needs only byte streams. Features of OS sockets (options, `sendfile`, file descriptors) stay in the parent module
+//! and are skipped here.
 
 use std::fmt;
 use std::io;
@@ -10,33 +10,33 @@ use std::net::SocketAddr;
 use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 
-/// A network.
+/// A simulated network.
 pub trait Network: Send + Sync + fmt::Debug + 'static {
-    /// Listens at `address`.
+    /// Listens on `address`.
     ///
     /// # Errors
-    /// As for a socket.
+    /// Fails in the same cases as binding a socket.
     fn bind(&self, address: SocketAddr) -> io::Result<Box<dyn Door>>;
 
     /// Connects to a host.
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Pipe>>;
 }
 
-/// Where connections come in.
+/// A listener on a simulated network.
 pub trait Door: Send + Sync + fmt::Debug + 'static {
-    /// Where it is, with the port that was chosen when 0 was asked for.
+    /// Returns the bound address, including the port chosen for port 0.
     fn address(&self) -> SocketAddr;
 
     /// Waits for the next connection. Cancel-safe.
     fn accept(&self) -> BoxFuture<'_, io::Result<Pipe>>;
 }
 
-/// The half of a [`Pipe`] to read from. Buffered, so that one can wait for bytes without a place for them.
+/// The read half of a [`Pipe`]. Buffered, so that callers can wait for data without supplying a buffer.
 pub(super) type PipeReader = BufReader<Box<dyn AsyncRead + Send + Unpin>>;
-/// The half of a [`Pipe`] to write to.
+/// The write half of a [`Pipe`].
 pub(super) type PipeWriter = Box<dyn AsyncWrite + Send + Unpin>;
 
-/// A connection.
+/// A simulated connection.
 pub struct Pipe {
     pub(super) peer: SocketAddr,
     pub(super) read: PipeReader,
@@ -44,7 +44,7 @@ pub struct Pipe {
 }
 
 impl Pipe {
-    /// From its halves.
+    /// Creates a connection from its two halves.
     pub fn new(
         peer: SocketAddr,
         read: impl AsyncRead + Send + Unpin + 'static,

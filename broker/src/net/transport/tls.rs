@@ -1,6 +1,6 @@
-//! TLS over a socket: what comes is deciphered when it is read, what goes enciphered when it is written.
+//! TLS over a socket: decrypts on read and encrypts on write.
 //!
-//! No file is sent as it is: what is in one is loaded first.
+//! `sendfile` is not available, so file data is loaded into memory first.
 
 use std::io::{self, BufRead, IoSlice, Read, Write};
 use std::net::Shutdown;
@@ -13,14 +13,14 @@ use socket2::SockRef;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
-/// Bytes that are enciphered ahead of the socket.
+/// Maximum encrypted bytes buffered ahead of the socket.
 const AHEAD: usize = 256 << 10;
 
-/// What both sides have agreed on, without the socket.
+/// TLS session state, without the socket.
 #[derive(Debug)]
 pub(super) struct Session {
     tls: ServerConnection,
-    /// Bytes that were taken to be written and not told yet: who wrote them may have been interrupted.
+    /// Bytes accepted for writing but not yet reported to the caller, whose write may have been cancelled.
     taken: usize,
 }
 
@@ -31,7 +31,7 @@ pub(super) struct TlsSocket {
     session: Mutex<Box<Session>>,
 }
 
-/// The socket as the session sees it: never waiting.
+/// Adapts the socket to non-blocking `Read` and `Write`.
 struct Now<'a>(&'a TcpStream);
 
 impl Read for Now<'_> {
@@ -54,7 +54,7 @@ impl Write for Now<'_> {
     }
 }
 
-/// Whether it was done, or has to wait for the socket.
+/// Maps `WouldBlock` to `None`.
 fn at_once<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(None),
@@ -69,7 +69,7 @@ impl Session {
         Ok(Box::new(Self { tls, taken: 0 }))
     }
 
-    /// Whether all went out.
+    /// Writes pending TLS records. Returns whether all were written.
     fn flush(&mut self, socket: &TcpStream) -> io::Result<bool> {
         while self.tls.wants_write() {
             if at_once(self.tls.write_tls(&mut Now(socket)))?.is_none() {
@@ -79,23 +79,24 @@ impl Session {
         Ok(true)
     }
 
-    /// Takes what has come.
+    /// Reads and processes the available TLS records.
     fn receive(&mut self, socket: &TcpStream) -> io::Result<()> {
         if at_once(self.tls.read_tls(&mut Now(socket)))?.is_none() {
             return Ok(());
         }
         if let Err(error) = self.tls.process_new_packets() {
-            // The peer is told why, if it still listens.
+            // Try to send the alert to the peer.
             self.flush(socket).ok();
             return Err(io::Error::new(io::ErrorKind::InvalidData, error));
         }
         Ok(())
     }
 
-    /// What was deciphered and not read yet; empty at the end, `None` when there is nothing.
+    /// Returns the number of decrypted, unread bytes: 0 at EOF, or `None` if no data is available yet.
     fn plain(&mut self) -> io::Result<Option<usize>> {
         match at_once(self.tls.reader().fill_buf().map(<[u8]>::len)) {
-            // It is gone without a word, which the length of frames tells from an attack.
+            // Treat a missing close_notify as EOF. Frames are length-prefixed, so a truncation attack is still
+            // detected.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(Some(0)),
             found => found,
         }
@@ -140,7 +141,7 @@ impl TlsSocket {
         }
     }
 
-    /// Waits until something has come, and meanwhile sends what the protocol itself has to say.
+    /// Waits for incoming data, flushing pending TLS protocol messages in the meantime.
     async fn more(&self) -> io::Result<()> {
         let has_to_say = !self.session.lock().flush(&self.socket)?;
         let interest = if has_to_say { Interest::READABLE | Interest::WRITABLE } else { Interest::READABLE };
@@ -151,7 +152,8 @@ impl TlsSocket {
         Ok(())
     }
 
-    /// See [`WriteSide::write`](super::WriteSide::write). Who was interrupted has to come with the same bytes again.
+    /// See [`WriteSide::write`](super::WriteSide::write). After cancellation, the caller must retry with the same
+    /// bytes.
     pub(super) async fn write(&self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         loop {
             {
@@ -190,7 +192,7 @@ mod tests {
     use crate::security::tls::{KeyStore, Shown};
 
     const PEM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/localhost.pem");
-    /// More than sockets and sessions hold.
+    /// More than the socket and session buffers hold.
     const BYTES: usize = 5 << 20;
 
     fn byte(at: usize) -> u8 {
@@ -215,10 +217,10 @@ mod tests {
         }
         stream.conn.send_close_notify();
         stream.flush().unwrap();
-        assert_eq!(stream.read(&mut [0]).unwrap(), 0, "the other side says that it ends");
+        assert_eq!(stream.read(&mut [0]).unwrap(), 0, "the server sends close_notify");
     }
 
-    /// Sends back what comes until nothing more does, or for so many bytes.
+    /// Echoes data until EOF or until `bytes` have been echoed.
     async fn echo(stream: &mut Stream, mut bytes: usize) {
         let (mut read, mut write) = stream.split();
         while bytes > 0 {
@@ -261,7 +263,7 @@ mod tests {
         assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{error}");
         drop(stream);
         let mut told = Vec::new();
-        // What was not read when the socket closed may break the connection off.
+        // Closing a socket with unread data may reset the connection.
         let _ = client.read_to_end(&mut told);
         assert!(told.is_empty() || told[0] == 21, "an alert: {told:?}");
     }

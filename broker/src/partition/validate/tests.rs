@@ -47,13 +47,13 @@ fn records(batches: &[&Batch]) -> Option<Records> {
     Some(Records::from(Bytes::from(batches.iter().flat_map(|batch| batch.to_bytes()).collect::<Vec<u8>>())))
 }
 
-/// The batch with some header bytes changed and the CRC made right again.
+/// Overwrites header bytes of a batch and recomputes its CRC.
 fn forged(batch: &Batch, at: usize, bytes: &[u8]) -> Batch {
     let mut whole = batch.to_bytes().to_vec();
     whole[at..at + bytes.len()].copy_from_slice(bytes);
     let crc = crc32c(&whole[21..]);
     whole[17..21].copy_from_slice(&crc.to_be_bytes());
-    Batch::parse(whole.into()).expect("a batch by its lengths")
+    Batch::parse(whole.into()).expect("lengths are valid")
 }
 
 /// CRC-32C bit by bit: slow, and independent of the crate that the broker uses.
@@ -79,7 +79,7 @@ fn a_set_holds_exactly_one_batch() {
     old[16] = 1;
     assert_eq!(single_batch(Some(Bytes::from(old.clone()).into()), 9).expect_err("old").kind, RefusalKind::Magic);
     old[16] = 3;
-    assert_eq!(single_batch(Some(Bytes::from(old).into()), 9).expect_err("no format").kind, RefusalKind::Corrupt);
+    assert_eq!(single_batch(Some(Bytes::from(old).into()), 9).expect_err("unknown magic").kind, RefusalKind::Corrupt);
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn headers_that_lie() {
         assert_eq!(kind(validate(forged(&good, at, &bytes), &config(), NOW)), RefusalKind::Invalid, "{name}");
     }
     let fewer = forged(&forged(&good, 57, &1_i32.to_be_bytes()), 23, &0_i32.to_be_bytes());
-    assert_eq!(kind(validate(fewer, &config(), NOW)), RefusalKind::Invalid, "bytes behind the last record");
+    assert_eq!(kind(validate(fewer, &config(), NOW)), RefusalKind::Invalid, "trailing bytes after the last record");
     let codec = forged(&good, 21, &5_i16.to_be_bytes());
     assert_eq!(kind(validate(codec, &config(), NOW)), RefusalKind::Compression);
     let mut bytes = good.to_bytes().to_vec();
@@ -138,7 +138,7 @@ fn time_stamps_far_from_now() {
     assert_eq!(kind(validate(batch(&[(NOW - 1001, None, "a")]), &strict, NOW)), RefusalKind::Timestamp);
     let hidden = compressed(Compression::Gzip, &[(NOW, None, "a"), (NOW - 1001, None, "b")]);
     assert_eq!(kind(validate(hidden, &strict, NOW)), RefusalKind::Timestamp);
-    // The broker's own time needs no checks.
+    // With LogAppendTime, record timestamps are not checked.
     let own = TopicConfig { log_append_time: true, ..strict };
     assert!(validate(batch(&[(NOW + 9_999_999, None, "a")]), &own, NOW).is_ok());
 }
@@ -310,7 +310,7 @@ fn what_inflates_to_much_is_left_to_a_thread_that_has_time() {
         assert_eq!(kind(inline(&long, &config())), RefusalKind::TakesLong);
         assert_eq!(validate(long.clone(), &config(), NOW).expect("accepted").batch, long);
         let strict = TopicConfig { max_decompressed_message_bytes: 1_000, ..config() };
-        assert_eq!(kind(inline(&long, &strict)), RefusalKind::TooLarge, "no time would help");
+        assert_eq!(kind(inline(&long, &strict)), RefusalKind::TooLarge, "exceeds the topic limit in either mode");
     }
 }
 

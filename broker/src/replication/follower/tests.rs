@@ -9,14 +9,14 @@ fn log(epochs: &[i32]) -> ModelLog {
 }
 
 proptest! {
-    /// However two logs have parted, asking again and again ends with the same log, and never touches what both have.
+    /// However two logs have diverged, repeated fetches make them identical without truncating their common prefix.
     #[test]
     fn logs_come_together(
         common in 0_usize..5,
         left in prop::collection::vec(1_i32..5, 0..6),
         right in prop::collection::vec(1_i32..5, 0..6),
     ) {
-        // Of one epoch only one of the two can have records that the other lacks: one leader per epoch.
+        // Each epoch has one leader, so only one of the logs can have extra records from a given epoch.
         let (mut mine, mut theirs) = (vec![1; common], vec![1; common]);
         let mut own: Vec<i32> = left.iter().map(|epoch| epoch * 2).collect();
         let mut others: Vec<i32> = right.iter().map(|epoch| epoch * 2 + 1).collect();
@@ -50,7 +50,7 @@ proptest! {
                     let at = usize::try_from(asked.offset).expect("not negative");
                     let records = theirs.records[at..].to_vec();
                     let Step::Append(taken) = follower.on_records(&asked, &spans(asked.offset, &records), &mine) else {
-                        return Err(TestCaseError::fail("not taken"));
+                        return Err(TestCaseError::fail("expected an append step"));
                     };
                     mine.records.extend_from_slice(&records[taken]);
                     mine.durable = mine.records.len();

@@ -1,50 +1,53 @@
-//! The in-sync replicas as a leader sees them: what the controller decided, and what was proposed to it and may be true already
-//! (KIP-497).
+//! The leader's view of the ISR: the committed ISR, plus a pending proposal that the controller may already have
+//! applied (KIP-497).
 //!
-//! One proposal is under way at a time. A replica that it adds counts for the high watermark from the moment it is made; one that it
-//! removes counts until the controller has agreed. A proposal carries the partition epoch it was made under, so that the
-//! controller refuses it once anything else has been decided.
+//! One proposal is in flight at a time. A replica being added counts toward the high watermark immediately; one being
+//! removed counts until the controller agrees. Each proposal carries the partition epoch it is based on, so the
+//! controller rejects it after any other change.
 //!
-//! A proposal that was sent more than once and is then refused may still be taken: an earlier copy can be late. Going back to
-//! the decided ISR would let the high watermark pass a replica that is about to be made eligible to lead. So the decided ISR
-//! itself is proposed then: the new partition epoch outdates every copy.
+//! A proposal that was sent more than once and then rejected may still be applied, because an earlier copy can arrive
+//! late. Reverting to the committed ISR would let the high watermark pass a replica that is about to become eligible
+//! for leadership. The leader therefore proposes the committed ISR itself: the new partition epoch invalidates every
+//! copy.
 
-/// What a leader asks of the controller (AlterPartition).
+/// An ISR change that a leader proposes to the controller (AlterPartition).
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct IsrProposal {
-    /// The epoch it leads under.
+    /// The proposer's leader epoch.
     pub leader_epoch: i32,
-    /// The partition epoch that the ISR was decided under which this is to replace.
+    /// The partition epoch of the ISR being replaced.
     pub partition_epoch: i32,
-    /// In-sync replicas, each with the broker epoch it fetched under, -1 if it has not.
+    /// The proposed ISR, with the broker epoch from each replica's last fetch, or -1 if it has not fetched.
     pub isr: Vec<(i32, i64)>,
-    /// 1 for the first time it is sent.
+    /// The attempt number, starting at 1.
     pub attempt: u32,
 }
 
-/// What became of a proposal.
+/// The outcome of a proposal.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum IsrAnswer {
-    /// The controller did it.
+    /// The controller applied the proposal.
     Altered {
         /// The new partition epoch.
         partition_epoch: i32,
         /// The new ISR.
         isr: Vec<i32>,
     },
-    /// A replica may not be in sync now (INELIGIBLE_REPLICA), or the controller did not try (OPERATION_NOT_ATTEMPTED).
+    /// A replica is not eligible for the ISR (INELIGIBLE_REPLICA), or the controller did not try
+    /// (OPERATION_NOT_ATTEMPTED).
     Ineligible,
-    /// The controller has decided something newer (INVALID_UPDATE_VERSION, FENCED_LEADER_EPOCH, no such topic): it is on its way.
+    /// The controller has newer state (INVALID_UPDATE_VERSION, FENCED_LEADER_EPOCH, unknown topic), which will arrive
+    /// with the metadata.
     Superseded,
-    /// No answer, or one that says nothing about the proposal: it is sent again.
+    /// There was no response, or an inconclusive one; the proposal is resent.
     Unanswered,
 }
 
-/// A proposal under way.
+/// An in-flight proposal.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Pending {
     pub(super) isr: Vec<(i32, i64)>,
-    /// A replica that is not in the decided ISR and may be in the controller's.
+    /// A replica that is not in the committed ISR but may already be in the controller's.
     pub(super) added: Option<i32>,
     pub(super) attempt: u32,
 }
@@ -61,7 +64,7 @@ impl IsrState {
         Self { partition_epoch, committed: isr.to_vec(), pending: None }
     }
 
-    /// What the controller decided.
+    /// Returns the ISR committed by the controller.
     pub(super) fn committed(&self) -> &[i32] {
         &self.committed
     }
@@ -70,7 +73,7 @@ impl IsrState {
         self.committed.contains(&id)
     }
 
-    /// Whether a replica is in the maximal ISR.
+    /// Returns whether a replica is in the maximal ISR.
     pub(super) fn may_contain(&self, id: i32) -> bool {
         self.contains(id) || self.pending.as_ref().is_some_and(|pending| pending.added == Some(id))
     }
@@ -92,7 +95,8 @@ impl IsrState {
         proposal
     }
 
-    /// Whether the decision was news. What was proposed under an older one is outdated by it.
+    /// Applies a committed ISR if its partition epoch is newer, discarding any pending proposal. Returns whether it was
+    /// newer.
     pub(super) fn decided(&mut self, partition_epoch: i32, isr: &[i32]) -> bool {
         if partition_epoch <= self.partition_epoch {
             return false;
@@ -101,7 +105,7 @@ impl IsrState {
         true
     }
 
-    /// What is to be proposed next.
+    /// Handles the response to a proposal and returns the next proposal to send, if any.
     pub(super) fn answered(
         &mut self,
         leader_epoch: i32,

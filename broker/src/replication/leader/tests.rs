@@ -41,16 +41,16 @@ fn a_leader_whose_disk_is_slow_leaves_it_to_the_others() {
     synced(&mut leader, 2, 20, at(1));
     synced(&mut leader, 3, 15, at(1));
     assert_eq!(leader.on_tick(20, |_| KNOWN, at(5)).proposal, None);
-    // It takes its time, but comes to where the others were.
+    // The leader is slow, but reaches the offset that the others had.
     leader.on_durable(15);
     assert_eq!(leader.on_tick(20, |_| KNOWN, at(15)).proposal, None);
     synced(&mut leader, 3, 20, at(16));
     assert_eq!(leader.on_tick(20, |_| KNOWN, at(20)).proposal, None);
     leader.on_durable(16);
     assert_eq!(leader.on_tick(20, |_| KNOWN, at(25)).proposal, None);
-    let asked = leader.on_tick(20, |_| KNOWN, at(28)).proposal.expect("seven and a half seconds are over");
+    let asked = leader.on_tick(20, |_| KNOWN, at(28)).proposal.expect("7.5 seconds have passed");
     assert_eq!(asked.isr, [(2, 5), (3, 5)]);
-    // Until the controller has agreed it counts.
+    // The leader still counts toward the high watermark until the controller agrees.
     assert_eq!(leader.high_watermark(), 16);
     assert_eq!(leader.on_tick(20, |_| KNOWN, at(29)).proposal, None);
 }
@@ -63,19 +63,20 @@ fn a_follower_whose_disk_is_slow_does_not_hold_up_the_others() {
     drop(leader.on_fetch(fetch(2, 20), 20, KNOWN, at(1)));
     drop(leader.on_fetch(fetch(3, 15), 20, KNOWN, at(1)));
     assert_eq!(leader.on_tick(20, |_| KNOWN, at(2)).proposal, None);
-    // Another one is as slow: nobody is alone.
+    // Two replicas are equally slow, so there is no single straggler.
     leader.on_durable(30);
     drop(leader.on_fetch(fetch(3, 20), 30, KNOWN, at(6)));
     assert_eq!(leader.on_tick(30, |_| KNOWN, at(10)).proposal, None);
     drop(leader.on_fetch(fetch(2, 30), 30, KNOWN, at(11)));
     assert_eq!(leader.on_tick(30, |_| KNOWN, at(12)).proposal, None);
     assert_eq!(leader.on_tick(30, |_| KNOWN, at(19)).proposal, None);
-    let asked = leader.on_tick(30, |_| KNOWN, at(20)).proposal.expect("seven and a half seconds are over");
+    let asked = leader.on_tick(30, |_| KNOWN, at(20)).proposal.expect("7.5 seconds have passed");
     assert_eq!(asked.isr, [(1, UNKNOWN_EPOCH), (2, 5)]);
     assert_eq!(leader.high_watermark(), 20);
     let left = IsrAnswer::Altered { partition_epoch: 1, isr: vec![1, 2] };
     assert_eq!(leader.on_isr_answer(&asked, left).high_watermark, Some(30));
-    // While it is slow it is not waited for: after eight seconds it is where the log ended when it asked.
+    // The high watermark does not wait for a slow replica: this one needs eight seconds to reach the log end of its
+    // previous fetch.
     leader.on_durable(40);
     drop(leader.on_fetch(fetch(2, 40), 40, KNOWN, at(21)));
     drop(leader.on_fetch(fetch(3, 30), 40, KNOWN, at(21)));
@@ -84,7 +85,7 @@ fn a_follower_whose_disk_is_slow_does_not_hold_up_the_others() {
     drop(leader.on_fetch(fetch(2, 50), 50, KNOWN, at(29)));
     assert_eq!(leader.on_fetch(fetch(3, 40), 50, KNOWN, at(29)).map(|effects| effects.proposal), Ok(None));
     assert_eq!(leader.high_watermark(), 50);
-    // When it takes less than two it is.
+    // It does wait once the replica catches up within two seconds.
     leader.on_durable(60);
     assert_eq!(leader.on_fetch(fetch(3, 50), 60, KNOWN, at(30)).map(|effects| effects.proposal.is_some()), Ok(true));
     assert_eq!(leader.on_fetch(fetch(2, 60), 60, KNOWN, at(30)).map(|effects| effects.high_watermark), Ok(None));
@@ -101,14 +102,15 @@ fn a_slow_leader_stays_where_others_are_too_few() {
     assert_eq!([5, 15].map(|seconds| leader.on_tick(20, |_| KNOWN, at(seconds)).proposal), [None, None]);
     let _ = leader.on_min_insync(2);
     assert_eq!(leader.on_tick(20, |_| KNOWN, at(20)).proposal, None);
-    // Nor where one of them is not what the controller knows.
+    // The leader also stays if a follower is not eligible to lead.
     let stopping = Some(Standing { epoch: 5, may_join: false });
     assert_eq!(leader.on_tick(20, |_| stopping, at(30)).proposal, None);
     assert!(leader.on_tick(20, |_| KNOWN, at(30)).proposal.is_some());
 }
 
 proptest! {
-    /// Whatever happens in whatever order: the high watermark only grows, and everybody who may be in sync vouched for it.
+    /// For any event order, the high watermark never decreases, and every member of the maximal ISR has acknowledged
+    /// it.
     #[test]
     fn monotone_and_covered(events in prop::collection::vec((0_u8..6, 10_i64..30, 2_i32..4), 0..60)) {
         let mut leader = leader(&[1, 2, 3]);
@@ -149,12 +151,12 @@ proptest! {
 fn records_are_gone_when_no_living_replica_has_them() {
     let mut leader = leader(&[1, 2, 3]);
     let lives = |_| true;
-    assert_eq!(leader.low_watermark(8, lives), -1, "nobody has said where it begins");
+    assert_eq!(leader.low_watermark(8, lives), -1, "no follower has reported its log start offset");
     for (node, log_start) in [(2, 8), (3, 5)] {
         let fetch = FollowerFetch { log_start, ..fetch(node, 10) };
         let _ = leader.on_fetch(fetch, 10, KNOWN, NOW).unwrap();
     }
     assert_eq!(leader.low_watermark(8, lives), 5);
-    assert_eq!(leader.low_watermark(8, |node| node != 3), 8, "who is gone is not waited for");
+    assert_eq!(leader.low_watermark(8, |node| node != 3), 8, "dead brokers are ignored");
     assert_eq!((leader.log_start_of(3), leader.log_start_of(9)), (Some(5), None));
 }

@@ -1,4 +1,4 @@
-//! The controller of the model: one partition and its brokers, decided by the controller's own rules.
+//! The model's controller: one partition and its brokers, driven by the real controller logic.
 
 use goatq_controller::decide::alter_partition::{AlterPartitionError, NewIsr, check_isr};
 use goatq_controller::election::{Change, Returning};
@@ -15,7 +15,7 @@ pub(super) struct Broker {
     pub(super) fenced: bool,
 }
 
-/// The metadata: what nodes learn, whole, when they learn it.
+/// One version of the metadata, which nodes receive atomically.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Metadata {
     pub(super) leader: i32,
@@ -57,7 +57,7 @@ impl Metadata {
         }
     }
 
-    /// Decides a change, and replays it.
+    /// Computes a partition change and applies it.
     fn change(&mut self, scope: &Scope, change: impl FnOnce(Change<'_>) -> Change<'_>) {
         let image = self.image();
         let Some(record) = change(Change::of(&image, scope.min_insync)).record(Uuid::ZERO, 0) else { return };
@@ -87,7 +87,7 @@ impl Metadata {
         self.change(scope, |change| change.ready(alive));
     }
 
-    /// A process was started anew.
+    /// Registers a restarted broker.
     pub(super) fn register(&mut self, id: i32, scope: &Scope) {
         let newest = self.brokers.iter().map(|broker| broker.epoch).max().unwrap_or(0);
         self.brokers[index(id)] = Broker { epoch: newest + 1, fenced: false };
@@ -98,7 +98,7 @@ impl Metadata {
         self.change(scope, |change| change.restarted(id, returning, others).ready(&alive));
     }
 
-    /// Decides a leader's proposal.
+    /// Handles a leader's ISR proposal.
     pub(super) fn alter(&mut self, from: i32, proposal: &IsrProposal, scope: &Scope) -> IsrAnswer {
         let mut new = NewIsr {
             topic_id: Uuid::ZERO,

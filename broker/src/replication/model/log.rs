@@ -1,4 +1,4 @@
-//! A log of the model: records of one epoch and value each, of which the first so many are durable.
+//! The model's log: records with an epoch and a value, a prefix of which is durable.
 
 use super::super::follower::{BatchSpan, ReplicaLog};
 
@@ -30,7 +30,7 @@ impl ModelLog {
         self.durable = self.records.len();
     }
 
-    /// What is lost at most in a crash goes, but for the first `kept` records; what is left is synced again.
+    /// Simulates a crash that preserves only the first `kept` records, which recovery then syncs.
     pub(super) fn crash(&mut self, kept: usize) {
         self.records.truncate(kept);
         self.durable = self.records.len();
@@ -40,7 +40,7 @@ impl ModelLog {
         self.records[len(at - self.start)..].to_vec()
     }
 
-    /// The records that both have at the begin.
+    /// Returns the records below offset `end`.
     pub(super) fn below(&self, end: i64) -> &[Record] {
         &self.records[..len(end - self.start).min(self.records.len())]
     }

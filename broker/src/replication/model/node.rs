@@ -1,4 +1,4 @@
-//! A node of the model: a log, what it knows of the metadata, and the role it has by that.
+//! A model node: its log, its view of the metadata and the resulting role.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::controller::{Broker, Metadata, index};
 use super::log::{ModelLog, Record, spans};
 use super::world::{Fault, Scope};
 
-/// When everything happens but that a leader looks for who lags, which is [`LATE`].
+/// The time of every event except the leader's lag check, which runs at [`LATE`].
 pub(super) const NOW: Duration = Duration::from_secs(1);
 pub(super) const LATE: Duration = Duration::from_secs(100);
 const MAX_LAG: Duration = Duration::from_secs(10);
@@ -33,7 +33,7 @@ pub(super) enum Answer {
 pub(super) struct Node {
     pub(super) id: i32,
     pub(super) up: bool,
-    /// Version of the metadata that it knows.
+    /// The metadata version that the node has applied.
     pub(super) seen: usize,
     pub(super) leader_epoch: i32,
     pub(super) broker_epoch: i64,
@@ -41,9 +41,9 @@ pub(super) struct Node {
     pub(super) log: ModelLog,
     pub(super) high_watermark: i64,
     pub(super) role: Role,
-    /// The proposal under way.
+    /// The in-flight proposal.
     pub(super) asked: Option<IsrProposal>,
-    /// Why it stopped the partition.
+    /// Why the node halted the partition.
     pub(super) halted: Option<String>,
 }
 
@@ -69,7 +69,7 @@ impl Node {
         }
     }
 
-    /// Takes effects; the proposal to be sent.
+    /// Applies effects and returns the proposal to send, if any.
     pub(super) fn take(&mut self, effects: Effects, scope: &Scope) -> Option<IsrProposal> {
         if let Some(high_watermark) = effects.high_watermark {
             self.high_watermark = high_watermark;
@@ -85,7 +85,7 @@ impl Node {
         Some(proposal)
     }
 
-    /// What of the log counts as durable.
+    /// Returns the offset that the node treats as its durable end.
     fn durable_end(&self, scope: &Scope) -> i64 {
         if scope.fault == Some(Fault::LeaderCountsUnsynced) { self.log.end() } else { self.log.durable_end() }
     }
@@ -143,7 +143,7 @@ impl Node {
         self.grown(scope);
     }
 
-    /// After an append: what needs no sync counts.
+    /// Runs after an append, marking the records durable if the disk mode needs no sync.
     fn grown(&mut self, scope: &Scope) {
         if scope.disks.count_at_once() {
             self.log.durable = self.log.records.len();
@@ -165,7 +165,7 @@ impl Node {
         }
     }
 
-    /// A leader looks for who lags.
+    /// Runs the leader's lag check.
     pub(super) fn tick(&mut self, scope: &Scope) -> Option<IsrProposal> {
         let brokers = self.brokers.clone();
         let log_end = self.log.end();
@@ -174,7 +174,7 @@ impl Node {
         self.take(effects, scope)
     }
 
-    /// The controller answered a proposal.
+    /// Handles the controller's response to a proposal.
     pub(super) fn altered(&mut self, asked: &IsrProposal, answer: IsrAnswer, scope: &Scope) -> Option<IsrProposal> {
         let Role::Leads(leader) = &mut self.role else { return None };
         let effects = leader.on_isr_answer(asked, answer);
@@ -182,7 +182,7 @@ impl Node {
         self.take(effects, scope)
     }
 
-    /// What this follower would ask, and whom.
+    /// Returns this follower's leader and next fetch position.
     pub(super) fn next_fetch(&self, scope: &Scope) -> Option<(i32, FetchPosition)> {
         let Role::Follows(follower, leader) = &self.role else { return None };
         let mut log = self.log.clone();
@@ -196,7 +196,7 @@ impl Node {
         Some((*leader, position))
     }
 
-    /// A follower's request arrives.
+    /// Handles a follower's fetch request.
     pub(super) fn on_fetch(
         &mut self,
         from: i32,
@@ -225,7 +225,7 @@ impl Node {
         (Some(Answer::Records { records, high_watermark: self.high_watermark }), proposal)
     }
 
-    /// The leader's answer arrives.
+    /// Handles the leader's fetch response.
     pub(super) fn on_answer(&mut self, asked: &FetchPosition, answer: &Answer, scope: &Scope) {
         let Role::Follows(follower, _) = &mut self.role else { return };
         let mut asked = *asked;
@@ -252,7 +252,7 @@ impl Node {
         }
     }
 
-    /// The process dies; its log keeps the first `kept` records.
+    /// Crashes the process; its log keeps the first `kept` records.
     pub(super) fn crash(&mut self, kept: usize, scope: &Scope) {
         self.up = false;
         self.log.crash(kept);
@@ -263,7 +263,7 @@ impl Node {
         }
     }
 
-    /// It is started again, and registered by the metadata of that version: what is older does not concern it.
+    /// Restarts the node, registered as of metadata `version`. It skips older versions.
     pub(super) fn restart(&mut self, broker_epoch: i64, version: usize, scope: &Scope) {
         (self.up, self.broker_epoch) = (true, broker_epoch);
         if scope.fault != Some(Fault::OldEpochAfterRestart) {

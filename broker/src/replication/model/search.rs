@@ -1,4 +1,4 @@
-//! Trying everything, breadth first, and trying deep at random.
+//! Exhaustive breadth-first search, and deep random walks.
 
 use std::collections::{HashMap, VecDeque};
 use std::fmt::Write;
@@ -6,14 +6,14 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use super::world::{Event, Violation, World};
 
-/// What a search found.
+/// The result of a search.
 #[derive(Debug)]
 pub(super) enum Found {
-    /// All states were seen, and all are fine.
+    /// Every reachable state satisfies the invariants.
     Nothing { states: usize },
-    /// The shortest way to a state that is not.
+    /// The shortest trace to a violation.
     Violation { what: Violation, trace: String },
-    /// It was given up.
+    /// The search exceeded the state limit.
     TooMany,
 }
 
@@ -23,8 +23,8 @@ fn hash(world: &World) -> u64 {
     hasher.finish()
 }
 
-/// Looks at every state that can be reached. States are told apart by 64 bits: with a million states the odds that one is
-/// taken for another are one in thirty million.
+/// Explores every reachable state. States are identified by a 64-bit hash; with a million states, the odds of a
+/// collision are one in thirty million.
 pub(super) fn search(start: World, limit: usize) -> Found {
     let mut parents = HashMap::from([(hash(&start), None)]);
     let mut queue = VecDeque::from([(hash(&start), start.clone())]);
@@ -67,7 +67,7 @@ fn trace(start: World, parents: &Parents, mut at: u64, last: Event, end: &World)
     text
 }
 
-/// A random walk. What went wrong, and how it came to that.
+/// Runs a random walk. Returns the violation and its trace, if there is one.
 pub(super) fn walk(mut world: World, seed: u64, steps: usize) -> Option<(Violation, String)> {
     let mut random = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
     let mut text = String::new();

@@ -1,4 +1,4 @@
-//! The whole cluster, everything that can happen to it next, and what must hold whatever happens.
+//! The simulated cluster, its possible next events and its invariants.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -11,52 +11,52 @@ use super::controller::{Metadata, index};
 use super::log::Record;
 use super::node::{Answer, Node, Role};
 
-/// Fetches and answers of one follower that may be on their way.
+/// Maximum in-flight fetch requests and responses per follower.
 const MAX_FETCHES: usize = 2;
 
-/// How often things may happen.
+/// How many times each kind of event may occur.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Budget {
     pub(super) appends: u8,
     pub(super) crashes: u8,
     pub(super) fences: u8,
-    /// A leader looks for who lags.
+    /// Leader lag checks.
     pub(super) ticks: u8,
-    /// A proposal is sent again.
+    /// Resent proposals.
     pub(super) retries: u8,
-    /// A message is delivered and stays on its way.
+    /// Duplicated messages.
     pub(super) repeats: u8,
 }
 
-/// What of a fetch takes time. Where nothing else does, everything else can be tried further.
+/// Which parts of a fetch can be delayed. Fewer delays allow a deeper search of other events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Fetches {
-    /// Request and answer are one event.
+    /// The request and the response are one event.
     AtOnce,
-    /// Answers may be late.
+    /// Responses may be delayed.
     LateAnswers,
-    /// Both may be.
+    /// Requests and responses may be delayed.
     Late,
 }
 
-/// What a crash does to a disk.
+/// How a crash affects a disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Disks {
-    /// Records count when they are synced, and what is synced survives.
+    /// Records are acknowledged after a sync, and synced records survive.
     Synced,
-    /// Records count at once, and a crash may take any of them.
+    /// Records are acknowledged immediately, and a crash may lose any of them.
     Cached,
-    /// Records count when they are synced, and the disk comes back as an older copy, or empty.
+    /// Records are acknowledged after a sync, but the disk returns empty or as an older copy.
     Replaced,
 }
 
 impl Disks {
-    /// Whether records count before they are synced.
+    /// Returns whether records are acknowledged before they are synced.
     pub(super) fn count_at_once(self) -> bool {
         self == Self::Cached
     }
 
-    /// What the controller makes of a replica that comes back.
+    /// Returns how the controller classifies a restarted replica.
     pub(super) fn returning(self) -> Returning {
         match self {
             Self::Synced => Returning::Complete,
@@ -66,30 +66,30 @@ impl Disks {
     }
 }
 
-/// A rule that is broken on purpose.
+/// A deliberately injected protocol bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Fault {
     /// The leader moves the high watermark without its followers.
     HighWatermarkBeforeIsr,
-    /// The controller takes a leader's proposal whatever has changed since.
+    /// The controller accepts a proposal with a stale partition epoch.
     PartitionEpochNotChecked,
-    /// The controller takes a replica into the ISR although its process was started anew since it fetched (KIP-903).
+    /// The controller adds a replica to the ISR even though it has restarted since its fetch (KIP-903).
     BrokerEpochNotChecked,
-    /// A follower begins by cutting its log to the high watermark it knows (before KIP-101).
+    /// A new follower truncates its log to its high watermark (before KIP-101).
     TruncationToHighWatermark,
     /// A leader acknowledges before its own sync.
     LeaderCountsUnsynced,
-    /// A follower asks for what follows before its sync.
+    /// A follower sends its next fetch before syncing.
     FollowerVouchesForUnsynced,
-    /// A follower does not tell its last epoch, so nobody notices that logs have parted.
+    /// A follower omits its last epoch, so divergence goes undetected.
     EpochsNotCompared,
     /// The high watermark passes a replica that is about to join (before KIP-497).
     PendingIsrIgnored,
-    /// The high watermark moves although too few are in sync (before KIP-966).
+    /// The high watermark advances while the ISR is below the minimum (before KIP-966).
     MinInsyncIgnored,
-    /// A node that was started anew goes on in the leader epoch it had before.
+    /// A restarted node resumes in its previous leader epoch.
     OldEpochAfterRestart,
-    /// Who may have lost records stays eligible (before KIP-966).
+    /// A replica that may have lost records stays eligible for leadership (before KIP-966).
     LossyStaysEligible,
 }
 
@@ -108,7 +108,7 @@ impl Fault {
         Self::LossyStaysEligible,
     ];
 
-    /// The smallest world in which it does harm.
+    /// Returns the smallest scope in which the fault causes a violation.
     pub(super) fn scope(self) -> Scope {
         let none = Budget { appends: 1, crashes: 0, fences: 0, ticks: 0, retries: 0, repeats: 0 };
         let (min_insync, budget) = match self {
@@ -133,7 +133,7 @@ impl Fault {
     }
 }
 
-/// The bounds of a world.
+/// The bounds of a simulation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Scope {
     pub(super) nodes: i32,
@@ -141,7 +141,7 @@ pub(super) struct Scope {
     pub(super) disks: Disks,
     pub(super) fetches: Fetches,
     pub(super) budget: Budget,
-    /// Whether nodes know their high watermarks after a crash.
+    /// Whether high watermarks survive a crash.
     pub(super) remembers: bool,
     pub(super) fault: Option<Fault>,
 }
@@ -176,10 +176,10 @@ pub(super) type Violation = String;
 pub(super) struct World {
     scope: Scope,
     nodes: Vec<Node>,
-    /// Metadata with its version, from what the slowest node knows to the newest.
+    /// Metadata versions, from the oldest that a node still needs to the newest.
     metadata: Vec<(usize, Metadata)>,
     network: BTreeSet<Message>,
-    /// What somebody took for committed: it must stay.
+    /// The records that any node has treated as committed, which must never be lost.
     committed: Vec<Record>,
     appended: u8,
 }
@@ -209,7 +209,7 @@ impl World {
         &self.metadata.last().expect("there is always metadata").1
     }
 
-    /// Everything that can happen.
+    /// Returns all enabled events.
     pub(super) fn events(&self) -> Vec<Event> {
         let mut events = Vec::new();
         let budget = self.scope.budget;
@@ -271,12 +271,12 @@ impl World {
         }
     }
 
-    /// Lets an event happen.
+    /// Applies an event and checks the invariants.
     pub(super) fn apply(&mut self, event: &Event) -> Result<(), Violation> {
         let before: Vec<(bool, i64)> = self.nodes.iter().map(|node| (node.up, node.high_watermark)).collect();
         self.happen(event);
         if self.scope.budget.crashes == 0 {
-            // Nobody will ever know the difference.
+            // With no crashes left, syncing immediately makes no observable difference.
             let scope = self.scope;
             self.nodes.iter_mut().for_each(|node| node.sync(&scope));
         }
@@ -417,7 +417,7 @@ impl World {
         self.propose(node, proposal);
     }
 
-    /// Drops what cannot have any effect any more: it would only multiply states.
+    /// Drops messages and metadata that can no longer have an effect, to reduce the state space.
     fn forget(&mut self) {
         let known: Vec<i32> = self.nodes.iter().map(|node| node.leader_epoch).collect();
         let newest = self.newest().leader_epoch;
@@ -445,12 +445,12 @@ impl World {
                 return Err(format!("node {at} stopped: {halted}"));
             }
             if *was_up && node.up && node.high_watermark < *high_watermark {
-                return Err(format!("the high watermark of node {at} went back"));
+                return Err(format!("the high watermark of node {at} decreased"));
             }
             let visible = node.log.below(node.high_watermark);
             let common = visible.len().min(self.committed.len());
             if visible[..common] != self.committed[..common] {
-                return Err(format!("node {at} shows other records than those that were committed"));
+                return Err(format!("node {at} exposes records that differ from the committed ones"));
             }
             if visible.len() > common {
                 self.committed = visible.to_vec();
@@ -476,16 +476,16 @@ impl World {
         Ok(())
     }
 
-    /// Whoever may lead next has on its disk what was committed.
+    /// Checks that every replica eligible for leadership has the committed records on disk.
     fn check_eligible(&self) -> Result<(), Violation> {
         let newest = self.newest();
         for id in newest.isr.iter().chain(&newest.elr) {
             let node = &self.nodes[index(*id)];
-            // What it lost shows when it is back.
+            // A loss only becomes visible when the node restarts.
             let lossy = self.scope.disks != Disks::Synced && !node.up;
             let durable = &node.log.records[..node.log.durable];
             if !lossy && !durable.starts_with(&self.committed) {
-                return Err(format!("replica {id} may lead and lacks committed records"));
+                return Err(format!("replica {id} is eligible to lead but lacks committed records"));
             }
         }
         Ok(())

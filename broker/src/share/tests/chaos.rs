@@ -1,4 +1,4 @@
-//! Members that come and go, and are slow, and fail, beside a model that knows every record by itself.
+//! Checks randomly joining, leaving, slow and failing members against a per-record model.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -11,14 +11,14 @@ use crate::coordinator::share::state::Fate;
 
 #[derive(Debug, Clone)]
 enum Step {
-    /// So many records, or a marker.
+    /// Appends this many records, or a marker for 0.
     Append(i64),
     Fetch {
         member: u8,
         records: i64,
         exact: bool,
     },
-    /// The member says this of all it has, or of the first few.
+    /// The member acknowledges up to `limit` of its records.
     Say {
         member: u8,
         of: usize,
@@ -27,7 +27,7 @@ enum Step {
     Gone(u8),
     Pause(u64),
     Save,
-    /// Whether the share coordinator got it, and whether its answer came.
+    /// Completes a save: whether the share coordinator persisted it, and whether its response arrived.
     Saved {
         reached: bool,
         told: bool,
@@ -51,7 +51,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What each member believes to have, and the records that the share coordinator is known to have as done with.
+/// The records that each member believes it holds, and those confirmed as done by the share coordinator.
 #[derive(Default)]
 struct Model {
     held: BTreeMap<i64, (ByteString, Duration)>,
@@ -63,12 +63,15 @@ struct Model {
 impl Model {
     fn check_given(&mut self, world: &World, member: &ByteString, given: &BTreeMap<i64, i16>) {
         for (offset, count) in given {
-            assert!(self.readable.contains(offset), "{offset} is no record");
-            assert!(!self.done.contains(offset), "{offset} was accepted or rejected, and is given out again");
-            assert!(!self.settling.contains_key(offset), "{offset} is given out while it is being decided on");
+            assert!(self.readable.contains(offset), "{offset} is not a deliverable record");
+            assert!(!self.done.contains(offset), "{offset} was redelivered after being accepted or rejected");
+            assert!(
+                !self.settling.contains_key(offset),
+                "{offset} was delivered while its acknowledgement was pending"
+            );
             assert!(
                 *count >= 1 && *count <= world.rules.max_deliveries,
-                "{offset} is given out for the {count}th time"
+                "{offset} has an invalid delivery count of {count}"
             );
             let before = self.held.insert(*offset, (member.clone(), world.now + world.rules.lock));
             assert!(before.is_none_or(|(_, until)| until <= world.now), "{offset} has two holders");
@@ -81,9 +84,9 @@ impl Model {
         let fate = [Some(Fate::Acknowledged), Some(Fate::Available), Some(Fate::Archived), None][usize::from(verdict)];
         let value = fate.map_or(Verdict::Renew, Verdict::Settle);
         let verdicts: Vec<_> = offsets.iter().map(|offset| Run { first: *offset, last: *offset, value }).collect();
-        world.settle(member, &verdicts).expect("the member has them");
+        world.settle(member, &verdicts).expect("the member holds the records");
         for offset in offsets {
-            let (holder, until) = self.held.remove(&offset).expect("it was just there");
+            let (holder, until) = self.held.remove(&offset).expect("the record is held");
             match fate {
                 Some(fate) => drop(self.settling.insert(offset, (fate, holder, until))),
                 None => drop(self.held.insert(offset, (holder, world.now + world.rules.lock))),
@@ -92,7 +95,7 @@ impl Model {
     }
 }
 
-/// What was said before a save began is decided with it.
+/// Resolves the acknowledgements made before the save started.
 fn on_saved(model: &mut Model, world: &mut World, asked: &BTreeSet<i64>, (reached, told): (bool, bool)) {
     world.saved(reached, told);
     for offset in asked {
@@ -152,7 +155,7 @@ fn play(steps: Vec<Step>) {
     finish(&mut world, &mut model);
 }
 
-/// Whatever has happened, one good member gets through all that is left.
+/// After any history, one healthy member can consume all remaining records.
 fn finish(world: &mut World, model: &mut Model) {
     world.now += RULES.lock * 2;
     world.saved(true, true);
@@ -166,7 +169,7 @@ fn finish(world: &mut World, model: &mut Model) {
         let accept = Verdict::Settle(Fate::Acknowledged);
         let verdicts: Vec<_> =
             given.iter().map(|run| Run { first: run.first, last: run.last, value: accept }).collect();
-        world.settle(&member, &verdicts).expect("it has them");
+        world.settle(&member, &verdicts).expect("the member holds the records");
         world.save();
         world.saved(true, true);
         if world.known.start_offset == world.log_end() {

@@ -1,6 +1,6 @@
-//! Runs `testdata/shares/*.txt`: what members do, one line per event, and what they get.
+//! Runs `testdata/shares/*.txt`: one member event per line, with the expected results.
 //!
-//! `REWRITE=1 cargo test` writes what happens into the scripts.
+//! `REWRITE=1 cargo test` regenerates the expected output.
 
 use std::time::Duration;
 
@@ -30,28 +30,28 @@ fn offsets(text: &str) -> (i64, i64) {
     (first.parse().expect("an offset"), last.parse().expect("an offset"))
 }
 
-/// `5-9:marker`: a batch that is no record for the group.
+/// Parses a batch such as `5-9`, or `5-9:marker` for one that the group cannot read.
 fn batch(text: &str) -> Batch {
     let (text, kind) = text.split_once(':').unwrap_or((text, ""));
     let (first, last) = offsets(text);
     Batch { first, last, is_readable: kind != "marker" }
 }
 
-/// `5-9:accept`.
+/// Parses an acknowledgement such as `5-9:accept`.
 fn verdict(text: &str) -> Run<Verdict> {
-    let (text, said) = text.split_once(':').expect("offsets:verdict");
+    let (text, said) = text.split_once(':').expect("offsets:type");
     let (first, last) = offsets(text);
     let value = match said {
         "accept" => Verdict::Settle(Fate::Acknowledged),
         "release" => Verdict::Settle(Fate::Available),
         "reject" => Verdict::Settle(Fate::Archived),
         "renew" => Verdict::Renew,
-        other => panic!("no such verdict: {other}"),
+        other => panic!("unknown acknowledge type: {other}"),
     };
     Run { first, last, value }
 }
 
-/// One line of a script, and what came of it, if anything could.
+/// Runs one script line and returns its output, if any.
 fn step(world: &mut World, line: &str) -> Option<String> {
     let (directive, args) = Args::parse(line);
     let member = args.or("member", "a".to_owned()).into();
@@ -103,7 +103,7 @@ fn step(world: &mut World, line: &str) -> Option<String> {
         }
         other => panic!("no such directive: {other}"),
     };
-    assert!(args.left_over().is_empty(), "arguments without a meaning: {:?}", args.left_over());
+    assert!(args.left_over().is_empty(), "unused arguments: {:?}", args.left_over());
     said.map(|said| format!("{line}: {said}"))
 }
 

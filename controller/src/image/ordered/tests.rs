@@ -9,7 +9,7 @@ enum Step {
     Insert(u16, u8),
     Remove(u16),
     Change(u16, u8),
-    /// Keep the present state to compare later ones with.
+    /// Saves the current state for a later diff.
     Mark,
 }
 

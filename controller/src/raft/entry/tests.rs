@@ -31,7 +31,7 @@ proptest! {
     #[test]
     fn a_flipped_bit_is_noticed(entry in entries(), at: usize, bit in 0..8u8) {
         let mut bytes = encode(&entry).unwrap().to_bytes().to_vec();
-        // Offset, length and epoch are outside the CRC: others guard them.
+        // The CRC does not cover offset, length and epoch; other checks do.
         let at = 21 + at % (bytes.len() - 21);
         bytes[at] ^= 1 << bit;
         prop_assert!(Batch::parse(bytes.into()).is_ok_and(|batch| decode(&batch).is_err()));

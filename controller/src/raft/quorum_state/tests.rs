@@ -52,18 +52,18 @@ proptest! {
     }
 
     #[test]
-    fn damaged_slots_are_noticed(at in 0..USED, bit in 0..8u8) {
+    fn corrupt_slots_are_detected(at in 0..USED, bit in 0..8u8) {
         let mut slot = encode(5, &state(4));
         slot[at] ^= 1 << bit;
         prop_assert_eq!(decode(&slot), None);
     }
 
     #[test]
-    fn anything_can_be_read(bytes in proptest::collection::vec(any::<u8>(), 0..2 * SLOT)) {
+    fn arbitrary_bytes_are_rejected(bytes in proptest::collection::vec(any::<u8>(), 0..2 * SLOT)) {
         prop_assert_eq!(decode(&bytes), None);
     }
 
-    /// Saved states survive any power cut; notes may or may not; never does an older state come back.
+    /// Saved states survive any power loss, unsynced updates may be lost, and an older state never returns.
     #[test]
     fn saved_states_survive_power_cuts(seed: u64, steps in proptest::collection::vec((any::<bool>(), any::<bool>()), 1..30)) {
         let mut disk = disk(seed);
@@ -81,7 +81,7 @@ proptest! {
                 file = open(&disk).unwrap();
                 let found = *file.state();
                 prop_assert_eq!((found.vote, found.purged), (saved.vote, saved.purged));
-                // What was found counts from now on.
+                // The recovered state is the new baseline.
                 saved = found;
             }
         }
@@ -131,5 +131,5 @@ fn damage_and_foreign_disks_are_refused() {
         disk.flip_bit(&dir().join(FILE_NAME), slot * SLOT as u64, 0).unwrap();
     }
     let damaged = open(&disk).unwrap_err();
-    assert!(damaged.to_string().contains("damaged"), "{damaged}");
+    assert!(damaged.to_string().contains("corrupt"), "{damaged}");
 }

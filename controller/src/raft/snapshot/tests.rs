@@ -78,7 +78,7 @@ proptest! {
     }
 
     #[test]
-    fn anything_can_be_read(bytes in proptest::collection::vec(any::<u8>(), 0..2_000)) {
+    fn arbitrary_bytes_are_rejected(bytes in proptest::collection::vec(any::<u8>(), 0..2_000)) {
         decode(bytes.into()).unwrap_err();
     }
 }
@@ -115,7 +115,7 @@ fn power_cuts_leave_the_old_or_the_new_snapshot() {
     }
 }
 
-/// One that is made while a later one comes from the leader is done after that.
+/// A local snapshot can finish after a newer one was received from the leader.
 #[test]
 fn the_newest_snapshot_counts_whichever_is_saved_last() {
     let (disk, dir) = (SimDisk::new(1), Path::new("/s"));

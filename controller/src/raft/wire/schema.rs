@@ -1,4 +1,4 @@
-//! What travels, as messages of the wire: all of version 0.
+//! Schemas of the quorum messages. All are at version 0.
 
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -34,7 +34,7 @@ pub(super) struct EntryPart {
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
 pub(super) struct AppendAnswer {
-    /// 0 taken, 1 taken up to `last`, 2 does not fit, 3 another leader.
+    /// 0: success, 1: appended up to `last`, 2: log conflict, 3: higher vote seen.
     pub(super) outcome: i8,
     pub(super) last: Option<LogIdPart>,
     pub(super) vote: Option<VotePart>,
@@ -67,7 +67,7 @@ pub(super) struct TransferValue {
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
 pub(super) struct TransferAnswer {
-    /// 0 done, 1 the vote changed, 2 the log is not on disk yet.
+    /// 0: success, 1: the vote changed, 2: the log is not flushed yet.
     pub(super) outcome: i8,
     pub(super) expected_vote: Option<VotePart>,
     pub(super) actual_vote: Option<VotePart>,
@@ -107,7 +107,7 @@ pub(super) struct CallValue {
 #[message(versions = "0", flexible = "0+")]
 pub(super) struct CallAnswerValue {
     pub(super) body: Bytes,
-    /// JSON of why it was not carried out.
+    /// The error as JSON, if the call failed.
     pub(super) error: Option<ByteString>,
     pub(super) applied: i64,
 }

@@ -65,7 +65,9 @@ fn requests_survive_the_wire() {
     for request in requests() {
         let (kind, bytes) = encode_request(&request).unwrap();
         assert_eq!(RequestKind::from_id(kind.id()), Some(kind));
-        let WireRequest::Whole(read) = decode_request(kind, bytes).unwrap() else { panic!("a piece") };
+        let WireRequest::Whole(read) = decode_request(kind, bytes).unwrap() else {
+            panic!("unexpected snapshot chunk")
+        };
         assert_eq!(format!("{read:?}"), format!("{request:?}"));
     }
     let bytes = encode_piece(&piece()).unwrap();
@@ -121,16 +123,16 @@ const KINDS: [RequestKind; 6] = [
 ];
 
 proptest! {
-    /// Whatever bytes come: an error or a message, never a panic, and no memory that the bytes do not pay for.
+    /// Any input gives an error or a message, never a panic or an allocation out of proportion to its size.
     #[test]
-    fn strange_bytes_are_refused_or_read(kind in 0..KINDS.len(), bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn arbitrary_bytes_do_not_panic(kind in 0..KINDS.len(), bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         decode_request(KINDS[kind], bytes.clone().into()).ok();
         decode_response(KINDS[kind], bytes.into()).ok();
     }
 
-    /// The same for messages that were cut or changed in places.
+    /// The same holds for truncated or modified messages.
     #[test]
-    fn damaged_messages_are_refused_or_read(which in 0..7usize, cut in 0..400usize, at in 0..400usize, to: u8) {
+    fn corrupt_messages_do_not_panic(which in 0..7usize, cut in 0..400usize, at in 0..400usize, to: u8) {
         let whole = requests().get(which).map(|request| encode_request(request).unwrap());
         let (kind, bytes) = whole.unwrap_or_else(|| (RequestKind::SnapshotPiece, encode_piece(&piece()).unwrap()));
         let mut bytes = bytes.to_vec();

@@ -1,4 +1,4 @@
-//! Each promise, kept and broken.
+//! Tests each check with passing and failing input.
 
 use bytes::Bytes;
 use goatq_protocol::record::{Batch, Compression, Limits, Record};
@@ -100,10 +100,10 @@ fn holes_repetitions_and_strangers_are_found() {
     assert!(told(book(Trims::Never), &reading(0, skipped)).contains("then"));
     let mut damaged = whole(false);
     damaged[0].value = None;
-    assert!(told(book(Trims::Never), &reading(0, damaged)).contains("another value"));
+    assert!(told(book(Trims::Never), &reading(0, damaged)).contains("wrong value"));
     let mut other = book(Trims::Never);
     other.topics.get_mut(&ID).unwrap().serial = 7;
-    assert!(told(other, &reading(0, whole(false))).contains("belongs elsewhere"));
+    assert!(told(other, &reading(0, whole(false))).contains("belongs to another partition"));
 }
 
 #[test]
@@ -115,10 +115,10 @@ fn starts_follow_what_was_given_up() {
     };
     let from_2 = || reading(2, whole(false).split_off(2));
     assert!(judge(cut(2), &from_2()).is_clean());
-    assert!(told(cut(1), &from_2()).contains("begins at 2, where nothing was given up behind 1"));
+    assert!(told(cut(1), &from_2()).contains("starts at 2, but deletion was requested only up to 1"));
     let mut later = cut(2);
     later.logs.get_mut(&(ID, 0)).unwrap().start_found = 2;
-    assert!(told(later, &reading(0, whole(false))).contains("began at 2 in an earlier image"));
+    assert!(told(later, &reading(0, whole(false))).contains("started at 2 in an earlier image"));
 }
 
 #[test]
@@ -127,10 +127,10 @@ fn topics_live_and_die_as_told() {
     gone.asks_deletion(ID);
     assert!(judge(gone, &Reading { committed: 4, ..Reading::default() }).is_clean());
     let lost = told(book(Trims::Never), &Reading { committed: 4, ..Reading::default() });
-    assert!(lost.contains("is gone"), "{lost}");
+    assert!(lost.contains("is missing"), "{lost}");
     let mut back = book(Trims::Never);
     back.deleted(ID);
-    assert!(told(back, &reading(0, whole(false))).contains("is back"));
+    assert!(told(back, &reading(0, whole(false))).contains("reappeared after deletion"));
     let mut never = book(Trims::Never);
     never.topics.clear();
     assert!(told(never, &reading(0, whole(false))).contains("never created"));
@@ -150,6 +150,6 @@ fn a_compacted_log_keeps_the_last_of_each_key() {
 fn commits_neither_vanish_nor_appear() {
     for committed in [-1, 3, 5] {
         let reading = Reading { committed, ..reading(0, whole(false)) };
-        assert!(told(book(Trims::Never), &reading).contains("is committed, not 4 to 4"), "{committed}");
+        assert!(told(book(Trims::Never), &reading).contains("expected 4 to 4"), "{committed}");
     }
 }

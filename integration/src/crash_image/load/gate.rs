@@ -1,22 +1,22 @@
-//! Where everybody stops who is to rest.
+//! A barrier that pauses and stops the workers.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::ensure;
 
-/// How long everything under way may take to be answered.
+/// Timeout for in-flight requests to complete when pausing.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What everybody is to do.
+/// The requested state of all workers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Mode {
-    /// Work.
+    /// Keep working.
     Go,
-    /// Begin nothing new.
+    /// Send no new requests.
     #[default]
     Rest,
-    /// End.
+    /// Exit.
     Stop,
 }
 
@@ -28,11 +28,11 @@ struct State {
     failure: Option<String>,
 }
 
-/// The gate.
+/// The barrier shared by all workers.
 #[derive(Debug, Default)]
 pub(crate) struct Gate(Arc<(Mutex<State>, Condvar)>);
 
-/// Somebody who is waited for; no more when dropped.
+/// A worker's registration, released on drop.
 #[derive(Debug)]
 pub(crate) struct Member(Arc<(Mutex<State>, Condvar)>);
 
@@ -48,13 +48,13 @@ impl Gate {
         self.0.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// One more to wait for.
+    /// Registers a worker.
     pub(crate) fn enter(&self) -> Member {
         self.state().members += 1;
         Member(Arc::clone(&self.0))
     }
 
-    /// What everybody is to do from now on. Who has failed stays stopped.
+    /// Sets the mode. After a failure the workers stay stopped.
     pub(crate) fn set(&self, mode: Mode) {
         let mut state = self.state();
         if state.failure.is_none() {
@@ -63,15 +63,15 @@ impl Gate {
         self.0.1.notify_all();
     }
 
-    /// What everybody is to do.
+    /// Returns the current mode.
     pub(crate) fn mode(&self) -> Mode {
         self.state().mode
     }
 
-    /// Ends everything, for this reason.
+    /// Records a failure and stops all workers.
     pub(crate) fn fail(&self, reason: String) {
         let mut state = self.state();
-        // What fails because everything ends is no news.
+        // Ignore failures caused by the shutdown itself.
         if state.mode != Mode::Stop {
             state.failure.get_or_insert(reason);
             state.mode = Mode::Stop;
@@ -79,7 +79,7 @@ impl Gate {
         self.0.1.notify_all();
     }
 
-    /// Waits while there is rest, having done `before_rest`. Whether to go on.
+    /// If paused, runs `before_pause` and blocks until the mode changes. Returns whether to continue.
     pub(crate) fn pass(&self, before_rest: impl FnOnce() -> anyhow::Result<()>) -> anyhow::Result<bool> {
         if self.mode() == Mode::Rest {
             before_rest()?;
@@ -94,13 +94,18 @@ impl Gate {
         Ok(state.mode == Mode::Go)
     }
 
-    /// Waits until everybody rests.
+    /// Waits until all workers are paused.
     pub(crate) fn settled(&self) -> anyhow::Result<()> {
         let busy = |state: &mut State| state.failure.is_none() && state.resting < state.members;
         let waited = self.0.1.wait_timeout_while(self.state(), PATIENCE, busy);
         let (state, waited) = waited.unwrap_or_else(PoisonError::into_inner);
-        ensure!(state.failure.is_none(), "the load failed: {}", state.failure.as_deref().unwrap_or_default());
-        ensure!(!waited.timed_out(), "{} of {} still wait for answers", state.members - state.resting, state.members);
+        ensure!(state.failure.is_none(), "the workload failed: {}", state.failure.as_deref().unwrap_or_default());
+        ensure!(
+            !waited.timed_out(),
+            "{} of {} workers are still waiting for responses",
+            state.members - state.resting,
+            state.members
+        );
         Ok(())
     }
 }

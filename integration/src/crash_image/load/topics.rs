@@ -1,4 +1,4 @@
-//! The topics: how they are configured, and what is written to them.
+//! The workload's topics, their configs and write patterns.
 
 use anyhow::{Context, ensure};
 use goatq_protocol::message::create_topics::{CreatableTopic, CreatableTopicConfig, CreateTopicsRequest};
@@ -14,7 +14,7 @@ use crate::crash_image::book::Trims;
 const CREATE_TOPICS: i16 = 7;
 const DELETE_TOPICS: i16 = 6;
 const METADATA: i16 = 12;
-/// Names of topics that go.
+/// Number of distinct transient topic names.
 pub(super) const NAMES: usize = 4;
 
 /// A topic and how it is written to.
@@ -23,17 +23,17 @@ pub(super) struct Style {
     pub(super) name: String,
     pub(super) partitions: i32,
     pub(super) trims: Trims,
-    /// How often it is chosen.
+    /// Relative probability of being chosen.
     pub(super) weight: u32,
     configs: &'static [(&'static str, &'static str)],
-    /// Most partitions in one request.
+    /// Maximum partitions per request.
     spread: i32,
-    /// One batch in so many is a large one; 0 for none.
+    /// One in this many batches is large; 0 for none.
     large: u32,
 }
 
 impl Style {
-    /// Partitions for one request, with the sizes of their records.
+    /// Picks the partitions and record sizes of one request.
     pub(super) fn draw(&self, topic: Uuid, serial: u32, rng: &mut StdRng) -> Vec<(Target, Vec<u32>)> {
         let count = rng.random_range(1..=self.spread.min(self.partitions));
         let first = rng.random_range(0..self.partitions);
@@ -55,7 +55,7 @@ impl Style {
     }
 }
 
-/// The topics that stay.
+/// Returns the topics that are never deleted.
 pub(super) fn lasting(many: i32) -> Vec<Style> {
     let style = |name: &str, partitions, trims, weight, configs, spread, large| {
         let name = name.to_owned();
@@ -87,7 +87,7 @@ pub(super) fn lasting(many: i32) -> Vec<Style> {
     ]
 }
 
-/// One that goes. A name comes again after [`NAMES`] topics.
+/// Returns a transient topic. Names repeat after [`NAMES`] topics.
 pub(super) fn passing(number: usize, partitions: i32) -> Style {
     Style {
         name: format!("passing-{}", number % NAMES),
@@ -100,7 +100,7 @@ pub(super) fn passing(number: usize, partitions: i32) -> Style {
     }
 }
 
-/// Creates the topic; its id.
+/// Creates the topic and returns its id.
 pub(super) fn create(load: &Load, style: &Style) -> anyhow::Result<Uuid> {
     let configs = style
         .configs
@@ -116,11 +116,11 @@ pub(super) fn create(load: &Load, style: &Style) -> anyhow::Result<Uuid> {
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, validate_only: false };
     loop {
         let answer = load.ask(&request, CREATE_TOPICS)?;
-        let topic = answer.topics.first().context("no answer")?;
+        let topic = answer.topics.first().context("empty response")?;
         if topic.error_code == 0 {
             return Ok(topic.topic_id);
         }
-        // The node was killed before it could answer the first time.
+        // The node was killed before it responded to an earlier attempt.
         if topic.error_code == ErrorCode::TopicAlreadyExists.code() {
             return id_of(load, &style.name);
         }
@@ -133,7 +133,7 @@ pub(super) fn create(load: &Load, style: &Style) -> anyhow::Result<Uuid> {
 fn id_of(load: &Load, name: &str) -> anyhow::Result<Uuid> {
     let topic = MetadataRequestTopic { name: Some(name.into()), ..MetadataRequestTopic::default() };
     let request = MetadataRequest { topics: Some(vec![topic]), ..MetadataRequest::default() };
-    let topic = load.ask(&request, METADATA)?.topics.pop().context("no answer")?;
+    let topic = load.ask(&request, METADATA)?.topics.pop().context("empty response")?;
     ensure!(topic.error_code == 0, "{name}: error {}", topic.error_code);
     Ok(topic.topic_id)
 }
@@ -144,8 +144,8 @@ pub(super) fn delete(load: &Load, topic_id: Uuid) -> anyhow::Result<()> {
     let request = DeleteTopicsRequest { topics, timeout_ms: 30_000, ..DeleteTopicsRequest::default() };
     loop {
         let answer = load.ask(&request, DELETE_TOPICS)?;
-        let code = answer.responses.first().context("no answer")?.error_code;
-        // A node that was killed before it could answer does not know the topic any more.
+        let code = answer.responses.first().context("empty response")?.error_code;
+        // The id is unknown if the node deleted the topic but was killed before responding.
         if [ErrorCode::None, ErrorCode::UnknownTopicId].iter().any(|known| known.code() == code) {
             return Ok(());
         }

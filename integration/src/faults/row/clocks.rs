@@ -1,4 +1,4 @@
-//! Wall clocks that jump, while monotonic ones go on.
+//! Wall clock jumps. Monotonic clocks are unaffected.
 
 use std::path::Path;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use super::Fault;
 use crate::faults::field::Field;
 use crate::faults::site::Site;
 
-/// Where the library is that lies about the time.
+/// Candidate paths of libfaketime.
 const LIBRARIES: &[&str] = &[
     "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1",
     "/usr/lib/aarch64-linux-gnu/faketime/libfaketimeMT.so.1",
@@ -17,7 +17,7 @@ fn library() -> Option<&'static str> {
     LIBRARIES.iter().copied().find(|path| Path::new(path).exists())
 }
 
-/// Wall clocks jump by an hour, back by one, and by a day.
+/// Moves wall clocks an hour forward, an hour back or a day forward.
 #[derive(Debug, Default)]
 pub struct Jump;
 
@@ -38,7 +38,7 @@ impl Fault for Jump {
                 ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
             ];
             site.environment = variables.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
-            // To a clock that is an hour late all records come from the future.
+            // To a clock that is an hour slow, all records have future timestamps.
             site.settings.push(format!("log.message.timestamp.after.max.ms={}", i64::MAX));
         }
         Ok(())
@@ -51,7 +51,7 @@ impl Fault for Jump {
         jumping.iter().try_for_each(|id| set(field.site(*id), offset))?;
         field.hold(Duration::from_secs(8));
         let (_, now) = field.controller()?;
-        anyhow::ensure!(now == term, "an election because of the wall clock: term {term}, then {now}");
+        anyhow::ensure!(now == term, "the clock jump caused an election: term {term}, then {now}");
         Ok(format!("the clocks of {jumping:?} jump by {offset} s"))
     }
 
@@ -60,10 +60,10 @@ impl Fault for Jump {
     }
 }
 
-/// Whether clocks can jump.
+/// Checks that clocks can be faked.
 ///
 /// # Errors
-/// The library is missing.
+/// Fails if libfaketime is missing.
 pub fn can_jump() -> anyhow::Result<()> {
     anyhow::ensure!(library().is_some(), "no libfaketime");
     Ok(())

@@ -1,17 +1,17 @@
-//! Networks that lose, refuse, or come and go.
+//! Network faults: partitions, resets and flapping links.
 
 use std::time::Duration;
 
 use super::Fault;
 use crate::faults::field::Field;
 
-/// How long a partition lasts: longer than a session.
+/// Duration of a network partition; longer than the broker session timeout.
 const LASTS: Duration = Duration::from_secs(12);
-/// Terms of the quorum that one such partition may take.
+/// Maximum quorum terms that one network partition may consume.
 const TERMS: i32 = 3;
 
-/// Nothing passes, in both directions: between a node and the others, a node and everybody, two nodes (with three, that is a ring that is
-/// open).
+/// A two-way partition: a node from its peers, a node from peers and clients, or two nodes from each other (an open
+/// ring of three).
 #[derive(Debug, Default)]
 pub struct Cut;
 
@@ -21,26 +21,26 @@ impl Fault for Cut {
         let what = match round % 5 {
             0 => {
                 field.ground.cut_off(leader)?;
-                format!("cut the leader {leader} off from the others")
+                format!("partitioned leader {leader} from the other nodes")
             }
             1 => {
                 field.ground.isolate(controller)?;
-                format!("cut the leader of the quorum {controller} off from everybody")
+                format!("isolated active controller {controller}")
             }
             2 => {
                 let other = field.follower(0)?;
                 field.ground.cut(leader, other)?;
-                format!("cut between the leader {leader} and {other}")
+                format!("partitioned leader {leader} from node {other}")
             }
             3 => {
                 field.ground.isolate(leader)?;
-                format!("cut the leader {leader} off from everybody")
+                format!("isolated leader {leader}")
             }
             _ => {
                 for id in field.brokers() {
                     field.ground.cut_off(id)?;
                 }
-                "cut everybody off from everybody".to_owned()
+                "partitioned all nodes from each other".to_owned()
             }
         };
         field.hold(LASTS);
@@ -52,10 +52,10 @@ impl Fault for Cut {
     }
 }
 
-/// What is sent in one direction is lost.
+/// Drops packets in one direction.
 #[derive(Debug, Default)]
 pub struct OneWay {
-    /// Of the quorum, before.
+    /// The quorum term before the fault.
     term: i32,
 }
 
@@ -68,24 +68,24 @@ impl Fault for OneWay {
         let what = match round % 5 {
             0 => {
                 deaf(leader)?;
-                format!("the leader {leader} hears no other node")
+                format!("dropped packets from other nodes to leader {leader}")
             }
             1 => {
                 mute(controller)?;
-                format!("no other node hears the leader of the quorum {controller}")
+                format!("dropped packets from active controller {controller} to other nodes")
             }
             2 => {
                 mute(leader)?;
-                format!("no other node hears the leader {leader}")
+                format!("dropped packets from leader {leader} to other nodes")
             }
             3 => {
                 deaf(controller)?;
-                format!("the leader of the quorum {controller} hears no other node")
+                format!("dropped packets from other nodes to active controller {controller}")
             }
             _ => {
                 let follower = field.follower(0)?;
                 field.ground.deafen(follower, leader)?;
-                format!("{follower} does not hear the leader {leader}")
+                format!("dropped packets from leader {leader} to follower {follower}")
             }
         };
         field.hold(LASTS);
@@ -103,7 +103,7 @@ impl Fault for OneWay {
     }
 }
 
-/// Addresses on the loopback device that lead nowhere: a node reaches the others, and nobody reaches it.
+/// Blackholes a node's loopback address: it can connect to others, but cannot be reached.
 #[derive(Debug, Default)]
 pub struct DropTo;
 
@@ -112,7 +112,7 @@ impl Fault for DropTo {
         let id = if round.is_multiple_of(2) { field.leader(0)? } else { field.controller()?.0 };
         field.ground.drop_to(id)?;
         field.hold(LASTS);
-        Ok(format!("nothing gets to the address of {id}"))
+        Ok(format!("blackholed the address of node {id}"))
     }
 
     fn heal(&mut self, field: &mut Field) -> anyhow::Result<()> {
@@ -137,7 +137,7 @@ impl Fault for Reset {
     }
 }
 
-/// A wire comes and goes.
+/// Takes a link down and up repeatedly.
 #[derive(Debug, Default)]
 pub struct Flap {
     down: Option<i32>,
@@ -153,7 +153,7 @@ impl Fault for Flap {
             field.ground.wire(id, true)?;
             field.hold(Duration::from_millis(pause_ms / 2));
         }
-        Ok(format!("the wire of {id} flaps"))
+        Ok(format!("flapped the link of node {id}"))
     }
 
     fn heal(&mut self, field: &mut Field) -> anyhow::Result<()> {

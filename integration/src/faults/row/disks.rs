@@ -1,4 +1,4 @@
-//! Disks that fill up, fail, lie and are slow.
+//! Disk faults: full, failing and slow disks.
 
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::MetadataExt;
@@ -17,12 +17,12 @@ use crate::faults::volume::{Volume, folder};
 
 /// How long a node may take to start.
 const START: Duration = Duration::from_secs(60);
-/// How long a node may take to notice that its disk fails: what is synced to the journal goes to its segments within a minute.
+/// Time allowed to detect a disk failure. Journaled data is written to its segments within a minute.
 const NOTICE: Duration = Duration::from_secs(90);
-/// What is kept free for what clients do not write.
+/// Space reserved for the broker's internal writes.
 const RESERVE: u64 = 64 << 20;
 
-/// Of each node a volume, with or without room.
+/// Gives each node a volume and fills some of them.
 #[derive(Debug, Default)]
 pub struct Full {
     volumes: Vec<Volume>,
@@ -45,7 +45,11 @@ impl Fault for Full {
         }
         field.hold(Duration::from_secs(10));
         for id in &full {
-            anyhow::ensure!(field.site(*id).is_running(), "{id} ended on a full disk:\n{}", field.site(*id).log());
+            anyhow::ensure!(
+                field.site(*id).is_running(),
+                "node {id} exited on a full disk:\n{}",
+                field.site(*id).log()
+            );
         }
         Ok(format!("the disks of {full:?} have {left} bytes left"))
     }
@@ -62,30 +66,30 @@ impl Drop for Full {
     }
 }
 
-/// How a disk fails for good.
+/// A permanent disk failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Failure {
-    /// Writes succeed, and the sync that should bring them to the device fails, once: a thin device without room.
+    /// Writes succeed, but the following sync fails once, as on an exhausted thin-provisioned device.
     Thin,
     /// Old data cannot be read.
     Read,
-    /// Writes beyond a length fail: the limit on the size of files.
+    /// Writes fail beyond the process's file size limit.
     Limit,
 }
 
-/// A broker's disk fails. It has to end, or to go on without it; then the disk is replaced by an empty one.
+/// Fails a broker's disk. The broker must exit or continue without it; then the disk is replaced by an empty one.
 #[derive(Debug)]
 pub struct Broken {
     failure: Failure,
     volumes: Vec<Volume>,
-    /// A file system in memory for each, whose size can be changed.
+    /// A resizable tmpfs that backs each node's volume.
     thin: Vec<(i32, PathBuf)>,
     folder: PathBuf,
     broken: Option<i32>,
 }
 
 impl Broken {
-    /// Disks that fail in this way.
+    /// Creates the fault for this kind of failure.
     pub fn new(failure: Failure) -> Self {
         Self { failure, volumes: Vec::new(), thin: Vec::new(), folder: PathBuf::new(), broken: None }
     }
@@ -99,7 +103,7 @@ impl Broken {
         run(Command::new("mount").args(["-o", &format!("remount,size={size}")]).arg(place)).map(drop)
     }
 
-    /// The size of the thin device is that of what it holds, and a little.
+    /// Shrinks the thin device to slightly more than it holds.
     fn shrink(&self, id: i32) -> anyhow::Result<()> {
         let (_, place) = self.thin.iter().find(|(node, _)| *node == id).context("no device")?;
         let space = rustix::fs::statvfs(place)?;
@@ -144,10 +148,10 @@ impl Fault for Broken {
         if self.failure == Failure::Read {
             field.hold(Duration::from_secs(10));
         } else {
-            field.site(id).until_ended(NOTICE).context("it goes on with a disk that fails")?;
-            // Others lead by now.
+            field.site(id).until_ended(NOTICE).context("the broker kept running on a failed disk")?;
+            // Leadership should have moved by now.
             let since = field.watch.now();
-            field.until_acked(since, NOTICE).context("others take over")?;
+            field.until_acked(since, NOTICE).context("no other broker took over")?;
         }
         Ok(format!("the disk of {id} fails"))
     }
@@ -159,7 +163,7 @@ impl Fault for Broken {
         }
         if self.failure == Failure::Limit && self.volume(id)?.place().join("data/.goatq-poisoned").exists() {
             field.site(id).spawn()?;
-            field.site(id).until_ended(NOTICE).context("a poisoned directory is used")?;
+            field.site(id).until_ended(NOTICE).context("the broker started on a poisoned directory")?;
         }
         self.resize(id, "1g")?;
         let volume = self.volume(id)?;
@@ -179,7 +183,7 @@ impl Drop for Broken {
     }
 }
 
-/// Drops all files below from the page cache, so that they are read again.
+/// Recursively evicts files from the page cache, forcing disk reads.
 fn forget(folder: &Path) -> anyhow::Result<()> {
     for entry in std::fs::read_dir(folder)? {
         let entry = entry?;
@@ -192,14 +196,14 @@ fn forget(folder: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Bytes that a slow disk takes in a second.
+/// Write throughput of a throttled disk.
 const SLOW: u64 = 256 << 10;
-/// In this time a leader whose disk is slow leaves it to others.
+/// A leader with a slow disk must hand over within this time.
 const GIVES_UP: Duration = Duration::from_secs(30);
-/// Before that it is not looked whether it does.
+/// Delay before the first handover check.
 const SEEN: Duration = Duration::from_secs(10);
 
-/// A disk that takes little.
+/// Throttles a leader's disk.
 #[derive(Debug, Default)]
 pub struct Slow {
     volumes: Vec<Volume>,
@@ -207,7 +211,7 @@ pub struct Slow {
     group: Option<(PathBuf, String)>,
 }
 
-/// Where groups for the throttling of disks are.
+/// Root of the block I/O cgroups.
 const BLKIO: &str = "/sys/fs/cgroup/blkio";
 
 impl Slow {
@@ -237,7 +241,7 @@ impl Fault for Slow {
         self.group = Some((group, device));
         self.set(SLOW)?;
         std::thread::sleep(SEEN);
-        until("another one leads what the node with the slow disk led, or it is not held up", GIVES_UP - SEEN, || {
+        until("the leader with the slow disk to hand over or make progress", GIVES_UP - SEEN, || {
             let goes_on = field.acked_within(0, Duration::from_secs(1));
             (goes_on || field.leader(0).is_ok_and(|leader| leader != id)).then_some(())
         })?;
@@ -265,10 +269,10 @@ impl Drop for Slow {
     }
 }
 
-/// Whether disks can be slowed down.
+/// Checks that disks can be throttled.
 ///
 /// # Errors
-/// There are no such groups.
+/// Fails if there is no blkio cgroup.
 pub fn can_be_slow() -> anyhow::Result<()> {
     anyhow::ensure!(
         Path::new(BLKIO).join("blkio.throttle.write_bps_device").exists()

@@ -1,4 +1,4 @@
-//! Processes that end or pause: kill -9, SIGTERM, SIGSTOP.
+//! Process faults: SIGKILL, SIGTERM and SIGSTOP.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use rustix::process::Signal;
 use super::Fault;
 use crate::faults::field::Field;
 
-/// How long the cluster may take to be whole again within a round.
+/// Time allowed for the cluster to recover within a round.
 const WHOLE: Duration = Duration::from_secs(60);
 
-/// kill -9: of the leader, a follower, the leader of the quorum, all.
+/// Sends SIGKILL to a leader, a follower, the active controller or all nodes.
 #[derive(Debug, Default)]
 pub struct Kill {
     killed: Vec<i32>,
@@ -19,7 +19,7 @@ pub struct Kill {
 
 impl Fault for Kill {
     fn strike(&mut self, field: &mut Field, round: usize) -> anyhow::Result<String> {
-        let what = ["leader", "follower", "leader of the quorum", "all"][round % 4];
+        let what = ["leader", "follower", "active controller", "all"][round % 4];
         self.killed = match round % 4 {
             0 => vec![field.leader(0)?],
             1 => vec![field.follower(0)?],
@@ -29,7 +29,7 @@ impl Fault for Kill {
         self.killed.clone().into_iter().try_for_each(|id| field.site(id).kill())?;
         let lasts = Duration::from_millis(field.rng.random_range(100..4_000));
         field.hold(lasts);
-        Ok(format!("killed the {what}: {:?}", self.killed))
+        Ok(format!("killed {what}: {:?}", self.killed))
     }
 
     fn heal(&mut self, field: &mut Field) -> anyhow::Result<()> {
@@ -38,7 +38,7 @@ impl Fault for Kill {
     }
 }
 
-/// SIGTERM: one node, or all of them in turn.
+/// Sends SIGTERM to one node, or does a rolling restart.
 #[derive(Debug, Default)]
 pub struct Stop {
     stopped: Option<i32>,
@@ -59,7 +59,7 @@ impl Fault for Stop {
             field.site(id).start()?;
             field.until_whole(WHOLE)?;
         }
-        Ok("restarted all in turn".to_owned())
+        Ok("rolling restart".to_owned())
     }
 
     fn heal(&mut self, field: &mut Field) -> anyhow::Result<()> {
@@ -67,7 +67,7 @@ impl Fault for Stop {
     }
 }
 
-/// SIGSTOP, and SIGCONT a while later: briefly, and for longer than a session.
+/// Sends SIGSTOP and later SIGCONT, both within and beyond the session timeout.
 #[derive(Debug, Default)]
 pub struct Pause {
     paused: Vec<i32>,
@@ -77,10 +77,10 @@ impl Fault for Pause {
     fn strike(&mut self, field: &mut Field, round: usize) -> anyhow::Result<String> {
         let (what, seconds) = match round % 6 {
             0 => ("leader", 5),
-            1 => ("leader of the quorum", 5),
+            1 => ("active controller", 5),
             2 => ("leader", 14),
             3 => ("follower", 5),
-            4 => ("leader of the quorum", 14),
+            4 => ("active controller", 14),
             _ => ("majority", 5),
         };
         let leader = field.leader(0)?;
@@ -91,14 +91,14 @@ impl Fault for Pause {
             _ => vec![field.controller()?.0],
         };
         self.paused.iter().try_for_each(|id| field.site(*id).signal(Signal::STOP))?;
-        // The longest pause of all, once, where there is time for it.
+        // One 60-second pause, if the row is long enough.
         let seconds = if round == 2 && field.lasts >= Duration::from_secs(100) { 60 } else { seconds };
         if seconds == 60 {
             std::thread::sleep(Duration::from_secs(60))
         } else {
             field.hold(Duration::from_secs(seconds))
         }
-        Ok(format!("paused the {what} for {seconds} s at most: {:?}", self.paused))
+        Ok(format!("paused the {what} for up to {seconds} s: {:?}", self.paused))
     }
 
     fn heal(&mut self, field: &mut Field) -> anyhow::Result<()> {

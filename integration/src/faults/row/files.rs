@@ -1,4 +1,4 @@
-//! Files that are missing, old or strange, and disks that are in the wrong place.
+//! File faults: missing, stale or corrupt files, and misplaced disks.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,11 +10,11 @@ use super::Fault;
 use crate::faults::field::Field;
 use crate::faults::site::Site;
 
-/// How long a node may take to start, or to refuse to.
+/// Time allowed for a node to start or refuse to start.
 const START: Duration = Duration::from_secs(60);
-/// What follows from logs, and may be missing.
+/// Extensions of files that can be rebuilt from the log.
 const DERIVED: &[&str] = &["index", "timeindex", "snapshot"];
-/// What says how far logs are known.
+/// Checkpoint files and the clean shutdown marker.
 const CHECKPOINTS: &[&str] = &[
     "recovery-point-offset-checkpoint",
     "log-start-offset-checkpoint",
@@ -23,7 +23,7 @@ const CHECKPOINTS: &[&str] = &[
     ".kafka_cleanshutdown",
 ];
 
-/// Indexes, snapshots and checkpoints that are gone, too long, or of an earlier time.
+/// Deletes, pads or rolls back indexes, snapshots and checkpoints.
 #[derive(Debug, Default)]
 pub struct Derived {
     old: BTreeMap<PathBuf, Vec<u8>>,
@@ -32,7 +32,7 @@ pub struct Derived {
 
 impl Fault for Derived {
     fn prepare(&mut self, sites: &mut [Site]) -> anyhow::Result<()> {
-        // Many segments.
+        // Force many segments.
         sites.iter_mut().for_each(|site| site.settings.push("log.segment.bytes=1048576".to_owned()));
         Ok(())
     }
@@ -48,7 +48,7 @@ impl Fault for Derived {
         let (mut derived, mut checkpoints) = (Vec::new(), Vec::new());
         for path in files(&field.site(id).data.clone())? {
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            // The quorum's log is another affair: what it has said it has.
+            // Leave the metadata log alone: Raft requires it to keep what it acknowledged.
             let is_quorum = path.components().any(|part| part.as_os_str() == "__cluster_metadata-0");
             if CHECKPOINTS.contains(&name.as_str()) && !is_quorum {
                 checkpoints.push(path);
@@ -59,11 +59,11 @@ impl Fault for Derived {
         let what = match round % 4 {
             0 => {
                 derived.iter().try_for_each(std::fs::remove_file)?;
-                format!("{} indexes and snapshots are gone", derived.len())
+                format!("deleted {} indexes and snapshots", derived.len())
             }
             1 => {
                 checkpoints.iter().try_for_each(std::fs::remove_file)?;
-                format!("{} checkpoints are gone", checkpoints.len())
+                format!("deleted {} checkpoints", checkpoints.len())
             }
             2 => {
                 for path in &derived {
@@ -71,12 +71,12 @@ impl Fault for Derived {
                     bytes.extend([0xa5; 1 << 16]);
                     std::fs::write(path, bytes)?;
                 }
-                format!("{} indexes and snapshots are too long", derived.len())
+                format!("appended garbage to {} indexes and snapshots", derived.len())
             }
             _ => {
                 let old: Vec<_> = self.old.iter().filter(|(path, _)| path.exists()).collect();
                 old.iter().try_for_each(|(path, bytes)| std::fs::write(path, bytes))?;
-                format!("{} checkpoints and indexes are old", old.len())
+                format!("rolled back {} checkpoints and indexes", old.len())
             }
         };
         for path in derived.iter().chain(&checkpoints).filter(|path| path.exists()) {
@@ -84,7 +84,7 @@ impl Fault for Derived {
                 self.old.insert(path.clone(), std::fs::read(path)?);
             }
         }
-        Ok(format!("{what} at {id}"))
+        Ok(format!("{what} on node {id}"))
     }
 
     fn heal(&mut self, field: &mut Field) -> anyhow::Result<()> {
@@ -94,7 +94,7 @@ impl Fault for Derived {
     }
 }
 
-/// All files below.
+/// Lists files recursively.
 fn files(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(folder)? {
@@ -104,7 +104,7 @@ fn files(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// Brokers with the disk of another, an empty one, or an older copy of their own.
+/// Gives a broker another broker's disk, an empty disk or an older copy of its own.
 #[derive(Debug, Default)]
 pub struct Wrong {
     swapped: Option<(i32, i32)>,
@@ -125,7 +125,7 @@ impl Fault for Wrong {
                 for id in [id, other] {
                     field.site(id).spawn()?;
                     let refused = field.site(id).until_ended(START);
-                    ensure!(refused.is_ok(), "{id} works with the disk of another: {refused:?}");
+                    ensure!(refused.is_ok(), "node {id} started with another node's disk: {refused:?}");
                 }
                 Ok(format!("{id} and {other} have each other's disk"))
             }

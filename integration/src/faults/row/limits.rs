@@ -1,4 +1,4 @@
-//! Limits: memory, open files, system calls.
+//! Resource limits: memory, open files and system calls.
 
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
@@ -17,32 +17,32 @@ use crate::faults::site::Site;
 use crate::peer::Peer;
 use crate::traffic::LOAD;
 
-/// Where groups for the limiting of memory are.
+/// Root of the memory cgroups.
 const MEMORY: &str = "/sys/fs/cgroup/memory";
-/// Memory of each node, its part of the page cache included.
+/// Memory limit per node, including page cache.
 const LIMIT: u64 = 192 << 20;
-/// Consumers that do not read what they ask for.
+/// Consumers that send fetches but never read the responses.
 const SLOW_CONSUMERS: usize = 500;
-/// Files that a node may open.
+/// File descriptor limit per node.
 const OPEN_FILES: usize = 512;
-/// Connections that are opened to use them up.
+/// Connections opened to exhaust the descriptors.
 const CONNECTIONS: usize = 1_000;
 const CONNECT_WITHIN: Duration = Duration::from_secs(1);
 
-/// Little memory, and many who ask for more than they read. As in a container, a node has its limit from the begin, and sees it.
+/// Low memory with many slow consumers. As in a container, the limit applies from startup and is visible to the node.
 #[derive(Debug, Default)]
 pub struct Memory {
     groups: Vec<PathBuf>,
     slow: Vec<Peer>,
 }
 
-/// Runs a program in a group, which takes the place of the root of all groups for it.
+/// Runs a program in a cgroup that is mounted as its cgroup root.
 const IN_GROUP: &str = "echo $$ > \"$0/cgroup.procs\"; mount --bind \"$0\" /sys/fs/cgroup/memory; exec \"$@\"";
 
 impl Fault for Memory {
     fn prepare(&mut self, sites: &mut [Site]) -> anyhow::Result<()> {
         for site in sites {
-            let name = site.folder.parent().and_then(Path::file_name).context("a folder has a name")?;
+            let name = site.folder.parent().and_then(Path::file_name).context("the directory has no name")?;
             let group = Path::new(MEMORY).join(format!("{}-{}", name.display(), site.id));
             std::fs::create_dir_all(&group)?;
             std::fs::write(group.join("memory.limit_in_bytes"), LIMIT.to_string())?;
@@ -68,7 +68,11 @@ impl Fault for Memory {
             self.slow.push(peer);
         }
         field.hold(Duration::from_secs(10));
-        ensure!(field.site(id).is_running(), "{id} ended with {LIMIT} bytes of memory:\n{}", field.site(id).log());
+        ensure!(
+            field.site(id).is_running(),
+            "node {id} exited under a memory limit of {LIMIT} bytes:\n{}",
+            field.site(id).log()
+        );
         Ok(format!("{id} has {LIMIT} bytes of memory, and {SLOW_CONSUMERS} slow consumers"))
     }
 
@@ -86,16 +90,16 @@ impl Drop for Memory {
     }
 }
 
-/// Whether memory can be limited.
+/// Checks that memory can be limited.
 ///
 /// # Errors
-/// There are no such groups.
+/// Fails if there is no memory cgroup.
 pub fn can_limit_memory() -> anyhow::Result<()> {
     ensure!(Path::new(MEMORY).join("memory.limit_in_bytes").exists(), "no memory cgroup (v1)");
     Ok(())
 }
 
-/// Few files that may be open, and many connections.
+/// A low file descriptor limit with many connections.
 #[derive(Debug, Default)]
 pub struct Files {
     connections: Vec<TcpStream>,
@@ -105,7 +109,7 @@ impl Fault for Files {
     fn prepare(&mut self, sites: &mut [Site]) -> anyhow::Result<()> {
         for site in sites {
             site.wrapper = vec!["prlimit".to_owned(), format!("--nofile={OPEN_FILES}:{OPEN_FILES}")];
-            // One address opens them all.
+            // All connections come from one address.
             site.settings.push("max.connections.per.ip=10000".to_owned());
         }
         Ok(())
@@ -117,7 +121,11 @@ impl Fault for Files {
             self.connections.push(TcpStream::connect_timeout(&field.site(id).listener(), CONNECT_WITHIN)?);
         }
         field.hold(Duration::from_secs(10));
-        ensure!(field.site(id).is_running(), "{id} ended for want of files:\n{}", field.site(id).log());
+        ensure!(
+            field.site(id).is_running(),
+            "node {id} exited after running out of file descriptors:\n{}",
+            field.site(id).log()
+        );
         Ok(format!("{CONNECTIONS} connections to {id}, which may open {OPEN_FILES} files"))
     }
 
@@ -127,7 +135,7 @@ impl Fault for Files {
     }
 }
 
-/// io_uring is refused from the begin, and processes are killed.
+/// Denies io_uring from startup and kills processes.
 #[derive(Debug, Default)]
 pub struct NoRing(Kill);
 
@@ -151,15 +159,15 @@ impl Fault for NoRing {
 
     fn look(&mut self, field: &mut Field) -> anyhow::Result<()> {
         let silent = field.sites.iter().find(|site| !site.whole_log().contains("io_uring"));
-        ensure!(silent.is_none(), "a node does not say that there is no io_uring: {:?}", silent.map(|site| site.id));
+        ensure!(silent.is_none(), "a node did not log that io_uring is unavailable: {:?}", silent.map(|site| site.id));
         Ok(())
     }
 }
 
-/// Whether system calls can be refused.
+/// Checks that system call failures can be injected.
 ///
 /// # Errors
-/// There is no strace, or it may not trace.
+/// Fails if strace is missing or not permitted.
 pub fn can_refuse_calls() -> anyhow::Result<()> {
     run(Command::new("strace").args(["-D", "-f", "--seccomp-bpf", "-o", "/dev/null", "true"])).map(drop)
 }

@@ -1,4 +1,5 @@
-//! Membership: brokers and voters come, go and are replaced, while the leader of the quorum is killed and nodes are cut off.
+//! Membership changes: brokers and voters are added, removed and replaced during controller kills and network
+//! partitions.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -18,13 +19,13 @@ use crate::traffic::{LOAD, PARTITIONS};
 
 /// How long each step may take.
 const STEP: Duration = Duration::from_secs(60);
-/// How long a change of voters may take to be answered.
+/// Timeout of a voter change request.
 const ANSWER: Duration = Duration::from_secs(15);
-/// How long somebody is cut off.
+/// Duration of a network partition.
 const CUT: Duration = Duration::from_secs(3);
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// Brokers and voters that come and go.
+/// Adds, removes and replaces brokers and voters.
 #[derive(Debug, Default)]
 pub struct Members {
     guest: Option<Site>,
@@ -51,21 +52,21 @@ impl Fault for Members {
 impl Members {
     fn start(&mut self, field: &mut Field, role: Role) -> anyhow::Result<()> {
         let mut guest = field.guest(role)?;
-        // Whoever comes with this id comes for the first time.
+        // Each guest starts with an empty disk.
         wipe(&guest.data)?;
         guest.start()?;
         self.guest = Some(guest);
-        until("the guest is shown", STEP, || shows(field, GUEST).then_some(()))
+        until("the guest to appear in metadata", STEP, || shows(field, GUEST).then_some(()))
     }
 
-    /// Ends the guest in order, and has the cluster forget it.
+    /// Shuts the guest down cleanly and unregisters it.
     fn end(&mut self, field: &Field) -> anyhow::Result<()> {
         let mut guest = self.guest.take().context("no guest")?;
         if guest.is_running() {
             guest.terminate()?;
         }
         let request = UnregisterBrokerRequest { broker_id: GUEST };
-        until("the guest is forgotten", STEP, || {
+        until("the guest to be unregistered", STEP, || {
             field.ask_any(&request, 0, ANSWER).is_some_and(|answer| answer.error_code == 0).then_some(())
         })
     }
@@ -80,22 +81,24 @@ impl Members {
         field.site(killed).start()?;
         until_settled(field)?;
         elect_preferred(field);
-        until("the guest leads", STEP, || (field.leader(0).ok()? == GUEST).then_some(()))?;
+        until("the guest to become leader", STEP, || (field.leader(0).ok()? == GUEST).then_some(()))?;
         let since = field.watch.now();
-        field.until_acked(since, STEP).context("the guest is written to")?;
+        field.until_acked(since, STEP).context("writes to the guest failed")?;
         for partition in 0..PARTITIONS {
             reassign(field, partition, &[1, 2, 3])?;
         }
         until_settled(field)?;
         self.end(field)?;
-        Ok(format!("broker {GUEST} came, led and went; the leader of the quorum, {killed}, was killed meanwhile"))
+        Ok(format!("broker {GUEST} joined, led and left; active controller {killed} was killed meanwhile"))
     }
 
     fn voter_for_a_while(&mut self, field: &mut Field) -> anyhow::Result<String> {
         self.start(field, Role::Both)?;
         let directory = until_voter(field, GUEST)?;
         let killed = kill_controller(field)?;
-        field.until_acked(field.watch.now(), STEP).context("writes go on without the leader of the quorum")?;
+        field
+            .until_acked(field.watch.now(), STEP)
+            .context("writes did not resume after the active controller was killed")?;
         field.site(killed).start()?;
         let cut = field.any_broker();
         for other in field.brokers().into_iter().chain([GUEST]).filter(|other| *other != cut) {
@@ -103,15 +106,17 @@ impl Members {
         }
         std::thread::sleep(CUT);
         field.ground.heal()?;
-        // Who runs and is configured to vote would ask for its vote again.
+        // Stop it first: a running node with auto-join would add itself again.
         self.guest.as_mut().context("no guest")?.terminate()?;
         remove_voter(field, GUEST, directory)?;
         self.end(field)?;
-        Ok(format!("voter {GUEST} came and went, {killed}, which led the quorum, was killed, and {cut} was cut off"))
+        Ok(format!(
+            "voter {GUEST} joined and left; active controller {killed} was killed and node {cut} was partitioned"
+        ))
     }
 }
 
-/// A node loses its process, its vote and its disk, and comes back with an empty one for a new vote.
+/// Kills a voter, removes it from the quorum, wipes its disk and lets it rejoin.
 fn replace(field: &mut Field) -> anyhow::Result<String> {
     let id = field.any_broker();
     let directory = until_voter(field, id)?;
@@ -119,13 +124,13 @@ fn replace(field: &mut Field) -> anyhow::Result<String> {
     remove_voter(field, id, directory)?;
     let site = field.site(id);
     wipe(&site.data)?;
-    // From now on it asks the quorum who it is.
+    // From now on it uses bootstrap servers and auto-join.
     site.joins = true;
     site.start()?;
     let begun = Instant::now();
     let now = until_voter(field, id)?;
-    ensure!(now != directory, "{id} has a vote with the disk that it lost");
-    Ok(format!("{id} was replaced, and has a vote again after {:.1?}", begun.elapsed()))
+    ensure!(now != directory, "node {id} is still a voter with its old directory id");
+    Ok(format!("node {id} was replaced and became a voter again after {:.1?}", begun.elapsed()))
 }
 
 fn wipe(data: &PathBuf) -> anyhow::Result<()> {
@@ -136,8 +141,8 @@ fn wipe(data: &PathBuf) -> anyhow::Result<()> {
 }
 
 fn kill_controller(field: &mut Field) -> anyhow::Result<i32> {
-    // Nobody kills the guest: it may be the only one that knows what is asked of it.
-    let id = until("a leader of the quorum that is no guest", STEP, || {
+    // Never kill the guest: it may be the only node that knows about the pending change.
+    let id = until("an active controller other than the guest", STEP, || {
         field.controller().ok().map(|(id, _)| id).filter(|id| field.brokers().contains(id))
     })?;
     field.site(id).kill()?;
@@ -151,9 +156,9 @@ fn shows(field: &Field, broker: i32) -> bool {
     field.sites.iter().filter(|site| site.pid().is_some()).all(shown)
 }
 
-/// Waits until a node has a vote: the directory that it has it with.
+/// Waits until a node is a voter and returns its directory id.
 fn until_voter(field: &Field, id: i32) -> anyhow::Result<Uuid> {
-    until(&format!("{id} has a vote"), STEP, || {
+    until(&format!("node {id} to become a voter"), STEP, || {
         let quorum = field.sites.iter().find_map(|site| field::describe_quorum(site).ok())?;
         let voter = quorum.current_voters.into_iter().find(|voter| voter.replica_id == id)?;
         Some(voter.replica_directory_id).filter(|directory| !directory.is_zero())
@@ -163,7 +168,7 @@ fn until_voter(field: &Field, id: i32) -> anyhow::Result<Uuid> {
 fn remove_voter(field: &Field, id: i32, directory: Uuid) -> anyhow::Result<()> {
     let request = RemoveRaftVoterRequest { cluster_id: None, voter_id: id, voter_directory_id: directory };
     let done = [ErrorCode::None.code(), ErrorCode::VoterNotFound.code()];
-    until(&format!("{id} has no vote"), STEP, || {
+    until(&format!("voter {id} to be removed"), STEP, || {
         let answer = field.ask_any(&request, 0, ANSWER);
         answer.is_some_and(|answer| done.contains(&answer.error_code)).then_some(())
     })
@@ -177,16 +182,16 @@ fn reassign(field: &Field, partition: i32, replicas: &[i32]) -> anyhow::Result<(
         topics: vec![topic],
         ..AlterPartitionReassignmentsRequest::default()
     };
-    until("replicas are on their way", STEP, || {
+    until("the reassignment to start", STEP, || {
         let answer = field.ask_any(&request, 1, ANSWER).filter(|answer| answer.error_code == 0)?;
         let mut parts = answer.responses.iter().flat_map(|topic| &topic.partitions);
         parts.all(|part| part.error_code == 0).then_some(())
     })
 }
 
-/// Waits until nothing is on its way and all replicas are in sync, as all nodes tell it.
+/// Waits until all nodes report no reassignments and full ISRs.
 fn until_settled(field: &Field) -> anyhow::Result<()> {
-    until("replicas are where they shall be", STEP, || {
+    until("reassignments to complete", STEP, || {
         let settled = |site: &Site| {
             let Ok(answer) = field::metadata(site) else { return false };
             let load = answer.topics.iter().filter(|topic| topic.name.as_deref() == Some(LOAD));
@@ -199,7 +204,7 @@ fn until_settled(field: &Field) -> anyhow::Result<()> {
 
 fn elect_preferred(field: &Field) {
     let request = ElectLeadersRequest { timeout_ms: 5_000, ..ElectLeadersRequest::default() };
-    // Whether it came to that is asked afterwards.
+    // The caller checks the outcome.
     let _ = field.ask_any(&request, 2, ANSWER);
     std::thread::sleep(AGAIN);
 }

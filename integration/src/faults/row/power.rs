@@ -1,4 +1,5 @@
-//! Machines that lose power: what was not synced is gone. With page-cache durability one of them at a time, else all at once, too.
+//! Power loss, which discards unsynced data. It hits one node at a time with page-cache durability, and also all nodes
+//! at once with fsync.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use crate::faults::volume::{Volume, folder};
 /// How long a node may take to start.
 const START: Duration = Duration::from_secs(60);
 
-/// Power cuts by the shutdown ioctl: I/O fails from then on, unsynced bytes and names are gone.
+/// Simulates power loss with the shutdown ioctl: later I/O fails, and unsynced data and directory entries are lost.
 #[derive(Debug, Default)]
 pub struct PowerCut {
     volumes: Vec<Volume>,
@@ -37,7 +38,7 @@ impl Fault for PowerCut {
         let all = field.durability == "fsync" && round % 4 == 1;
         self.cut = if all { field.brokers() } else { vec![leader] };
         if round % 4 == 3 {
-            // One sleeps while others write on; then another loses power and they go on together.
+            // Pause a follower while the others keep writing, then resume it as the leader loses power.
             let sleeper = field.follower(0)?;
             field.site(sleeper).signal(Signal::STOP)?;
             self.paused = Some(sleeper);
@@ -54,7 +55,7 @@ impl Fault for PowerCut {
         }
         let lasts = Duration::from_millis(field.rng.random_range(100..3_000));
         field.hold(lasts);
-        Ok(format!("power cut at {:?}", self.cut))
+        Ok(format!("power loss on nodes {:?}", self.cut))
     }
 
     fn heal(&mut self, field: &mut Field) -> anyhow::Result<()> {
@@ -73,7 +74,8 @@ impl Drop for PowerCut {
     }
 }
 
-/// Power cuts that no file system is told of: its image is copied by reflink at a moment, and the copy takes its place.
+/// Simulates power loss without the file system's involvement, by replacing its image with a point-in-time reflink
+/// copy.
 #[derive(Debug, Default)]
 pub struct Image {
     volumes: Vec<Volume>,
@@ -82,7 +84,7 @@ pub struct Image {
     cut: Vec<i32>,
 }
 
-/// What the images lie on.
+/// Size of the file system that holds the images.
 const SHELF_BYTES: u64 = 6 << 30;
 
 impl Fault for Image {
@@ -104,7 +106,7 @@ impl Fault for Image {
             "fsync" if round.is_multiple_of(2) => field.brokers(),
             _ => vec![field.leader(0)?],
         };
-        // All at one moment, as nobody says anything between the first copy and the last.
+        // Pause the nodes so that nothing is acknowledged between the first copy and the last.
         self.cut.iter().try_for_each(|id| field.site(*id).signal(Signal::STOP))?;
         for volume in self.volumes.iter().filter(|volume| self.cut.contains(&volume.node)) {
             let copy = std::fs::File::create(volume.file().with_extension("copy"))?;
@@ -112,7 +114,7 @@ impl Fault for Image {
         }
         self.cut.iter().try_for_each(|id| field.site(*id).kill())?;
         field.hold(Duration::from_millis(500));
-        Ok(format!("power cut, by an image, at {:?}", self.cut))
+        Ok(format!("power loss by crash image on nodes {:?}", self.cut))
     }
 
     fn heal(&mut self, field: &mut Field) -> anyhow::Result<()> {

@@ -1,4 +1,4 @@
-//! What a coordinator knows is the replay of its log, in every leader epoch.
+//! In every leader epoch, a coordinator's in-memory state equals the replay of its log.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -7,21 +7,21 @@ use goatq_broker::partition::Partition;
 
 use super::Sight;
 
-/// Coordinators that were looked at.
+/// Tracks which coordinators were checked.
 #[derive(Debug, Default)]
 pub struct LiveIsReplay {
-    /// Node, life, topic, partition, epoch.
+    /// Node, incarnation, topic, partition and epoch.
     known: BTreeSet<(i32, u32, usize, i32, i32)>,
 }
 
 impl LiveIsReplay {
-    /// Looks at those that it has not seen in their epoch yet, or at all of them.
+    /// Checks the coordinators not yet checked in their current epoch, or all if `all` is set.
     ///
     /// # Errors
-    /// One knows something else.
+    /// Fails if a coordinator's state differs from its log.
     pub async fn look(&mut self, nodes: &[Sight], all: bool) -> Result<(), String> {
         for sight in nodes {
-            // Which there are costs nothing to find out; reading their logs does.
+            // Listing coordinators is cheap; replaying their logs is not.
             let led = sight.node.partitions().all();
             let new = led.iter().filter(|partition| partition.is_leader() && TOPICS.contains(&partition.topic()));
             let is_new = |partition: &Arc<Partition>| {
@@ -36,8 +36,8 @@ impl LiveIsReplay {
             for (topic, audit) in audits.into_iter().enumerate() {
                 for (partition, epoch, is_same) in audit {
                     if !is_same {
-                        let what = format!("{}-{partition} at {} in epoch {epoch}", TOPICS[topic], sight.id);
-                        return Err(format!("a coordinator is the replay of its log: {what} is not"));
+                        let what = format!("{}-{partition} on node {} in epoch {epoch}", TOPICS[topic], sight.id);
+                        return Err(format!("coordinator state differs from the replay of its log: {what}"));
                     }
                     self.known.insert((sight.id, sight.life, topic, partition, epoch));
                 }
@@ -47,5 +47,5 @@ impl LiveIsReplay {
     }
 }
 
-/// The topics of groups, of transactions, and of share groups.
+/// The internal topics of the group, transaction and share coordinators.
 const TOPICS: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];

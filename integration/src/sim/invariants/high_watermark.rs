@@ -1,4 +1,4 @@
-//! While a node lives, its high watermarks and leader epochs only grow.
+//! Within one incarnation of a node, high watermarks and leader epochs never decrease.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -8,7 +8,7 @@ use goatq_protocol::Uuid;
 
 use super::{Invariant, Sight};
 
-/// What was seen last.
+/// The last observed state of each replica.
 #[derive(Debug, Default)]
 pub struct HighWatermark {
     seen: BTreeMap<(i32, Uuid, i32), Seen>,
@@ -16,7 +16,7 @@ pub struct HighWatermark {
 
 #[derive(Debug)]
 struct Seen {
-    /// A replica that was moved away and back begins anew.
+    /// Identifies the replica instance: one that was moved away and back starts over.
     replica: Weak<Partition>,
     life: u32,
     high_watermark: i64,
@@ -40,10 +40,10 @@ impl Invariant for HighWatermark {
                 let Some(before) = before.filter(same) else { continue };
                 if high_watermark < before.high_watermark || epoch < before.epoch {
                     let what = format!(
-                        "{partition:?} at {}: from {} in {} to {high_watermark} in {epoch}",
+                        "{partition:?} on node {}: from {} in epoch {} to {high_watermark} in epoch {epoch}",
                         sight.id, before.high_watermark, before.epoch
                     );
-                    return Err(format!("high watermarks and epochs grow: {what}"));
+                    return Err(format!("high watermark or leader epoch decreased: {what}"));
                 }
             }
         }

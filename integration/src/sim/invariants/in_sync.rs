@@ -1,7 +1,7 @@
-//! Who is in sync holds all that was committed.
+//! Every ISR and ELR member has all committed records.
 //!
-//! What was committed is the greatest high watermark that anybody ever had. The newest metadata that anybody ever had says who is in
-//! sync: a node that was away believes in an older one.
+//! The committed offset is the highest high watermark ever seen on any node. Membership comes from the newest metadata
+//! ever seen, because a node that was offline has a stale view.
 
 use std::collections::BTreeMap;
 
@@ -38,15 +38,19 @@ impl Invariant for InSyncHoldAll {
             for partition in sight.node.partitions().all() {
                 let place = (partition.topic_id(), partition.index());
                 let known = self.newest.topics.by_id(&place.0).and_then(|topic| topic.partition(place.1));
-                // Where a directory has failed, its replicas stay eligible for when it comes back, and lead no sooner (KIP-858): what
-                // their broker has elsewhere by then is a log that was begun anew.
+                // Replicas in a failed directory stay eligible but cannot lead until it returns (KIP-858). Any log that
+                // the broker has for them elsewhere is a new one.
                 let counts = known.is_some_and(|known| {
                     (known.isr.contains(&sight.id) || known.elr.contains(&sight.id)) && !known.is_lost(sight.id)
                 });
                 let (end, committed) = (partition.log_end_offset(), self.committed[&place]);
                 if counts && end < committed {
-                    let what = format!("{partition:?} of {} ends at {end}, committed is {committed}", sight.id);
-                    return Err(format!("in sync: {what}, says {}: {known:?}", self.newest.applied_index));
+                    let what =
+                        format!("{partition:?} on node {} ends at {end}, but {committed} is committed", sight.id);
+                    return Err(format!(
+                        "ISR or ELR member lacks committed records: {what}; metadata at {}: {known:?}",
+                        self.newest.applied_index
+                    ));
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! Metadata is the same wherever it is as new, and never gets older in one life of a node.
+//! Images with the same index are identical on all nodes, and the index never decreases within an incarnation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use goatq_controller::image::MetadataImage;
 
 use super::{Invariant, Sight};
 
-/// Images that are remembered.
+/// Number of images to retain.
 const IMAGES: usize = 64;
 
 /// The newest images, by index, and the index that each node had.
@@ -24,11 +24,11 @@ impl Invariant for SameMetadata {
             let index = image.applied_index;
             let before = self.applied.insert(sight.id, (sight.life, index));
             if before.is_some_and(|(life, before)| life == sight.life && before > index) {
-                return Err(format!("metadata grows: {} went from {before:?} to {index}", sight.id));
+                return Err(format!("metadata index decreased: node {} went from {before:?} to {index}", sight.id));
             }
             let known = self.images.entry(index).or_insert_with(|| image.clone());
             if **known != *image {
-                return Err(format!("same metadata: {} has another at {index}", sight.id));
+                return Err(format!("metadata diverged: node {} has a different image at index {index}", sight.id));
             }
         }
         while self.images.len() > IMAGES {

@@ -1,4 +1,4 @@
-//! A partition has one leader in an epoch.
+//! A partition has at most one leader per epoch.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use goatq_protocol::Uuid;
 
 use super::{Invariant, Sight};
 
-/// Who was seen to lead.
+/// The observed leader of each partition and epoch.
 #[derive(Debug, Default)]
 pub struct OneLeader {
     leaders: BTreeMap<(Uuid, i32, i32), i32>,
@@ -19,7 +19,7 @@ impl Invariant for OneLeader {
                 let (_, epoch) = partition.leader();
                 let known = self.leaders.entry((partition.topic_id(), partition.index(), epoch)).or_insert(sight.id);
                 if *known != sight.id {
-                    return Err(format!("one leader: {partition:?} epoch {epoch}: {known} and {}", sight.id));
+                    return Err(format!("two leaders for {partition:?} in epoch {epoch}: {known} and {}", sight.id));
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! Carries out ambushes.
+//! Runs the targeted ISR race scenario.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use super::World;
 use crate::traffic::Stage;
 
 impl World {
-    /// Lays an ambush where there is occasion, and goes on with it.
+    /// Starts the scenario when conditions allow, or advances it.
     pub(super) fn lie_in_wait(&mut self, nodes: &[Sight], now: Duration) {
         let Some(ambush) = &mut self.ambush else {
             let may = self.page_cache
@@ -20,7 +20,7 @@ impl World {
                 && self.broken.is_none()
                 && self.shared.stage.get() == Stage::Load;
             if may && let Some((ambush, first)) = Ambush::lay(nodes, now) {
-                self.note("an ambush");
+                self.note("ISR race started");
                 self.ambush = Some(ambush);
                 self.make(first);
             }
@@ -34,13 +34,13 @@ impl World {
     }
 
     pub(super) fn make(&mut self, next: Move) {
-        self.note(&format!("ambush: {next:?}"));
+        self.note(&format!("ISR race: {next:?}"));
         match next {
             Move::Hold(one, other) => self.sim.hold(host(one), host(other)),
             Move::Release(one, other) => self.sim.release(host(one), host(other)),
             Move::Cut(id) => {
                 let until = self.sim.elapsed() + Duration::from_millis(self.rng.random_range(20..150));
-                self.end(id, End::PowerCut, until);
+                self.crash(id, End::PowerCut, until);
             }
         }
     }

@@ -1,4 +1,4 @@
-//! Which disk is ill, and which one was lost.
+//! Schedules disk faults and tracks lost disks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,19 +13,20 @@ use super::World;
 /// How long a node may take to notice that its disk has failed.
 const NOTICE: Duration = Duration::from_millis(2_500);
 
-/// The disks that are not well.
+/// The simulation's disk fault state.
 #[derive(Debug)]
 pub(super) struct Ward {
     kind: Disks,
-    /// Who is ill, of what, and until when.
+    /// The active fault: node, kind and end time.
     ill: Option<(i32, Illness, Duration)>,
-    /// Whose disk was lost since everything was whole: with two replicas that are needed in sync, no other may be.
+    /// The node that lost its disk since the cluster was last fully replicated. With `min.insync.replicas=2`, no other
+    /// node may.
     lost: Option<i32>,
-    /// A node that goes on after its disk has failed, and since when.
+    /// A node that keeps running after a disk failure, and since when.
     spared: Option<(i32, Duration)>,
     /// Steps so far.
     steps: u32,
-    /// Bits have flipped.
+    /// Whether bit rot was injected.
     has_rotted: bool,
 }
 
@@ -34,7 +35,7 @@ impl Ward {
         Self { kind, ill: None, lost: None, spared: None, steps: 0, has_rotted: false }
     }
 
-    /// Whose disk may hold what cannot be read.
+    /// Returns the node whose disk may hold corrupt data.
     pub(super) fn rotten(&self) -> Option<i32> {
         match self.kind {
             Disks::Rotten(id) if self.has_rotted => Some(id),
@@ -42,7 +43,7 @@ impl Ward {
         }
     }
 
-    /// Whether somebody who reads may have to wait.
+    /// Whether a disk read may block.
     pub(super) fn is_any_slow(&self) -> bool {
         matches!(self.ill, Some((_, Illness::Slow(_), _)))
     }
@@ -51,14 +52,14 @@ impl Ward {
         self.lost.is_some()
     }
 
-    /// Every replica is in sync.
+    /// Allows another disk loss, once all replicas are in sync.
     pub(super) fn whole(&mut self) {
         self.lost = None;
     }
 }
 
 impl World {
-    /// Whether a disk falls ill.
+    /// Injects a disk fault if allowed, and returns whether it did.
     pub(super) fn fall_ill(&mut self, id: i32, illness: Illness, until: Duration) -> bool {
         let fails = matches!(illness, Illness::FailSync | Illness::FailWrite);
         if self.disks.ill.is_some() || (fails && !self.may_lose(id)) {
@@ -67,7 +68,7 @@ impl World {
         if self.is_down(id) || !self.machine(id).fall_ill(illness, &mut self.rng) {
             return false;
         }
-        self.note(&format!("the disk of {id}: {illness:?}"));
+        self.note(&format!("disk fault on node {id}: {illness:?}"));
         if illness == Illness::Rot {
             self.disks.has_rotted = true;
             return true;
@@ -80,12 +81,13 @@ impl World {
         true
     }
 
-    /// What page caches have is promised while fewer are lost than are needed in sync; who was killed may have lost its own.
+    /// Whether a node may lose its disk. Page-cache durability holds only while fewer than `min.insync.replicas` caches
+    /// are lost, and a killed node counts as possibly lost.
     fn may_lose(&self, id: i32) -> bool {
         self.disks.lost.is_none_or(|lost| lost == id) && (!self.page_cache || self.worn == Worn::Not)
     }
 
-    /// Goes on with an illness, or ends it.
+    /// Advances or ends the active disk fault.
     pub(super) fn visit_disks(&mut self, now: Duration) {
         self.spare(now);
         let Some((id, illness, until)) = self.disks.ill else { return };
@@ -100,7 +102,8 @@ impl World {
         }
     }
 
-    /// A node whose disk failed where nothing relied on it goes on. What it made durable since then is held against it like anybody's.
+    /// Marks a disk healthy again if its node survives because nothing depended on the failed I/O. The usual durability
+    /// checks apply to its later writes.
     fn spare(&mut self, now: Duration) {
         let goes_on = |machine: &Machine| machine.has_failed_disk() && machine.is_serving() && !machine.is_marked();
         let Some(machine) = self.machines.iter().find(|machine| goes_on(machine)).cloned() else {
@@ -109,21 +112,21 @@ impl World {
         };
         let (id, since) = *self.disks.spared.get_or_insert((machine.id, now));
         if id == machine.id && now >= since + NOTICE {
-            self.note(&format!("{} goes on: nothing relied on what failed", machine.host));
+            self.note(&format!("{} keeps running: nothing depended on the failed I/O", machine.host));
             machine.forgive();
             self.disks.spared = None;
         }
     }
 
-    /// All disks are well again, or have failed.
+    /// Ends the active disk fault. A failed disk stays failed.
     pub(super) fn cure(&mut self) {
         if let Some((id, illness, _)) = self.disks.ill.take() {
-            self.note(&format!("over: {illness:?} of {id}"));
+            self.note(&format!("fault ended: {illness:?} on node {id}"));
             self.machine(id).recover();
         }
     }
 
-    /// A machine whose disk has failed gets another one, sometimes after it was tried once more.
+    /// Replaces a failed disk, sometimes only after another start attempt on it.
     pub(super) fn look_after_failed_disk(&mut self, machine: &Arc<Machine>) {
         if !machine.has_failed_disk() || (machine.is_marked() && self.rng.random_bool(0.3)) {
             return;

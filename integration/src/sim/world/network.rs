@@ -1,4 +1,4 @@
-//! The network's faults.
+//! Applies and removes network faults.
 
 use super::super::machine::host;
 use super::super::nemesis::Fault;

@@ -1,4 +1,4 @@
-//! By the classic protocol: the member that leads deals out the partitions.
+//! The classic protocol, in which the group leader assigns partitions.
 
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -21,11 +21,11 @@ const JOIN_GROUP: i16 = 7;
 const SYNC_GROUP: i16 = 5;
 const HEARTBEAT: i16 = 4;
 const LEAVE_GROUP: i16 = 4;
-/// Without a sign of life for so long a member is gone; the group waits as long for those that are to join again, ms.
+/// The session and rebalance timeout in milliseconds.
 const SESSION_MS: i32 = 1_000;
 
 impl Member {
-    /// The partitions that it gets, if it is in the group.
+    /// Runs JoinGroup and SyncGroup, and returns the assignment on success.
     pub(super) async fn join_and_sync(&mut self, shared: &Shared, client: &mut Client) -> Option<Vec<i32>> {
         let joined = self.join(client).await?;
         let code = ErrorCode::from_code(joined.error_code);
@@ -113,7 +113,7 @@ impl Member {
     }
 }
 
-/// What one of so many members gets.
+/// Encodes the round-robin assignment of one member.
 fn share(at: usize, members: usize) -> Bytes {
     let mine = |partition: &i32| usize::try_from(*partition).is_ok_and(|number| number % members == at);
     let all = AssignedPartition { topic: LOAD.into(), partitions: (0..PARTITIONS).filter(mine).collect() };

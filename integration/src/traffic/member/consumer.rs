@@ -1,4 +1,4 @@
-//! By the protocol of KIP-848: the coordinator deals out the partitions, and tells them in answers to heartbeats.
+//! The KIP-848 protocol, in which the coordinator assigns partitions through heartbeat responses.
 
 use bytestring::ByteString;
 use goatq_protocol::ErrorCode;
@@ -14,7 +14,7 @@ const HEARTBEAT: i16 = 1;
 const REBALANCE_MS: i32 = 5_000;
 
 impl Member {
-    /// Joins with nothing; the partitions that it gets at once.
+    /// Joins with no owned partitions and returns the initial assignment.
     pub(super) async fn first_heartbeat(&mut self, client: &mut Client) -> Option<Vec<i32>> {
         if self.id.is_empty() {
             self.id = format!("member-{}-{}", self.number, self.lives).into();
@@ -29,7 +29,7 @@ impl Member {
         self.beat(client, &request).await.map(Option::unwrap_or_default)
     }
 
-    /// Tells what it has; gives up at once what it is not to have any more.
+    /// Reports the owned partitions and immediately revokes any that are no longer assigned.
     pub(super) async fn next_heartbeat(&mut self, client: &mut Client) -> bool {
         let held = HeldPartitions { topic_id: self.topic, partitions: self.positions.keys().copied().collect() };
         let held = if held.partitions.is_empty() { Vec::new() } else { vec![held] };
@@ -50,7 +50,7 @@ impl Member {
         ConsumerGroupHeartbeatRequest { group_id, member_id, member_epoch, ..ConsumerGroupHeartbeatRequest::default() }
     }
 
-    /// What it is to have from now on, if that is news; nothing at all if it has to join again.
+    /// Sends a heartbeat and returns the new assignment, if any. The outer `None` means that the member must rejoin.
     async fn beat(&mut self, client: &mut Client, request: &ConsumerGroupHeartbeatRequest) -> Option<Option<Vec<i32>>> {
         let answer: ConsumerGroupHeartbeatResponse = client.ask(self.node, request, HEARTBEAT).await.ok()?;
         match ErrorCode::from_code(answer.error_code) {

@@ -1,9 +1,9 @@
-//! What was acknowledged, and what anybody has seen, is at its offset at the end.
+//! Every acknowledged or consumed record is still at its offset at the end.
 
 use super::Replicas;
 use crate::traffic::history::History;
 
-/// Looks at the end.
+/// Returns the violations at the end of a run.
 pub fn check(history: &History, replicas: &Replicas) -> Vec<String> {
     let mut lost = Vec::new();
     for (place, content) in &history.content {
@@ -15,7 +15,9 @@ pub fn check(history: &History, replicas: &Replicas) -> Vec<String> {
             }
             let acked = history.acked.get(place).is_some_and(|acked| acked.contains_key(value));
             let what = if acked { "acknowledged" } else { "seen" };
-            lost.push(format!("nothing is lost: {place:?} {offset}: {value:?} was {what}, {found:?} is there"));
+            lost.push(format!(
+                "record lost: {place:?} offset {offset}: {value:?} was {what}, but the log has {found:?}"
+            ));
         }
     }
     lost

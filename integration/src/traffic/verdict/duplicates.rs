@@ -1,11 +1,11 @@
-//! Each value is there once at most, nothing is there that nobody sent, and those of a producer are in its order without a gap.
+//! The log has only values that were sent, each at most once, in producer order and without gaps.
 
 use std::collections::BTreeMap;
 
 use super::{Replicas, Stored};
 use crate::traffic::history::History;
 
-/// Looks at the end.
+/// Returns the violations at the end of a run.
 pub fn check(history: &History, replicas: &Replicas) -> Vec<String> {
     let mut wrong = Vec::new();
     for (place, sent) in &history.sent {
@@ -14,7 +14,7 @@ pub fn check(history: &History, replicas: &Replicas) -> Vec<String> {
             let mut next: BTreeMap<u32, u32> = BTreeMap::new();
             for (offset, stored) in &replica.records {
                 let Some(value) = stored.value.filter(|value| sent.contains(value)) else {
-                    wrong.push(format!("only what was sent: {place:?} {offset} of {node}: {stored:?}"));
+                    wrong.push(format!("record was never sent: {place:?} offset {offset} on node {node}: {stored:?}"));
                     continue;
                 };
                 let may_begin_later = history.deleted.contains_key(place);
@@ -22,7 +22,8 @@ pub fn check(history: &History, replicas: &Replicas) -> Vec<String> {
                 let expected = next.entry(value.producer).or_insert(first);
                 if value.number != *expected {
                     wrong.push(format!(
-                        "once and in order: {place:?} {offset} of {node}: {value:?}, expected was {expected}"
+                        "duplicate or out-of-order record: {place:?} offset {offset} on node {node}: {value:?}, \
+                         expected {expected}"
                     ));
                 }
                 *expected = value.number + 1;
@@ -33,9 +34,9 @@ pub fn check(history: &History, replicas: &Replicas) -> Vec<String> {
         for (node, replica) in replicas.get(place).into_iter().flatten() {
             let strange = |stored: &Stored| stored.value.is_none_or(|value| !sent.contains(&value));
             let strange = replica.records.iter().filter(|(_, stored)| strange(stored));
-            wrong.extend(
-                strange.map(|(offset, stored)| format!("only what was sent: {place:?} {offset} of {node}: {stored:?}")),
-            );
+            wrong.extend(strange.map(|(offset, stored)| {
+                format!("record was never sent: {place:?} offset {offset} on node {node}: {stored:?}")
+            }));
         }
     }
     wrong

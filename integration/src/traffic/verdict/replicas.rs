@@ -1,9 +1,10 @@
-//! Replicas are the same below the least high watermark of them; of a compacted topic each has what it has left.
+//! Replicas are identical below their lowest high watermark. For compacted topics, only offsets present in both are
+//! compared.
 
 use super::Replicas;
 use crate::traffic::history::{History, Place};
 
-/// Looks at the end.
+/// Returns the violations at the end of a run.
 pub fn check(history: &History, replicas: &Replicas) -> Vec<String> {
     let mut wrong = Vec::new();
     for (place, of) in replicas {
@@ -18,7 +19,9 @@ pub fn check(history: &History, replicas: &Replicas) -> Vec<String> {
             let left = expected.records.range(from..committed).filter(|(offset, _)| both(offset));
             let right = replica.records.range(from..committed).filter(|(offset, _)| both(offset));
             if let Some((left, right)) = left.zip(right).find(|(left, right)| left != right) {
-                wrong.push(format!("equal replicas: {place:?}: {first} has {left:?}, {node} has {right:?}"));
+                wrong.push(format!(
+                    "replicas diverged: {place:?}: node {first} has {left:?}, node {node} has {right:?}"
+                ));
             }
         }
     }

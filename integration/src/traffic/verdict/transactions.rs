@@ -1,4 +1,4 @@
-//! Transactions are there as a whole or not at all, and none is open for ever.
+//! Transactions are atomic, and none is left hanging.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use super::{Part, Replica, Replicas};
 use crate::traffic::history::{Fate, History, Value};
 use crate::traffic::{ATOMIC, places_of};
 
-/// Looks at the end.
+/// Returns the violations at the end of a run.
 pub fn check(history: &History, replicas: &Replicas) -> Vec<String> {
     let mut wrong = Vec::new();
     let mut found: BTreeMap<Value, Vec<i32>> = BTreeMap::new();
@@ -15,7 +15,7 @@ pub fn check(history: &History, replicas: &Replicas) -> Vec<String> {
         let Some(replica) = longest else { continue };
         let (visible, open) = read_committed(replica);
         visible.into_iter().for_each(|value| found.entry(value).or_default().push(place.1));
-        wrong.extend(open.map(|offset| format!("transactions come to an end: {place:?} {offset} is still open")));
+        wrong.extend(open.map(|offset| format!("hanging transaction in {place:?} at offset {offset}")));
     }
     for (value, (partitions, fate)) in &history.transactions {
         let found = found.remove(value).unwrap_or_default();
@@ -26,13 +26,14 @@ pub fn check(history: &History, replicas: &Replicas) -> Vec<String> {
             Fate::Doubtful => whole || none,
         };
         if !right {
-            wrong.push(format!("all or nothing: {value:?} is {fate:?} in {partitions:?}, and there in {found:?}"));
+            wrong
+                .push(format!("atomicity violated: {value:?} is {fate:?} in {partitions:?}, but visible in {found:?}"));
         }
     }
     wrong
 }
 
-/// What readers with `read_committed` would see, and where what is still open begins.
+/// Returns the committed values and the first offset of any open transaction.
 fn read_committed(replica: &Replica) -> (Vec<Value>, Option<i64>) {
     let mut visible = Vec::new();
     let mut open: BTreeMap<i64, Vec<(i64, Value)>> = BTreeMap::new();

@@ -1,6 +1,8 @@
-//! `__consumer_offsets`: consumer groups (KIP-848). Keys of version 3 to 8. Each part of a group has a record of its own, so that a
-//! change writes what it changes. Version 4 held the partitions of topics until Kafka 4.0; a hash in [`ConsumerGroupMetadataValue`] has taken
-//! its place. Version 16 is what Kafka found regular expressions to match, which can be found again.
+//! The `__consumer_offsets` records of consumer groups (KIP-848), with key versions 3 to 8. Each part of a group has
+//! its own record, so an update writes only what changed.
+//!
+//! Version 4 held partition metadata until Kafka 4.0 and was replaced by a hash in [`ConsumerGroupMetadataValue`].
+//! Version 16 holds Kafka's resolved regular expressions, which can be recomputed.
 
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -8,8 +10,8 @@ use bytestring::ByteString;
 use crate::Uuid;
 use crate::wire::Message;
 
-/// Key of what belongs to a whole group. Of a consumer group: its epoch (3), the epoch of its target assignment (6). Of a share group: its
-/// epoch (11), the epoch of its target assignment (12), its partitions with a state (15).
+/// The key of a group-level record. Consumer groups use it for the group epoch (version 3) and target assignment epoch
+/// (6). Share groups use it for the group epoch (11), target assignment epoch (12) and state partition metadata (15).
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "3-15")]
 pub struct GroupPartKey {
@@ -17,8 +19,8 @@ pub struct GroupPartKey {
     pub group_id: ByteString,
 }
 
-/// Key of what belongs to a member. Of a consumer group: its subscription (5), what it is to hold (7), what it holds (8). Of a share group:
-/// its subscription (10), what it is to fetch from (13), what it fetches from (14).
+/// The key of a member-level record: the subscription, target assignment or current assignment. These are versions 5, 7
+/// and 8 for consumer groups, and 10, 13 and 14 for share groups.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "5-14")]
 pub struct GroupMemberKey {
@@ -32,14 +34,14 @@ pub struct GroupMemberKey {
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
 pub struct ConsumerGroupMetadataValue {
-    /// Grows whenever members or their topics change.
+    /// The group epoch, which increases whenever members or their subscribed topics change.
     pub epoch: i32,
-    /// Of all topics subscribed to, as they were then; 0 if unknown.
+    /// A hash of the subscribed topics' metadata at this epoch; 0 if unknown.
     #[field(tag = 0, default = "0_i64")]
     pub metadata_hash: i64,
 }
 
-/// A member and what it subscribes to.
+/// A member and its subscription.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
 pub struct ConsumerGroupMemberMetadataValue {
@@ -55,12 +57,12 @@ pub struct ConsumerGroupMemberMetadataValue {
     pub subscribed_topic_names: Vec<ByteString>,
     /// Topics subscribed to by regular expression.
     pub subscribed_topic_regex: Option<ByteString>,
-    /// How long the member may take to give up partitions, ms.
+    /// How long the member may take to revoke partitions, in ms.
     #[field(default = "-1")]
     pub rebalance_timeout_ms: i32,
-    /// The assignor that the member wants.
+    /// The member's preferred server-side assignor.
     pub server_assignor: Option<ByteString>,
-    /// What else is known of a member that uses the classic protocol; null for others.
+    /// Additional metadata of a classic-protocol member; null for other members.
     #[field(tag = 0)]
     pub classic_member_metadata: Option<ClassicMemberMetadata>,
 }
@@ -68,9 +70,9 @@ pub struct ConsumerGroupMemberMetadataValue {
 /// A member of a consumer group that uses the classic protocol.
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct ClassicMemberMetadata {
-    /// It is gone when it was not heard of for this long, ms.
+    /// The session timeout in ms.
     pub session_timeout_ms: i32,
-    /// What it joined with, in its order of preference.
+    /// The protocols that the member joined with, in order of preference.
     pub supported_protocols: Vec<ClassicProtocol>,
 }
 
@@ -79,19 +81,19 @@ pub struct ClassicMemberMetadata {
 pub struct ClassicProtocol {
     /// Name of the assignor.
     pub name: ByteString,
-    /// The subscription, in the form that consumers exchange.
+    /// The subscription, encoded in the consumer protocol.
     pub metadata: Bytes,
 }
 
-/// For which epoch of the group its partitions were assigned.
+/// The metadata of a group's target assignment.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
 pub struct ConsumerGroupTargetAssignmentMetadataValue {
-    /// That epoch.
+    /// The group epoch for which the target assignment was computed.
     pub assignment_epoch: i32,
 }
 
-/// What a member is to hold.
+/// A member's target assignment.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
 pub struct ConsumerGroupTargetAssignmentMemberValue {
@@ -99,19 +101,19 @@ pub struct ConsumerGroupTargetAssignmentMemberValue {
     pub topic_partitions: Vec<StoredPartitions>,
 }
 
-/// What a member holds.
+/// A member's current assignment.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
 pub struct ConsumerGroupCurrentMemberAssignmentValue {
     /// Epoch of the member.
     pub member_epoch: i32,
-    /// The one before: an answer may have been lost.
+    /// The previous member epoch, kept in case a response was lost.
     pub previous_member_epoch: i32,
-    /// Number of its state.
+    /// The code of the member's reconciliation state.
     pub state: i8,
-    /// The partitions that it may use.
+    /// The partitions assigned to the member.
     pub assigned_partitions: Vec<StoredPartitions>,
-    /// Those that it has to give up.
+    /// The partitions that the member must revoke.
     pub partitions_pending_revocation: Vec<StoredPartitions>,
 }
 
@@ -122,7 +124,7 @@ pub struct StoredPartitions {
     pub topic_id: Uuid,
     /// Indexes of the partitions.
     pub partitions: Vec<i32>,
-    /// For each of them the epoch of the member in which it got it (KIP-1251); null where that does not matter.
+    /// The member epoch at which each partition was assigned (KIP-1251); null if not applicable.
     #[field(tag = 0)]
     pub assignment_epochs: Option<Vec<i32>>,
 }

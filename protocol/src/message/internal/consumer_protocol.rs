@@ -1,20 +1,20 @@
-//! What consumers of classic groups tell each other through the coordinator, which only looks at the topics. Both
-//! structs follow a version number.
+//! The embedded protocol that consumers in classic groups exchange through the coordinator, which only inspects the
+//! topics. Both messages are prefixed with a version.
 
 use bytes::Bytes;
 use bytestring::ByteString;
 
 use crate::wire::Message;
 
-/// What a member brings into a group: its `metadata` in JoinGroup.
+/// A member's subscription: its `metadata` in JoinGroup.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0-3")]
 pub struct ConsumerProtocolSubscription {
     /// The topics subscribed to.
     pub topics: Vec<ByteString>,
-    /// What the assignor adds; opaque to the broker.
+    /// Assignor-specific data, opaque to the broker.
     pub user_data: Option<Bytes>,
-    /// What the member holds at the moment, by topic.
+    /// The partitions that the member currently owns, by topic.
     #[field(versions = "1+")]
     pub owned_partitions: Vec<OwnedPartition>,
     /// Generation in which the member got `owned_partitions`, -1 if unknown.
@@ -34,13 +34,13 @@ pub struct OwnedPartition {
     pub partitions: Vec<i32>,
 }
 
-/// What a member gets: its `assignment` in SyncGroup.
+/// A member's `assignment` in SyncGroup.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0-3")]
 pub struct ConsumerProtocolAssignment {
     /// The partitions of the member, by topic.
     pub assigned_partitions: Vec<AssignedPartition>,
-    /// What the assignor adds; opaque to the broker.
+    /// Assignor-specific data, opaque to the broker.
     pub user_data: Option<Bytes>,
 }
 

@@ -1,5 +1,5 @@
-//! `__consumer_offsets`: committed offsets and classic groups. The version that precedes a key tells what it is: 0 and
-//! 1 an offset, 2 a classic group.
+//! The `__consumer_offsets` records of committed offsets and classic groups. The key's version prefix gives the record
+//! type: 0 and 1 for an offset, 2 for a classic group.
 
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -7,7 +7,7 @@ use bytestring::ByteString;
 use crate::Uuid;
 use crate::wire::Message;
 
-/// Key of a committed offset. Both versions mean the same; 1 is written.
+/// The key of a committed offset. Both versions are equivalent; the broker writes version 1.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0-1")]
 pub struct OffsetCommitKey {
@@ -32,7 +32,7 @@ pub struct OffsetCommitValue {
     pub metadata: ByteString,
     /// When the offset was committed, ms since the epoch.
     pub commit_timestamp: i64,
-    /// When the offset expires, ms since the epoch; -1 for never by itself.
+    /// When the offset expires, in ms since the epoch; -1 for no explicit expiry.
     #[field(versions = "1", default = "-1")]
     pub expire_timestamp: i64,
     /// Id of the topic, zero if unknown.
@@ -48,19 +48,19 @@ pub struct GroupMetadataKey {
     pub group: ByteString,
 }
 
-/// A classic group as it was when its members had their assignments.
+/// The state of a classic group after a completed rebalance.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0-4", flexible = "4+")]
 pub struct GroupMetadataValue {
-    /// What kind of group it is, e.g. `consumer`.
+    /// The group's protocol type, e.g. `consumer`.
     pub protocol_type: ByteString,
     /// Generation of the group.
     pub generation: i32,
-    /// The protocol that the group agreed on; null for none.
+    /// The group's selected protocol, or null.
     pub protocol: Option<ByteString>,
     /// Member id of the leader; null for an empty group.
     pub leader: Option<ByteString>,
-    /// When the group came into its state, ms since the epoch.
+    /// When the group entered its current state, in ms since the epoch.
     #[field(versions = "2+", default = "-1")]
     pub current_state_timestamp: i64,
     /// The members of the group.
@@ -70,7 +70,7 @@ pub struct GroupMetadataValue {
 /// One of [`GroupMetadataValue::members`].
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct MemberMetadata {
-    /// Id that the coordinator gave to the member; empty for a member that has none yet.
+    /// The member id assigned by the coordinator; empty if there is none yet.
     pub member_id: ByteString,
     /// Configured id of a static member; null for a dynamic one.
     #[field(versions = "3+")]
@@ -79,13 +79,13 @@ pub struct MemberMetadata {
     pub client_id: ByteString,
     /// Address that the member connected from.
     pub client_host: ByteString,
-    /// How long the group waits for the member to join again, ms.
+    /// How long the coordinator waits for the member to rejoin, in ms.
     #[field(versions = "1+", default = "-1")]
     pub rebalance_timeout: i32,
-    /// How long the member may be silent, ms.
+    /// The session timeout in ms.
     pub session_timeout: i32,
-    /// What the member said when it joined.
+    /// The protocol metadata from the member's JoinGroup request.
     pub subscription: Bytes,
-    /// The assignment of the member; its format is the protocol's.
+    /// The member's assignment, in a protocol-specific format.
     pub assignment: Bytes,
 }

@@ -1,4 +1,5 @@
-//! `__consumer_offsets`: share groups (KIP-932). Their keys are those of consumer groups, in versions 10 to 15. `__share_group_state`: what became of records, by group and partition.
+//! The records of share groups (KIP-932). Membership is stored in `__consumer_offsets`, using the consumer group key
+//! types in versions 10 to 15. The delivery state of each share partition is stored in `__share_group_state`.
 
 use bytestring::ByteString;
 
@@ -11,13 +12,13 @@ use crate::wire::Message;
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
 pub struct ShareGroupMetadataValue {
-    /// Grows whenever members or their topics change.
+    /// The group epoch, which increases whenever members or their subscribed topics change.
     pub epoch: i32,
-    /// Of all topics subscribed to, as they were then.
+    /// A hash of the subscribed topics' metadata at this epoch.
     pub metadata_hash: i64,
 }
 
-/// A member and what it subscribes to.
+/// A member and its subscription.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
 pub struct ShareGroupMemberMetadataValue {
@@ -31,29 +32,29 @@ pub struct ShareGroupMemberMetadataValue {
     pub subscribed_topic_names: Vec<ByteString>,
 }
 
-/// What a member fetches from.
+/// A member's current assignment.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
 pub struct ShareGroupCurrentMemberAssignmentValue {
     /// Epoch of the member.
     pub member_epoch: i32,
-    /// The one before: an answer may have been lost.
+    /// The previous member epoch, kept in case a response was lost.
     pub previous_member_epoch: i32,
-    /// Number of its state: 0, for there is nothing that a member has to give up first.
+    /// The code of the member's state. Always 0, because share groups have no revocation step.
     pub state: i8,
     /// The partitions.
     pub assigned_partitions: Vec<StoredPartitions>,
 }
 
-/// The partitions of a group that the share coordinator knows, or is to know.
+/// Tracks which of a group's partitions have state on the share coordinator.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
 pub struct ShareGroupStatePartitionMetadataValue {
-    /// Those that it was asked to begin with.
+    /// Partitions whose initialization has been requested.
     pub initializing_topics: Vec<SharedTopic>,
-    /// Those that it has begun with.
+    /// Partitions that are initialized.
     pub initialized_topics: Vec<SharedTopic>,
-    /// Those that it was asked to forget.
+    /// Topics whose state is being deleted.
     pub deleting_topics: Vec<ForgottenTopic>,
 }
 
@@ -68,7 +69,7 @@ pub struct SharedTopic {
     pub partitions: Vec<i32>,
 }
 
-/// A topic.
+/// A topic whose share state is being deleted.
 #[derive(Debug, Clone, PartialEq, Message)]
 pub struct ForgottenTopic {
     /// Id of the topic.
@@ -77,7 +78,7 @@ pub struct ForgottenTopic {
     pub topic_name: ByteString,
 }
 
-/// Key of a partition as a group has it: a whole state (0), or a change of one (1).
+/// The key of a share partition's snapshot (version 0) or update (version 1).
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0-1")]
 pub struct ShareStateKey {
@@ -89,42 +90,42 @@ pub struct ShareStateKey {
     pub partition: i32,
 }
 
-/// A whole state.
+/// A full snapshot of a share partition's state.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
 pub struct ShareSnapshotValue {
-    /// Grows from one snapshot to the next.
+    /// Increases with each snapshot.
     pub snapshot_epoch: i32,
-    /// Grows when the offsets of the group are set by hand.
+    /// The state epoch, which increases when the group's offsets are reset.
     pub state_epoch: i32,
-    /// Epoch of the last leader that asked or wrote.
+    /// The epoch of the last leader that read or wrote the state.
     pub leader_epoch: i32,
-    /// The first offset that is not done with; -1 if nothing was written yet.
+    /// The share partition's start offset, or -1 if nothing has been written yet.
     pub start_offset: i64,
     /// When the first snapshot was written, ms since the epoch.
     pub create_timestamp: i64,
-    /// When this one was written, ms since the epoch.
+    /// When this snapshot was written, in ms since the epoch.
     pub write_timestamp: i64,
-    /// What is known of records behind `start_offset`.
+    /// The delivery states of records from `start_offset` onwards.
     pub state_batches: Vec<StateBatch>,
-    /// Records behind `start_offset` that are done with, -1 if unknown.
+    /// The number of records from `start_offset` onwards whose delivery is complete, or -1 if unknown.
     #[field(tag = 0, default = "-1")]
     pub delivery_complete_count: i32,
 }
 
-/// A change of the state that the last snapshot left. Kafka writes such; they are read here, and not written.
+/// An incremental update to the last snapshot. Kafka writes these; goatQ only reads them.
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
 pub struct ShareUpdateValue {
-    /// That of the snapshot.
+    /// The epoch of the snapshot that this updates.
     pub snapshot_epoch: i32,
-    /// Epoch of the last leader that asked or wrote, -1 if that is as it was.
+    /// The epoch of the last leader that read or wrote the state, or -1 if unchanged.
     pub leader_epoch: i32,
-    /// The first offset that is not done with; -1 if that is as it was.
+    /// The share partition's start offset, or -1 if unchanged.
     pub start_offset: i64,
-    /// Records that have another state.
+    /// The records whose state changed.
     pub state_batches: Vec<StateBatch>,
-    /// Records behind `start_offset` that are done with, -1 if unknown.
+    /// The number of records from `start_offset` onwards whose delivery is complete, or -1 if unknown.
     #[field(tag = 0, default = "-1")]
     pub delivery_complete_count: i32,
 }

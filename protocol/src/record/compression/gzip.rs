@@ -5,7 +5,7 @@ use flate2::Compression;
 use flate2::bufread::MultiGzDecoder;
 use flate2::write::GzEncoder;
 
-/// Several members in a row count as one stream, as for Java's reader.
+/// Reads concatenated gzip members as one stream, as Java does.
 pub(super) fn reader(input: Bytes) -> impl Read + Send + Sync + 'static {
     MultiGzDecoder::new(input.reader())
 }

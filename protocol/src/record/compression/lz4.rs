@@ -4,10 +4,10 @@ use ::lz4::{BlockMode, BlockSize, ContentChecksum, Decoder, EncoderBuilder, libl
 use bytes::buf;
 use bytes::{Buf, Bytes};
 
-/// Kafka's default level, for which it takes the fast compressor; all others are levels of the high compressor.
+/// Kafka's default level, which selects the fast compressor. All other levels use the high compressor.
 const FAST_LEVEL: i32 = 9;
 
-/// Reads one LZ4 frame. The library's decoder reports a frame that is cut off as its end; this one as an error.
+/// Reads one LZ4 frame. Reports a truncated frame as an error, whereas the library treats it as the end of the data.
 pub(super) struct Reader {
     decoder: Option<Decoder<buf::Reader<Bytes>>>,
 }
@@ -25,18 +25,18 @@ impl Read for Reader {
         if count == 0 && !out.is_empty() {
             let complete = self.decoder.take().is_none_or(|decoder| decoder.finish().1.is_ok());
             if !complete {
-                return Err(io::Error::new(ErrorKind::UnexpectedEof, "frame is cut off"));
+                return Err(io::Error::new(ErrorKind::UnexpectedEof, "frame is truncated"));
             }
         }
         Ok(count)
     }
 }
 
-/// Writes what Java's client writes: 64 KiB blocks that do not depend on each other, no checksums (the batch has its CRC).
+/// Compresses like the Java client: independent 64 KiB blocks, without checksums since the batch has a CRC.
 pub(super) fn compress(level: Option<i32>, plain: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
     let level = match level {
         None | Some(FAST_LEVEL) => 0,
-        // Below 3 the library would take the fast compressor too.
+        // Below level 3, the library would also use the fast compressor.
         Some(level) => level.clamp(3, 17).unsigned_abs(),
     };
     let mut encoder = EncoderBuilder::new()

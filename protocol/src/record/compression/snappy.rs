@@ -5,20 +5,20 @@ use snap::raw::{Decoder, Encoder, decompress_len, max_compress_len};
 
 /// Magic, version and compatible version of snappy-java's stream format.
 const XERIAL_HEADER: [u8; 16] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0, 0, 0, 0, 1, 0, 0, 0, 1];
-/// Only the magic decides: versions differ between writers.
+/// Framing is detected by the magic alone, because the versions differ between writers.
 const XERIAL_MAGIC: &[u8] = b"\x82SNAPPY\0";
 /// Bytes per block that snappy-java compresses at a time.
 const BLOCK_SIZE: usize = 32 * 1024;
 /// A copy of 64 bytes takes 3 bytes, so data cannot grow by more than this factor.
 const MAX_RATIO: usize = 22;
 
-/// Inflates block by block; raw snappy is one block.
+/// Decompresses block by block. Raw snappy is a single block.
 pub(super) struct Reader {
     input: Bytes,
     framed: bool,
     block: Vec<u8>,
     position: usize,
-    /// Bytes that may still be inflated.
+    /// The remaining budget of decompressed bytes.
     budget: u64,
 }
 
@@ -33,10 +33,10 @@ impl Reader {
 
     fn next_block(&mut self) -> io::Result<()> {
         let chunk = if self.framed {
-            let Ok(size) = self.input.try_get_u32() else { return Err(corrupt("block length is cut off")) };
+            let Ok(size) = self.input.try_get_u32() else { return Err(corrupt("block length is truncated")) };
             let size = size as usize;
             if size > self.input.len() {
-                return Err(corrupt("block reaches behind the end"));
+                return Err(corrupt("block extends past the end of the data"));
             }
             self.input.split_to(size)
         } else {
@@ -44,7 +44,7 @@ impl Reader {
         };
         let claimed = decompress_len(&chunk).map_err(io::Error::other)?;
         if claimed > chunk.len().saturating_mul(MAX_RATIO) {
-            return Err(corrupt("claimed size cannot come from this input"));
+            return Err(corrupt("declared decompressed size is too large for the input"));
         }
         self.budget = self.budget.checked_sub(claimed as u64).ok_or(ErrorKind::FileTooLarge)?;
         self.block.resize(claimed, 0);
@@ -57,7 +57,7 @@ impl Reader {
 
 impl Read for Reader {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        // Each turn consumes at least four bytes of a framed input or all of a raw one.
+        // Each iteration consumes at least four bytes of framed input, or all of a raw input.
         while self.position >= self.block.len() && !self.input.is_empty() {
             self.next_block()?;
         }

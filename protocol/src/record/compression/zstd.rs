@@ -4,8 +4,8 @@ use bytes::{Buf, Bytes};
 use zstd::stream::read::Decoder;
 use zstd::stream::write::Encoder;
 
-/// Windows up to 128 MiB, as Java's and librdkafka's readers allow: levels 20 to 22 announce such windows whatever the size of
-/// the batch. Only the part that inflated data really fills is ever touched.
+/// Allows windows up to 128 MiB, as Java and librdkafka do, because levels 20 to 22 declare large windows regardless of
+/// batch size. Only the part filled with decompressed data is ever touched.
 const MAX_WINDOW_LOG: u32 = 27;
 const DEFAULT_LEVEL: i32 = 3;
 
@@ -18,7 +18,7 @@ pub(super) fn reader(input: Bytes) -> io::Result<impl Read + Send + Sync + 'stat
 pub(super) fn compress(level: Option<i32>, plain: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
     let level = level.unwrap_or(DEFAULT_LEVEL).clamp(-131_072, 22);
     let mut encoder = Encoder::new(out, level)?;
-    // The size makes the encoder announce a window no larger than the data, so that readers need no more memory than that.
+    // Pledging the size keeps the declared window no larger than the data, which bounds the reader's memory.
     encoder.set_pledged_src_size(Some(plain.len() as u64))?;
     encoder.write_all(plain)?;
     encoder.finish().map(drop)

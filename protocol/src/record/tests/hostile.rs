@@ -1,4 +1,4 @@
-//! Bytes that no honest producer sends: refused with the right kind of error, without panic and without memory.
+//! Malformed batches are rejected with the right error, without panics or large allocations.
 
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
@@ -15,7 +15,7 @@ const MIB: u64 = 1 << 20;
 fn refusal(batch: &Batch) -> BatchError {
     let validated = batch.validate_records(Validation::default()).unwrap_err();
     let read = batch.records(Limits::default()).find_map(Result::err);
-    // The iterator also serves batches after compaction, so gaps that validation refuses are fine for it.
+    // The iterator also reads compacted batches, so it accepts offset gaps that validation rejects.
     assert!(read.is_none_or(|read| read.kind() == validated.kind()));
     validated
 }
@@ -24,7 +24,7 @@ fn kind(batch: &Batch) -> BatchErrorKind {
     refusal(batch).kind()
 }
 
-/// The bytes of a record behind its length.
+/// Encodes a record without its length prefix.
 fn record(timestamp_delta: i64, offset_delta: i32, key_len: i32, value_len: i32, headers: i32) -> Vec<u8> {
     let mut body = vec![0];
     put_varlong(&mut body, timestamp_delta);
@@ -44,7 +44,7 @@ fn with_length(record: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// The same body refused in every codec, where the compressed forms are well-formed streams of it.
+/// Compresses `body` with every codec, asserts that all are rejected with the same fault, and returns it.
 fn refused_everywhere(record_count: i32, body: &[u8]) -> RecordFault {
     let mut faults = Vec::new();
     for codec in Compression::ALL {
@@ -179,7 +179,8 @@ fn framing() {
     for bit in 0..8 * bytes.len() {
         let (at, flipped) = (bit / 8, bytes[bit / 8] ^ (1 << (bit % 8)));
         if let Ok(batch) = change(at, &[flipped]) {
-            // Base offset and leader epoch are not covered by the CRC; a length that ends early changes what is.
+            // The CRC does not cover the base offset or leader epoch. A shorter length changes the range that it
+            // covers.
             assert_eq!(batch.verify_crc().is_err(), at >= 17 || (8..12).contains(&at), "bit {bit}");
         }
     }
@@ -237,7 +238,7 @@ fn bombs_stop_at_the_limit() {
         assert_eq!(error.kind(), BatchErrorKind::TooLarge);
         assert!(inflate.produced() <= MIB);
     }
-    // One record of 8 MiB: both ways of reading meet the limit inside of it.
+    // With a single 8 MiB record, both validation and iteration hit the limit mid-record.
     let value = vec![0; 8 * MIB as usize];
     for codec in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
         let batch = batch_of(codec, &[&value]);
@@ -261,7 +262,7 @@ fn control_keys() {
     }
 }
 
-/// Walks through whatever it gets. The count of records is bounded by the bytes, so this ends.
+/// Runs the batch operations on arbitrary bytes. Terminates because the input size bounds the record count.
 fn exercise(bytes: &Bytes) {
     let limits = Limits { max_decompressed_bytes: MIB };
     for batch in split(bytes).flatten() {

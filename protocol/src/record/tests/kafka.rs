@@ -1,5 +1,5 @@
-//! Segments that Kafka wrote (see testdata/records/README.md) read as what was sent, and our own batches are the same bytes
-//! where the encoding leaves no choice.
+//! Segments written by Kafka (see testdata/records/README.md) decode to the records that were sent. Our batches are
+//! byte-identical wherever the encoding is deterministic.
 
 use bytes::Bytes;
 
@@ -64,7 +64,8 @@ fn reads_every_codec_of_librdkafka() {
     check_captured(captured!("librdkafka-zstd"), Compression::Zstd, |_| "h".to_owned());
 }
 
-/// Snappy leaves the encoder free, but both sides use the same match finder on the same blocks: a framing mistake shows.
+/// Snappy output can vary between encoders, so this compares the framing: the header and each block's decompressed
+/// size.
 #[test]
 fn snappy_is_framed_as_snappy_java_does() {
     let java = batches(captured!("java-snappy")).remove(0);

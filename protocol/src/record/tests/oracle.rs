@@ -1,4 +1,4 @@
-//! The `kafka-protocol` crate reads what we write and writes what we read.
+//! Cross-checks batch encoding and decoding against the `kafka-protocol` crate.
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::indexmap::IndexMap;

@@ -1,4 +1,4 @@
-//! What is written is read again, through every codec and after every change that a leader or the log cleaner makes.
+//! Records round-trip through every codec and every modification that a leader or the log cleaner makes.
 
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -31,7 +31,7 @@ impl Sample {
         }
     }
 
-    /// For readers that keep headers in a map.
+    /// Returns the headers without duplicate keys, for decoders that store them in a map.
     pub(super) fn unique_headers(&self) -> Vec<RecordHeader> {
         let mut headers: Vec<RecordHeader> = Vec::new();
         for header in &self.headers {
@@ -133,7 +133,7 @@ proptest! {
     }
 
     #[test]
-    fn the_inflated_size_is_a_sharp_limit(samples in samples(), compression in codec()) {
+    fn decompression_limit_is_exact(samples in samples(), compression in codec()) {
         let batch = build(BatchOptions { compression, ..BatchOptions::default() }, &samples);
         let size = batch.validate_records(Validation::default()).unwrap().decompressed_bytes;
         let with_limit = |max_decompressed_bytes| {
@@ -236,7 +236,7 @@ proptest! {
         let mut input = Slice(&bytes);
         prop_assert_eq!((read_varint(&mut input), read_varlong(&mut input)), (Ok(short), Ok(long)));
         prop_assert_eq!(input.remaining(), 0);
-        // Whoever reads byte by byte reads the same.
+        // The byte-by-byte path must give the same values.
         let mut bytes = bytes.iter().map(|byte| Ok::<u8, RecordFault>(*byte));
         let slowly = [(); 2].map(|()| read_unsigned(|| bytes.next().unwrap(), 10).unwrap());
         prop_assert_eq!(slowly.map(|raw| (raw >> 1) as i64 ^ -((raw & 1) as i64)), [short.into(), long]);

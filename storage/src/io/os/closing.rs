@@ -1,8 +1,9 @@
-//! Closing files that have no name any more.
+//! Closes unlinked files in the background.
 //!
-//! With the last descriptor of a removed file goes what is in it. For a big one that takes long: seconds on a file system that tells the disk at once
-//! which blocks are free (ext4 with `discard` and without a journal), and whoever closes it waits. That can be anybody, since readers, the
-//! journal and a sync under way all hold files; so a thread of its own does it, started for the first of them.
+//! Closing the last descriptor of an unlinked file frees its blocks. For a large file that blocks the caller, for
+//! seconds if the file system discards synchronously (ext4 with `discard` and no journal). Any thread could be the last
+//! holder, since readers, the journal and in-flight syncs all hold files. A dedicated thread, started on first use,
+//! therefore does the closing.
 
 use std::{
     fs::File,
@@ -16,7 +17,7 @@ use std::{
 use parking_lot::Mutex;
 use rustix::fs::{Mode, OFlags};
 
-/// Closes files for others. Dropping it waits until they are closed. What waits for it is bounded by the descriptors that there are.
+/// Closes files on a background thread. Dropping it waits until all are closed. The descriptor limit bounds its queue.
 #[derive(Debug, Default)]
 pub(super) struct Closer {
     thread: Mutex<Option<Thread>>,
@@ -40,7 +41,7 @@ impl Closer {
     fn close(&self, file: File) {
         let mut thread = self.thread.lock();
         if thread.is_none() {
-            // Without one the file is closed here, which is merely slower.
+            // If the thread cannot start, the file is closed here, which is only slower.
             *thread = Thread::start().ok();
         }
         if let Some(thread) = &*thread {
@@ -58,10 +59,10 @@ impl Drop for Closer {
     }
 }
 
-/// An open file or directory. Whoever drops it does not wait for what goes with it.
+/// An open file or directory. Dropping it never waits for the blocks of an unlinked file to be freed.
 #[derive(Debug)]
 pub struct OpenFile {
-    /// There until it is dropped.
+    /// `Some` until dropped.
     file: Option<File>,
     closer: Arc<Closer>,
 }
@@ -71,7 +72,7 @@ impl OpenFile {
         Arc::new(OpenFile { file: Some(file), closer: closer.clone() })
     }
 
-    /// The same file by another descriptor, to be read, with flags of its own.
+    /// Reopens the file read-only, as a new descriptor with its own flags.
     pub(super) fn reopen(&self, flags: OFlags) -> io::Result<Arc<OpenFile>> {
         let path = format!("/proc/self/fd/{}", self.as_raw_fd());
         let file = rustix::fs::open(path, OFlags::RDONLY | OFlags::CLOEXEC | flags, Mode::empty())?;
@@ -83,7 +84,7 @@ impl Deref for OpenFile {
     type Target = File;
 
     fn deref(&self) -> &File {
-        self.file.as_ref().expect("it is taken when dropped")
+        self.file.as_ref().expect("the file is only taken on drop")
     }
 }
 
@@ -100,7 +101,7 @@ impl Drop for OpenFile {
 mod tests {
     use super::*;
 
-    /// Where the descriptors of this process lead.
+    /// Returns the paths that this process has open.
     fn open_files() -> Vec<String> {
         let links =
             std::fs::read_dir("/proc/self/fd").unwrap().filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok());
@@ -117,11 +118,14 @@ mod tests {
         let was = removed.to_string_lossy().into_owned();
         removed.close().unwrap();
         drop(first);
-        assert!(closer.thread.lock().is_none(), "no thread for a file that has a name");
+        assert!(closer.thread.lock().is_none(), "a linked file needs no thread");
         assert!(!open_files().iter().any(|link| *link == kept.to_string_lossy()));
         drop(second);
         assert!(closer.thread.lock().is_some());
         drop(closer);
-        assert!(!open_files().iter().any(|link| link.starts_with(&was)), "who drops the closer waits");
+        assert!(
+            !open_files().iter().any(|link| link.starts_with(&was)),
+            "dropping the closer waits for pending closes"
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! Past the page cache: `O_DIRECT` where the file system has it. Elsewhere writes are ordinary ones, and reads are refused.
+//! Direct I/O with `O_DIRECT`. On file systems without it, writes are buffered and direct reads are rejected.
 
 use std::{fs::File, io, os::fd::AsFd, os::unix::fs::OpenOptionsExt, path::Path, sync::Arc, time::Duration};
 
@@ -8,7 +8,7 @@ use rustix::{fs::OFlags, io::Errno};
 use super::{DirectRead, DirectWrite, Driver, MAX_CALL, OpenFile, OsDisk, SyncKind, options, retry, sync_file};
 use crate::io::{AlignedBuffer, DirectFile, DirectMode, IoFuture, OpenMode, syscall};
 
-/// A write that takes longer than this never ends.
+/// A write that takes longer than this is considered hung.
 const LONGEST_WRITE: Duration = Duration::from_secs(30);
 
 /// The flag for direct I/O. Other systems use buffered I/O.
@@ -17,7 +17,7 @@ const DIRECT: OFlags = OFlags::DIRECT;
 #[cfg(not(target_os = "linux"))]
 const DIRECT: OFlags = OFlags::empty();
 
-/// Counts the writes of a file that are under way.
+/// Counts the in-flight writes of a file.
 #[derive(Debug, Default)]
 struct Writes {
     count: Mutex<usize>,
@@ -29,14 +29,17 @@ impl Writes {
         let mut count = self.count.lock();
         while *count > 0 {
             if self.ended.wait_for(&mut count, LONGEST_WRITE).timed_out() {
-                return Err(io::Error::new(io::ErrorKind::TimedOut, "a write does not end"));
+                return Err(io::Error::new(
+                    io::ErrorKind::TimedOut,
+                    "timed out waiting for a direct write to complete",
+                ));
             }
         }
         Ok(())
     }
 }
 
-/// One of them, until this is dropped: it goes with the operation.
+/// Counts one write as in flight until dropped. The operation owns it.
 #[derive(Debug)]
 pub(in crate::io) struct UnderWay(Arc<Writes>);
 
@@ -99,8 +102,8 @@ impl<D: Driver> DirectFile for OsDirect<D> {
     }
 }
 
-/// Opens a file anew, by a descriptor for direct reads, if a part of it is worth that: no page of it waits to be written, since the kernel would do that first while
-/// appends to the file wait, and most of it is not in memory.
+/// Reopens a file for direct reads if the range is cold: most of it is uncached, and none of it is dirty. The kernel
+/// would write dirty pages back first, blocking appends to the file.
 pub(super) fn open_cold(file: &OpenFile, offset: u64, len: usize) -> io::Result<Arc<OpenFile>> {
     let stat = syscall::cachestat(file.as_fd(), offset, (len as u64).max(1));
     let pages = len / rustix::param::page_size();
@@ -108,7 +111,7 @@ pub(super) fn open_cold(file: &OpenFile, offset: u64, len: usize) -> io::Result<
     if is_cold { file.reopen(DIRECT) } else { Err(io::ErrorKind::Unsupported.into()) }
 }
 
-/// Reads what is left, blocking.
+/// Reads the remaining bytes. Blocks.
 pub(in crate::io) fn read_past_cache(file: &File, read: &mut DirectRead) -> io::Result<()> {
     loop {
         let (at, missing) = (read.offset + read.buffer.len() as u64, read.len - read.buffer.len());
@@ -119,7 +122,7 @@ pub(in crate::io) fn read_past_cache(file: &File, read: &mut DirectRead) -> io::
     }
 }
 
-/// Writes what is left and syncs it if it is to be durable, blocking.
+/// Writes the remaining bytes, and syncs them if the write must be durable. Blocks.
 pub(in crate::io) fn write_fully(file: &File, write: &mut DirectWrite) -> io::Result<()> {
     while write.done < write.buffer.len() {
         let end = write.buffer.len().min(write.done + MAX_CALL);

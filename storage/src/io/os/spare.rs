@@ -1,8 +1,9 @@
-//! Descriptors that are kept for the disk.
+//! File descriptors reserved for disk I/O.
 //!
-//! When a process has as many files open as it may, connections mostly, a segment could not be rolled and a directory not be synced. Neither is a
-//! failure of the disk. So some descriptors are kept in reserve: an opening that finds no other takes the place of one of them, and they are
-//! filled up again when others are free. They are opened first of all, so that they count also where the limit is lowered while the process runs.
+//! When the process reaches its open file limit, usually because of connections, it could neither roll a segment nor
+//! sync a directory, although the disk is healthy. It therefore holds some descriptors in reserve. An open that hits
+//! the limit closes one of them and retries, and the reserve is refilled when descriptors become free. The reserve is
+//! opened early, so its descriptor numbers stay usable even if the limit is lowered at run time.
 
 use std::{
     fs::{File, OpenOptions},
@@ -14,32 +15,32 @@ use parking_lot::Mutex;
 
 use crate::io::is_out_of_descriptors;
 
-/// As many are kept: what the logs of a node that is short of descriptors need for some rolls.
+/// Size of the reserve: enough for a few segment rolls while the node is out of descriptors.
 pub(super) const KEPT: usize = 32;
-/// What they stand for.
+/// The file that the reserved descriptors refer to.
 const NOTHING: &str = "/dev/null";
-/// Times that none was left between two lines about it.
+/// A warning is logged once per this many uses of the reserve.
 const QUIET: usize = 1_000;
 
-/// See the module.
+/// The descriptor reserve; see the module documentation.
 #[derive(Debug)]
 pub(super) struct Spare {
     kept: Mutex<Vec<File>>,
-    /// How many there are, to be looked at without the lock.
+    /// The number of reserved descriptors, readable without the lock.
     count: AtomicUsize,
-    /// Times that none but these was left.
+    /// The number of times the reserve was needed.
     used: AtomicUsize,
 }
 
 impl Spare {
-    /// As many as there are.
+    /// Creates the reserve and fills it as far as possible.
     pub(super) fn new() -> Spare {
         let spare = Spare { kept: Mutex::default(), count: AtomicUsize::new(0), used: AtomicUsize::new(0) };
         (0..KEPT).for_each(|_| spare.fill_up());
         spare
     }
 
-    /// Runs a call that needs a descriptor, with one that is kept where there is no other.
+    /// Runs a call that needs a descriptor, drawing on the reserve if no other is free.
     pub(super) fn open<T>(&self, call: impl Fn() -> io::Result<T>) -> io::Result<T> {
         match call() {
             Err(error) if is_out_of_descriptors(&error) => self.open_in_place(call, error),
@@ -55,13 +56,14 @@ impl Spare {
         let times = self.used.fetch_add(1, Ordering::Relaxed);
         if times.is_multiple_of(QUIET) {
             let (left, times) = (kept.len(), times + 1);
-            tracing::warn!(%error, left, times, "this process has as many files open as it may: raise the limit on open files");
+            tracing::warn!(%error, left, times, "too many open files; using reserved file descriptors for disk I/O. Raise the limit on open files \
+             (ulimit -n)");
         }
         while let Some(one) = kept.pop() {
             self.count.store(kept.len(), Ordering::Relaxed);
             drop(one);
             match call() {
-                // Somebody else was faster, or the limit is lower than what this one was.
+                // Another thread took the freed descriptor, or its number is above the current limit.
                 Err(again) if is_out_of_descriptors(&again) => error = again,
                 opened => return opened,
             }
@@ -69,7 +71,7 @@ impl Spare {
         Err(error)
     }
 
-    /// Keeps one more, if some are missing and one is free.
+    /// Adds one descriptor if the reserve is not full and one is free.
     fn fill_up(&self) {
         if self.count.load(Ordering::Relaxed) >= KEPT {
             return;

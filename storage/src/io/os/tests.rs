@@ -1,4 +1,4 @@
-//! Both drivers below the disk: what the page cache usually hides from the suite of [`crate::io::conformance`].
+//! Tests both drivers directly, covering paths that the page cache usually hides from [`crate::io::conformance`].
 
 use std::{
     future::Future,
@@ -18,7 +18,7 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(future)
 }
 
-/// Polls an operation once; whether it goes on.
+/// Polls an operation once and returns whether it is still pending.
 fn start<T>(future: &mut IoFuture<T>) -> bool {
     Pin::new(future).poll(&mut Context::from_waker(Waker::noop())).is_pending()
 }
@@ -51,12 +51,12 @@ fn suite<D: Driver>(disk: OsDisk<D>) {
 
     assert_eq!(read(0, 300_000, &[]).unwrap(), content);
     assert_eq!(read(1_000, 5_000, &content[1_000..1_777]).unwrap(), content[1_000..6_000]);
-    assert_eq!(read(299_000, 5_000, &[]).unwrap(), content[299_000..], "cut at the end of the file");
+    assert_eq!(read(299_000, 5_000, &[]).unwrap(), content[299_000..], "short read at the end of the file");
     assert_eq!(read(400_000, 10, &[]).unwrap(), &b""[..]);
     block_on(driver.sync(file.clone(), SyncKind::Data)).unwrap();
     block_on(driver.sync(file.clone(), SyncKind::All)).unwrap();
 
-    // Errors of the kernel arrive as such.
+    // Kernel errors are passed through unchanged.
     let pipe = opened(File::from(std::os::fd::OwnedFd::from(std::io::pipe().unwrap().1)));
     let error = block_on(driver.sync(pipe, SyncKind::Data)).unwrap_err();
     assert_eq!(error.raw_os_error(), Some(Errno::INVAL.raw_os_error()));
@@ -64,7 +64,7 @@ fn suite<D: Driver>(disk: OsDisk<D>) {
     let error = block_on(driver.read(dir, partial(0, 10, &[]))).unwrap_err();
     assert_eq!(error.raw_os_error(), Some(Errno::ISDIR.raw_os_error()));
 
-    // More at once than there are slots; then as many whose callers go away at once.
+    // Issue more operations than there are slots, then as many again that are cancelled immediately.
     let many = (0..MAX_WAITING as u64 + 100).map(|at| driver.read(file.clone(), partial(at * 100, 100, &[])));
     for (at, part) in block_on(futures_util::future::join_all(many)).into_iter().enumerate() {
         assert_eq!(part.unwrap(), content[at * 100..][..100]);
@@ -75,7 +75,7 @@ fn suite<D: Driver>(disk: OsDisk<D>) {
     }
     assert_eq!(read(7, 9, &[]).unwrap(), content[7..16]);
 
-    // Dropping the disk waits for what is under way: afterwards nobody holds the file any more but this test.
+    // Dropping the disk waits for in-flight operations. Afterwards only this test holds the file.
     let mut late = driver.sync(file.clone(), SyncKind::Data);
     let under_way: Vec<_> = (0..50)
         .filter_map(|_| {
@@ -86,7 +86,7 @@ fn suite<D: Driver>(disk: OsDisk<D>) {
     let driver: Weak<D> = Arc::downgrade(driver);
     drop(disk);
     assert!(driver.upgrade().is_none());
-    // What nobody waits for any more may still have most slots: who waits for one finds the disk closed.
+    // Cancelled operations may still occupy most slots. An operation that was waiting for a slot finds the disk closed.
     let (ended, refused): (Vec<_>, Vec<_>) = under_way.into_iter().map(block_on).partition(Result::is_ok);
     assert!(refused.is_empty() || !ended.is_empty());
     assert!(refused.into_iter().filter_map(Result::err).all(|error| error.kind() == io::ErrorKind::NotConnected));
@@ -104,10 +104,10 @@ fn threads_carry_operations_and_end_with_the_disk() {
 fn a_ring_carries_operations_and_ends_with_the_disk() {
     match UringDisk::open() {
         Ok(disk) => suite(disk),
-        // The one environment where this cannot run is the one that falls back; that path is tested in any case.
+        // Without io_uring the broker falls back to threads, which are always tested.
         Err(error) => assert!(
             [Errno::PERM, Errno::NOSYS].iter().any(|errno| error.raw_os_error() == Some(errno.raw_os_error())),
-            "unexpected refusal: {error}"
+            "unexpected io_uring setup error: {error}"
         ),
     }
 }
@@ -118,7 +118,7 @@ fn writes_of_many_slices_survive_being_written_in_parts() {
     let dir = tempfile::tempdir().unwrap();
     let file = disk.open(&dir.path().join("f"), OpenMode::Create).unwrap();
     let content = pattern(9_000);
-    // More slices than one call takes, empty ones among them.
+    // Use more slices than one call accepts, including empty ones.
     let slices: Vec<IoSlice<'_>> = content.chunks(3).flat_map(|part| [IoSlice::new(part), IoSlice::new(&[])]).collect();
     file.write_at(&slices, 11).unwrap();
     let mut read = vec![0; 9_011];

@@ -1,4 +1,4 @@
-//! What a power cut leaves of a simulated disk.
+//! Computes the state of a simulated disk after a power loss.
 
 use std::{path::Path, sync::Arc};
 
@@ -10,21 +10,21 @@ use super::{
     sparse::SparseBytes,
 };
 
-/// What a disk writes whole or not at all, in bytes.
+/// The disk's atomic write unit, in bytes.
 pub const SECTOR: u64 = 512;
 
-/// How one power cut treats what was not synced. Drawn per crash, so that seeds cover the pure cases too.
+/// How a power loss treats unsynced changes. Drawn per crash, so that seeds also cover the extreme cases.
 #[derive(Clone, Copy, Debug)]
 enum Mood {
     /// Nothing unsynced survives.
     LoseAll,
-    /// All of it does, as if the kernel had just written everything back.
+    /// Everything survives, as if the kernel had just written it all back.
     KeepAll,
-    /// Each change for itself: kept, lost or torn.
+    /// Each change is independently kept, lost or torn.
     Mixed { keep: f64, tear: f64 },
 }
 
-/// The tree as found at the next start.
+/// Returns the directory tree as the next startup finds it.
 pub(super) fn image(root: &DirNode, rng: &mut impl Rng) -> DirNode {
     let mood = match rng.random_range(0..8u8) {
         0 => Mood::LoseAll,
@@ -50,7 +50,8 @@ fn image_of_dir(dir: &DirNode, path: &Path, mood: Mood, rng: &mut impl Rng) -> D
     DirNode::settled(names)
 }
 
-/// Half of the mixed crashes keep a prefix of the changes of names, as a journal does, the others any subset, which POSIX allows.
+/// Returns the surviving directory entries. Half of the mixed crashes keep a prefix of the changes, like a journaling
+/// file system. The others keep an arbitrary subset, which POSIX allows.
 fn surviving_names(dir: &DirNode, mood: Mood, rng: &mut impl Rng) -> Names {
     let mut names = dir.durable.clone();
     let pending: Vec<&NameChange> = dir.pending().iter().collect();
@@ -84,7 +85,7 @@ fn surviving_content(file: &FileNode, mood: Mood, rng: &mut impl Rng) -> SparseB
                     _ => {}
                 }
             }
-            // The length is metadata and may arrive before the data: the tail then reads as zeros.
+            // The length is metadata and may persist before the data. The tail then reads as zeros.
             if content.len() < file.live.len() && rng.random_ratio(1, 4) {
                 content.set_len(file.live.len());
             }

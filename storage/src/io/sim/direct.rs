@@ -1,5 +1,5 @@
-//! Direct writes of the simulated disk: lost, torn or kept by a crash until they have ended, or, if they are not to be durable, until
-//! the file is synced.
+//! Direct writes on the simulated disk. A crash may lose, tear or keep a write until it completes or, for a non-durable
+//! write, until the file is synced.
 
 use std::{fmt, io, sync::Arc};
 
@@ -16,7 +16,7 @@ use crate::io::{AlignedBuffer, DirectFile, DirectMode, IoFuture, direct::ALIGNME
 pub(super) struct SimDirect {
     pub(super) disk: SimDisk,
     pub(super) node: Arc<Mutex<FileNode>>,
-    /// Counts it among those who have the file open.
+    /// Counts this handle among the file's open handles.
     pub(super) _held: Arc<()>,
 }
 
@@ -31,7 +31,8 @@ impl SimDirect {
         SimDirect { disk: self.disk.clone(), node: self.node.clone(), _held: self._held.clone() }
     }
 
-    /// The bytes are on their way: readers may see them, a crash may keep any of their sectors. The number of the change.
+    /// Starts a write and returns its change number. From now on readers may see the data, and a crash may keep any of
+    /// its sectors.
     fn begin(&self, buffer: &AlignedBuffer, offset: u64) -> io::Result<u64> {
         let aligned = offset.is_multiple_of(ALIGNMENT as u64) && buffer.len().is_multiple_of(ALIGNMENT);
         if !aligned {
@@ -92,7 +93,7 @@ impl DirectFile for SimDirect {
     }
 
     fn wait_until_idle(&self) -> io::Result<()> {
-        // What was begun is in the file.
+        // A simulated write is applied to the file as soon as it starts.
         Ok(())
     }
 

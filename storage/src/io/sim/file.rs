@@ -1,4 +1,4 @@
-//! Handles on files and directories of the simulated disk, and their operations under way.
+//! File and directory handles of the simulated disk, and their operations.
 
 use std::{
     fmt,
@@ -23,7 +23,7 @@ pub(super) struct SimFile {
     pub(super) disk: SimDisk,
     pub(super) node: Arc<Mutex<FileNode>>,
     pub(super) writable: bool,
-    /// Counts it among those who have the file open.
+    /// Counts this handle among the file's open handles.
     pub(super) _held: Arc<()>,
 }
 
@@ -35,7 +35,7 @@ impl fmt::Debug for SimFile {
 
 impl SimFile {
     fn writable(&self) -> io::Result<()> {
-        // What the kernel answers for a descriptor that was opened for reading.
+        // The kernel returns `EBADF` for a read-only descriptor.
         if self.writable { Ok(()) } else { Err(io::Error::from_raw_os_error(rustix::io::Errno::BADF.raw_os_error())) }
     }
 
@@ -51,7 +51,7 @@ impl SimFile {
         Ok(read)
     }
 
-    /// Ends a sync that covers the first `upto` changes.
+    /// Completes a sync that covers the first `upto` changes.
     fn finish_sync(&self, upto: u64) -> io::Result<()> {
         let mut state = self.disk.state()?;
         let mut node = self.node.lock();
@@ -218,7 +218,7 @@ impl fmt::Debug for SimDir {
     }
 }
 
-/// What the kernel answers for a read of a directory.
+/// Returns `EISDIR`, as the kernel does for a read of a directory.
 fn is_dir<T>() -> io::Result<T> {
     Err(io::Error::from_raw_os_error(rustix::io::Errno::ISDIR.raw_os_error()))
 }

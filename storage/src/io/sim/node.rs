@@ -1,4 +1,5 @@
-//! Files and directories of the simulated disk: what a reader sees now, and what would be there after a power cut.
+//! Files and directories of the simulated disk. Each has a live state that readers see and a durable state that
+//! survives a power loss.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -10,7 +11,7 @@ use parking_lot::Mutex;
 
 use super::sparse::{CHUNK, SparseBytes};
 
-/// Unsynced bytes a file may have before its oldest ones are written back, as a kernel does on its own.
+/// Unsynced bytes per file above which the oldest are persisted, like the kernel's background writeback.
 const WRITE_BACK_BYTES: u64 = 64 << 20;
 
 /// A change of a file that no sync has covered yet.
@@ -25,7 +26,7 @@ impl Change {
         Change::Write { offset: 0, data: Vec::new() }
     }
 
-    /// Whatever becomes of it, it says of its bytes what a later write says.
+    /// Copies the overlapping bytes of a later write into this one, so that applying this one cannot undo it.
     fn overtaken_by(&mut self, later: &Change) {
         let (Change::Write { offset: a, data: x }, Change::Write { offset: b, data: y }) = (self, later) else {
             return;
@@ -37,7 +38,7 @@ impl Change {
         }
     }
 
-    /// Nothing of it lies behind a length any more.
+    /// Drops the part of a write that lies past file length `len`.
     fn cut(&mut self, len: u64) {
         if let Change::Write { offset, data } = self {
             data.truncate(usize::try_from(len.saturating_sub(*offset)).unwrap_or(usize::MAX));
@@ -59,10 +60,10 @@ impl Change {
     }
 }
 
-/// A file without its name.
+/// The inode of a file.
 #[derive(Debug, Default)]
 pub(super) struct FileNode {
-    /// The name it last had, for choosing faults.
+    /// The file's most recent path, used to match faults.
     pub(super) path: PathBuf,
     pub(super) live: SparseBytes,
     pub(super) durable: SparseBytes,
@@ -71,11 +72,11 @@ pub(super) struct FileNode {
     /// Changes ever made; `changes - pending.len()` of them are no longer pending.
     changes: u64,
     reserved: u64,
-    /// A hasty disk has said of so many changes that they are durable.
+    /// The number of changes that a disk in early-ack mode has reported as durable.
     pub(super) promised: u64,
-    /// Whether its room counts: it has a name.
+    /// Whether the file has a directory entry. Only then does it count towards used space.
     pub(super) linked: bool,
-    /// Each open handle has another.
+    /// Each open handle holds a clone.
     pub(super) held: Arc<()>,
 }
 
@@ -84,7 +85,7 @@ impl FileNode {
         FileNode { path, linked: true, ..FileNode::default() }
     }
 
-    /// A file as found after a restart of the machine: all that is there is durable.
+    /// Creates a file whose entire content is durable, as after a reboot.
     pub(super) fn settled(path: PathBuf, content: SparseBytes) -> FileNode {
         FileNode { path, live: content.clone(), durable: content, linked: true, ..FileNode::default() }
     }
@@ -97,7 +98,7 @@ impl FileNode {
         self.reserved = self.reserved.max(len);
     }
 
-    /// Room inside what was reserved counts as allocated already.
+    /// Returns the preallocated bytes not yet written. They already count as allocated.
     pub(super) fn unused_reservation(&self) -> u64 {
         self.allocated().saturating_sub(self.live.allocated())
     }
@@ -119,18 +120,18 @@ impl FileNode {
         self.pending.iter()
     }
 
-    /// Names the changes made so far, for [`FileNode::settle`].
+    /// Returns the number of changes so far, for [`FileNode::settle`].
     pub(super) fn changes(&self) -> u64 {
         self.changes
     }
 
-    /// A sync of the first `upto` changes ended: they are durable, or, when it failed, silently gone.
+    /// Completes a sync of the first `upto` changes. They become durable or, if the sync failed, are silently dropped.
     pub(super) fn settle(&mut self, upto: u64, kept: bool) {
         while self.changes - (self.pending.len() as u64) < upto && self.settle_one(kept) {}
     }
 
-    /// A direct write, the change of that number (counted from 1), ended: it is durable, or, when it failed, silently gone. So is the
-    /// length that the file had before. Other bytes are as uncertain as they were.
+    /// Completes the direct write with change number `number` (starting at 1). It becomes durable or, if it failed, is
+    /// silently dropped. Earlier length changes become durable too. Other data stays unsynced.
     pub(super) fn settle_alone(&mut self, number: u64, kept: bool) {
         let settled = self.changes - self.pending.len() as u64;
         let index = number.checked_sub(settled + 1).and_then(|index| usize::try_from(index).ok());
@@ -143,7 +144,7 @@ impl FileNode {
                 self.pending[at] = Change::nothing();
             }
         }
-        // One that nobody waited for has landed, or is overtaken.
+        // An earlier, abandoned write to the same range has either completed or is superseded.
         self.pending.iter_mut().take(index.unwrap_or(0)).for_each(|earlier| earlier.overtaken_by(&change));
         if kept {
             change.apply(&mut self.durable);
@@ -178,10 +179,10 @@ impl Node {
     }
 }
 
-/// The names in one directory at one moment.
+/// The entries of a directory at one point in time.
 pub(super) type Names = BTreeMap<String, Node>;
 
-/// A change of names that no sync of the directory has covered yet.
+/// A change to a directory's entries that no sync has covered yet.
 #[derive(Clone, Debug)]
 pub(super) enum NameChange {
     Link { name: String, node: Node },
@@ -202,7 +203,8 @@ impl NameChange {
                 if names.get(from).is_some_and(|found| found.same(node)) {
                     names.remove(from);
                 }
-                // Where only some changes survive a crash the node may sit under a third name; it has one name only.
+                // If only some changes survive a crash, the node may be under a third name. It must end up with exactly
+                // one.
                 names.retain(|_, other| !other.same(node));
                 names.insert(to.clone(), node.clone());
             }
@@ -220,7 +222,7 @@ pub(super) struct DirNode {
 }
 
 impl DirNode {
-    /// A directory as found after a restart of the machine.
+    /// Creates a directory whose entries are all durable, as after a reboot.
     pub(super) fn settled(names: Names) -> DirNode {
         DirNode { live: names.clone(), durable: names, ..DirNode::default() }
     }
@@ -235,12 +237,12 @@ impl DirNode {
         &self.pending
     }
 
-    /// Names the changes made so far, for [`DirNode::settle`].
+    /// Returns the number of changes so far, for [`DirNode::settle`].
     pub(super) fn changes(&self) -> u64 {
         self.changes
     }
 
-    /// A sync of the first `upto` changes ended: they are durable, or, when it failed, silently gone.
+    /// Completes a sync of the first `upto` changes. They become durable or, if the sync failed, are silently dropped.
     pub(super) fn settle(&mut self, upto: u64, kept: bool) {
         while self.changes - (self.pending.len() as u64) < upto {
             let Some(change) = self.pending.pop_front() else { return };

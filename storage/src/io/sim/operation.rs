@@ -10,10 +10,10 @@ use std::{
 
 use super::SimDisk;
 
-/// An operation that looks at the state when it is first polled and takes effect some polls later.
+/// An operation that captures state on its first poll and takes effect some polls later.
 pub(super) struct SimOp<S, E, T> {
     disk: SimDisk,
-    /// The file that is written, which may be slow.
+    /// The path of the file being written, used to match stalls.
     path: Option<PathBuf>,
     stage: Stage<S, E, T>,
 }
@@ -29,7 +29,7 @@ impl<S, E, T> SimOp<S, E, T> {
         SimOp { disk, path: None, stage: Stage::New { start, end } }
     }
 
-    /// A sync, or a direct write.
+    /// Creates a sync or a direct write. Only these can be stalled.
     pub(super) fn write(disk: SimDisk, path: PathBuf, start: S, end: E) -> SimOp<S, E, T> {
         SimOp { disk, path: Some(path), stage: Stage::New { start, end } }
     }
@@ -56,7 +56,7 @@ where
         }
         match std::mem::replace(&mut this.stage, Stage::Done) {
             Stage::Started { number, polls: 0, begun, end } => {
-                // On a disk that is off by now the end says so.
+                // If the disk has lost power meanwhile, the completion reports the error.
                 let may_end = |path: &PathBuf| {
                     this.disk.state().map_or(true, |mut state| state.may_end(number, path, cx.waker()))
                 };

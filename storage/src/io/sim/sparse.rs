@@ -1,8 +1,8 @@
-//! File content in memory: only the pieces that were written take room, and copies share them until one changes.
+//! Sparse in-memory file content. Only written chunks use memory, and clones share them copy-on-write.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-/// Bytes per piece: eight sectors.
+/// Bytes per chunk: eight sectors.
 pub(super) const CHUNK: u64 = 4096;
 
 type Chunk = Arc<[u8; CHUNK as usize]>;
@@ -19,12 +19,12 @@ impl SparseBytes {
         self.len
     }
 
-    /// Bytes that take room on the simulated file system.
+    /// Returns the bytes allocated on the simulated file system.
     pub(super) fn allocated(&self) -> u64 {
         self.chunks.len() as u64 * CHUNK
     }
 
-    /// How many of the bytes of a write at `offset` fit when `room` more bytes may be allocated.
+    /// Returns how many bytes of a write at `offset` fit if only `free_bytes` more can be allocated.
     pub(super) fn affordable(&self, offset: u64, len: u64, room: u64) -> u64 {
         let mut left = room / CHUNK;
         let mut at = offset;
@@ -80,7 +80,7 @@ impl SparseBytes {
     }
 }
 
-/// The part of a range that lies in the chunk of its first byte: index of the chunk, place in it, count of bytes.
+/// Returns the chunk index, offset within the chunk and length of the part of a range that lies in its first chunk.
 fn piece(at: u64, rest: usize) -> (u64, usize, usize) {
     let within = (at % CHUNK) as usize;
     (at / CHUNK, within, rest.min(CHUNK as usize - within))

@@ -10,7 +10,7 @@ use std::{
 use super::*;
 use crate::io::IoFuture;
 
-/// Polls a future to its end: on this disk nothing waits for anything outside.
+/// Polls a future to completion. Operations on this disk never wait for external events.
 fn drive<T>(future: impl Future<Output = T>) -> T {
     let mut future = pin!(future);
     loop {
@@ -32,7 +32,7 @@ fn content(disk: &SimDisk, path: &str) -> Option<Vec<u8>> {
     Some(buffer)
 }
 
-/// A disk with a directory `/d` whose name is durable.
+/// Creates a disk with a durable directory `/d`.
 fn disk_with_dir(seed: u64) -> SimDisk {
     let disk = SimDisk::new(seed);
     disk.create_dir_all(Path::new("/d")).unwrap();
@@ -51,7 +51,7 @@ fn synced_bytes_survive_and_every_fate_of_unsynced_ones_occurs() {
         file.sync_now().unwrap();
         write(&*file, 700, &[2; 1_500]);
         write(&*file, 2_200, &[3; 300]);
-        let after = content(&disk.crash(), "/d/log").expect("its name was synced");
+        let after = content(&disk.crash(), "/d/log").expect("the directory entry was synced");
         assert_eq!(after[..700], [1; 700], "seed {seed}");
         let whole =
             |from: usize, to: usize, byte: u8| after.get(from..to).is_some_and(|part| part.iter().all(|b| *b == byte));
@@ -79,7 +79,7 @@ fn a_torn_sector_never_reaches_into_synced_bytes_that_share_it() {
             file.sync_now().unwrap();
         }
         write(&*file, 2_000, &[99; 5_000]);
-        let after = content(&disk.crash(), "/d/log").expect("its name was synced");
+        let after = content(&disk.crash(), "/d/log").expect("the directory entry was synced");
         for step in 0..20 {
             assert!(after[step * 100..][..100].iter().all(|byte| *byte == step as u8 + 1), "seed {seed} step {step}");
         }
@@ -123,7 +123,7 @@ fn replacing_a_file_leaves_the_old_or_the_new_content_after_any_crash() {
         images.push(disk.crash_image());
         disk.sync_dir(Path::new("/d")).unwrap();
         for image in images {
-            let after = content(&image, "/d/checkpoint").expect("one of the two");
+            let after = content(&image, "/d/checkpoint").expect("the old or the new file exists");
             assert!(after == b"old" || after == b"new!", "seed {seed}: {after:?}");
             seen.insert(after);
         }
@@ -162,7 +162,7 @@ fn a_sync_covers_what_was_written_before_its_first_poll() {
         if began.is_pending() {
             drive(sync).unwrap();
         }
-        let after = content(&disk.crash(), "/d/log").expect("its name was synced");
+        let after = content(&disk.crash(), "/d/log").expect("the directory entry was synced");
         assert_eq!(&after[..5], b"first", "seed {seed}");
     }
 }
@@ -255,8 +255,8 @@ fn a_slow_disk_ends_nothing_until_it_goes_on() {
     let (mut first, mut second) = (file.sync(), file.sync());
     assert!(waits(&mut first));
     disk.stall("log");
-    assert!(waits(&mut second), "it began after the disk was told to be slow once more");
-    assert!(!waits(&mut first), "it began before");
+    assert!(waits(&mut second), "it started after the second stall");
+    assert!(!waits(&mut first), "it started before the second stall");
     disk.go_on();
     assert!(!waits(&mut second));
 }

@@ -1,4 +1,4 @@
-//! Memory that disks like: whole pages, huge ones where there is enough of it.
+//! Page-aligned memory for direct I/O. Large allocations use huge pages.
 
 use std::{
     io,
@@ -8,20 +8,20 @@ use std::{
     sync::Arc,
 };
 
-/// Size of a huge page where pages have 4 KiB. Where they are larger the advice comes to nothing, and less is needed.
+/// The huge page size on systems with 4 KiB pages. With larger base pages the advice has no effect, and matters less.
 const HUGE: usize = 2 << 20;
 
-/// From so many bytes on huge pages are asked for.
+/// Allocations of at least this size request huge pages.
 const HUGE_FROM: usize = 512 << 10;
 
-/// A mapping of this process's own; goes with its last part.
+/// A private anonymous mapping, unmapped when its last part is dropped.
 struct Mapping {
     start: NonNull<libc::c_void>,
     len: usize,
 }
 
-/// Zeroed memory that begins at a page, apart from the heap. A device is told of what lies together in memory at once, and of 4 KiB at a time where
-/// pages lie apart: with huge ones the same direct writes were up to twice as fast.
+/// Zeroed, page-aligned memory outside the heap. A device transfers physically contiguous memory in one piece, but
+/// scattered pages 4 KiB at a time, so huge pages make direct writes up to twice as fast.
 pub(in crate::io) struct Pages {
     start: NonNull<u8>,
     len: usize,
@@ -29,29 +29,29 @@ pub(in crate::io) struct Pages {
 }
 
 // SAFETY: a mapping belongs to the process, not to a thread, and nothing is read or written through this value.
-#[expect(unsafe_code, reason = "pointers are not sent by themselves")]
+#[expect(unsafe_code, reason = "raw pointers are not Send")]
 unsafe impl Send for Mapping {}
-// SAFETY: as above; it is unmapped by its last owner alone.
-#[expect(unsafe_code, reason = "pointers are not shared by themselves")]
+// SAFETY: as above; only the last owner unmaps it.
+#[expect(unsafe_code, reason = "raw pointers are not Sync")]
 unsafe impl Sync for Mapping {}
-// SAFETY: no two values have the same bytes, so it owns them as a vector does.
-#[expect(unsafe_code, reason = "pointers are not sent by themselves")]
+// SAFETY: no two values overlap, so each owns its bytes like a `Vec`.
+#[expect(unsafe_code, reason = "raw pointers are not Send")]
 unsafe impl Send for Pages {}
-// SAFETY: shared, the bytes can only be read.
-#[expect(unsafe_code, reason = "pointers are not shared by themselves")]
+// SAFETY: a shared reference only allows reading the bytes.
+#[expect(unsafe_code, reason = "raw pointers are not Sync")]
 unsafe impl Sync for Pages {}
 
 impl Pages {
-    /// At least so many bytes.
-    #[expect(unsafe_code, reason = "memory is mapped by raw addresses")]
+    /// Allocates at least `bytes` bytes.
+    #[expect(unsafe_code, reason = "mmap works with raw pointers")]
     pub(in crate::io) fn new(bytes: usize) -> io::Result<Pages> {
         let huge = bytes >= HUGE_FROM;
         let unit = if huge { HUGE } else { rustix::param::page_size() };
         let len = bytes.max(1).checked_next_multiple_of(unit).ok_or(io::ErrorKind::OutOfMemory)?;
-        // Room to begin at a multiple of the unit.
+        // Over-allocate so that the start can be aligned to a huge page.
         let mapped = if huge { len.saturating_add(HUGE) } else { len };
         let (access, kind) = (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS);
-        // SAFETY: a new mapping at a place of the kernel's choice touches no memory that is in use.
+        // SAFETY: a new mapping at an address that the kernel chooses does not affect memory in use.
         let start = unsafe { libc::mmap(ptr::null_mut(), mapped, access, kind, -1, 0) };
         if start == libc::MAP_FAILED {
             return Err(io::Error::last_os_error());
@@ -59,22 +59,23 @@ impl Pages {
         let start = NonNull::new(start).ok_or(io::ErrorKind::OutOfMemory)?;
         let mapping = Arc::new(Mapping { start, len: mapped });
         let skipped = if huge { start.cast::<u8>().align_offset(HUGE) } else { 0 };
-        // SAFETY: less than `HUGE` bytes are skipped, by which the mapping is longer than `len`.
+        // SAFETY: less than one huge page is skipped, and the mapping is one huge page longer than `len`.
         let start = unsafe { start.cast::<u8>().add(skipped) };
         #[cfg(target_os = "linux")]
         if huge {
-            // SAFETY: the range lies in the mapping. The advice does not change what is in it, and may come to nothing.
+            // SAFETY: the range is within the mapping. The advice does not change its content, and the kernel may
+            // ignore it.
             let _taken = unsafe { libc::madvise(start.as_ptr().cast(), len, libc::MADV_HUGEPAGE) };
         }
         Ok(Pages { start, len, mapping })
     }
 
-    /// The first bytes, up to `at`, which is at most the length; the others stay.
-    #[expect(unsafe_code, reason = "an address within the mapping")]
+    /// Splits off and returns the first `at` bytes. `at` must not exceed the length.
+    #[expect(unsafe_code, reason = "pointer arithmetic within the mapping")]
     pub(in crate::io) fn split_to(&mut self, at: usize) -> Pages {
-        assert!(at <= self.len, "split behind the end");
+        assert!(at <= self.len, "split position is past the end");
         let first = Pages { start: self.start, len: at, mapping: self.mapping.clone() };
-        // SAFETY: at most the end of what was this value's.
+        // SAFETY: `at <= self.len`, so the pointer stays within this value's range or at its end.
         self.start = unsafe { self.start.add(at) };
         self.len -= at;
         first
@@ -84,15 +85,15 @@ impl Pages {
 impl Deref for Pages {
     type Target = [u8];
 
-    #[expect(unsafe_code, reason = "memory of the kernel's")]
+    #[expect(unsafe_code, reason = "builds a slice over mapped memory")]
     fn deref(&self) -> &[u8] {
-        // SAFETY: these bytes of the mapping are this value's alone, and initialised: the kernel fills them with zeros.
+        // SAFETY: this value exclusively owns these bytes of the mapping, and the kernel initialised them to zero.
         unsafe { slice::from_raw_parts(self.start.as_ptr(), self.len) }
     }
 }
 
 impl DerefMut for Pages {
-    #[expect(unsafe_code, reason = "memory of the kernel's")]
+    #[expect(unsafe_code, reason = "builds a slice over mapped memory")]
     fn deref_mut(&mut self) -> &mut [u8] {
         // SAFETY: as above, and this value is borrowed exclusively.
         unsafe { slice::from_raw_parts_mut(self.start.as_ptr(), self.len) }
@@ -100,9 +101,9 @@ impl DerefMut for Pages {
 }
 
 impl Drop for Mapping {
-    #[expect(unsafe_code, reason = "memory is unmapped by raw addresses")]
+    #[expect(unsafe_code, reason = "munmap takes a raw pointer")]
     fn drop(&mut self) {
-        // SAFETY: no part of it is left, since each of them owns a share of this value.
+        // SAFETY: no `Pages` refers to the mapping any more, because each holds an `Arc` of this value.
         let _unmapped = unsafe { libc::munmap(self.start.as_ptr(), self.len) };
     }
 }

@@ -1,8 +1,8 @@
-//! Unsafe code: handing descriptors and buffers to the kernel. The only other is `io/syscall.rs`.
+//! The unsafe code that passes descriptors and buffers to the kernel. The only other unsafe code is in `io/syscall.rs`.
 //!
-//! The argument is the same for every operation: what the kernel was given (descriptor, buffer) belongs to an entry of the
-//! ring's map of operations from before the entry is submitted until its completion was read from the queue; the map is
-//! private to this module and nothing touches an entry in between. A `Vec`'s bytes stay where they are when it moves.
+//! The safety argument is the same for every operation. An entry in the ring's `in_flight` map owns the descriptor and
+//! buffer from before submission until the completion has been read. The map is private to this module, and nothing
+//! touches the entry in between. Moving a `Vec` does not move its bytes.
 
 use std::{
     collections::HashMap,
@@ -23,21 +23,22 @@ use crate::io::{
     os::{DirectRead, DirectWrite, OpenFile, PartialRead, SyncKind},
 };
 
-/// Marks the poll of the eventfd among the completions; operations count up from zero.
+/// The user data of the eventfd poll. Operation IDs count up from zero.
 const WAKE: u64 = u64::MAX;
 
-/// Threads that the kernel may have for operations that wait in it: syncs, and writes that meet a lock. Its own bound, four for each
-/// core, is less than the syncs behind a journal, and the journal's next write would wait in their queue.
+/// Maximum number of kernel workers for blocking operations: syncs, and writes that wait for a lock. The default of
+/// four per core is lower than the number of background syncs that free the journal, so the next journal write would
+/// queue behind them.
 const WORKERS: u32 = 64;
 
-/// `RWF_DSYNC`: a write is durable when it has ended.
+/// `RWF_DSYNC`: the write is durable on completion.
 const DSYNC: i32 = ReadWriteFlags::DSYNC.bits() as i32;
 
-/// What the kernel is asked to do, with all it needs until it has done it.
+/// An operation for the kernel. It owns everything that the kernel needs until completion.
 pub(super) enum Operation {
     /// Fill the rest of the buffer.
     Read { file: Arc<OpenFile>, read: PartialRead },
-    /// Fill the buffer past the page cache.
+    /// Fill the buffer with direct I/O.
     ReadPastCache { file: Arc<OpenFile>, read: DirectRead },
     /// Write the rest of the buffer.
     Write { file: Arc<OpenFile>, write: DirectWrite },
@@ -45,7 +46,7 @@ pub(super) enum Operation {
     Sync { file: Arc<OpenFile>, kind: SyncKind },
 }
 
-/// A ring and what is under way in it; used by the thread that made it.
+/// An io_uring and its in-flight operations. Only the thread that created it may use it.
 pub(super) struct Ring {
     ring: IoUring,
     wake: Arc<OwnedFd>,
@@ -62,7 +63,7 @@ impl Ring {
             Err(error) if error.raw_os_error() == Some(Errno::INVAL.raw_os_error()) => IoUring::new(entries)?,
             ring => ring?,
         };
-        // Kernels before 5.15 keep their bound.
+        // Kernels before 5.15 keep their default limit.
         let _ = ring.submitter().register_iowq_max_workers(&mut [WORKERS, 0]);
         let mut probe = Probe::new();
         ring.submitter().register_probe(&mut probe)?;
@@ -75,14 +76,14 @@ impl Ring {
         Ok(ring)
     }
 
-    /// Asks for one completion when the eventfd is rung.
+    /// Arms a one-shot poll of the eventfd.
     pub(super) fn listen(&mut self) {
         let flags = u32::from(PollFlags::IN.bits());
         self.push(&opcode::PollAdd::new(types::Fd(self.wake.as_raw_fd()), flags).build().user_data(WAKE));
         self.listening = true;
     }
 
-    /// Neither an operation nor the eventfd is waited for.
+    /// Returns whether no operation or eventfd poll is in flight.
     pub(super) fn is_idle(&self) -> bool {
         self.in_flight.is_empty() && !self.listening
     }
@@ -126,22 +127,23 @@ impl Ring {
 
     #[expect(unsafe_code, reason = "submission entries carry raw descriptors and buffer addresses")]
     fn push(&mut self, entry: &squeue::Entry) {
-        // SAFETY: the descriptor and, for a read or write, the buffer named by the entry are owned by `self.wake` or by the entry of
-        // `self.in_flight` under the same user data. Both outlive the operation: `in_flight` gives an entry up only when its
-        // completion was read (`wait`), never when the ring ends early (`drop` leaks it). The buffer is not read, written
-        // or resized meanwhile.
+        // SAFETY: the entry's descriptor and, for a read or write, its buffer are owned by `self.wake` or by the
+        // `self.in_flight` entry with the same user data. Both outlive the operation: an `in_flight` entry is released
+        // only after its completion has been read (`wait`), and is leaked if the ring is dropped earlier. The buffer is
+        // not read, written or resized meanwhile.
         while unsafe { self.ring.submission().push(entry) }.is_err() {
-            // The queue is full: the kernel takes all of it. An error here comes again in `wait`, which reports it.
+            // The submission queue is full, so flush it to the kernel. An error here recurs in `wait`, which reports
+            // it.
             let _ = self.ring.submit();
         }
     }
 
-    /// Submits what is queued, waits for at least one completion and hands all completed operations out. Whether the eventfd
-    /// was rung.
+    /// Submits the queued operations, waits for at least one completion and appends all finished operations to
+    /// `completed`. Returns whether the eventfd was signalled.
     pub(super) fn wait(&mut self, ended: &mut Vec<(Pending, io::Result<usize>)>) -> io::Result<bool> {
         match self.ring.submit_and_wait(1) {
             Ok(_) => {}
-            // Signals, and a moment without memory or with completions not yet read: what is queued stays queued.
+            // These are transient: a signal, low memory or unread completions. Queued entries stay queued.
             Err(error)
                 if [Errno::INTR, Errno::AGAIN, Errno::BUSY]
                     .iter()
@@ -160,7 +162,7 @@ impl Ring {
         }
         if woken {
             self.listening = false;
-            // Emptied before the inbox is looked at; nothing in it is fine.
+            // Reset the eventfd before the inbox is drained. It may already be zero.
             let _ = rustix::io::read(&*self.wake, &mut [0; 8]);
         }
         Ok(woken)
@@ -168,8 +170,8 @@ impl Ring {
 }
 
 impl Drop for Ring {
-    /// A ring that ends with operations under way leaks their buffers and descriptors, because the kernel may still use them;
-    /// their waiters learn that nothing more will come.
+    /// Leaks the buffers and descriptors of in-flight operations, because the kernel may still use them. Their callers
+    /// get an error.
     fn drop(&mut self) {
         for (_, Pending { operation, reply, slot }) in self.in_flight.drain() {
             std::mem::forget(operation);

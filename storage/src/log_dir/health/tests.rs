@@ -13,12 +13,12 @@ fn the_reserve_is_the_smaller_limit() {
     assert_eq!(reserve.on(space(100 * MIB)), 5 * MIB);
     assert_eq!(Reserve { bytes: u64::MAX, percent: 200 }.on(space(u64::MAX)), u64::MAX / 100 * 100);
     assert_eq!(Reserve { bytes: 0, percent: 5 }.on(space(1 << 40)), 0);
-    // What may come between two looks is a small part of what is kept free, except on toys.
+    // The bytes appended between two checks are a small fraction of the reserve, except on tiny disks.
     assert_eq!(reserve.check_interval(space(1 << 40)), 16 * MIB);
     assert_eq!(reserve.check_interval(space(40 * MIB)), 40 * MIB / 100 * 5 / 8);
 }
 
-/// Fills and empties a disk of 100 MiB (reserve 5 MiB) and looks only as appends make it look.
+/// Fills and empties a 100 MiB disk with a 5 MiB reserve. While it fills, only appends trigger the space checks.
 #[test]
 fn room_ends_below_the_reserve_and_returns_a_quarter_above_it() {
     let disk = SimDisk::new(1);
@@ -36,9 +36,9 @@ fn room_ends_below_the_reserve_and_returns_a_quarter_above_it() {
     assert_eq!(written, 96 * MIB, "one step below 5 MiB");
     file.truncate(95 * MIB).unwrap();
     health.check_space().unwrap();
-    assert!(!health.has_room(), "exactly the reserve is not enough to come back");
+    assert!(!health.has_room(), "exactly the reserve is not enough to recover");
     file.truncate(93 * MIB).unwrap();
-    assert!(!health.has_room(), "nobody looked yet");
+    assert!(!health.has_room(), "free space has not been checked yet");
     let space = health.check_space().unwrap();
     assert_eq!((health.has_room(), space.available), (true, 7 * MIB));
 }

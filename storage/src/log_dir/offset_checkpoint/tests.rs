@@ -13,7 +13,7 @@ fn setup() -> (SimDisk, Arc<DirHealth>) {
     disk.create_dir_all(Path::new(DIR)).unwrap();
     disk.sync_dir(Path::new("/")).unwrap();
     let health = DirHealth::new(Arc::new(disk.clone()), Path::new(DIR), Reserve::default());
-    // A directory without logs begins with the file.
+    // Loading a directory without logs creates the recovery point file.
     load_with(&disk, &health, &[]);
     (disk, health)
 }
@@ -37,7 +37,7 @@ fn kafkas_files_are_read_and_written() {
     let offsets = parse(file.as_bytes()).unwrap();
     assert_eq!(offsets, Offsets::from([("a.b-c_1-0".to_owned(), 0), ("a.b-c_1-1".to_owned(), 4711)]));
     assert_eq!(encode(&offsets), file);
-    assert_eq!(parse(b""), Ok(Offsets::new()), "Kafka makes its files empty at first");
+    assert_eq!(parse(b""), Ok(Offsets::new()), "Kafka creates its checkpoint files empty");
     assert_eq!(parse(b"0\n0\n"), Ok(Offsets::new()));
 }
 
@@ -46,14 +46,14 @@ fn damaged_files_are_refused_with_a_reason() {
     for (content, reason) in [
         (&b"1\n0\n"[..], "version"),
         (b"0\nmany\n", "number of lines"),
-        (b"0\n2\na 0 5\n", "1 lines where 2"),
-        (b"0\n0\na 0 5\n", "1 lines where 0"),
-        (b"0\n1\na 0\n", "unusable line"),
-        (b"0\n1\na 0 5 6\n", "unusable line"),
-        (b"0\n1\na -1 5\n", "unusable line"),
-        (b"0\n1\na 0 -5\n", "unusable line"),
-        (b"0\n1\na 0 9223372036854775808\n", "unusable line"),
-        (b"\xff", "not text"),
+        (b"0\n2\na 0 5\n", "found 1 entries, expected 2"),
+        (b"0\n0\na 0 5\n", "found 1 entries, expected 0"),
+        (b"0\n1\na 0\n", "malformed line"),
+        (b"0\n1\na 0 5 6\n", "malformed line"),
+        (b"0\n1\na -1 5\n", "malformed line"),
+        (b"0\n1\na 0 -5\n", "malformed line"),
+        (b"0\n1\na 0 9223372036854775808\n", "malformed line"),
+        (b"\xff", "not valid UTF-8"),
     ] {
         assert!(parse(content).unwrap_err().contains(reason), "{reason}");
     }
@@ -84,7 +84,7 @@ fn what_was_written_is_remembered_after_a_power_cut() {
     assert_eq!(disk.counters().writes, written, "nothing changed, nothing is written");
     let after = load(&disk.crash(), &health);
     assert_eq!(after.remembered("t-0"), values(10));
-    assert_eq!(after.remembered("gone-0"), values(0), "its directory is not there");
+    assert_eq!(after.remembered("gone-0"), values(0), "its directory does not exist");
 }
 
 #[test]
@@ -96,7 +96,7 @@ fn a_lowered_point_is_durable_at_once_and_beats_reports_from_before() {
     let stamp = checkpoints.begin_round();
     checkpoints.lower_recovery_point("t-0", 4).unwrap();
     assert_eq!(load(&disk.crash_image(), &health).remembered("t-0").recovery_point, Some(4));
-    // A report that was on its way when the log was truncated.
+    // This report was in flight when the log was truncated.
     checkpoints.propose("t-0", stamp, values(10));
     checkpoints.write().unwrap();
     assert_eq!(load(&disk.crash_image(), &health).remembered("t-0").recovery_point, Some(4));
@@ -119,7 +119,7 @@ fn a_successor_of_the_same_name_inherits_nothing() {
     assert_eq!(
         load(&disk.crash_image(), &health).remembered("t-0"),
         values(10),
-        "only the next write takes it off the disk"
+        "the entry stays on disk until the next write"
     );
     checkpoints.make_unknown(&["t-0".to_owned(), "u-0".to_owned()]).unwrap();
     assert_eq!(load(&disk.crash(), &health).remembered("t-0"), values(0));
@@ -132,7 +132,7 @@ fn a_failing_disk_is_noticed() {
     checkpoints.propose("t-0", checkpoints.begin_round(), values(10));
     disk.set_capacity(0);
     checkpoints.write().unwrap_err();
-    assert!(!health.is_poisoned(), "full is not broken");
+    assert!(!health.is_poisoned(), "a full disk does not poison the directory");
     disk.set_capacity(1 << 30);
     disk.inject(Fault::FailSync(RECOVERY_POINTS.to_owned()));
     checkpoints.write().unwrap_err();
@@ -154,7 +154,7 @@ fn points_that_were_lost_stay_unknown_until_each_log_is_proven() {
         checkpoints.propose("t-0", checkpoints.begin_round(), values(10));
         checkpoints.write().unwrap();
         let again = load(&disk.crash_image(), &health);
-        assert_eq!(again.remembered("u-0").recovery_point, None, "u-0 must not pass for a new log");
+        assert_eq!(again.remembered("u-0").recovery_point, None, "u-0 must not be mistaken for a new log");
         checkpoints.propose("u-0", checkpoints.begin_round(), values(0));
         checkpoints.write().unwrap();
         let again = load(&disk.crash_image(), &health);

@@ -1,4 +1,4 @@
-//! What must be true of a compacted log, whatever happened to it.
+//! Invariants of a compacted log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,25 +44,28 @@ impl World {
         let mut next = i64::MIN;
         for batch in batches {
             batch.verify_crc().unwrap();
-            assert!(batch.header().base_offset >= next, "offsets go back at {}", batch.header().base_offset);
+            assert!(batch.header().base_offset >= next, "offsets decrease at {}", batch.header().base_offset);
             next = batch.header().next_offset();
         }
-        assert_eq!(next.max(self.log().log_start_offset()), self.log().log_end_offset(), "the end is known");
+        assert_eq!(
+            next.max(self.log().log_start_offset()),
+            self.log().log_end_offset(),
+            "the last batch ends at the log end offset"
+        );
     }
 
-    /// Whatever is there is what was appended at that offset.
+    /// Checks that every record equals the one appended at its offset.
     fn check_content(&self, records: &[Record]) {
         let model: BTreeMap<i64, &Appended> = self.model.records.iter().map(|record| (record.offset, record)).collect();
         for record in records {
-            let appended = model.get(&record.offset).unwrap_or_else(|| panic!("nobody appended {record:?}"));
+            let appended = model.get(&record.offset).unwrap_or_else(|| panic!("{record:?} was never appended"));
             assert_eq!(appended.marker, None);
             let found = (record.timestamp, record.key.as_deref(), record.value.as_deref());
             assert_eq!(found, (appended.timestamp, appended.key.as_deref(), appended.value.as_deref()));
         }
     }
 
-    /// A record goes for one of these reasons: its transaction was aborted, it has no key, there is a newer one, or it is a
-    /// tombstone whose time has come.
+    /// Checks that a record is missing only if it was aborted, has no key, is superseded, or is an expired tombstone.
     fn check_nothing_lost(&self, records: &[Record]) {
         let present: BTreeSet<i64> = records.iter().map(|record| record.offset).collect();
         let start = self.log().log_start_offset();
@@ -78,14 +81,14 @@ impl World {
                     "lost: {record:?} {fate:?}"
                 );
             }
-            // What no compaction can have seen cannot have pushed anything out.
+            // A record that no compaction has seen cannot have superseded another.
             if fate == Fate::Committed && seen {
                 newer.extend(key);
             }
         }
     }
 
-    /// Below the first dirty offset there is one record per key, nothing aborted and nothing without a key.
+    /// Checks that below the first dirty offset, keys are unique and no record is aborted or keyless.
     fn check_compacted(&self, records: &[Record]) {
         let first_dirty = self.log().first_dirty_offset();
         let aborted: BTreeSet<i64> = self
@@ -101,12 +104,12 @@ impl World {
         let compacted = first_dirty > start;
         for record in records.iter().filter(|record| compacted && (start..first_dirty).contains(&record.offset)) {
             let Some(key) = &record.key else { panic!("a record without a key below {first_dirty}: {record:?}") };
-            assert!(keys.insert(key.clone()), "twice below {first_dirty}: {record:?}");
+            assert!(keys.insert(key.clone()), "duplicate key below {first_dirty}: {record:?}");
             assert!(!aborted.contains(&record.offset), "aborted, below {first_dirty}: {record:?}");
         }
     }
 
-    /// A consumer that reads committed data only ends with the last values of all keys.
+    /// Checks that a `read_committed` consumer ends up with the latest value of every key.
     fn check_consumer(&self, batches: &[Batch]) {
         let log = self.log();
         let (start, stable) = (log.log_start_offset(), log.last_stable_offset(log.durable_end()));
@@ -151,7 +154,7 @@ impl World {
         assert_eq!(known, model);
     }
 
-    /// Reads by offset and by time find what a walk over the whole log finds.
+    /// Checks that lookups by offset and by timestamp agree with a full scan.
     fn check_reads(&self, batches: &[Batch], records: &[Record]) {
         let log = self.log();
         let (start, end) = (log.log_start_offset(), log.log_end_offset());
@@ -177,7 +180,7 @@ impl World {
     }
 }
 
-/// The records that are no markers.
+/// Returns the data records, excluding markers.
 fn data_of(batches: &[Batch]) -> Vec<Record> {
     let data = batches.iter().filter(|batch| !batch.header().is_control());
     data.flat_map(|batch| batch.records(Default::default())).map(|record| record.unwrap()).collect()

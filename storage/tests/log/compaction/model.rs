@@ -1,4 +1,4 @@
-//! What was appended, and what a log may have forgotten of it.
+//! The reference model: everything appended, and which of it the log may have removed.
 
 use std::collections::BTreeMap;
 
@@ -11,13 +11,13 @@ pub(super) struct Appended {
     pub(super) value: Option<Vec<u8>>,
     /// Its producer, when it is part of a transaction.
     pub(super) txn: Option<i64>,
-    /// A marker that commits or aborts.
+    /// `Some(true)` for a commit marker, `Some(false)` for an abort marker.
     pub(super) marker: Option<bool>,
-    /// When a compaction first could see it.
+    /// The time at which a compaction could first have seen it.
     pub(super) seen_ms: Option<i64>,
 }
 
-/// What the log should know of a producer.
+/// The expected state of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Known {
     pub(super) epoch: i16,
@@ -25,7 +25,7 @@ pub(super) struct Known {
     pub(super) txn_start: i64,
 }
 
-/// A change of what is known of a producer, by the last offset of its batch.
+/// A change of producer state, at the last offset of the batch that caused it.
 #[derive(Clone, Debug)]
 pub(super) struct Change {
     pub(super) last_offset: i64,
@@ -40,7 +40,7 @@ pub(super) struct Model {
 }
 
 impl Model {
-    /// The log has lost what lies from an offset on.
+    /// Drops everything from offset `end` on.
     pub(super) fn truncate(&mut self, end: i64) {
         self.records.retain(|record| record.offset < end);
         self.changes.retain(|change| change.last_offset < end);
@@ -50,7 +50,7 @@ impl Model {
         self.changes.iter().map(|change| (change.id, change.known)).collect()
     }
 
-    /// The records that are data, each with whether its transaction was aborted or is still open.
+    /// Returns the data records, each with its transaction status.
     pub(super) fn fates(&self) -> Vec<(&Appended, Fate)> {
         let mut ended: BTreeMap<i64, bool> = BTreeMap::new();
         let mut fates = Vec::new();
@@ -73,7 +73,7 @@ impl Model {
         fates
     }
 
-    /// The last value of each key among the committed records of a range.
+    /// Returns the latest value of each key among the committed records of a range.
     pub(super) fn table(&self, from: i64, to: i64) -> BTreeMap<Vec<u8>, Vec<u8>> {
         let mut table = BTreeMap::new();
         for (record, fate) in self.fates() {

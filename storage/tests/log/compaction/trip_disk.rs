@@ -1,4 +1,4 @@
-//! A simulated disk that takes a picture of what a power cut would leave, before each operation that changes something.
+//! A simulated disk that captures crash images before every mutating operation.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use super::super::hooked_disk::HookedDisk;
 
-/// How often each moment is looked at: by other seeds other changes survive.
+/// Crash images per operation. Each has a different seed, so different changes survive.
 const IMAGES: usize = 2;
 
 #[derive(Clone, Debug)]
@@ -21,18 +21,18 @@ impl TripDisk {
         TripDisk { sim, images: Arc::default() }
     }
 
-    /// The disk for a log.
+    /// Returns the disk to give to a log.
     pub(super) fn disk(&self) -> Arc<dyn Disk> {
         let trip = self.clone();
         Arc::new(HookedDisk::new(self.sim.clone(), move |_, _| trip.trip()))
     }
 
-    /// Begins to take pictures.
+    /// Starts capturing images.
     pub(super) fn arm(&self) {
         *self.images.lock() = Some(Vec::new());
     }
 
-    /// Ends it: the pictures, one more of the end among them.
+    /// Stops capturing and returns the images, including those of the final state.
     pub(super) fn disarm(&self) -> Vec<SimDisk> {
         self.trip();
         self.images.lock().take().unwrap_or_default()

@@ -1,4 +1,4 @@
-//! A log on a simulated disk and the model beside it.
+//! A log on a simulated disk, paired with its reference model.
 
 use std::{path::Path, sync::Arc};
 
@@ -18,7 +18,7 @@ use super::{
     trip_disk::TripDisk,
 };
 
-/// Key and value, by number.
+/// A key and a value, each identified by a number.
 pub(super) type Pair = (Option<u8>, Option<u8>);
 
 #[derive(Clone, Debug)]
@@ -205,7 +205,7 @@ impl World {
         self.model.changes.push(Change { last_offset: done.last_offset, id, known });
     }
 
-    /// Notes what a compaction may see from now on, and compacts.
+    /// Marks the records that compaction can now see, then compacts.
     pub(super) fn compact_raw(
         &mut self,
         map_bytes: usize,
@@ -219,7 +219,7 @@ impl World {
         self.log.compact(CompactOptions { now_ms: self.now_ms, high_watermark: durable, map_bytes, seed: 11, throttle })
     }
 
-    /// Compacts, with a picture of what a power cut would leave before each operation of the disk.
+    /// Compacts, and returns the crash images taken before each disk operation.
     pub(super) fn compact_with_crashes(&mut self) -> Vec<SimDisk> {
         self.disk.arm();
         self.compact_raw(1 << 16, &mut |_| true).unwrap();
@@ -238,7 +238,7 @@ impl World {
             End::Crash => self.disk.sim.crash(),
             End::Clean | End::Kill => self.disk.sim.restart(),
         };
-        // Without snapshots nothing tells of producers whose batches were removed.
+        // Without snapshots, the state of producers whose batches were deleted cannot be recovered.
         if lose_snapshots && self.log.log_start_offset() == 0 {
             for entry in sim.list(&dir()).unwrap().iter().filter(|entry| entry.name.ends_with(".snapshot")) {
                 sim.remove_file(&dir().join(&entry.name)).unwrap();
@@ -257,7 +257,7 @@ impl World {
         self.model.truncate(end);
     }
 
-    /// The world after a crash that left that disk.
+    /// Returns a copy of the simulation, restarted on the given crash image.
     pub(super) fn fork(&self, sim: SimDisk) -> World {
         let remembered = Remembered::default();
         remembered.recovery_points.lock().clone_from(&self.remembered.recovery_points.lock());

@@ -1,7 +1,7 @@
-//! Who is to hold what: Kafka's two assignors of the server side.
+//! Kafka's two server-side assignors.
 //!
-//! Both are given what members were to hold before, so that as little as possible moves, and a topic's partitions as numbers from 0 on. Racks are
-//! not looked at, as in Kafka since 4.0.
+//! Both receive the previous target assignment, to minimize movement, and each topic's partition count. Racks are
+//! ignored, as in Kafka since 4.0.
 
 mod range;
 mod uniform;
@@ -13,28 +13,28 @@ use goatq_protocol::Uuid;
 
 use super::Partitions;
 
-/// An assignor.
+/// A server-side assignor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Assignor {
-    /// Everybody gets the same number of partitions, and keeps what it had.
+    /// Balances partition counts across members, keeping existing assignments where possible.
     Uniform,
-    /// Of each topic everybody gets partitions that lie side by side: those of the same number go together.
+    /// Gives each member a contiguous range of every topic, so equal partition numbers are co-located.
     Range,
 }
 
-/// A member to whom partitions are assigned.
+/// The assignor's view of a member.
 #[derive(Debug)]
 pub(super) struct Assignee<'a> {
     pub(super) id: &'a ByteString,
     pub(super) instance: Option<&'a ByteString>,
-    /// What it subscribes to; only topics that exist.
+    /// The subscribed topics that exist.
     pub(super) topics: BTreeSet<Uuid>,
-    /// What it was to hold before.
+    /// The member's previous target assignment.
     pub(super) before: Partitions,
 }
 
 impl Assignor {
-    /// By its name in `group.consumer.assignors` and in requests.
+    /// Looks up an assignor by the name used in `group.consumer.assignors` and in requests.
     pub(crate) fn named(name: &str) -> Option<Self> {
         match name {
             "uniform" => Some(Self::Uniform),
@@ -43,7 +43,7 @@ impl Assignor {
         }
     }
 
-    /// That name.
+    /// Returns the assignor's name.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Uniform => "uniform",
@@ -51,7 +51,7 @@ impl Assignor {
         }
     }
 
-    /// What each member is to hold. `topics` has the number of partitions of every topic that somebody subscribes to.
+    /// Computes each member's target assignment. `topics` maps every subscribed topic to its partition count.
     pub(super) fn assign(
         self,
         members: Vec<Assignee<'_>>,
@@ -76,7 +76,7 @@ mod tests {
         Uuid::from_u128(u128::from(number) + 1)
     }
 
-    /// Members by number, with the topics that they subscribe to.
+    /// Maps member numbers to their subscribed topics.
     type Wanted = BTreeMap<u8, BTreeSet<u8>>;
 
     fn wanted() -> impl Strategy<Value = Wanted> {
@@ -123,7 +123,7 @@ mod tests {
                 let wanted: BTreeSet<u8> = then.values().flatten().copied().collect();
                 let all: i32 = wanted.iter().map(|number| counts[usize::from(*number)]).sum();
                 prop_assert_eq!(held.len(), usize::try_from(all).unwrap());
-                prop_assert_eq!(&assign(assignor, &then, &counts, &after), &after, "nothing moves without a reason");
+                prop_assert_eq!(&assign(assignor, &then, &counts, &after), &after, "reassigning an unchanged group must move nothing");
             }
         }
 
@@ -145,7 +145,7 @@ mod tests {
             prop_assert!(most - least <= 1, "{after:?}");
             for (id, had) in before.iter().filter(|(id, _)| after.contains_key(*id)) {
                 let kept = had.iter().all(|(topic, all)| after[id].get(topic).is_some_and(|now| all.is_subset(now)));
-                prop_assert!(kept, "who stays keeps what it had when another goes");
+                prop_assert!(kept, "remaining members must keep their partitions when one leaves");
             }
         }
     }

@@ -1,7 +1,8 @@
-//! Members of a consumer group that use the classic protocol.
+//! Consumer group members that use the classic protocol.
 //!
-//! The coordinator assigns to them as to all others. Only how they are told differs: an answer of REBALANCE_IN_PROGRESS calls them to join again, the join gives
-//! them their epoch as generation, and SyncGroup what they may use. Nobody waits for anybody.
+//! The coordinator assigns partitions to them like any other member; only the delivery differs. REBALANCE_IN_PROGRESS
+//! prompts a rejoin, JoinGroup returns the member epoch as the generation, and SyncGroup returns the assignment. There
+//! is no group-wide barrier.
 
 use bytestring::ByteString;
 use goatq_controller::image::MetadataImage;
@@ -22,7 +23,7 @@ use crate::coordinator::own::own;
 use crate::coordinator::runtime::machine::CallId;
 
 impl GroupShard {
-    /// JoinGroup for a consumer group.
+    /// Handles JoinGroup for a consumer group.
     pub(in crate::coordinator::group) fn join_consumers(
         &mut self,
         turn: &mut Turn<'_>,
@@ -32,7 +33,7 @@ impl GroupShard {
         let Some(group) = self.consumers.get(&request.group) else { return };
         let heartbeat = match group.as_heartbeat(request, &self.metadata) {
             Ok(heartbeat) => heartbeat,
-            // Kafka's answer to what it cannot read names nobody.
+            // Kafka returns an empty member id when it cannot parse the subscription.
             Err(GroupError::Unexpected) => return turn.refuse_join(call, GroupError::Unexpected, &ByteString::new()),
             Err(error) => return turn.refuse_join(call, error, &request.member),
         };
@@ -44,7 +45,7 @@ impl GroupShard {
             Ok(beat) => beat,
             Err(error) => return turn.refuse_join(call, error, &request.member),
         };
-        // It has to ask for its assignment in time.
+        // The member must send SyncGroup within its rebalance timeout.
         let (id, member) = (own(&request.group), own(&heartbeat.member));
         turn.set_timer(GroupTimer::Rebalance(id.clone(), member.clone()), millis(request.rebalance_timeout_ms));
         if let Some(group) = self.consumers.get_mut(&id) {
@@ -64,7 +65,7 @@ impl GroupShard {
 }
 
 impl ConsumerGroup {
-    /// A JoinGroup as the heartbeat that says the same.
+    /// Translates a JoinGroup into the equivalent ConsumerGroupHeartbeat.
     fn as_heartbeat(&self, request: &JoinRequest, image: &MetadataImage) -> Result<ConsumerHeartbeat, GroupError> {
         if request.protocol_type != *CONSUMER || !self.supports(&request.member, &request.protocols) {
             return Err(GroupError::InconsistentProtocol);
@@ -98,7 +99,7 @@ impl ConsumerGroup {
         })
     }
 
-    /// Whether one of these protocols is known to all other members that use the classic protocol: the group may be theirs alone again.
+    /// Returns whether all other classic members support one of these protocols, which a later downgrade requires.
     fn supports(&self, member: &str, protocols: &[Protocol]) -> bool {
         let others = self.members.iter().filter(|(id, _)| **id != *member);
         let others: Vec<&Classic> = others.filter_map(|(_, other)| other.classic.as_ref()).collect();
@@ -106,7 +107,7 @@ impl ConsumerGroup {
         protocols.iter().any(|offer| others.iter().all(|other| knows(other, &offer.name)))
     }
 
-    /// A member that uses the classic protocol, in its generation.
+    /// Looks up a classic protocol member and validates its generation.
     fn classic_member(
         &self,
         member: &ByteString,
@@ -120,7 +121,7 @@ impl ConsumerGroup {
         if holding.epoch == generation { Ok((about, classic, holding)) } else { Err(GroupError::IllegalGeneration) }
     }
 
-    /// Heartbeat. The member has to join again when there is something for it to give up or to get.
+    /// Handles Heartbeat. The member must rejoin when it has partitions to revoke or receive.
     pub(in crate::coordinator::group) fn classic_heartbeat(
         &mut self,
         turn: &mut Turn<'_>,
@@ -144,7 +145,7 @@ impl ConsumerGroup {
         Err(GroupError::RebalanceInProgress)
     }
 
-    /// SyncGroup: what the member may use.
+    /// Handles SyncGroup, returning the member's current assignment.
     pub(in crate::coordinator::group) fn classic_sync(
         &mut self,
         turn: &mut Turn<'_>,
@@ -159,7 +160,7 @@ impl ConsumerGroup {
             return Err(GroupError::InconsistentProtocol);
         }
         let (id, member) = (own(&request.group), own(&request.member));
-        // Who gives up partitions has joined for this epoch already, and does so again when it is done.
+        // A revoking member has already rejoined for this epoch, and rejoins again once it has revoked.
         if holding.epoch < self.epoch && holding.state != MemberState::Revoking {
             let patience = about.rebalance_timeout_ms;
             self.call(turn, &id, &member, patience);
@@ -176,7 +177,7 @@ impl ConsumerGroup {
         Ok(synced)
     }
 
-    /// Whether others still hold something that the member is to have.
+    /// Returns whether other members still own partitions in this member's target assignment.
     fn waits(&self, member: &ByteString, holding: &Holding) -> bool {
         let target = self.target(member);
         let mut wanted = places(&target);
@@ -185,7 +186,7 @@ impl ConsumerGroup {
         wanted.any(|place| !has(&place) && self.holders.contains_key(&place))
     }
 
-    /// Gives a member its time to join again; asked twice it has no more of it.
+    /// Starts the member's rejoin timer. Repeated calls do not extend it.
     fn call(&mut self, turn: &mut Turn<'_>, id: &ByteString, member: &ByteString, patience_ms: i32) {
         if self.awaited.insert(member.clone()) {
             turn.set_timer(GroupTimer::Rebalance(id.clone(), member.clone()), millis(patience_ms));

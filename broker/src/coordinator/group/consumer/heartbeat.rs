@@ -1,4 +1,4 @@
-//! ConsumerGroupHeartbeat of a member that is or wants to be in the group.
+//! Handles ConsumerGroupHeartbeat from joining and existing members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,35 +21,35 @@ use crate::coordinator::group::turn::{GroupTimer, Turn};
 use crate::coordinator::own::own;
 use crate::coordinator::runtime::machine::CallId;
 
-/// What groups begin with.
+/// The epoch of a new group.
 const FIRST_EPOCH: i32 = 1;
 
-/// What a heartbeat brings about.
+/// The effects of one heartbeat.
 #[derive(Debug, Default)]
 struct Beat {
     changes: Vec<Change>,
-    /// What the member holds now.
+    /// The member's new current assignment.
     holding: Holding,
-    /// That is news for it.
+    /// Whether the assigned partitions changed.
     tells: bool,
     rebalance_timeout_ms: i32,
-    /// The group has another epoch.
+    /// Whether the group epoch was bumped.
     bumped: bool,
     cached_topics: Option<CachedTopics>,
 }
 
-/// A member as it was found, or is to begin.
+/// A member's existing state, or its initial state if it is joining.
 struct Found {
-    /// What it said so far; nothing for a new one.
+    /// The member's previous metadata, or `None` for a new member.
     before: Option<Arc<Subscriber>>,
     holding: Holding,
     target: Partitions,
-    /// A static member that it takes the place of.
+    /// The static member this one replaces.
     replaces: Option<ByteString>,
 }
 
 impl GroupShard {
-    /// A heartbeat of a member that stays.
+    /// Handles a heartbeat from a joining or existing member.
     pub(in crate::coordinator::group) fn consumer_heartbeat(
         &mut self,
         turn: &mut Turn<'_>,
@@ -63,7 +63,7 @@ impl GroupShard {
         }
     }
 
-    /// Takes in what a member says, and finds what it is to be told once that is committed.
+    /// Applies a heartbeat and returns the response to send once its records are committed.
     pub(super) fn hear(&mut self, turn: &mut Turn<'_>, request: &ConsumerHeartbeat) -> Result<Heard, GroupError> {
         let id = own(&request.group);
         let upgraded = self.admit_consumer(request)?;
@@ -73,10 +73,11 @@ impl GroupShard {
         if self.groups.get(&id).is_some_and(|classic| classic.stored.is_some()) && !beat.changes.is_empty() {
             turn.write(GroupRecord::no_group(&id));
         }
-        // Targets may be many. Whatever part of them is missing is decided again. A group changes its protocol as a whole.
+        // There can be many target records, so the write may be split; missing targets are recomputed. An upgrade must
+        // be atomic.
         turn.out.divisible = upgraded.is_none();
         if let Some((group, beginning)) = upgraded {
-            tracing::info!(group = %id, members = group.member_count(), "a consumer group now");
+            tracing::info!(group = %id, members = group.member_count(), "upgraded classic group to the consumer protocol");
             group.watch_all(turn, &id);
             turn.write_all(&id, beginning);
         }
@@ -100,7 +101,8 @@ impl GroupShard {
         })
     }
 
-    /// Whether there is such a group, or may be one now: a classic one that is in use has to change its protocol first.
+    /// Checks that the group exists or can be created. Returns the upgrade to apply first if it is a non-empty classic
+    /// group.
     fn admit_consumer(&self, request: &ConsumerHeartbeat) -> Result<Option<Upgrade>, GroupError> {
         if let Some(group) = self.consumers.get(&request.group) {
             self.admit_member(group, request)?;
@@ -138,7 +140,7 @@ impl ConsumerGroup {
         let mut beat = Beat::default();
         beat.changes.extend(found.replaces.iter().flat_map(without));
         let known = found.before.clone().unwrap_or_default();
-        // Who joins says everything.
+        // A joining member sends all fields, so nothing is inherited.
         let base = if request.epoch == 0 { Arc::default() } else { known.clone() };
         let now = Arc::new(request.applied_to(&base));
         beat.rebalance_timeout_ms = now.rebalance_timeout_ms;
@@ -195,7 +197,7 @@ impl ConsumerGroup {
         Ok(beat)
     }
 
-    /// The member that a request comes from, unless that cannot be.
+    /// Resolves the requesting member, validating its instance id and epoch.
     fn find(&self, request: &ConsumerHeartbeat) -> Result<Found, GroupError> {
         let joins = request.epoch == 0;
         let known = self.members.get(&request.member);
@@ -208,12 +210,12 @@ impl ConsumerGroup {
             if !joins {
                 return Err(GroupError::FencedInstance);
             }
-            // With the classic protocol static members never say that they go.
+            // Static members on the classic protocol never announce that they are leaving.
             let says_so = |member: &Arc<Subscriber>| member.classic.is_none() && request.classic.is_none();
             if holding.epoch != AWAY && self.members.get(other).is_some_and(says_so) {
                 return Err(GroupError::UnreleasedInstance);
             }
-            // It comes back, and goes on with what it had.
+            // A returning static member takes over its previous assignment.
             let holding = Holding { epoch: 0, previous_epoch: 0, state: MemberState::Stable, ..holding };
             let before = self.members.get(other).cloned();
             return Ok(Found { before, holding, target: self.target(other), replaces: Some(other.clone()) });
@@ -229,7 +231,7 @@ impl ConsumerGroup {
         }
         let before = Some(known.ok_or(GroupError::UnknownMember)?.clone());
         let holding = self.holding(&request.member);
-        // The answer with the newer epoch may not have reached it.
+        // The response carrying the new epoch may have been lost.
         let lags = request.epoch == holding.previous_epoch
             && request.held.as_ref().is_some_and(|held| is_part(held, &holding.assigned));
         if request.epoch != holding.epoch && !lags {
@@ -238,7 +240,7 @@ impl ConsumerGroup {
         Ok(Found { before, holding, target, replaces: None })
     }
 
-    /// Decides what everybody is to hold. The member that is heard of may not be in the group yet.
+    /// Computes the target assignment. The heartbeating member may not be in the group yet.
     fn assign(
         &self,
         rules: &ConsumerRules,
@@ -255,13 +257,13 @@ impl ConsumerGroup {
         elect(rules, members.values().copied()).assign(assignees.collect(), &topics.partitions)
     }
 
-    /// Who assigns: what most members want.
+    /// Returns the assignor preferred by the most members.
     pub(super) fn assignor(&self, rules: &ConsumerRules) -> Assignor {
         elect(rules, self.members.values())
     }
 }
 
-/// The assignor that most members want, among equals the one that is configured first.
+/// Selects the assignor preferred by the most members. Ties go to the one configured first.
 fn elect<'a>(rules: &ConsumerRules, members: impl Iterator<Item = &'a Arc<Subscriber>>) -> Assignor {
     let mut votes: BTreeMap<Assignor, usize> = BTreeMap::new();
     for wanted in members.filter_map(|member| member.assignor.as_deref().and_then(Assignor::named)) {
@@ -273,18 +275,18 @@ fn elect<'a>(rules: &ConsumerRules, members: impl Iterator<Item = &'a Arc<Subscr
 }
 
 impl ConsumerHeartbeat {
-    /// Whether it says everything: then it is told everything, as it may have missed something.
+    /// Returns whether this is a full heartbeat. It gets a full response, since the member may have missed one.
     fn is_full(&self) -> bool {
         let subscribes = self.topics.is_some() || self.pattern.is_some();
         self.epoch == 0 || (self.rebalance_timeout_ms.is_some() && subscribes && self.held.is_some())
     }
 
-    /// What the member says about itself, with what it does not repeat.
+    /// Merges the heartbeat into the member's known metadata. Omitted fields are unchanged.
     fn applied_to(&self, known: &Subscriber) -> Subscriber {
         let or = |said: &Option<ByteString>, known: &Option<ByteString>| said.as_ref().map(own).or(known.clone());
         let topics = self.topics.as_ref().map(|topics| topics.iter().map(own).collect::<BTreeSet<_>>());
         let pattern = match &self.pattern {
-            // An empty one takes it back.
+            // An empty regex clears the regex subscription.
             Some(pattern) => Some(own(pattern)).filter(|pattern| !pattern.is_empty()),
             None => known.pattern.clone(),
         };

@@ -1,4 +1,4 @@
-//! Members that go: by themselves, or because nothing was heard of them in time.
+//! Removes consumer group members that leave or time out.
 
 use std::time::Duration;
 
@@ -15,11 +15,11 @@ use crate::coordinator::group::turn::{GroupTimer, Turn};
 use crate::coordinator::own::own;
 use crate::coordinator::runtime::machine::CallId;
 
-/// Pause before a member whose end the log refused is looked at again.
+/// Delay before retrying a member removal whose write failed.
 const AGAIN: Duration = Duration::from_secs(1);
 
 impl GroupShard {
-    /// A heartbeat with which a member leaves.
+    /// Handles a leave heartbeat.
     pub(in crate::coordinator::group) fn consumer_leave(
         &mut self,
         turn: &mut Turn<'_>,
@@ -32,7 +32,7 @@ impl GroupShard {
             .and_then(|group| group.check_identity(&request.member, request.instance.as_ref()).map(|()| group))
             .map(|group| {
                 if request.returns {
-                    // Nobody else gets what it holds, as long as its session lasts.
+                    // The static member keeps its partitions until its session expires.
                     let mut holding = group.holding(&member);
                     // Its successor joins with epoch 0 and owns the partitions from then on.
                     holding.since.values_mut().for_each(|epoch| *epoch = 0);
@@ -40,14 +40,14 @@ impl GroupShard {
                     turn.write_all(&id, vec![Change::Holding(member.clone(), Some(away))]);
                     return AWAY;
                 }
-                group.drop_member(turn, &id, &member, "it left");
+                group.drop_member(turn, &id, &member, "member left the group");
                 -1
             });
         let heard = left.map(|epoch| Heard { epoch, interval_ms: 0, assignment: None });
         turn.reply_committed(call, GroupResponse::ConsumerHeartbeat(heard));
     }
 
-    /// A member was not heard of in time.
+    /// Handles a member's session timeout.
     pub(in crate::coordinator::group) fn on_consumer_silent(
         &self,
         turn: &mut Turn<'_>,
@@ -55,11 +55,11 @@ impl GroupShard {
         member: &ByteString,
     ) {
         if let Some(group) = self.consumers.get(id).filter(|group| group.members.contains_key(member)) {
-            group.drop_member(turn, id, member, "nothing was heard of it");
+            group.drop_member(turn, id, member, "session timeout expired");
         }
     }
 
-    /// A member had time enough to give up partitions.
+    /// Handles a member's rebalance timeout.
     pub(in crate::coordinator::group) fn on_consumer_slow(
         &self,
         turn: &mut Turn<'_>,
@@ -68,15 +68,16 @@ impl GroupShard {
     ) {
         let Some(group) = self.consumers.get(id) else { return };
         if group.awaited.contains(member) {
-            group.drop_member(turn, id, member, "it did not join, or ask for its assignment, in time");
+            group.drop_member(turn, id, member, "no JoinGroup or SyncGroup within the rebalance timeout");
         } else if !group.holding(member).revoking.is_empty() {
-            group.drop_member(turn, id, member, "it did not give up partitions in time");
+            group.drop_member(turn, id, member, "partitions not revoked within the rebalance timeout");
         }
     }
 }
 
 impl ConsumerGroup {
-    /// LeaveGroup, by which administrators take members out: static ones may be named by their instance alone.
+    /// Handles LeaveGroup, which administrators use to remove members. Static members may be identified by instance id
+    /// alone.
     pub(in crate::coordinator::group) fn remove_all(
         &self,
         turn: &mut Turn<'_>,
@@ -87,7 +88,7 @@ impl ConsumerGroup {
             let named = leaving.instance.as_ref().and_then(|instance| self.statics.get(instance));
             let member = named.filter(|_| leaving.member.is_empty()).unwrap_or(&leaving.member);
             self.check_identity(member, leaving.instance.as_ref()).err().or_else(|| {
-                self.drop_member(turn, &own(id), &own(member), "it was taken out");
+                self.drop_member(turn, &own(id), &own(member), "removed by LeaveGroup");
                 None
             })
         };
@@ -106,10 +107,11 @@ impl ConsumerGroup {
         }
     }
 
-    /// What it held is for the others: that calls for another epoch. What topics there are is looked at with the next heartbeat.
+    /// Removes a member and bumps the group epoch so its partitions are reassigned. The next heartbeat refreshes the
+    /// topic metadata.
     fn drop_member(&self, turn: &mut Turn<'_>, id: &ByteString, member: &ByteString, why: &str) {
-        tracing::info!(group = %id, %member, why, "a member is gone");
-        // If the log does not take this, it is looked at again.
+        tracing::info!(group = %id, %member, why, "removing member from consumer group");
+        // These timers retry the removal if the write fails.
         turn.set_timer(GroupTimer::Member(id.clone(), member.clone()), AGAIN);
         turn.set_timer(GroupTimer::Rebalance(id.clone(), member.clone()), AGAIN);
         turn.counts.rebalances += 1;
@@ -117,7 +119,7 @@ impl ConsumerGroup {
         turn.write_all(id, without(member).into_iter().chain([epoch]).collect());
     }
 
-    /// After a load everybody gets a session's time to be heard of.
+    /// Starts every member's timers after a load, giving each a full session timeout.
     pub(in crate::coordinator::group) fn watch_all(&self, turn: &mut Turn<'_>, id: &ByteString) {
         for (member, about) in &self.members {
             let classic = about.classic.as_ref().map(|classic| millis(classic.session_timeout_ms));
@@ -130,7 +132,7 @@ impl ConsumerGroup {
 }
 
 impl Turn<'_> {
-    /// The session of a member begins anew.
+    /// Restarts a member's session timer.
     pub(super) fn hear_of_consumer(&mut self, group: &ByteString, member: &ByteString, session_timeout: Duration) {
         self.set_timer(GroupTimer::Member(group.clone(), member.clone()), session_timeout);
     }

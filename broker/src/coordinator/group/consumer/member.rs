@@ -10,83 +10,83 @@ use crate::coordinator::group::request::Protocol;
 /// Partitions by topic. Topics without partitions are left out.
 pub(crate) type Partitions = BTreeMap<Uuid, BTreeSet<i32>>;
 
-/// The same one by one.
+/// Iterates over the (topic id, partition) pairs.
 pub(crate) fn places(partitions: &Partitions) -> impl Iterator<Item = (Uuid, i32)> {
     partitions.iter().flat_map(|(topic, all)| all.iter().map(move |partition| (*topic, *partition)))
 }
 
-/// A member that has left for a while, and keeps what it holds.
+/// Epoch of a static member that has left temporarily and keeps its assignment.
 pub(super) const AWAY: i32 = -2;
 
-/// What a member says about itself.
+/// A member's metadata and subscription.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Subscriber {
     pub(crate) instance: Option<ByteString>,
     pub(crate) rack: Option<ByteString>,
     pub(crate) client_id: ByteString,
     pub(crate) client_host: ByteString,
-    /// Topics by name.
+    /// Subscribed topic names.
     pub(crate) topics: BTreeSet<ByteString>,
-    /// Topics by regular expression, which has to match the whole name.
+    /// Subscription regex, which must match the whole topic name.
     pub(crate) pattern: Option<ByteString>,
-    /// How long it may take to give up partitions.
+    /// How long the member may take to revoke partitions.
     pub(crate) rebalance_timeout_ms: i32,
-    /// Name of the assignor that it wants.
+    /// The member's preferred server-side assignor.
     pub(crate) assignor: Option<ByteString>,
-    /// Present for one that uses the classic protocol.
+    /// Set if the member uses the classic protocol.
     pub(crate) classic: Option<Classic>,
 }
 
-/// What is known besides of a member that uses the classic protocol.
+/// Additional metadata for a classic protocol member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Classic {
     pub(crate) session_timeout_ms: i32,
-    /// What it joined with, at least one: the first is the one that it is told to use.
+    /// The protocols the member joined with, never empty. The coordinator selects the first.
     pub(crate) protocols: Vec<Protocol>,
 }
 
-/// Where a member is on its way to what it is to hold.
+/// A member's reconciliation state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum MemberState {
-    /// It has what it was to have in its epoch.
+    /// The member has its full target assignment for its epoch.
     #[default]
     Stable,
-    /// It has to give up partitions.
+    /// The member must revoke partitions (Kafka's `UNREVOKED_PARTITIONS`).
     Revoking,
-    /// It waits for partitions that others hold.
+    /// The member is waiting for others to release partitions (Kafka's `UNRELEASED_PARTITIONS`).
     Waiting,
 }
 
-/// What a member holds.
+/// A member's current assignment.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Holding {
-    /// The epoch that its requests have to name; [`AWAY`] for a static member that will be back.
+    /// The member epoch that its requests must carry, or [`AWAY`] for a static member that left temporarily.
     pub(crate) epoch: i32,
-    /// The one before: the answer that told the new one may have been lost.
+    /// The previous epoch, kept because the response carrying the new one may have been lost.
     pub(crate) previous_epoch: i32,
     pub(crate) state: MemberState,
-    /// What it may use.
+    /// Partitions the member may consume.
     pub(crate) assigned: Partitions,
-    /// What it has to give up.
+    /// Partitions pending revocation.
     pub(crate) revoking: Partitions,
-    /// For each of all these the epoch in which it got it: offsets that it commits with an older one are not its own (KIP-1251).
+    /// The epoch at which each partition was assigned. Offset commits with an older epoch are rejected (KIP-1251).
     pub(crate) since: BTreeMap<(Uuid, i32), i32>,
 }
 
 impl Holding {
-    /// Every partition that nobody else may have.
+    /// Returns all owned partitions, whether assigned or pending revocation.
     pub(super) fn all(&self) -> impl Iterator<Item = (Uuid, i32)> {
         places(&self.assigned).chain(places(&self.revoking))
     }
 
-    /// With the partitions that are new since the present epoch, and without those that are gone.
+    /// Stamps newly owned partitions with the current epoch, and drops the stamps of those no longer owned.
     pub(super) fn dated(mut self) -> Self {
         let since = self.all().map(|place| (place, self.since.get(&place).copied().unwrap_or(self.epoch)));
         self.since = since.collect();
         self
     }
 
-    /// The same by topic.
+    /// Returns all owned partitions, grouped by topic.
     pub(crate) fn partitions(&self) -> Partitions {
         let mut all = self.assigned.clone();
         for (topic, partitions) in &self.revoking {
@@ -95,19 +95,19 @@ impl Holding {
         all
     }
 
-    /// Whether it is where the assignment of an epoch wants it.
+    /// Returns whether the member has converged on the target assignment of the given epoch.
     pub(super) fn is_reconciled(&self, assigned_epoch: i32) -> bool {
         self.state == MemberState::Stable && self.epoch == assigned_epoch
     }
 
-    /// The same in another epoch.
+    /// Returns a copy moved to `epoch`.
     pub(super) fn in_epoch(&self, epoch: i32) -> Self {
         let previous_epoch = if epoch == self.epoch { self.previous_epoch } else { self.epoch };
         Self { epoch, previous_epoch, ..self.clone() }
     }
 }
 
-/// Whether all of `some` is in `all`.
+/// Returns whether `some` is a subset of `all`.
 pub(super) fn is_part(some: &Partitions, all: &Partitions) -> bool {
     some.iter().all(|(topic, partitions)| all.get(topic).is_some_and(|known| partitions.is_subset(known)))
 }

@@ -1,7 +1,8 @@
-//! A group that is in use changes its protocol (KIP-848, "online migration").
+//! Online migration between group protocols (KIP-848).
 //!
-//! A classic group becomes a consumer group with the first member that asks for one. Its members go on with what they use, and are told to join
-//! again when there is news for them (`classic`). Once only such members are left, the group is a classic one again with the next of their requests.
+//! A classic group is upgraded when the first consumer protocol member joins. Existing members keep their assignments
+//! and are prompted to rejoin when those change (see `classic`). Once only classic members remain, their next request
+//! downgrades the group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,15 +31,15 @@ use crate::coordinator::runtime::machine::CallId;
 /// The protocol type of consumers.
 pub(super) const CONSUMER: &str = "consumer";
 
-/// A classic group as a consumer group, and the records that make it one.
+/// An upgraded group and the records that create it.
 pub(super) type Upgrade = (ConsumerGroup, Vec<Change>);
 
-/// What a member said when it joined.
+/// Decodes the subscription from a member's JoinGroup metadata.
 pub(super) fn subscription(metadata: &Bytes) -> Result<ConsumerProtocolSubscription, GroupError> {
     decode_lenient(metadata.clone()).map(|(_, read)| read).map_err(|_| GroupError::Unexpected)
 }
 
-/// Partitions by the ids of topics. Topics that are gone are left out.
+/// Maps topic names to ids, omitting deleted topics.
 pub(super) fn by_id<'a>(
     named: impl Iterator<Item = (&'a ByteString, &'a Vec<i32>)>,
     image: &MetadataImage,
@@ -52,7 +53,7 @@ pub(super) fn by_id<'a>(
     partitions
 }
 
-/// What a member is to use, in the form that consumers of the classic protocol read, and in the version that this one wrote.
+/// Encodes an assignment for a classic protocol consumer, using the version of its subscription.
 pub(super) fn assignment(partitions: &Partitions, metadata: &Bytes, image: &MetadataImage) -> Bytes {
     let topics = partitions.iter().filter_map(|(id, all)| {
         let topic = image.topics.by_id(id)?.name.clone();
@@ -65,7 +66,7 @@ pub(super) fn assignment(partitions: &Partitions, metadata: &Bytes, image: &Meta
 }
 
 impl GroupShard {
-    /// The classic group of an id as a consumer group, if it has members: for one that asks for that.
+    /// Converts a non-empty classic group to a consumer group. Returns `None` if there is nothing to convert.
     pub(super) fn upgraded(&self, id: &ByteString) -> Result<Option<Upgrade>, GroupError> {
         let Some(classic) = self.groups.get(id).filter(|group| group.state != GroupState::Empty) else {
             return Ok(None);
@@ -74,7 +75,8 @@ impl GroupShard {
         if !rules.upgrades || !classic.is_consumer_group() || classic.member_count() > rules.max_members {
             return Err(GroupError::GroupNotFound);
         }
-        // While members join, or have not asked for what they got, nobody can say who uses what. Kafka goes by what was assigned last.
+        // Partition ownership is unknown until all members have joined and synced. Kafka uses the last assignment
+        // instead of waiting.
         if !classic.is_settled() {
             return Err(GroupError::Loading);
         }
@@ -84,7 +86,8 @@ impl GroupShard {
         Ok(Some((group, changes)))
     }
 
-    /// Makes a consumer group whose members all use the classic protocol a classic group. `joins` says that the call is a JoinGroup.
+    /// Downgrades a consumer group if all its members use the classic protocol. `joins` is true if the call is a
+    /// JoinGroup.
     pub(in crate::coordinator::group) fn downgrade(
         &mut self,
         turn: &mut Turn<'_>,
@@ -97,20 +100,20 @@ impl GroupShard {
         if !is_classic || !turn.rules.consumers.downgrades || group.member_count() > turn.rules.max_members {
             return;
         }
-        tracing::info!(group = %id, "a classic group again");
+        tracing::info!(group = %id, "downgraded consumer group to the classic protocol");
         let mut classic = group.as_classic(&own(id), &self.metadata, turn.now.wall_ms);
         turn.write_all(&own(id), group.end());
         turn.write(GroupRecord::group(&classic, |member| member.assignment.clone()));
         turn.out.written = Some(Written::Created { group: own(id), call });
         classic.members().for_each(|member| turn.keep_alive(id, member));
         if joins || group.state() != ConsumerState::Stable {
-            classic.prepare_rebalance(turn, "it was a consumer group");
+            classic.prepare_rebalance(turn, "group was downgraded to the classic protocol");
         }
         self.groups.insert(own(id), classic);
     }
 }
 
-/// The records that make a consumer group of a classic one.
+/// Builds the records that upgrade a classic group.
 fn beginning(classic: &Group, image: &MetadataImage) -> Result<Vec<Change>, GroupError> {
     let epoch = classic.generation.max(1);
     let mut members = BTreeMap::new();
@@ -133,13 +136,14 @@ fn beginning(classic: &Group, image: &MetadataImage) -> Result<Vec<Change>, Grou
     }
     let topics = Topics::named(members.values(), image);
     let mut taken: BTreeSet<_> = said.values().flat_map(|(_, assigned)| places(assigned)).collect();
-    // What nobody has, such as partitions that are new, is to be assigned with the next heartbeat: then the topics have to look changed.
+    // If any partition is unassigned, such as a new one, store a stale hash so that the next heartbeat recomputes the
+    // assignment.
     let is_whole =
         topics.partitions.iter().all(|(id, count)| (0..*count).all(|partition| taken.contains(&(*id, partition))));
     let hash = if is_whole { topics.hash } else { 0 };
     let mut changes = vec![Change::Epoch(Some((epoch, hash))), Change::AssignedEpoch(Some(epoch))];
     for (id, (owned, assigned)) in said {
-        // What it had when it joined and nobody got since then: it may not have let go of that yet.
+        // The member may not yet have revoked partitions that it owned when it joined and that are now unassigned.
         let mut revoking = Partitions::new();
         for (topic, partition) in places(&owned).filter(|place| taken.insert(*place)) {
             revoking.entry(topic).or_default().insert(partition);
@@ -168,7 +172,7 @@ fn subscriber(member: &Member, told: &ConsumerProtocolSubscription) -> Subscribe
 }
 
 impl ConsumerGroup {
-    /// The same as a classic group in which everybody has what it is to have.
+    /// Converts to a classic group in which every member has its target assignment.
     fn as_classic(&self, id: &ByteString, image: &MetadataImage, now_ms: i64) -> Group {
         let mut classic = Group::new(id, Some(now_ms));
         classic.protocol_type = Some(CONSUMER.into());

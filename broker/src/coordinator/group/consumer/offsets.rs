@@ -1,4 +1,4 @@
-//! Who may commit offsets of a consumer group, and ask for them.
+//! Validates offset commits and fetches for consumer groups.
 
 use goatq_controller::image::MetadataImage;
 
@@ -7,7 +7,8 @@ use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::request::{CommitRequest, FetchRequest};
 
 impl ConsumerGroup {
-    /// A member in its epoch may, or in an older one for partitions that it has had since then (KIP-1251), and anybody while there are no members. With a transaction anybody may who does not claim to be one.
+    /// Validates an offset commit. A member needs its current epoch, or an older one if it has owned the partitions
+    /// since then (KIP-1251). Non-members may commit while the group is empty, or at any time within a transaction.
     pub(in crate::coordinator::group) fn check_commit(
         &self,
         request: &CommitRequest,
@@ -21,7 +22,7 @@ impl ConsumerGroup {
             return Ok(());
         }
         let member = self.members.get(&request.member).ok_or(GroupError::UnknownMember)?;
-        // Neither transactional producers nor members of the classic protocol know of epochs.
+        // Transactional producers and classic protocol members do not understand member epoch errors.
         let knows_epochs = request.transaction.is_none() && member.classic.is_none();
         if knows_epochs && !request.knows_group_not_found {
             return Err(GroupError::TooOld);
@@ -29,14 +30,15 @@ impl ConsumerGroup {
         let holding = self.holding(&request.member);
         match knows_epochs {
             _ if request.generation == holding.epoch => Ok(()),
-            // The answer with the newer epoch may not have reached it. What it has had all the time is still its own.
+            // The member may have missed the response with the new epoch. It can still commit partitions it has owned
+            // throughout.
             _ if request.generation < holding.epoch && has_had(&holding, request, image) => Ok(()),
             true => Err(GroupError::StaleEpoch),
             false => Err(GroupError::IllegalGeneration),
         }
     }
 
-    /// Whoever says that it is a member has to be one, in its epoch.
+    /// Validates an offset fetch. A request that carries a member id must match that member's current epoch.
     pub(in crate::coordinator::group) fn check_fetch(&self, request: &FetchRequest) -> Result<(), GroupError> {
         let Some((member, epoch)) = &request.member else { return Ok(()) };
         let is_classic = self.members.get(member).ok_or(GroupError::UnknownMember)?.classic.is_some();
@@ -45,7 +47,7 @@ impl ConsumerGroup {
     }
 }
 
-/// Whether a member has had all partitions of a commit since the epoch that it names.
+/// Returns whether the member has owned every partition in the commit since the request's epoch.
 fn has_had(holding: &Holding, request: &CommitRequest, image: &MetadataImage) -> bool {
     request.topics.iter().all(|topic| {
         let id = image.topics.by_name(&topic.topic).map(|topic| topic.id);

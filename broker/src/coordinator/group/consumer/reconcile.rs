@@ -1,4 +1,4 @@
-//! One step of a member towards what it is to hold.
+//! Moves a member one step towards its target assignment.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use goatq_protocol::Uuid;
 
 use super::member::{Holding, MemberState, Partitions};
 
-/// What a member is to hold, and from which epoch on.
+/// A member's target assignment and its epoch.
 pub(super) struct Goal<'a> {
     pub(super) epoch: i32,
     pub(super) target: &'a Partitions,
@@ -14,8 +14,8 @@ pub(super) struct Goal<'a> {
     pub(super) subscribed: Option<BTreeSet<Uuid>>,
 }
 
-/// What the member holds after it was heard of. `held` is what it says to hold, if it does; `is_taken` whether another member holds a
-/// partition.
+/// Returns the member's assignment after a heartbeat. `owned` is the set of partitions it reported, if any; `is_taken`
+/// returns whether another member owns a partition.
 pub(super) fn step(
     now: &Holding,
     goal: &Goal<'_>,
@@ -66,7 +66,7 @@ fn towards(now: &Holding, goal: &Goal<'_>, held: Option<&Partitions>, is_taken: 
     Holding { state, assigned, revoking: Partitions::new(), ..now.in_epoch(goal.epoch) }
 }
 
-/// Whether a member may still use any of these. Who does not say what it holds has what it had.
+/// Returns whether the member may still own any of these partitions. A member that reports nothing is assumed to.
 fn still_has(held: Option<&Partitions>, these: &Partitions) -> bool {
     let has = |held: &Partitions| {
         these.iter().any(|(topic, partitions)| held.get(topic).is_some_and(|known| !known.is_disjoint(partitions)))

@@ -1,4 +1,4 @@
-//! Records of consumer groups in `__consumer_offsets`, in Kafka's formats.
+//! Consumer group records in `__consumer_offsets`, in Kafka's formats.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::coordinator::group::request::Protocol;
 use crate::coordinator::own::{own, own_bytes};
 use crate::coordinator::runtime::machine::{EncodedRecord, RecordError};
 
-/// Versions of keys, which say what a record is.
+/// Key versions, which identify the record type.
 const EPOCH: i16 = 3;
 const MEMBER: i16 = 5;
 const ASSIGNED_EPOCH: i16 = 6;
@@ -28,23 +28,23 @@ const HOLDING: i16 = 8;
 /// The only version of each value.
 const VALUE: i16 = 0;
 
-/// A change of a part of a consumer group. No value is a tombstone.
+/// A consumer group record. A `None` value is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// The group's epoch, and the hash of its topics then. Without it there is no group.
+    /// The group epoch and its topic metadata hash. The tombstone deletes the group.
     Epoch(Option<(i32, i64)>),
-    /// A member.
+    /// A member's metadata.
     Member(ByteString, Option<Arc<Subscriber>>),
-    /// The epoch that targets are for.
+    /// The target assignment epoch.
     AssignedEpoch(Option<i32>),
-    /// What a member is to hold.
+    /// A member's target assignment.
     Target(ByteString, Option<Partitions>),
-    /// What a member holds.
+    /// A member's current assignment.
     Holding(ByteString, Option<Holding>),
 }
 
 impl Change {
-    /// Whether it is a tombstone.
+    /// Returns whether the record is a tombstone.
     pub(in crate::coordinator::group) fn removes(&self) -> bool {
         match self {
             Self::Epoch(value) => value.is_none(),
@@ -55,7 +55,7 @@ impl Change {
         }
     }
 
-    /// The log's form.
+    /// Encodes the record for the log.
     pub(in crate::coordinator::group) fn encode(&self, group: &ByteString) -> Result<EncodedRecord, RecordError> {
         let of_group = |version| part_key(group, None, version);
         let of_member = |member, version| part_key(group, Some(member), version);
@@ -90,7 +90,8 @@ impl Change {
         Ok(EncodedRecord { key, value: value.transpose()? })
     }
 
-    /// The typed form of a record whose key has this version; `None` for a kind that is not of consumer groups, or not needed.
+    /// Decodes a record with this key version. Returns `None` for unused types and those not belonging to consumer
+    /// groups.
     pub(in crate::coordinator::group) fn decode(
         version: i16,
         key: Bytes,
@@ -181,7 +182,7 @@ fn held(holding: &Holding) -> ConsumerGroupCurrentMemberAssignmentValue {
     }
 }
 
-/// With the epochs in which the member got them.
+/// Converts partitions to their stored form, including their assignment epochs.
 fn dated(partitions: &Partitions, since: &BTreeMap<(Uuid, i32), i32>) -> Vec<StoredPartitions> {
     let mut topics = stored(partitions);
     for topic in &mut topics {
@@ -204,7 +205,7 @@ fn holding(read: ConsumerGroupCurrentMemberAssignmentValue) -> Holding {
         state: match read.state {
             0 => MemberState::Stable,
             1 => MemberState::Revoking,
-            // One that is not known is led on from what it holds.
+            // A member in an unknown state resumes reconciliation from its current assignment.
             _ => MemberState::Waiting,
         },
         assigned: partitions(read.assigned_partitions),

@@ -27,12 +27,12 @@ pub(super) type Members<'a> = BTreeMap<&'a ByteString, &'a Arc<Subscriber>>;
 pub(super) struct CachedTopics {
     /// [`MetadataImage::changed_index`].
     pub(super) at: i64,
-    /// The group's epoch then.
+    /// The group epoch at that time.
     pub(super) epoch: i32,
     pub(super) topics: Arc<Topics>,
 }
 
-/// The topics of all members.
+/// The resolved subscriptions of all members.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Topics {
     /// The topics that each expression matches, before authorization.
@@ -96,7 +96,7 @@ fn matching_topics(expression: &str, image: &MetadataImage) -> BTreeMap<Uuid, By
     matching.map(|topic| (topic.id, topic.name.clone())).collect()
 }
 
-/// Of topics with a number each: FNV-1a, which stays the same from one version to the next.
+/// Hashes (topic id, number) pairs with FNV-1a, which is stable across releases.
 pub(in crate::coordinator::group) fn hash<'a>(topics: impl Iterator<Item = (&'a Uuid, i32)>) -> i64 {
     let bytes = topics.flat_map(|(id, number)| id.0.into_iter().chain(number.to_be_bytes()));
     let hash = bytes

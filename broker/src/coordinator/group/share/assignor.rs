@@ -1,4 +1,5 @@
-//! Who fetches from which partitions: each partition has somebody, and everybody has a partition, as far as subscriptions allow.
+//! The share group assignor. As far as subscriptions allow, every partition gets a member and every member gets a
+//! partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +8,7 @@ use goatq_protocol::Uuid;
 
 use crate::coordinator::group::consumer::Partitions;
 
-/// What each of these members fetches from. The same members and partitions always give the same.
+/// Computes each member's assignment. The result is deterministic for given members and partitions.
 pub(super) fn assign(
     members: &BTreeMap<&ByteString, BTreeSet<Uuid>>,
     partitions: &Partitions,

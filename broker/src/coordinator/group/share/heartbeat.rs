@@ -1,4 +1,4 @@
-//! Members of share groups: joining, being alive, leaving, and what is shown of them.
+//! Share group membership: join, heartbeat, leave and describe.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,18 +19,18 @@ use crate::coordinator::group::shard::GroupShard;
 use crate::coordinator::group::turn::{GroupTimer, Turn};
 use crate::coordinator::own::own;
 
-/// Pause before a member whose end the log refused is looked at again.
+/// Delay before retrying a member removal whose write failed.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// What a heartbeat brings about.
+/// The effects of one heartbeat.
 struct Beat {
     changes: Vec<Change>,
     share: Share,
-    /// That is news for the member.
+    /// Whether the response must include the assignment.
     tells: bool,
     bumped: bool,
     missing: Missing,
-    /// Nothing is to be done as long as the metadata and the epoch are these.
+    /// The metadata index and group epoch for which the group is up to date.
     looked: (i64, i32),
 }
 
@@ -59,7 +59,7 @@ impl GroupShard {
         Ok(ShareGroupResponse::Heard(ShareHeard { heard, missing: beat.missing }))
     }
 
-    /// Whether there is such a group, or may be one now.
+    /// Checks that the group exists or can be created, and has capacity for the member.
     fn admit_sharer(&self, request: &ShareHeartbeat) -> Result<(), GroupError> {
         if let Some(group) = self.shares.get(&request.group) {
             let is_full = group.member_count() >= self.rules.max_sharers;
@@ -82,12 +82,12 @@ impl GroupShard {
         if !group.members.contains_key(member) {
             return Err(GroupError::UnknownMember);
         }
-        group.drop_sharer(turn, &own(id), &own(member), "it left");
+        group.drop_sharer(turn, &own(id), &own(member), "member left the group");
         let heard = Heard { epoch: -1, interval_ms: 0, assignment: None };
         Ok(ShareGroupResponse::Heard(ShareHeard { heard, missing: Missing::default() }))
     }
 
-    /// A member was not heard of in time.
+    /// Handles a member's session timeout.
     pub(in crate::coordinator::group) fn on_sharer_silent(
         &self,
         turn: &mut Turn<'_>,
@@ -95,7 +95,7 @@ impl GroupShard {
         member: &ByteString,
     ) {
         if let Some(group) = self.shares.get(id).filter(|group| group.members.contains_key(member)) {
-            group.drop_sharer(turn, id, member, "nothing was heard of it");
+            group.drop_sharer(turn, id, member, "session timeout expired");
         }
     }
 
@@ -126,7 +126,7 @@ impl ShareGroup {
         let joins = request.epoch == 0;
         if !joins {
             before.ok_or(GroupError::UnknownMember)?;
-            // The answer with the newer epoch may not have reached it.
+            // The response carrying the new epoch may have been lost.
             if request.epoch != had.epoch && request.epoch != had.previous_epoch {
                 return Err(GroupError::FencedEpoch);
             }
@@ -137,7 +137,7 @@ impl ShareGroup {
             changes.push(Change::Member(id.clone(), Some(now.clone())));
         }
         let mut bumped = before.is_none_or(|before| before.topics != now.topics);
-        // Who names the epoch before has not heard what came with this one.
+        // A member that sends the previous epoch has missed the current assignment.
         let tells = joins || request.topics.is_some() || request.epoch != had.epoch;
         let fresh = (image.changed_index, self.epoch);
         if !bumped && self.looked == Some(fresh) && had.epoch == self.epoch {
@@ -164,21 +164,21 @@ impl ShareGroup {
         if share != had {
             changes.push(Change::Share(id, Some(share.clone())));
         }
-        // As long as something is missing it is looked again.
+        // Refresh on every heartbeat while any partition is uninitialized.
         let looked = (if missing.is_empty() { fresh.0 } else { -1 }, epoch);
         Ok(Beat { changes, share, tells, bumped, missing: self.missing(epoch, missing), looked })
     }
 
     fn drop_sharer(&self, turn: &mut Turn<'_>, id: &ByteString, member: &ByteString, why: &str) {
-        tracing::info!(group = %id, %member, why, "a member is gone");
-        // If the log does not take this, it is looked at again.
+        tracing::info!(group = %id, %member, why, "removing member from share group");
+        // This timer retries the removal if the write fails.
         turn.set_timer(GroupTimer::Member(id.clone(), member.clone()), AGAIN);
         turn.counts.rebalances += 1;
         let epoch = Change::Epoch(Some((self.epoch.saturating_add(1), self.partitions_hash)));
         turn.write_shares(id, without(member).into_iter().chain([epoch]).collect());
     }
 
-    /// After a load everybody gets a session's time to be heard of.
+    /// Starts every member's timer after a load, giving each a full session timeout.
     pub(in crate::coordinator::group) fn watch_all(&self, turn: &mut Turn<'_>, id: &ByteString) {
         for member in self.members.keys() {
             turn.set_timer(GroupTimer::Member(id.clone(), member.clone()), turn.rules.sharer_session_timeout);
@@ -200,7 +200,7 @@ fn assigned_to(
 }
 
 impl ShareHeartbeat {
-    /// What the member says about itself, with what it does not repeat.
+    /// Merges the heartbeat into the member's known metadata. Omitted fields are unchanged.
     fn applied_to(&self, known: Option<&Arc<Sharer>>) -> Sharer {
         let topics = self.topics.as_ref().map(|topics| topics.iter().map(own).collect());
         Sharer {

@@ -1,4 +1,4 @@
-//! Which partitions of a share group the share coordinator has begun with, is to begin with, and is to forget.
+//! Tracks the initialization and deletion of a share group's partitions on the share coordinator.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,13 +18,13 @@ use crate::coordinator::group::turn::Turn;
 use crate::coordinator::own::own;
 use crate::coordinator::runtime::machine::CallId;
 
-/// Partitions of topics that somebody subscribes to.
+/// The partitions of all subscribed topics.
 pub(super) struct Wanted {
-    /// Those that can be assigned.
+    /// Initialized partitions, which can be assigned.
     pub(super) ready: Partitions,
-    /// Those that the share coordinator has not begun with.
+    /// Partitions the share coordinator has not initialized yet.
     pub(super) missing: Partitions,
-    /// Of `ready`.
+    /// Hash of `ready`.
     pub(super) hash: i64,
 }
 
@@ -69,7 +69,8 @@ impl GroupShard {
         Ok(ShareGroupResponse::Done)
     }
 
-    /// What was known under the old epoch is void once the share coordinator hears of the new one.
+    /// Bumps the group epoch for an offset reset. The share coordinator discards older state when it sees the new
+    /// epoch.
     fn restart(&self, turn: &mut Turn<'_>, id: &ByteString) -> Result<ShareGroupResponse, GroupError> {
         let (epoch, hash) = self.restart_epoch(id)?;
         turn.write_shares(&own(id), vec![Change::Epoch(Some((epoch, hash)))]);
@@ -105,7 +106,7 @@ impl GroupShard {
             turn.write_shares(&own(id), vec![Change::States(Some(states.clone()))]);
         }
         let mut partitions: Partitions = given.into_iter().map(|(topic, (_, all))| (topic, all)).collect();
-        // What was not forgotten the last time is tried again, whatever partitions the topic had.
+        // Retry unfinished deletions for all of the topic's partitions.
         for topic in states.forgetting.keys().filter(|topic| is_meant(topic)) {
             let count = self.metadata.topics.by_id(topic).map_or(0, |topic| topic.partition_count());
             partitions.entry(*topic).or_default().extend(0..count);
@@ -128,7 +129,7 @@ impl GroupShard {
         Ok(ShareGroupResponse::Done)
     }
 
-    /// Topics are gone, and their states with them.
+    /// Stops tracking share state for deleted topics.
     pub(in crate::coordinator::group) fn delete_shared_topics(&self, turn: &mut Turn<'_>, deleted: &BTreeSet<Uuid>) {
         for (id, group) in &self.shares {
             let mut states = group.states.clone();
@@ -170,7 +171,7 @@ impl Turn<'_> {
 }
 
 impl States {
-    /// Partitions that a group is somewhere with, by topic.
+    /// Returns the initialized partitions, by topic.
     pub(crate) fn partitions(&self) -> impl Iterator<Item = (Uuid, &ByteString, &BTreeSet<i32>)> {
         self.begun.iter().map(|(topic, (name, all))| (*topic, name, all))
     }

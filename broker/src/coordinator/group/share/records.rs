@@ -1,4 +1,5 @@
-//! Records of share groups in `__consumer_offsets`, in Kafka's formats. Those of target assignments are neither needed nor written.
+//! Share group records in `__consumer_offsets`, in Kafka's formats. Target assignment records are neither needed nor
+//! written.
 
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use crate::coordinator::group::records::{GroupRecord, part_key, read_member_key,
 use crate::coordinator::own::own;
 use crate::coordinator::runtime::machine::{EncodedRecord, RecordError};
 
-/// Versions of keys, which say what a record is.
+/// Key versions, which identify the record type.
 const MEMBER: i16 = 10;
 const EPOCH: i16 = 11;
 const SHARE: i16 = 14;
@@ -23,21 +24,21 @@ const STATES: i16 = 15;
 /// The only version of each value.
 const VALUE: i16 = 0;
 
-/// A change of a part of a share group. No value is a tombstone.
+/// A share group record. A `None` value is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// The group's epoch, and the hash of its partitions then. Without it there is no group.
+    /// The group epoch and its partition hash. The tombstone deletes the group.
     Epoch(Option<(i32, i64)>),
-    /// A member.
+    /// A member's metadata.
     Member(ByteString, Option<Arc<Sharer>>),
-    /// What a member fetches from.
+    /// A member's current assignment.
     Share(ByteString, Option<Share>),
-    /// What the share coordinator knows.
+    /// The partitions that have state on the share coordinator.
     States(Option<States>),
 }
 
 impl Change {
-    /// Whether it is a tombstone.
+    /// Returns whether the record is a tombstone.
     pub(in crate::coordinator::group) fn removes(&self) -> bool {
         match self {
             Self::Epoch(value) => value.is_none(),
@@ -47,7 +48,7 @@ impl Change {
         }
     }
 
-    /// The log's form.
+    /// Encodes the record for the log.
     pub(in crate::coordinator::group) fn encode(&self, group: &ByteString) -> Result<EncodedRecord, RecordError> {
         let of_group = |version| part_key(group, None, version);
         let of_member = |member, version| part_key(group, Some(member), version);
@@ -80,7 +81,7 @@ impl Change {
         Ok(EncodedRecord { key, value: value.transpose()? })
     }
 
-    /// The typed form of a record whose key has this version; `None` for a kind that is not of share groups, or not needed.
+    /// Decodes a record with this key version. Returns `None` for unused types and those not belonging to share groups.
     pub(in crate::coordinator::group) fn decode(
         version: i16,
         key: Bytes,

@@ -1,4 +1,4 @@
-//! What is asked of share groups and what is answered.
+//! Share group requests and responses.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::coordinator::group::consumer::Partitions;
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::request::Heard;
 
-/// ShareGroupHeartbeat of a member that stays. What is absent is as it was.
+/// ShareGroupHeartbeat from a joining or existing member. Absent fields are unchanged.
 #[derive(Debug, Clone)]
 pub(crate) struct ShareHeartbeat {
     pub(crate) group: ByteString,
@@ -24,27 +24,27 @@ pub(crate) struct ShareHeartbeat {
     pub(crate) client_id: ByteString,
     pub(crate) client_host: ByteString,
     pub(crate) topics: Option<Vec<ByteString>>,
-    /// What the group is configured with.
+    /// The group's session timeout and heartbeat interval.
     pub(crate) times: MemberTimes,
-    /// The topics that there are.
+    /// The current metadata image.
     pub(crate) image: Arc<MetadataImage>,
 }
 
-/// What a member is told.
+/// The result of a share group heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ShareHeard {
     pub(crate) heard: Heard,
-    /// What the share coordinator has to begin with before members are told of more.
+    /// Partitions that must be initialized before they can be assigned.
     pub(crate) missing: Missing,
 }
 
-/// Partitions that somebody subscribes to and the share coordinator has not begun with.
+/// Subscribed partitions that the share coordinator has not initialized.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Missing {
-    /// The group's epoch, under which it is to begin.
+    /// The group epoch to initialize them with.
     pub(crate) epoch: i32,
     pub(crate) partitions: Partitions,
-    /// Topics among them whose old states have to be forgotten first.
+    /// Topics whose old state must be deleted first.
     pub(crate) stale: BTreeSet<Uuid>,
 }
 
@@ -57,41 +57,42 @@ pub(crate) enum ShareGroupRequest {
         member: ByteString,
     },
     Describe(ByteString),
-    /// The share coordinator has begun with these.
+    /// Records that the share coordinator has initialized these partitions.
     Begun {
         group: ByteString,
         partitions: Partitions,
         image: Arc<MetadataImage>,
     },
-    /// A group without members is to begin elsewhere: the epoch under which.
+    /// Starts an offset reset for an empty group. Returns the new epoch.
     Restart(ByteString),
     /// Fails as [`Self::Restart`] would, but neither creates nor changes the group.
     ValidateRestart(ByteString),
-    /// A group without members gives up topics, or all of them: what the share coordinator has to forget.
+    /// Starts deleting an empty group's state for some or all topics. Returns the partitions to delete from the share
+    /// coordinator.
     GiveUp {
         group: ByteString,
         topics: Option<Vec<Uuid>>,
     },
-    /// It has forgotten these.
+    /// Records that the share coordinator has deleted these topics' state.
     Forgotten {
         group: ByteString,
         topics: Vec<Uuid>,
     },
 }
 
-/// The answer to a [`ShareGroupRequest`].
+/// The response to a [`ShareGroupRequest`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ShareGroupResponse {
     Heard(ShareHeard),
     Described(DescribedShares),
-    /// To [`ShareGroupRequest::GiveUp`].
+    /// The response to [`ShareGroupRequest::GiveUp`].
     GivenUp(Partitions),
-    /// To [`ShareGroupRequest::Restart`].
+    /// The response to [`ShareGroupRequest::Restart`].
     Epoch(i32),
     Done,
 }
 
-/// Either, or why not.
+/// The result of a share group request.
 pub(crate) type ShareGroupAnswer = Result<ShareGroupResponse, GroupError>;
 
 /// A member as ShareGroupDescribe shows it.

@@ -1,5 +1,5 @@
-//! Members that start, stop, leave, vanish and change their minds at random, on a log that stalls, refuses and changes
-//! hands. Whatever happened before: when things are quiet, those who are left form a stable group soon.
+//! Randomized test: members start, leave, crash and change subscriptions while the log stalls, rejects writes and fails
+//! over. Once the faults stop, the remaining members must quickly form a stable group.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,19 +24,19 @@ const CLIENTS: usize = 5;
 const SESSION: Duration = Duration::from_secs(6);
 const REBALANCE: Duration = Duration::from_secs(20);
 const HEARTBEAT: Duration = Duration::from_secs(2);
-/// How often a client looks around.
+/// The client poll interval.
 const POLL: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Clone)]
 enum Action {
-    /// Joins; an even client is a dynamic member, an odd one a static member.
+    /// Starts a client. Even-numbered clients are dynamic members and odd-numbered ones are static.
     Start(usize),
-    /// Goes without a word.
+    /// Stops a client without LeaveGroup.
     Vanish(usize),
     Leave(usize),
-    /// Joins again with other metadata.
+    /// Rejoins with different metadata.
     Change(usize),
-    /// Forgets to ask for its assignment after its next join.
+    /// Skips SyncGroup after the next join.
     Forget(usize),
     Advance(u16),
     Hold(bool),
@@ -59,13 +59,13 @@ fn action() -> impl Strategy<Value = Action> {
     ]
 }
 
-/// Where a client is.
+/// A client's protocol state.
 enum Stage {
-    /// Has to join.
+    /// Needs to join.
     Out,
     Joining(TestAnswer<GroupResponse>),
     Syncing(i32, TestAnswer<GroupResponse>),
-    /// Has its assignment; heartbeats next at this time.
+    /// Has a generation and an assignment, and heartbeats next at the given time.
     In(i32, Bytes, Duration),
 }
 
@@ -227,8 +227,8 @@ impl Chaos {
         super::check_replay(&self.world.shard);
     }
 
-    /// The next coordinator does not know who has yet to ask for its assignment, and Kafka's does not either: it puts nobody
-    /// out for that. Who forgot to ask therefore does it now, as real clients do at once.
+    /// Fails over to a new coordinator. As in Kafka, it does not know which members have yet to sync and will not evict
+    /// them. Clients that skipped SyncGroup therefore send it now, as real clients do immediately.
     fn reload(&mut self) {
         self.world.shard.reload();
         for client in self.clients.values_mut() {
@@ -250,7 +250,7 @@ impl Chaos {
         }
     }
 
-    /// The promise: within twice the rebalance timeout after the last trouble.
+    /// Checks that the group stabilizes within twice the rebalance timeout after the last fault.
     fn check_it_settles(&mut self) {
         self.act(Action::Hold(false));
         self.act(Action::Refuse(false));
@@ -258,7 +258,7 @@ impl Chaos {
         self.advance(2 * REBALANCE);
         super::check_replay(&self.world.shard);
         let Some(group) = self.world.shard.machine().groups.get(GROUP) else {
-            assert!(self.clients.is_empty(), "members without a group");
+            assert!(self.clients.is_empty(), "clients are running but the group does not exist");
             return;
         };
         if self.clients.is_empty() {
@@ -267,14 +267,21 @@ impl Chaos {
         }
         assert_eq!(group.state, GroupState::Stable, "not stable after twice the rebalance timeout");
         let members: Vec<_> = group.members().map(|member| member.id.clone()).collect();
-        assert_eq!(members.len(), self.clients.len(), "members that are not there, or the other way round");
-        assert!(group.leader.as_ref().is_some_and(|leader| members.contains(leader)), "a leader who is no member");
+        assert_eq!(members.len(), self.clients.len(), "group members do not match the running clients");
+        assert!(group.leader.as_ref().is_some_and(|leader| members.contains(leader)), "the leader is not a member");
         for client in self.clients.values() {
-            let Stage::In(generation, assignment, _) = &client.stage else { panic!("{} is not in", client.number) };
-            assert_eq!(*generation, group.generation, "{} is in another generation", client.number);
-            assert!(!assignment.is_empty(), "{} got nothing", client.number);
+            let Stage::In(generation, assignment, _) = &client.stage else {
+                panic!("client {} has not joined", client.number)
+            };
+            assert_eq!(*generation, group.generation, "client {} is in a different generation", client.number);
+            assert!(!assignment.is_empty(), "client {} has no assignment", client.number);
             let known = group.member(&client.id).map(|member| &member.assignment);
-            assert_eq!(known, Some(assignment), "{} got something else", client.number);
+            assert_eq!(
+                known,
+                Some(assignment),
+                "client {} has a different assignment than the coordinator",
+                client.number
+            );
         }
     }
 }
@@ -292,7 +299,7 @@ proptest! {
     }
 }
 
-/// Found by the test above, when a client that had forgotten to ask waited for ever.
+/// Regression test for a case the property test found, in which a client that skipped SyncGroup waited forever.
 #[test]
 fn who_has_not_asked_before_the_coordinator_moves_asks_the_next_one() {
     let mut chaos = Chaos::new();

@@ -1,5 +1,5 @@
-//! A consumer that uses the classic protocol, as Kafka's clients do: it assigns when it leads its group, and gives up partitions before it
-//! joins, or (KIP-429) once it is told which.
+//! A model of Kafka's classic protocol consumer. It computes the assignment when it is the leader, and revokes
+//! partitions either eagerly before joining or cooperatively after syncing (KIP-429).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,15 +23,15 @@ use crate::coordinator::runtime::testing::TestAnswer;
 
 const SESSION_MS: i32 = 45_000;
 
-/// Where a client is.
+/// A client's protocol state.
 enum Stage {
-    /// Joins at this time, when it has given up what it has to.
+    /// Joins at the given time, after any eager revocation.
     Out(Duration),
     Joining(TestAnswer<GroupResponse>),
     Syncing(TestAnswer<GroupResponse>),
-    /// Uses no more than this from then on.
+    /// Revoking partitions. Owns only this assignment from the given time.
     Letting(Partitions, Duration),
-    /// Has its assignment; heartbeats next at this time.
+    /// Has its assignment, and heartbeats next at the given time.
     In(Duration),
 }
 
@@ -42,7 +42,7 @@ pub(super) struct ClassicClient {
     pub(super) slowness: Duration,
     cooperative: bool,
     generation: i32,
-    /// The metadata for which it has assigned as leader.
+    /// The metadata index this client last assigned for as leader.
     led: Option<i64>,
     stage: Stage,
 }
@@ -115,7 +115,7 @@ impl ClassicClient {
         }
     }
 
-    /// Has to join again; what the error says it has lost it does not use any more.
+    /// Schedules a rejoin, dropping any partitions and member id that the error invalidates.
     fn out(&mut self, error: GroupError, now: Duration) {
         let goes_on = matches!(error, GroupError::RebalanceInProgress | GroupError::Loading | GroupError::NotAvailable);
         if !goes_on {
@@ -165,7 +165,7 @@ impl ClassicClient {
     fn sync(&mut self, world: &mut World, joined: &Joined) {
         (self.id, self.generation) = (joined.member.clone(), joined.generation);
         let leads = joined.leader == joined.member;
-        // Who leads without having to assign does not know for which topics that was done.
+        // A leader that skips assignment does not know which metadata the existing assignment used.
         self.led = leads.then_some(if joined.skip_assignment { -1 } else { world.metadata.changed_index });
         let assignments = match leads && !joined.skip_assignment {
             true => lead(&joined.members, &world.metadata),
@@ -186,15 +186,15 @@ impl ClassicClient {
 }
 
 fn name(world: &World, id: &goatq_protocol::Uuid) -> ByteString {
-    world.metadata.topics.by_id(id).expect("topics stay").name.clone()
+    world.metadata.topics.by_id(id).expect("topics are never deleted").name.clone()
 }
 
-/// What everybody gets: every partition in turn, but none that another one still uses.
+/// Assigns partitions round-robin, withholding those that another member still owns.
 fn lead(members: &[JoinedMember], metadata: &Arc<MetadataImage>) -> Vec<(ByteString, Bytes)> {
     let mut owners: BTreeMap<(ByteString, i32), &ByteString> = BTreeMap::new();
     for member in members {
         let (_, said): (_, ConsumerProtocolSubscription) =
-            decode_versioned(member.metadata.clone()).expect("what the clients here say");
+            decode_versioned(member.metadata.clone()).expect("test clients send valid subscriptions");
         for topic in said.owned_partitions {
             owners.extend(
                 topic.partitions.into_iter().map(|partition| ((topic.topic.clone(), partition), &member.member)),
@@ -225,7 +225,7 @@ fn read(assignment: &Bytes) -> Partitions {
     if assignment.is_empty() {
         return Partitions::new();
     }
-    let (_, read): (_, ConsumerProtocolAssignment) = decode_versioned(assignment.clone()).expect("an assignment");
+    let (_, read): (_, ConsumerProtocolAssignment) = decode_versioned(assignment.clone()).expect("a valid assignment");
     let topics = read.assigned_partitions.into_iter();
     topics.map(|one| (super::topic_id(&one.topic), one.partitions.into_iter().collect())).collect()
 }

@@ -1,6 +1,6 @@
-//! Consumers of one group that start, stop, leave and vanish at random, on a log that stalls, refuses and changes hands. Some use the classic
-//! protocol, so the group changes its own all the time. No partition is ever used by two; and when things are quiet, those who are left use
-//! all of them, in even shares.
+//! Randomized test: consumers start, leave and crash while the log stalls, rejects writes and fails over. Some use the
+//! classic protocol, so the group migrates back and forth. No partition may ever have two owners, and once the faults
+//! stop, the remaining consumers must share all partitions evenly.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,19 +24,19 @@ pub(super) const GROUP: &str = "g";
 const CLIENTS: usize = 4;
 pub(super) const HEARTBEAT: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(250);
-/// Longer than any of these tests: who is put out for being slow does not know it at once.
+/// Longer than any test run, because a member evicted for being slow would not find out immediately.
 pub(super) const REBALANCE_MS: i32 = 3_600_000;
 
 #[derive(Debug, Clone)]
 enum Action {
-    /// Joins, by the classic protocol or not; an odd client is a static member.
+    /// Starts a client, on the classic protocol if the flag is set. Odd-numbered clients are static members.
     Start(usize, bool),
-    /// Goes without a word.
+    /// Stops a client without leaving the group.
     Vanish(usize),
     Leave(usize),
-    /// Takes so long to give up partitions from now on.
+    /// Sets how long a client takes to revoke partitions.
     Slow(usize, u16),
-    /// Topic `t` has so many partitions more.
+    /// Adds this many partitions to topic `t`.
     Grow(i32),
     Advance(u16),
     Hold(bool),
@@ -59,18 +59,18 @@ fn action() -> impl Strategy<Value = Action> {
     ]
 }
 
-/// A consumer as Kafka's clients are.
+/// A model of Kafka's KIP-848 consumer.
 struct Client {
     number: usize,
     id: ByteString,
     epoch: i32,
     uses: Partitions,
-    /// What it is to use, and when it has given up all else.
+    /// The assignment being reconciled, and the time at which revocation completes.
     goal: Option<(Partitions, Duration)>,
     slowness: Duration,
-    /// Says everything next time.
+    /// Whether the next heartbeat is a full one.
     full: bool,
-    /// Says what it uses next time.
+    /// Whether the next heartbeat reports the owned partitions.
     news: bool,
     answer: Option<TestAnswer<GroupResponse>>,
     next: Duration,
@@ -101,7 +101,7 @@ impl Client {
         if let Some(answer) = &mut self.answer {
             match answer.try_recv() {
                 Ok(Ok(GroupResponse::ConsumerHeartbeat(result))) => self.hear(result, now),
-                // Whether it was done is not known.
+                // The heartbeat's outcome is unknown.
                 Ok(_) => self.full = true,
                 Err(_) => return,
             }
@@ -133,9 +133,9 @@ impl Client {
     }
 
     fn heartbeat(&mut self, metadata: &Arc<MetadataImage>) -> ConsumerHeartbeat {
-        // Nor does it repeat itself meanwhile.
+        // Defer full heartbeats while revoking.
         let full = self.epoch == 0 || (self.goal.is_none() && std::mem::take(&mut self.full));
-        // While it gives up partitions it says nothing of them.
+        // Do not report owned partitions while revoking.
         let news = (std::mem::take(&mut self.news) || full) && (self.goal.is_none() || self.epoch == 0);
         ConsumerHeartbeat {
             group: GROUP.into(),
@@ -205,7 +205,7 @@ impl Party {
 struct Chaos {
     world: World,
     clients: BTreeMap<usize, Party>,
-    /// How clients of the classic protocol give up partitions.
+    /// Whether classic protocol clients revoke cooperatively.
     cooperative: bool,
 }
 
@@ -264,14 +264,14 @@ impl Chaos {
         }
     }
 
-    /// The partitions that are used, each by one consumer.
+    /// Checks that no partition has two owners, and returns all owned partitions.
     fn check_use(&self) -> BTreeSet<(u8, i32)> {
         let mut used = BTreeSet::new();
         for (number, client) in &self.clients {
             for (topic, partitions) in client.uses() {
                 for partition in partitions {
                     let first = used.insert((topic.0[15], *partition));
-                    assert!(first, "{partition} of {topic:?} is used twice, last by {number}");
+                    assert!(first, "partition {partition} of {topic:?} has two owners; the second is client {number}");
                 }
             }
         }
@@ -287,7 +287,7 @@ impl Chaos {
         let consumers = consumers.map(|group| (group.state().name(), group.member_count()));
         let Some((state, members)) = classic.map(|group| (group.state.name(), group.member_count())).or(consumers)
         else {
-            assert!(self.clients.is_empty(), "members without a group");
+            assert!(self.clients.is_empty(), "clients are running but the group does not exist");
             return;
         };
         assert_eq!(members, self.clients.len());
@@ -296,13 +296,16 @@ impl Chaos {
             return;
         }
         let is_classic = self.clients.values().all(|client| matches!(client, Party::Classic(_)));
-        assert_eq!(classic.is_some(), is_classic, "the group has the protocol of its members");
+        assert_eq!(classic.is_some(), is_classic, "the group type must match its members' protocols");
         let all = usize::try_from(self.world.partitions + 2).expect("not negative");
-        assert_eq!(self.check_use().len(), all, "every partition is used");
+        assert_eq!(self.check_use().len(), all, "every partition must have an owner");
         for (number, client) in &self.clients {
             let uses = client.uses().values().map(BTreeSet::len).sum::<usize>();
             let share = all / self.clients.len();
-            assert!((share..=all.div_ceil(self.clients.len())).contains(&uses), "{number} uses {uses} of {all}");
+            assert!(
+                (share..=all.div_ceil(self.clients.len())).contains(&uses),
+                "client {number} owns {uses} of {all} partitions"
+            );
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Runs `testdata/groups/*.txt`: what a script does, one line per event, and all that comes of it. After every line the
-//! live state is compared with the replay of the log.
+//! Runs the scripts in `testdata/groups/*.txt`, which list one event per line followed by the expected output. After
+//! every line, the live state is compared with a replay of the log.
 //!
-//! `REWRITE=1 cargo test` writes what happens into the scripts.
+//! `REWRITE=1 cargo test` updates the expected output.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -39,13 +39,13 @@ struct Script {
     shard: TestShard<GroupShard>,
     waiting: VecDeque<(String, TestAnswer<GroupResponse>)>,
     shown: usize,
-    /// For the id of the next new member.
+    /// Counter for generating member ids.
     members: usize,
-    /// What consumer groups can subscribe to.
+    /// The topics available to subscribe to.
     metadata: Arc<MetadataImage>,
 }
 
-/// What lines say in the words of groups.
+/// Group-specific script argument parsing.
 impl Args {
     pub(super) fn text(&self, name: &str) -> Option<ByteString> {
         self.get::<String>(name).map(ByteString::from)
@@ -59,7 +59,7 @@ impl Args {
         self.list(name)
     }
 
-    /// `topic/partition`, each with what follows a colon.
+    /// Parses `topic/partition` items, each with an optional `:suffix`.
     pub(super) fn partitions(&self, name: &str) -> Vec<(ByteString, i32, String)> {
         let parse = |item: String| {
             let (place, rest) = item.split_once(':').unwrap_or((&item, ""));
@@ -69,7 +69,7 @@ impl Args {
         self.texts(name).into_iter().map(parse).collect()
     }
 
-    /// `topic/partition` by the ids of topics.
+    /// Parses `topic/partition` items, grouped by topic id.
     pub(super) fn by_topic(&self, name: &str) -> Partitions {
         let mut partitions = Partitions::new();
         for (topic, partition, _) in self.partitions(name) {
@@ -83,7 +83,7 @@ impl Args {
     }
 }
 
-/// A topic's id in scripts.
+/// Converts a script's topic number to a topic id.
 fn topic_id(number: u8) -> Uuid {
     let mut bytes = [0; 16];
     bytes[15] = number;
@@ -99,11 +99,11 @@ impl Script {
         input.lines().flat_map(|line| self.line(line)).map(|line| line + "\n").collect()
     }
 
-    /// One line of a script, and all that came of it.
+    /// Runs one script line and returns its output.
     fn line(&mut self, line: &str) -> Vec<String> {
         let (directive, args) = Args::parse(line);
         self.step(&directive, &args);
-        assert!(args.left_over().is_empty(), "arguments without a meaning: {:?}", args.left_over());
+        assert!(args.left_over().is_empty(), "unused arguments: {:?}", args.left_over());
         self.shard.turn();
         super::check_replay(&self.shard);
         let mut lines = Vec::new();
@@ -208,7 +208,7 @@ impl Script {
         }
     }
 
-    /// A heartbeat in a consumer group. Who joins says everything, others what has changed.
+    /// Builds a consumer group heartbeat. A join sends all fields, and later heartbeats only the changes.
     fn beat(&self, group: ByteString, args: &Args) -> ConsumerHeartbeat {
         let epoch = args.or("epoch", 0);
         let topics = args.has("topics").then(|| args.texts("topics").into_iter().map(Into::into).collect());
@@ -273,7 +273,7 @@ impl Script {
         let producer = ProducerEpoch { id: args.or("producer", 1), epoch: 0 };
         let committed = !args.has("abort");
         self.shard.end_transaction(&TxnEnd { producer, committed, coordinator_epoch: 0, has_later_epoch: false });
-        // A marker has no line of its own.
+        // Transaction markers are not printed.
         self.shown += 1;
     }
 }

@@ -1,4 +1,4 @@
-//! What scripts say of share groups.
+//! Script directives and output formatting for share groups.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ pub(super) fn request(
     match directive {
         "share" => ShareGroupRequest::Heartbeat(ShareHeartbeat {
             group,
-            member: args.text("id").expect("who"),
+            member: args.text("id").expect("a member id"),
             epoch: args.or("epoch", 0),
             rack: None,
             client_id: "c".into(),
@@ -29,7 +29,7 @@ pub(super) fn request(
             times: super::TIMES,
             image: image.clone(),
         }),
-        "stop-sharing" => ShareGroupRequest::Leave { group, member: args.text("id").expect("who") },
+        "stop-sharing" => ShareGroupRequest::Leave { group, member: args.text("id").expect("a member id") },
         "describe-sharers" => ShareGroupRequest::Describe(group),
         "begun" => ShareGroupRequest::Begun { group, partitions: args.by_topic("partitions"), image: image.clone() },
         "restart" => ShareGroupRequest::Restart(group),

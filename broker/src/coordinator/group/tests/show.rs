@@ -1,4 +1,4 @@
-//! Answers, records and requests as text.
+//! Converts between script text and group requests, responses and records.
 
 use bytes::Bytes;
 use bytestring::ByteString;
@@ -16,14 +16,14 @@ use super::super::request::{FetchedTopic, GroupResponse, TopicOutcomes};
 use super::sharing;
 use crate::coordinator::runtime::shard::CallError;
 
-/// A consumer's subscription to `topics`.
+/// Encodes a consumer subscription to `topics`.
 pub(super) fn subscription(topics: &str) -> Bytes {
     let topics = topics.split('+').filter(|topic| !topic.is_empty()).map(ByteString::from).collect();
     let subscription = ConsumerProtocolSubscription { topics, ..Default::default() };
     encode_versioned(&subscription, 3).expect("short names fit")
 }
 
-/// What a leader assigns: partitions as `t/0+t/1`, in the form that consumers read, or any other text as it is.
+/// Encodes text such as `t/0+t/1` as a consumer assignment. Any other text is passed through unchanged.
 pub(super) fn assignment(text: &str) -> Bytes {
     let place = |item: &str| {
         let (topic, partition) = item.split_once('/')?;
@@ -37,7 +37,7 @@ pub(super) fn assignment(text: &str) -> Bytes {
     )
 }
 
-/// The other way round.
+/// Formats an encoded assignment as text.
 fn assigned(bytes: &Bytes) -> String {
     let Ok((_, read)) = decode_versioned::<ConsumerProtocolAssignment>(bytes.clone()) else { return text(bytes) };
     let topics = read.assigned_partitions.iter();
@@ -161,7 +161,7 @@ pub(super) fn answer(answer: Result<GroupResponse, CallError>) -> String {
     }
 }
 
-/// Topics by the letters of [`super::topic_id`].
+/// Formats partitions, naming topics by the letters of [`super::topic_id`].
 pub(super) fn partitions(partitions: &Partitions) -> String {
     let topics = partitions.iter().flat_map(|(id, all)| {
         let topic = char::from(id.0[15] + b's');
@@ -196,7 +196,7 @@ fn change(change: &Change) -> String {
     }
 }
 
-/// The records of a batch, a line each.
+/// Formats a batch with one line per record.
 pub(super) fn batch(bytes: &Bytes) -> Vec<String> {
     let mut lines = Vec::new();
     for batch in record::split(bytes) {

@@ -1,5 +1,5 @@
-//! Partitions of a topic that lie side by side go to one member. Where members subscribe to the same topics, and these have as many
-//! partitions, each member has the same numbers of all of them: what joins need.
+//! The range assignor gives each member a contiguous range of every topic. With equal subscriptions and partition
+//! counts, a member gets the same partition numbers in all topics, as co-partitioned joins require.
 
 use std::collections::BTreeMap;
 
@@ -8,17 +8,17 @@ use goatq_protocol::Uuid;
 
 use super::{Assignee, Partitions};
 
-/// How a topic is shared out.
+/// Tracks the division of one topic into ranges.
 struct Share {
     partitions: i32,
     members: i32,
-    /// Members that were served.
+    /// Number of members that have received their range.
     served: i32,
     next: i32,
 }
 
 pub(super) fn assign(mut members: Vec<Assignee<'_>>, topics: &BTreeMap<Uuid, i32>) -> BTreeMap<ByteString, Partitions> {
-    // Static members first, by the name that they keep when they come back.
+    // Sort static members first, by instance id, which is stable across restarts.
     members.sort_by_key(|member| (member.instance.is_none(), member.instance, member.id));
     let mut shares: BTreeMap<Uuid, Share> = BTreeMap::new();
     for topic in members.iter().flat_map(|member| &member.topics) {
@@ -36,7 +36,7 @@ pub(super) fn assign(mut members: Vec<Assignee<'_>>, topics: &BTreeMap<Uuid, i32
 
 impl Share {
     fn take(&mut self) -> std::ops::Range<i32> {
-        // The first members get one more each, as far as there are more.
+        // The first members each take one partition of the remainder.
         let extra = i32::from(self.served < self.partitions % self.members);
         let start = self.next;
         self.served += 1;

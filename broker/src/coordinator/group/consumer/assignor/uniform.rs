@@ -1,4 +1,5 @@
-//! Everybody gets as many partitions as everybody else, as far as subscriptions allow, and keeps what it had as far as that allows.
+//! The uniform assignor balances partition counts as far as subscriptions allow, and otherwise keeps existing
+//! assignments.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +8,7 @@ use goatq_protocol::Uuid;
 
 use super::{Assignee, Partitions};
 
-/// A partition.
+/// A topic id and partition index.
 type Place = (Uuid, i32);
 
 pub(super) fn assign(members: Vec<Assignee<'_>>, topics: &BTreeMap<Uuid, i32>) -> BTreeMap<ByteString, Partitions> {
@@ -17,7 +18,7 @@ pub(super) fn assign(members: Vec<Assignee<'_>>, topics: &BTreeMap<Uuid, i32>) -
     for member in &members {
         let before = member.before.iter().filter(|(topic, _)| member.topics.contains(topic));
         let before = before.flat_map(|(topic, partitions)| partitions.iter().map(|partition| (*topic, *partition)));
-        // What exists no more, or somebody else was to hold as well, is not there to be kept.
+        // Drop partitions that no longer exist or that an earlier member has already kept.
         held.push(before.filter(|place| free.remove(place)).collect());
     }
     if members.windows(2).all(|pair| pair[0].topics == pair[1].topics) {
@@ -28,12 +29,12 @@ pub(super) fn assign(members: Vec<Assignee<'_>>, topics: &BTreeMap<Uuid, i32>) -
     members.iter().map(|member| member.id.clone()).zip(held.into_iter().map(by_topic)).collect()
 }
 
-/// Everybody may have everything: who has more than its share gives the rest to those who have less.
+/// Balances identical subscriptions: members above their quota give the excess to those below it.
 fn even_out(held: &mut [BTreeSet<Place>], mut free: BTreeSet<Place>) {
     let Some(members) = std::num::NonZeroUsize::new(held.len()) else { return };
     let all = held.iter().map(BTreeSet::len).sum::<usize>() + free.len();
     let (least, mut extra) = (all / members, all % members);
-    // One more than the least is for those who have more already, then for the first.
+    // Extra partitions go first to members already above the minimum, then to the others in order.
     let mut quotas = vec![least; held.len()];
     for has_more in [true, false] {
         for (quota, places) in quotas.iter_mut().zip(held.iter()) {
@@ -56,8 +57,8 @@ fn even_out(held: &mut [BTreeSet<Place>], mut free: BTreeSet<Place>) {
     }
 }
 
-/// Subscriptions differ: what is free goes to who has least of those who want it. Then partitions move from members to others that have at
-/// least two less, until none can.
+/// Balances differing subscriptions. Each unassigned partition goes to its least loaded subscriber. Partitions then
+/// move to subscribers with at least two fewer, until no such move remains.
 fn balance(members: &[Assignee<'_>], held: &mut [BTreeSet<Place>], free: BTreeSet<Place>) {
     let mut wanted: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
     for (at, member) in members.iter().enumerate() {
@@ -66,7 +67,7 @@ fn balance(members: &[Assignee<'_>], held: &mut [BTreeSet<Place>], free: BTreeSe
     let least = |held: &[BTreeSet<Place>], topic: &Uuid| {
         wanted.get(topic).and_then(|who| who.iter().copied().min_by_key(|at| (held[*at].len(), *at)))
     };
-    // Those that fewest want come first: they have no choice.
+    // Assign the topics with the fewest subscribers first, since they are the most constrained.
     let mut free: Vec<Place> = free.into_iter().collect();
     free.sort_by_key(|(topic, partition)| (wanted.get(topic).map_or(0, Vec::len), *topic, *partition));
     for place in free {
@@ -74,7 +75,7 @@ fn balance(members: &[Assignee<'_>], held: &mut [BTreeSet<Place>], free: BTreeSe
             held[at].insert(place);
         }
     }
-    // The sum of the squares of what members have gets smaller each time, so this ends.
+    // This terminates because each move reduces the sum of the squared assignment sizes.
     let mut moved = true;
     while std::mem::take(&mut moved) {
         for from in 0..held.len() {
