@@ -112,7 +112,7 @@ use goatq_storage::log::FileRange;
 use crate::net::budget::Charge;
 use crate::net::{Chunk, CloseReason, ConnectionInfo, Outcome, Reply, Service, Started};
 use crate::node::Node;
-use crate::quotas::Flow;
+use crate::quotas::QuotaType;
 
 /// Per-request context passed to a handler.
 ///
@@ -135,22 +135,22 @@ pub struct RequestContext {
 
 impl RequestContext {
     /// Returns whether the request arrived on a controller listener.
-    fn on_controller(&self) -> bool {
+    fn is_controller_listener(&self) -> bool {
         self.node.config.current().quorum.listener_names.contains(&self.connection.listener)
     }
 
     /// Records traffic against the client's quota and returns the `throttle_time_ms` for the response. If the quota is
     /// exceeded, the connection is muted for that long after the response is sent.
-    fn spend(&self, flow: Flow, bytes: impl FnOnce() -> u64) -> i32 {
+    fn record_quota_usage(&self, flow: QuotaType, bytes: impl FnOnce() -> u64) -> i32 {
         if !self.node.quotas.are_set() {
             return 0;
         }
         let client = (self.connection.login.principal(), self.client_id.as_deref().unwrap_or_default());
-        let rest = self.node.quotas.spend(flow, client, bytes(), self.node.clock.monotonic());
-        if !rest.is_zero() {
-            self.connection.rest.ask(rest);
+        let throttle_time = self.node.quotas.record(flow, client, bytes(), self.node.clock.monotonic());
+        if !throttle_time.is_zero() {
+            self.connection.rest.request(throttle_time);
         }
-        i32::try_from(rest.as_millis()).unwrap_or(i32::MAX)
+        i32::try_from(throttle_time.as_millis()).unwrap_or(i32::MAX)
     }
 
     /// Bytes that the client's quota allows it to fetch now: 0 while it is throttled, `i32::MAX` without a quota.
@@ -159,7 +159,7 @@ impl RequestContext {
             return i32::MAX;
         }
         let client = (self.connection.login.principal(), self.client_id.as_deref().unwrap_or_default());
-        let bytes = self.node.quotas.allowance(Flow::Consumed, client, self.node.clock.monotonic());
+        let bytes = self.node.quotas.allowance(QuotaType::Consumed, client, self.node.clock.monotonic());
         i32::try_from(bytes).unwrap_or(i32::MAX)
     }
 
@@ -250,11 +250,11 @@ impl Service for Dispatcher {
 /// The result of the first, synchronous stage of a two-stage handler.
 pub(crate) enum Stage<F> {
     /// The request completed without waiting.
-    Answered(Outcome),
+    Completed(Outcome),
     /// The request has to wait.
     Waiting(F),
     /// The request has to wait, and blocks later requests on the connection until it completes.
-    Alone(F),
+    Exclusive(F),
 }
 
 /// Times a request. Time before it first waits counts as processing time, the remainder as wait time.
@@ -262,38 +262,38 @@ struct Stopwatch {
     node: Arc<Node>,
     key: ApiKey,
     version: i16,
-    begun: Duration,
+    started_at: Duration,
 }
 
 impl Stopwatch {
     fn start(cx: &RequestContext, key: ApiKey) -> Self {
-        Self { node: Arc::clone(&cx.node), key, version: cx.api_version, begun: cx.node.clock.monotonic() }
+        Self { node: Arc::clone(&cx.node), key, version: cx.api_version, started_at: cx.node.clock.monotonic() }
     }
 
     fn worked(&self) -> Duration {
-        self.node.clock.monotonic().saturating_sub(self.begun)
+        self.node.clock.monotonic().saturating_sub(self.started_at)
     }
 
     /// Records a request that completed without waiting.
-    fn answered(&self) {
-        self.node.metrics.requests.answered(self.key, self.version, self.worked(), Duration::ZERO);
+    fn record_completed(&self) {
+        self.node.metrics.requests.record_completed(self.key, self.version, self.worked(), Duration::ZERO);
     }
 
     /// Records the time so far as processing time and the time spent in `remaining` as wait time.
-    async fn waiting(self, rest: impl Future<Output = Outcome>) -> Outcome {
+    async fn waiting(self, remaining: impl Future<Output = Outcome>) -> Outcome {
         let worked = self.worked();
-        let outcome = rest.await;
+        let outcome = remaining.await;
         let waited = self.worked().saturating_sub(worked);
-        self.node.metrics.requests.answered(self.key, self.version, worked, waited);
+        self.node.metrics.requests.record_completed(self.key, self.version, worked, waited);
         outcome
     }
 
     /// Runs a handler, counting its first poll as processing time.
-    async fn run(self, answer: impl Future<Output = Outcome>) -> Outcome {
-        let mut answer = pin!(answer);
+    async fn run(self, handler: impl Future<Output = Outcome>) -> Outcome {
+        let mut handler = pin!(handler);
         let mut worked = None;
         let outcome = poll_fn(|cx| {
-            let poll = answer.as_mut().poll(cx);
+            let poll = handler.as_mut().poll(cx);
             if worked.is_none() && poll.is_pending() {
                 worked = Some(self.worked());
             }
@@ -302,7 +302,7 @@ impl Stopwatch {
         .await;
         let total = self.worked();
         let worked = worked.unwrap_or(total);
-        self.node.metrics.requests.answered(self.key, self.version, worked, total.saturating_sub(worked));
+        self.node.metrics.requests.record_completed(self.key, self.version, worked, total.saturating_sub(worked));
         outcome
     }
 }

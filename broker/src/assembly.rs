@@ -27,24 +27,24 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::health::{Health, Phase};
-use crate::lifecycle::{Registration, give_up_leadership};
+use crate::lifecycle::{Registration, controlled_shutdown};
 use crate::node::Node;
 use crate::partition::LastAppend;
-use crate::tasks::high_watermarks::note;
+use crate::tasks::high_watermarks::checkpoint;
 pub use error::StartError;
 use listeners::Servers;
 pub use recovery::recover_quorum;
 pub use start::NodeOptions;
 
 /// How long shutdown waits for in-flight requests.
-const DRAIN: Duration = Duration::from_secs(10);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long shutdown waits for in-sync followers to catch up before moving leadership. Any longer, and one slow disk
 /// would stall producers.
-const LEVEL: Duration = Duration::from_millis(50);
+const FOLLOWER_CATCH_UP_TIMEOUT: Duration = Duration::from_millis(50);
 /// How long partitions may reject writes while waiting for new leaders.
-const TAKEN_OVER: Duration = Duration::from_millis(100);
+const LEADER_HANDOVER_TIMEOUT: Duration = Duration::from_millis(100);
 /// How long shutdown waits for another voter to take over as quorum leader.
-const HAND_OVER: Duration = Duration::from_secs(1);
+const QUORUM_HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A running node and the handles needed to stop it.
 pub struct RunningNode {
@@ -108,17 +108,17 @@ impl RunningNode {
         self.leave_cluster().await;
         self.node.fetch.stopping.cancel();
         // Stop the coordinators while draining, or members waiting for a rebalance would keep their connections open.
-        let drained = self.servers.clients.drain(DRAIN);
-        let parked = async {
+        let drained = self.servers.clients.drain(DRAIN_TIMEOUT);
+        let stop_coordinators = async {
             tokio::time::sleep(Duration::from_millis(50)).await;
             self.node.groups.shut_down();
             self.node.txns.shut_down();
             self.node.share_states.shut_down();
         };
-        let (cut, ()) = tokio::join!(drained, parked);
-        if cut > 0 {
+        let (force_closed, ()) = tokio::join!(drained, stop_coordinators);
+        if force_closed > 0 {
             tracing::warn!(
-                connections = cut,
+                connections = force_closed,
                 "shutdown timed out draining requests; closed connections with requests still in flight"
             );
         }
@@ -149,32 +149,32 @@ impl RunningNode {
             self.node.share_states.shut_down();
         }
         if let Some(registration) = self.registration.as_ref().filter(|_| config.quorum.controlled_shutdown) {
-            self.level_followers().await;
-            let given_up = give_up_leadership(registration);
-            tokio::pin!(given_up);
-            if tokio::time::timeout(TAKEN_OVER, &mut given_up).await.is_err() {
+            self.wait_for_followers().await;
+            let handover = controlled_shutdown(registration);
+            tokio::pin!(handover);
+            if tokio::time::timeout(LEADER_HANDOVER_TIMEOUT, &mut handover).await.is_err() {
                 // The handover is slow, perhaps because the quorum has no leader. Accept writes again so producers are
                 // not blocked.
-                self.node.partitions.all().iter().for_each(|partition| partition.lead_on_after_all());
-                given_up.await;
+                self.node.partitions.all().iter().for_each(|partition| partition.cancel_handover());
+                handover.await;
             }
         }
-        self.node.controller.resign(HAND_OVER).await;
+        self.node.controller.resign(QUORUM_HANDOVER_TIMEOUT).await;
     }
 
     /// Stops accepting writes and waits for in-sync followers to catch up, so that no replica has to truncate after the
     /// leader change.
-    async fn level_followers(&self) {
+    async fn wait_for_followers(&self) {
         let partitions = self.node.partitions.all();
-        let left: Vec<_> =
+        let handovers: Vec<_> =
             partitions.iter().filter_map(|partition| Some((partition, partition.hand_over()?))).collect();
-        let level = async {
-            for (partition, LastAppend { offset, leader_epoch }) in left {
+        let caught_up = async {
+            for (partition, LastAppend { offset, leader_epoch }) in handovers {
                 // An error means leadership has already moved, so there is nothing to hand over.
                 let _ = partition.wait_committed(offset, leader_epoch).await;
             }
         };
-        if tokio::time::timeout(LEVEL, level).await.is_err() {
+        if tokio::time::timeout(FOLLOWER_CATCH_UP_TIMEOUT, caught_up).await.is_err() {
             tracing::debug!(
                 "followers did not catch up before leadership handover; some may truncate to the new leader's log"
             );
@@ -182,7 +182,7 @@ impl RunningNode {
     }
 
     async fn close_directories(&self) {
-        note(&self.node.partitions, self.dirs.iter().map(|dir| &**dir));
+        checkpoint(&self.node.partitions, self.dirs.iter().map(|dir| &**dir));
         for partition in self.node.partitions.all() {
             partition.close();
         }

@@ -130,13 +130,13 @@ pub fn main() -> ExitCode {
         }
     };
     result.and_then(|status| output::check().map(|()| status)).unwrap_or_else(|error| {
-        eprintln!("goatq: {}", told(&error));
+        eprintln!("goatq: {}", format_error_chain(&error));
         ExitCode::FAILURE
     })
 }
 
 /// Formats an error and its causes, skipping causes the message already includes.
-fn told(error: &anyhow::Error) -> String {
+fn format_error_chain(error: &anyhow::Error) -> String {
     let mut text = String::new();
     for cause in error.chain().map(ToString::to_string) {
         if text.contains(&cause) {
@@ -158,22 +158,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_is_sound() {
+    fn cli_definition_is_valid() {
         Cli::command().debug_assert();
     }
 
     #[test]
-    fn causes_are_told_once() {
+    fn error_chain_omits_repeated_causes() {
         #[derive(Debug, thiserror::Error)]
         #[error("cannot open: {source}")]
         struct Outer {
             source: std::io::Error,
         }
         let error = || Outer { source: std::io::Error::other("no disk") };
-        assert_eq!(told(&anyhow::Error::new(error())), "cannot open: no disk");
+        assert_eq!(format_error_chain(&anyhow::Error::new(error())), "cannot open: no disk");
         let with_context = Err::<(), _>(error()).context("start").unwrap_err();
-        assert_eq!(told(&with_context), "start: cannot open: no disk");
+        assert_eq!(format_error_chain(&with_context), "start: cannot open: no disk");
         let several = Err::<(), _>(anyhow::anyhow!("one\ntwo")).context("not usable").unwrap_err();
-        assert_eq!(told(&several), "not usable:\none\ntwo");
+        assert_eq!(format_error_chain(&several), "not usable:\none\ntwo");
     }
 }

@@ -13,8 +13,8 @@ use crate::config::LiveConfig;
 
 mod moves;
 
-pub(crate) use moves::MoveRefusal;
-use moves::{LogCopy, Wanted};
+pub(crate) use moves::MoveRequestError;
+use moves::{FutureLog, MoveRequests};
 
 /// The `cordoned.log.dirs` value that selects all directories.
 const ALL: &str = "*";
@@ -24,11 +24,11 @@ pub(crate) type ReplicaName = (ByteString, i32);
 
 /// The location of a replica's log.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Home {
+pub(crate) struct LogLocation {
     /// Index into [`Directories::open`].
-    pub(crate) at: usize,
+    pub(crate) dir_index: usize,
     /// Whether the log was created there during this incarnation of the node.
-    pub(crate) anew: bool,
+    pub(crate) newly_created: bool,
 }
 
 /// The log directories and the placement of replicas in them.
@@ -39,18 +39,18 @@ pub(crate) struct Directories {
     failed: Vec<PathBuf>,
     config: Arc<LiveConfig>,
     /// Each replica's location, found at startup or assigned since.
-    homes: Mutex<HashMap<ReplicaName, Home>>,
+    locations: Mutex<HashMap<ReplicaName, LogLocation>>,
     /// Requested directories, for replicas to be moved or not yet created.
-    wanted: Wanted,
+    requested: MoveRequests,
     /// The future logs of moves in progress.
-    copies: Mutex<BTreeMap<ReplicaName, LogCopy>>,
+    future_logs: Mutex<BTreeMap<ReplicaName, FutureLog>>,
 }
 
 impl Directories {
     /// Creates the set. `open` must not be empty; `failed` lists the directories that could not be opened.
     pub(crate) fn new(open: Vec<Arc<LogDir>>, failed: Vec<PathBuf>, config: Arc<LiveConfig>) -> Self {
-        let (homes, wanted, copies) = (Mutex::default(), Wanted::default(), Mutex::default());
-        Self { open, failed, config, homes, wanted, copies }
+        let (locations, requested, future_logs) = (Mutex::default(), MoveRequests::default(), Mutex::default());
+        Self { open, failed, config, locations, requested, future_logs }
     }
 
     /// Returns the opened directories, in `log.dirs` order.
@@ -68,17 +68,17 @@ impl Directories {
     ///
     /// # Errors
     /// Fails if no healthy directory remains.
-    pub(crate) fn begin_life(&self, incarnation: Uuid) -> Result<(), LogDirError> {
-        let mut last = None;
+    pub(crate) fn record_incarnation(&self, incarnation: Uuid) -> Result<(), LogDirError> {
+        let mut last_error = None;
         for (_, dir) in self.healthy() {
-            if let Err(error) = dir.begin_life(incarnation) {
+            if let Err(error) = dir.record_incarnation(incarnation) {
                 tracing::error!(%error, "failed to write the incarnation id to a log directory; marking it as failed, so its replicas \
                  are offline");
-                dir.health().fail(&error.to_string(), error.may_pass());
-                last = Some(error);
+                dir.health().fail(&error.to_string(), error.is_transient());
+                last_error = Some(error);
             }
         }
-        match last {
+        match last_error {
             Some(error) if self.healthy().next().is_none() => Err(error),
             _ => Ok(()),
         }
@@ -97,7 +97,11 @@ impl Directories {
     /// Returns whether a directory is cordoned (KIP-1066), by either its configured or its absolute path.
     pub(crate) fn is_cordoned(&self, path: &Path) -> bool {
         let config = self.config.current();
-        config.log.cordoned_dirs.iter().any(|named| named == ALL || full(Path::new(named)) == full(path))
+        config
+            .log
+            .cordoned_dirs
+            .iter()
+            .any(|named| named == ALL || normalize_path(Path::new(named)) == normalize_path(path))
     }
 
     fn healthy(&self) -> impl Iterator<Item = (usize, &Arc<LogDir>)> {
@@ -106,27 +110,27 @@ impl Directories {
 
     /// Returns the index in [`Self::open`] of the healthy directory with this id.
     pub(crate) fn with_id(&self, id: Uuid) -> Option<usize> {
-        self.healthy().find(|(_, dir)| dir.directory_id() == id).map(|(at, _)| at)
+        self.healthy().find(|(_, dir)| dir.directory_id() == id).map(|(dir_index, _)| dir_index)
     }
 
     /// Locks and returns the map of replica locations.
-    pub(crate) fn homes(&self) -> MutexGuard<'_, HashMap<ReplicaName, Home>> {
-        self.homes.lock()
+    pub(crate) fn locations(&self) -> MutexGuard<'_, HashMap<ReplicaName, LogLocation>> {
+        self.locations.lock()
     }
 
     /// Selects a healthy directory for a new replica, avoiding cordoned ones unless all are cordoned. The lowest disk
     /// usage, in steps of 10%, wins. Ties go to the fewest replicas in `counts`, because new replicas are empty and
     /// would otherwise all land in one directory.
-    pub(crate) fn for_new(&self, counts: &[usize]) -> usize {
-        let rank = |(at, dir): &(usize, &Arc<LogDir>)| {
-            (self.is_cordoned(dir.path()), filled_tenths(dir), counts.get(*at).copied())
+    pub(crate) fn select_for_new_replica(&self, counts: &[usize]) -> usize {
+        let rank = |(dir_index, dir): &(usize, &Arc<LogDir>)| {
+            (self.is_cordoned(dir.path()), filled_tenths(dir), counts.get(*dir_index).copied())
         };
-        self.healthy().min_by_key(rank).map_or(0, |(at, _)| at)
+        self.healthy().min_by_key(rank).map_or(0, |(dir_index, _)| dir_index)
     }
 }
 
 /// Returns the normalized absolute path.
-pub(crate) fn full(path: &Path) -> PathBuf {
+pub(crate) fn normalize_path(path: &Path) -> PathBuf {
     std::path::absolute(path).map_or_else(|_| path.to_owned(), |path| path.components().collect())
 }
 

@@ -15,13 +15,13 @@ use tokio_util::sync::CancellationToken;
 use crate::net::budget::MemoryBudget;
 use crate::purgatory::{Purgatory, Watch};
 use session::{
-    Asked, Begun, Finished, Kind, SessionCache, SessionConfig, SessionError, SessionRequest, SessionStats, Told,
-    Watches,
+    FetchContext, Finished, Kind, ReadSummary, SessionCache, SessionConfig, SessionError, SessionPartition,
+    SessionRequest, SessionStats, Watches,
 };
 
 /// Maximum number of partition watchers for all fetches on a node. Half covers the partitions of all sessions, which
 /// keep their watchers between requests; the other half covers delayed sessionless fetches.
-const MAX_PLACES: usize = 1_000_000;
+const MAX_WATCHERS: usize = 1_000_000;
 
 /// Per-node Fetch limits.
 #[derive(Debug, Clone)]
@@ -42,11 +42,11 @@ pub struct FetchState {
     /// Charged for records from when they are loaded until they are written to the socket.
     pub(crate) budget: MemoryBudget,
     /// The purgatory for delayed fetches.
-    pub(crate) waiting: Arc<Purgatory>,
+    pub(crate) purgatory: Arc<Purgatory>,
     /// Cancelled at shutdown, which completes delayed fetches with the data available.
     pub(crate) stopping: CancellationToken,
     sessions: Mutex<Sessions>,
-    looks: AtomicU64,
+    partition_polls: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -62,10 +62,10 @@ impl FetchState {
         Self {
             max_bytes: limits.max_bytes,
             budget: MemoryBudget::new(limits.response_memory),
-            waiting: Purgatory::new(MAX_PLACES),
+            purgatory: Purgatory::new(MAX_WATCHERS),
             stopping: CancellationToken::new(),
             sessions: Mutex::new(sessions),
-            looks: AtomicU64::new(0),
+            partition_polls: AtomicU64::new(0),
         }
     }
 
@@ -75,38 +75,38 @@ impl FetchState {
     }
 
     /// Returns the number of partition watchers held by delayed fetches and sessions.
-    pub fn places(&self) -> usize {
-        self.waiting.places()
+    pub fn watcher_count(&self) -> usize {
+        self.purgatory.watchers()
     }
 
     /// Returns the number of partition polls by all fetches since startup.
-    pub fn looks(&self) -> u64 {
-        self.looks.load(Ordering::Relaxed)
+    pub fn partition_polls(&self) -> u64 {
+        self.partition_polls.load(Ordering::Relaxed)
     }
 
     /// Adds to the partition poll count.
-    pub(crate) fn looked(&self, partitions: u64) {
-        self.looks.fetch_add(partitions, Ordering::Relaxed);
+    pub(crate) fn record_polls(&self, partitions: u64) {
+        self.partition_polls.fetch_add(partitions, Ordering::Relaxed);
     }
 
-    pub(crate) fn begin(&self, request: SessionRequest, now: Duration) -> Result<Begun<Watch>, SessionError> {
+    pub(crate) fn begin(&self, request: SessionRequest, now: Duration) -> Result<FetchContext<Watch>, SessionError> {
         self.sessions.lock().cache.begin(request, now)
     }
 
-    pub(crate) fn wake(&self, kind: Kind, turns: Vec<u64>) -> Option<Vec<Asked>> {
-        self.sessions.lock().cache.wake(kind, turns)
+    pub(crate) fn wake(&self, kind: Kind, indexes: Vec<u64>) -> Option<Vec<SessionPartition>> {
+        self.sessions.lock().cache.wake(kind, indexes)
     }
 
     pub(crate) fn finish(
         &self,
         kind: Kind,
-        told: &[(&Asked, Told)],
+        results: &[(&SessionPartition, ReadSummary)],
         watch: Watch,
         now: Duration,
     ) -> Result<Finished, SessionError> {
         let mut sessions = self.sessions.lock();
         let Sessions { cache, random } = &mut *sessions;
-        cache.finish(kind, told, watch, now, || random.random())
+        cache.finish(kind, results, watch, now, || random.random())
     }
 }
 
@@ -115,7 +115,19 @@ impl Watches for Watch {
         Watch::take_woken(self)
     }
 
-    fn leave(&mut self, turn: u64) {
-        Watch::leave(self, turn);
+    fn leave(&mut self, index: u64) {
+        Watch::leave(self, index);
+    }
+}
+
+// Names of the last release.
+#[doc(hidden)]
+impl FetchState {
+    pub fn places(&self) -> usize {
+        self.watcher_count()
+    }
+
+    pub fn looks(&self) -> u64 {
+        self.partition_polls()
     }
 }

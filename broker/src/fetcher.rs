@@ -32,22 +32,22 @@ use tokio_util::task::TaskTracker;
 
 use crate::backoff::ExponentialBackoff;
 use crate::clock::Clock;
-use crate::metadata::applied::Applied;
+use crate::metadata::applied::AppliedMetadata;
 use crate::metrics::replication::ReplicationCounts;
 use crate::partition::{Partition, PartitionRegistry};
 use crate::replication::follower::FetchPosition;
 use crate::replication::throttle::Throttles;
 use crate::threads::offload::Offload;
 use peers::{LeaderConnection, PeerError, Peers};
-use session::{Ask, FetchSession, PartitionId};
+use session::{FetchSession, PartitionId, SessionDelta};
 
 /// Initial backoff after a connection failure; doubles up to `replica.fetch.backoff.ms`.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 /// Minimum age of a connection before it is dropped to pick up new partitions. Limits reconnects when many partitions
 /// are assigned one by one.
-const SHORTEST_LIFE: Duration = Duration::from_millis(100);
+const MIN_CONNECTION_AGE: Duration = Duration::from_millis(100);
 /// Minimum sleep when there is nothing to fetch.
-const SHORTEST_PAUSE: Duration = Duration::from_millis(5);
+const MIN_BACKOFF: Duration = Duration::from_millis(5);
 
 /// Replica fetcher settings.
 #[derive(Debug, Clone)]
@@ -63,7 +63,7 @@ pub(crate) struct FetcherConfig {
     /// `replica.fetch.response.max.bytes`.
     pub(crate) response_bytes: i32,
     /// `replica.fetch.backoff.ms`.
-    pub(crate) max_pause: Duration,
+    pub(crate) max_backoff: Duration,
 }
 
 /// Dependencies of the fetchers.
@@ -71,7 +71,7 @@ pub(crate) struct FetcherConfig {
 pub(crate) struct FetcherParts {
     pub(crate) config: FetcherConfig,
     pub(crate) partitions: Arc<PartitionRegistry>,
-    pub(crate) applied: Applied,
+    pub(crate) applied: AppliedMetadata,
     pub(crate) peers: Arc<dyn Peers>,
     pub(crate) clock: Arc<dyn Clock>,
     /// Runs log truncation, which blocks.
@@ -101,7 +101,7 @@ impl ReplicaFetchers {
         let mut images = self.parts.applied.watch();
         loop {
             images.borrow_and_update();
-            self.follow(&cancel);
+            self.reconcile(&cancel);
             tokio::select! {
                 () = cancel.cancelled() => break,
                 changed = images.changed() => if changed.is_err() { break },
@@ -113,23 +113,23 @@ impl ReplicaFetchers {
     }
 
     /// Starts and stops fetchers so that there is exactly one per leader.
-    fn follow(&mut self, cancel: &CancellationToken) {
-        let mut wanted: BTreeMap<i32, Followed> = BTreeMap::new();
+    fn reconcile(&mut self, cancel: &CancellationToken) {
+        let mut assignments: BTreeMap<i32, Followed> = BTreeMap::new();
         for partition in self.parts.partitions.all() {
             let (leader, _) = partition.leader();
             if leader >= 0 && leader != self.parts.config.node_id {
                 let key = (partition.topic_id(), partition.index());
-                wanted.entry(leader).or_default().insert(key, partition);
+                assignments.entry(leader).or_default().insert(key, partition);
             }
         }
         self.by_leader.retain(|leader, (_, stop)| {
-            let keep = wanted.contains_key(leader);
+            let keep = assignments.contains_key(leader);
             if !keep {
                 stop.cancel();
             }
             keep
         });
-        for (leader, followed) in wanted {
+        for (leader, followed) in assignments {
             match self.by_leader.get(&leader) {
                 Some((partitions, _)) => {
                     partitions.send_replace(followed);
@@ -146,8 +146,8 @@ impl ReplicaFetchers {
             leader,
             partitions,
             session: FetchSession::default(),
-            late: BTreeSet::new(),
-            hurries_until: None,
+            stalled: BTreeSet::new(),
+            short_wait_until: None,
         };
         let stopped = stop.clone();
         self.tasks.spawn(async move {
@@ -162,19 +162,19 @@ impl ReplicaFetchers {
 
 /// How long a fetcher waits for appended records to become durable. Partitions that take longer are marked as stalled
 /// and no longer hold up the others.
-const PATIENCE: Duration = Duration::from_secs(2);
-/// For this long after a stall, the fetcher waits only [`SOON`] for the disk.
-const HURRY: Duration = Duration::from_secs(30);
+const DURABILITY_TIMEOUT: Duration = Duration::from_secs(2);
+/// For this long after a stall, the fetcher waits only [`STALL_CHECK_INTERVAL`] for the disk.
+const SHORT_WAIT_PERIOD: Duration = Duration::from_secs(30);
 /// How often stalled partitions are checked.
-const SOON: Duration = Duration::from_millis(200);
+const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The outcome of one fetch round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Round {
     /// A response arrived, or there was nothing to fetch.
-    Over,
+    Completed,
     /// The request was abandoned because there are new partitions to fetch.
-    GivenUp,
+    Abandoned,
 }
 
 /// Fetches from one leader.
@@ -184,24 +184,24 @@ struct LeaderFetcher {
     partitions: watch::Receiver<Followed>,
     session: FetchSession,
     /// Partitions whose disk is very slow or full.
-    late: BTreeSet<PartitionId>,
+    stalled: BTreeSet<PartitionId>,
     /// Set after a durability wait times out. Until this time, such waits use the short timeout.
-    hurries_until: Option<Instant>,
+    short_wait_until: Option<Instant>,
 }
 
 impl LeaderFetcher {
     async fn run(mut self) {
-        let mut backoff = ExponentialBackoff::new(FIRST_PAUSE, self.parts.config.max_pause.max(FIRST_PAUSE));
+        let mut backoff = ExponentialBackoff::new(INITIAL_BACKOFF, self.parts.config.max_backoff.max(INITIAL_BACKOFF));
         loop {
             match self.parts.peers.connect(self.leader).await {
                 Ok(mut connection) => {
                     // Keep the session id so that the leader closes the old session.
-                    self.session.on_refused();
-                    let young_until = Instant::now() + SHORTEST_LIFE;
+                    self.session.reset();
+                    let keep_until = Instant::now() + MIN_CONNECTION_AGE;
                     let error = loop {
-                        match self.round(connection.as_mut(), young_until).await {
-                            Ok(Round::Over) => backoff.reset(),
-                            Ok(Round::GivenUp) => break None,
+                        match self.round(connection.as_mut(), keep_until).await {
+                            Ok(Round::Completed) => backoff.reset(),
+                            Ok(Round::Abandoned) => break None,
                             Err(error) => break Some(error),
                         }
                     };
@@ -221,43 +221,43 @@ impl LeaderFetcher {
     }
 
     /// Sends one request and processes the response.
-    async fn round(&mut self, connection: &mut dyn LeaderConnection, young_until: Instant) -> Result<Round, PeerError> {
+    async fn round(&mut self, connection: &mut dyn LeaderConnection, keep_until: Instant) -> Result<Round, PeerError> {
         let followed = self.partitions.borrow_and_update().clone();
         let mut now = self.parts.clock.monotonic();
-        let mut wanted = self.wanted(&followed, now);
-        self.late.retain(|key| followed.get(key).is_some_and(|partition| partition.has_undurable()));
-        if wanted.len() < followed.len() {
-            self.until_durable(&followed).await;
+        let mut fetch_positions = self.fetch_positions(&followed, now);
+        self.stalled.retain(|key| followed.get(key).is_some_and(|partition| partition.has_undurable()));
+        if fetch_positions.len() < followed.len() {
+            self.wait_durable(&followed).await;
             now = self.parts.clock.monotonic();
-            wanted = self.wanted(&followed, now);
+            fetch_positions = self.fetch_positions(&followed, now);
         }
-        if wanted.is_empty() {
+        if fetch_positions.is_empty() {
             // All partitions are backing off; a new assignment may end that early.
             let resumes = followed.values().filter_map(|partition| partition.fetch_paused_until());
             let resumes = resumes.filter(|at| *at > now).min();
-            let pause = self.soon(resumes.map_or(self.parts.config.max_pause, |at| at.saturating_sub(now)));
-            let _ = tokio::time::timeout(pause.max(SHORTEST_PAUSE), changed(&mut self.partitions)).await;
-            return Ok(Round::Over);
+            let backoff = self.cap_wait(resumes.map_or(self.parts.config.max_backoff, |at| at.saturating_sub(now)));
+            let _ = tokio::time::timeout(backoff.max(MIN_BACKOFF), changed(&mut self.partitions)).await;
+            return Ok(Round::Completed);
         }
         // A request delayed at the leader holds up partitions whose backoff expires in the meantime. There are none if
         // all partitions are in the request.
-        let resumes = if wanted.len() == followed.len() {
+        let resumes = if fetch_positions.len() == followed.len() {
             None
         } else {
             followed.values().filter_map(|partition| partition.fetch_paused_until()).filter(|at| *at > now).min()
         };
-        let ask = self.session.ask(wanted);
-        let longest = resumes.map_or(self.parts.config.max_wait, |at| self.parts.config.max_wait.min(at - now));
-        let longest = self.soon(longest);
-        let request = self.request(ask, longest);
+        let delta = self.session.next_request(fetch_positions);
+        let max_wait = resumes.map_or(self.parts.config.max_wait, |at| self.parts.config.max_wait.min(at - now));
+        let max_wait = self.cap_wait(max_wait);
+        let request = self.request(delta, max_wait);
         let response = tokio::select! {
             response = connection.fetch(request) => response?,
-            () = self.new_partitions(young_until) => return Ok(Round::GivenUp),
+            () = self.new_partitions(keep_until) => return Ok(Round::Abandoned),
         };
         match ErrorCode::from_code(response.error_code) {
             Some(ErrorCode::None) => {
-                self.session.on_answer(response.session_id);
-                self.take(&followed, response).await;
+                self.session.on_response(response.session_id);
+                self.process_response(&followed, response).await;
             }
             code => {
                 tracing::debug!(
@@ -265,18 +265,19 @@ impl LeaderFetcher {
                     ?code,
                     "leader rejected the fetch session; retrying with a new session"
                 );
-                self.session.on_refused();
-                sleep(FIRST_PAUSE).await;
+                self.session.reset();
+                sleep(INITIAL_BACKOFF).await;
             }
         }
-        Ok(Round::Over)
+        Ok(Round::Completed)
     }
 
     /// Returns the positions to fetch now, skipping partitions that exceed the replication throttle.
-    fn wanted(&self, followed: &Followed, now: Duration) -> BTreeMap<PartitionId, FetchPosition> {
+    fn fetch_positions(&self, followed: &Followed, now: Duration) -> BTreeMap<PartitionId, FetchPosition> {
         let exceeded = self.parts.throttles.follower().is_exceeded(now);
-        let waits = |partition: &Partition| exceeded && self.is_throttled(partition) && partition.lag() != Some(0);
-        let unthrottled = followed.iter().filter(|(_, partition)| !waits(partition));
+        let is_held_back =
+            |partition: &Partition| exceeded && self.is_throttled(partition) && partition.lag() != Some(0);
+        let unthrottled = followed.iter().filter(|(_, partition)| !is_held_back(partition));
         unthrottled.filter_map(|(key, partition)| Some((*key, partition.next_fetch(now)?))).collect()
     }
 
@@ -285,7 +286,7 @@ impl LeaderFetcher {
     }
 
     /// Records bytes received from the leader in the metrics and the throttle.
-    fn count(&self, partition: &Partition, bytes: usize, now: Duration) {
+    fn record_bytes_in(&self, partition: &Partition, bytes: usize, now: Duration) {
         let (counts, bytes) = (&self.parts.counts, u64::try_from(bytes).unwrap_or(u64::MAX));
         counts.bytes_in.add(bytes);
         if partition.is_arriving() {
@@ -297,39 +298,39 @@ impl LeaderFetcher {
     }
 
     /// Completes when a fetchable partition, at its current leader epoch, is missing from the in-flight request.
-    async fn new_partitions(&self, young_until: Instant) {
+    async fn new_partitions(&self, keep_until: Instant) {
         let mut partitions = self.partitions.clone();
         loop {
             changed(&mut partitions).await;
             let followed = partitions.borrow_and_update().clone();
             let now = self.parts.clock.monotonic();
             let is_new = |(key, partition): (&PartitionId, &Arc<Partition>)| {
-                let asked = self.session.asked(*key).map(|asked| asked.leader_epoch);
-                let comes = || partition.has_undurable() && !self.late.contains(key);
-                let asks = || comes() || partition.next_fetch(now).is_some();
-                asked != Some(partition.leader_epoch()) && asks()
+                let requested = self.session.requested(*key).map(|requested| requested.leader_epoch);
+                let is_syncing = || partition.has_undurable() && !self.stalled.contains(key);
+                let is_fetchable = || is_syncing() || partition.next_fetch(now).is_some();
+                requested != Some(partition.leader_epoch()) && is_fetchable()
             };
             if followed.iter().any(is_new) {
-                return sleep_until(young_until).await;
+                return sleep_until(keep_until).await;
             }
         }
     }
 
     /// Builds a request. `max_wait` is how long the leader may wait for data.
-    fn request(&self, ask: Ask, longest: Duration) -> FetchRequest {
+    fn request(&self, delta: SessionDelta, max_wait: Duration) -> FetchRequest {
         let config = &self.parts.config;
         let image = self.parts.applied.image();
         let replica_epoch = image.brokers.get(config.node_id).map_or(-1, |broker| broker.epoch);
         let mut request = FetchRequest {
             replica_state: ReplicaState { replica_id: config.node_id, replica_epoch },
-            max_wait_ms: i32::try_from(longest.as_micros().div_ceil(1000)).unwrap_or(i32::MAX),
+            max_wait_ms: i32::try_from(max_wait.as_micros().div_ceil(1000)).unwrap_or(i32::MAX),
             min_bytes: config.min_bytes,
             max_bytes: config.response_bytes,
-            session_id: ask.id,
-            session_epoch: ask.epoch,
+            session_id: delta.id,
+            session_epoch: delta.epoch,
             ..FetchRequest::default()
         };
-        for ((topic_id, partition), position) in ask.partitions {
+        for ((topic_id, partition), position) in delta.partitions {
             if request.topics.last().is_none_or(|topic| topic.topic_id != topic_id) {
                 request.topics.push(FetchTopic { topic_id, ..FetchTopic::default() });
             }
@@ -346,7 +347,7 @@ impl LeaderFetcher {
                 topic.partitions.push(partition);
             }
         }
-        for (topic_id, partition) in ask.forgotten {
+        for (topic_id, partition) in delta.forgotten {
             let forgotten = ForgottenTopic { topic_id, partitions: vec![partition], ..ForgottenTopic::default() };
             request.forgotten_topics_data.push(forgotten);
         }
@@ -354,40 +355,43 @@ impl LeaderFetcher {
     }
 
     /// Appends the records in a response and waits until they are durable.
-    async fn take(&mut self, followed: &Followed, response: FetchResponse) {
+    async fn process_response(&mut self, followed: &Followed, response: FetchResponse) {
         let clocks = (self.parts.clock.monotonic(), self.parts.clock.wall_ms());
         let mut appended = false;
         for topic in response.responses {
             for data in topic.partitions {
                 let key = (topic.topic_id, data.partition_index);
-                let (Some(partition), Some(asked)) = (followed.get(&key), self.session.asked(key)) else { continue };
-                self.count(partition, data.records.as_ref().map_or(0, Records::len), clocks.0);
-                if answer::take(partition, asked, data, clocks, self.parts.offload).await {
+                let (Some(partition), Some(requested)) = (followed.get(&key), self.session.requested(key)) else {
+                    continue;
+                };
+                self.record_bytes_in(partition, data.records.as_ref().map_or(0, Records::len), clocks.0);
+                if answer::apply(partition, requested, data, clocks, self.parts.offload).await {
                     appended = true;
                 }
             }
         }
         if appended {
-            self.until_durable(followed).await;
+            self.wait_durable(followed).await;
         }
     }
 
     /// Waits until all appended records are durable, including those fetched from earlier leaders; a partition cannot
     /// fetch further until then. Marks partitions that take too long as stalled.
-    async fn until_durable(&mut self, followed: &Followed) {
-        let undurable = followed.iter().filter(|(key, of)| !self.late.contains(key) && of.has_undurable());
+    async fn wait_durable(&mut self, followed: &Followed) {
+        let undurable = followed.iter().filter(|(key, of)| !self.stalled.contains(key) && of.has_undurable());
         let (keys, waits): (Vec<_>, Vec<_>) =
             undurable.map(|(key, partition)| (*key, partition.wait_all_durable())).unzip();
-        let hurries = self.hurries_until.is_some_and(|until| Instant::now() < until);
-        let patience = if hurries { SOON } else { PATIENCE };
-        if tokio::time::timeout(patience, join_all(waits)).await.is_err() {
-            let still = |key: &PartitionId| followed.get(key).is_some_and(|partition| partition.has_undurable());
-            self.late.extend(keys.into_iter().filter(still));
-            if !hurries {
-                self.hurries_until = Some(Instant::now() + HURRY);
+        let short_wait = self.short_wait_until.is_some_and(|until| Instant::now() < until);
+        let wait_timeout = if short_wait { STALL_CHECK_INTERVAL } else { DURABILITY_TIMEOUT };
+        if tokio::time::timeout(wait_timeout, join_all(waits)).await.is_err() {
+            let still_undurable =
+                |key: &PartitionId| followed.get(key).is_some_and(|partition| partition.has_undurable());
+            self.stalled.extend(keys.into_iter().filter(still_undurable));
+            if !short_wait {
+                self.short_wait_until = Some(Instant::now() + SHORT_WAIT_PERIOD);
                 tracing::warn!(
                     leader = self.leader,
-                    stalled = self.late.len(),
+                    stalled = self.stalled.len(),
                     "follower replicas stalled: disk is very slow or full; other partitions keep replicating"
                 );
             }
@@ -395,8 +399,8 @@ impl LeaderFetcher {
     }
 
     /// Shortens a wait while partitions are stalled, so that they resume fetching promptly.
-    fn soon(&self, time: Duration) -> Duration {
-        if self.late.is_empty() { time } else { time.min(SOON) }
+    fn cap_wait(&self, time: Duration) -> Duration {
+        if self.stalled.is_empty() { time } else { time.min(STALL_CHECK_INTERVAL) }
     }
 }
 

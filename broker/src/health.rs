@@ -88,12 +88,12 @@ impl Health {
             Phase::Stopping => 2,
             Phase::Failed(_) => 3,
         };
-        self.phase.send_if_modified(|now| {
-            let moves_on = order(&phase) >= order(now) && !matches!(now, Phase::Failed(_));
-            if moves_on {
-                *now = phase;
+        self.phase.send_if_modified(|current| {
+            let advances = order(&phase) >= order(current) && !matches!(current, Phase::Failed(_));
+            if advances {
+                *current = phase;
             }
-            moves_on
+            advances
         });
     }
 
@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn there_is_no_way_back() {
+    fn phases_only_advance() {
         let health = Health::default();
         health.enter(Phase::Serving);
         assert!(health.is_serving());

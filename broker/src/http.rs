@@ -93,7 +93,7 @@ impl HttpServer {
     pub async fn serve(self, state: HttpState, cancel: CancellationToken) {
         let served = axum::serve(BoundedListener::new(self.listener), router(state));
         let served = served.with_graceful_shutdown(cancel.clone().cancelled_owned());
-        let patience = async {
+        let grace_period = async {
             cancel.cancelled().await;
             tokio::time::sleep(GRACE).await;
         };
@@ -101,7 +101,7 @@ impl HttpServer {
             served = served.into_future() => if let Err(error) = served {
                 tracing::error!(%error, "HTTP server failed; metrics and health probes are unavailable");
             },
-            () = patience => {}
+            () = grace_period => {}
         }
     }
 }
@@ -116,11 +116,11 @@ fn router(state: HttpState) -> Router {
 }
 
 async fn metrics(State(state): State<HttpState>) -> Response {
-    let turn = state.scrape.acquire().await;
+    let permit = state.scrape.acquire().await;
     state.metrics.remote_watermarks.refresh().await;
     let (metrics, clock) = (state.metrics.clone(), state.clock.clone());
     let text = state.offload.run(move || metrics.encode(clock.monotonic())).await;
-    drop(turn);
+    drop(permit);
     match text {
         Ok(text) => ([(header::CONTENT_TYPE, OPENMETRICS)], text).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")).into_response(),
@@ -142,13 +142,13 @@ async fn healthz(State(state): State<HttpState>) -> Response {
 }
 
 async fn readyz(State(state): State<HttpState>) -> Response {
-    let busy = |text: String| (StatusCode::SERVICE_UNAVAILABLE, text);
+    let unavailable = |text: String| (StatusCode::SERVICE_UNAVAILABLE, text);
     let (status, text) = match state.health.phase() {
         Phase::Serving if state.health.has_caught_up() => (StatusCode::OK, "ready\n".to_owned()),
-        Phase::Serving => busy("serving; its replicas are not all in sync yet\n".to_owned()),
-        Phase::Starting(step) => busy(format!("starting: {step}\n")),
-        Phase::Stopping => busy("stopping\n".to_owned()),
-        Phase::Failed(reason) => busy(format!("failed: {reason}\n")),
+        Phase::Serving => unavailable("serving; its replicas are not all in sync yet\n".to_owned()),
+        Phase::Starting(step) => unavailable(format!("starting: {step}\n")),
+        Phase::Stopping => unavailable("stopping\n".to_owned()),
+        Phase::Failed(reason) => unavailable(format!("failed: {reason}\n")),
     };
     (status, text + &degraded(&state.health)).into_response()
 }

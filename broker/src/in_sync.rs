@@ -16,48 +16,48 @@ use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::Clock;
-use crate::metadata::applied::Applied;
+use crate::metadata::applied::AppliedMetadata;
 use crate::partition::{PartitionProposal, PartitionRegistry};
-use crate::replication::leader::{IsrAnswer, Standing, UNKNOWN_EPOCH};
+use crate::replication::leader::{BrokerStatus, IsrResponse, UNKNOWN_EPOCH};
 
 /// Maximum proposals per request.
 const MAX_PROPOSALS: usize = 1_000;
 /// Timeout for a controller request.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Backoff before a proposal is retried.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 /// The background task that maintains ISRs.
-pub(crate) struct InSync {
+pub(crate) struct IsrManager {
     pub(crate) node_id: i32,
     pub(crate) controller: Controller,
     pub(crate) partitions: Arc<PartitionRegistry>,
-    pub(crate) applied: Applied,
+    pub(crate) applied: AppliedMetadata,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) max_lag: Duration,
-    pub(crate) planted: Option<Planted>,
+    pub(crate) injected_bug: Option<Planted>,
 }
 
-impl InSync {
+impl IsrManager {
     /// Runs until cancelled.
     pub(crate) async fn run(self, proposed: UnboundedReceiver<PartitionProposal>, cancel: CancellationToken) {
         tokio::select! {
             () = cancel.cancelled() => {}
-            () = self.remind() => {}
+            () = self.tick_leaders() => {}
             () = self.propose(proposed) => {}
         }
     }
 
     /// Has each leader check for lagging followers and slow disks, twelve times per `replica.lag.time.max.ms`.
-    async fn remind(&self) {
+    async fn tick_leaders(&self) {
         let mut ticks = interval((self.max_lag / 12).max(Duration::from_millis(1)));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             ticks.tick().await;
             let image = self.applied.image();
-            let standing = |id| standing(&image, id);
+            let broker_status = |id| broker_status(&image, id);
             for partition in self.partitions.all().iter().filter(|partition| partition.is_leader()) {
-                partition.on_tick(standing, self.clock.monotonic());
+                partition.on_tick(broker_status, self.clock.monotonic());
             }
         }
     }
@@ -66,48 +66,48 @@ impl InSync {
         let mut batch = Vec::new();
         while proposed.recv_many(&mut batch, MAX_PROPOSALS).await > 0 {
             keep_newest(&mut batch);
-            let answers = self.ask(&batch).await;
-            if answers.contains(&IsrAnswer::Unanswered) {
-                sleep(PAUSE).await;
+            let responses = self.send(&batch).await;
+            if responses.contains(&IsrResponse::Unanswered) {
+                sleep(RETRY_BACKOFF).await;
             }
-            for (of, answer) in batch.drain(..).zip(answers) {
-                if let Some(partition) = self.partitions.get_by_id(of.topic_id, of.index) {
-                    partition.on_isr_answer(&of.proposal, answer);
+            for (entry, response) in batch.drain(..).zip(responses) {
+                if let Some(partition) = self.partitions.get_by_id(entry.topic_id, entry.index) {
+                    partition.on_isr_response(&entry.proposal, response);
                 }
             }
         }
     }
 
     /// Sends the proposals to the controller and returns the results in the same order.
-    async fn ask(&self, batch: &[PartitionProposal]) -> Vec<IsrAnswer> {
-        let unanswered = || vec![IsrAnswer::Unanswered; batch.len()];
-        let Some(broker) = self.applied.image().brokers.get(self.node_id).cloned() else { return unanswered() };
-        let nameless = self.planted.is_some_and(Planted::leaves_out_broker_epochs);
-        let partitions = batch.iter().map(|of| NewIsr {
-            topic_id: of.topic_id,
-            partition: of.index,
-            leader_epoch: of.proposal.leader_epoch,
-            partition_epoch: of.proposal.partition_epoch,
-            isr: of
+    async fn send(&self, batch: &[PartitionProposal]) -> Vec<IsrResponse> {
+        let no_responses = || vec![IsrResponse::Unanswered; batch.len()];
+        let Some(broker) = self.applied.image().brokers.get(self.node_id).cloned() else { return no_responses() };
+        let omit_epochs = self.injected_bug.is_some_and(Planted::leaves_out_broker_epochs);
+        let partitions = batch.iter().map(|entry| NewIsr {
+            topic_id: entry.topic_id,
+            partition: entry.index,
+            leader_epoch: entry.proposal.leader_epoch,
+            partition_epoch: entry.proposal.partition_epoch,
+            isr: entry
                 .proposal
                 .isr
                 .iter()
-                .map(|(id, epoch)| (*id, if nameless { UNKNOWN_EPOCH } else { *epoch }))
+                .map(|(id, epoch)| (*id, if omit_epochs { UNKNOWN_EPOCH } else { *epoch }))
                 .collect(),
         });
         let command =
             AlterPartition { broker_id: self.node_id, broker_epoch: broker.epoch, partitions: partitions.collect() };
-        match timeout(PATIENCE, self.controller.submit(command)).await {
-            Ok(Ok(Ok(answers))) => answers.into_iter().map(|(_, _, result)| answer(result)).collect(),
+        match timeout(REQUEST_TIMEOUT, self.controller.submit(command)).await {
+            Ok(Ok(Ok(responses))) => responses.into_iter().map(|(_, _, result)| to_isr_response(result)).collect(),
             Ok(Ok(Err(unknown))) => {
                 tracing::warn!(%unknown, "ISR update failed: the controller does not recognize this broker's registration; retrying");
-                unanswered()
+                no_responses()
             }
             Ok(Err(error)) => {
                 tracing::debug!(%error, "ISR update failed: controller unavailable; retrying");
-                unanswered()
+                no_responses()
             }
-            Err(_) => unanswered(),
+            Err(_) => no_responses(),
         }
     }
 }
@@ -116,27 +116,27 @@ impl InSync {
 /// The controller also rejects a partition's second entry in a request, which the leader would misread as a sign that
 /// newer metadata is coming.
 fn keep_newest(batch: &mut Vec<PartitionProposal>) {
-    let under = |of: &PartitionProposal| (of.proposal.leader_epoch, of.proposal.partition_epoch);
+    let epochs = |entry: &PartitionProposal| (entry.proposal.leader_epoch, entry.proposal.partition_epoch);
     let mut newest = BTreeMap::new();
-    for of in batch.iter() {
-        let known = newest.entry((of.topic_id, of.index)).or_insert(under(of));
-        *known = (*known).max(under(of));
+    for entry in batch.iter() {
+        let known = newest.entry((entry.topic_id, entry.index)).or_insert(epochs(entry));
+        *known = (*known).max(epochs(entry));
     }
-    batch.retain(|of| newest.get(&(of.topic_id, of.index)) == Some(&under(of)));
+    batch.retain(|entry| newest.get(&(entry.topic_id, entry.index)) == Some(&epochs(entry)));
 }
 
 /// Returns a broker's epoch and ISR eligibility from the metadata.
-pub(crate) fn standing(image: &goatq_controller::image::MetadataImage, id: i32) -> Option<Standing> {
+pub(crate) fn broker_status(image: &goatq_controller::image::MetadataImage, id: i32) -> Option<BrokerStatus> {
     let broker = image.brokers.get(id)?;
-    Some(Standing { epoch: broker.epoch, may_join: broker.may_lead() })
+    Some(BrokerStatus { epoch: broker.epoch, may_join: broker.may_lead() })
 }
 
-fn answer(result: Result<AlteredPartition, AlterPartitionError>) -> IsrAnswer {
+fn to_isr_response(result: Result<AlteredPartition, AlterPartitionError>) -> IsrResponse {
     match result {
-        Ok(altered) => IsrAnswer::Altered { partition_epoch: altered.partition_epoch, isr: altered.isr },
-        Err(AlterPartitionError::Ineligible(_)) => IsrAnswer::Ineligible,
+        Ok(altered) => IsrResponse::Altered { partition_epoch: altered.partition_epoch, isr: altered.isr },
+        Err(AlterPartitionError::Ineligible(_)) => IsrResponse::Ineligible,
         // The controller's metadata is older than this node's, so it is no longer the active controller.
-        Err(AlterPartitionError::NewerEpoch) => IsrAnswer::Unanswered,
+        Err(AlterPartitionError::NewerEpoch) => IsrResponse::Unanswered,
         Err(
             AlterPartitionError::UnknownTopic
             | AlterPartitionError::UnknownPartition
@@ -144,7 +144,7 @@ fn answer(result: Result<AlteredPartition, AlterPartitionError>) -> IsrAnswer {
             | AlterPartitionError::InvalidUpdateVersion(_)
             | AlterPartitionError::NewLeaderElected
             | AlterPartitionError::Invalid(_),
-        ) => IsrAnswer::Superseded,
+        ) => IsrResponse::Superseded,
     }
 }
 

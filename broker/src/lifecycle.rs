@@ -9,7 +9,7 @@ use goatq_controller::decide::brokers::{RegisterBroker, RegisterBrokerError, Unk
 use goatq_controller::decide::directories::{AssignDirectories, PlacedReplica};
 use goatq_controller::decide::losses::{ReportLosses, ShortReplica};
 use goatq_controller::image::{MetadataImage, PartitionImage};
-use goatq_controller::liveness::{BrokerHeartbeat, HeartbeatAnswer};
+use goatq_controller::liveness::{BrokerHeartbeat, HeartbeatOutcome};
 use goatq_controller::service::SubmitError;
 use goatq_storage::log::Log;
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -18,39 +18,39 @@ use tokio_util::sync::CancellationToken;
 
 use crate::directories::Directories;
 use crate::health::{Health, Phase};
-use crate::metadata::applied::Applied;
+use crate::metadata::applied::AppliedMetadata;
 use crate::threads::offload::Offload;
 
 /// Backoff between attempts while the quorum is unreachable.
-const AGAIN: Duration = Duration::from_millis(250);
+const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 /// Maximum replicas reported in one request.
-const TOLD_AT_ONCE: usize = 1_000;
+const MAX_REPLICAS_PER_REQUEST: usize = 1_000;
 /// Number of failed attempts per logged warning.
-const QUIET: u32 = 40;
+const ATTEMPTS_PER_WARNING: u32 = 40;
 /// How long an on-demand heartbeat waits for pending metadata to be applied.
-const IN_EFFECT: Duration = Duration::from_millis(100);
+const APPLY_TIMEOUT: Duration = Duration::from_millis(100);
 /// Heartbeat interval during controlled shutdown.
-const LEAVING: Duration = Duration::from_millis(20);
+const SHUTDOWN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(20);
 /// How long a broker tries to hand over its leaderships.
-const ORDERLY: Duration = Duration::from_secs(5);
+const CONTROLLED_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A broker's registration, shared by all tasks that need the broker epoch.
 #[derive(Debug, Clone)]
 pub(crate) struct Registration {
     controller: Controller,
-    applied: Applied,
+    applied: AppliedMetadata,
     command: RegisterBroker,
     interval: Duration,
     directories: Arc<Directories>,
     epoch: Arc<AtomicI64>,
     /// Set permanently when shutdown begins; every later heartbeat requests shutdown.
-    leaving: Arc<AtomicBool>,
+    shutting_down: Arc<AtomicBool>,
 }
 
 /// A replica that lost acknowledged records, with its log, which keeps a loss marker until the controller has been
 /// notified.
 #[derive(Debug)]
-pub(crate) struct FoundLoss {
+pub(crate) struct DetectedLoss {
     /// The report for the controller.
     pub(crate) replica: ShortReplica,
     /// The log.
@@ -83,13 +83,13 @@ impl Registration {
     /// `broker.heartbeat.interval.ms`.
     pub(crate) fn new(
         controller: Controller,
-        applied: Applied,
+        applied: AppliedMetadata,
         command: RegisterBroker,
         interval: Duration,
         directories: Arc<Directories>,
     ) -> Self {
-        let (epoch, leaving) = (Arc::new(AtomicI64::new(-1)), Arc::default());
-        Self { controller, applied, command, interval, directories, epoch, leaving }
+        let (epoch, shutting_down) = (Arc::new(AtomicI64::new(-1)), Arc::default());
+        Self { controller, applied, command, interval, directories, epoch, shutting_down }
     }
 
     /// Returns the broker epoch, or -1 before registration.
@@ -98,9 +98,9 @@ impl Registration {
     }
 
     /// Waits briefly for received metadata to be applied, since the requester of the heartbeat may be waiting for that.
-    async fn until_in_effect(&self) {
+    async fn wait_applied(&self) {
         let index = self.controller.image().applied_index;
-        tokio::time::timeout(IN_EFFECT, self.applied.until(index)).await.ok();
+        tokio::time::timeout(APPLY_TIMEOUT, self.applied.wait_for(index)).await.ok();
     }
 
     /// Handles an unrecognized broker epoch by registering again, unless another process has replaced this one.
@@ -112,16 +112,16 @@ impl Registration {
             }
             // The request predates the latest registration, or the controller has not seen that registration yet.
             UnknownBroker::StaleEpoch { .. } => {
-                tokio::time::sleep(AGAIN).await;
+                tokio::time::sleep(RETRY_BACKOFF).await;
                 Ok(())
             }
         }
     }
 
-    async fn beat(&self) -> Result<Result<HeartbeatAnswer, UnknownBroker>, SubmitError> {
-        let want_shut_down = self.leaving.load(Ordering::Acquire);
+    async fn heartbeat(&self) -> Result<Result<HeartbeatOutcome, UnknownBroker>, SubmitError> {
+        let want_shut_down = self.shutting_down.load(Ordering::Acquire);
         let applied = self.applied.image().applied_index;
-        let beat = BrokerHeartbeat {
+        let heartbeat = BrokerHeartbeat {
             id: self.command.id,
             epoch: self.epoch(),
             ready: true,
@@ -130,7 +130,7 @@ impl Registration {
             directories: Some(self.directories.online()),
             cordoned: self.directories.cordoned(),
         };
-        self.controller.heartbeat(beat).await
+        self.controller.heartbeat(heartbeat).await
     }
 }
 
@@ -154,51 +154,51 @@ pub(crate) async fn register(registration: &Registration) -> Result<(), Register
             Ok(Err(refused)) => return Err(refused.into()),
             Err(SubmitError::Stopped) => return Err(RegisterFailure::Stopped(SubmitError::Stopped)),
             Err(error) => {
-                if attempts.is_multiple_of(QUIET) {
+                if attempts.is_multiple_of(ATTEMPTS_PER_WARNING) {
                     tracing::warn!(%error, "broker registration failed: metadata quorum unreachable; retrying");
                 }
                 attempts = attempts.wrapping_add(1);
-                tokio::time::sleep(AGAIN).await;
+                tokio::time::sleep(RETRY_BACKOFF).await;
             }
         }
     }
     let (mut images, id, epoch) = (registration.controller.watch(), registration.command.id, registration.epoch());
-    let has = images.wait_for(|image| image.brokers.get(id).is_some_and(|broker| broker.epoch >= epoch)).await;
-    has.map(drop).map_err(|_| RegisterFailure::Stopped(SubmitError::Stopped))
+    let registered = images.wait_for(|image| image.brokers.get(id).is_some_and(|broker| broker.epoch >= epoch)).await;
+    registered.map(drop).map_err(|_| RegisterFailure::Stopped(SubmitError::Stopped))
 }
 
 /// Sends heartbeats until the controller unfences the broker.
 ///
 /// # Errors
 /// Returns [`RegisterFailure`] if retrying cannot help.
-pub(crate) async fn until_unfenced(registration: &Registration) -> Result<(), RegisterFailure> {
+pub(crate) async fn wait_unfenced(registration: &Registration) -> Result<(), RegisterFailure> {
     loop {
-        match registration.beat().await {
-            Ok(Ok(answer)) if !answer.fenced => return Ok(()),
+        match registration.heartbeat().await {
+            Ok(Ok(response)) if !response.fenced => return Ok(()),
             Ok(Err(unknown)) => registration.renew(unknown).await?,
             _ => {}
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RETRY_BACKOFF).await;
     }
 }
 
 /// Sends heartbeats until cancelled. Fails the node if another process registers with its id.
-pub(crate) async fn keep_alive(registration: Registration, health: Arc<Health>, cancel: CancellationToken) {
+pub(crate) async fn send_heartbeats(registration: Registration, health: Arc<Health>, cancel: CancellationToken) {
     let mut wait = registration.interval;
-    let mut wanted = registration.controller.heartbeats_wanted();
+    let mut requested = registration.controller.heartbeats_wanted();
     loop {
         tokio::select! {
             () = cancel.cancelled() => return,
             () = tokio::time::sleep(wait) => {}
-            Ok(()) = wanted.changed() => registration.until_in_effect().await,
+            Ok(()) = requested.changed() => registration.wait_applied().await,
         }
-        let answer = tokio::select! {
+        let response = tokio::select! {
             () = cancel.cancelled() => return,
-            answer = registration.beat() => answer,
+            answer = registration.heartbeat() => answer,
         };
         wait = registration.interval;
-        match answer {
-            Ok(Ok(answer)) if answer.fenced && !answer.may_shut_down => {
+        match response {
+            Ok(Ok(response)) if response.fenced && !response.may_shut_down => {
                 tracing::warn!("this broker is fenced; it cannot lead partitions until the controller unfences it")
             }
             Ok(Ok(_)) => {}
@@ -210,7 +210,7 @@ pub(crate) async fn keep_alive(registration: Registration, health: Arc<Health>, 
             Err(SubmitError::Stopped) => return,
             Err(error) => {
                 tracing::debug!(%error, "heartbeat to the active controller failed; retrying");
-                wait = wait.min(AGAIN);
+                wait = wait.min(RETRY_BACKOFF);
             }
         }
     }
@@ -225,19 +225,19 @@ pub(crate) async fn catch_up(
     cancel: CancellationToken,
 ) {
     let lags = |partition: &Arc<PartitionImage>| {
-        let is_here = partition.replicas.contains(&node) && !partition.adding_replicas.contains(&node);
-        is_here && !partition.is_lost(node) && partition.has_leader() && !partition.isr.contains(&node)
+        let is_local = partition.replicas.contains(&node) && !partition.adding_replicas.contains(&node);
+        is_local && !partition.is_lost(node) && partition.has_leader() && !partition.isr.contains(&node)
     };
-    let all = |image: &Arc<MetadataImage>| !image.topics.iter().any(|topic| topic.partitions.iter().any(lags));
+    let all_in_sync = |image: &Arc<MetadataImage>| !image.topics.iter().any(|topic| topic.partitions.iter().any(lags));
     tokio::select! {
         () = cancel.cancelled() => {}
-        caught_up = images.wait_for(all) => if caught_up.is_ok() { health.caught_up() },
+        caught_up = images.wait_for(all_in_sync) => if caught_up.is_ok() { health.caught_up() },
     }
 }
 
 /// Reports the log directory of each replica whose assignment in the metadata is wrong or missing. Runs until
 /// cancelled.
-pub(crate) async fn tell_directories(
+pub(crate) async fn report_directories(
     registration: Registration,
     mut misplaced: UnboundedReceiver<PlacedReplica>,
     cancel: CancellationToken,
@@ -246,19 +246,19 @@ pub(crate) async fn tell_directories(
     loop {
         tokio::select! {
             () = cancel.cancelled() => return,
-            received = misplaced.recv_many(&mut batch, TOLD_AT_ONCE) => if received == 0 { return },
+            received = misplaced.recv_many(&mut batch, MAX_REPLICAS_PER_REQUEST) => if received == 0 { return },
         }
         loop {
             let (id, epoch, replicas) = (registration.command.id, registration.epoch(), batch.clone());
-            let told = tokio::select! {
+            let result = tokio::select! {
                 () = cancel.cancelled() => return,
                 told = registration.controller.submit(AssignDirectories { id, epoch, replicas }) => told,
             };
-            match told {
+            match result {
                 Ok(Ok(())) => break,
                 Err(SubmitError::Stopped) => return,
                 // The controller is unreachable, or the broker is about to register again.
-                Ok(Err(_)) | Err(_) => tokio::time::sleep(AGAIN).await,
+                Ok(Err(_)) | Err(_) => tokio::time::sleep(RETRY_BACKOFF).await,
             }
         }
         batch.clear();
@@ -266,7 +266,7 @@ pub(crate) async fn tell_directories(
 }
 
 /// Drains the data losses detected so far.
-pub(crate) fn found_losses(losses: &mut UnboundedReceiver<FoundLoss>) -> Vec<FoundLoss> {
+pub(crate) fn drain_losses(losses: &mut UnboundedReceiver<DetectedLoss>) -> Vec<DetectedLoss> {
     std::iter::from_fn(|| losses.try_recv().ok()).collect()
 }
 
@@ -274,31 +274,31 @@ pub(crate) fn found_losses(losses: &mut UnboundedReceiver<FoundLoss>) -> Vec<Fou
 ///
 /// # Errors
 /// Returns [`RegisterFailure`] if the broker is no longer in the cluster.
-pub(crate) async fn tell_losses(
+pub(crate) async fn report_losses(
     registration: &Registration,
-    found: Vec<FoundLoss>,
+    found: Vec<DetectedLoss>,
     offload: Offload,
 ) -> Result<(), RegisterFailure> {
-    for some in found.chunks(TOLD_AT_ONCE) {
+    for chunk in found.chunks(MAX_REPLICAS_PER_REQUEST) {
         loop {
             let (id, epoch) = (registration.command.id, registration.epoch());
-            let replicas = some.iter().map(|found| found.replica).collect();
+            let replicas = chunk.iter().map(|found| found.replica).collect();
             match registration.controller.submit(ReportLosses { id, epoch, replicas }).await {
                 Ok(Ok(())) => break,
                 Ok(Err(unknown)) => registration.renew(unknown).await?,
                 Err(SubmitError::Stopped) => return Err(RegisterFailure::Stopped(SubmitError::Stopped)),
-                Err(_) => tokio::time::sleep(AGAIN).await,
+                Err(_) => tokio::time::sleep(RETRY_BACKOFF).await,
             }
         }
     }
-    losses_are_known(found, offload).await;
+    clear_loss_markers(found, offload).await;
     Ok(())
 }
 
 /// Clears the loss markers of logs whose loss the controller has recorded.
-pub(crate) async fn losses_are_known(found: Vec<FoundLoss>, offload: Offload) {
+pub(crate) async fn clear_loss_markers(found: Vec<DetectedLoss>, offload: Offload) {
     let forget = move || {
-        for FoundLoss { log, .. } in found {
+        for DetectedLoss { log, .. } in found {
             if let Err(error) = log.forget_loss() {
                 tracing::warn!(log = log.name(), %error, "failed to remove the data loss marker; the loss will be reported again at the next startup");
             }
@@ -308,9 +308,9 @@ pub(crate) async fn losses_are_known(found: Vec<FoundLoss>, offload: Offload) {
 }
 
 /// Reports losses detected after startup, until cancelled.
-pub(crate) async fn tell_later_losses(
+pub(crate) async fn report_later_losses(
     registration: Registration,
-    mut losses: UnboundedReceiver<FoundLoss>,
+    mut losses: UnboundedReceiver<DetectedLoss>,
     offload: Offload,
     cancel: CancellationToken,
 ) {
@@ -322,20 +322,24 @@ pub(crate) async fn tell_later_losses(
         let Some(found) = found else { return };
         tokio::select! {
             () = cancel.cancelled() => return,
-            told = tell_losses(&registration, vec![found], offload) => if told.is_err() { return },
+            told = report_losses(&registration, vec![found], offload) => if told.is_err() { return },
         }
     }
 }
 
 /// Hands over every leadership that another replica can take, so that clients do not wait on a stopped broker.
-pub(crate) async fn give_up_leadership(registration: &Registration) {
-    registration.leaving.store(true, Ordering::Release);
-    let given_up = async {
-        while !registration.beat().await.is_ok_and(|answer| answer.is_ok_and(|answer| answer.may_shut_down)) {
-            tokio::time::sleep(LEAVING).await;
+pub(crate) async fn controlled_shutdown(registration: &Registration) {
+    registration.shutting_down.store(true, Ordering::Release);
+    let handed_over = async {
+        while !registration
+            .heartbeat()
+            .await
+            .is_ok_and(|response| response.is_ok_and(|response| response.may_shut_down))
+        {
+            tokio::time::sleep(SHUTDOWN_HEARTBEAT_INTERVAL).await;
         }
     };
-    if tokio::time::timeout(ORDERLY, given_up).await.is_err() {
+    if tokio::time::timeout(CONTROLLED_SHUTDOWN_TIMEOUT, handed_over).await.is_err() {
         tracing::warn!(
             "controlled shutdown timed out before the controller moved this broker's leaderships; stopping anyway"
         );

@@ -118,8 +118,8 @@ impl Loggers {
 
 /// Returns the level set on the logger or on its nearest ancestor.
 fn inherited(levels: &BTreeMap<&'static str, &'static str>, name: &str) -> Option<&'static str> {
-    let above = |own: &&str| name == *own || name.strip_prefix(*own).is_some_and(|rest| rest.starts_with("::"));
-    levels.iter().filter(|(own, _)| above(own)).max_by_key(|(own, _)| own.len()).map(|(_, level)| *level)
+    let is_ancestor = |own: &&str| name == *own || name.strip_prefix(*own).is_some_and(|rest| rest.starts_with("::"));
+    levels.iter().filter(|(own, _)| is_ancestor(own)).max_by_key(|(own, _)| own.len()).map(|(_, level)| *level)
 }
 
 /// Formats the levels as `tracing` filter directives.
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn impossible_changes_change_nothing() {
+    fn invalid_changes_have_no_effect() {
         let loggers = Loggers::detached();
         let before = loggers.all();
         let cases = [

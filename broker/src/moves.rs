@@ -33,17 +33,17 @@ use crate::threads::offload::Offload;
 use rule::Step;
 
 /// Bytes copied per step.
-const PIECE: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 /// The future log replaces the current log once less than this remains to be copied.
-const NEARLY: usize = 256 << 10;
+const CAUGHT_UP_BYTES: usize = 256 << 10;
 /// Sync after copying this many bytes, to keep the final sync short.
 const SYNC_AFTER: usize = 32 << 20;
 /// Maximum number of chunks copied while appends are blocked.
-const LAST_PIECES: usize = 64;
+const MAX_FINAL_CHUNKS: usize = 64;
 /// How long a throttled move waits before checking the throttle again.
-const THROTTLED: Duration = Duration::from_millis(50);
+const THROTTLE_BACKOFF: Duration = Duration::from_millis(50);
 /// Backoff before a failed move is retried.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Why a move failed.
 #[derive(Debug, thiserror::Error)]
@@ -53,7 +53,7 @@ enum MoveError {
     #[error("the source or destination log directory has failed")]
     Failed,
     #[error("not enough free space in the destination directory")]
-    NoRoom,
+    OutOfSpace,
     #[error("the future log cannot keep up with appends")]
     Behind,
     #[error("nothing to copy from offset {0}")]
@@ -83,7 +83,7 @@ pub(crate) struct Mover {
     pub(crate) misplaced: UnboundedSender<PlacedReplica>,
     pub(crate) entropy: Mutex<Entropy>,
     /// Maximum concurrent moves.
-    pub(crate) at_once: usize,
+    pub(crate) max_concurrent: usize,
 }
 
 /// A move in progress.
@@ -99,36 +99,36 @@ impl Mover {
     /// Runs until cancelled.
     pub(crate) async fn run(self, cancel: CancellationToken) {
         let this = Arc::new(self);
-        let mut under_way = FuturesUnordered::new();
+        let mut in_progress = FuturesUnordered::new();
         let mut busy: Vec<ReplicaName> = Vec::new();
         loop {
-            while busy.len() < this.at_once {
+            while busy.len() < this.max_concurrent {
                 let Some((name, to)) = this.directories.next_move(&busy) else { break };
                 busy.push(name.clone());
-                under_way.push(this.clone().carry_out(name, to));
+                in_progress.push(this.clone().execute(name, to));
             }
             tokio::select! {
                 () = cancel.cancelled() => return,
                 () = this.directories.moves_changed() => {}
-                Some(done) = under_way.next() => busy.retain(|name| *name != done),
+                Some(done) = in_progress.next() => busy.retain(|name| *name != done),
             }
         }
     }
 
-    async fn carry_out(self: Arc<Self>, name: ReplicaName, to: usize) -> ReplicaName {
+    async fn execute(self: Arc<Self>, name: ReplicaName, to: usize) -> ReplicaName {
         let moved = self.clone().attempt(&name, to).await;
-        self.directories.forget_copy(&name);
+        self.directories.unregister_future_log(&name);
         let (topic, partition) = (&*name.0, name.1);
         match moved {
             Ok(true) => tracing::info!(topic, partition, "moved replica to another log directory"),
             Ok(false) => tracing::info!(topic, partition, "replica move between log directories was cancelled"),
-            Err(error @ (MoveError::Gone | MoveError::Failed | MoveError::NoRoom)) => {
+            Err(error @ (MoveError::Gone | MoveError::Failed | MoveError::OutOfSpace)) => {
                 tracing::warn!(topic, partition, %error, "replica move between log directories failed; giving up");
-                self.directories.give_up_move(&name, to);
+                self.directories.clear_move_request(&name, to);
             }
             Err(error) => {
                 tracing::warn!(topic, partition, %error, "replica move between log directories failed; retrying");
-                sleep(PAUSE).await;
+                sleep(RETRY_BACKOFF).await;
             }
         }
         name
@@ -142,20 +142,20 @@ impl Mover {
             return Err(MoveError::Failed);
         }
         let log = partition.log();
-        let (into, bytes, of) = (dir.clone(), log.size(), name.clone());
-        let has_room = move || {
+        let (destination, bytes, replica) = (dir.clone(), log.size(), name.clone());
+        let has_space = move || {
             // Clean up after an attempt that a restart interrupted.
-            into.remove_futures(&of.0, of.1)?;
-            io::Result::Ok(into.health().has_room_for(bytes))
+            destination.remove_futures(&replica.0, replica.1)?;
+            io::Result::Ok(destination.health().has_space_for(bytes))
         };
-        if !self.offload.run(has_room).await? {
-            return Err(MoveError::NoRoom);
+        if !self.offload.run(has_space).await? {
+            return Err(MoveError::OutOfSpace);
         }
-        let _as_it_is = self.offload.run(move || log.hold_compaction()).await;
-        let (into, request) = (dir.clone(), request(&partition));
+        let _compaction_pause = self.offload.run(move || log.hold_compaction()).await;
+        let (destination, request) = (dir.clone(), request(&partition));
         let (unique, now_ms) = (self.entropy.lock().uuid(), self.clock.wall_ms());
-        let future = self.offload.run(move || into.begin_future(request, unique, now_ms)).await?;
-        self.directories.show_copy(name, to, future.log().clone());
+        let future = self.offload.run(move || destination.begin_future(request, unique, now_ms)).await?;
+        self.directories.register_future_log(name, to, future.log().clone());
         let moving = Arc::new(Move { name: name.clone(), partition, to, dir, future });
         let moved = self.copy(&moving).await;
         if !matches!(moved, Ok(true)) {
@@ -170,31 +170,31 @@ impl Mover {
     async fn copy(self: &Arc<Self>, moving: &Arc<Move>) -> Result<bool, MoveError> {
         let mut unsynced = 0;
         loop {
-            if !self.directories.is_wanted(&moving.name, moving.to) {
+            if !self.directories.is_move_requested(&moving.name, moving.to) {
                 return Ok(false);
             }
             if moving.dir.health().is_poisoned() || moving.partition.is_failed() {
                 return Err(MoveError::Failed);
             }
-            if !moving.dir.health().has_room() {
-                return Err(MoveError::NoRoom);
+            if !moving.dir.health().has_space() {
+                return Err(MoveError::OutOfSpace);
             }
             if self.throttles.moves().is_exceeded(self.clock.monotonic()) {
-                sleep(THROTTLED).await;
+                sleep(THROTTLE_BACKOFF).await;
                 continue;
             }
             let log = moving.partition.log();
             let step = rule::next(&Replica(&log), &Replica(moving.future.log()));
             let mut copied = None;
             if let Step::Copy(from) = step {
-                let chunks = log.read(from, PIECE, log.log_end_offset(), true)?.load().await?;
-                copied = Some(joined(chunks));
+                let chunks = log.read(from, CHUNK_BYTES, log.log_end_offset(), true)?.load().await?;
+                copied = Some(concat_chunks(chunks));
             }
             let bytes = copied.as_ref().map_or(0, Bytes::len);
             self.throttles.moves().record(bytes as u64, self.clock.monotonic());
             unsynced += bytes;
-            let is_near = !matches!(step, Step::StartOver(_) | Step::Cut(_)) && bytes < NEARLY;
-            let sync = is_near || unsynced > SYNC_AFTER;
+            let nearly_caught_up = !matches!(step, Step::StartOver(_) | Step::Truncate(_)) && bytes < CAUGHT_UP_BYTES;
+            let sync = nearly_caught_up || unsynced > SYNC_AFTER;
             let (work, now_ms) = (moving.clone(), self.clock.wall_ms());
             let advance = move || {
                 advance(work.future.log(), step, copied, now_ms)?;
@@ -202,7 +202,7 @@ impl Mover {
             };
             self.offload.run(advance).await?;
             unsynced = if sync { 0 } else { unsynced };
-            if is_near && self.finish(moving).await? {
+            if nearly_caught_up && self.finish(moving).await? {
                 return Ok(true);
             }
         }
@@ -219,7 +219,7 @@ impl Mover {
             Some(replaced) => replaced?,
         }
         let dir = moving.dir.clone();
-        if let Err(error) = self.offload.run(move || dir.remember_arrivals()).await {
+        if let Err(error) = self.offload.run(move || dir.write_checkpoint_files()).await {
             tracing::warn!(dir = %moving.dir.path().display(), %error, "failed to write checkpoint files after a replica move");
         }
         let placed = PlacedReplica {
@@ -238,33 +238,33 @@ impl Mover {
         let (topic, partition) = (&*moving.name.0, moving.name.1);
         let copy = moving.future.log();
         let now_ms = self.clock.wall_ms();
-        let mut pieces = 0;
+        let mut chunks = 0;
         loop {
             let step = rule::next(&Replica(log), &Replica(copy));
             let records = match step {
                 Step::Complete => break,
-                Step::StartOver(_) | Step::Cut(_) => return Err(MoveError::Behind),
-                Step::Copy(_) if pieces == LAST_PIECES => return Err(MoveError::Behind),
-                Step::Copy(from) => joined(log.read(from, PIECE, log.log_end_offset(), true)?.load_now()?),
+                Step::StartOver(_) | Step::Truncate(_) => return Err(MoveError::Behind),
+                Step::Copy(_) if chunks == MAX_FINAL_CHUNKS => return Err(MoveError::Behind),
+                Step::Copy(from) => concat_chunks(log.read(from, CHUNK_BYTES, log.log_end_offset(), true)?.load_now()?),
             };
             advance(copy, step, Some(records), now_ms)?;
-            pieces += 1;
+            chunks += 1;
         }
         if log.log_start_offset() > copy.log_start_offset() {
             copy.advance_start_offset(log.log_start_offset(), log.log_end_offset())?;
         }
-        let source = self.directories.home(&moving.name).ok_or(MoveError::Gone)?;
+        let source = self.directories.dir_of(&moving.name).ok_or(MoveError::Gone)?;
         let moves = source.moves(topic, partition).saturating_add(1);
-        let arrived = moving.dir.take_over(&moving.future, moves, request(&moving.partition), now_ms)?;
+        let promoted = moving.dir.promote_future(&moving.future, moves, request(&moving.partition), now_ms)?;
         // Failures of the source directory no longer affect the partition.
         log.set_listener(Arc::new(NoListener));
         let mut entropy = self.entropy.lock();
         if let Err(error) = source.delete_logs(&[(topic, partition)], now_ms, || entropy.uuid()) {
             let reason = format!("failed to remove {topic}-{partition} after moving it to another directory: {error}");
-            source.health().fail(&reason, error.may_pass());
+            source.health().fail(&reason, error.is_transient());
         }
-        self.directories.moved(&moving.name, moving.to);
-        Ok(arrived)
+        self.directories.complete_move(&moving.name, moving.to);
+        Ok(promoted)
     }
 }
 
@@ -279,7 +279,7 @@ fn request(partition: &Partition) -> LogRequest {
     }
 }
 
-fn joined(chunks: Vec<Bytes>) -> Bytes {
+fn concat_chunks(chunks: Vec<Bytes>) -> Bytes {
     let mut all = BytesMut::with_capacity(chunks.iter().map(Bytes::len).sum());
     chunks.iter().for_each(|chunk| all.extend_from_slice(chunk));
     all.freeze()
@@ -289,7 +289,7 @@ fn joined(chunks: Vec<Bytes>) -> Bytes {
 fn advance(copy: &Log, step: Step, records: Option<Bytes>, now_ms: i64) -> Result<(), MoveError> {
     let from = match step {
         Step::StartOver(offset) => return Ok(copy.truncate_fully_and_start_at(offset)?),
-        Step::Cut(offset) => return Ok(copy.truncate_to(offset)?),
+        Step::Truncate(offset) => return Ok(copy.truncate_to(offset)?),
         Step::Complete => return Ok(()),
         Step::Copy(from) => from,
     };

@@ -18,8 +18,14 @@ pub mod transport;
 pub use close::CloseReason;
 pub use connection::ConnectionConfig;
 pub use deadlines::DeadlineConfig;
-pub use info::{ConnectionInfo, Keepsake};
+pub use info::{ConnectionInfo, DisconnectGuard};
 pub use limits::LimitConfig;
-pub use server::{BindError, BoundListeners, Entrance, NetConfig, Server};
+pub use server::{BindError, BoundListeners, ListenerSecurity, NetConfig, Server};
 pub use service::{Chunk, Outcome, Reply, Service, Started};
 pub use transport::{SocketConfig, Transport};
+
+// Names of the last release.
+#[doc(hidden)]
+pub use self::DisconnectGuard as Keepsake;
+#[doc(hidden)]
+pub use self::ListenerSecurity as Entrance;

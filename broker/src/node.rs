@@ -12,13 +12,13 @@ use crate::config::LiveConfig;
 use crate::coordinator::group::GroupCoordinator;
 use crate::coordinator::share::ShareCoordinator;
 use crate::coordinator::txn::TxnCoordinator;
-use crate::coordinator::txn::colleagues::Colleagues;
+use crate::coordinator::txn::colleagues::InterBrokerClient;
 use crate::coordinator::txn::markers::Markers;
 use crate::directories::Directories;
 use crate::fetch::FetchState;
 use crate::fetcher::lost::LostBrokers;
 use crate::loggers::Loggers;
-use crate::metadata::applied::Applied;
+use crate::metadata::applied::AppliedMetadata;
 use crate::metrics::Metrics;
 use crate::net::Transport;
 use crate::partition::PartitionRegistry;
@@ -26,7 +26,7 @@ use crate::producer_ids::ProducerIds;
 use crate::purgatory::Purgatory;
 use crate::quotas::ClientQuotas;
 use crate::replication::throttle::Throttles;
-use crate::security::access::Access;
+use crate::security::access::Authorizer;
 use crate::security::users::Users;
 use crate::share::Shares;
 use crate::threads::offload::DecompressionSlots;
@@ -44,7 +44,7 @@ pub struct Node {
     pub(crate) partitions: Arc<PartitionRegistry>,
     pub(crate) fetch: FetchState,
     /// The purgatory for producers and coordinators waiting for their writes to commit.
-    pub(crate) waiting: Arc<Purgatory>,
+    pub(crate) commit_purgatory: Arc<Purgatory>,
     pub(crate) producer_ids: Arc<ProducerIds>,
     pub(crate) groups: Arc<GroupCoordinator>,
     pub(crate) txns: Arc<TxnCoordinator>,
@@ -54,22 +54,22 @@ pub struct Node {
     /// Writes transaction markers.
     pub(crate) markers: Arc<Markers>,
     /// Sends transaction requests to other brokers.
-    pub(crate) colleagues: Arc<Colleagues>,
+    pub(crate) inter_broker: Arc<InterBrokerClient>,
     pub(crate) auto_create: AutoCreate,
-    pub(crate) applied: Applied,
+    pub(crate) applied: AppliedMetadata,
     pub(crate) loggers: Loggers,
     pub(crate) offload: Offload,
     /// Bounds the large batches that are decompressed at a time.
-    pub(crate) inflating: Arc<DecompressionSlots>,
+    pub(crate) decompression_lock: Arc<DecompressionSlots>,
     pub(crate) transport: Transport,
     /// Leaders suspected to be down, regardless of the metadata.
-    pub(crate) lost: LostBrokers,
+    pub(crate) lost_brokers: LostBrokers,
     /// Replication throttles.
     pub(crate) throttles: Arc<Throttles>,
     /// Client quotas.
     pub(crate) quotas: Arc<ClientQuotas>,
     /// The ACL authorizer; `None` allows everything.
-    pub(crate) access: Option<Arc<Access>>,
+    pub(crate) access: Option<Arc<Authorizer>>,
     /// The credentials that clients can authenticate with.
     pub(crate) users: Users,
 }
@@ -111,9 +111,9 @@ impl Node {
     /// # Errors
     /// See [`SubmitError`].
     pub(crate) async fn submit<C: LeaderRequest>(&self, command: C) -> Result<C::Answer, SubmitError> {
-        let answer = self.controller.submit(command).await?;
-        self.applied.until(self.controller.image().applied_index).await;
-        Ok(answer)
+        let response = self.controller.submit(command).await?;
+        self.applied.wait_for(self.controller.image().applied_index).await;
+        Ok(response)
     }
 
     /// Returns the applied metadata image. A request that does several lookups should keep one image for a consistent

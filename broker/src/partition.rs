@@ -29,7 +29,7 @@ pub use read::PartitionRead;
 pub use registry::{PartitionRegistry, TopicPartitions};
 pub use replica::LeaderRecords;
 pub(crate) use replica::Replica;
-pub use transactions::{Admission, ProducerEpoch, TxnEnd, TxnWriter};
+pub use transactions::{ProducerEpoch, TxnEnd, TxnWriter, VerificationGuard};
 
 use std::fmt;
 use std::sync::Arc;
@@ -49,7 +49,7 @@ use crate::metrics::topics::TopicCounts;
 use crate::purgatory::{OffsetGate, Purgatory};
 use crate::replication::follower::Follower;
 use crate::replication::leader::Leader;
-use transactions::Admissions;
+use transactions::VerificationGuards;
 
 /// Sentinel for no leader or no leader epoch.
 const NONE: i32 = -1;
@@ -132,7 +132,7 @@ pub struct Partition {
     leader_id: AtomicI32,
     leader_epoch: AtomicI32,
     /// Producers that may begin a transaction here.
-    admissions: Mutex<Admissions>,
+    admissions: Mutex<VerificationGuards>,
     /// The leader epoch in which client appends are rejected because of a handover.
     handing_over: AtomicI32,
     failed: AtomicBool,
@@ -140,11 +140,11 @@ pub struct Partition {
     /// Whether other nodes have replicas.
     replicated: AtomicBool,
     /// Whether a corrupt segment has been reported and its repair is pending.
-    damaged: AtomicBool,
+    repair_pending: AtomicBool,
     /// Whether a reassignment is adding replicas.
-    moves: AtomicBool,
+    reassigning: AtomicBool,
     /// Whether the local replica is being added by a reassignment.
-    arrives: AtomicBool,
+    adding_local_replica: AtomicBool,
     /// On a follower, the last high watermark received from the leader.
     leaders_high_watermark: AtomicI64,
     /// Advanced only on a leader that has followers.
@@ -182,9 +182,9 @@ impl Partition {
             failed: AtomicBool::new(false),
             closed: AtomicBool::new(false),
             replicated: AtomicBool::new(false),
-            damaged: AtomicBool::new(false),
-            moves: AtomicBool::new(false),
-            arrives: AtomicBool::new(false),
+            repair_pending: AtomicBool::new(false),
+            reassigning: AtomicBool::new(false),
+            adding_local_replica: AtomicBool::new(false),
             leaders_high_watermark: AtomicI64::new(start),
             log_end: OffsetGate::new(start),
             durable: OffsetGate::new(start),
@@ -252,7 +252,7 @@ impl Partition {
         *self.config.write() = config;
         let mut leader = self.leader.lock();
         let effects = leader.as_mut().map(|leader| leader.on_min_insync(min_insync));
-        self.take(leader, effects);
+        self.apply_effects(leader, effects);
     }
 
     /// Raises `min.insync.replicas` to at least this value.
@@ -311,19 +311,19 @@ impl Partition {
     }
 
     /// Reports a corrupt segment for repair. Returns whether other replicas exist to repair it from.
-    pub fn report_damage(&self, segment: i64) -> bool {
-        let heals = self.is_replicated();
-        if heals && !self.damaged.swap(true, Ordering::AcqRel) {
-            let damage = Corruption { topic_id: self.name.topic_id, index: self.name.index, segment };
+    pub fn report_corruption(&self, segment: i64) -> bool {
+        let repairable = self.is_replicated();
+        if repairable && !self.repair_pending.swap(true, Ordering::AcqRel) {
+            let corruption = Corruption { topic_id: self.name.topic_id, index: self.name.index, segment };
             // The receiver is gone during shutdown.
-            let _ = self.context.damages.send(damage);
+            let _ = self.context.damages.send(corruption);
         }
-        heals
+        repairable
     }
 
     /// Ends a repair attempt, so that corruption can be reported again.
-    pub(crate) fn looked_after(&self) {
-        self.damaged.store(false, Ordering::Release);
+    pub(crate) fn finish_repair(&self) {
+        self.repair_pending.store(false, Ordering::Release);
     }
 
     /// Returns the other replicas known to have all committed records: the leader or, on the leader, its in-sync
@@ -375,8 +375,8 @@ impl Partition {
     ///
     /// # Errors
     /// See [`LeaderError`].
-    pub fn check_leader(&self, epoch_of_client: i32) -> Result<(), LeaderError> {
-        self.check_replica(epoch_of_client)?;
+    pub fn check_leader(&self, client_epoch: i32) -> Result<(), LeaderError> {
+        self.check_replica(client_epoch)?;
         if self.is_leader() { Ok(()) } else { Err(LeaderError::NotLeader) }
     }
 
@@ -384,15 +384,15 @@ impl Partition {
     ///
     /// # Errors
     /// See [`LeaderError`].
-    pub fn check_replica(&self, epoch_of_client: i32) -> Result<(), LeaderError> {
+    pub fn check_replica(&self, client_epoch: i32) -> Result<(), LeaderError> {
         if self.is_failed() {
             return Err(LeaderError::Storage);
         }
         let epoch = self.leader_epoch();
-        if epoch_of_client >= 0 && epoch_of_client < epoch {
+        if client_epoch >= 0 && client_epoch < epoch {
             return Err(LeaderError::Fenced);
         }
-        if epoch_of_client > epoch {
+        if client_epoch > epoch {
             return Err(LeaderError::UnknownEpoch);
         }
         Ok(())
@@ -444,3 +444,13 @@ impl fmt::Debug for Partition {
 
 #[cfg(test)]
 mod tests;
+
+// Names of the last release.
+#[doc(hidden)]
+pub use self::VerificationGuard as Admission;
+#[doc(hidden)]
+impl Partition {
+    pub fn report_damage(&self, segment: i64) -> bool {
+        self.report_corruption(segment)
+    }
+}

@@ -22,9 +22,9 @@ pub use watch::{Watch, Watched};
 /// Counts and limits watchers.
 #[derive(Debug)]
 pub struct Purgatory {
-    places: AtomicUsize,
+    watchers: AtomicUsize,
     limit: usize,
-    taken: AtomicU64,
+    total_registered: AtomicU64,
 }
 
 /// Wakes a waiter. Remembers one wake-up that arrives before the waiter sleeps.
@@ -35,14 +35,14 @@ pub struct Signal(Arc<Inner>);
 struct Inner {
     notify: Notify,
     /// Tags of the watchers that fired since the last call to `take_tags`, at most one per watcher.
-    marks: Mutex<Vec<u64>>,
+    tags: Mutex<Vec<u64>>,
 }
 
 /// A waiter registered at a gate.
 #[derive(Debug)]
 struct Waiter {
     signal: Signal,
-    mark: Option<u64>,
+    tag: Option<u64>,
 }
 
 /// Publishes an increasing offset and wakes its waiters.
@@ -58,7 +58,7 @@ pub struct OffsetGate {
 #[derive(Debug, Default)]
 struct Waiters {
     /// Keyed by target offset, then by sequence number.
-    places: BTreeMap<(i64, u64), Waiter>,
+    watchers: BTreeMap<(i64, u64), Waiter>,
     /// Assigned per gate, because a gate's waiters can belong to several purgatories.
     next_number: u64,
 }
@@ -66,7 +66,7 @@ struct Waiters {
 /// A registration at a gate, removed on drop.
 #[derive(Debug)]
 #[must_use = "dropping the watcher deregisters it"]
-pub struct Place {
+pub struct Watcher {
     gate: Arc<OffsetGate>,
     purgatory: Arc<Purgatory>,
     key: (i64, u64),
@@ -75,17 +75,17 @@ pub struct Place {
 impl Purgatory {
     /// Creates a purgatory for up to `limit` watchers.
     pub fn new(limit: usize) -> Arc<Self> {
-        Arc::new(Self { places: AtomicUsize::new(0), limit, taken: AtomicU64::new(0) })
+        Arc::new(Self { watchers: AtomicUsize::new(0), limit, total_registered: AtomicU64::new(0) })
     }
 
     /// Returns the current number of watchers.
-    pub fn places(&self) -> usize {
-        self.places.load(Ordering::Relaxed)
+    pub fn watchers(&self) -> usize {
+        self.watchers.load(Ordering::Relaxed)
     }
 
     /// Returns the total number of watchers ever registered.
-    pub fn taken(&self) -> u64 {
-        self.taken.load(Ordering::Relaxed)
+    pub fn total_registered(&self) -> u64 {
+        self.total_registered.load(Ordering::Relaxed)
     }
 }
 
@@ -96,15 +96,15 @@ impl Signal {
     }
 
     /// Takes the tags of the watchers that fired since the last call.
-    fn take_marks(&self) -> Vec<u64> {
-        std::mem::take(&mut *self.0.marks.lock())
+    fn take_tags(&self) -> Vec<u64> {
+        std::mem::take(&mut *self.0.tags.lock())
     }
 }
 
 impl Waiter {
     fn wake(&self) {
-        if let Some(mark) = self.mark {
-            self.signal.0.marks.lock().push(mark);
+        if let Some(tag) = self.tag {
+            self.signal.0.tags.lock().push(tag);
         }
         self.signal.0.notify.notify_one();
     }
@@ -157,12 +157,12 @@ impl OffsetGate {
             let mut waiters = self.waiters.lock();
             match offset.checked_add(1) {
                 // The common case: no waiter's target has been reached.
-                Some(_) if waiters.places.first_key_value().is_none_or(|((target, _), _)| *target > offset) => return,
+                Some(_) if waiters.watchers.first_key_value().is_none_or(|((target, _), _)| *target > offset) => return,
                 Some(after) => {
-                    let later = waiters.places.split_off(&(after, 0));
-                    std::mem::replace(&mut waiters.places, later)
+                    let later = waiters.watchers.split_off(&(after, 0));
+                    std::mem::replace(&mut waiters.watchers, later)
                 }
-                None => std::mem::take(&mut waiters.places),
+                None => std::mem::take(&mut waiters.watchers),
             }
         };
         woken.values().for_each(Waiter::wake);
@@ -170,50 +170,64 @@ impl OffsetGate {
 
     /// Registers a watcher that fires when `target` is reached or the gate closes. Returns `None` if that has already
     /// happened, or if the purgatory is full and the caller must proceed without waiting.
-    pub fn wait_for(self: &Arc<Self>, target: i64, signal: &Signal, purgatory: &Arc<Purgatory>) -> Option<Place> {
-        self.stand(target, Waiter { signal: signal.clone(), mark: None }, purgatory)
+    pub fn wait_for(self: &Arc<Self>, target: i64, signal: &Signal, purgatory: &Arc<Purgatory>) -> Option<Watcher> {
+        self.register(target, Waiter { signal: signal.clone(), tag: None }, purgatory)
     }
 
-    fn stand(self: &Arc<Self>, target: i64, waiter: Waiter, purgatory: &Arc<Purgatory>) -> Option<Place> {
-        if self.is_over(target) {
+    fn register(self: &Arc<Self>, target: i64, waiter: Waiter, purgatory: &Arc<Purgatory>) -> Option<Watcher> {
+        if self.is_done(target) {
             return None;
         }
-        if purgatory.places.fetch_add(1, Ordering::Relaxed) >= purgatory.limit {
-            purgatory.places.fetch_sub(1, Ordering::Relaxed);
+        if purgatory.watchers.fetch_add(1, Ordering::Relaxed) >= purgatory.limit {
+            purgatory.watchers.fetch_sub(1, Ordering::Relaxed);
             return None;
         }
-        purgatory.taken.fetch_add(1, Ordering::Relaxed);
-        let place = {
+        purgatory.total_registered.fetch_add(1, Ordering::Relaxed);
+        let watcher = {
             let mut waiters = self.waiters.lock();
             let key = (target, waiters.next_number);
             waiters.next_number += 1;
-            waiters.places.insert(key, waiter);
-            Place { gate: Arc::clone(self), purgatory: Arc::clone(purgatory), key }
+            waiters.watchers.insert(key, waiter);
+            Watcher { gate: Arc::clone(self), purgatory: Arc::clone(purgatory), key }
         };
         // Check again: a concurrent advance may have missed the new entry.
-        (!self.is_over(target)).then_some(place)
+        (!self.is_done(target)).then_some(watcher)
     }
 
-    fn is_over(&self, target: i64) -> bool {
+    fn is_done(&self, target: i64) -> bool {
         self.reached() >= target || self.is_closed()
     }
 
     /// Waits until `target` is reached. Returns false if the gate closes first or the purgatory is full.
     pub async fn pass(self: &Arc<Self>, target: i64, purgatory: &Arc<Purgatory>) -> bool {
         let signal = Signal::default();
-        while let Some(_place) = self.wait_for(target, &signal, purgatory) {
+        while let Some(_watcher) = self.wait_for(target, &signal, purgatory) {
             signal.woken().await;
         }
         self.reached() >= target
     }
 }
 
-impl Drop for Place {
+impl Drop for Watcher {
     fn drop(&mut self) {
-        self.gate.waiters.lock().places.remove(&self.key);
-        self.purgatory.places.fetch_sub(1, Ordering::Relaxed);
+        self.gate.waiters.lock().watchers.remove(&self.key);
+        self.purgatory.watchers.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 #[cfg(test)]
 mod tests;
+
+// Names of the last release.
+#[doc(hidden)]
+pub use self::Watcher as Place;
+#[doc(hidden)]
+impl Purgatory {
+    pub fn places(&self) -> usize {
+        self.watchers()
+    }
+
+    pub fn taken(&self) -> u64 {
+        self.total_registered()
+    }
+}

@@ -15,7 +15,7 @@ use goatq_controller::image::MetadataImage;
 use parking_lot::Mutex;
 
 use crate::replication::throttle::{Throttle, ThrottleConfig};
-use entity::{Entity, Who};
+use entity::{Entity, EntityName};
 
 /// Clients that are measured one by one. Further clients share one meter per configured quota.
 const MAX_METERS: usize = 10_000;
@@ -24,14 +24,14 @@ const MAX_NAME: usize = 256;
 
 /// The kind of traffic that a quota limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Flow {
+pub(crate) enum QuotaType {
     /// Produce request bytes.
     Produced,
     /// Fetched record bytes.
     Consumed,
 }
 
-impl Flow {
+impl QuotaType {
     /// Returns the quota's config key.
     pub(crate) fn key(self) -> &'static str {
         match self {
@@ -52,8 +52,8 @@ pub(crate) struct ClientQuotas {
 struct State {
     config: ThrottleConfig,
     /// Bytes per second.
-    limits: BTreeMap<(Flow, Entity), u64>,
-    meters: BTreeMap<(Flow, Entity), Throttle>,
+    limits: BTreeMap<(QuotaType, Entity), u64>,
+    meters: BTreeMap<(QuotaType, Entity), Throttle>,
     /// When idle meters were last removed.
     swept: Duration,
 }
@@ -66,13 +66,14 @@ impl ClientQuotas {
     }
 
     /// Loads the quotas from the metadata, keeping existing measurements.
-    pub(crate) fn learn(&self, image: &MetadataImage) {
+    pub(crate) fn update(&self, image: &MetadataImage) {
         let mut limits = BTreeMap::new();
-        let quotas = image.configs.iter().filter_map(|(resource, values)| Some((Entity::of(resource)?, values)));
+        let quotas =
+            image.configs.iter().filter_map(|(resource, values)| Some((Entity::from_resource(resource)?, values)));
         for (entity, values) in quotas {
-            for flow in [Flow::Produced, Flow::Consumed] {
-                if let Some(rate) = values.get(flow.key()).and_then(|value| value.parse().ok()) {
-                    limits.insert((flow, entity.clone()), rate);
+            for quota_type in [QuotaType::Produced, QuotaType::Consumed] {
+                if let Some(rate) = values.get(quota_type.key()).and_then(|value| value.parse().ok()) {
+                    limits.insert((quota_type, entity.clone()), rate);
                 }
             }
         }
@@ -87,50 +88,56 @@ impl ClientQuotas {
     }
 
     /// Records traffic of a client, given as principal and client id. Returns its throttle time.
-    pub(crate) fn spend(&self, flow: Flow, client: (&str, &str), bytes: u64, now: Duration) -> Duration {
+    pub(crate) fn record(&self, quota_type: QuotaType, client: (&str, &str), bytes: u64, now: Duration) -> Duration {
         let mut state = self.state.lock();
-        let Some(meter) = state.meter(flow, client, now) else { return Duration::ZERO };
+        let Some(meter) = state.meter(quota_type, client, now) else { return Duration::ZERO };
         meter.record(bytes, now);
-        meter.rest(now)
+        meter.throttle_time(now)
     }
 
     /// Bytes that a client can transfer now without being throttled; 0 while it is throttled.
-    pub(crate) fn allowance(&self, flow: Flow, client: (&str, &str), now: Duration) -> u64 {
-        self.state.lock().meter(flow, client, now).map_or(u64::MAX, |meter| meter.allowance(now))
+    pub(crate) fn allowance(&self, quota_type: QuotaType, client: (&str, &str), now: Duration) -> u64 {
+        self.state.lock().meter(quota_type, client, now).map_or(u64::MAX, |meter| meter.allowance(now))
     }
 }
 
 impl State {
     /// Finds the most specific quota that matches a client, in Kafka's order of precedence.
-    fn quota_of(&self, flow: Flow, user: &str, client_id: &str) -> Option<(Entity, u64)> {
+    fn quota_of(&self, quota_type: QuotaType, user: &str, client_id: &str) -> Option<(Entity, u64)> {
         let (user, client_id) = (ByteString::from(user), ByteString::from(client_id));
-        let (users, clients) = ([Who::Named(user), Who::Default], [Who::Named(client_id), Who::Default]);
+        let (users, clients) =
+            ([EntityName::Named(user), EntityName::Default], [EntityName::Named(client_id), EntityName::Default]);
         let of_user = users.iter().flat_map(|user| {
             let both =
                 clients.iter().map(|client| Entity { user: Some(user.clone()), client_id: Some(client.clone()) });
             both.chain([Entity { user: Some(user.clone()), client_id: None }])
         });
         let of_client = clients.iter().map(|client| Entity { user: None, client_id: Some(client.clone()) });
-        let mut keys = of_user.chain(of_client).map(|entity| (flow, entity));
+        let mut keys = of_user.chain(of_client).map(|entity| (quota_type, entity));
         keys.find_map(|key| self.limits.get(&key).map(|rate| (key.1, *rate)))
     }
 
     /// Returns the meter of a client that has a quota. A default quota has one meter for each name that it applies to.
-    fn meter(&mut self, flow: Flow, (principal, client_id): (&str, &str), now: Duration) -> Option<&mut Throttle> {
+    fn meter(
+        &mut self,
+        quota_type: QuotaType,
+        (principal, client_id): (&str, &str),
+        now: Duration,
+    ) -> Option<&mut Throttle> {
         let user = principal.split_once(':').map_or(principal, |(_, name)| name);
-        let (quota, rate) = self.quota_of(flow, user, client_id)?;
+        let (quota, rate) = self.quota_of(quota_type, user, client_id)?;
         let is_full = self.meters.len() >= MAX_METERS;
         // Sweep at most once per window, so that a client cycling through ids cannot slow down others.
         if is_full && now.saturating_sub(self.swept) >= self.config.window {
             self.swept = now;
             self.meters.retain(|_, meter| meter.rate(now) > 0);
         }
-        let resolve = |part: &Option<Who>, name: &str| match part {
-            Some(Who::Default) if name.len() <= MAX_NAME => Some(Who::Named(name.into())),
+        let resolve = |part: &Option<EntityName>, name: &str| match part {
+            Some(EntityName::Default) if name.len() <= MAX_NAME => Some(EntityName::Named(name.into())),
             part => part.clone(),
         };
         let mut key =
-            (flow, Entity { user: resolve(&quota.user, user), client_id: resolve(&quota.client_id, client_id) });
+            (quota_type, Entity { user: resolve(&quota.user, user), client_id: resolve(&quota.client_id, client_id) });
         if self.meters.len() >= MAX_METERS && !self.meters.contains_key(&key) {
             key.1 = quota;
         }
@@ -153,16 +160,16 @@ mod tests {
         let quotas = ClientQuotas::new(CONFIG);
         let entity = |name: &str| {
             let resource = ConfigResource { kind: ConfigKind::ClientQuota, name: name.into() };
-            Entity::of(&resource).expect("an entity")
+            Entity::from_resource(&resource).expect("an entity")
         };
         quotas.state.lock().limits =
-            limits.iter().map(|(name, rate)| ((Flow::Produced, entity(name)), *rate)).collect();
+            limits.iter().map(|(name, rate)| ((QuotaType::Produced, entity(name)), *rate)).collect();
         quotas.is_set.store(!limits.is_empty(), Ordering::Relaxed);
         quotas
     }
 
     #[test]
-    fn the_closest_quota_counts() {
+    fn most_specific_quota_wins() {
         let all = [
             ("user=ada,client-id=a", 1),
             ("user=ada,client-id", 2),
@@ -175,43 +182,46 @@ mod tests {
         ];
         for first in 0..all.len() {
             let quotas = quotas(&all[first..]);
-            let found = quotas.state.lock().quota_of(Flow::Produced, "ada", "a").map(|(_, rate)| rate);
+            let found = quotas.state.lock().quota_of(QuotaType::Produced, "ada", "a").map(|(_, rate)| rate);
             assert_eq!(found, Some(all[first].1));
-            assert_eq!(quotas.state.lock().quota_of(Flow::Consumed, "ada", "a"), None);
+            assert_eq!(quotas.state.lock().quota_of(QuotaType::Consumed, "ada", "a"), None);
         }
-        let of_others = quotas(&all).state.lock().quota_of(Flow::Produced, "bob", "b").map(|(_, rate)| rate);
+        let of_others = quotas(&all).state.lock().quota_of(QuotaType::Produced, "bob", "b").map(|(_, rate)| rate);
         assert_eq!(of_others, Some(5));
     }
 
     #[test]
-    fn who_exceeds_a_quota_rests_until_the_average_is_right() {
+    fn client_is_throttled_until_its_average_meets_the_quota() {
         let quotas = quotas(&[("client-id", 1_000)]);
-        let spend = |client: &str, bytes, ms| {
-            quotas.spend(Flow::Produced, ("User:ANONYMOUS", client), bytes, Duration::from_millis(ms)).as_millis()
+        let record = |client: &str, bytes, ms| {
+            quotas.record(QuotaType::Produced, ("User:ANONYMOUS", client), bytes, Duration::from_millis(ms)).as_millis()
         };
         // The rate is averaged over ten windows, even for a client that was idle.
-        assert_eq!(spend("a", 10_000, 0), 0);
-        assert_eq!(spend("a", 500, 0), 500);
-        assert_eq!(spend("b", 10_000, 0), 0, "each client has its own meter");
-        assert_eq!(spend("a", 0, 500), 0, "the throttle time has passed");
-        assert_eq!(spend("c", 100_000, 0), 90_000, "longer than all windows");
-        assert_eq!(spend("d", u64::MAX, 0), i32::MAX.unsigned_abs().into());
-        assert_eq!(quotas.spend(Flow::Consumed, ("User:ANONYMOUS", "a"), 1 << 40, Duration::ZERO), Duration::ZERO);
+        assert_eq!(record("a", 10_000, 0), 0);
+        assert_eq!(record("a", 500, 0), 500);
+        assert_eq!(record("b", 10_000, 0), 0, "each client has its own meter");
+        assert_eq!(record("a", 0, 500), 0, "the throttle time has passed");
+        assert_eq!(record("c", 100_000, 0), 90_000, "longer than all windows");
+        assert_eq!(record("d", u64::MAX, 0), i32::MAX.unsigned_abs().into());
+        assert_eq!(
+            quotas.record(QuotaType::Consumed, ("User:ANONYMOUS", "a"), 1 << 40, Duration::ZERO),
+            Duration::ZERO
+        );
     }
 
     #[test]
     fn too_many_clients_share_one_quota() {
         let quotas = quotas(&[("client-id", 1_000)]);
         for number in 0..=MAX_METERS {
-            quotas.spend(Flow::Produced, ("User:ANONYMOUS", &number.to_string()), 9_000, Duration::ZERO);
+            quotas.record(QuotaType::Produced, ("User:ANONYMOUS", &number.to_string()), 9_000, Duration::ZERO);
         }
-        let rest = quotas.spend(Flow::Produced, ("User:ANONYMOUS", "one more"), 9_000, Duration::ZERO);
-        assert_eq!(rest, Duration::from_secs(8));
+        let throttle_time = quotas.record(QuotaType::Produced, ("User:ANONYMOUS", "one more"), 9_000, Duration::ZERO);
+        assert_eq!(throttle_time, Duration::from_secs(8));
         assert_eq!(quotas.state.lock().meters.len(), MAX_METERS + 1);
         let long = "x".repeat(MAX_NAME + 1);
-        let rest = quotas.spend(Flow::Produced, ("User:ANONYMOUS", &long), 9_000, Duration::ZERO);
-        assert_eq!(rest, Duration::from_secs(17), "the shared meter has recorded 27,000 bytes");
-        quotas.spend(Flow::Produced, ("User:ANONYMOUS", "later"), 9_000, Duration::from_mins(1));
+        let throttle_time = quotas.record(QuotaType::Produced, ("User:ANONYMOUS", &long), 9_000, Duration::ZERO);
+        assert_eq!(throttle_time, Duration::from_secs(17), "the shared meter has recorded 27,000 bytes");
+        quotas.record(QuotaType::Produced, ("User:ANONYMOUS", "later"), 9_000, Duration::from_mins(1));
         assert_eq!(quotas.state.lock().meters.len(), 1, "idle meters are removed");
     }
 
@@ -219,9 +229,9 @@ mod tests {
     fn clients_beyond_the_meter_limit_do_not_use_up_another_quota() {
         let quotas = quotas(&[("client-id", 1_000_000), ("user=ada", 1_000)]);
         for number in 0..=MAX_METERS {
-            quotas.spend(Flow::Produced, ("User:bob", &number.to_string()), 1_000_000, Duration::ZERO);
+            quotas.record(QuotaType::Produced, ("User:bob", &number.to_string()), 1_000_000, Duration::ZERO);
         }
-        assert_eq!(quotas.spend(Flow::Produced, ("User:ada", "a"), 10_000, Duration::ZERO), Duration::ZERO);
+        assert_eq!(quotas.record(QuotaType::Produced, ("User:ada", "a"), 10_000, Duration::ZERO), Duration::ZERO);
     }
 
     #[test]
@@ -232,10 +242,10 @@ mod tests {
             let (quotas, client) = (quotas(&[("client-id", 1_000)]), ("User:ada", "a"));
             let (mut now, mut total) = (Duration::ZERO, 0);
             while now < Duration::from_mins(30) {
-                let allowance = quotas.allowance(Flow::Produced, client, now);
+                let allowance = quotas.allowance(QuotaType::Produced, client, now);
                 let bytes = if allowance == 0 { 0 } else { (allowance / batch).max(1) * batch };
                 total += bytes;
-                now += quotas.spend(Flow::Produced, client, bytes, now) + Duration::from_millis(20);
+                now += quotas.record(QuotaType::Produced, client, bytes, now) + Duration::from_millis(20);
             }
             let rate = total / now.as_secs();
             assert!((850..=highest).contains(&rate), "{rate} bytes a second with batches of {batch}");

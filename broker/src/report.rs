@@ -11,26 +11,26 @@ use tokio_util::sync::CancellationToken;
 use crate::node::Node;
 
 /// Bounds on the report interval, which is otherwise half of `balancer.interval.ms`.
-const LONGEST: Duration = Duration::from_secs(60);
-const SHORTEST: Duration = Duration::from_secs(1);
+const MAX_INTERVAL: Duration = Duration::from_secs(60);
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// Smaller partitions are too small to matter and are not reported.
-const SMALLEST: u64 = 64 << 10;
+const MIN_REPORTED_BYTES: u64 = 64 << 10;
 
 /// Reports until cancelled.
 pub(crate) async fn run(node: Arc<Node>, cancel: CancellationToken) {
     loop {
-        let interval = (node.config.current().balance.interval / 2).clamp(SHORTEST, LONGEST);
+        let interval = (node.config.current().balance.interval / 2).clamp(MIN_INTERVAL, MAX_INTERVAL);
         tokio::select! {
             () = cancel.cancelled() => return,
             () = tokio::time::sleep(interval) => {}
         }
-        let asked = node.clone();
-        let report = node.offload.run(move || report(&asked)).await;
-        let told = tokio::select! {
+        let source = node.clone();
+        let report = node.offload.run(move || report(&source)).await;
+        let result = tokio::select! {
             () = cancel.cancelled() => return,
             told = node.controller.report(report) => told,
         };
-        if let Err(error) = told {
+        if let Err(error) = result {
             tracing::debug!(%error, "failed to report partition sizes to the active controller; retrying at the next interval");
         }
     }
@@ -42,7 +42,7 @@ fn report(node: &Node) -> BrokerReport {
     let mut partitions: BTreeMap<Uuid, Vec<(i32, u64)>> = BTreeMap::new();
     for partition in node.partitions.all().into_iter().filter(|partition| partition.is_leader()) {
         let bytes = partition.log().size();
-        if bytes >= SMALLEST {
+        if bytes >= MIN_REPORTED_BYTES {
             partitions.entry(partition.topic_id()).or_default().push((partition.index(), bytes));
         }
     }

@@ -58,7 +58,7 @@ fn count(number: usize) -> i64 {
 
 fn gauges(encoder: &mut DescriptorEncoder<'_>, gauges: Gauges<'_>) -> fmt::Result {
     for (name, help, value) in gauges {
-        Metric::gauge(encoder, name, help)?.whole(&[], *value)?;
+        Metric::gauge(encoder, name, help)?.integer(&[], *value)?;
     }
     Ok(())
 }
@@ -74,7 +74,7 @@ fn by_partition(
     let mut metric = Metric::gauge(encoder, name, help)?;
     for partition in partitions.iter().take(MAX_PARTITIONS) {
         let index = partition.index().to_string();
-        metric.whole(&[("topic", partition.topic()), ("partition", &index)], value(partition))?;
+        metric.integer(&[("topic", partition.topic()), ("partition", &index)], value(partition))?;
     }
     Ok(())
 }
@@ -178,7 +178,7 @@ impl View {
         let state = if leads { "leader" } else { "follower" };
         let mut metric =
             Metric::gauge(encoder, "kafka_server_raftmetrics_current_state", "1 for the current Raft state.")?;
-        metric.whole(&[("state", state)], 1)
+        metric.integer(&[("state", state)], 1)
     }
 
     /// Writes kafka_exporter's topic series.
@@ -186,7 +186,7 @@ impl View {
         let image = &self.image;
         let mut metric = Metric::gauge(encoder, "kafka_topic_partitions", "Partitions of the topic.")?;
         for topic in image.topics.iter().take(MAX_PARTITIONS) {
-            metric.whole(&[("topic", &topic.name)], topic.partition_count().into())?;
+            metric.integer(&[("topic", &topic.name)], topic.partition_count().into())?;
         }
         let led: Vec<_> = self.partitions.iter().filter(|partition| partition.is_leader()).cloned().collect();
         let name = "kafka_topic_partition_current_offset";
@@ -248,7 +248,7 @@ impl View {
                 ("redpanda_topic", partition.topic()),
                 ("redpanda_partition", &index),
             ];
-            metric.whole(&labels, replicas(image, partition) - count(partition.in_sync_replicas()))?;
+            metric.integer(&labels, replicas(image, partition) - count(partition.in_sync_replicas()))?;
         }
         Ok(())
     }

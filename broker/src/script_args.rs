@@ -8,7 +8,7 @@ use std::str::FromStr;
 #[derive(Debug)]
 pub(crate) struct Args {
     values: BTreeMap<String, String>,
-    asked: RefCell<BTreeSet<String>>,
+    accessed: RefCell<BTreeSet<String>>,
 }
 
 impl Args {
@@ -20,11 +20,11 @@ impl Args {
             Some((name, value)) => (name.to_owned(), value.to_owned()),
             None => (word.to_owned(), String::new()),
         };
-        (directive, Self { values: words.map(pair).collect(), asked: RefCell::default() })
+        (directive, Self { values: words.map(pair).collect(), accessed: RefCell::default() })
     }
 
     fn value(&self, name: &str) -> Option<&str> {
-        self.asked.borrow_mut().insert(name.to_owned());
+        self.accessed.borrow_mut().insert(name.to_owned());
         self.values.get(name).map(String::as_str)
     }
 
@@ -51,7 +51,7 @@ impl Args {
     }
 
     /// Returns the arguments that were never read.
-    pub(crate) fn left_over(&self) -> Vec<&str> {
-        self.values.keys().map(String::as_str).filter(|name| !self.asked.borrow().contains(*name)).collect()
+    pub(crate) fn unused(&self) -> Vec<&str> {
+        self.values.keys().map(String::as_str).filter(|name| !self.accessed.borrow().contains(*name)).collect()
     }
 }

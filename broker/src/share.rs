@@ -32,8 +32,8 @@ use crate::coordinator::share::error::ShareStateError;
 use crate::coordinator::share::state::ShareKey;
 use crate::metrics::shares::ShareMetrics;
 use crate::partition::Partition;
-use led::Led;
-use session::{Opened, SessionError, Sessions};
+use led::LoadedSharePartition;
+use session::{SessionError, Sessions, ShareSessionRequest};
 
 /// Manages the share partitions and share sessions of this node.
 pub(crate) struct Shares {
@@ -43,7 +43,7 @@ pub(crate) struct Shares {
     cancel: CancellationToken,
     pub(crate) metrics: Arc<ShareMetrics>,
     /// Share partitions that are loaded or loading. Bounded by the number that the share coordinator knows.
-    led: Mutex<BTreeMap<ShareKey, Arc<OnceCell<Arc<Led>>>>>,
+    partitions: Mutex<BTreeMap<ShareKey, Arc<OnceCell<Arc<LoadedSharePartition>>>>>,
     sessions: Mutex<Sessions>,
 }
 
@@ -57,27 +57,27 @@ impl Shares {
         max_sessions: usize,
     ) -> Self {
         let sessions = Mutex::new(Sessions::new(max_sessions));
-        Self { coordinator, clock, tasks, cancel, metrics, led: Mutex::default(), sessions }
+        Self { coordinator, clock, tasks, cancel, metrics, partitions: Mutex::default(), sessions }
     }
 
     /// Returns a share partition, loading its state from the share coordinator on first use.
     ///
     /// # Errors
     /// See [`ShareStateError`].
-    pub(crate) async fn lead(
+    pub(crate) async fn get_or_load(
         self: &Arc<Self>,
         key: ShareKey,
         partition: &Arc<Partition>,
         rules: &ShareRules,
-    ) -> Result<Arc<Led>, ShareStateError> {
+    ) -> Result<Arc<LoadedSharePartition>, ShareStateError> {
         loop {
-            let cell = self.led.lock().entry(key.clone()).or_default().clone();
-            let found = cell.get_or_try_init(|| Led::load(self, key.clone(), partition, rules)).await;
+            let cell = self.partitions.lock().entry(key.clone()).or_default().clone();
+            let found = cell.get_or_try_init(|| LoadedSharePartition::load(self, key.clone(), partition, rules)).await;
             match found {
-                Ok(led) if led.is_current(partition) => return Ok(led.clone()),
-                Ok(_) => self.forget(&key, &cell),
+                Ok(loaded) if loaded.is_current(partition) => return Ok(loaded.clone()),
+                Ok(_) => self.evict(&key, &cell),
                 Err(error) => {
-                    self.forget(&key, &cell);
+                    self.evict(&key, &cell);
                     return Err(error);
                 }
             }
@@ -85,21 +85,21 @@ impl Shares {
     }
 
     /// Returns a share partition if it is already loaded.
-    pub(crate) fn get(&self, key: &ShareKey) -> Option<Arc<Led>> {
-        self.led.lock().get(key)?.get().cloned()
+    pub(crate) fn get(&self, key: &ShareKey) -> Option<Arc<LoadedSharePartition>> {
+        self.partitions.lock().get(key)?.get().cloned()
     }
 
     /// Evicts a share partition, unless its entry has since been replaced.
-    fn forget(&self, key: &ShareKey, known: &Arc<OnceCell<Arc<Led>>>) {
-        let mut all = self.led.lock();
+    fn evict(&self, key: &ShareKey, known: &Arc<OnceCell<Arc<LoadedSharePartition>>>) {
+        let mut all = self.partitions.lock();
         if all.get(key).is_some_and(|cell| Arc::ptr_eq(cell, known)) {
             all.remove(key);
         }
     }
 
     /// Applies a ShareFetch request to its session and returns the partitions to fetch.
-    pub(crate) fn open(&self, opened: Opened<'_>) -> Result<Vec<(Uuid, i32)>, SessionError> {
-        self.sessions.lock().open(opened)
+    pub(crate) fn open(&self, request: ShareSessionRequest<'_>) -> Result<Vec<(Uuid, i32)>, SessionError> {
+        self.sessions.lock().open(request)
     }
 
     /// Advances the session for a ShareAcknowledge request.
@@ -115,18 +115,24 @@ impl Shares {
     }
 
     /// Closes the sessions of a disconnected client and releases their records.
-    fn hang_up(self: &Arc<Self>, connection: u64) {
-        let ended = self.sessions.lock().hang_up(connection);
+    fn on_disconnect(self: &Arc<Self>, connection: u64) {
+        let ended = self.sessions.lock().on_disconnect(connection);
         ended.into_iter().for_each(|(group, member)| self.release(&group, &member));
     }
 
     fn release(self: &Arc<Self>, group: &ByteString, member: &ByteString) {
         let first = ShareKey { group: group.clone(), topic: Uuid::ZERO, partition: i32::MIN };
-        let keys: Vec<ShareKey> =
-            self.led.lock().range(first..).map(|(key, _)| key).take_while(|key| key.group == *group).cloned().collect();
+        let keys: Vec<ShareKey> = self
+            .partitions
+            .lock()
+            .range(first..)
+            .map(|(key, _)| key)
+            .take_while(|key| key.group == *group)
+            .cloned()
+            .collect();
         for key in keys {
-            if let Some(led) = self.get(&key) {
-                led.release(self, member);
+            if let Some(loaded) = self.get(&key) {
+                loaded.release(self, member);
             }
             self.evict_if_unused(&key);
         }
@@ -136,20 +142,20 @@ impl Shares {
     /// member would otherwise load the delivery counts from before that write.
     fn evict_if_unused(&self, key: &ShareKey) {
         let sessions = self.sessions.lock();
-        if !sessions.has_members(&key.group) && self.get(key).is_none_or(|led| !led.is_saving()) {
-            self.led.lock().remove(key);
+        if !sessions.has_members(&key.group) && self.get(key).is_none_or(|partitions| !partitions.is_saving()) {
+            self.partitions.lock().remove(key);
         }
     }
 }
 
 /// Attached to a share consumer's connection; closes its sessions on drop.
-pub(crate) struct Line {
+pub(crate) struct SessionGuard {
     pub(crate) shares: Arc<Shares>,
     pub(crate) connection: u64,
 }
 
-impl Drop for Line {
+impl Drop for SessionGuard {
     fn drop(&mut self) {
-        self.shares.hang_up(self.connection);
+        self.shares.on_disconnect(self.connection);
     }
 }

@@ -63,14 +63,14 @@ pub(crate) fn start(parts: &TaskParts, tracker: &TaskTracker) {
 impl TaskParts {
     /// Runs `task` every `interval`, starting after `delay`, until cancelled. A slow run delays the next one; runs
     /// never overlap.
-    async fn every<F: Future<Output = ()>>(&self, delay: Duration, interval: Duration, mut turn: impl FnMut() -> F) {
+    async fn every<F: Future<Output = ()>>(&self, delay: Duration, interval: Duration, mut task: impl FnMut() -> F) {
         let start = tokio::time::Instant::now() + delay;
         let mut ticks = tokio::time::interval_at(start, interval.max(Duration::from_millis(1)));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 () = self.cancel.cancelled() => return,
-                _ = ticks.tick() => turn().await,
+                _ = ticks.tick() => task().await,
             }
         }
     }

@@ -10,8 +10,8 @@ use futures_util::FutureExt;
 use goatq_broker::metrics::network::NetworkMetrics;
 use goatq_broker::net::budget::MemoryBudget;
 use goatq_broker::net::{
-    BoundListeners, CloseReason, ConnectionConfig, ConnectionInfo, DeadlineConfig, Entrance, LimitConfig, NetConfig,
-    Outcome, Reply, Server, Service, SocketConfig, Started,
+    BoundListeners, CloseReason, ConnectionConfig, ConnectionInfo, DeadlineConfig, LimitConfig, ListenerSecurity,
+    NetConfig, Outcome, Reply, Server, Service, SocketConfig, Started,
 };
 use goatq_broker::threads::workers::Workers;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -22,12 +22,12 @@ use tokio::sync::Notify;
 /// immediately, `w` respond when the number's gate opens, `n` do not respond, `c` close, `b` respond with that many
 /// KiB, `p` panic.
 #[derive(Default)]
-struct Tiny {
+struct StubService {
     started: Mutex<Vec<u8>>,
     gates: Mutex<BTreeMap<u8, Arc<Notify>>>,
 }
 
-impl Tiny {
+impl StubService {
     fn gate(&self, number: u8) -> Arc<Notify> {
         self.gates.lock().expect("gates").entry(number).or_default().clone()
     }
@@ -48,7 +48,7 @@ fn reply(number: u8, len: usize) -> Outcome {
     })
 }
 
-impl Service for Tiny {
+impl Service for StubService {
     fn is_pipelined(&self, frame: &[u8]) -> bool {
         frame[0] == b'P'
     }
@@ -74,8 +74,8 @@ impl Service for Tiny {
     }
 }
 
-struct World {
-    service: Arc<Tiny>,
+struct Fixture {
+    service: Arc<StubService>,
     server: Server,
     address: SocketAddr,
     metrics: Arc<NetworkMetrics>,
@@ -89,14 +89,19 @@ fn config() -> NetConfig {
     }
 }
 
-fn start(config: NetConfig) -> World {
-    let (service, metrics) = (Arc::new(Tiny::default()), Arc::new(NetworkMetrics::default()));
+fn start(config: NetConfig) -> Fixture {
+    let (service, metrics) = (Arc::new(StubService::default()), Arc::new(NetworkMetrics::default()));
     let mut listeners = BoundListeners::default();
     let address = listeners
-        .bind("PLAINTEXT", "127.0.0.1:0".parse().expect("address"), &SocketConfig::default(), &Entrance::default())
+        .bind(
+            "PLAINTEXT",
+            "127.0.0.1:0".parse().expect("address"),
+            &SocketConfig::default(),
+            &ListenerSecurity::default(),
+        )
         .expect("a free port");
     let server = listeners.serve(config, Arc::new(Workers::current()), Arc::clone(&service) as _, Arc::clone(&metrics));
-    World { service, server, address, metrics }
+    Fixture { service, server, address, metrics }
 }
 
 fn frame(text: &str, number: u8) -> Vec<u8> {
@@ -107,7 +112,7 @@ fn frame(text: &str, number: u8) -> Vec<u8> {
     bytes
 }
 
-impl World {
+impl Fixture {
     async fn connect(&self) -> TcpStream {
         TcpStream::connect(self.address).await.expect("connects")
     }
@@ -126,7 +131,7 @@ async fn receive(stream: &mut TcpStream) -> u8 {
 }
 
 /// Reads until the server closes the connection, and returns the bytes received.
-async fn rest(stream: &mut TcpStream) -> Vec<u8> {
+async fn read_until_closed(stream: &mut TcpStream) -> Vec<u8> {
     let mut bytes = Vec::new();
     // A reset counts as a close.
     let _ = stream.read_to_end(&mut bytes).await;
@@ -141,29 +146,29 @@ async fn until(mut done: impl FnMut() -> bool) {
 }
 
 #[tokio::test]
-async fn pipelined_requests_start_at_once_and_are_answered_in_order() {
-    let world = start(config());
-    let mut stream = world.connect().await;
+async fn pipelined_requests_start_immediately_and_respond_in_order() {
+    let fixture = start(config());
+    let mut stream = fixture.connect().await;
     send(&mut stream, &[("Pw", 1), ("Pw", 2), ("Pn", 3), ("Pe", 4)]).await;
-    until(|| world.service.started() == [1, 2, 3, 4]).await;
-    world.service.gate(2).notify_one();
-    world.service.gate(1).notify_one();
+    until(|| fixture.service.started() == [1, 2, 3, 4]).await;
+    fixture.service.gate(2).notify_one();
+    fixture.service.gate(1).notify_one();
     for expected in [1, 2, 4] {
         assert_eq!(receive(&mut stream).await, expected);
     }
-    assert_eq!(world.metrics.requests_in_flight.get(), 0);
+    assert_eq!(fixture.metrics.requests_in_flight.get(), 0);
 }
 
 #[tokio::test]
 async fn other_requests_run_alone() {
-    let world = start(config());
-    let mut stream = world.connect().await;
+    let fixture = start(config());
+    let mut stream = fixture.connect().await;
     send(&mut stream, &[("Pw", 1), ("Ow", 2), ("Pe", 3)]).await;
-    until(|| world.service.started() == [1]).await;
-    world.service.gate(1).notify_one();
+    until(|| fixture.service.started() == [1]).await;
+    fixture.service.gate(1).notify_one();
     assert_eq!(receive(&mut stream).await, 1);
-    until(|| world.service.started() == [1, 2]).await;
-    world.service.gate(2).notify_one();
+    until(|| fixture.service.started() == [1, 2]).await;
+    fixture.service.gate(2).notify_one();
     assert_eq!(receive(&mut stream).await, 2);
     assert_eq!(receive(&mut stream).await, 3);
 }
@@ -172,33 +177,33 @@ async fn other_requests_run_alone() {
 async fn requests_in_flight_are_bounded() {
     let mut config = config();
     config.connection.max_in_flight = 3;
-    let world = start(config);
-    let mut stream = world.connect().await;
+    let fixture = start(config);
+    let mut stream = fixture.connect().await;
     let frames: Vec<_> = (1..=10).map(|number| ("Pw", number)).collect();
     send(&mut stream, &frames).await;
-    until(|| world.service.started().len() == 3).await;
+    until(|| fixture.service.started().len() == 3).await;
     for number in 1..=10 {
-        assert!(world.service.started().len() <= 2 + usize::from(number));
-        world.service.gate(number).notify_one();
+        assert!(fixture.service.started().len() <= 2 + usize::from(number));
+        fixture.service.gate(number).notify_one();
         assert_eq!(receive(&mut stream).await, number);
     }
 }
 
 #[tokio::test]
-async fn a_peer_that_does_not_read_stops_the_reading_and_is_cut() {
+async fn stalled_reader_is_muted_then_disconnected() {
     let mut config = config();
     config.connection.deadlines.stalled = Duration::from_millis(50);
-    let world = start(config);
-    let mut stream = world.connect().await;
+    let fixture = start(config);
+    let mut stream = fixture.connect().await;
     // Responses of 255 KiB each add up to far more than both socket buffers hold.
     for _ in 0..1000 {
         if stream.write_all(&frame("Pb", 255)).await.is_err() {
             break;
         }
     }
-    until(|| world.server.connections() == 0).await;
-    assert!(world.service.started().len() < 1000);
-    assert_eq!(world.metrics.listener("PLAINTEXT").timed_out.get(), 1);
+    until(|| fixture.server.connections() == 0).await;
+    assert!(fixture.service.started().len() < 1000);
+    assert_eq!(fixture.metrics.listener("PLAINTEXT").timed_out.get(), 1);
 }
 
 #[tokio::test]
@@ -209,128 +214,128 @@ async fn slow_frames_and_idle_connections_end() {
         frame: Duration::from_millis(20),
         ..DeadlineConfig::default()
     };
-    let world = start(config);
-    let (mut slow, mut idle) = (world.connect().await, world.connect().await);
+    let fixture = start(config);
+    let (mut slow, mut idle) = (fixture.connect().await, fixture.connect().await);
     slow.write_all(&104_857_600_i32.to_be_bytes()).await.expect("sent");
-    assert_eq!(rest(&mut slow).await, b"");
-    assert_eq!(rest(&mut idle).await, b"");
-    until(|| world.server.connections() == 0).await;
+    assert_eq!(read_until_closed(&mut slow).await, b"");
+    assert_eq!(read_until_closed(&mut idle).await, b"");
+    until(|| fixture.server.connections() == 0).await;
 }
 
 #[tokio::test]
-async fn what_is_no_frame_closes_the_connection_after_earlier_replies() {
-    let world = start(config());
+async fn invalid_frame_closes_connection_after_earlier_responses() {
+    let fixture = start(config());
     for bad in
         [&b"\xff\xff\xff\xff"[..], b"\x7f\xff\xff\xff", b"\0\0\0\0", b"GET / HTTP/1.1\r\n\r\n", b"\x16\x03\x01\x02\0"]
     {
-        let mut stream = world.connect().await;
+        let mut stream = fixture.connect().await;
         let mut bytes = frame("Pe", 7);
         bytes.extend_from_slice(bad);
         stream.write_all(&bytes).await.expect("sent");
-        assert_eq!(rest(&mut stream).await, b"\0\0\0\x01\x07");
+        assert_eq!(read_until_closed(&mut stream).await, b"\0\0\0\x01\x07");
     }
-    until(|| world.server.connections() == 0).await;
-    assert_eq!(world.metrics.listener("PLAINTEXT").protocol_errors.get(), 5);
+    until(|| fixture.server.connections() == 0).await;
+    assert_eq!(fixture.metrics.listener("PLAINTEXT").protocol_errors.get(), 5);
 }
 
 #[tokio::test]
-async fn a_handler_closes_after_what_was_answered_before() {
-    let world = start(config());
-    let mut stream = world.connect().await;
+async fn handler_close_flushes_earlier_responses() {
+    let fixture = start(config());
+    let mut stream = fixture.connect().await;
     send(&mut stream, &[("Pe", 1), ("Pc", 2), ("Pe", 3)]).await;
-    assert_eq!(rest(&mut stream).await, b"\0\0\0\x01\x01");
+    assert_eq!(read_until_closed(&mut stream).await, b"\0\0\0\x01\x01");
 }
 
 #[tokio::test]
-async fn a_fault_in_a_handler_ends_its_connection_only() {
-    let world = start(config());
-    let (mut unlucky, mut other) = (world.connect().await, world.connect().await);
+async fn handler_panic_closes_only_its_connection() {
+    let fixture = start(config());
+    let (mut unlucky, mut other) = (fixture.connect().await, fixture.connect().await);
     send(&mut unlucky, &[("Op", 1)]).await;
-    assert_eq!(rest(&mut unlucky).await, b"");
+    assert_eq!(read_until_closed(&mut unlucky).await, b"");
     send(&mut other, &[("Oe", 2)]).await;
     assert_eq!(receive(&mut other).await, 2);
-    until(|| world.server.connections() == 1).await;
+    until(|| fixture.server.connections() == 1).await;
 }
 
 #[tokio::test]
-async fn half_closed_peers_get_their_answers() {
-    let world = start(config());
-    let mut stream = world.connect().await;
+async fn half_closed_peers_get_their_responses() {
+    let fixture = start(config());
+    let mut stream = fixture.connect().await;
     send(&mut stream, &[("Pw", 1), ("Oe", 2)]).await;
     stream.shutdown().await.expect("half closed");
-    until(|| world.service.started() == [1]).await;
-    world.service.gate(1).notify_one();
-    assert_eq!(rest(&mut stream).await, b"\0\0\0\x01\x01\0\0\0\x01\x02");
+    until(|| fixture.service.started() == [1]).await;
+    fixture.service.gate(1).notify_one();
+    assert_eq!(read_until_closed(&mut stream).await, b"\0\0\0\x01\x01\0\0\0\x01\x02");
 }
 
 #[tokio::test]
-async fn the_budget_holds_records_back_and_nothing_else() {
+async fn exhausted_budget_blocks_only_pipelined_requests() {
     let mut config = config();
     // Two requests of twelve bytes.
     config.request_budget = MemoryBudget::new(24);
     let budget = config.request_budget.clone();
-    let world = start(config);
-    let mut streams = [world.connect().await, world.connect().await, world.connect().await];
+    let fixture = start(config);
+    let mut streams = [fixture.connect().await, fixture.connect().await, fixture.connect().await];
     for (number, stream) in (1..).zip(&mut streams) {
         send(stream, &[("Pw", number)]).await;
-        until(|| world.service.started().len() == usize::from(number.min(2))).await;
+        until(|| fixture.service.started().len() == usize::from(number.min(2))).await;
     }
     assert_eq!(budget.available(), 0);
     // Follower fetches must get through, because they are what frees the budget.
-    let mut follower = world.connect().await;
+    let mut follower = fixture.connect().await;
     send(&mut follower, &[("Oe", 9)]).await;
     assert_eq!(receive(&mut follower).await, 9);
-    assert_eq!(world.service.started(), [1, 2, 9]);
+    assert_eq!(fixture.service.started(), [1, 2, 9]);
     for (number, stream) in (1..).zip(&mut streams) {
-        world.service.gate(number).notify_one();
+        fixture.service.gate(number).notify_one();
         assert_eq!(receive(stream).await, number);
     }
     until(|| budget.available() == 24).await;
 }
 
 #[tokio::test]
-async fn draining_answers_what_was_read_and_ends() {
-    let world = start(config());
-    let mut busy = world.connect().await;
-    let mut idle = world.connect().await;
+async fn drain_completes_in_flight_requests() {
+    let fixture = start(config());
+    let mut busy = fixture.connect().await;
+    let mut idle = fixture.connect().await;
     send(&mut busy, &[("Pw", 1)]).await;
-    until(|| world.service.started() == [1] && world.server.connections() == 2).await;
-    let gate = world.service.gate(1);
-    let (cut, ()) = tokio::join!(world.server.drain(Duration::from_secs(60)), async {
-        assert_eq!(rest(&mut idle).await, b"");
+    until(|| fixture.service.started() == [1] && fixture.server.connections() == 2).await;
+    let gate = fixture.service.gate(1);
+    let (force_closed, ()) = tokio::join!(fixture.server.drain(Duration::from_secs(60)), async {
+        assert_eq!(read_until_closed(&mut idle).await, b"");
         gate.notify_one();
     });
-    assert_eq!(cut, 0);
-    assert_eq!(rest(&mut busy).await, b"\0\0\0\x01\x01");
-    assert!(TcpStream::connect(world.address).await.is_err());
+    assert_eq!(force_closed, 0);
+    assert_eq!(read_until_closed(&mut busy).await, b"\0\0\0\x01\x01");
+    assert!(TcpStream::connect(fixture.address).await.is_err());
 }
 
 #[tokio::test]
-async fn draining_cuts_what_does_not_end() {
-    let world = start(config());
-    let mut stream = world.connect().await;
+async fn drain_force_closes_after_the_grace_period() {
+    let fixture = start(config());
+    let mut stream = fixture.connect().await;
     send(&mut stream, &[("Ow", 1)]).await;
-    until(|| world.service.started() == [1]).await;
-    assert_eq!(world.server.drain(Duration::from_millis(1)).await, 1);
-    assert_eq!(rest(&mut stream).await, b"");
+    until(|| fixture.service.started() == [1]).await;
+    assert_eq!(fixture.server.drain(Duration::from_millis(1)).await, 1);
+    assert_eq!(read_until_closed(&mut stream).await, b"");
 }
 
 #[tokio::test]
 async fn connections_beyond_the_limits_wait_or_are_refused() {
     let mut config = config();
     config.limits.max_connections = 2;
-    let world = start(config);
-    let (first, mut second) = (world.connect().await, world.connect().await);
-    let mut third = world.connect().await;
+    let fixture = start(config);
+    let (first, mut second) = (fixture.connect().await, fixture.connect().await);
+    let mut third = fixture.connect().await;
     send(&mut second, &[("Oe", 2)]).await;
     send(&mut third, &[("Oe", 3)]).await;
     assert_eq!(receive(&mut second).await, 2);
-    assert_eq!(world.service.started(), [2]);
+    assert_eq!(fixture.service.started(), [2]);
     drop(first);
     assert_eq!(receive(&mut third).await, 3);
 
-    world.server.set_limits(LimitConfig { max_per_ip: 2, ..LimitConfig::default() });
-    let mut refused = world.connect().await;
-    assert_eq!(rest(&mut refused).await, b"");
-    assert_eq!(world.metrics.listener("PLAINTEXT").refused.get(), 1);
+    fixture.server.set_limits(LimitConfig { max_per_ip: 2, ..LimitConfig::default() });
+    let mut refused = fixture.connect().await;
+    assert_eq!(read_until_closed(&mut refused).await, b"");
+    assert_eq!(fixture.metrics.listener("PLAINTEXT").refused.get(), 1);
 }

@@ -34,7 +34,7 @@ mod tests;
 mod turns;
 
 pub use settings::{BalanceMode, BalanceSettings, DRAIN, drained};
-pub use turns::{Look, Turns};
+pub use turns::{BalanceSchedule, DueWork};
 
 use state::State;
 
@@ -53,14 +53,14 @@ pub struct BrokerLoad {
     /// `broker.rack`. Brokers without one count as one rack.
     pub rack: Option<ByteString>,
     /// Determines whether the broker may keep or receive replicas.
-    pub standing: Standing,
+    pub standing: PlacementStatus,
     /// Free disk space, or `None` if the broker has not reported it.
     pub free_bytes: Option<u64>,
 }
 
 /// Whether a broker may keep or receive replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum PlacementStatus {
     /// Active, and takes full part in balancing.
     Serving,
     /// Active; keeps its replicas but receives no new ones.
@@ -106,11 +106,11 @@ impl Load {
     ) -> Self {
         let brokers = image.brokers.iter().map(|broker| {
             let standing = match () {
-                () if settings.drain.contains(&broker.id) => Standing::Drained,
-                () if lost.contains(&broker.id) => Standing::Lost,
-                () if !broker.may_lead() => Standing::Away,
-                () if broker.is_cordoned() => Standing::Cordoned,
-                () => Standing::Serving,
+                () if settings.drain.contains(&broker.id) => PlacementStatus::Drained,
+                () if lost.contains(&broker.id) => PlacementStatus::Lost,
+                () if !broker.may_lead() => PlacementStatus::Away,
+                () if broker.is_cordoned() => PlacementStatus::Cordoned,
+                () => PlacementStatus::Serving,
             };
             (broker.id, BrokerLoad { rack: broker.rack.clone(), standing, free_bytes: free(broker.id) })
         });
@@ -273,7 +273,7 @@ pub struct Plan {
 /// Plans the next steps toward the goals. Deterministic.
 pub fn plan(load: &Load, goals: Goals, limits: &Limits) -> Plan {
     let mut state = State::new(load, limits);
-    repair::leave_brokers(&mut state);
+    repair::evacuate_brokers(&mut state);
     if goals == Goals::Even {
         repair::spread_over_racks(&mut state);
         even::replicas(&mut state);
@@ -282,3 +282,11 @@ pub fn plan(load: &Load, goals: Goals, limits: &Limits) -> Plan {
     }
     state.into_plan()
 }
+
+// Names of the last release.
+#[doc(hidden)]
+pub use self::BalanceSchedule as Turns;
+#[doc(hidden)]
+pub use self::DueWork as Look;
+#[doc(hidden)]
+pub use self::PlacementStatus as Standing;

@@ -7,7 +7,7 @@
 //! replica that leaves the ISR in that state, or whose departure causes it, therefore has all committed records: it
 //! joins the ELR and may lead. The ELR is cleared once the ISR is large enough again.
 //!
-//! **A restarted replica** ([`Returning`]) leaves the ISR. It may join the ELR if its log is complete, but not if it
+//! **A restarted replica** ([`RestartState`]) leaves the ISR. It may join the ELR if its log is complete, but not if it
 //! may have lost records. In that case, if it was the last ISR member, an ELR member replaces it. With an empty ELR it
 //! leads again, since no replica is known to have more. The exception is a replaced disk or an old copy of the disk:
 //! other replicas may then have more, and an operator must decide.
@@ -23,10 +23,10 @@ use goatq_protocol::Uuid;
 
 /// The kind of election to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wanted {
+pub enum ElectionType {
     /// Any eligible replica, keeping the current leader if possible.
     Any,
-    /// The first replica if it is eligible; otherwise like [`Wanted::Any`].
+    /// The first replica if it is eligible; otherwise like [`ElectionType::Any`].
     Preferred,
     /// Any eligible replica or, if none is alive, one that may lack acknowledged records.
     Unclean,
@@ -42,35 +42,35 @@ pub struct Elected {
 }
 
 /// Elects a leader among the replicas for which `alive` returns true.
-pub fn elect(partition: &PartitionImage, alive: impl Fn(i32) -> bool, wanted: Wanted) -> Elected {
+pub fn elect(partition: &PartitionImage, alive: impl Fn(i32) -> bool, election_type: ElectionType) -> Elected {
     let alive = |replica: i32| alive(replica) && !partition.is_lost(replica);
     let elected = |leader| Elected { leader, unclean: false };
     let preferred = partition.preferred_leader();
-    if wanted == Wanted::Preferred && alive(preferred) && partition.isr.contains(&preferred) {
+    if election_type == ElectionType::Preferred && alive(preferred) && partition.isr.contains(&preferred) {
         return elected(preferred);
     }
     if partition.has_leader() && alive(partition.leader) && partition.isr.contains(&partition.leader) {
         return elected(partition.leader);
     }
-    let in_order = |eligible: &[i32]| {
+    let first_alive = |eligible: &[i32]| {
         partition.replicas.iter().copied().find(|replica| eligible.contains(replica) && alive(*replica))
     };
-    if let Some(leader) = in_order(&partition.isr).or_else(|| in_order(&partition.elr)) {
+    if let Some(leader) = first_alive(&partition.isr).or_else(|| first_alive(&partition.elr)) {
         return elected(leader);
     }
     // The last known ELR member restarted without its data, so prefer the other replicas.
     let others: Vec<i32> =
         partition.replicas.iter().copied().filter(|replica| !partition.last_known_elr.contains(replica)).collect();
-    let desperate = in_order(&others).or_else(|| in_order(&partition.replicas));
-    match desperate {
-        Some(leader) if wanted == Wanted::Unclean => Elected { leader, unclean: true },
+    let unclean_candidate = first_alive(&others).or_else(|| first_alive(&partition.replicas));
+    match unclean_candidate {
+        Some(leader) if election_type == ElectionType::Unclean => Elected { leader, unclean: true },
         _ => elected(NO_LEADER),
     }
 }
 
 /// How much of its data a replica has after a broker restart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Returning {
+pub enum RestartState {
     /// All acknowledged records: the shutdown was clean, or records were synced before being acknowledged.
     Complete,
     /// Acknowledged but unsynced records may be missing.
@@ -94,18 +94,18 @@ impl Reassigned {
     /// Returns the replicas during a reassignment to `target`. Replicas that an unfinished reassignment was adding are
     /// dropped immediately unless they are in `target`. The original replicas stay until completion.
     pub fn to(partition: &PartitionImage, target: &[i32]) -> Self {
-        let had = partition.assigned_replicas();
+        let original = partition.assigned_replicas();
         let without = |these: &[i32], those: &[i32]| {
             let mut left: Vec<i32> = these.iter().copied().filter(|replica| !those.contains(replica)).collect();
             left.sort_unstable();
             left
         };
-        let (adding, removing) = (without(target, &had), without(&had, target));
+        let (adding, removing) = (without(target, &original), without(&original, target));
         Reassigned { replicas: target.iter().chain(&removing).copied().collect(), adding, removing }
     }
 
     /// Returns the replicas after cancelling the reassignment in progress.
-    pub fn back(partition: &PartitionImage) -> Self {
+    pub fn cancelled(partition: &PartitionImage) -> Self {
         Reassigned { replicas: partition.assigned_replicas(), adding: Vec::new(), removing: Vec::new() }
     }
 }
@@ -113,8 +113,8 @@ impl Reassigned {
 /// Returns the directory of each replica, calling `new` for newly added ones.
 fn directories(before: &PartitionImage, replicas: &[i32], new: impl Fn(i32) -> Uuid) -> Vec<Uuid> {
     let known = |replica: &i32| {
-        let at = before.replicas.iter().position(|other| other == replica)?;
-        before.directories.get(at).copied()
+        let index = before.replicas.iter().position(|other| other == replica)?;
+        before.directories.get(index).copied()
     };
     replicas.iter().map(|replica| known(replica).unwrap_or_else(|| new(*replica))).collect()
 }
@@ -126,7 +126,7 @@ pub struct Change<'a> {
     after: PartitionImage,
     min_insync: usize,
     /// Bump the leader epoch even if the leader stays the same.
-    leads_again: bool,
+    force_epoch_bump: bool,
     /// A replica that may have lost records.
     lossy: Option<i32>,
     unclean: bool,
@@ -136,27 +136,27 @@ impl<'a> Change<'a> {
     /// Starts an empty change. `min_insync` is the topic's `min.insync.replicas`.
     pub fn of(partition: &'a PartitionImage, min_insync: usize) -> Self {
         let after = partition.clone();
-        Change { before: partition, after, min_insync, leads_again: false, lossy: None, unclean: false }
+        Change { before: partition, after, min_insync, force_epoch_bump: false, lossy: None, unclean: false }
     }
 
     /// Takes a replica offline (fenced, shutting down or unregistered). It leaves the ISR unless it is the last member.
     /// If it was the leader, a new one is elected. `alive` must return false for this replica.
     #[must_use]
-    pub fn gone(mut self, replica: i32, alive: impl Fn(i32) -> bool) -> Self {
+    pub fn offline(mut self, replica: i32, alive: impl Fn(i32) -> bool) -> Self {
         if self.after.isr.len() > 1 && self.after.isr.contains(&replica) {
             self.after.isr.retain(|other| *other != replica);
         }
         if self.after.leader == replica {
-            self.leads_again = true;
-            self.elect(alive, Wanted::Any);
+            self.force_epoch_bump = true;
+            self.elect(alive, ElectionType::Any);
         }
         self
     }
 
-    /// Takes a replica [offline](Self::gone) because its broker restarted, accounting for any data it may have lost.
+    /// Takes a replica [offline](Self::offline) because its broker restarted, accounting for any data it may have lost.
     #[must_use]
-    pub fn restarted(mut self, replica: i32, returning: Returning, alive: impl Fn(i32) -> bool) -> Self {
-        if returning != Returning::Complete {
+    pub fn restarted(mut self, replica: i32, state: RestartState, alive: impl Fn(i32) -> bool) -> Self {
+        if state != RestartState::Complete {
             self.lossy = Some(replica);
             self.after.elr.retain(|other| *other != replica);
             if self.after.isr == [replica] {
@@ -166,7 +166,7 @@ impl<'a> Change<'a> {
                         self.after.isr = vec![other];
                         self.after.elr.retain(|one| *one != other);
                     }
-                    None if returning == Returning::Unknown && self.after.replicas.len() > 1 => {
+                    None if state == RestartState::Unknown && self.after.replicas.len() > 1 => {
                         self.after.isr.clear();
                         self.after.last_known_elr = vec![replica];
                     }
@@ -174,25 +174,25 @@ impl<'a> Change<'a> {
                 }
             }
         }
-        self.gone(replica, alive)
+        self.offline(replica, alive)
     }
 
     /// Assigns a replica to a log directory.
     #[must_use]
     pub fn in_directory(mut self, replica: i32, directory: Uuid) -> Self {
-        let at = self.after.replicas.iter().position(|other| *other == replica);
-        if let Some(known) = at.and_then(|at| self.after.directories.get_mut(at)) {
+        let index = self.after.replicas.iter().position(|other| *other == replica);
+        if let Some(known) = index.and_then(|index| self.after.directories.get_mut(index)) {
             *known = directory;
         }
         self
     }
 
-    /// Marks the replica as lost and takes it [offline](Self::gone) if it is in one of the failed directories.
+    /// Marks the replica as lost and takes it [offline](Self::offline) if it is in one of the failed directories.
     #[must_use]
     pub fn directories_lost(self, replica: i32, lost: &[Uuid], alive: impl Fn(i32) -> bool) -> Self {
         match self.after.directory(replica) {
             Some(directory) if lost.contains(&directory) => {
-                self.in_directory(replica, LOST_DIRECTORY).gone(replica, alive)
+                self.in_directory(replica, LOST_DIRECTORY).offline(replica, alive)
             }
             _ => self,
         }
@@ -203,7 +203,7 @@ impl<'a> Change<'a> {
     pub fn in_sync(mut self, isr: Vec<i32>, alive: impl Fn(i32) -> bool) -> Self {
         self.after.isr = isr;
         if self.after.has_leader() && !self.after.isr.contains(&self.after.leader) {
-            self.elect(alive, Wanted::Any);
+            self.elect(alive, ElectionType::Any);
         }
         self
     }
@@ -212,7 +212,7 @@ impl<'a> Change<'a> {
     #[must_use]
     pub fn ready(mut self, alive: impl Fn(i32) -> bool) -> Self {
         if !self.after.has_leader() {
-            self.elect(alive, Wanted::Any);
+            self.elect(alive, ElectionType::Any);
         }
         self
     }
@@ -242,17 +242,17 @@ impl<'a> Change<'a> {
         }
         if self.before.replicas.iter().any(|replica| !self.after.replicas.contains(replica)) {
             // Bump the epoch to fence the removed replicas.
-            self.leads_again = true;
+            self.force_epoch_bump = true;
             if self.after.has_leader() && !self.after.isr.contains(&self.after.leader) {
-                self.elect(alive, Wanted::Any);
+                self.elect(alive, ElectionType::Any);
             }
         }
         self
     }
 
     /// Holds an election.
-    pub fn elect(&mut self, alive: impl Fn(i32) -> bool, wanted: Wanted) {
-        let elected = elect(&self.after, alive, wanted);
+    pub fn elect(&mut self, alive: impl Fn(i32) -> bool, election_type: ElectionType) {
+        let elected = elect(&self.after, alive, election_type);
         self.after.leader = elected.leader;
         if elected.leader == NO_LEADER {
             return;
@@ -286,46 +286,68 @@ impl<'a> Change<'a> {
     }
 
     /// Whether the change bumps the leader epoch, for a new or re-elected leader.
-    pub fn leads_anew(&self) -> bool {
-        self.before.leader != self.after.leader || (self.leads_again && self.after.has_leader())
+    pub fn bumps_leader_epoch(&self) -> bool {
+        self.before.leader != self.after.leader || (self.force_epoch_bump && self.after.has_leader())
     }
 
     /// Recomputes the ELR.
-    fn settle_elr(&mut self) {
+    fn update_elr(&mut self) {
         let needed = self.min_insync.min(self.after.replicas.len());
         if self.unclean || self.after.isr.len() >= needed {
             self.after.elr.clear();
             return;
         }
-        let had_all = |replica: &i32| self.before.isr.contains(replica) || self.before.elr.contains(replica);
+        let was_eligible = |replica: &i32| self.before.isr.contains(replica) || self.before.elr.contains(replica);
         let outside = |replica: &i32| !self.after.isr.contains(replica) && self.lossy != Some(*replica);
-        self.after.elr = self.after.replicas.iter().copied().filter(|id| had_all(id) && outside(id)).collect();
+        self.after.elr = self.after.replicas.iter().copied().filter(|id| was_eligible(id) && outside(id)).collect();
     }
 
     /// Builds the record, or returns `None` if nothing changed.
     pub fn record(mut self, topic_id: Uuid, partition_id: i32) -> Option<PartitionChangeRecord> {
-        self.settle_elr();
-        let leads_anew = self.leads_anew();
+        self.update_elr();
+        let bumps_leader_epoch = self.bumps_leader_epoch();
         let changed = |before: &Vec<i32>, after: Vec<i32>| (*before != after).then_some(after);
         let moved = self.before.directories != self.after.directories;
         let replicas = changed(&self.before.replicas, self.after.replicas);
         let record = PartitionChangeRecord {
             topic_id,
             partition_id,
-            leader: if leads_anew { self.after.leader } else { NO_LEADER_CHANGE },
+            leader: if bumps_leader_epoch { self.after.leader } else { NO_LEADER_CHANGE },
             isr: changed(&self.before.isr, self.after.isr),
             elr: changed(&self.before.elr, self.after.elr),
             last_known_elr: changed(&self.before.last_known_elr, self.after.last_known_elr),
             directories: (replicas.is_some() || moved).then_some(self.after.directories),
             replicas,
-            unclean: self.unclean && leads_anew,
+            unclean: self.unclean && bumps_leader_epoch,
             adding_replicas: changed(&self.before.adding_replicas, self.after.adding_replicas),
             removing_replicas: changed(&self.before.removing_replicas, self.after.removing_replicas),
         };
-        let nothing = PartitionChangeRecord { topic_id, partition_id, ..PartitionChangeRecord::default() };
-        (record != nothing).then_some(record)
+        let unchanged = PartitionChangeRecord { topic_id, partition_id, ..PartitionChangeRecord::default() };
+        (record != unchanged).then_some(record)
     }
 }
 
 #[cfg(test)]
 mod tests;
+
+// Names of the last release.
+#[doc(hidden)]
+pub use self::ElectionType as Wanted;
+#[doc(hidden)]
+pub use self::RestartState as Returning;
+#[doc(hidden)]
+impl Reassigned {
+    pub fn back(partition: &PartitionImage) -> Self {
+        Self::cancelled(partition)
+    }
+}
+#[doc(hidden)]
+impl<'a> Change<'a> {
+    pub fn gone(self, replica: i32, alive: impl Fn(i32) -> bool) -> Self {
+        self.offline(replica, alive)
+    }
+
+    pub fn leads_anew(&self) -> bool {
+        self.bumps_leader_epoch()
+    }
+}

@@ -42,16 +42,16 @@ pub struct BrokerHeartbeat {
 
 impl BrokerHeartbeat {
     /// Returns the directory report if it differs from the broker's registration.
-    pub fn directories_news(&self, broker: &BrokerImage) -> Option<ReportDirectories> {
+    pub fn directory_changes(&self, broker: &BrokerImage) -> Option<ReportDirectories> {
         let online = self.directories.clone()?;
         let report = ReportDirectories { id: self.id, epoch: self.epoch, online, cordoned: self.cordoned.clone() };
-        report.is_news(broker).then_some(report)
+        report.differs_from(broker).then_some(report)
     }
 }
 
 /// The controller's response to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HeartbeatAnswer {
+pub struct HeartbeatOutcome {
     /// Whether the broker is fenced.
     pub fenced: bool,
     /// Whether the broker has handed over all leaderships and may shut down.
@@ -60,22 +60,22 @@ pub struct HeartbeatAnswer {
 
 /// Returns the state transition that a heartbeat triggers. `needed` means that the broker still leads partitions, or
 /// that other brokers have not yet seen the handover. One transition may enable another.
-pub fn change(broker: &BrokerImage, needed: bool, beat: &BrokerHeartbeat) -> Option<BrokerChange> {
-    match (beat.want_shut_down, broker.in_controlled_shutdown) {
+pub fn change(broker: &BrokerImage, needed: bool, heartbeat: &BrokerHeartbeat) -> Option<BrokerChange> {
+    match (heartbeat.want_shut_down, broker.in_controlled_shutdown) {
         (true, false) => Some(BrokerChange::ControlledShutdown),
         // Fencing stops clients from being routed to the broker.
         (true, true) => (!needed && !broker.fenced).then_some(BrokerChange::Fence),
-        (false, stops) => (broker.fenced && beat.ready && !stops).then_some(BrokerChange::Unfence),
+        (false, shutting_down) => (broker.fenced && heartbeat.ready && !shutting_down).then_some(BrokerChange::Unfence),
     }
 }
 
 /// The applied index before any metadata is applied.
-const NOTHING: i64 = -1;
+const NOT_APPLIED: i64 = -1;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Session {
     epoch: i64,
-    heard: Duration,
+    last_heartbeat: Duration,
     /// The applied metadata index from the last heartbeat.
     applied: i64,
 }
@@ -85,38 +85,38 @@ struct Session {
 pub struct BrokerSessions {
     timeout: Duration,
     /// The broker in the controller's own process.
-    own: i32,
+    local_id: i32,
     sessions: BTreeMap<i32, Session>,
     /// Brokers in controlled shutdown that lead no partitions, with their epoch and the metadata index of the handover.
-    leaving: BTreeMap<i32, (i64, i64)>,
+    shutting_down: BTreeMap<i32, (i64, i64)>,
 }
 
 impl BrokerSessions {
     /// Creates an empty tracker for the given local node. `timeout` is `broker.session.timeout.ms`.
-    pub fn new(timeout: Duration, own: i32) -> Self {
-        Self { timeout, own, sessions: BTreeMap::new(), leaving: BTreeMap::new() }
+    pub fn new(timeout: Duration, local_id: i32) -> Self {
+        Self { timeout, local_id, sessions: BTreeMap::new(), shutting_down: BTreeMap::new() }
     }
 
     /// Drops all sessions after losing quorum leadership.
     pub fn forget(&mut self) {
         self.sessions.clear();
-        self.leaving.clear();
+        self.shutting_down.clear();
     }
 
     /// Syncs the sessions with the ids and epochs of the unfenced brokers. A new broker's session starts now.
     pub fn follow(&mut self, unfenced: impl Iterator<Item = (i32, i64)>, now: Duration) {
         let before = std::mem::take(&mut self.sessions);
-        for (id, epoch) in unfenced.filter(|(id, _)| *id != self.own) {
+        for (id, epoch) in unfenced.filter(|(id, _)| *id != self.local_id) {
             let known = before.get(&id).filter(|session| session.epoch == epoch).copied();
-            let new = Session { epoch, heard: now, applied: NOTHING };
+            let new = Session { epoch, last_heartbeat: now, applied: NOT_APPLIED };
             self.sessions.insert(id, known.unwrap_or(new));
         }
     }
 
     /// Records a heartbeat from a broker that has applied metadata up to `applied`.
-    pub fn heard(&mut self, id: i32, epoch: i64, applied: i64, now: Duration) {
+    pub fn record_heartbeat(&mut self, id: i32, epoch: i64, applied: i64, now: Duration) {
         if let Some(session) = self.sessions.get_mut(&id).filter(|session| session.epoch == epoch) {
-            session.heard = session.heard.max(now);
+            session.last_heartbeat = session.last_heartbeat.max(now);
             session.applied = session.applied.max(applied);
         }
     }
@@ -124,16 +124,16 @@ impl BrokerSessions {
     /// Checks that all other brokers have applied `index`, at which a shutting-down broker no longer leads any
     /// partition. Otherwise returns the lagging brokers, to be probed. `local_applied` is the local broker's applied
     /// index.
-    pub fn gave_up(&mut self, (id, epoch): (i32, i64), index: i64, own_applied: i64) -> Result<(), Vec<i32>> {
-        let known = self.leaving.entry(id).or_insert((epoch, index));
+    pub fn check_handover(&mut self, (id, epoch): (i32, i64), index: i64, local_applied: i64) -> Result<(), Vec<i32>> {
+        let known = self.shutting_down.entry(id).or_insert((epoch, index));
         if known.0 != epoch {
             *known = (epoch, index);
         }
         let index = known.1;
         let others = self.sessions.iter().filter(|(other, session)| **other != id && session.applied < index);
-        let mut behind: Vec<i32> = others.map(|(other, _)| *other).collect();
-        behind.extend((id != self.own && own_applied < index).then_some(self.own));
-        if behind.is_empty() { Ok(()) } else { Err(behind) }
+        let mut lagging: Vec<i32> = others.map(|(other, _)| *other).collect();
+        lagging.extend((id != self.local_id && local_applied < index).then_some(self.local_id));
+        if lagging.is_empty() { Ok(()) } else { Err(lagging) }
     }
 
     /// Returns the epoch of a broker that has a session.
@@ -143,13 +143,13 @@ impl BrokerSessions {
 
     /// Returns the id and epoch of each broker whose session has expired and that must be fenced.
     pub fn expired(&self, now: Duration) -> Vec<(i32, i64)> {
-        let silent = |session: &Session| now.saturating_sub(session.heard) >= self.timeout;
+        let silent = |session: &Session| now.saturating_sub(session.last_heartbeat) >= self.timeout;
         self.sessions.iter().filter(|(_, session)| silent(session)).map(|(id, session)| (*id, session.epoch)).collect()
     }
 
     /// Returns when the next session expires if no heartbeat arrives.
-    pub fn next_end(&self) -> Option<Duration> {
-        self.sessions.values().map(|session| session.heard.saturating_add(self.timeout)).min()
+    pub fn next_expiry(&self) -> Option<Duration> {
+        self.sessions.values().map(|session| session.last_heartbeat.saturating_add(self.timeout)).min()
     }
 }
 
@@ -157,18 +157,18 @@ impl BrokerSessions {
 #[derive(Debug)]
 pub struct LostNodes {
     lease: Duration,
-    lost: BTreeMap<i32, Absence>,
+    lost: BTreeMap<i32, Disconnection>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Absence {
+struct Disconnection {
     since: Duration,
     /// When the node is declared dead.
-    end: Duration,
+    deadline: Duration,
 }
 
 /// A connection refused at least lease / this value after the disconnect confirms that the node is down.
-const PROOF: u32 = 4;
+const REFUSAL_LEASE_DIVISOR: u32 = 4;
 
 impl LostNodes {
     /// Creates an empty tracker. A disconnected node has `lease` to make contact again.
@@ -178,20 +178,21 @@ impl LostNodes {
 
     /// Records a broken or refused connection. Returns whether the node's deadline changed.
     pub fn lost(&mut self, id: i32, loss: Loss, now: Duration) -> bool {
-        let Some(absence) = self.lost.get_mut(&id) else {
-            self.lost.insert(id, Absence { since: now, end: now.saturating_add(self.lease) });
+        let Some(disconnection) = self.lost.get_mut(&id) else {
+            self.lost.insert(id, Disconnection { since: now, deadline: now.saturating_add(self.lease) });
             return true;
         };
-        let proven = loss == Loss::Refused && now.saturating_sub(absence.since) >= self.lease / PROOF;
-        let news = proven && now < absence.end;
-        if news {
-            absence.end = now;
+        let confirmed =
+            loss == Loss::Refused && now.saturating_sub(disconnection.since) >= self.lease / REFUSAL_LEASE_DIVISOR;
+        let changed = confirmed && now < disconnection.deadline;
+        if changed {
+            disconnection.deadline = now;
         }
-        news
+        changed
     }
 
     /// Records contact from a node, which clears the suspicion.
-    pub fn heard(&mut self, id: i32) {
+    pub fn record_contact(&mut self, id: i32) {
         self.lost.remove(&id);
     }
 
@@ -202,17 +203,51 @@ impl LostNodes {
     }
 
     /// Iterates over the nodes to probe.
-    pub fn unheard(&self) -> impl Iterator<Item = i32> + '_ {
+    pub fn suspected(&self) -> impl Iterator<Item = i32> + '_ {
         self.lost.keys().copied()
     }
 
     /// Whether a disconnected node has been silent for its lease plus `grace`.
-    pub fn is_gone(&self, id: i32, more: Duration, now: Duration) -> bool {
-        self.end(id).is_some_and(|end| now >= end.saturating_add(more))
+    pub fn is_gone(&self, id: i32, grace: Duration, now: Duration) -> bool {
+        self.end(id).is_some_and(|end| now >= end.saturating_add(grace))
     }
 
     /// Returns when a node's lease expires, or `None` if it is not disconnected.
     pub fn end(&self, id: i32) -> Option<Duration> {
-        self.lost.get(&id).map(|absence| absence.end)
+        self.lost.get(&id).map(|disconnection| disconnection.deadline)
+    }
+}
+
+// Names of the last release.
+#[doc(hidden)]
+pub use self::HeartbeatOutcome as HeartbeatAnswer;
+#[doc(hidden)]
+impl BrokerHeartbeat {
+    pub fn directories_news(&self, broker: &BrokerImage) -> Option<ReportDirectories> {
+        self.directory_changes(broker)
+    }
+}
+#[doc(hidden)]
+impl BrokerSessions {
+    pub fn heard(&mut self, id: i32, epoch: i64, applied: i64, now: Duration) {
+        self.record_heartbeat(id, epoch, applied, now)
+    }
+
+    pub fn gave_up(&mut self, (id, epoch): (i32, i64), index: i64, local_applied: i64) -> Result<(), Vec<i32>> {
+        self.check_handover((id, epoch), index, local_applied)
+    }
+
+    pub fn next_end(&self) -> Option<Duration> {
+        self.next_expiry()
+    }
+}
+#[doc(hidden)]
+impl LostNodes {
+    pub fn heard(&mut self, id: i32) {
+        self.record_contact(id)
+    }
+
+    pub fn unheard(&self) -> impl Iterator<Item = i32> + '_ {
+        self.suspected()
     }
 }

@@ -92,13 +92,13 @@ pub enum AssignmentError {
 }
 
 /// A usable broker and its load in this placement.
-struct Place {
+struct Candidate {
     id: i32,
     /// The rack index.
     rack: usize,
     may_lead: bool,
-    led: usize,
-    held: usize,
+    leader_count: usize,
+    replica_count: usize,
 }
 
 /// Chooses the replicas of `partitions` partitions, each in order of preference.
@@ -115,71 +115,73 @@ pub fn place(
     if replication_factor == 0 {
         return Err(PlacementError::NotPositive);
     }
-    let mut placing = Placing::new(brokers, drained, entropy);
-    if placing.places.len() < replication_factor {
+    let mut placer = Placer::new(brokers, drained, entropy);
+    if placer.candidates.len() < replication_factor {
         let (wanted, registered) = (replication_factor, brokers.len());
-        return Err(match placing.places.len() {
+        return Err(match placer.candidates.len() {
             usable if usable < registered => PlacementError::TooFewUsable { wanted, usable, registered },
             _ => PlacementError::TooFewBrokers { wanted, registered },
         });
     }
-    if !placing.places.iter().any(|place| place.may_lead) {
+    if !placer.candidates.iter().any(|candidate| candidate.may_lead) {
         return Err(PlacementError::AllFenced(replication_factor));
     }
-    Ok((0..partitions).map(|_| placing.one(replication_factor)).collect())
+    Ok((0..partitions).map(|_| placer.next_assignment(replication_factor)).collect())
 }
 
 /// The state of a placement in progress.
-struct Placing {
+struct Placer {
     /// In random order, which breaks ties.
-    places: Vec<Place>,
+    candidates: Vec<Candidate>,
     racks: usize,
     /// The number of leaders in each rack.
-    led: Vec<usize>,
+    leader_count: Vec<usize>,
     /// The number of partitions for each (leader, follower) pair of candidates.
     follows: BTreeMap<(usize, usize), usize>,
 }
 
-impl Placing {
+impl Placer {
     fn new(brokers: &BrokersImage, drained: &BTreeSet<i32>, entropy: &mut Entropy) -> Self {
         let usable = brokers.iter().filter(|broker| !broker.is_cordoned() && !drained.contains(&broker.id));
         let mut names: BTreeMap<Option<ByteString>, usize> = BTreeMap::new();
-        let mut places: Vec<Place> = usable
+        let mut candidates: Vec<Candidate> = usable
             .map(|broker| {
                 let next = names.len();
                 let rack = *names.entry(broker.rack.clone()).or_insert(next);
-                Place { id: broker.id, rack, may_lead: broker.may_lead(), led: 0, held: 0 }
+                Candidate { id: broker.id, rack, may_lead: broker.may_lead(), leader_count: 0, replica_count: 0 }
             })
             .collect();
-        entropy.shuffle(&mut places);
-        Placing { places, racks: names.len(), led: vec![0; names.len()], follows: BTreeMap::new() }
+        entropy.shuffle(&mut candidates);
+        Placer { candidates, racks: names.len(), leader_count: vec![0; names.len()], follows: BTreeMap::new() }
     }
 
     /// Chooses the replicas of the next partition.
-    fn one(&mut self, replication_factor: usize) -> Vec<i32> {
-        let leading = self.places.iter().enumerate().filter(|(_, place)| place.may_lead);
-        let leader = leading.min_by_key(|(at, place)| (place.led, self.led[place.rack], place.held, *at));
+    fn next_assignment(&mut self, replication_factor: usize) -> Vec<i32> {
+        let leading = self.candidates.iter().enumerate().filter(|(_, candidate)| candidate.may_lead);
+        let leader = leading.min_by_key(|(index, candidate)| {
+            (candidate.leader_count, self.leader_count[candidate.rack], candidate.replica_count, *index)
+        });
         let Some((leader, _)) = leader else { return Vec::new() };
-        self.led[self.places[leader].rack] += 1;
-        self.places[leader].led += 1;
+        self.leader_count[self.candidates[leader].rack] += 1;
+        self.candidates[leader].leader_count += 1;
         let mut used = vec![0; self.racks];
         let mut chosen = vec![leader];
         while chosen.len() < replication_factor {
             let last = chosen.last().copied().unwrap_or(leader);
-            used[self.places[last].rack] += 1;
-            let free = self.places.iter().enumerate().filter(|(at, _)| !chosen.contains(at));
-            let next = free.min_by_key(|(at, place)| {
-                let follows = self.follows.get(&(leader, *at)).copied().unwrap_or(0);
-                (used[place.rack], !place.may_lead, place.held, follows, *at)
+            used[self.candidates[last].rack] += 1;
+            let free = self.candidates.iter().enumerate().filter(|(index, _)| !chosen.contains(index));
+            let next = free.min_by_key(|(index, candidate)| {
+                let follows = self.follows.get(&(leader, *index)).copied().unwrap_or(0);
+                (used[candidate.rack], !candidate.may_lead, candidate.replica_count, follows, *index)
             });
             let Some((next, _)) = next else { break };
             *self.follows.entry((leader, next)).or_default() += 1;
             chosen.push(next);
         }
-        for at in &chosen {
-            self.places[*at].held += 1;
+        for index in &chosen {
+            self.candidates[*index].replica_count += 1;
         }
-        chosen.iter().map(|at| self.places[*at].id).collect()
+        chosen.iter().map(|index| self.candidates[*index].id).collect()
     }
 }
 
@@ -187,7 +189,7 @@ impl Placing {
 /// of earlier partitions.
 pub fn check_assignment(
     brokers: &BrokersImage,
-    present: &[i32],
+    current: &[i32],
     replicas: &[i32],
     expected: Option<usize>,
 ) -> Result<(), AssignmentError> {
@@ -204,7 +206,7 @@ pub fn check_assignment(
         return Err(AssignmentError::Unknown(*unknown));
     }
     let is_cordoned = |replica: &&i32| brokers.get(**replica).is_some_and(|broker| broker.is_cordoned());
-    if let Some(cordoned) = replicas.iter().filter(|replica| !present.contains(replica)).find(is_cordoned) {
+    if let Some(cordoned) = replicas.iter().filter(|replica| !current.contains(replica)).find(is_cordoned) {
         return Err(AssignmentError::Cordoned(*cordoned));
     }
     match expected {

@@ -34,7 +34,7 @@ impl Planted {
     }
 
     /// Whether a follower truncates to its high watermark.
-    pub fn cuts_to_high_watermark(self) -> bool {
+    pub fn truncates_to_high_watermark(self) -> bool {
         #[cfg(feature = "planted")]
         return self == Self::TruncationToHighWatermark;
         #[cfg(not(feature = "planted"))]
@@ -50,7 +50,7 @@ impl Planted {
     }
 
     /// Whether a stale controller's decisions are applied.
-    pub fn obeys_the_deposed(self) -> bool {
+    pub fn accepts_stale_controller(self) -> bool {
         #[cfg(feature = "planted")]
         return self == Self::StaleController;
         #[cfg(not(feature = "planted"))]
@@ -71,5 +71,17 @@ impl Planted {
         return self == Self::FormWithoutProof;
         #[cfg(not(feature = "planted"))]
         match self {}
+    }
+}
+
+// Names of the last release.
+#[doc(hidden)]
+impl Planted {
+    pub fn cuts_to_high_watermark(self) -> bool {
+        self.truncates_to_high_watermark()
+    }
+
+    pub fn obeys_the_deposed(self) -> bool {
+        self.accepts_stale_controller()
     }
 }

@@ -22,7 +22,7 @@ pub use topic::{
 };
 
 /// Bytes before the body of a record: type (u16), version (i16), length of the body (u32), big-endian.
-const FRAME: usize = 8;
+const FRAME_HEADER_BYTES: usize = 8;
 
 /// Why metadata records could not be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -132,7 +132,7 @@ impl MetadataRecord {
     /// # Errors
     /// Fails if the record is malformed or unknown to this build.
     pub fn decode(bytes: &mut Bytes) -> Result<MetadataRecord, RecordError> {
-        if bytes.len() < FRAME {
+        if bytes.len() < FRAME_HEADER_BYTES {
             return Err(RecordError::Truncated);
         }
         let (kind, version, length) = (bytes.get_u16(), bytes.get_i16(), bytes.get_u32());
@@ -159,7 +159,7 @@ impl MetadataRecord {
 fn put<M: Versioned>(out: &mut BytesMut, kind: u16, version: i16, body: &M) -> Result<(), EncodeError> {
     let body = body.to_bytes(version)?;
     let length = u32::try_from(body.len()).map_err(|_| EncodeError::TooLong(body.len()))?;
-    out.reserve(FRAME + body.len());
+    out.reserve(FRAME_HEADER_BYTES + body.len());
     out.put_u16(kind);
     out.put_i16(version);
     out.put_u32(length);

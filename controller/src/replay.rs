@@ -95,8 +95,8 @@ pub fn replay(image: &mut MetadataImage, record: &MetadataRecord) -> Result<(), 
         return Err(ReplayError::AboveFormatLevel { kind: record.kind(), required, current });
     }
     match record {
-        MetadataRecord::Cluster(record) => image.cluster_id = own(&record.cluster_id),
-        MetadataRecord::FeatureLevel(record) => image.features.set(&own(&record.name), record.level),
+        MetadataRecord::Cluster(record) => image.cluster_id = copy_string(&record.cluster_id),
+        MetadataRecord::FeatureLevel(record) => image.features.set(&copy_string(&record.name), record.level),
         MetadataRecord::FormatLevel(record) => {
             check_supported(record.level)?;
             image.features.set(&ByteString::from_static(FORMAT_FEATURE), record.level);
@@ -123,11 +123,12 @@ pub fn replay(image: &mut MetadataImage, record: &MetadataRecord) -> Result<(), 
         MetadataRecord::Config(record) => change_config(image, record)?,
         MetadataRecord::Acl(record) => change_acl(image, record)?,
         MetadataRecord::ProducerIds(record) => {
-            image.next_producer_id = grown("the next producer id", image.next_producer_id, record.next_producer_id)?;
+            image.next_producer_id =
+                check_monotonic("the next producer id", image.next_producer_id, record.next_producer_id)?;
         }
         MetadataRecord::BrokerEpoch(record) => {
             image.next_broker_epoch =
-                grown("the next broker epoch", image.next_broker_epoch, record.next_broker_epoch)?;
+                check_monotonic("the next broker epoch", image.next_broker_epoch, record.next_broker_epoch)?;
         }
     }
     Ok(())
@@ -138,10 +139,10 @@ fn change_acl(image: &mut MetadataImage, record: &AclRecord) -> Result<(), Repla
     let acl = Acl {
         resource_type: ResourceType::from_id(record.resource_type)
             .ok_or(unknown("resource type", record.resource_type))?,
-        resource_name: own(&record.resource_name),
+        resource_name: copy_string(&record.resource_name),
         pattern_type: PatternType::from_id(record.pattern_type).ok_or(unknown("pattern type", record.pattern_type))?,
-        principal: own(&record.principal),
-        host: own(&record.host),
+        principal: copy_string(&record.principal),
+        host: copy_string(&record.host),
         operation: AclOperation::from_id(record.operation).ok_or(unknown("operation", record.operation))?,
         allows: record.allows,
     };
@@ -153,15 +154,15 @@ fn change_acl(image: &mut MetadataImage, record: &AclRecord) -> Result<(), Repla
 }
 
 /// Copies a string so that it does not keep its source buffer alive.
-fn own(text: &ByteString) -> ByteString {
+fn copy_string(text: &ByteString) -> ByteString {
     ByteString::from(&**text)
 }
 
-fn grown(what: &'static str, from: i64, to: i64) -> Result<i64, ReplayError> {
+fn check_monotonic(what: &'static str, from: i64, to: i64) -> Result<i64, ReplayError> {
     if to < from { Err(ReplayError::Counter { what, from, to }) } else { Ok(to) }
 }
 
-fn next(what: &'static str, from: i32) -> Result<i32, ReplayError> {
+fn increment(what: &'static str, from: i32) -> Result<i32, ReplayError> {
     from.checked_add(1).ok_or(ReplayError::Counter { what, from: i64::from(from), to: i64::from(from) + 1 })
 }
 
@@ -174,9 +175,15 @@ fn register_broker(image: &mut MetadataImage, record: &RegisterBrokerRecord) -> 
     for part in &record.endpoints {
         let security = SecurityProtocol::from_id(part.security_protocol)
             .ok_or(ReplayError::Unknown { what: "security protocol", number: part.security_protocol })?;
-        endpoints.push(Endpoint { listener: own(&part.listener), host: own(&part.host), port: part.port, security });
+        endpoints.push(Endpoint {
+            listener: copy_string(&part.listener),
+            host: copy_string(&part.host),
+            port: part.port,
+            security,
+        });
     }
-    let features: BTreeMap<_, _> = record.features.iter().map(|part| (own(&part.name), (part.min, part.max))).collect();
+    let features: BTreeMap<_, _> =
+        record.features.iter().map(|part| (copy_string(&part.name), (part.min, part.max))).collect();
     let next_epoch = record.broker_epoch.saturating_add(1).max(image.next_broker_epoch);
     image.next_broker_epoch = next_epoch;
     image.brokers.set(BrokerImage {
@@ -184,7 +191,7 @@ fn register_broker(image: &mut MetadataImage, record: &RegisterBrokerRecord) -> 
         epoch: record.broker_epoch,
         incarnation: record.incarnation_id,
         endpoints,
-        rack: record.rack.as_ref().map(own),
+        rack: record.rack.as_ref().map(copy_string),
         fenced: record.fenced,
         in_controlled_shutdown: record.in_controlled_shutdown,
         features,
@@ -217,7 +224,7 @@ fn change_broker(image: &mut MetadataImage, record: &BrokerChangeRecord) -> Resu
 }
 
 fn add_topic(image: &mut MetadataImage, record: &TopicRecord) -> Result<(), ReplayError> {
-    let (name, id) = (own(&record.name), record.topic_id);
+    let (name, id) = (copy_string(&record.name), record.topic_id);
     if image.topics.by_id(&id).is_some() || image.topics.by_name(&name).is_some() {
         return Err(ReplayError::TopicExists { name, id });
     }
@@ -259,10 +266,10 @@ fn change_partition(image: &mut MetadataImage, record: &PartitionChangeRecord) -
         .ok()
         .and_then(|number| image.topics.partition_mut(&record.topic_id, number))
         .ok_or(missing)?;
-    partition.partition_epoch = next("a partition epoch", partition.partition_epoch)?;
+    partition.partition_epoch = increment("a partition epoch", partition.partition_epoch)?;
     if record.leader != NO_LEADER_CHANGE {
         partition.leader = record.leader;
-        partition.leader_epoch = next("a leader epoch", partition.leader_epoch)?;
+        partition.leader_epoch = increment("a leader epoch", partition.leader_epoch)?;
         if record.unclean {
             partition.unclean_epoch = partition.leader_epoch;
         }

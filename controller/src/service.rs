@@ -262,7 +262,7 @@ pub struct Controller {
 }
 
 /// How long a shutdown waits for the entry that is being written.
-const GRACE: Duration = Duration::from_secs(2);
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 
 /// State shared by the handles.
 struct Running {
@@ -278,7 +278,7 @@ struct Running {
     /// Bootstrap nodes to contact when the leader is unknown.
     servers: Vec<(u64, QuorumNode)>,
     next_server: AtomicUsize,
-    patience: Duration,
+    request_timeout: Duration,
     started: Instant,
     sessions: Mutex<BrokerSessions>,
     /// Lock order: after `sessions`.
@@ -286,19 +286,19 @@ struct Running {
     /// Incremented when `lost` changes.
     losses: watch::Sender<u64>,
     /// Time of the last leader message, or of this node's last announcement.
-    heard: Mutex<Instant>,
+    last_leader_contact: Mutex<Instant>,
     /// The last known leader.
     last_leader: Mutex<Option<i32>>,
     /// Incremented when an immediate heartbeat is requested from this node.
-    beats_wanted: watch::Sender<u64>,
+    heartbeat_requests: watch::Sender<u64>,
     /// The applied index from the local broker's last heartbeat.
-    own_applied: AtomicI64,
+    local_applied: AtomicI64,
     election_timeout: Duration,
     refused: watch::Sender<Option<Refusal>>,
     /// On the leader: the brokers' disk usage reports.
     reports: Mutex<balance::Reports>,
     /// Held while the membership changes.
-    admitting: tokio::sync::Mutex<()>,
+    membership_lock: tokio::sync::Mutex<()>,
     local: LocalNode,
     directory_id: Uuid,
     configured_voters: BTreeSet<u64>,
@@ -313,10 +313,10 @@ pub const UNKNOWN_NODE: u64 = 1 << 40;
 
 impl Running {
     /// Whether other quorum nodes exist or may exist.
-    fn in_quorum(&self) -> bool {
+    fn has_peers(&self) -> bool {
         let others = || {
-            let now = self.server();
-            now.membership_config.voter_ids().any(|voter| voter != now.id)
+            let metrics = self.server_metrics();
+            metrics.membership_config.voter_ids().any(|voter| voter != metrics.id)
         };
         !self.servers.is_empty() || others()
     }
@@ -325,13 +325,13 @@ impl Running {
         self.raft.server_metrics().borrow_watched().current_leader
     }
 
-    fn leads(&self) -> bool {
+    fn is_leader(&self) -> bool {
         self.raft.server_metrics().borrow_watched().state.is_leader()
     }
 
     /// Returns a copy of Raft's server metrics. Holding the watch borrow can deadlock: a waiting writer blocks new
     /// readers, so a second borrow would wait for the writer while the writer waits for the first.
-    fn server(&self) -> RaftServerMetrics<MetadataRaft> {
+    fn server_metrics(&self) -> RaftServerMetrics<MetadataRaft> {
         self.raft.server_metrics().borrow_watched().clone()
     }
 
@@ -410,10 +410,10 @@ impl Controller {
 
     /// Like [`Controller::submit`], but fails instead of forwarding if this node is not the leader.
     pub async fn submit_here<C: Command>(&self, command: C) -> Result<C::Response, SubmitError> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let job = Submission::new(command, reply);
         self.running.queue.send(Box::new(job)).await.map_err(|_| SubmitError::Stopped)?;
-        answer.await.unwrap_or(Err(SubmitError::Stopped))
+        response.await.unwrap_or(Err(SubmitError::Stopped))
     }
 
     /// Handles a request from another quorum node. The caller must have authenticated the sender.
@@ -421,10 +421,10 @@ impl Controller {
         let raft = &self.running.raft;
         let stopped = |_| SubmitError::Stopped;
         Ok(match request {
-            QuorumRequest::Call(call) => QuorumResponse::Call(self.answer_call(call).await),
+            QuorumRequest::Call(call) => QuorumResponse::Call(self.handle_call(call).await),
             _ if self.divergence().is_some() => return Err(SubmitError::Stopped),
             QuorumRequest::Append(request) => {
-                self.heard_leader(Some(request.vote.leader_id().voted_for));
+                self.record_leader_contact(Some(request.vote.leader_id().voted_for));
                 let committed = request.leader_commit;
                 let response = raft.append_entries(request).await.map_err(|_| SubmitError::Stopped)?;
                 if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
@@ -435,7 +435,7 @@ impl Controller {
             QuorumRequest::Vote(request) | QuorumRequest::PreVote(request)
                 if !self.running.guard.elections.lock().may_vote_for(request.last_log_id) =>
             {
-                QuorumResponse::Vote(VoteResponse::new(self.running.server().vote, None, false))
+                QuorumResponse::Vote(VoteResponse::new(self.running.server_metrics().vote, None, false))
             }
             QuorumRequest::Vote(request) => {
                 QuorumResponse::Vote(raft.vote(request).await.map_err(|_| SubmitError::Stopped)?)
@@ -457,7 +457,7 @@ impl Controller {
     pub fn member(&self, id: i32) -> Option<(QuorumNode, bool)> {
         let id = u64::try_from(id).ok()?;
         let node = self.running.members.get(id)?;
-        let voter = self.running.server().membership_config.voter_ids().any(|voter| voter == id);
+        let voter = self.running.server_metrics().membership_config.voter_ids().any(|voter| voter == id);
         Some((node, voter))
     }
 
@@ -493,7 +493,7 @@ impl Controller {
         if let Some(mut writer) = self.running.writer.lock().await.take() {
             // Without a majority the write never completes, so stop Raft to unblock the writer. A panicked writer
             // counts as stopped.
-            let stopped = tokio::time::timeout(GRACE, &mut writer).await.is_ok();
+            let stopped = tokio::time::timeout(SHUTDOWN_GRACE, &mut writer).await.is_ok();
             self.running.raft.shutdown().await.ok();
             if !stopped {
                 writer.await.ok();

@@ -15,7 +15,7 @@ mod script;
 #[test]
 fn scripts() {
     datadriven::walk("testdata/decide", |file| {
-        let mut world = script::World::default();
-        file.run(|case| world.step(case));
+        let mut harness = script::Harness::default();
+        file.run(|case| harness.step(case));
     });
 }

@@ -27,36 +27,36 @@ fn step(sessions: &mut BrokerSessions, lost: &mut LostNodes, case: &TestCase) ->
     let mut out = String::new();
     match case.directive.as_str() {
         "follow" => sessions.follow(brokers(case).into_iter(), now),
-        "heard" => brokers(case).into_iter().for_each(|(id, epoch)| sessions.heard(id, epoch, applied, now)),
+        "heard" => brokers(case).into_iter().for_each(|(id, epoch)| sessions.record_heartbeat(id, epoch, applied, now)),
         "gave-up" => {
             for (id, epoch) in brokers(case) {
-                let knows = sessions.gave_up((id, epoch), number("index", 0), applied);
-                writeln!(out, "{id}: {knows:?}").unwrap();
+                let handover = sessions.check_handover((id, epoch), number("index", 0), applied);
+                writeln!(out, "{id}: {handover:?}").unwrap();
             }
         }
-        "lost" | "refused" | "is-heard" | "lead-after" | "gone" => return losing(lost, case, now),
+        "lost" | "refused" | "is-heard" | "lead-after" | "gone" => return disconnect_step(lost, case, now),
         "forget" => sessions.forget(),
         "expired" => writeln!(out, "expired: {:?}", sessions.expired(now)).unwrap(),
         "beat" => return beat(case),
         other => panic!("unknown directive: {other}"),
     }
-    writeln!(out, "next end: {:?}", sessions.next_end()).unwrap();
+    writeln!(out, "next end: {:?}", sessions.next_expiry()).unwrap();
     out
 }
 
-fn losing(lost: &mut LostNodes, case: &TestCase, now: Duration) -> String {
+fn disconnect_step(lost: &mut LostNodes, case: &TestCase, now: Duration) -> String {
     for (id, _) in brokers(case) {
         match case.directive.as_str() {
             "lost" => drop(lost.lost(id, Loss::Ended, now)),
             "refused" => drop(lost.lost(id, Loss::Refused, now)),
-            "is-heard" => lost.heard(id),
+            "is-heard" => lost.record_contact(id),
             "lead-after" => lost.lead_after(Some(id)),
             _ => {}
         }
     }
-    let unheard: Vec<_> = lost.unheard().collect();
-    let gone: Vec<_> = unheard.iter().filter(|id| lost.is_gone(**id, Duration::ZERO, now)).collect();
-    format!("unheard: {unheard:?}, gone: {gone:?}\n")
+    let suspected: Vec<_> = lost.suspected().collect();
+    let gone: Vec<_> = suspected.iter().filter(|id| lost.is_gone(**id, Duration::ZERO, now)).collect();
+    format!("unheard: {suspected:?}, gone: {gone:?}\n")
 }
 
 fn beat(case: &TestCase) -> String {

@@ -11,7 +11,7 @@ use rdkafka::message::BorrowedMessage;
 use crate::node::Node;
 
 /// Longer than any response should take, but short enough to fail a hung test promptly.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const CLIENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns a client config for `node` that reconnects quickly after a restart.
 pub fn config(node: &Node) -> ClientConfig {
@@ -38,20 +38,20 @@ pub fn config_at(bootstrap: &str) -> ClientConfig {
 /// Polls the next record, ignoring rebalances and disconnects.
 ///
 /// # Errors
-/// Fails if no record arrives within [`PATIENCE`] or the broker returns an error.
+/// Fails if no record arrives within [`CLIENT_TIMEOUT`] or the broker returns an error.
 pub fn next(consumer: &BaseConsumer) -> anyhow::Result<BorrowedMessage<'_>> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + CLIENT_TIMEOUT;
     while Instant::now() < deadline {
         match consumer.poll(deadline.saturating_duration_since(Instant::now())) {
             Some(Ok(message)) => return Ok(message),
-            Some(Err(error)) if !is_connection(&error) => return Err(error.into()),
+            Some(Err(error)) if !is_connection_error(&error) => return Err(error.into()),
             Some(Err(_)) | None => {}
         }
     }
-    bail!("no record within {PATIENCE:?}; assigned: {:?}", consumer.assignment())
+    bail!("no record within {CLIENT_TIMEOUT:?}; assigned: {:?}", consumer.assignment())
 }
 
-fn is_connection(error: &KafkaError) -> bool {
+fn is_connection_error(error: &KafkaError) -> bool {
     let code = error.rdkafka_error_code();
     matches!(code, Some(RDKafkaErrorCode::BrokerTransportFailure | RDKafkaErrorCode::AllBrokersDown))
 }

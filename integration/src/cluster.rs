@@ -19,8 +19,8 @@ use crate::peer::Peer;
 /// The cluster id of all test clusters.
 pub const CLUSTER_ID: &str = "goats-goats-goats-goaw";
 /// Timeout for conditions that must eventually hold.
-const PATIENCE: Duration = Duration::from_secs(60);
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Nodes 1 to n of a cluster, each broker and controller.
 pub struct Cluster {
@@ -42,15 +42,15 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if a node does not start.
-    pub fn start_with(count: usize, more: &[&str]) -> anyhow::Result<Self> {
+    pub fn start_with(count: usize, extra: &[&str]) -> anyhow::Result<Self> {
         let ports = free_ports(count)?;
         let voters: Vec<_> = (1..).zip(&ports).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
         let mut cluster = Self { nodes: Vec::new(), voters: voters.join(",") };
         for (id, port) in (1..).zip(&ports) {
             let settings = cluster.settings(id, CLUSTER_ID);
-            let own: Vec<_> = more.iter().map(|setting| setting.replace("{id}", &id.to_string())).collect();
-            let settings: Vec<_> = settings.iter().chain(&own).map(String::as_str).collect();
-            cluster.nodes.push(Node::start_beside(Some(&format!("CONTROLLER://127.0.0.1:{port}")), &settings)?);
+            let overrides: Vec<_> = extra.iter().map(|setting| setting.replace("{id}", &id.to_string())).collect();
+            let settings: Vec<_> = settings.iter().chain(&overrides).map(String::as_str).collect();
+            cluster.nodes.push(Node::start_with_listener(Some(&format!("CONTROLLER://127.0.0.1:{port}")), &settings)?);
         }
         Ok(cluster)
     }
@@ -82,23 +82,23 @@ impl Cluster {
     /// # Errors
     /// Fails if the node does not start.
     pub fn start_broker(&self, id: i32, cluster_id: &str) -> anyhow::Result<Node> {
-        let settings = self.joining(id, cluster_id);
+        let settings = self.bootstrap_settings(id, cluster_id);
         let settings: Vec<_> = settings.iter().map(String::as_str).chain(["process.roles=broker"]).collect();
-        Node::start_beside(None, &settings)
+        Node::start_with_listener(None, &settings)
     }
 
     /// Starts an additional combined broker and controller that joins the quorum as an observer.
     ///
     /// # Errors
     /// Fails if the node does not start.
-    pub fn start_controller(&self, id: i32, more: &[&str]) -> anyhow::Result<Node> {
-        let settings = self.joining(id, CLUSTER_ID);
-        let settings: Vec<_> = settings.iter().map(String::as_str).chain(more.iter().copied()).collect();
-        Node::start_beside(Some(&format!("CONTROLLER://127.0.0.1:{}", free_port()?)), &settings)
+    pub fn start_controller(&self, id: i32, extra: &[&str]) -> anyhow::Result<Node> {
+        let settings = self.bootstrap_settings(id, CLUSTER_ID);
+        let settings: Vec<_> = settings.iter().map(String::as_str).chain(extra.iter().copied()).collect();
+        Node::start_with_listener(Some(&format!("CONTROLLER://127.0.0.1:{}", free_port()?)), &settings)
     }
 
     /// Returns the settings of a node that knows the controllers' addresses but not their ids.
-    fn joining(&self, id: i32, cluster_id: &str) -> Vec<String> {
+    fn bootstrap_settings(&self, id: i32, cluster_id: &str) -> Vec<String> {
         let servers: Vec<_> = self.voters.split(',').filter_map(|voter| voter.split_once('@')).collect();
         let servers: Vec<_> = servers.into_iter().map(|(_, address)| address).collect();
         vec![
@@ -113,15 +113,15 @@ impl Cluster {
 ///
 /// # Errors
 /// Fails on timeout.
-pub fn until<T>(what: &str, mut ask: impl FnMut() -> anyhow::Result<Option<T>>) -> anyhow::Result<T> {
-    let begun = Instant::now();
+pub fn wait_until<T>(condition: &str, mut poll: impl FnMut() -> anyhow::Result<Option<T>>) -> anyhow::Result<T> {
+    let start = Instant::now();
     loop {
-        let answer = ask();
-        match answer {
+        let result = poll();
+        match result {
             Ok(Some(found)) => return Ok(found),
-            Ok(None) | Err(_) if begun.elapsed() < PATIENCE => std::thread::sleep(LOOK_AGAIN),
-            Ok(None) => anyhow::bail!("timed out after {PATIENCE:?} waiting for: {what}"),
-            Err(error) => return Err(error.context(what.to_owned())),
+            Ok(None) | Err(_) if start.elapsed() < WAIT_TIMEOUT => std::thread::sleep(POLL_INTERVAL),
+            Ok(None) => anyhow::bail!("timed out after {WAIT_TIMEOUT:?} waiting for: {condition}"),
+            Err(error) => return Err(error.context(condition.to_owned())),
         }
     }
 }
@@ -130,8 +130,8 @@ pub fn until<T>(what: &str, mut ask: impl FnMut() -> anyhow::Result<Option<T>>) 
 ///
 /// # Errors
 /// Fails if the node does not respond.
-pub fn ask<R: Request>(node: &Node, request: &R, version: i16) -> anyhow::Result<R::Response> {
-    Peer::connect(node.address())?.ask(request, version)?.context("the node closed the connection")
+pub fn send_request<R: Request>(node: &Node, request: &R, version: i16) -> anyhow::Result<R::Response> {
+    Peer::connect(node.address())?.request(request, version)?.context("the node closed the connection")
 }
 
 /// Creates a topic and returns the error code and message.
@@ -151,7 +151,7 @@ pub fn create_topic(
         ..CreatableTopic::default()
     };
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 15_000, ..CreateTopicsRequest::default() };
-    let response = ask(node, &request, 7)?;
+    let response = send_request(node, &request, 7)?;
     let result = response.topics.into_iter().next().context("the response has no topic result")?;
     Ok((result.error_code, result.error_message.map(|message| message.to_string())))
 }
@@ -161,7 +161,7 @@ pub fn create_topic(
 /// # Errors
 /// Fails if the node does not respond.
 pub fn metadata(node: &Node) -> anyhow::Result<MetadataResponse> {
-    ask(node, &MetadataRequest { topics: None, ..MetadataRequest::default() }, 12)
+    send_request(node, &MetadataRequest { topics: None, ..MetadataRequest::default() }, 12)
 }
 
 /// Waits until a node reports `count` unfenced brokers. Uses DescribeCluster, because Metadata lists fenced brokers
@@ -169,9 +169,11 @@ pub fn metadata(node: &Node) -> anyhow::Result<MetadataResponse> {
 ///
 /// # Errors
 /// Fails on timeout.
-pub fn brokers_serve(node: &Node, count: usize) -> anyhow::Result<()> {
+pub fn wait_for_brokers(node: &Node, count: usize) -> anyhow::Result<()> {
     let request = DescribeClusterRequest { endpoint_type: 1, ..DescribeClusterRequest::default() };
-    until(&format!("{count} unfenced brokers"), || Ok((ask(node, &request, 2)?.brokers.len() == count).then_some(())))
+    wait_until(&format!("{count} unfenced brokers"), || {
+        Ok((send_request(node, &request, 2)?.brokers.len() == count).then_some(()))
+    })
 }
 
 /// Fetches a partition's metadata, or `None` if the node does not know it yet.
@@ -192,7 +194,7 @@ pub fn partition(node: &Node, topic: &str, index: i32) -> anyhow::Result<Option<
 pub fn quorum(node: &Node) -> anyhow::Result<DescribeQuorumPartition> {
     let partitions = vec![DescribeQuorumRequestPartition { partition_index: 0 }];
     let topics = vec![DescribeQuorumRequestTopic { topic_name: "__cluster_metadata".into(), partitions }];
-    let response = ask(node, &DescribeQuorumRequest { topics }, 2)?;
+    let response = send_request(node, &DescribeQuorumRequest { topics }, 2)?;
     anyhow::ensure!(response.error_code == 0, "{:?}", response.error_message);
     let topic = response.topics.into_iter().next().context("no topic")?;
     topic.partitions.into_iter().next().context("no partition")

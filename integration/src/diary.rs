@@ -15,49 +15,49 @@ use rdkafka::error::KafkaError;
 use rdkafka::{ClientConfig, ClientContext};
 
 /// Number of lines kept in memory.
-const LINES: usize = 1_000;
+const MAX_LINES: usize = 1_000;
 /// Tag of librdkafka's main thread, which logs heartbeats and queries every few seconds.
-const MAIN: &str = "[thrd:main]";
+const MAIN_THREAD: &str = "[thrd:main]";
 /// Facilities that log every record or request, and are dropped.
 const NOISE: [&str; 2] = ["CONSUME", "FETCH"];
 
 /// Returns the directory for full logs, if configured.
-pub fn shelf() -> Option<PathBuf> {
+pub fn output_dir() -> Option<PathBuf> {
     std::env::var_os("GOATQ_DIARIES").map(PathBuf::from)
 }
 
 /// A client's latest log lines. Clones share the buffer.
 #[derive(Clone, Debug)]
-pub struct Diary {
-    whose: &'static str,
-    begun: Instant,
+pub struct ClientLog {
+    client: &'static str,
+    start: Instant,
     lines: Arc<Mutex<VecDeque<String>>>,
     last: Arc<Mutex<Instant>>,
     file: Option<Arc<File>>,
 }
 
-impl Diary {
+impl ClientLog {
     /// Creates a log and enables the given `debug` contexts, if any, in `config`.
-    pub fn of(whose: &'static str, config: &mut ClientConfig, subjects: &str) -> Self {
-        if !subjects.is_empty() {
-            config.set("debug", subjects).set_log_level(RDKafkaLogLevel::Debug);
+    pub fn of(client: &'static str, config: &mut ClientConfig, debug_contexts: &str) -> Self {
+        if !debug_contexts.is_empty() {
+            config.set("debug", debug_contexts).set_log_level(RDKafkaLogLevel::Debug);
         }
         let file =
-            shelf().and_then(|folder| OpenOptions::new().create(true).append(true).open(folder.join(whose)).ok());
-        let begun = Instant::now();
-        Self { whose, begun, lines: Arc::default(), last: Arc::new(Mutex::new(begun)), file: file.map(Arc::new) }
+            output_dir().and_then(|folder| OpenOptions::new().create(true).append(true).open(folder.join(client)).ok());
+        let start = Instant::now();
+        Self { client, start, lines: Arc::default(), last: Arc::new(Mutex::new(start)), file: file.map(Arc::new) }
     }
 
     /// Appends a line.
     pub fn note(&self, text: &str) {
-        if text.contains(MAIN) {
+        if text.contains(MAIN_THREAD) {
             *self.last.lock() = Instant::now();
         }
         let mut lines = self.lines.lock();
-        if lines.len() >= LINES {
+        if lines.len() >= MAX_LINES {
             lines.pop_front();
         }
-        let line = format!("{:.3} {text}", self.begun.elapsed().as_secs_f64());
+        let line = format!("{:.3} {text}", self.start.elapsed().as_secs_f64());
         if let Some(file) = &self.file {
             // The line is still kept in memory if the write fails.
             let _ = writeln!(&**file, "{line}");
@@ -66,20 +66,20 @@ impl Diary {
     }
 
     /// Returns the time since librdkafka's main thread last logged.
-    pub fn main_is_silent_for(&self) -> Duration {
+    pub fn main_thread_idle_time(&self) -> Duration {
         self.last.lock().elapsed()
     }
 
     /// Prints and clears the buffer.
     pub fn print(&self) {
-        self.lines.lock().drain(..).for_each(|line| println!("{}: {line}", self.whose));
+        self.lines.lock().drain(..).for_each(|line| println!("{}: {line}", self.client));
     }
 }
 
-impl ClientContext for Diary {
-    fn log(&self, _: RDKafkaLogLevel, subject: &str, text: &str) {
-        if !NOISE.contains(&subject) {
-            self.note(&format!("{subject} {text}"));
+impl ClientContext for ClientLog {
+    fn log(&self, _: RDKafkaLogLevel, facility: &str, text: &str) {
+        if !NOISE.contains(&facility) {
+            self.note(&format!("{facility} {text}"));
         }
     }
 
@@ -88,4 +88,4 @@ impl ClientContext for Diary {
     }
 }
 
-impl ConsumerContext for Diary {}
+impl ConsumerContext for ClientLog {}

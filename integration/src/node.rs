@@ -11,12 +11,12 @@ use anyhow::{Context, bail};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// Time allowed for a node to open its port or exit.
-const PATIENCE: Duration = Duration::from_secs(30);
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const PROCESS_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// The name of the broker binary; see `Cargo.toml`.
 const PROGRAM: &str = "goatq-node";
 /// How many ports are tried.
-const PORTS: usize = 5;
+const PORT_ATTEMPTS: usize = 5;
 
 /// A node process that can be stopped and restarted with the same data and port.
 pub struct Node {
@@ -26,7 +26,7 @@ pub struct Node {
     http_port: u16,
     settings: Vec<String>,
     /// An additional listener, as `NAME://host:port`.
-    beside: Option<String>,
+    extra_listener: Option<String>,
     process: Option<Child>,
 }
 
@@ -44,7 +44,7 @@ impl Node {
     }
 
     /// Like [`Node::start`], with an additional listener (`NAME://host:port`).
-    pub fn start_beside(listener: Option<&str>, settings: &[&str]) -> anyhow::Result<Self> {
+    pub fn start_with_listener(listener: Option<&str>, settings: &[&str]) -> anyhow::Result<Self> {
         let folder = tempfile::Builder::new().prefix("goatq-test-").tempdir()?;
         let data = folder.path().join("data");
         Self::start_with(folder, data, listener, settings)
@@ -59,14 +59,15 @@ impl Node {
     fn start_with(
         folder: tempfile::TempDir,
         data: PathBuf,
-        beside: Option<&str>,
+        extra_listener: Option<&str>,
         settings: &[&str],
     ) -> anyhow::Result<Self> {
         let settings = settings.iter().map(|s| s.to_string()).collect();
-        let (ports, beside) = (free_ports(2)?, beside.map(str::to_owned));
-        let mut node = Self { folder, data, port: ports[0], http_port: ports[1], settings, beside, process: None };
+        let (ports, extra_listener) = (free_ports(2)?, extra_listener.map(str::to_owned));
+        let mut node =
+            Self { folder, data, port: ports[0], http_port: ports[1], settings, extra_listener, process: None };
         // Another process may take a port before the node binds it.
-        for _ in 0..PORTS {
+        for _ in 0..PORT_ATTEMPTS {
             match node.restart() {
                 Err(_) if node.log().contains("in use") => {
                     let ports = free_ports(2)?;
@@ -82,8 +83,11 @@ impl Node {
     /// Builds a `goatq` command that is given this node's configuration.
     pub fn command(&self, subcommand: &[&str]) -> anyhow::Result<Command> {
         let mut command = Command::new(binary()?);
-        let beside = self.beside.iter().map(|listener| format!(",{listener}")).collect::<String>();
-        command.args(subcommand).arg("--set").arg(format!("listeners=PLAINTEXT://{}{beside}", self.bootstrap()));
+        let extra_listener = self.extra_listener.iter().map(|listener| format!(",{listener}")).collect::<String>();
+        command
+            .args(subcommand)
+            .arg("--set")
+            .arg(format!("listeners=PLAINTEXT://{}{extra_listener}", self.bootstrap()));
         command.arg("--set").arg(format!("log.dirs={}", self.data().display()));
         command.arg("--set").arg(format!("http.listener=127.0.0.1:{}", self.http_port));
         // Do not let the test's GOATQ_ variables configure the node.
@@ -103,18 +107,18 @@ impl Node {
         command.current_dir(self.folder.path()).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         self.process = Some(command.spawn().context("failed to spawn goatq")?);
         let started = std::time::Instant::now();
-        while !self.listens()? {
-            let ended = self.process.as_mut().context("no process")?.try_wait()?;
-            if ended.is_some() || started.elapsed() > PATIENCE {
-                bail!("goatq is not listening (exit status {ended:?}):\n{}", self.log());
+        while !self.is_listening()? {
+            let exit_status = self.process.as_mut().context("no process")?.try_wait()?;
+            if exit_status.is_some() || started.elapsed() > PROCESS_TIMEOUT {
+                bail!("goatq is not listening (exit status {exit_status:?}):\n{}", self.log());
             }
-            std::thread::sleep(LOOK_AGAIN);
+            std::thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     }
 
     /// Whether this process owns the listening socket. A connect alone could reach another process that took the port.
-    fn listens(&self) -> anyhow::Result<bool> {
+    fn is_listening(&self) -> anyhow::Result<bool> {
         let pid = self.pid().context("no process")?;
         let port = format!(":{:04X}", self.port);
         let sockets = std::fs::read_to_string("/proc/net/tcp")?;
@@ -139,16 +143,16 @@ impl Node {
         let mut process = self.process.take().context("the node is not running")?;
         let pid = Pid::from_child(&process);
         kill_process(pid, Signal::TERM)?;
-        let asked = std::time::Instant::now();
+        let signalled = std::time::Instant::now();
         loop {
             if let Some(status) = process.try_wait()? {
                 return Ok(status);
             }
-            if asked.elapsed() > PATIENCE {
+            if signalled.elapsed() > PROCESS_TIMEOUT {
                 process.kill()?;
                 bail!("goatq did not exit on SIGTERM:\n{}", self.log());
             }
-            std::thread::sleep(LOOK_AGAIN);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -171,9 +175,9 @@ impl Node {
     pub fn get(&self, path: &str) -> anyhow::Result<String> {
         let mut stream = TcpStream::connect(self.http())?;
         write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        Ok(answer)
+        let mut response = String::new();
+        stream.read_to_string(&mut response)?;
+        Ok(response)
     }
 
     /// Process id, while the node runs.

@@ -11,9 +11,9 @@ use goatq_protocol::frame::encode_request;
 use goatq_protocol::wire::{Request, Response};
 
 /// Longer than any response should take, but short enough to fail a hung test promptly.
-const PATIENCE: Duration = Duration::from_secs(20);
-/// The correlation id used by [`Peer::ask`].
-const CORRELATION: i32 = 7;
+const IO_TIMEOUT: Duration = Duration::from_secs(20);
+/// The correlation id used by [`Peer::request`].
+const CORRELATION_ID: i32 = 7;
 const MAX_RESPONSE_BYTES: usize = 1 << 30;
 
 /// One raw connection.
@@ -29,8 +29,8 @@ impl Peer {
     /// Fails if it cannot connect.
     pub fn connect(address: SocketAddr) -> std::io::Result<Self> {
         let stream = TcpStream::connect(address)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.set_write_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(IO_TIMEOUT))?;
+        stream.set_write_timeout(Some(IO_TIMEOUT))?;
         stream.set_nodelay(true)?;
         Ok(Self { stream })
     }
@@ -39,10 +39,10 @@ impl Peer {
     ///
     /// # Errors
     /// Fails if it cannot connect in time.
-    pub fn connect_within(address: SocketAddr, limit: Duration) -> std::io::Result<Self> {
-        let stream = TcpStream::connect_timeout(&address, limit)?;
-        stream.set_read_timeout(Some(limit))?;
-        stream.set_write_timeout(Some(limit))?;
+    pub fn connect_with_timeout(address: SocketAddr, timeout: Duration) -> std::io::Result<Self> {
+        let stream = TcpStream::connect_timeout(&address, timeout)?;
+        stream.set_read_timeout(Some(timeout))?;
+        stream.set_write_timeout(Some(timeout))?;
         stream.set_nodelay(true)?;
         Ok(Self { stream })
     }
@@ -79,9 +79,9 @@ impl Peer {
     /// Fails on a socket error.
     pub fn is_closed(&mut self) -> anyhow::Result<bool> {
         self.stream.set_nonblocking(true)?;
-        let looked = self.stream.peek(&mut [0]);
+        let peeked = self.stream.peek(&mut [0]);
         self.stream.set_nonblocking(false)?;
-        match looked {
+        match peeked {
             Ok(len) => Ok(len == 0),
             Err(error) if error.kind() == ErrorKind::WouldBlock => Ok(false),
             Err(_) => Ok(true),
@@ -124,7 +124,7 @@ impl Peer {
     ///
     /// # Errors
     /// Fails on timeout or an unexpected response.
-    pub fn answer<R: Response>(&mut self, correlation_id: i32, version: i16) -> anyhow::Result<Option<R>> {
+    pub fn read_response<R: Response>(&mut self, correlation_id: i32, version: i16) -> anyhow::Result<Option<R>> {
         let Some(frame) = self.receive()? else { return Ok(None) };
         Ok(Some(decode_correlated(frame, correlation_id, version)?))
     }
@@ -132,9 +132,9 @@ impl Peer {
     /// Sends a request and returns its response, or `None` if the connection closes.
     ///
     /// # Errors
-    /// See [`Peer::send`] and [`Peer::answer`].
-    pub fn ask<R: Request>(&mut self, request: &R, version: i16) -> anyhow::Result<Option<R::Response>> {
-        self.send(CORRELATION, request, version)?;
-        self.answer(CORRELATION, version)
+    /// See [`Peer::send`] and [`Peer::read_response`].
+    pub fn request<R: Request>(&mut self, request: &R, version: i16) -> anyhow::Result<Option<R::Response>> {
+        self.send(CORRELATION_ID, request, version)?;
+        self.read_response(CORRELATION_ID, version)
     }
 }

@@ -34,22 +34,22 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use history::{History, Place};
-use reach::Reach;
+use history::{History, PartitionKey};
+use reach::ClientEnv;
 
 /// The topic that producers and consumers work on.
 pub const LOAD: &str = "load";
 /// The topic for non-idempotent `acks=0` and `acks=1` producers.
-pub const CARELESS: &str = "careless";
+pub const BEST_EFFORT_TOPIC: &str = "careless";
 /// The topic for transactions, with the same partition count as the load topic.
-pub const ATOMIC: &str = "atomic";
+pub const TXN_TOPIC: &str = "atomic";
 /// Partition count of the load and transaction topics.
 pub const PARTITIONS: i32 = 3;
 /// Producers, each with a task for each partition.
 const PRODUCERS: u32 = 2;
 
 /// Transactional producers: one bumps its epoch with every transaction and one does not.
-const TRANSACTORS: u32 = 2;
+const TXN_PRODUCERS: u32 = 2;
 /// Members in each of the consumer group and the share group.
 const MEMBERS: u32 = 2;
 
@@ -64,7 +64,7 @@ pub enum Stage {
 
 /// Workload settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Manner {
+pub struct TrafficConfig {
     /// Ids of the bootstrap nodes.
     pub nodes: Vec<i32>,
     /// A node that joins later.
@@ -72,22 +72,22 @@ pub struct Manner {
     /// Replication factor of created topics.
     pub replication: i16,
     /// Maximum pause between a producer's batches, in milliseconds.
-    pub rest_ms: u64,
+    pub max_pause_ms: u64,
     /// Maximum padding added to a value, in bytes.
     pub padding: usize,
     /// Whether to also run elections, reassignments, topic expansion and deletion, DeleteRecords, group members,
     /// transactions and best-effort producers.
-    pub pastimes: bool,
+    pub extra_clients: bool,
     /// Configs of the load topic.
-    pub load: Vec<(&'static str, String)>,
+    pub load_configs: Vec<(&'static str, String)>,
 }
 
 /// State shared by the clients and their driver.
 pub struct Shared {
     /// The workload settings.
-    pub manner: Manner,
+    pub config: TrafficConfig,
     /// The network and clocks.
-    pub reach: Rc<dyn Reach>,
+    pub env: Rc<dyn ClientEnv>,
     /// The recorded history.
     pub history: RefCell<History>,
     /// The current phase.
@@ -106,10 +106,10 @@ pub struct Shared {
 
 impl Shared {
     /// Creates the initial state.
-    pub fn new(manner: Manner, reach: Rc<dyn Reach>, seed: u64) -> Rc<Self> {
+    pub fn new(config: TrafficConfig, env: Rc<dyn ClientEnv>, seed: u64) -> Rc<Self> {
         Rc::new(Self {
-            manner,
-            reach,
+            config,
+            env,
             history: RefCell::default(),
             stage: Cell::new(Stage::Load),
             joined: Cell::new(false),
@@ -122,7 +122,7 @@ impl Shared {
 
     /// Returns the time since the start.
     pub fn now(&self) -> Duration {
-        self.reach.now()
+        self.env.now()
     }
 
     fn draining(&self) -> bool {
@@ -131,35 +131,35 @@ impl Shared {
 }
 
 /// Sleeps for a random time.
-async fn rest(rng: &mut StdRng, at_most_ms: u64) {
-    tokio::time::sleep(Duration::from_millis(rng.random_range(1..=at_most_ms))).await;
+async fn random_sleep(rng: &mut StdRng, max_ms: u64) {
+    tokio::time::sleep(Duration::from_millis(rng.random_range(1..=max_ms))).await;
 }
 
 /// Returns the partitions of the load topic.
-pub fn places() -> Vec<Place> {
-    places_of(LOAD)
+pub fn load_partitions() -> Vec<PartitionKey> {
+    partitions_of(LOAD)
 }
 
 /// Returns the partitions of the load or transaction topic.
-pub fn places_of(topic: &str) -> Vec<Place> {
+pub fn partitions_of(topic: &str) -> Vec<PartitionKey> {
     (0..PARTITIONS).map(|partition| (topic.to_owned(), partition)).collect()
 }
 
 /// A future that runs a client to completion.
-pub type Life = Pin<Box<dyn Future<Output = ()>>>;
+pub type ClientFuture = Pin<Box<dyn Future<Output = ()>>>;
 /// A client's entry point.
-type Client = fn(Rc<Shared>, Task) -> Life;
+type Client = fn(Rc<Shared>, Task) -> ClientFuture;
 
 /// Lists each client's name, entry point, number and partition.
-fn clients() -> Vec<(String, Client, u32, Place)> {
-    let first: Place = (LOAD.to_owned(), 0);
-    let mut clients: Vec<(String, Client, u32, Place)> = vec![
+fn clients() -> Vec<(String, Client, u32, PartitionKey)> {
+    let first: PartitionKey = (LOAD.to_owned(), 0);
+    let mut clients: Vec<(String, Client, u32, PartitionKey)> = vec![
         ("creator".to_owned(), |shared, task| Box::pin(creator::run(shared, task)), 0, first.clone()),
         ("committer".to_owned(), |shared, task| Box::pin(committer::run(shared, task)), 0, first.clone()),
-        ("mover".to_owned(), |shared, task| pastime(mover::run, shared, task), 0, first),
-        ("deleter".to_owned(), |shared, task| pastime(deleter::run, shared, task), 0, (LOAD.to_owned(), 2)),
+        ("mover".to_owned(), |shared, task| optional_client(mover::run, shared, task), 0, first),
+        ("deleter".to_owned(), |shared, task| optional_client(deleter::run, shared, task), 0, (LOAD.to_owned(), 2)),
     ];
-    let voters: Client = |shared, task| match shared.manner.newcomer {
+    let voters: Client = |shared, task| match shared.config.newcomer {
         Some(_) => Box::pin(voters::run(shared, task)),
         None => Box::pin(std::future::ready(())),
     };
@@ -167,35 +167,44 @@ fn clients() -> Vec<(String, Client, u32, Place)> {
     for number in 0..MEMBERS {
         let name = format!("member-{number}");
         let anywhere = (LOAD.to_owned(), 0);
-        clients.push((name, |shared, task| pastime(member::run, shared, task), number, anywhere.clone()));
+        clients.push((name, |shared, task| optional_client(member::run, shared, task), number, anywhere.clone()));
         let name = format!("sharer-{number}");
-        clients.push((name, |shared, task| pastime(sharer::run, shared, task), number, anywhere));
+        clients.push((name, |shared, task| optional_client(sharer::run, shared, task), number, anywhere));
     }
     for number in 0..2 {
         let name = format!("careless-{number}");
-        clients.push((name, |shared, task| pastime(careless::run, shared, task), number, (CARELESS.to_owned(), 0)));
+        clients.push((
+            name,
+            |shared, task| optional_client(careless::run, shared, task),
+            number,
+            (BEST_EFFORT_TOPIC.to_owned(), 0),
+        ));
     }
-    for number in 0..TRANSACTORS {
+    for number in 0..TXN_PRODUCERS {
         let name = format!("transactor-{number}");
-        let anywhere = (ATOMIC.to_owned(), 0);
-        clients.push((name, |shared, task| pastime(transactor::run, shared, task), number, anywhere));
+        let anywhere = (TXN_TOPIC.to_owned(), 0);
+        clients.push((name, |shared, task| optional_client(transactor::run, shared, task), number, anywhere));
     }
-    let reader: Client = |shared, task| pastime(consumer::run, shared, task);
-    clients.push(("consumer-careless".to_owned(), reader, 0, (CARELESS.to_owned(), 0)));
-    for place in places() {
+    let reader: Client = |shared, task| optional_client(consumer::run, shared, task);
+    clients.push(("consumer-careless".to_owned(), reader, 0, (BEST_EFFORT_TOPIC.to_owned(), 0)));
+    for partition in load_partitions() {
         for producer in 0..PRODUCERS {
-            let name = format!("producer-{producer}-{}", place.1);
-            clients.push((name, |shared, task| Box::pin(producer::run(shared, task)), producer, place.clone()));
+            let name = format!("producer-{producer}-{}", partition.1);
+            clients.push((name, |shared, task| Box::pin(producer::run(shared, task)), producer, partition.clone()));
         }
-        let name = format!("consumer-{}", place.1);
-        clients.push((name, |shared, task| Box::pin(consumer::run(shared, task)), 0, place));
+        let name = format!("consumer-{}", partition.1);
+        clients.push((name, |shared, task| Box::pin(consumer::run(shared, task)), 0, partition));
     }
     clients
 }
 
 /// Runs a client only if `extra_clients` is set.
-fn pastime<F: Future<Output = ()> + 'static>(run: fn(Rc<Shared>, Task) -> F, shared: Rc<Shared>, task: Task) -> Life {
-    if shared.manner.pastimes { Box::pin(run(shared, task)) } else { Box::pin(std::future::ready(())) }
+fn optional_client<F: Future<Output = ()> + 'static>(
+    run: fn(Rc<Shared>, Task) -> F,
+    shared: Rc<Shared>,
+    task: Task,
+) -> ClientFuture {
+    if shared.config.extra_clients { Box::pin(run(shared, task)) } else { Box::pin(std::future::ready(())) }
 }
 
 /// The names of all clients.
@@ -204,25 +213,25 @@ pub fn names() -> impl Iterator<Item = String> {
 }
 
 /// Returns each client's name and future. The caller must drive the futures.
-pub fn begin(shared: &Rc<Shared>) -> Vec<(String, Life)> {
+pub fn create_clients(shared: &Rc<Shared>) -> Vec<(String, ClientFuture)> {
     shared.producing.set(PRODUCERS * PARTITIONS.unsigned_abs());
-    let mut lives: Vec<(String, Life)> = Vec::new();
-    for (client_number, (name, client, number, place)) in (0..).zip(clients()) {
+    let mut futures: Vec<(String, ClientFuture)> = Vec::new();
+    for (client_number, (name, client, number, partition)) in (0..).zip(clients()) {
         let rng = StdRng::seed_from_u64(shared.seed.wrapping_add(client_number));
         shared.working.set(shared.working.get() + 1);
-        let (shared, task) = (shared.clone(), Task { number, place, rng });
-        let life = async move {
+        let (shared, task) = (shared.clone(), Task { number, partition, rng });
+        let future = async move {
             client(shared.clone(), task).await;
             shared.working.set(shared.working.get() - 1);
         };
-        lives.push((name, Box::pin(life)));
+        futures.push((name, Box::pin(future)));
     }
-    lives
+    futures
 }
 
 /// The parameters of one client.
 struct Task {
     number: u32,
-    place: Place,
+    partition: PartitionKey,
     rng: StdRng,
 }

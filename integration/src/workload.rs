@@ -12,17 +12,17 @@ use rdkafka::message::{DeliveryResult, Message};
 use rdkafka::producer::{BaseRecord, Producer, ProducerContext, ThreadedProducer};
 use rdkafka::{ClientConfig, ClientContext, Offset, TopicPartitionList};
 
-use crate::client::{self, PATIENCE};
-use crate::diary::Diary;
-use crate::ledger::Place;
+use crate::client::{self, CLIENT_TIMEOUT};
+use crate::diary::ClientLog;
+use crate::ledger::RecordPosition;
 
 /// Maximum records in flight.
-const IN_FLIGHT: i32 = 500;
+const MAX_IN_FLIGHT: i32 = 500;
 
 /// Delivery results and their timing.
 #[derive(Debug, Default)]
-struct Told {
-    acknowledged: Vec<(u64, Place)>,
+struct DeliveryState {
+    acknowledged: Vec<(u64, RecordPosition)>,
     failed: Vec<String>,
     last: Option<Instant>,
     longest: Duration,
@@ -30,20 +30,20 @@ struct Told {
 
 #[derive(Clone, Default)]
 struct Acknowledgements {
-    told: Arc<Mutex<Told>>,
-    diary: Option<Diary>,
+    state: Arc<Mutex<DeliveryState>>,
+    client_log: Option<ClientLog>,
 }
 
 impl Acknowledgements {
-    fn with<T>(&self, look: impl FnOnce(&mut Told) -> T) -> T {
-        look(&mut self.told.lock().unwrap_or_else(PoisonError::into_inner))
+    fn with<T>(&self, f: impl FnOnce(&mut DeliveryState) -> T) -> T {
+        f(&mut self.state.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
 impl ClientContext for Acknowledgements {
-    fn log(&self, level: RDKafkaLogLevel, subject: &str, text: &str) {
-        if let Some(diary) = &self.diary {
-            diary.log(level, subject, text);
+    fn log(&self, level: RDKafkaLogLevel, facility: &str, text: &str) {
+        if let Some(client_log) = &self.client_log {
+            client_log.log(level, facility, text);
         }
     }
 }
@@ -52,18 +52,18 @@ impl ProducerContext for Acknowledgements {
     type DeliveryOpaque = ();
 
     fn delivery(&self, result: &DeliveryResult<'_>, (): ()) {
-        self.with(|told| match result {
+        self.with(|state| match result {
             Ok(message) => {
                 let now = Instant::now();
-                let gap = told.last.replace(now).map_or(Duration::ZERO, |last| now - last);
-                told.longest = told.longest.max(gap);
-                let place = (message.partition(), message.offset());
+                let gap = state.last.replace(now).map_or(Duration::ZERO, |last| now - last);
+                state.longest = state.longest.max(gap);
+                let position = (message.partition(), message.offset());
                 match value(message) {
-                    Ok(value) => told.acknowledged.push((value, place)),
-                    Err(error) => told.failed.push(error.to_string()),
+                    Ok(value) => state.acknowledged.push((value, position)),
+                    Err(error) => state.failed.push(error.to_string()),
                 }
             }
-            Err((error, _)) => told.failed.push(error.to_string()),
+            Err((error, _)) => state.failed.push(error.to_string()),
         });
     }
 }
@@ -80,7 +80,7 @@ pub fn value(message: &impl Message) -> anyhow::Result<u64> {
 /// An idempotent `acks=all` producer that sends one record per millisecond, round-robin over the partitions, until
 /// stopped.
 pub struct Writer {
-    told: Acknowledgements,
+    acks: Acknowledgements,
     producer: Arc<ThreadedProducer<Acknowledgements>>,
     stop: Arc<AtomicBool>,
     sent: Arc<AtomicU64>,
@@ -104,33 +104,33 @@ impl Writer {
         mut config: ClientConfig,
         topic: &str,
         partitions: i32,
-        diary: Option<Diary>,
+        client_log: Option<ClientLog>,
     ) -> anyhow::Result<Self> {
         config.set("enable.idempotence", "true").set("linger.ms", "1").set("message.timeout.ms", "60000");
-        let told = Acknowledgements { diary, ..Acknowledgements::default() };
-        let producer: Arc<ThreadedProducer<Acknowledgements>> = Arc::new(config.create_with_context(told.clone())?);
+        let acks = Acknowledgements { client_log, ..Acknowledgements::default() };
+        let producer: Arc<ThreadedProducer<Acknowledgements>> = Arc::new(config.create_with_context(acks.clone())?);
         let (stop, sent) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
         let thread = std::thread::spawn({
             let (producer, stop, sent, topic) = (producer.clone(), stop.clone(), sent.clone(), topic.to_owned());
             move || send(&producer, &stop, &sent, &topic, partitions)
         });
-        Ok(Self { told, producer, stop, sent, thread: Some(thread) })
+        Ok(Self { acks, producer, stop, sent, thread: Some(thread) })
     }
 
     /// How many records were acknowledged so far.
     pub fn acknowledged(&self) -> usize {
-        self.told.with(|told| told.acknowledged.len())
+        self.acks.with(|acks| acks.acknowledged.len())
     }
 
     /// Waits for `records` more acknowledgements.
     ///
     /// # Errors
     /// Fails on timeout.
-    pub fn until_more(&self, records: usize) -> anyhow::Result<()> {
-        let (begun, goal) = (Instant::now(), self.acknowledged() + records);
+    pub fn wait_for_acks(&self, records: usize) -> anyhow::Result<()> {
+        let (start, goal) = (Instant::now(), self.acknowledged() + records);
         while self.acknowledged() < goal {
             anyhow::ensure!(
-                begun.elapsed() < PATIENCE,
+                start.elapsed() < CLIENT_TIMEOUT,
                 "timed out waiting for acknowledgements: {:?}",
                 self.failures()
             );
@@ -141,29 +141,29 @@ impl Writer {
 
     /// Returns the longest interval between acknowledgements since the previous call.
     pub fn longest_gap(&self) -> Duration {
-        self.told.with(|told| std::mem::take(&mut told.longest))
+        self.acks.with(|acks| std::mem::take(&mut acks.longest))
     }
 
     /// Returns the errors of failed deliveries.
     pub fn failures(&self) -> Vec<String> {
-        self.told.with(|told| told.failed.clone())
+        self.acks.with(|acks| acks.failed.clone())
     }
 
     /// Stops producing, flushes and returns all acknowledged records.
     ///
     /// # Errors
     /// Fails if any record was not acknowledged in time.
-    pub fn finish(mut self) -> anyhow::Result<Vec<(u64, Place)>> {
+    pub fn finish(mut self) -> anyhow::Result<Vec<(u64, RecordPosition)>> {
         self.halt();
-        let flushed = self.producer.flush(PATIENCE);
+        let flushed = self.producer.flush(CLIENT_TIMEOUT);
         let failed = self.failures();
         if flushed.is_err() || !failed.is_empty() {
-            self.told.diary.iter().for_each(Diary::print);
+            self.acks.client_log.iter().for_each(ClientLog::print);
         }
         flushed?;
         let first = failed.first();
         anyhow::ensure!(first.is_none(), "the producer failed to deliver {} records: {first:?}", failed.len());
-        let acknowledged = self.told.with(|told| std::mem::take(&mut told.acknowledged));
+        let acknowledged = self.acks.with(|acks| std::mem::take(&mut acks.acknowledged));
         let sent = self.sent.load(Ordering::Relaxed);
         anyhow::ensure!(acknowledged.len() as u64 == sent, "{} of {sent} acknowledged", acknowledged.len());
         Ok(acknowledged)
@@ -193,7 +193,7 @@ fn send(
 ) {
     let padding = "x".repeat(100);
     for (value, partition) in (0_u64..).zip((0..partitions).cycle()) {
-        while producer.in_flight_count() > IN_FLIGHT && !stop.load(Ordering::Relaxed) {
+        while producer.in_flight_count() > MAX_IN_FLIGHT && !stop.load(Ordering::Relaxed) {
             std::thread::sleep(Duration::from_millis(1));
         }
         if stop.load(Ordering::Relaxed) {
@@ -211,12 +211,12 @@ fn send(
 ///
 /// # Errors
 /// Fails if the topic cannot be read.
-pub fn read_all(config: &ClientConfig, topic: &str, partitions: i32) -> anyhow::Result<Vec<(Place, u64)>> {
+pub fn read_all(config: &ClientConfig, topic: &str, partitions: i32) -> anyhow::Result<Vec<(RecordPosition, u64)>> {
     let mut config = config.clone();
     let consumer: BaseConsumer = config.set("group.id", "reader").set("enable.auto.commit", "false").create()?;
-    let mut places = Vec::new();
+    let mut records = Vec::new();
     for partition in 0..partitions {
-        let (start, end) = consumer.fetch_watermarks(topic, partition, PATIENCE)?;
+        let (start, end) = consumer.fetch_watermarks(topic, partition, CLIENT_TIMEOUT)?;
         let mut list = TopicPartitionList::new();
         list.add_partition_offset(topic, partition, Offset::Beginning)?;
         consumer.assign(&list)?;
@@ -224,8 +224,8 @@ pub fn read_all(config: &ClientConfig, topic: &str, partitions: i32) -> anyhow::
         while next < end {
             let message = client::next(&consumer)?;
             next = message.offset() + 1;
-            places.push(((partition, message.offset()), value(&message)?));
+            records.push(((partition, message.offset()), value(&message)?));
         }
     }
-    Ok(places)
+    Ok(records)
 }

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use goatq_integration::client::{self, PATIENCE};
-use goatq_integration::ledger::{Ledger, Place};
+use goatq_integration::client::{self, CLIENT_TIMEOUT};
+use goatq_integration::ledger::{Ledger, RecordPosition};
 use goatq_integration::node::Node;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -27,7 +27,7 @@ const PER_ROUND: u64 = 3_000;
 
 /// Collects the records that the broker acknowledged.
 #[derive(Clone, Default)]
-struct Acknowledgements(Arc<Mutex<Vec<(u64, Place)>>>);
+struct Acknowledgements(Arc<Mutex<Vec<(u64, RecordPosition)>>>);
 
 impl ClientContext for Acknowledgements {}
 
@@ -52,11 +52,11 @@ fn consumer(node: &Node) -> BaseConsumer {
 }
 
 /// Reads every partition from the log start offset to the current high watermark.
-fn read_all(node: &Node) -> Vec<(Place, u64)> {
+fn read_all(node: &Node) -> Vec<(RecordPosition, u64)> {
     let consumer = consumer(node);
-    let mut places = Vec::new();
+    let mut records = Vec::new();
     for partition in 0..PARTITIONS {
-        let (start, end) = consumer.fetch_watermarks(TOPIC, partition, PATIENCE).unwrap();
+        let (start, end) = consumer.fetch_watermarks(TOPIC, partition, CLIENT_TIMEOUT).unwrap();
         assert_eq!(start, 0, "nothing was deleted");
         let mut list = TopicPartitionList::new();
         list.add_partition_offset(TOPIC, partition, Offset::Beginning).unwrap();
@@ -65,21 +65,21 @@ fn read_all(node: &Node) -> Vec<(Place, u64)> {
         while next < end {
             let message = client::next(&consumer).unwrap();
             next = message.offset() + 1;
-            places.push(((partition, message.offset()), value(&message)));
+            records.push(((partition, message.offset()), value(&message)));
         }
     }
-    places
+    records
 }
 
 /// Seeks directly to a sample of acknowledged records, to check the offset index.
-fn seek_some(node: &Node, acknowledged: &[(u64, Place)]) {
+fn seek_some(node: &Node, acknowledged: &[(u64, RecordPosition)]) {
     let consumer = consumer(node);
-    for &(wanted, (partition, offset)) in acknowledged.iter().step_by(acknowledged.len() / 5 + 1) {
+    for &(expected, (partition, offset)) in acknowledged.iter().step_by(acknowledged.len() / 5 + 1) {
         let mut list = TopicPartitionList::new();
         list.add_partition_offset(TOPIC, partition, Offset::Offset(offset)).unwrap();
         consumer.assign(&list).unwrap();
         let message = client::next(&consumer).unwrap();
-        assert_eq!((message.offset(), value(&message)), (offset, wanted));
+        assert_eq!((message.offset(), value(&message)), (offset, expected));
     }
 }
 
@@ -92,9 +92,9 @@ fn create_topic(node: &Node) {
 }
 
 /// Stops the producer thread even if an assertion fails.
-struct StopAtEnd<'a>(&'a AtomicBool);
+struct StopOnDrop<'a>(&'a AtomicBool);
 
-impl Drop for StopAtEnd<'_> {
+impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         self.0.store(true, Ordering::Relaxed);
     }
@@ -106,10 +106,10 @@ fn nothing_acknowledged_is_lost_by_kill_9() {
     let mut node = Node::start(&[]).unwrap();
     create_topic(&node);
 
-    let told = Acknowledgements::default();
+    let acks = Acknowledgements::default();
     let mut config = client::config(&node);
     config.set("enable.idempotence", "true").set("linger.ms", "1").set("message.timeout.ms", "0");
-    let producer: ThreadedProducer<Acknowledgements> = config.create_with_context(told.clone()).unwrap();
+    let producer: ThreadedProducer<Acknowledgements> = config.create_with_context(acks.clone()).unwrap();
     let (stop, sent, allowed) = (AtomicBool::new(false), AtomicU64::new(0), AtomicU64::new(0));
     let mut ledger = Ledger::default();
     let mut rng = StdRng::seed_from_u64(9);
@@ -130,25 +130,25 @@ fn nothing_acknowledged_is_lost_by_kill_9() {
                 producer.send(record).unwrap_or_else(|(error, _)| panic!("could not enqueue the record: {error}"));
             }
         });
-        let _stop = StopAtEnd(&stop);
+        let _stop = StopOnDrop(&stop);
         for round in 0..rounds {
             // Kill the node at a random point within the round.
             let killed_after = sent.load(Ordering::Relaxed) + rng.random_range(1..PER_ROUND);
             allowed.fetch_add(PER_ROUND, Ordering::Relaxed);
-            let acknowledged = |ledger: &Ledger| ledger.acknowledged() + told.0.lock().unwrap().len();
+            let acknowledged = |ledger: &Ledger| ledger.acknowledged() + acks.0.lock().unwrap().len();
             while (acknowledged(&ledger) as u64) < killed_after {
                 std::thread::yield_now();
             }
             node.kill().unwrap();
             node.restart().unwrap();
-            let new = std::mem::take(&mut *told.0.lock().unwrap());
+            let new = std::mem::take(&mut *acks.0.lock().unwrap());
             new.iter().for_each(|&(value, place)| ledger.acknowledge(value, place));
-            ledger.read_all(read_all(&node)).unwrap_or_else(|broken| panic!("round {round}: {broken}"));
+            ledger.read_all(read_all(&node)).unwrap_or_else(|violation| panic!("round {round}: {violation}"));
             seek_some(&node, &new);
         }
     });
-    producer.flush(PATIENCE).unwrap();
-    told.0.lock().unwrap().iter().for_each(|&(value, place)| ledger.acknowledge(value, place));
+    producer.flush(CLIENT_TIMEOUT).unwrap();
+    acks.0.lock().unwrap().iter().for_each(|&(value, place)| ledger.acknowledge(value, place));
     assert_eq!(ledger.acknowledged() as u64, sent.load(Ordering::Relaxed), "every record is eventually acknowledged");
     ledger.read_all(read_all(&node)).unwrap();
 }

@@ -17,17 +17,17 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use goatq_integration::crash_image::campaign::{self, Outcome, Plan};
-use goatq_integration::crash_image::disk::{Kind, Shelf};
+use goatq_integration::crash_image::disk::{ImageStore, Kind};
 use goatq_integration::node;
 
 /// Set in the child process that runs in its own mount and PID namespaces.
-const INSIDE: &str = "GOATQ_CRASH_INSIDE";
+const IN_NAMESPACE_VAR: &str = "GOATQ_CRASH_INSIDE";
 /// Images taken per node.
-const PER_NODE: usize = 50;
+const IMAGES_PER_NODE: usize = 50;
 /// Free space needed to run in /dev/shm.
-const ROOM: u64 = 4 << 30;
+const REQUIRED_FREE_BYTES: u64 = 4 << 30;
 /// The control run fails if this many images with page-cache durability show no loss.
-const CONTROLS: usize = 10;
+const MAX_CONTROL_IMAGES: usize = 10;
 
 fn main() -> ExitCode {
     // Test runners list the tests before running them.
@@ -35,7 +35,7 @@ fn main() -> ExitCode {
         println!("crash_images: test");
         return ExitCode::SUCCESS;
     }
-    let result = if std::env::var_os(INSIDE).is_some() { work() } else { enter() };
+    let result = if std::env::var_os(IN_NAMESPACE_VAR).is_some() { run_campaigns() } else { run_in_namespaces() };
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -46,17 +46,17 @@ fn main() -> ExitCode {
 }
 
 /// Re-executes this program in new namespaces, so that its mounts and child processes are cleaned up however it exits.
-fn enter() -> anyhow::Result<()> {
-    let asked = std::env::var_os("GOATQ_IMAGES").is_some();
-    if let Err(error) = try_out() {
-        ensure!(!asked, "{error:#}");
+fn run_in_namespaces() -> anyhow::Result<()> {
+    let required = std::env::var_os("GOATQ_IMAGES").is_some();
+    if let Err(error) = check_prerequisites() {
+        ensure!(!required, "{error:#}");
         println!("test crash_images ... skipped: needs root, loop devices, xfsprogs ({error:#})");
         return Ok(());
     }
     let status = Command::new("unshare")
         .args(["--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "--"])
         .arg(std::env::current_exe()?)
-        .env(INSIDE, "1")
+        .env(IN_NAMESPACE_VAR, "1")
         .env("GOATQ", node::binary()?)
         .status()?;
     ensure!(status.success(), "see above");
@@ -64,12 +64,12 @@ fn enter() -> anyhow::Result<()> {
 }
 
 /// Checks that the machine has everything the test needs.
-fn try_out() -> anyhow::Result<()> {
+fn check_prerequisites() -> anyhow::Result<()> {
     ensure!(rustix::process::geteuid().is_root(), "not running as root");
     let entered =
         Command::new("unshare").args(["--mount", "--pid", "--fork", "--mount-proc", "--", "true"]).output()?;
     ensure!(entered.status.success(), "{}", String::from_utf8_lossy(&entered.stderr).trim());
-    let shelf = Shelf::make(&folder())?;
+    let shelf = ImageStore::create(&work_dir())?;
     for kind in [Kind::Ext4Strict, Kind::Xfs] {
         let image = shelf.format("image", kind)?;
         drop(image.mount()?);
@@ -79,21 +79,28 @@ fn try_out() -> anyhow::Result<()> {
 }
 
 /// Picks the working directory. A crash image captures the contents of a block device, which can be backed by memory.
-fn folder() -> PathBuf {
-    let asked = std::env::var_os("GOATQ_CRASH_DIR").map(PathBuf::from);
+fn work_dir() -> PathBuf {
+    let configured = std::env::var_os("GOATQ_CRASH_DIR").map(PathBuf::from);
     let memory = PathBuf::from("/dev/shm");
-    let room = rustix::fs::statvfs(&memory).map_or(0, |space| space.f_bavail * space.f_frsize);
-    asked.unwrap_or_else(|| if room >= ROOM { memory } else { std::env::temp_dir() })
+    let free_bytes = rustix::fs::statvfs(&memory).map_or(0, |space| space.f_bavail * space.f_frsize);
+    configured.unwrap_or_else(|| if free_bytes >= REQUIRED_FREE_BYTES { memory } else { std::env::temp_dir() })
 }
 
-fn work() -> anyhow::Result<()> {
+fn run_campaigns() -> anyhow::Result<()> {
     let number = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<usize>().ok());
     let images = number("GOATQ_IMAGES").unwrap_or(6);
     let first_seed = number("GOATQ_SEED").unwrap_or(1) as u64;
     let keep = std::env::var_os("GOATQ_KEEP").map(PathBuf::from);
-    let begun = Instant::now();
+    let started = Instant::now();
     let many = if images > 20 { 100 } else { 20 };
-    let plan = |kind, images, durability, seed| Plan { kind, images, many, durability, seed, keep: keep.clone() };
+    let plan = |kind, images, durability, seed| Plan {
+        kind,
+        images,
+        wide_partitions: many,
+        durability,
+        seed,
+        keep: keep.clone(),
+    };
 
     for kind in [Kind::Ext4Strict, Kind::Xfs] {
         control(&plan(kind, 1, "page-cache", first_seed))?;
@@ -109,61 +116,70 @@ fn work() -> anyhow::Result<()> {
         if left == [0, 0] {
             break;
         }
-        let count = left[side].min(PER_NODE);
+        let count = left[side].min(IMAGES_PER_NODE);
         left[side] -= count;
         if count > 0 {
             let plan = plan(kind, count, "fsync", seed);
-            let outcome = campaign::run(&folder(), &plan).context("with durability fsync")?;
-            println!("{}, seed {seed}: {}", kind.name(), in_words(&outcome));
+            let outcome = campaign::run(&work_dir(), &plan).context("with durability fsync")?;
+            println!("{}, seed {seed}: {}", kind.name(), summarize(&outcome));
             add(&mut all, outcome);
         }
     }
-    println!("test crash_images ... {} in {:.0?}", in_words(&all), begun.elapsed());
+    println!("test crash_images ... {} in {:.0?}", summarize(&all), started.elapsed());
     ensure!(
-        all.broken.is_empty(),
+        all.failures.is_empty(),
         "guarantees were violated in {} images:\n{}",
-        all.broken.len(),
-        all.broken.join("\n")
+        all.failures.len(),
+        all.failures.join("\n")
     );
-    ensure!(all.images == images && all.demanded > 0, "the run took too few images or checked no records");
+    ensure!(all.images == images && all.required > 0, "the run took too few images or checked no records");
     Ok(())
 }
 
 /// Checks that crash images detect the bug they are meant for: acknowledging before the sync.
 fn control(plan: &Plan) -> anyhow::Result<()> {
     let (mut found, mut seen) = (None, 0);
-    while found.is_none() && seen < CONTROLS {
+    while found.is_none() && seen < MAX_CONTROL_IMAGES {
         let seed = plan.seed + seen as u64;
         let outcome =
-            campaign::run(&folder(), &Plan { seed, keep: None, ..plan.clone() }).context("with page cache")?;
+            campaign::run(&work_dir(), &Plan { seed, keep: None, ..plan.clone() }).context("with page cache")?;
         seen += outcome.images;
-        println!("control, {}: {}", plan.kind.name(), in_words(&outcome));
+        println!("control, {}: {}", plan.kind.name(), summarize(&outcome));
         found = (outcome.lost > 0).then_some(outcome);
     }
     let found = found.with_context(|| format!("{seen} images on {} show no loss without syncs", plan.kind.name()))?;
-    let (name, lost, demanded) = (plan.kind.name(), found.lost, found.demanded);
+    let (name, lost, demanded) = (plan.kind.name(), found.lost, found.required);
     println!("control, {name}: acknowledging before the sync lost {lost} of {demanded} records in image {seen}");
     Ok(())
 }
 
 fn add(all: &mut Outcome, one: Outcome) {
     all.images += one.images;
-    all.twice += one.twice;
+    all.double_crashes += one.double_crashes;
     all.restarts += one.restarts;
     all.batches += one.batches;
-    all.demanded += one.demanded;
+    all.required += one.required;
     all.lost += one.lost;
-    all.broken.extend(one.broken);
-    all.spent.iter_mut().zip(one.spent).for_each(|(all, one)| *all += one);
+    all.failures.extend(one.failures);
+    all.phase_times.iter_mut().zip(one.phase_times).for_each(|(all, one)| *all += one);
 }
 
-fn in_words(outcome: &Outcome) -> String {
-    let Outcome { images, twice, restarts, batches, demanded, lost, broken, spent } = outcome;
+fn summarize(outcome: &Outcome) -> String {
+    let Outcome {
+        images,
+        double_crashes: twice,
+        restarts,
+        batches,
+        required: demanded,
+        lost,
+        failures: broken,
+        phase_times: spent,
+    } = outcome;
     let each = |spent: &Duration| spent.as_millis() / (*images).max(1) as u128;
-    let [copied, started, judged] = spent.each_ref().map(each);
+    let [copied, started, verified] = spent.each_ref().map(each);
     format!(
         "{images} images ({twice} crashed twice), {restarts} restarts, {batches} batches, {lost} of {demanded} \
-         records lost, {} images with a violation; per image {copied} ms to copy, {started} to start, {judged} \
+         records lost, {} images with a violation; per image {copied} ms to copy, {started} to start, {verified} \
          to verify",
         broken.len()
     )

@@ -15,12 +15,12 @@ use rustix::process::{Pid, Resource, Rlimit, prlimit};
 const TOPIC: &str = "narrow";
 const PARTITIONS: i32 = 3;
 /// Far fewer files than a node has open.
-const FEW: u64 = 24;
-const MANY: u64 = 4_096;
+const LOW_LIMIT: u64 = 24;
+const HIGH_LIMIT: u64 = 4_096;
 
 fn limit(node: &Node, open_files: u64) {
     let pid = Pid::from_raw(node.pid().unwrap().cast_signed());
-    let limit = Rlimit { current: Some(open_files), maximum: Some(MANY) };
+    let limit = Rlimit { current: Some(open_files), maximum: Some(HIGH_LIMIT) };
     prlimit(pid, Resource::Nofile, limit).unwrap();
 }
 
@@ -32,16 +32,16 @@ fn create(node: &Node, topic: &str) {
 }
 
 #[test]
-fn a_limit_on_open_files_that_is_lowered_while_a_node_runs_ends_nothing() {
+fn node_survives_a_lowered_open_file_limit() {
     let mut node = Node::start(&["log.roll.ms=200"]).unwrap();
     create(&node, TOPIC);
     let writer = Writer::start(client::config(&node), TOPIC, PARTITIONS).unwrap();
-    writer.until_more(300).unwrap();
-    limit(&node, FEW);
+    writer.wait_for_acks(300).unwrap();
+    limit(&node, LOW_LIMIT);
     // Wait long enough for many segment rolls and checkpoints to become due.
     std::thread::sleep(Duration::from_secs(4));
-    limit(&node, MANY);
-    writer.until_more(300).unwrap();
+    limit(&node, HIGH_LIMIT);
+    writer.wait_for_acks(300).unwrap();
     create(&node, "other");
     let mut ledger = Ledger::default();
     writer.finish().unwrap().iter().for_each(|&(value, place)| ledger.acknowledge(value, place));

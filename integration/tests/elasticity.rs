@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use goatq_integration::client;
-use goatq_integration::cluster::{CLUSTER_ID, Cluster, ask, brokers_serve, create_topic, until};
+use goatq_integration::cluster::{CLUSTER_ID, Cluster, create_topic, send_request, wait_for_brokers, wait_until};
 use goatq_integration::ledger::Ledger;
 use goatq_integration::node::{Node, binary};
 use goatq_integration::workload::{Writer, read_all, value};
@@ -24,7 +24,7 @@ use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 const PARTITIONS: i32 = 9;
 const REPLICAS: usize = 3;
 /// Makes the balancer run often and replace the replicas of a lost broker quickly.
-const QUICK: &[&str] = &[
+const FAST_BALANCER: &[&str] = &[
     "balancer.interval.ms=500",
     "balancer.repair.delay.ms=2000",
     "leader.imbalance.check.interval.seconds=1",
@@ -73,8 +73,8 @@ fn read(consumer: &BaseConsumer, stop: &AtomicBool) -> anyhow::Result<usize> {
             // The client reports broken connections and reconnects by itself.
             Some(Err(error)) => {
                 let code = error.rdkafka_error_code();
-                let passing = [RDKafkaErrorCode::BrokerTransportFailure, RDKafkaErrorCode::AllBrokersDown];
-                anyhow::ensure!(code.is_some_and(|code| passing.contains(&code)), "the consumer failed: {error}");
+                let transient = [RDKafkaErrorCode::BrokerTransportFailure, RDKafkaErrorCode::AllBrokersDown];
+                anyhow::ensure!(code.is_some_and(|code| transient.contains(&code)), "the consumer failed: {error}");
             }
         }
     }
@@ -82,41 +82,41 @@ fn read(consumer: &BaseConsumer, stop: &AtomicBool) -> anyhow::Result<usize> {
 }
 
 fn metadata(node: &Node) -> anyhow::Result<MetadataResponse> {
-    ask(node, &MetadataRequest { topics: None, ..MetadataRequest::default() }, 12)
+    send_request(node, &MetadataRequest { topics: None, ..MetadataRequest::default() }, 12)
 }
 
 /// Returns whether exactly these brokers host replicas, all replicas are in sync, and both replicas and leaders are
 /// balanced.
-fn is_even(node: &Node, members: &[i32]) -> anyhow::Result<bool> {
-    let moving = ListPartitionReassignmentsRequest { timeout_ms: 5_000, topics: None };
-    if !ask(node, &moving, 0)?.topics.is_empty() {
+fn is_balanced(node: &Node, members: &[i32]) -> anyhow::Result<bool> {
+    let list_reassignments = ListPartitionReassignmentsRequest { timeout_ms: 5_000, topics: None };
+    if !send_request(node, &list_reassignments, 0)?.topics.is_empty() {
         return Ok(false);
     }
     let metadata = metadata(node)?;
     let zero = || members.iter().map(|id| (*id, 0)).collect::<BTreeMap<i32, usize>>();
-    let (mut held, mut led) = (zero(), zero());
+    let (mut replica_counts, mut leader_counts) = (zero(), zero());
     for partition in metadata.topics.iter().flat_map(|topic| &topic.partitions) {
-        let whole = partition.replica_nodes.len() == REPLICAS && partition.isr_nodes.len() == REPLICAS;
-        if !whole {
+        let fully_replicated = partition.replica_nodes.len() == REPLICAS && partition.isr_nodes.len() == REPLICAS;
+        if !fully_replicated {
             return Ok(false);
         }
-        *led.entry(partition.leader_id).or_default() += 1;
+        *leader_counts.entry(partition.leader_id).or_default() += 1;
         for replica in &partition.replica_nodes {
-            *held.entry(*replica).or_default() += 1;
+            *replica_counts.entry(*replica).or_default() += 1;
         }
     }
-    let even = |counts: &BTreeMap<i32, usize>| {
+    let balanced = |counts: &BTreeMap<i32, usize>| {
         let least = counts.values().min().copied().unwrap_or(0);
         // The balancer tolerates a difference of 5% of the mean.
         let slack = (counts.values().sum::<usize>() / members.len() / 20).max(1);
         counts.len() == members.len() && counts.values().all(|count| *count <= least + slack)
     };
-    Ok(even(&held) && even(&led))
+    Ok(balanced(&replica_counts) && balanced(&leader_counts))
 }
 
-fn becomes_even(node: &Node, members: &[i32]) {
+fn await_balanced(node: &Node, members: &[i32]) {
     let what = format!("brokers {members:?} are balanced and fully replicated");
-    if let Err(error) = until(&what, || Ok(is_even(node, members)?.then_some(()))) {
+    if let Err(error) = wait_until(&what, || Ok(is_balanced(node, members)?.then_some(()))) {
         panic!("{error}: {:#?}", metadata(node).map(|metadata| metadata.topics));
     }
 }
@@ -134,34 +134,34 @@ fn goatq_cluster(node: &Node, args: &[&str]) -> (bool, String) {
 
 #[test]
 fn a_broker_joins_one_is_drained_and_one_dies_under_load() {
-    let mut cluster = Cluster::start_with(3, QUICK).unwrap();
+    let mut cluster = Cluster::start_with(3, FAST_BALANCER).unwrap();
     let fourth = cluster.start_broker(4, CLUSTER_ID).unwrap();
-    brokers_serve(&cluster.nodes[0], 4).unwrap();
+    wait_for_brokers(&cluster.nodes[0], 4).unwrap();
     let (code, message) = create_topic(&cluster.nodes[0], "t", PARTITIONS, 3).unwrap();
     assert_eq!(code, 0, "{message:?}");
     let config = client::config_of(&cluster.nodes);
     let writer = Writer::start(config.clone(), "t", PARTITIONS).unwrap();
     let reader = Reader::start(config.clone()).unwrap();
-    writer.until_more(500).unwrap();
-    becomes_even(&cluster.nodes[0], &[1, 2, 3, 4]);
+    writer.wait_for_acks(500).unwrap();
+    await_balanced(&cluster.nodes[0], &[1, 2, 3, 4]);
 
     let fifth = cluster.start_broker(5, CLUSTER_ID).unwrap();
-    becomes_even(&cluster.nodes[0], &[1, 2, 3, 4, 5]);
-    writer.until_more(500).unwrap();
+    await_balanced(&cluster.nodes[0], &[1, 2, 3, 4, 5]);
+    writer.wait_for_acks(500).unwrap();
 
-    let (_, told) = goatq_cluster(&cluster.nodes[0], &["drain", "2", "--dry-run"]);
-    assert!(told.contains("broker 2 is drained") && told.contains("0 would stay"), "{told}");
-    let (done, told) = goatq_cluster(&cluster.nodes[0], &["drain", "2"]);
-    assert!(done && told.contains("broker 2 has 0 replicas"), "{told}");
-    becomes_even(&cluster.nodes[0], &[1, 3, 4, 5]);
-    writer.until_more(500).unwrap();
+    let (_, output) = goatq_cluster(&cluster.nodes[0], &["drain", "2", "--dry-run"]);
+    assert!(output.contains("broker 2 is drained") && output.contains("0 would stay"), "{output}");
+    let (done, output) = goatq_cluster(&cluster.nodes[0], &["drain", "2"]);
+    assert!(done && output.contains("broker 2 has 0 replicas"), "{output}");
+    await_balanced(&cluster.nodes[0], &[1, 3, 4, 5]);
+    writer.wait_for_acks(500).unwrap();
 
     cluster.node(3).kill().unwrap();
-    becomes_even(&cluster.nodes[0], &[1, 4, 5]);
-    writer.until_more(500).unwrap();
+    await_balanced(&cluster.nodes[0], &[1, 4, 5]);
+    writer.wait_for_acks(500).unwrap();
 
-    let (_, told) = goatq_cluster(&cluster.nodes[0], &["balance", "--dry-run"]);
-    assert!(told.contains("0 partitions would change"), "{told}");
+    let (_, output) = goatq_cluster(&cluster.nodes[0], &["balance", "--dry-run"]);
+    assert!(output.contains("0 partitions would change"), "{output}");
     let acknowledged = writer.finish().unwrap();
     let read = reader.finish().unwrap();
     assert!(read >= acknowledged.len() / 2, "the consumer fell behind: {read} of {}", acknowledged.len());

@@ -17,12 +17,12 @@ fn main() -> ExitCode {
         println!("faults: test");
         return ExitCode::SUCCESS;
     }
-    let asked = std::env::var("GOATQ_FAULTS").ok();
-    if let Err(error) = ground::needs() {
+    let seconds = std::env::var("GOATQ_FAULTS").ok();
+    if let Err(error) = ground::check_prerequisites() {
         println!("test faults ... skipped: needs root, network namespaces, iptables ({error:#})");
-        return if asked.is_some() { ExitCode::FAILURE } else { ExitCode::SUCCESS };
+        return if seconds.is_some() { ExitCode::FAILURE } else { ExitCode::SUCCESS };
     }
-    match run(asked.as_deref().unwrap_or("6")) {
+    match run(seconds.as_deref().unwrap_or("6")) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {

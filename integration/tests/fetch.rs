@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use goatq_integration::client::{self, PATIENCE};
+use goatq_integration::client::{self, CLIENT_TIMEOUT};
 use goatq_integration::node::Node;
 use rdkafka::admin::{AdminClient, AdminOptions, AlterConfig, NewTopic, ResourceSpecifier, TopicReplication};
 use rdkafka::client::DefaultClientContext;
@@ -43,13 +43,13 @@ fn produce(node: &Node, offsets: std::ops::Range<i64>) {
         for partition in 0..PARTITIONS {
             let value = value(partition, offset);
             let mut record: BaseRecord<'_, (), [u8]> = BaseRecord::to(TOPIC).partition(partition).payload(&value);
-            while let Err((_, again)) = producer.send(record) {
-                record = again;
+            while let Err((_, rejected)) = producer.send(record) {
+                record = rejected;
                 std::thread::sleep(Duration::from_millis(1));
             }
         }
     }
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(CLIENT_TIMEOUT).unwrap();
 }
 
 /// Reads from the log start offset to `end`, checks every value and returns the record count. If the log start offset
@@ -68,9 +68,9 @@ fn read_through(node: &Node, fetch_bytes: &str, end: i64) -> i64 {
     let mut count = 0;
     while next.values().any(|next| *next < end) {
         let message = client::next(&consumer).unwrap();
-        let due = next.get_mut(&message.partition()).unwrap();
-        assert!(message.offset() >= *due, "got offset {}, expected at least {due}", message.offset());
-        *due = message.offset() + 1;
+        let expected = next.get_mut(&message.partition()).unwrap();
+        assert!(message.offset() >= *expected, "got offset {}, expected at least {expected}", message.offset());
+        *expected = message.offset() + 1;
         assert!(message.payload() == Some(&value(message.partition(), message.offset())), "wrong record value");
         count += 1;
     }
@@ -90,7 +90,7 @@ fn create_topic(node: &Node) {
 }
 
 /// Advances the log start offset in steps with DeleteRecords, then lets retention delete more.
-fn shorten(node: &Node) {
+fn delete_old_records(node: &Node) {
     for step in 1..=10 {
         let mut offsets = TopicPartitionList::new();
         for partition in 0..PARTITIONS {
@@ -105,9 +105,9 @@ fn shorten(node: &Node) {
     admin(node, async |admin| admin.alter_configs([&topic], &AdminOptions::new()).await).unwrap()[0].as_ref().unwrap();
 }
 
-fn start_of(node: &Node, partition: i32) -> i64 {
+fn log_start_offset(node: &Node, partition: i32) -> i64 {
     let consumer: BaseConsumer = client::config(node).create().unwrap();
-    consumer.fetch_watermarks(TOPIC, partition, PATIENCE).unwrap().0
+    consumer.fetch_watermarks(TOPIC, partition, CLIENT_TIMEOUT).unwrap().0
 }
 
 /// Returns the bytes-read metric for one source of records.
@@ -119,7 +119,7 @@ fn read_bytes(node: &Node, from: &str) -> u64 {
 }
 
 #[test]
-fn files_roll_and_go_under_their_readers() {
+fn segments_roll_and_are_deleted_during_reads() {
     let mut node = Node::start(&["log.retention.check.interval.ms=100", "log.initial.task.delay.ms=100"]).unwrap();
     create_topic(&node);
     produce(&node, 0..STORED);
@@ -133,18 +133,18 @@ fn files_roll_and_go_under_their_readers() {
         let readers: Vec<_> = ["1000", "30000", "1048576"]
             .map(|fetch_bytes| scope.spawn(|| read_through(&node, fetch_bytes, STORED + MORE)))
             .into();
-        scope.spawn(|| shorten(&node));
+        scope.spawn(|| delete_old_records(&node));
         produce(&node, STORED..STORED + MORE);
         for reader in readers {
             assert!(reader.join().unwrap() > 0);
         }
     });
     assert!(read_bytes(&node, "page_cache") > 0, "some fetches were served from the page cache");
-    let deadline = Instant::now() + PATIENCE;
-    while (0..PARTITIONS).any(|partition| start_of(&node, partition) <= 1_000) {
+    let deadline = Instant::now() + CLIENT_TIMEOUT;
+    while (0..PARTITIONS).any(|partition| log_start_offset(&node, partition) <= 1_000) {
         assert!(Instant::now() < deadline, "retention deleted nothing");
         std::thread::sleep(Duration::from_millis(50));
     }
-    let left: i64 = (0..PARTITIONS).map(|partition| STORED + MORE - start_of(&node, partition)).sum();
+    let left: i64 = (0..PARTITIONS).map(|partition| STORED + MORE - log_start_offset(&node, partition)).sum();
     assert_eq!(read_through(&node, "1048576", STORED + MORE), left);
 }

@@ -5,8 +5,10 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
-use goatq_integration::client::{self, PATIENCE};
-use goatq_integration::cluster::{CLUSTER_ID, Cluster, ask, brokers_serve, create_topic, partition, until};
+use goatq_integration::client::{self, CLIENT_TIMEOUT};
+use goatq_integration::cluster::{
+    CLUSTER_ID, Cluster, create_topic, partition, send_request, wait_for_brokers, wait_until,
+};
 use goatq_integration::node::{Node, binary, free_port};
 use goatq_integration::peer::Peer;
 use goatq_protocol::message::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -19,7 +21,7 @@ fn produce(node: &Node, topic: &str, partition: i32, records: usize) {
     for _ in 0..records {
         producer.send(BaseRecord::<str, str>::to(topic).partition(partition).payload("value")).unwrap();
     }
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(CLIENT_TIMEOUT).unwrap();
 }
 
 /// Commits one offset for each partition, from partition 0 on.
@@ -32,9 +34,13 @@ fn commit(coordinator: &Node, group: &str, topic: &str, offsets: &[i64]) {
     let topics =
         vec![OffsetCommitRequestTopic { name: topic.into(), partitions: partitions.collect(), ..Default::default() }];
     let request = OffsetCommitRequest { group_id: group.into(), topics, ..Default::default() };
-    until("the offsets are committed", || {
-        ask(coordinator, &FindCoordinatorRequest { coordinator_keys: vec![group.into()], ..Default::default() }, 4)?;
-        let response = ask(coordinator, &request, 8)?;
+    wait_until("the offsets are committed", || {
+        send_request(
+            coordinator,
+            &FindCoordinatorRequest { coordinator_keys: vec![group.into()], ..Default::default() },
+            4,
+        )?;
+        let response = send_request(coordinator, &request, 8)?;
         Ok(response.topics[0].partitions.iter().all(|partition| partition.error_code == 0).then_some(()))
     })
     .unwrap();
@@ -42,7 +48,7 @@ fn commit(coordinator: &Node, group: &str, topic: &str, offsets: &[i64]) {
 
 /// Scrapes until the metrics contain all of `lines`.
 fn metrics_with(node: &Node, lines: &[&str]) -> String {
-    until(&lines.join(", "), || {
+    wait_until(&lines.join(", "), || {
         Ok(Some(node.get("/metrics")?).filter(|text| lines.iter().all(|line| text.lines().any(|found| found == *line))))
     })
     .unwrap()
@@ -53,12 +59,12 @@ fn lag_includes_remote_partitions_and_is_omitted_when_unknown() {
     let cluster =
         Cluster::start_with(1, &["offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1"]).unwrap();
     let coordinator = &cluster.nodes[0];
-    brokers_serve(coordinator, 1).unwrap();
+    wait_for_brokers(coordinator, 1).unwrap();
     create_topic(coordinator, "local", 2, 1).unwrap();
     produce(coordinator, "local", 0, 5);
     commit(coordinator, "g", "local", &[0, -1]);
     let mut other = cluster.start_broker(2, CLUSTER_ID).unwrap();
-    brokers_serve(coordinator, 2).unwrap();
+    wait_for_brokers(coordinator, 2).unwrap();
     create_topic(coordinator, "spread", 2, 1).unwrap();
     for index in 0..2 {
         let is_remote = partition(coordinator, "spread", index).unwrap().unwrap().leader_id == 2;
@@ -143,8 +149,8 @@ fn a_node_serves_while_its_output_is_closed() {
     let listeners = format!("listeners=PLAINTEXT://127.0.0.1:{port}");
     let mut command = into_closed_pipe(&["serve", "--set", &listeners, "--set", "http.listener=127.0.0.1:0"]);
     let mut node = command.current_dir(data.path()).spawn().unwrap();
-    let served = until("the node responds", || {
-        Peer::connect(([127, 0, 0, 1], port).into())?.ask(&MetadataRequest::default(), 12)
+    let served = wait_until("the node responds", || {
+        Peer::connect(([127, 0, 0, 1], port).into())?.request(&MetadataRequest::default(), 12)
     });
     kill_process(Pid::from_child(&node), Signal::TERM).unwrap();
     assert_eq!(node.wait().unwrap().code(), Some(0));

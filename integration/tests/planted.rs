@@ -12,12 +12,12 @@ fn every_defect_is_found() {
     // Search in parallel: some defects take ten simulation runs, and each run is single-threaded.
     std::thread::scope(|scope| {
         for (name, _) in Defect::ALL {
-            scope.spawn(move || is_found(name));
+            scope.spawn(move || assert_found(name));
         }
     });
 }
 
-fn is_found(defect: &str) {
+fn assert_found(defect: &str) {
     let mut hunt = Command::new(env!("CARGO_BIN_EXE_goatq-sim"));
     let output = hunt.args(["hunt", defect]).output().expect("goatq-sim starts");
     let text = String::from_utf8_lossy(&output.stdout);

@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 
-use goatq_integration::client::{self, PATIENCE};
-use goatq_integration::cluster::{CLUSTER_ID, Cluster, ask, brokers_serve, create_topic, until};
+use goatq_integration::client::{self, CLIENT_TIMEOUT};
+use goatq_integration::cluster::{CLUSTER_ID, Cluster, create_topic, send_request, wait_for_brokers, wait_until};
 use goatq_integration::node::{Node, binary, free_port};
 use goatq_integration::peer::Peer;
 use goatq_protocol::ApiKey;
@@ -42,7 +42,8 @@ fn config_page_is_current() {
 
 /// Returns the version range of each API key that a listener advertises.
 fn advertised_versions(listener: SocketAddr) -> BTreeMap<i16, String> {
-    let response = until("ApiVersions succeeds", || Peer::connect(listener)?.ask(&ApiVersionsRequest::default(), 0));
+    let response =
+        wait_until("ApiVersions succeeds", || Peer::connect(listener)?.request(&ApiVersionsRequest::default(), 0));
     let range = |min: i16, max: i16| if min == max { min.to_string() } else { format!("{min}-{max}") };
     response.unwrap().api_keys.iter().map(|api| (api.api_key, range(api.min_version, api.max_version))).collect()
 }
@@ -52,8 +53,9 @@ fn api_page_is_current() {
     let address = SocketAddr::from(([127, 0, 0, 1], free_port().unwrap()));
     let (cluster_id, voters) = (format!("cluster.id={CLUSTER_ID}"), format!("controller.quorum.voters=1@{address}"));
     let node =
-        Node::start_beside(Some(&format!("CONTROLLER://{address}")), &["node.id=1", &cluster_id, &voters]).unwrap();
-    brokers_serve(&node, 1).unwrap();
+        Node::start_with_listener(Some(&format!("CONTROLLER://{address}")), &["node.id=1", &cluster_id, &voters])
+            .unwrap();
+    wait_for_brokers(&node, 1).unwrap();
     let listeners = [node.address(), address].map(advertised_versions);
     let mut page = "# Kafka API reference\n\n\
         The versions that goatQ advertises in ApiVersions. As in Kafka, Produce is advertised from version 0 for the sake\n\
@@ -97,14 +99,14 @@ fn generate_traffic(node: &Node) -> BaseConsumer {
     assert_eq!(create_topic(node, "t", 1, 2).unwrap().0, 0);
     let producer: BaseProducer = client::config(node).set("enable.idempotence", "true").create().unwrap();
     producer.send(BaseRecord::<str, str>::to("t").payload("value")).unwrap();
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(CLIENT_TIMEOUT).unwrap();
     let consumer: BaseConsumer =
         client::config(node).set("group.id", "g").set("auto.offset.reset", "earliest").create().unwrap();
     consumer.subscribe(&["t"]).unwrap();
     consumer.commit_message(&client::next(&consumer).unwrap(), CommitMode::Sync).unwrap();
     let partition_data = vec![PartitionProduceData::default()];
     let topic_data = vec![TopicProduceData { name: "missing".into(), partition_data, ..Default::default() }];
-    ask(node, &ProduceRequest { acks: 1, topic_data, ..Default::default() }, 9).unwrap();
+    send_request(node, &ProduceRequest { acks: 1, topic_data, ..Default::default() }, 9).unwrap();
     consumer
 }
 
@@ -113,10 +115,10 @@ fn metrics_page_is_current() {
     let settings =
         ["offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0"];
     let cluster = Cluster::start_with(2, &settings).unwrap();
-    cluster.nodes.iter().for_each(|node| brokers_serve(node, 2).unwrap());
+    cluster.nodes.iter().for_each(|node| wait_for_brokers(node, 2).unwrap());
     let _group_member = generate_traffic(&cluster.nodes[0]);
     let mut families = BTreeMap::new();
-    until("every metric has a sample", || {
+    wait_until("every metric has a sample", || {
         for node in &cluster.nodes {
             add_scrape(&mut families, &node.get("/metrics")?);
         }

@@ -9,7 +9,7 @@ use std::net::TcpStream;
 use std::process::Command;
 use std::time::Duration;
 
-use goatq_integration::client::{self, PATIENCE};
+use goatq_integration::client::{self, CLIENT_TIMEOUT};
 use goatq_integration::node::{Node, binary};
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::message::Message;
@@ -23,16 +23,16 @@ fn produce(node: &Node, topic: &str, codec: &str, values: &[String]) {
     for value in values {
         producer.send(BaseRecord::to(topic).key("key").payload(value)).unwrap();
     }
-    producer.flush(PATIENCE).unwrap();
+    producer.flush(CLIENT_TIMEOUT).unwrap();
     assert_eq!(producer.in_flight_count(), 0);
 }
 
 fn member(node: &Node, group: &str, topic: &str) -> BaseConsumer {
-    member_by(node, "classic", group, topic)
+    member_with_protocol(node, "classic", group, topic)
 }
 
 /// Creates a consumer that joins `group` with the given group protocol.
-fn member_by(node: &Node, protocol: &str, group: &str, topic: &str) -> BaseConsumer {
+fn member_with_protocol(node: &Node, protocol: &str, group: &str, topic: &str) -> BaseConsumer {
     let mut config = client::config(node);
     config
         .set("group.protocol", protocol)
@@ -72,7 +72,7 @@ fn every_codec_survives_a_restart() {
 }
 
 #[test]
-fn a_group_goes_on_where_it_committed_after_a_crash() {
+fn group_resumes_from_committed_offsets_after_a_crash() {
     let mut node = Node::start(&["group.initial.rebalance.delay.ms=0"]).unwrap();
     produce(&node, "work", "none", &values(0, 100));
     let consumer = member(&node, "workers", "work");
@@ -168,7 +168,7 @@ const FAMILIES: &[&str] = &[
 ];
 
 #[test]
-fn http_tells_health_and_what_clients_did() {
+fn http_reports_health_and_metrics() {
     let node = Node::start(&["group.initial.rebalance.delay.ms=0"]).unwrap();
     produce(&node, "counted", "none", &values(0, 100));
     let consumer = member(&node, "counters", "counted");
@@ -188,9 +188,9 @@ fn http_tells_health_and_what_clients_did() {
     ] {
         assert!(metrics.lines().any(|found| found == line), "{line} is missing in:\n{metrics}");
     }
-    let told: BTreeSet<_> =
+    let exported: BTreeSet<_> =
         metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()).collect();
-    let missing: Vec<_> = FAMILIES.iter().filter(|family| !told.contains(**family)).collect();
+    let missing: Vec<_> = FAMILIES.iter().filter(|family| !exported.contains(**family)).collect();
     assert!(missing.is_empty(), "{missing:?} are missing in:\n{metrics}");
     // Lag in seconds is available once two high watermarks have been sampled.
     produce(&node, "counted", "none", &values(100, 120));
@@ -215,7 +215,7 @@ fn long_poll() -> Vec<u8> {
 }
 
 #[test]
-fn a_node_stops_well_though_connections_wait() {
+fn node_shuts_down_cleanly_with_open_connections() {
     let mut node = Node::start(&[]).unwrap();
     produce(&node, "t", "none", &values(0, 1));
     let idle = TcpStream::connect(node.bootstrap()).unwrap();
@@ -225,16 +225,16 @@ fn a_node_stops_well_though_connections_wait() {
     half_a_line.write_all(b"GET /met").unwrap();
     let mut polling = TcpStream::connect(node.bootstrap()).unwrap();
     polling.write_all(&long_poll()).unwrap();
-    let waits = "kafka_server_delayedoperationpurgatory_purgatorysize{delayedOperation=\"Fetch\"} 1";
-    let deadline = std::time::Instant::now() + PATIENCE;
-    while !node.get("/metrics").unwrap().contains(waits) {
+    let delayed_fetch = "kafka_server_delayedoperationpurgatory_purgatorysize{delayedOperation=\"Fetch\"} 1";
+    let deadline = std::time::Instant::now() + CLIENT_TIMEOUT;
+    while !node.get("/metrics").unwrap().contains(delayed_fetch) {
         assert!(std::time::Instant::now() < deadline, "the fetch never entered the purgatory");
     }
     let status = node.terminate().unwrap();
     assert!(status.success(), "SIGTERM shuts the node down cleanly: {status}");
-    let mut answer = Vec::new();
-    polling.read_to_end(&mut answer).unwrap();
-    assert_eq!(answer.get(4..8), Some(&[0, 0, 0, 7][..]), "the waiting fetch gets a response: {answer:?}");
+    let mut response = Vec::new();
+    polling.read_to_end(&mut response).unwrap();
+    assert_eq!(response.get(4..8), Some(&[0, 0, 0, 7][..]), "the waiting fetch gets a response: {response:?}");
     drop((idle, half_a_frame, half_a_line));
 }
 
@@ -242,17 +242,19 @@ fn a_node_stops_well_though_connections_wait() {
 fn two_members_share_the_partitions() {
     let node = Node::start(&["num.partitions=4", "group.initial.rebalance.delay.ms=0"]).unwrap();
     produce(&node, "shared", "none", &values(0, 1));
-    share(["classic"; 2].map(|protocol| member_by(&node, protocol, "pair", "shared")));
-    share(["consumer"; 2].map(|protocol| member_by(&node, protocol, "new-pair", "shared")));
+    await_balanced_assignment(["classic"; 2].map(|protocol| member_with_protocol(&node, protocol, "pair", "shared")));
+    await_balanced_assignment(
+        ["consumer"; 2].map(|protocol| member_with_protocol(&node, protocol, "new-pair", "shared")),
+    );
 }
 
 /// Waits until each of the two members owns two partitions.
-fn share(members: [BaseConsumer; 2]) {
+fn await_balanced_assignment(members: [BaseConsumer; 2]) {
     let owned = |member: &BaseConsumer| -> BTreeSet<i32> {
         member.poll(Duration::from_millis(50));
         member.assignment().unwrap().elements().iter().map(|element| element.partition()).collect()
     };
-    let deadline = std::time::Instant::now() + PATIENCE;
+    let deadline = std::time::Instant::now() + CLIENT_TIMEOUT;
     loop {
         let (first, second) = (owned(&members[0]), owned(&members[1]));
         if first.len() == 2 && second.len() == 2 {
@@ -265,19 +267,19 @@ fn share(members: [BaseConsumer; 2]) {
 
 /// With the KIP-848 protocol, a new member resumes from the committed offsets.
 #[test]
-fn a_consumer_group_goes_on_where_it_was() {
+fn consumer_group_resumes_from_committed_offsets() {
     let node = Node::start(&[]).unwrap();
     produce(&node, "read-on", "none", &values(0, 20));
-    let first = member_by(&node, "consumer", "readers", "read-on");
+    let first = member_with_protocol(&node, "consumer", "readers", "read-on");
     assert_eq!(read(&first, 8), values(0, 8));
     first.commit_consumer_state(CommitMode::Sync).unwrap();
     drop(first);
-    let second = member_by(&node, "consumer", "readers", "read-on");
+    let second = member_with_protocol(&node, "consumer", "readers", "read-on");
     assert_eq!(read(&second, 12), values(8, 20));
 }
 
 #[test]
-fn a_second_node_on_the_same_data_is_refused_with_a_reason() {
+fn second_node_on_the_same_log_dir_fails_to_start() {
     let node = Node::start(&[]).unwrap();
     let second = Command::new(binary().unwrap())
         .args(["serve", "--set", "listeners=PLAINTEXT://127.0.0.1:0", "--set", "http.listener=127.0.0.1:0"])
@@ -285,14 +287,14 @@ fn a_second_node_on_the_same_data_is_refused_with_a_reason() {
         .output()
         .unwrap();
     assert!(!second.status.success());
-    let told = String::from_utf8_lossy(&second.stderr).into_owned() + &String::from_utf8_lossy(&second.stdout);
-    assert!(told.contains(&node.data().display().to_string()), "the message names the directory: {told}");
+    let message = String::from_utf8_lossy(&second.stderr).into_owned() + &String::from_utf8_lossy(&second.stdout);
+    assert!(message.contains(&node.data().display().to_string()), "the message names the directory: {message}");
 }
 
 #[test]
-fn an_unknown_config_is_refused_by_name() {
+fn unknown_config_is_rejected_with_a_suggestion() {
     let output = Command::new(binary().unwrap()).args(["serve", "--set", "log.retention.hour=1"]).output().unwrap();
-    let told = String::from_utf8_lossy(&output.stderr).into_owned();
+    let message = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(!output.status.success());
-    assert!(told.contains("log.retention.hour") && told.contains("log.retention.hours"), "{told}");
+    assert!(message.contains("log.retention.hour") && message.contains("log.retention.hours"), "{message}");
 }

@@ -14,7 +14,7 @@ fn simulator(arguments: &[&str]) {
 }
 
 #[test]
-fn worlds_are_good() {
+fn simulations_pass() {
     simulator(&["run", "--seeds", "16"]);
 }
 
@@ -30,12 +30,12 @@ fn an_empty_replacement_log_does_not_lead() {
 }
 
 #[test]
-fn a_seed_is_a_world() {
+fn simulation_is_deterministic() {
     simulator(&["meta", "--first", "100", "--seeds", "2"]);
 }
 
 #[test]
-fn worlds_that_showed_defects_are_good() {
+fn regression_seeds_pass() {
     let seeds = include_str!("../testdata/seeds.txt").lines().filter(|line| !line.starts_with('#'));
     for seed in seeds.filter_map(|line| line.split_whitespace().next()) {
         simulator(&["run", "--first", seed, "--seeds", "1"]);

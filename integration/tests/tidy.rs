@@ -28,10 +28,10 @@ const TOP_LEVEL: &[&str] = &[
 ];
 
 /// Generated directories that git ignores.
-const MADE: &[&str] = &["target", "goatq-data", "node_modules", "corpus", "artifacts", "__pycache__"];
+const GENERATED: &[&str] = &["target", "goatq-data", "node_modules", "corpus", "artifacts", "__pycache__"];
 
 /// The workspace crates that each crate may depend on: protocol <- storage <- controller <- broker <- integration.
-const ARROWS: &[(&str, &[&str])] = &[
+const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("protocol", &["goatq-protocol-derive"]),
     ("protocol/derive", &[]),
     ("storage", &["goatq-protocol"]),
@@ -68,7 +68,7 @@ const IMPURE: &[&str] =
     &["tokio::", "std::fs::", "std::net::", "Instant::now", "SystemTime", "rand::", "std::thread", "std::env"];
 
 /// Vague words that type names must not contain.
-const NAMES: &[&str] = &["Manager", "Helper", "Util"];
+const VAGUE_NAMES: &[&str] = &["Manager", "Helper", "Util"];
 const UNFINISHED: &[&str] = &["TODO", "FIXME", "XXX", "todo!(", "unimplemented!(", "#[ignore"];
 
 const THIS_FILE: &str = "integration/tests/tidy.rs";
@@ -82,7 +82,7 @@ fn walk(folder: &Path, found: &mut Vec<PathBuf>) {
     entries.sort();
     for path in entries {
         let name = path.file_name().unwrap().to_string_lossy().into_owned();
-        if name.starts_with('.') || MADE.contains(&name.as_str()) {
+        if name.starts_with('.') || GENERATED.contains(&name.as_str()) {
             continue;
         }
         if path.is_dir() { walk(&path, found) } else { found.push(path) }
@@ -101,15 +101,15 @@ fn sources() -> BTreeMap<String, String> {
         .collect()
 }
 
-fn none(problems: Vec<String>, rule: &str) {
+fn assert_no_problems(problems: Vec<String>, rule: &str) {
     assert!(problems.is_empty(), "{rule}\n{}", problems.join("\n"));
 }
 
 /// Returns every source line that matches the predicate, as `file:line: text`.
-fn lines_that(wrong: impl Fn(&str, &str) -> bool) -> Vec<String> {
+fn matching_lines(predicate: impl Fn(&str, &str) -> bool) -> Vec<String> {
     let mut problems = Vec::new();
     for (name, text) in sources() {
-        let found = text.lines().enumerate().filter(|(_, line)| wrong(&name, line));
+        let found = text.lines().enumerate().filter(|(_, line)| predicate(&name, line));
         problems.extend(found.map(|(number, line)| format!("{name}:{}: {}", number + 1, line.trim())));
     }
     problems
@@ -120,16 +120,16 @@ fn is_test(name: &str) -> bool {
 }
 
 #[test]
-fn the_top_level_is_what_the_readme_draws() {
+fn top_level_matches_the_readme() {
     let found =
         std::fs::read_dir(root()).unwrap().map(|entry| entry.unwrap().file_name().to_string_lossy().into_owned());
-    let found: Vec<_> = found.filter(|name| !name.starts_with('.') && !MADE.contains(&name.as_str())).collect();
-    none(
+    let found: Vec<_> = found.filter(|name| !name.starts_with('.') && !GENERATED.contains(&name.as_str())).collect();
+    assert_no_problems(
         found.into_iter().filter(|name| !TOP_LEVEL.contains(&name.as_str())).collect(),
         "unexpected top-level entries:",
     );
     let missing = TOP_LEVEL.iter().filter(|name| !root().join(name).exists());
-    none(missing.map(|name| name.to_string()).collect(), "missing at the top level:");
+    assert_no_problems(missing.map(|name| name.to_string()).collect(), "missing at the top level:");
 }
 
 #[test]
@@ -139,78 +139,78 @@ fn files_stay_small() {
         let long = sources.iter().map(|(name, text)| (name, text.lines().count())).filter(|(_, lines)| *lines > limit);
         long.map(|(name, lines)| format!("{name}: {lines}")).collect()
     };
-    none(over(1000), "files over 1,000 lines:");
+    assert_no_problems(over(1000), "files over 1,000 lines:");
     assert!(over(500).len() * 10 <= sources.len(), "more than one file in ten is over 500 lines: {:#?}", over(500));
 }
 
 #[test]
-fn arrows_point_one_way() {
+fn crate_dependencies_point_one_way() {
     let mut problems = Vec::new();
-    for (folder, allowed) in ARROWS {
+    for (folder, allowed) in ALLOWED_DEPENDENCIES {
         let manifest = std::fs::read_to_string(root().join(folder).join("Cargo.toml")).unwrap();
         let used = manifest.lines().filter(|line| line.starts_with("goatq-"));
         let used = used.map(|line| line.split(['.', ' ', '=']).next().unwrap_or_default());
         problems.extend(used.filter(|name| !allowed.contains(name)).map(|name| format!("{folder} uses {name}")));
     }
-    none(problems, "dependencies that violate the crate order:");
+    assert_no_problems(problems, "dependencies that violate the crate order:");
 }
 
 #[test]
-fn rules_are_pure() {
-    let gone = PURE.iter().filter(|room| !root().join(room).exists());
-    none(
-        gone.map(|room| room.to_string()).collect(),
+fn pure_modules_do_no_io() {
+    let missing = PURE.iter().filter(|module| !root().join(module).exists());
+    assert_no_problems(
+        missing.map(|module| module.to_string()).collect(),
         "pure modules that no longer exist (update the list in tidy.rs):",
     );
     let mut problems = Vec::new();
     for (name, text) in sources() {
-        let in_room = PURE.iter().any(|room| name == *room || name.starts_with(&format!("{room}/")));
-        if !in_room || is_test(&name) {
+        let is_pure = PURE.iter().any(|module| name == *module || name.starts_with(&format!("{module}/")));
+        if !is_pure || is_test(&name) {
             continue;
         }
-        let rules = text.split("#[cfg(test)]").next().unwrap_or_default();
-        for (number, line) in rules.lines().enumerate() {
+        let non_test_code = text.split("#[cfg(test)]").next().unwrap_or_default();
+        for (number, line) in non_test_code.lines().enumerate() {
             let code = line.split("//").next().unwrap_or_default();
             let found = IMPURE.iter().filter(|word| code.contains(**word));
             problems.extend(found.map(|word| format!("{name}:{}: {word}", number + 1)));
         }
     }
-    none(problems, "pure modules that use I/O, time or randomness:");
+    assert_no_problems(problems, "pure modules that use I/O, time or randomness:");
 }
 
 #[test]
-fn names_say_what_things_are() {
+fn names_are_not_vague() {
     let vague = |part: &str| matches!(part, "manager" | "helper" | "helpers" | "util" | "utils");
     let files = sources().into_keys().filter(|name| {
         let stem = Path::new(name).file_stem().unwrap().to_string_lossy().to_lowercase();
         stem.split('_').any(vague)
     });
-    none(files.collect(), "vague file names:");
-    let types = lines_that(|_, line| {
+    assert_no_problems(files.collect(), "vague file names:");
+    let types = matching_lines(|_, line| {
         let mut words = line.split_whitespace().skip_while(|word| word.starts_with("pub"));
         matches!(words.next(), Some("struct" | "enum" | "trait" | "type"))
-            && words.next().is_some_and(|defined| NAMES.iter().any(|word| defined.contains(word)))
+            && words.next().is_some_and(|defined| VAGUE_NAMES.iter().any(|word| defined.contains(word)))
     });
-    none(types, "vague type names:");
+    assert_no_problems(types, "vague type names:");
 }
 
 #[test]
-fn nothing_is_left_for_later() {
-    none(lines_that(|_, line| UNFINISHED.iter().any(|word| line.contains(word))), "unfinished work:");
+fn no_unfinished_work_markers() {
+    assert_no_problems(matching_lines(|_, line| UNFINISHED.iter().any(|word| line.contains(word))), "unfinished work:");
 }
 
 /// Borrowing a watch channel blocks its writer, and borrowing again while a writer waits deadlocks.
 #[test]
-fn nobody_keeps_looking_at_a_watch() {
-    const LOOKS: [&str; 3] = [".borrow()", ".borrow_watched()", ".borrow_and_update()"];
-    let keeps = |line: &str| {
+fn watch_borrows_are_not_held() {
+    const BORROWS: [&str; 3] = [".borrow()", ".borrow_watched()", ".borrow_and_update()"];
+    let holds_borrow = |line: &str| {
         let line = line.trim();
-        LOOKS.iter().any(|look| line.starts_with("let ") && line.ends_with(&format!("{look};")))
-            || LOOKS.iter().any(|look| line.contains("= &*") && line.ends_with(&format!("{look} {{")))
+        BORROWS.iter().any(|borrow| line.starts_with("let ") && line.ends_with(&format!("{borrow};")))
+            || BORROWS.iter().any(|borrow| line.contains("= &*") && line.ends_with(&format!("{borrow} {{")))
     };
-    let of_a_node = |name: &str| ["storage/", "controller/", "broker/"].iter().any(|part| name.starts_with(part));
-    let kept = lines_that(|name, line| of_a_node(name) && !is_test(name) && keeps(line));
-    none(kept, "watch borrows held beyond one expression (copy the value instead):");
+    let is_server_code = |name: &str| ["storage/", "controller/", "broker/"].iter().any(|part| name.starts_with(part));
+    let held = matching_lines(|name, line| is_server_code(name) && !is_test(name) && holds_borrow(line));
+    assert_no_problems(held, "watch borrows held beyond one expression (copy the value instead):");
 }
 
 /// A file without a `mod` declaration is silently left out of the build.
@@ -235,7 +235,7 @@ fn every_file_is_part_of_its_crate() {
             problems.push(name.clone());
         }
     }
-    none(problems, "files that no module declares:");
+    assert_no_problems(problems, "files that no module declares:");
 }
 
 /// Unsafe code is allowed only in the io_uring driver and for system calls without a safe wrapper. Every block must
@@ -252,11 +252,12 @@ fn unsafe_code_is_confined_and_explained() {
             }
             let before = &lines[number.saturating_sub(6)..number];
             let explained = before.iter().any(|l| l.contains("SAFETY") || l.contains("# Safety"));
-            let allowed = ["uring", "syscall"].iter().any(|seam| name.starts_with(&format!("storage/src/io/{seam}")));
+            let allowed =
+                ["uring", "syscall"].iter().any(|module| name.starts_with(&format!("storage/src/io/{module}")));
             if !allowed || !explained {
                 problems.push(format!("{name}:{}: {}", number + 1, line.trim()));
             }
         }
     }
-    none(problems, "unsafe outside storage/src/io/{uring, syscall}, or without a SAFETY comment:");
+    assert_no_problems(problems, "unsafe outside storage/src/io/{uring, syscall}, or without a SAFETY comment:");
 }

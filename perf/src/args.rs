@@ -320,7 +320,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values() {
+    fn parses_option_values() {
         assert_eq!(parse_bytes("100"), Ok(100));
         assert_eq!(parse_bytes("16K"), Ok(16_384));
         assert_eq!(parse_bytes("1m"), Ok(1 << 20));

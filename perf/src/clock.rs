@@ -48,9 +48,11 @@ impl Alarm {
 
     /// Sleeps until `clock` reaches `time`. Returns immediately if it already has.
     pub(crate) async fn sleep_until(&mut self, clock: &Clock, time: Duration) -> io::Result<()> {
-        let Some(rest) = time.checked_sub(clock.now()).filter(|rest| !rest.is_zero()) else { return Ok(()) };
+        let Some(remaining) = time.checked_sub(clock.now()).filter(|remaining| !remaining.is_zero()) else {
+            return Ok(());
+        };
         let zero = Timespec { tv_sec: 0, tv_nsec: 0 };
-        let value = Timespec { tv_sec: rest.as_secs() as i64, tv_nsec: i64::from(rest.subsec_nanos()) };
+        let value = Timespec { tv_sec: remaining.as_secs() as i64, tv_nsec: i64::from(remaining.subsec_nanos()) };
         timerfd_settime(
             self.timer.get_ref(),
             TimerfdTimerFlags::empty(),

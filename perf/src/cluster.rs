@@ -18,9 +18,9 @@ use crate::clock::Clock;
 use crate::wire::{Connection, check, error_name};
 
 /// How long a new cluster may take to register enough brokers for the replication factor.
-const BROKERS_WITHIN: Duration = Duration::from_secs(60);
+const BROKERS_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a new topic may take to get leaders.
-const LEADERS_WITHIN: Duration = Duration::from_secs(120);
+const LEADERS_TIMEOUT: Duration = Duration::from_secs(120);
 const LEADERS_POLL: Duration = Duration::from_millis(50);
 
 /// A partition and its leader's address.
@@ -57,29 +57,30 @@ pub(crate) async fn create(bootstrap: &str, topics: &[String], spec: &TopicSpec)
     });
     let request = CreateTopicsRequest { topics: topics_to_create.collect(), ..CreateTopicsRequest::default() };
     let clock = Clock::start();
-    let answer = loop {
-        let answer = connection.call(&request).await?;
-        let few = |topic: &CreatableTopicResult| topic.error_code == ErrorCode::InvalidReplicationFactor.code();
-        if !answer.topics.iter().any(few) || clock.now() > BROKERS_WITHIN {
-            break answer;
+    let response = loop {
+        let response = connection.call(&request).await?;
+        let too_few_brokers =
+            |topic: &CreatableTopicResult| topic.error_code == ErrorCode::InvalidReplicationFactor.code();
+        if !response.topics.iter().any(too_few_brokers) || clock.now() > BROKERS_TIMEOUT {
+            break response;
         }
         tokio::time::sleep(LEADERS_POLL).await;
     };
-    for topic in answer.topics {
+    for topic in response.topics {
         if topic.error_code != ErrorCode::TopicAlreadyExists.code() {
-            let said = topic.error_message.unwrap_or_default();
-            check(topic.error_code).with_context(|| format!("creating topic {}: {said}", topic.name))?;
+            let message = topic.error_message.unwrap_or_default();
+            check(topic.error_code).with_context(|| format!("creating topic {}: {message}", topic.name))?;
         }
     }
     wait_for_leaders(&mut connection, topics).await?;
-    let serve = serve_all(bootstrap, topics);
-    tokio::time::timeout(LEADERS_WITHIN, serve)
+    let serve = wait_until_served(bootstrap, topics);
+    tokio::time::timeout(LEADERS_TIMEOUT, serve)
         .await
         .context("timed out waiting for the leaders to serve the new topics")?
 }
 
 /// Waits until the leaders serve all partitions. Metadata can name a leader before that broker has taken over.
-async fn serve_all(bootstrap: &str, topics: &[String]) -> Result<()> {
+async fn wait_until_served(bootstrap: &str, topics: &[String]) -> Result<()> {
     for group in by_leader(&partitions(bootstrap, topics).await?) {
         let leader = &group.first().context("a leader without partitions")?.leader;
         let mut connection = Connection::open(leader).await?;
@@ -98,13 +99,13 @@ pub(crate) async fn delete(bootstrap: &str, topics: &[String]) -> Result<()> {
     let names: Vec<ByteString> = topics.iter().map(|name| name.as_str().into()).collect();
     let states = names.iter().map(|name| DeleteTopicState { name: Some(name.clone()), ..DeleteTopicState::default() });
     let request = DeleteTopicsRequest { topics: states.collect(), topic_names: names.clone(), timeout_ms: 30_000 };
-    for answer in connection.call(&request).await?.responses {
-        if answer.error_code != ErrorCode::UnknownTopicOrPartition.code() {
-            check(answer.error_code).with_context(|| format!("deleting {:?}", answer.name))?;
+    for response in connection.call(&request).await?.responses {
+        if response.error_code != ErrorCode::UnknownTopicOrPartition.code() {
+            check(response.error_code).with_context(|| format!("deleting {:?}", response.name))?;
         }
     }
     let gone = |topic: &MetadataResponseTopic| topic.error_code == ErrorCode::UnknownTopicOrPartition.code();
-    poll(&mut connection, topics, |answer| answer.topics.iter().all(gone))
+    poll(&mut connection, topics, |response| response.topics.iter().all(gone))
         .await
         .context("waiting for the topics to be deleted")
         .map(drop)
@@ -113,11 +114,11 @@ pub(crate) async fn delete(bootstrap: &str, topics: &[String]) -> Result<()> {
 /// Returns the partitions of existing topics, sorted by topic and index.
 pub(crate) async fn partitions(bootstrap: &str, topics: &[String]) -> Result<Vec<Partition>> {
     let mut connection = Connection::open(bootstrap).await?;
-    let answer = metadata(&mut connection, topics).await?;
+    let response = metadata(&mut connection, topics).await?;
     let addresses: BTreeMap<i32, String> =
-        answer.brokers.iter().map(|broker| (broker.node_id, format!("{}:{}", broker.host, broker.port))).collect();
+        response.brokers.iter().map(|broker| (broker.node_id, format!("{}:{}", broker.host, broker.port))).collect();
     let mut partitions = Vec::new();
-    for topic in &answer.topics {
+    for topic in &response.topics {
         let name = topic.name.clone().unwrap_or_default();
         check(topic.error_code).with_context(|| format!("topic {name} (create it with --create or `topic create`)"))?;
         for partition in &topic.partitions {
@@ -139,8 +140,8 @@ pub(crate) async fn offsets(connection: &mut Connection, partitions: &[Partition
     let mut topics: BTreeMap<&ByteString, Vec<ListOffsetsPartition>> = BTreeMap::new();
     for partition in partitions {
         let (partition_index, current_leader_epoch) = (partition.index, -1);
-        let wanted = ListOffsetsPartition { partition_index, current_leader_epoch, timestamp };
-        topics.entry(&partition.topic).or_default().push(wanted);
+        let requested = ListOffsetsPartition { partition_index, current_leader_epoch, timestamp };
+        topics.entry(&partition.topic).or_default().push(requested);
     }
     let topics = topics.into_iter().map(|(name, partitions)| ListOffsetsTopic { name: name.clone(), partitions });
     let request =
@@ -164,12 +165,12 @@ pub(crate) async fn offsets(connection: &mut Connection, partitions: &[Partition
 }
 
 async fn wait_for_leaders(connection: &mut Connection, topics: &[String]) -> Result<()> {
-    let led = |topic: &MetadataResponseTopic| {
+    let has_leaders = |topic: &MetadataResponseTopic| {
         topic.error_code == 0
             && !topic.partitions.is_empty()
             && topic.partitions.iter().all(|partition| partition.leader_id >= 0 && partition.error_code == 0)
     };
-    poll(connection, topics, |answer| answer.topics.iter().all(led))
+    poll(connection, topics, |response| response.topics.iter().all(has_leaders))
         .await
         .context("waiting for partition leaders")
         .map(drop)
@@ -182,14 +183,14 @@ async fn poll(
 ) -> Result<MetadataResponse> {
     let polling = async {
         loop {
-            let answer = metadata(connection, topics).await?;
-            if done(&answer) {
-                return Ok(answer);
+            let response = metadata(connection, topics).await?;
+            if done(&response) {
+                return Ok(response);
             }
             tokio::time::sleep(LEADERS_POLL).await;
         }
     };
-    tokio::time::timeout(LEADERS_WITHIN, polling).await?
+    tokio::time::timeout(LEADERS_TIMEOUT, polling).await?
 }
 
 async fn metadata(connection: &mut Connection, topics: &[String]) -> Result<MetadataResponse> {
@@ -214,17 +215,17 @@ pub(crate) fn by_leader(partitions: &[Partition]) -> Vec<Vec<Partition>> {
 }
 
 /// Distributes partitions over at most `connections` connections per leader. Each connection gets at least one.
-pub(crate) fn deal(partitions: &[Partition], connections: usize) -> Vec<Vec<Partition>> {
-    let mut dealt = Vec::new();
+pub(crate) fn distribute(partitions: &[Partition], connections: usize) -> Vec<Vec<Partition>> {
+    let mut assignments = Vec::new();
     for group in by_leader(partitions) {
-        let mut hands = vec![Vec::new(); connections.clamp(1, group.len())];
-        let count = hands.len();
+        let mut per_connection = vec![Vec::new(); connections.clamp(1, group.len())];
+        let count = per_connection.len();
         for (index, partition) in group.into_iter().enumerate() {
-            hands[index % count].push(partition);
+            per_connection[index % count].push(partition);
         }
-        dealt.extend(hands);
+        assignments.extend(per_connection);
     }
-    dealt
+    assignments
 }
 
 #[cfg(test)]
@@ -239,10 +240,10 @@ mod tests {
     fn every_partition_goes_to_one_connection_of_its_leader() {
         let partitions: Vec<Partition> = (0..7).map(|index| partition(index, ["a", "b"][index as usize % 2])).collect();
         for connections in 1..6 {
-            let dealt = deal(&partitions, connections);
-            assert_eq!(dealt.len(), connections.min(4) + connections.min(3));
-            assert!(dealt.iter().all(|hand| hand.iter().all(|partition| partition.leader == hand[0].leader)));
-            let mut all: Vec<i32> = dealt.iter().flatten().map(|partition| partition.index).collect();
+            let assignments = distribute(&partitions, connections);
+            assert_eq!(assignments.len(), connections.min(4) + connections.min(3));
+            assert!(assignments.iter().all(|hand| hand.iter().all(|partition| partition.leader == hand[0].leader)));
+            let mut all: Vec<i32> = assignments.iter().flatten().map(|partition| partition.index).collect();
             all.sort_unstable();
             assert_eq!(all, [0, 1, 2, 3, 4, 5, 6]);
         }

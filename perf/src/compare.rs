@@ -23,12 +23,12 @@ use crate::clock::wall_ms;
 use crate::compare::rest::Disk;
 use crate::compare::system::System;
 pub(crate) use crate::compare::system::{Running, Start};
-use crate::limit::{self, Limits, Line};
+use crate::limit::{self, Limits, ProbeResult};
 use crate::report::{Machine, Report, write_json, write_text};
 use crate::workload::{self, Durability, Rate, Task, Workload, execute};
 
 /// The longest that a warm-up run lasts before its topics are deleted.
-const PRIMED_AT_ONCE: Duration = Duration::from_secs(20);
+const MAX_PRIMING_RUN: Duration = Duration::from_secs(20);
 
 /// All results, from which the tables and plots are generated.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -41,16 +41,16 @@ pub(crate) struct Comparison {
     pub(crate) reference: String,
     /// System names, in command-line order.
     pub(crate) systems: Vec<String>,
-    pub(crate) workloads: Vec<Measured>,
+    pub(crate) workloads: Vec<WorkloadResults>,
 }
 
 /// All runs of one workload.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Measured {
+pub(crate) struct WorkloadResults {
     pub(crate) workload: Workload,
     pub(crate) runs: Vec<Round>,
     /// The results of the workload's `limit` probes, one per probe and round.
-    pub(crate) floor: Vec<Line>,
+    pub(crate) floor: Vec<ProbeResult>,
     /// The error messages of failed runs.
     pub(crate) failures: Vec<String>,
 }
@@ -69,7 +69,7 @@ pub(crate) fn run(args: &CompareArgs) -> Result<()> {
         print!("{}", workload::list());
         return Ok(());
     }
-    let workloads = chosen(args)?;
+    let workloads = selected_workloads(args)?;
     let mut comparison = start(args)?;
     if !workloads.is_empty() {
         raise_file_limit();
@@ -109,7 +109,7 @@ fn write(args: &CompareArgs, comparison: &Comparison) -> Result<()> {
 fn start(args: &CompareArgs) -> Result<Comparison> {
     let dir = args.dir.canonicalize().context("--dir")?;
     let mut comparison = Comparison {
-        machine: Machine::here(),
+        machine: Machine::current(),
         file_system: Limits::file_system(&dir),
         finished_ms: wall_ms(),
         reference: args.reference.clone(),
@@ -132,7 +132,7 @@ fn start(args: &CompareArgs) -> Result<Comparison> {
 
 impl Comparison {
     /// Adds results, merging them with earlier runs of the same workload.
-    fn add(&mut self, measured: Measured) {
+    fn add(&mut self, measured: WorkloadResults) {
         match self.workloads.iter_mut().find(|known| known.workload.name == measured.workload.name) {
             Some(known) => {
                 known.workload = measured.workload;
@@ -151,27 +151,27 @@ fn distinct(names: Vec<String>) -> Vec<String> {
 }
 
 /// Returns the requested workloads, each preceded by any workload whose result it needs.
-fn chosen(args: &CompareArgs) -> Result<Vec<Workload>> {
-    let mut chosen: Vec<Workload> = Vec::new();
+fn selected_workloads(args: &CompareArgs) -> Result<Vec<Workload>> {
+    let mut selected: Vec<Workload> = Vec::new();
     let overrides = args.overrides();
     for name in &args.workload {
         for mut workload in workload::named(name)? {
             overrides.apply(&mut workload);
             if let Rate::ShareOf { workload: needed, .. } = &workload.rate
                 && args.from.is_empty()
-                && !chosen.iter().any(|earlier| earlier.name == *needed)
+                && !selected.iter().any(|earlier| earlier.name == *needed)
             {
                 for mut needed in workload::named(needed)? {
                     overrides.apply(&mut needed);
-                    chosen.push(needed);
+                    selected.push(needed);
                 }
             }
-            if !chosen.iter().any(|earlier| earlier.name == workload.name) {
-                chosen.push(workload);
+            if !selected.iter().any(|earlier| earlier.name == workload.name) {
+                selected.push(workload);
             }
         }
     }
-    Ok(chosen)
+    Ok(selected)
 }
 
 /// Returns the run order of a round. It rotates, so that each contender gets to go first.
@@ -231,20 +231,20 @@ impl<'a> Bench<'a> {
     /// several short runs with fresh topics, because minutes at full speed would fill the disk.
     fn prime(&mut self, workloads: &[Workload]) -> Result<()> {
         let Some(first) = workloads.first().filter(|_| !self.args.prime.is_zero()) else { return Ok(()) };
-        let times = self.args.prime.div_duration_f64(PRIMED_AT_ONCE).ceil();
+        let times = self.args.prime.div_duration_f64(MAX_PRIMING_RUN).ceil();
         let mut first = Workload { duration_s: self.args.prime.as_secs_f64() / times, warm_up_s: 0.0, ..first.clone() };
         if matches!(first.rate, Rate::ShareOf { .. }) || matches!(first.task, Task::Drain | Task::ColdRead) {
             (first.rate, first.task) = (Rate::Full, Task::Produce);
         }
-        let (disk, settle) = (Disk::below(&self.args.dir), self.args.settle);
+        let (disk, settle) = (Disk::for_dir(&self.args.dir), self.args.settle);
         for index in 0..self.systems.len() {
             for durability in &first.durabilities {
-                let site = self.systems[index].site(*durability, None);
-                eprintln!("warming up {}", site.label);
+                let target = self.systems[index].target(*durability, None);
+                eprintln!("warming up {}", target.label);
                 for _ in 0..times as u32 {
                     self.interruptible(async {
-                        disk.rest(settle).await;
-                        execute(&first, &site).await
+                        disk.wait_until_idle(settle).await;
+                        execute(&first, &target).await
                     })?;
                 }
             }
@@ -266,7 +266,7 @@ impl<'a> Bench<'a> {
             if !self.args.no_floor && !workload.floor.is_empty() {
                 let names = workload.floor.iter().map(String::as_str).collect();
                 let floor = limit::lines(&self.args.limit_scope(&workload), &names)?;
-                comparison.add(Measured { floor, ..empty(&workload) });
+                comparison.add(WorkloadResults { floor, ..empty(&workload) });
             }
         }
         Ok(())
@@ -279,7 +279,7 @@ impl<'a> Bench<'a> {
         system: usize,
         durability: Durability,
         comparison: &Comparison,
-        measured: &mut Measured,
+        measured: &mut WorkloadResults,
     ) -> Result<()> {
         let rate = match &workload.rate {
             Rate::ShareOf { workload, share } => {
@@ -287,40 +287,40 @@ impl<'a> Bench<'a> {
             }
             _ => None,
         };
-        let site = self.systems[system].site(durability, rate);
-        let (disk, settle) = (Disk::below(&self.args.dir), self.args.settle);
-        let done = self.interruptible(async {
-            disk.rest(settle).await;
+        let target = self.systems[system].target(durability, rate);
+        let (disk, settle) = (Disk::for_dir(&self.args.dir), self.args.settle);
+        let result = self.interruptible(async {
+            disk.wait_until_idle(settle).await;
             let limit = Duration::from_secs_f64(workload.duration_s + workload.warm_up_s) + self.args.patience;
-            Ok(match tokio::time::timeout(limit, execute(workload, &site)).await {
-                Ok(done) => done,
+            Ok(match tokio::time::timeout(limit, execute(workload, &target)).await {
+                Ok(result) => result,
                 Err(_) => Err(anyhow::anyhow!("timed out after {} s", limit.as_secs())),
             })
         })?;
-        match done {
+        match result {
             Ok(report) => {
-                eprintln!("{}: {}: {}", workload.name, site.label, summary::one_line(&report));
+                eprintln!("{}: {}: {}", workload.name, target.label, summary::one_line(&report));
                 measured.runs.push(Round { system: self.systems[system].name.clone(), durability, report });
             }
             Err(error) => {
-                eprintln!("{}: {}: {error:#}", workload.name, site.label);
-                measured.failures.push(format!("{}: {error:#}", site.label));
+                eprintln!("{}: {}: {error:#}", workload.name, target.label);
+                measured.failures.push(format!("{}: {error:#}", target.label));
             }
         }
         Ok(())
     }
 }
 
-fn empty(workload: &Workload) -> Measured {
-    Measured { workload: workload.clone(), runs: Vec::new(), floor: Vec::new(), failures: Vec::new() }
+fn empty(workload: &Workload) -> WorkloadResults {
+    WorkloadResults { workload: workload.clone(), runs: Vec::new(), floor: Vec::new(), failures: Vec::new() }
 }
 
 impl CompareArgs {
     /// Measures the floor for as long as the brokers, because burst and sustained rates of memory and disk differ.
-    fn limit_scope(&self, workload: &Workload) -> limit::Scope {
+    fn limit_scope(&self, workload: &Workload) -> limit::ProbeConfig {
         let dir: PathBuf = self.dir.clone();
         let time = self.floor_seconds.unwrap_or(Duration::from_secs_f64(workload.duration_s.clamp(0.1, 10.0)));
-        limit::Scope { dir, time, bytes: self.floor_bytes, frame: 64 << 10 }
+        limit::ProbeConfig { dir, time, bytes: self.floor_bytes, frame: 64 << 10 }
     }
 }
 
@@ -329,18 +329,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn everyone_is_first_in_turn() {
+    fn run_order_rotates() {
         let rounds: Vec<Vec<usize>> = (0..4).map(|round| order(3, round).collect()).collect();
         assert_eq!(rounds, [vec![0, 1, 2], vec![1, 2, 0], vec![2, 0, 1], vec![0, 1, 2]]);
     }
 
     #[test]
-    fn results_come_together() {
+    fn results_are_merged_by_workload() {
         let workload = workload::named("produce-64k").unwrap().remove(0);
         let mut comparison = summary::tests::comparison();
         let before = comparison.workloads[0].runs.len();
         let run = comparison.workloads[0].runs[0].clone();
-        comparison.add(Measured { runs: vec![run], ..empty(&workload) });
+        comparison.add(WorkloadResults { runs: vec![run], ..empty(&workload) });
         comparison.add(empty(&workload::named("latency-1000").unwrap().remove(0)));
         assert_eq!(comparison.workloads[0].runs.len(), before + 1);
         assert_eq!(comparison.workloads.last().unwrap().workload.name, "latency-1000");

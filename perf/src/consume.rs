@@ -14,8 +14,8 @@ use crate::stats::Counts;
 pub(crate) async fn run(args: &ConsumeArgs) -> Result<Report> {
     let partitions = cluster::partitions(&args.run.bootstrap, &args.run.topic).await?;
     let mut readers = Vec::new();
-    for hand in cluster::deal(&partitions, usize::from(args.run.connections)) {
-        let mut reader = Reader::open(hand, &args.fetch).await?;
+    for assignment in cluster::distribute(&partitions, usize::from(args.run.connections)) {
+        let mut reader = Reader::open(assignment, &args.fetch).await?;
         // Fetching an empty partition would only make the broker wait.
         reader.drop_empty();
         if !reader.positions.is_empty() {
@@ -38,10 +38,10 @@ pub(crate) async fn run(args: &ConsumeArgs) -> Result<Report> {
 
 /// Reads each partition to its end and starts over, until the run ends.
 async fn read(mut reader: Reader, run: &Run, args: &ConsumeArgs) -> Result<()> {
-    run.begun().await;
+    run.wait_for_start().await;
     while run.clock.now() < run.window().end {
         let mut counts = Counts { requests: 1, ..Counts::default() };
-        let began = run.clock.now();
+        let started = run.clock.now();
         let mut more = true;
         reader
             .fetch(run, |batch, _| {
@@ -58,7 +58,7 @@ async fn read(mut reader: Reader, run: &Run, args: &ConsumeArgs) -> Result<()> {
         let done = run.clock.now();
         let mut stats = run.stats.borrow_mut();
         stats.completed(done, done, counts);
-        stats.latency(done, began, done);
+        stats.latency(done, started, done);
         if !more {
             break;
         }

@@ -17,17 +17,17 @@ pub(crate) async fn run(args: &EndToEndArgs) -> Result<Report> {
     ensure!(args.load.acks != 0, "lost records cannot be detected with --acks 0; use --acks 1 or all");
     let partitions = produce::prepare(&args.run, &args.load).await?;
     let mut readers = Vec::new();
-    for hand in cluster::deal(&partitions, usize::from(args.run.connections)) {
-        let mut reader = Reader::open(hand, &args.fetch).await?;
+    for assignment in cluster::distribute(&partitions, usize::from(args.run.connections)) {
+        let mut reader = Reader::open(assignment, &args.fetch).await?;
         reader.seek_to_end();
         readers.push(reader);
     }
-    let hands = produce::hands(&partitions, usize::from(args.run.connections));
-    let lanes = produce::lanes(&hands, &args.load, Some(args.rate), true).await?;
+    let assignments = produce::assign(&partitions, usize::from(args.run.connections));
+    let producers = produce::open_producers(&assignments, &args.load, Some(args.rate), true).await?;
     let run = Run::new(&args.run);
     let progress = Progress::new(1, 0);
     let sending = async {
-        produce::all(lanes, &run, &progress.sent).await?;
+        produce::run_all(producers, &run, &progress.sent).await?;
         progress.all_sent(run.clock.now());
         Ok(())
     };

@@ -30,11 +30,11 @@ pub(crate) struct Position {
     pub(crate) end: i64,
     pub(crate) next: i64,
     /// The fetch offset cached in the broker's fetch session.
-    asked: Option<i64>,
+    session_offset: Option<i64>,
 }
 
 /// Identifies a partition in a Fetch response.
-type Place = (Uuid, ByteString, i32);
+type PartitionKey = (Uuid, ByteString, i32);
 
 /// A consumer on one connection.
 pub(crate) struct Reader {
@@ -44,7 +44,7 @@ pub(crate) struct Reader {
     partition_max_bytes: i32,
     sessions: bool,
     pub(crate) positions: Vec<Position>,
-    places: HashMap<Place, usize>,
+    index_by_key: HashMap<PartitionKey, usize>,
 }
 
 impl Reader {
@@ -56,7 +56,8 @@ impl Reader {
         let first = cluster::offsets(&mut connection, &partitions, EARLIEST_TIMESTAMP).await?;
         let end = cluster::offsets(&mut connection, &partitions, LATEST_TIMESTAMP).await?;
         let positions = partitions.into_iter().zip(first.into_iter().zip(end));
-        let position = |(partition, (first, end))| Position { partition, first, end, next: first, asked: None };
+        let position =
+            |(partition, (first, end))| Position { partition, first, end, next: first, session_offset: None };
         let bytes = |bytes: usize| i32::try_from(bytes).unwrap_or(i32::MAX);
         let sessions = args.sessions && version >= SESSIONS_FROM;
         let request = FetchRequest {
@@ -68,8 +69,15 @@ impl Reader {
         };
         let partition_max_bytes = bytes(args.partition_max_bytes);
         let positions: Vec<Position> = positions.map(position).collect();
-        let mut reader =
-            Self { connection, version, request, partition_max_bytes, sessions, positions, places: HashMap::new() };
+        let mut reader = Self {
+            connection,
+            version,
+            request,
+            partition_max_bytes,
+            sessions,
+            positions,
+            index_by_key: HashMap::new(),
+        };
         reader.index();
         Ok(reader)
     }
@@ -93,32 +101,32 @@ impl Reader {
     }
 
     fn index(&mut self) {
-        let places = self.positions.iter().enumerate();
-        let place = |(index, position): (usize, &Position)| {
+        let positions = self.positions.iter().enumerate();
+        let entry = |(index, position): (usize, &Position)| {
             let Partition { topic_id, topic, index: number, .. } = &position.partition;
-            (place(self.version, *topic_id, topic, *number), index)
+            (partition_key(self.version, *topic_id, topic, *number), index)
         };
-        self.places = places.map(place).collect();
+        self.index_by_key = positions.map(entry).collect();
     }
 
     /// Lists the partitions to fetch: all of them, or in a session only those whose offset changed.
     fn topics(&mut self) -> Vec<FetchTopic> {
         let mut topics: Vec<FetchTopic> = Vec::new();
         for position in &mut self.positions {
-            if self.sessions && position.asked == Some(position.next) {
+            if self.sessions && position.session_offset == Some(position.next) {
                 continue;
             }
-            position.asked = Some(position.next);
+            position.session_offset = Some(position.next);
             let Partition { topic, topic_id, index, .. } = &position.partition;
-            let wanted = FetchPartition {
+            let requested = FetchPartition {
                 partition: *index,
                 fetch_offset: position.next,
                 partition_max_bytes: self.partition_max_bytes,
                 ..FetchPartition::default()
             };
             match topics.last_mut() {
-                Some(last) if last.topic == *topic => last.partitions.push(wanted),
-                _ => topics.push(FetchTopic { topic_id: *topic_id, topic: topic.clone(), partitions: vec![wanted] }),
+                Some(last) if last.topic == *topic => last.partitions.push(requested),
+                _ => topics.push(FetchTopic { topic_id: *topic_id, topic: topic.clone(), partitions: vec![requested] }),
             }
         }
         topics
@@ -135,18 +143,18 @@ impl Reader {
         mut on_batch: impl FnMut(&Batch, bool) -> Result<(), BatchError>,
     ) -> Result<()> {
         self.request.topics = self.topics();
-        let answer: FetchResponse = self.connection.call(&self.request).await.context(FetchRequest::KEY.name())?;
-        if self.sessions && !self.continues(&answer) {
+        let response: FetchResponse = self.connection.call(&self.request).await.context(FetchRequest::KEY.name())?;
+        if self.sessions && !self.update_session(&response) {
             return Ok(());
         }
-        run.stats.borrow_mut().check(answer.error_code)?;
-        for topic in answer.responses {
+        run.stats.borrow_mut().check(response.error_code)?;
+        for topic in response.responses {
             for data in topic.partitions {
                 if !run.stats.borrow_mut().check(data.error_code)? {
                     continue;
                 }
-                let place = place(self.version, topic.topic_id, &topic.topic, data.partition_index);
-                let position = self.places.get(&place).and_then(|index| self.positions.get_mut(*index));
+                let key = partition_key(self.version, topic.topic_id, &topic.topic, data.partition_index);
+                let position = self.index_by_key.get(&key).and_then(|index| self.positions.get_mut(*index));
                 let position = position.context("the response contains a partition that was not requested")?;
                 let records = data.records.unwrap_or_default().into_bytes();
                 position.read(&records, &mut on_batch)?;
@@ -156,21 +164,21 @@ impl Reader {
     }
 
     /// Advances the session epoch. If the broker has dropped the session, resets it and returns false.
-    fn continues(&mut self, answer: &FetchResponse) -> bool {
-        let gone = [ErrorCode::FetchSessionIdNotFound.code(), ErrorCode::InvalidFetchSessionEpoch.code()];
-        let lost = gone.contains(&answer.error_code);
-        if lost || answer.session_id == 0 {
+    fn update_session(&mut self, response: &FetchResponse) -> bool {
+        let session_errors = [ErrorCode::FetchSessionIdNotFound.code(), ErrorCode::InvalidFetchSessionEpoch.code()];
+        let lost = session_errors.contains(&response.error_code);
+        if lost || response.session_id == 0 {
             (self.request.session_id, self.request.session_epoch) = (0, 0);
-            self.positions.iter_mut().for_each(|position| position.asked = None);
+            self.positions.iter_mut().for_each(|position| position.session_offset = None);
         } else {
-            self.request.session_id = answer.session_id;
+            self.request.session_id = response.session_id;
             self.request.session_epoch = self.request.session_epoch.checked_add(1).unwrap_or(1);
         }
         !lost
     }
 }
 
-fn place(version: i16, topic_id: Uuid, topic: &ByteString, partition: i32) -> Place {
+fn partition_key(version: i16, topic_id: Uuid, topic: &ByteString, partition: i32) -> PartitionKey {
     if version >= TOPIC_IDS_FROM {
         (topic_id, ByteString::new(), partition)
     } else {

@@ -18,9 +18,9 @@ use tempfile::TempDir;
 
 use crate::args::LimitArgs;
 use crate::limit::files::Target;
-pub(crate) use crate::limit::line::Line;
+pub(crate) use crate::limit::line::ProbeResult;
 use crate::limit::round_trips::Server;
-use crate::limit::sockets::Way;
+use crate::limit::sockets::SendMethod;
 use crate::limit::sync::Pattern;
 use crate::report::{Machine, write_json};
 
@@ -29,7 +29,7 @@ const MIB: usize = 1 << 20;
 
 /// The settings shared by all probes.
 #[derive(Debug, Clone)]
-pub(crate) struct Scope {
+pub(crate) struct ProbeConfig {
     /// A directory on the file system under test. Each probe uses a temporary subdirectory.
     pub(crate) dir: PathBuf,
     /// How long each probe runs.
@@ -46,8 +46,8 @@ enum Probe {
     Receive { crc: bool, target: Option<Target> },
     Sync { pattern: Pattern, size: usize },
     SyncMany { files: usize, threads: usize },
-    Sustained { pattern: Pattern, size: usize, under_way: usize },
-    Send(Way),
+    Sustained { pattern: Pattern, size: usize, in_flight: usize },
+    Send(SendMethod),
     RoundTrips { server: Server, connections: usize },
 }
 
@@ -57,7 +57,7 @@ pub(crate) struct Limits {
     pub(crate) machine: Machine,
     pub(crate) dir: PathBuf,
     pub(crate) file_system: String,
-    pub(crate) lines: Vec<Line>,
+    pub(crate) lines: Vec<ProbeResult>,
 }
 
 impl Limits {
@@ -69,25 +69,25 @@ impl Limits {
 
 /// Runs the command.
 pub(crate) fn run(args: &LimitArgs) -> Result<()> {
-    let scope = Scope { dir: args.dir.clone(), time: args.seconds, bytes: args.bytes, frame: args.frame };
+    let config = ProbeConfig { dir: args.dir.clone(), time: args.seconds, bytes: args.bytes, frame: args.frame };
     let only = args.only.as_deref().map(Regex::new).transpose().context("--only")?;
     let json_only = args.json.as_deref() == Some(Path::new("-"));
     let mut lines = Vec::new();
     if !json_only {
-        println!("{}", line::HEAD);
+        println!("{}", line::HEADER);
     }
-    for (name, probe) in probes(scope.frame) {
+    for (name, probe) in probes(config.frame) {
         if only.as_ref().is_none_or(|only| only.is_match(&name)) {
-            files::sync_all(&scope.dir)?;
-            let line = measure(&name, probe, &scope);
+            files::sync_all(&config.dir)?;
+            let line = measure(&name, probe, &config);
             if !json_only {
                 println!("{line}");
             }
             lines.push(line);
         }
     }
-    let dir = scope.dir.canonicalize().context("--dir")?;
-    let limits = Limits { machine: Machine::here(), file_system: files::file_system(&dir), dir, lines };
+    let dir = config.dir.canonicalize().context("--dir")?;
+    let limits = Limits { machine: Machine::current(), file_system: files::file_system(&dir), dir, lines };
     match &args.json {
         Some(path) => write_json(path, &limits),
         None => Ok(()),
@@ -101,11 +101,11 @@ pub(crate) fn names() -> Vec<String> {
 }
 
 /// Runs the named probes in sequence.
-pub(crate) fn lines(scope: &Scope, names: &BTreeSet<&str>) -> Result<Vec<Line>> {
-    let chosen = probes(scope.frame).into_iter().filter(|(name, _)| names.contains(&name.as_str()));
+pub(crate) fn lines(config: &ProbeConfig, names: &BTreeSet<&str>) -> Result<Vec<ProbeResult>> {
+    let chosen = probes(config.frame).into_iter().filter(|(name, _)| names.contains(&name.as_str()));
     let measured = chosen.map(|(name, probe)| {
-        files::sync_all(&scope.dir)?;
-        Ok(measure(&name, probe, scope))
+        files::sync_all(&config.dir)?;
+        Ok(measure(&name, probe, config))
     });
     measured.collect()
 }
@@ -115,14 +115,14 @@ fn probes(frame: usize) -> Vec<(String, Probe)> {
     let mut probes = Vec::new();
     let received = format!("receive {} frames", size_name(frame));
     let mut receive =
-        |rest: &str, crc, target| probes.push((format!("{received}{rest}"), Probe::Receive { crc, target }));
+        |suffix: &str, crc, target| probes.push((format!("{received}{suffix}"), Probe::Receive { crc, target }));
     receive("", false, None);
     receive(", CRC", true, None);
     receive(", CRC, page cache, new files", true, Some(Target::NewFiles));
     receive(", CRC, page cache, recycled files", true, Some(Target::RecycledFiles));
     receive(", CRC, direct writes, recycled files", true, Some(Target::RecycledDirect));
-    for way in [Way::ReadWrite(64 * KIB), Way::ReadWrite(MIB), Way::SendFile(MIB)] {
-        probes.push((format!("send from page cache, {way}"), Probe::Send(way)));
+    for method in [SendMethod::ReadWrite(64 * KIB), SendMethod::ReadWrite(MIB), SendMethod::SendFile(MIB)] {
+        probes.push((format!("send from page cache, {method}"), Probe::Send(method)));
     }
     for server in [Server::Blocking, Server::Epoll, Server::Tokio] {
         let counts: &[usize] = if server == Server::Blocking { &[1] } else { &[1, 50] };
@@ -141,36 +141,36 @@ fn probes(frame: usize) -> Vec<(String, Probe)> {
         let by = if threads > 1 { format!(" by {threads} threads") } else { String::new() };
         probes.push((format!("sync {files} files of 4 KiB more each{by}"), Probe::SyncMany { files, threads }));
     }
-    for (pattern, size, under_way) in [
+    for (pattern, size, in_flight) in [
         (Pattern::Growing, MIB, 1),
         (Pattern::Overwritten, MIB, 1),
         (Pattern::Direct, 256 * KIB, 1),
         (Pattern::Direct, MIB, 1),
         (Pattern::Direct, MIB, 2),
     ] {
-        let times = if under_way > 1 { format!(", {under_way} under way") } else { String::new() };
+        let times = if in_flight > 1 { format!(", {in_flight} under way") } else { String::new() };
         let name = format!("sustained synced writes of {}, {pattern}{times}", size_name(size));
-        probes.push((name, Probe::Sustained { pattern, size, under_way }));
+        probes.push((name, Probe::Sustained { pattern, size, in_flight }));
     }
     probes
 }
 
 /// Runs one probe. If it fails, for example because the file system lacks direct I/O, the result holds the reason.
-fn measure(name: &str, probe: Probe, scope: &Scope) -> Line {
+fn measure(name: &str, probe: Probe, config: &ProbeConfig) -> ProbeResult {
     let line = (|| {
-        let folder = TempDir::with_prefix_in("goatq-perf-limit-", &scope.dir).context("--dir")?;
+        let folder = TempDir::with_prefix_in("goatq-perf-limit-", &config.dir).context("--dir")?;
         match probe {
-            Probe::Receive { crc, target } => sockets::receive(scope, folder.path(), crc, target),
-            Probe::Sync { pattern, size } => sync::appends(scope, folder.path(), pattern, size),
-            Probe::SyncMany { files, threads } => sync::many(scope, folder.path(), files, threads),
-            Probe::Sustained { pattern, size, under_way } => {
-                sync::sustained(scope, folder.path(), pattern, size, under_way)
+            Probe::Receive { crc, target } => sockets::receive(config, folder.path(), crc, target),
+            Probe::Sync { pattern, size } => sync::appends(config, folder.path(), pattern, size),
+            Probe::SyncMany { files, threads } => sync::many_files(config, folder.path(), files, threads),
+            Probe::Sustained { pattern, size, in_flight } => {
+                sync::sustained(config, folder.path(), pattern, size, in_flight)
             }
-            Probe::Send(way) => sockets::send(scope, folder.path(), way),
-            Probe::RoundTrips { server, connections } => round_trips::measure(scope.time, server, connections),
+            Probe::Send(method) => sockets::send(config, folder.path(), method),
+            Probe::RoundTrips { server, connections } => round_trips::measure(config.time, server, connections),
         }
     })();
-    line.map_or_else(|error| Line::impossible(name, &error), |amounts| Line::of(name, amounts))
+    line.map_or_else(|error| ProbeResult::impossible(name, &error), |totals| ProbeResult::of(name, totals))
 }
 
 fn size_name(bytes: usize) -> String {
@@ -193,12 +193,12 @@ mod tests {
     }
 
     #[test]
-    fn every_line_is_measured_where_it_can_be() {
+    fn every_supported_probe_runs() {
         let folder = tempfile::tempdir().unwrap();
         let dir = folder.path().to_owned();
-        let scope = Scope { dir, time: Duration::from_millis(30), bytes: 8 << 20, frame: 64 * KIB };
-        for (name, probe) in probes(scope.frame) {
-            let line = measure(&name, probe, &scope);
+        let config = ProbeConfig { dir, time: Duration::from_millis(30), bytes: 8 << 20, frame: 64 * KIB };
+        for (name, probe) in probes(config.frame) {
+            let line = measure(&name, probe, &config);
             match &line.impossible {
                 None => assert!(line.operations > 0 && line.seconds > 0.0, "{line:?}"),
                 Some(why) => assert!(name.contains("direct"), "{name}: {why}"),

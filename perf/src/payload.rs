@@ -14,10 +14,10 @@ use rand::{Rng, RngExt, SeedableRng};
 use crate::args::LoadArgs;
 
 /// The size of the pool of random bytes from which values are sliced.
-const POOL: usize = 4 << 20;
+const POOL_BYTES: usize = 4 << 20;
 /// The maximum total size and number of cached batches per batch size.
-const READY_BYTES: usize = 32 << 20;
-const READY_BATCHES: usize = 16;
+const MAX_TEMPLATE_BYTES: usize = 32 << 20;
+const MAX_TEMPLATES: usize = 16;
 /// The position of the first byte that the CRC covers.
 const CRC_START: usize = 21;
 
@@ -27,7 +27,7 @@ pub(crate) struct Pool(Vec<u8>);
 
 impl Pool {
     pub(crate) fn new(load: &LoadArgs) -> Self {
-        let mut pool = vec![0; POOL.max(2 * random_bytes(load))];
+        let mut pool = vec![0; POOL_BYTES.max(2 * random_bytes(load))];
         StdRng::seed_from_u64(load.seed).fill_bytes(&mut pool);
         Self(pool)
     }
@@ -108,22 +108,22 @@ struct Template {
     body_crc: u32,
     /// The contribution of each bit of the header's CRC to the CRC of header and body. XORing the entries of the set
     /// bits gives the same result as `crc32c_combine`, without its 12 µs of setup per batch.
-    moved: [u32; 32],
+    crc_shift: [u32; 32],
 }
 
 impl Template {
     fn new(batch: &Batch) -> Self {
         let body = batch.body().clone();
-        let moved = std::array::from_fn(|bit| crc32c::crc32c_combine(1 << bit, 0, body.len()));
-        Self { header: *batch.header(), body_crc: crc32c::crc32c(&body), body, moved }
+        let crc_shift = std::array::from_fn(|bit| crc32c::crc32c_combine(1 << bit, 0, body.len()));
+        Self { header: *batch.header(), body_crc: crc32c::crc32c(&body), body, crc_shift }
     }
 
     /// Returns the batch with this timestamp on all records. Combines the CRCs of the header and the body.
     fn stamped(&self, now_ms: i64) -> Records {
         let mut header = BatchHeader { base_timestamp: now_ms, max_timestamp: now_ms, ..self.header };
         let head_crc = crc32c::crc32c(&header.to_bytes()[CRC_START..]);
-        let set = self.moved.iter().enumerate().filter(|(bit, _)| head_crc >> bit & 1 == 1);
-        header.crc = set.fold(self.body_crc, |crc, (_, moved)| crc ^ moved);
+        let set = self.crc_shift.iter().enumerate().filter(|(bit, _)| head_crc >> bit & 1 == 1);
+        header.crc = set.fold(self.body_crc, |crc, (_, crc_shift)| crc ^ crc_shift);
         [Bytes::copy_from_slice(&header.to_bytes()), self.body.clone()].into_iter().collect()
     }
 }
@@ -142,9 +142,9 @@ impl Templates {
 
     /// Returns the next batch of `count` records.
     pub(crate) fn batch(&mut self, count: usize, now_ms: i64) -> Result<Records> {
-        let ready = READY_BYTES / (count.saturating_mul(self.payloads.size) + BATCH_HEADER_LEN);
+        let capacity = MAX_TEMPLATE_BYTES / (count.saturating_mul(self.payloads.size) + BATCH_HEADER_LEN);
         let (next, templates) = self.by_count.entry(count).or_default();
-        if templates.len() < ready.clamp(1, READY_BATCHES) {
+        if templates.len() < capacity.clamp(1, MAX_TEMPLATES) {
             templates.push(Template::new(&self.payloads.batch(count, 0, |_| None)?));
         }
         *next = (*next + 1) % templates.len();
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn stamps_come_back() {
+    fn send_times_round_trip() {
         let mut payloads = payloads(&["--random-share", "0"], 3);
         let batch = payloads.batch(3, 5, |position| Some(Duration::from_nanos(1 << (60 + position)))).unwrap();
         for (position, record) in batch.records(Limits::default()).enumerate() {
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn the_seed_decides() {
+    fn payloads_are_deterministic() {
         let batch = |salt| payloads(&["--keys", "9"], salt).batch(5, 0, |_| None).unwrap();
         assert_eq!(batch(1), batch(1));
         assert_ne!(batch(1), batch(2));

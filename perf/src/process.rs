@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_what_the_kernel_writes() {
+    fn parses_proc_files() {
         let stat = "42 (a) b (c)) S 1 42 42 0 -1 4194560 5000 0 0 0 731 269 0 0 20 0 9 0 100 1 2 3";
         assert_eq!(cpu_ticks(stat), Some(1000));
         assert_eq!(cpu_ticks("42 (a) S 1 2"), None);
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_has_memory() {
+    fn samples_process_memory() {
         let sample = Sample::take(&[std::process::id()]).unwrap();
         assert!(sample.rss > 0 && sample.peak_rss >= sample.rss);
         let twice = Sample::take(&[std::process::id(); 2]).unwrap();

@@ -81,7 +81,7 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    pub(crate) fn here() -> Self {
+    pub(crate) fn current() -> Self {
         let kernel = read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default().trim().to_owned();
         Self { kernel, cpus: std::thread::available_parallelism().map_or(0, usize::from) }
     }
@@ -112,7 +112,7 @@ impl Report {
             end_to_end: stats.end_to_end.quantiles(),
             broker: measured.broker.map(Cost::of),
             client: Cost::of(measured.client),
-            machine: Machine::here(),
+            machine: Machine::current(),
             received_records: stats.arrived.records,
             figures: BTreeMap::new(),
             curve: [&stats.end_to_end, &stats.latency]

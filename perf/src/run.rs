@@ -12,9 +12,9 @@ use crate::process::{Sample, Usage};
 use crate::stats::{Stats, Window};
 
 /// The delay between opening the connections and sending the first record.
-const LEAD: Duration = Duration::from_millis(100);
+const START_DELAY: Duration = Duration::from_millis(100);
 /// The interval between progress lines.
-const PROGRESS: Duration = Duration::from_secs(1);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A measurement in progress. Everything runs on one thread.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ impl Run {
     /// Starts a run. Open the connections first.
     pub(crate) fn new(args: &RunArgs) -> Self {
         let clock = Clock::start();
-        let begin = clock.now() + LEAD;
+        let begin = clock.now() + START_DELAY;
         let start = begin + args.warm_up;
         let end = if args.records.is_some() { Duration::MAX } else { start + args.duration };
         let window = Window { start, end };
@@ -72,7 +72,7 @@ impl Run {
     }
 
     /// Waits until the run starts.
-    pub(crate) async fn begun(&self) {
+    pub(crate) async fn wait_for_start(&self) {
         tokio::time::sleep(self.begin.saturating_sub(self.clock.now())).await;
     }
 
@@ -82,16 +82,16 @@ impl Run {
     /// Fails if `work` fails, or finishes before anything was measured.
     pub(crate) async fn measure(&self, args: &RunArgs, work: impl Future<Output = Result<()>>) -> Result<Measured> {
         let mut work = pin!(work);
-        let mut watch = Watch { run: self, args, first: None, last: None };
+        let mut monitor = Monitor { run: self, args, first: None, last: None };
         let mut tick = self.begin;
-        tokio::time::sleep((self.begin - LEAD / 2).saturating_sub(self.clock.now())).await;
+        tokio::time::sleep((self.begin - START_DELAY / 2).saturating_sub(self.clock.now())).await;
         if self.window().start == self.begin {
-            watch.first = Some(watch.read()?);
+            monitor.first = Some(monitor.read()?);
         }
         loop {
             let next =
                 [self.window().start, self.window().end, tick].into_iter().filter(|time| *time > self.clock.now());
-            let wait = next.min().map_or(PROGRESS, |time| time.saturating_sub(self.clock.now()));
+            let wait = next.min().map_or(PROGRESS_INTERVAL, |time| time.saturating_sub(self.clock.now()));
             tokio::select! {
                 done = &mut work => {
                     done?;
@@ -99,19 +99,19 @@ impl Run {
                 }
                 () = tokio::time::sleep(wait) => {}
             }
-            watch.sample()?;
+            monitor.sample()?;
             while tick <= self.clock.now() {
                 if tick > self.begin && !args.quiet {
-                    watch.progress();
+                    monitor.progress();
                 }
-                tick += PROGRESS;
+                tick += PROGRESS_INTERVAL;
             }
         }
-        watch.finish()
+        monitor.finish()
     }
 }
 
-struct Watch<'a> {
+struct Monitor<'a> {
     run: &'a Run,
     args: &'a RunArgs,
     first: Option<Reading>,
@@ -125,7 +125,7 @@ struct Reading {
     client: Sample,
 }
 
-impl Watch<'_> {
+impl Monitor<'_> {
     fn read(&self) -> Result<Reading> {
         let pids = &self.args.broker_pid;
         let broker = if pids.is_empty() { None } else { Some(Sample::take(pids)?) };

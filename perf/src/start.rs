@@ -15,9 +15,9 @@ use crate::process::Sample;
 use crate::wire::{Connection, check};
 
 /// The interval between connection attempts.
-const RETRY: Duration = Duration::from_millis(1);
+const RETRY_BACKOFF: Duration = Duration::from_millis(1);
 /// How long the broker may take to start.
-const PATIENCE: Duration = Duration::from_secs(120);
+const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// The Produce request timeout.
 const TIMEOUT_MS: i32 = 30_000;
 
@@ -44,13 +44,13 @@ pub(crate) async fn run(args: &StartArgs) -> Result<()> {
                 Ok(_) => return Ok(clock.now()),
                 Err(error) => match broker.0.try_wait()? {
                     Some(status) => bail!("{program} exited ({status}) before accepting requests: {error:#}"),
-                    None => tokio::time::sleep(RETRY).await,
+                    None => tokio::time::sleep(RETRY_BACKOFF).await,
                 },
             }
         }
     };
     let connected =
-        tokio::time::timeout(PATIENCE, connected).await.context("timed out waiting for the broker to start")??;
+        tokio::time::timeout(START_TIMEOUT, connected).await.context("timed out waiting for the broker to start")??;
     write_one(args).await?;
     let acknowledged = clock.now();
     tokio::time::sleep(args.settle).await;
@@ -86,7 +86,7 @@ async fn write_one(args: &StartArgs) -> Result<()> {
             partition_data: vec![PartitionProduceData { index: partition.index, records: Some(records) }],
         }],
     };
-    let answer = Connection::open(&partition.leader).await?.call(&request).await?;
-    let mut partitions = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
+    let response = Connection::open(&partition.leader).await?.call(&request).await?;
+    let mut partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
     partitions.try_for_each(|partition| check(partition.error_code))
 }

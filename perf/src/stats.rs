@@ -156,8 +156,8 @@ impl Stats {
     }
 
     /// Records the latency from `sent_at` to the acknowledgement or fetch response.
-    pub(crate) fn latency(&mut self, moment: Duration, began: Duration, done: Duration) {
-        let latency = done.saturating_sub(began);
+    pub(crate) fn latency(&mut self, moment: Duration, sent_at: Duration, done: Duration) {
+        let latency = done.saturating_sub(sent_at);
         self.recent_latency.record(latency);
         if self.window.contains(moment) {
             self.latency.record(latency);

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use crate::args::TableArgs;
 use crate::report::Report;
 
-const HEAD: &str = "\
+const HEADER: &str = "\
 | Scenario | Broker | MB/s | k records/s | p50 ms | p99 ms | p99.9 ms | broker CPU s/GB | CPU µs per request | RSS MB |
 |---|---|---|---|---|---|---|---|---|---|
 ";
@@ -33,7 +33,7 @@ pub(crate) fn table(reports: &[Report]) -> String {
             None => rows.push((&report.scenario, &report.label, vec![report])),
         }
     }
-    let mut text = HEAD.to_owned();
+    let mut text = HEADER.to_owned();
     for (scenario, label, runs) in rows {
         let cell = |value: &dyn Fn(&Report) -> Option<f64>| cell(runs.iter().filter_map(|run| value(run)).collect());
         let ms = |micros: u64| micros as f64 / 1000.0;
@@ -57,9 +57,9 @@ pub(crate) fn table(reports: &[Report]) -> String {
 
 fn cell(mut values: Vec<f64>) -> String {
     values.sort_by(f64::total_cmp);
-    let (Some(least), Some(most)) = (values.first(), values.last()) else { return "–".to_owned() };
+    let (Some(min), Some(max)) = (values.first(), values.last()) else { return "–".to_owned() };
     let median = number(values[values.len() / 2]);
-    if values.len() == 1 { median } else { format!("{median} ({}–{})", number(*least), number(*most)) }
+    if values.len() == 1 { median } else { format!("{median} ({}–{})", number(*min), number(*max)) }
 }
 
 /// Formats a measurement to about three significant digits.
@@ -77,7 +77,7 @@ mod tests {
     use crate::report::tests::sample;
 
     #[test]
-    fn runs_of_a_row_are_summed_up() {
+    fn runs_of_a_row_are_summarized() {
         let mut failed = sample("fetch", "kafka", 10_000);
         failed.missing = 2;
         failed.broker = None;

@@ -54,10 +54,10 @@ impl Connection {
         let receiver = Receiver { stream: read, buffer: BytesMut::new() };
         let oldest = Versions([(ApiKey::ApiVersions.code(), VersionRange::new(0, 0))].into());
         let mut connection = Self { versions: oldest, sender, receiver };
-        let answer: ApiVersionsResponse = connection.call(&ApiVersionsRequest::default()).await?;
-        check(answer.error_code).context("ApiVersions")?;
+        let response: ApiVersionsResponse = connection.call(&ApiVersionsRequest::default()).await?;
+        check(response.error_code).context("ApiVersions")?;
         let ranges =
-            answer.api_keys.iter().map(|api| (api.api_key, VersionRange::new(api.min_version, api.max_version)));
+            response.api_keys.iter().map(|api| (api.api_key, VersionRange::new(api.min_version, api.max_version)));
         connection.versions = Versions(ranges.collect());
         Ok(connection)
     }
@@ -106,11 +106,11 @@ impl Sender {
     /// Writes the queued requests.
     pub(crate) async fn flush(&mut self) -> Result<()> {
         let mut slices: Vec<IoSlice<'_>> = self.unsent.iter().map(|chunk| IoSlice::new(chunk)).collect();
-        let mut rest = &mut slices[..];
-        while !rest.is_empty() {
-            let written = self.stream.write_vectored(rest).await.context("sending")?;
+        let mut remaining = &mut slices[..];
+        while !remaining.is_empty() {
+            let written = self.stream.write_vectored(remaining).await.context("sending")?;
             ensure!(written > 0, "sending: the socket accepted no bytes");
-            IoSlice::advance_slices(&mut rest, written);
+            IoSlice::advance_slices(&mut remaining, written);
         }
         self.unsent.clear();
         self.unsent_bytes = 0;
@@ -143,8 +143,8 @@ impl Receiver {
         Ok(frame.split_off(frame::PREFIX_LEN))
     }
 
-    async fn fill(&mut self, room: usize) -> Result<()> {
-        self.buffer.reserve(room);
+    async fn fill(&mut self, additional: usize) -> Result<()> {
+        self.buffer.reserve(additional);
         match self.stream.read_buf(&mut self.buffer).await? {
             0 => bail!("the broker closed the connection"),
             _ => Ok(()),

@@ -15,7 +15,7 @@ use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use crate::workload::consumers::{Progress, tail};
-pub(crate) use crate::workload::execute::{Site, execute};
+pub(crate) use crate::workload::execute::{Target, execute};
 
 /// When the broker acknowledges a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
@@ -165,14 +165,14 @@ impl Overrides {
 /// # Errors
 /// Fails if the name is unknown or the file is not a valid workload.
 pub(crate) fn named(name: &str) -> Result<Vec<Workload>> {
-    let ours = catalogue::ours();
+    let built_in = catalogue::built_in();
     if name == "goals" {
-        return Ok(ours.into_iter().filter(|workload| catalogue::has_goal(&workload.name)).collect());
+        return Ok(built_in.into_iter().filter(|workload| catalogue::has_goal(&workload.name)).collect());
     }
     if name == "cluster-goals" {
-        return Ok(ours.into_iter().filter(|workload| workload.replicas > 1).collect());
+        return Ok(built_in.into_iter().filter(|workload| workload.replicas > 1).collect());
     }
-    if let Some(found) = ours.into_iter().find(|workload| workload.name == name) {
+    if let Some(found) = built_in.into_iter().find(|workload| workload.name == name) {
         return Ok(vec![found]);
     }
     if name.ends_with(".yaml") || name.ends_with(".yml") {
@@ -188,10 +188,10 @@ pub(crate) fn named(name: &str) -> Result<Vec<Workload>> {
 
 /// Lists the built-in workloads with descriptions, followed by example OpenMessaging Benchmark names.
 pub(crate) fn list() -> String {
-    let ours = catalogue::ours();
-    let width = ours.iter().map(|workload| workload.name.len()).max().unwrap_or(0);
+    let built_in = catalogue::built_in();
+    let width = built_in.iter().map(|workload| workload.name.len()).max().unwrap_or(0);
     let line = |workload: &Workload| format!("{:width$}  {}\n", workload.name, workload.about);
-    ours.iter().map(line).collect::<String>() + omb::NAMES
+    built_in.iter().map(line).collect::<String>() + omb::NAMES
 }
 
 #[cfg(test)]
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn options_take_the_place_of_values() {
+    fn options_override_workload_settings() {
         let mut workload = named("produce-64k").unwrap().remove(0);
         Overrides::default().apply(&mut workload);
         assert_eq!(workload, named("produce-64k").unwrap()[0]);

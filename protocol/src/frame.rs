@@ -10,7 +10,7 @@ use crate::wire::{DecodeError, EncodeError, Part, Request, Response, Versioned, 
 /// The size of the length prefix in bytes.
 pub const PREFIX_LEN: usize = 4;
 /// The minimum size of a request header: key, version, correlation id and client id.
-const SHORTEST: usize = 10;
+const MIN_HEADER_LEN: usize = 10;
 
 /// An invalid length prefix. Nothing has been allocated, and the connection must be closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
@@ -45,7 +45,7 @@ pub fn request_length(prefix: [u8; PREFIX_LEN], max: usize) -> Result<usize, Fra
     let announced = i32::from_be_bytes(prefix);
     let length = usize::try_from(announced).map_err(|_| FrameError::Negative(announced))?;
     match prefix {
-        _ if length < SHORTEST => Err(FrameError::TooShort(length)),
+        _ if length < MIN_HEADER_LEN => Err(FrameError::TooShort(length)),
         _ if length <= max => Ok(length),
         // A TLS record: handshake, version 3.x.
         [0x16, 0x03, ..] => Err(FrameError::Tls),
@@ -67,7 +67,7 @@ pub fn encode_response<R: Response>(
     response: &R,
     api_version: i16,
 ) -> Result<Vec<Bytes>, EncodeError> {
-    written_response(correlation_id, response, api_version)?.finish()
+    write_response(correlation_id, response, api_version)?.finish()
 }
 
 /// Like `encode_response`, for a response whose records may be stored outside memory, such as in a file.
@@ -79,14 +79,14 @@ pub fn encode_response_parts<R: Response>(
     response: &R,
     api_version: i16,
 ) -> Result<Vec<Part>, EncodeError> {
-    Ok(written_response(correlation_id, response, api_version)?.finish_parts())
+    Ok(write_response(correlation_id, response, api_version)?.finish_parts())
 }
 
-fn written_response<R: Response>(correlation_id: i32, response: &R, version: i16) -> Result<Writer, EncodeError> {
+fn write_response<R: Response>(correlation_id: i32, response: &R, version: i16) -> Result<Writer, EncodeError> {
     let mut writer = Writer::new();
     writer.i32(0);
     encode_response_header(&mut writer, R::KEY, version, correlation_id);
-    framed(writer, response, version)
+    finish_frame(writer, response, version)
 }
 
 /// Encodes a request frame with its length prefix, as chunks for one vectored write. Payloads are not copied.
@@ -103,7 +103,7 @@ pub fn encode_request<R: Request>(
     writer.i32(0);
     RequestHeader { api_key: R::KEY, api_version, correlation_id, client_id: client_id.cloned() }
         .encode(&mut writer)?;
-    framed(writer, request, api_version)?.finish()
+    finish_frame(writer, request, api_version)?.finish()
 }
 
 /// Decodes a response frame, without its length prefix, into the correlation id and the response.
@@ -115,7 +115,7 @@ pub fn decode_response<R: Response>(frame: Bytes, api_version: i16) -> Result<(i
     Ok((correlation_id, R::from_bytes(body, api_version)?))
 }
 
-fn framed<M: Versioned>(mut writer: Writer, message: &M, api_version: i16) -> Result<Writer, EncodeError> {
+fn finish_frame<M: Versioned>(mut writer: Writer, message: &M, api_version: i16) -> Result<Writer, EncodeError> {
     writer.message(message, api_version)?;
     let length = writer.len() - PREFIX_LEN;
     let prefix = i32::try_from(length).map_err(|_| EncodeError::TooLong(length))?;

@@ -100,7 +100,7 @@ mod tests {
     use super::Uuid;
 
     #[test]
-    fn written_as_kafka_writes_it() {
+    fn format_matches_kafka() {
         assert_eq!(Uuid::ZERO.to_string(), "AAAAAAAAAAAAAAAAAAAAAA");
         assert_eq!(Uuid::METADATA_TOPIC.to_string(), "AAAAAAAAAAAAAAAAAAAAAQ");
         let id = Uuid::from_u128(0xfbff_0123_4567_89ab_cdef_0123_4567_89ab);
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn refuses_other_texts() {
+    fn rejects_invalid_strings() {
         for text in ["", "AAAA", "AAAAAAAAAAAAAAAAAAAAAA==", "AAAAAAAAAAAAAAAAAAAAA+", "AAAAAAAAAAAAAAAAAAAAAAAA"] {
             assert!(text.parse::<Uuid>().is_err(), "{text}");
         }

@@ -8,7 +8,7 @@ use goatq_protocol::record::{
     Batch, BatchBuilder, BatchError, BatchErrorKind, BatchOptions, Compression, Limits, NewRecord, Validation,
 };
 
-const INFLATED: usize = 32 << 20;
+const DECOMPRESSED_BYTES: usize = 32 << 20;
 const MIB: usize = 1 << 20;
 
 /// Returns this process's resident memory in bytes.
@@ -22,7 +22,7 @@ fn resident() -> usize {
 fn bomb(compression: Compression) -> Batch {
     let options = BatchOptions { compression, compression_level: Some(1), ..BatchOptions::default() };
     let mut builder = BatchBuilder::new(options);
-    let value = vec![0; INFLATED / 32];
+    let value = vec![0; DECOMPRESSED_BYTES / 32];
     for timestamp in 0..32 {
         builder.push(NewRecord { timestamp, value: Some(&value), ..NewRecord::default() }).unwrap();
     }
@@ -30,15 +30,15 @@ fn bomb(compression: Compression) -> Batch {
 }
 
 /// Decompresses the batch in chunks and returns the peak growth of resident memory.
-fn peak_while_inflating(batch: &Batch) -> usize {
+fn peak_while_decompressing(batch: &Batch) -> usize {
     let before = resident();
     let mut peak = before;
     let codec = batch.header().compression().unwrap();
-    let mut inflate = codec.decompress(batch.body().clone(), u64::MAX).unwrap();
+    let mut decompressor = codec.decompress(batch.body().clone(), u64::MAX).unwrap();
     let mut part = [0; 32 * 1024];
     let mut until_sample = 0;
     loop {
-        let count = inflate.read(&mut part).unwrap();
+        let count = decompressor.read(&mut part).unwrap();
         if count == 0 {
             break;
         }
@@ -48,12 +48,12 @@ fn peak_while_inflating(batch: &Batch) -> usize {
         }
         until_sample -= count;
     }
-    assert!(inflate.produced() >= INFLATED as u64);
+    assert!(decompressor.produced() >= DECOMPRESSED_BYTES as u64);
     peak.max(resident()) - before
 }
 
 #[test]
-fn inflating_needs_no_more_memory_than_the_codec() {
+fn decompression_uses_bounded_memory() {
     for (codec, bound) in [
         (Compression::Gzip, MIB),
         (Compression::Snappy, MIB),
@@ -62,16 +62,16 @@ fn inflating_needs_no_more_memory_than_the_codec() {
         (Compression::Zstd, 4 * MIB),
     ] {
         let batch = bomb(codec);
-        assert!(batch.size() < INFLATED / 20, "{codec}: {}", batch.size());
-        let used = peak_while_inflating(&batch);
+        assert!(batch.size() < DECOMPRESSED_BYTES / 20, "{codec}: {}", batch.size());
+        let used = peak_while_decompressing(&batch);
         assert!(used <= bound, "{codec} used {used} bytes");
 
         let before = resident();
         let stats = batch.validate_records(Validation::default()).unwrap();
-        assert!(stats.decompressed_bytes > INFLATED as u64);
-        let limits = Limits { max_decompressed_bytes: (INFLATED / 2) as u64 };
-        let refused: BatchError = batch.validate_records(Validation { limits, require_keys: false }).unwrap_err();
-        assert_eq!(refused.kind(), BatchErrorKind::TooLarge);
+        assert!(stats.decompressed_bytes > DECOMPRESSED_BYTES as u64);
+        let limits = Limits { max_decompressed_bytes: (DECOMPRESSED_BYTES / 2) as u64 };
+        let error: BatchError = batch.validate_records(Validation { limits, require_keys: false }).unwrap_err();
+        assert_eq!(error.kind(), BatchErrorKind::TooLarge);
         let grown = resident().saturating_sub(before);
         assert!(grown <= bound, "{codec} kept {grown} bytes");
     }

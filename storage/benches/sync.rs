@@ -19,38 +19,38 @@ use goatq_storage::io::{
 };
 
 const ROUNDS: usize = 60;
-const SLOT: u64 = 8 << 20;
+const JOURNAL_FILE_BYTES: u64 = 8 << 20;
 
 fn block_on<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(future)
 }
 
-fn report(what: &str, bytes: usize, mut took: Vec<Duration>) {
-    took.sort();
-    let micros = |at: usize| took[at].as_secs_f64() * 1e6;
-    let median = micros(took.len() / 2);
+fn report(label: &str, bytes: usize, mut timings: Vec<Duration>) {
+    timings.sort();
+    let micros = |at: usize| timings[at].as_secs_f64() * 1e6;
+    let median = micros(timings.len() / 2);
     println!(
-        "{what:34} {:>8} KiB  median {median:>8.0} us  p90 {:>8.0} us  {:>6.0} MB/s",
+        "{label:34} {:>8} KiB  median {median:>8.0} us  p90 {:>8.0} us  {:>6.0} MB/s",
         bytes / 1024,
-        micros(took.len() * 9 / 10),
+        micros(timings.len() * 9 / 10),
         bytes as f64 / median
     );
 }
 
-fn grow_and_sync(disk: &dyn Disk, dir: &Path, name: &str, files: usize, each: usize) {
+fn append_and_sync(disk: &dyn Disk, dir: &Path, name: &str, files: usize, bytes_per_file: usize) {
     let open = |index| disk.open(&dir.join(format!("f-{index}")), OpenMode::CreateNew).unwrap();
     let handles: Vec<Arc<dyn DiskFile>> = (0..files).map(open).collect();
-    let payload = vec![7; each];
+    let payload = vec![7; bytes_per_file];
     let rounds = ROUNDS.min(2048 / files).max(6);
-    let took = (0..rounds).map(|round| {
+    let timings = (0..rounds).map(|round| {
         for file in &handles {
-            file.write_at(&[IoSlice::new(&payload)], (round * each) as u64).unwrap();
+            file.write_at(&[IoSlice::new(&payload)], (round * bytes_per_file) as u64).unwrap();
         }
         let begin = Instant::now();
         block_on(join_all(handles.iter().map(|file| file.sync()))).into_iter().for_each(|synced| synced.unwrap());
         begin.elapsed()
     });
-    report(&format!("{name}: sync of {files} files"), files * each, took.collect());
+    report(&format!("{name}: sync of {files} files"), files * bytes_per_file, timings.collect());
     (0..files).for_each(|index| disk.remove_file(&dir.join(format!("f-{index}"))).unwrap());
 }
 
@@ -58,23 +58,23 @@ fn write_direct(file: &dyn DirectFile, name: &str, bytes: usize) {
     let mut buffer = AlignedBuffer::new(bytes);
     assert!(buffer.push(&vec![9; bytes]));
     let mut at = 0;
-    let took = (0..ROUNDS).map(|_| {
-        if at + bytes as u64 > SLOT {
+    let timings = (0..ROUNDS).map(|_| {
+        if at + bytes as u64 > JOURNAL_FILE_BYTES {
             at = 0;
         }
         let begin = Instant::now();
-        let given = std::mem::replace(&mut buffer, AlignedBuffer::new(0));
-        buffer = block_on(file.write(given, at, DirectMode::Durable)).unwrap();
+        let owned = std::mem::replace(&mut buffer, AlignedBuffer::new(0));
+        buffer = block_on(file.write(owned, at, DirectMode::Durable)).unwrap();
         at += bytes as u64;
         begin.elapsed()
     });
-    report(&format!("{name}: direct write"), bytes, took.collect());
+    report(&format!("{name}: direct write"), bytes, timings.collect());
 }
 
 fn measure(disk: &dyn Disk, name: &str, dir: &Path) {
     let path = dir.join("journal");
     let file = disk.open_direct(&path, OpenMode::Create).unwrap();
-    for at in (0..SLOT).step_by(1 << 20) {
+    for at in (0..JOURNAL_FILE_BYTES).step_by(1 << 20) {
         let mut zeros = AlignedBuffer::new(1 << 20);
         assert!(zeros.push(&vec![0; 1 << 20]));
         block_on(file.write(zeros, at, DirectMode::Durable)).unwrap();
@@ -83,7 +83,7 @@ fn measure(disk: &dyn Disk, name: &str, dir: &Path) {
         write_direct(&*file, name, kib << 10);
     }
     for (files, kib) in [(1, 4), (1, 16), (1, 64), (1, 256), (1, 1024), (4, 4), (12, 4), (12, 64), (64, 4), (512, 1)] {
-        grow_and_sync(disk, dir, name, files, kib << 10);
+        append_and_sync(disk, dir, name, files, kib << 10);
     }
     disk.remove_file(&path).unwrap();
 }

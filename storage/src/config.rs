@@ -154,7 +154,7 @@ pub const CHECKPOINT_BYTES: u64 = 16 << 20;
 
 /// Limit on the uncheckpointed bytes of all logs in a directory. The logs with the most are checkpointed until the
 /// total is within it. This bounds how much crash recovery has to read, regardless of the number of logs.
-pub const UNPROVEN_BYTES: u64 = 512 << 20;
+pub const MAX_UNCHECKPOINTED_BYTES: u64 = 512 << 20;
 
 /// The time after which a checkpoint is due for any uncheckpointed data.
 pub const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
@@ -162,12 +162,20 @@ pub const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum number of due checkpoints that one maintenance round writes, longest-waiting logs first. Each syncs about
 /// five files, which competes for the disk with all appends in the directory. With thousands of low-traffic logs,
 /// checkpoints are therefore more than a minute apart, but such logs have little to recover.
-pub const CHECKPOINTS_OF_A_ROUND: usize = 64;
+pub const MAX_CHECKPOINTS_PER_ROUND: usize = 64;
 
 /// Returns the maximum number of deleted logs that one maintenance round removes when `due` are waiting. Some file
 /// systems discard freed blocks in their next commit (mount option `discard`), which delays every sync. At this rate a
 /// thousand logs are removed within a minute, and a hundred thousand within four.
 #[must_use]
-pub fn removals_of_a_round(due: usize) -> usize {
+pub fn max_removals_per_round(due: usize) -> usize {
     (due / 30).max(16)
 }
+
+// Names of the last release.
+#[doc(hidden)]
+pub use self::MAX_CHECKPOINTS_PER_ROUND as CHECKPOINTS_OF_A_ROUND;
+#[doc(hidden)]
+pub use self::MAX_UNCHECKPOINTED_BYTES as UNPROVEN_BYTES;
+#[doc(hidden)]
+pub use self::max_removals_per_round as removals_of_a_round;

@@ -8,7 +8,7 @@
 //! (`file_commit`), so that it delays neither other logs nor the next round.
 //!
 //! Journaled data is written to the segments in the background, with direct I/O, when a log has accumulated enough of
-//! it or when journal slots must be freed ([`GroupCommit::write_late`], [`GroupCommit::free_journal`]).
+//! it or when journal slots must be freed ([`GroupCommit::write_deferred`], [`GroupCommit::free_journal`]).
 //!
 //! The first failed sync, or a failed write that a log reports through [`DirHealth::poison`], poisons the directory. A
 //! failed fdatasync loses data while the next one reports success, so nothing in the directory is ever reported durable
@@ -36,7 +36,7 @@ use tokio::sync::Notify;
 
 use crate::{
     io::{DirectMode, DiskFile},
-    journal::{Journal, JournalStats, Recent},
+    journal::{Journal, JournalStats, StagedWrite},
     log_dir::health::DirHealth,
 };
 
@@ -49,7 +49,7 @@ mod turn;
 
 pub use blocks::BlockWrite;
 use blocks::Buffers;
-use filing::Filing;
+use filing::FileCommits;
 
 /// The work that makes a log durable up to `end`.
 #[derive(Clone, Debug)]
@@ -65,12 +65,12 @@ pub struct SyncBatch {
     /// batch as stale.
     pub generation: u64,
     /// Staged data to write to the journal. It is not in any file yet.
-    pub staged: Vec<Recent>,
+    pub staged: Vec<StagedWrite>,
 }
 
 /// Selects the part of a log's staged data to write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum What {
+pub enum WriteScope {
     /// All staged data.
     All,
     /// Only data that is already in the journal.
@@ -91,8 +91,8 @@ pub trait Syncable: Send + Sync {
 
     /// Starts writing staged data to the segments, and returns the whole blocks that the caller must write. Returns
     /// `None` if there is nothing to write. On error, the data stays staged.
-    fn begin_write(&self, what: What) -> io::Result<Option<Vec<BlockWrite>>> {
-        let _all = what;
+    fn begin_write(&self, scope: WriteScope) -> io::Result<Option<Vec<BlockWrite>>> {
+        let _all = scope;
         Ok(None)
     }
 
@@ -154,7 +154,7 @@ impl DurableListener for NoListener {
 }
 
 /// Lower bound of the limit on bytes that logs may buffer while their disk is busy.
-const STALLED_BYTES: u64 = 64 << 20;
+const MIN_HARD_LIMIT_BYTES: u64 = 64 << 20;
 
 /// A log's registration with its directory's group commit. Dropping it unregisters the log.
 pub struct DirtyMark {
@@ -175,8 +175,8 @@ impl DirtyMark {
     }
 
     /// Returns whether to stage an append of this size that needs a sync, for a log with nothing staged yet.
-    pub(crate) fn stages(&self, bytes: u64) -> bool {
-        self.shared.journal.as_ref().is_some_and(|journal| journal.stages(bytes))
+    pub(crate) fn should_stage(&self, bytes: u64) -> bool {
+        self.shared.journal.as_ref().is_some_and(|journal| journal.should_stage(bytes))
     }
 
     /// Returns the directory-wide counter of staged bytes. Each log adds and subtracts its own.
@@ -185,22 +185,23 @@ impl DirtyMark {
     }
 
     /// Returns whether the directory's staged bytes have reached the soft limit.
-    pub(crate) fn has_staged_enough(&self) -> bool {
-        self.shared.staged.load(Ordering::Relaxed) >= self.most_staged()
+    pub(crate) fn at_soft_staging_limit(&self) -> bool {
+        self.shared.staged.load(Ordering::Relaxed) >= self.max_staged_bytes()
     }
 
-    /// Returns whether staged bytes are so far above the limit of [`DirtyMark::has_staged_enough`] that no log may add
+    /// Returns whether staged bytes are so far above the limit of [`DirtyMark::at_soft_staging_limit`] that no log may add
     /// more while its disk is busy.
-    pub(crate) fn has_staged_too_much(&self) -> bool {
-        self.shared.staged.load(Ordering::Relaxed) >= self.most_staged().saturating_mul(4).max(STALLED_BYTES)
+    pub(crate) fn at_hard_staging_limit(&self) -> bool {
+        self.shared.staged.load(Ordering::Relaxed)
+            >= self.max_staged_bytes().saturating_mul(4).max(MIN_HARD_LIMIT_BYTES)
     }
 
-    fn most_staged(&self) -> u64 {
-        self.shared.journal.as_ref().map_or(0, |journal| journal.most_staged())
+    fn max_staged_bytes(&self) -> u64 {
+        self.shared.journal.as_ref().map_or(0, |journal| journal.max_staged_bytes())
     }
 
     /// Returns the minimum write size for which direct I/O pays off.
-    pub(crate) fn direct_from(&self) -> u64 {
+    pub(crate) fn min_direct_bytes(&self) -> u64 {
         self.shared.journal.as_ref().map_or(u64::MAX, |journal| journal.limits().direct_bytes)
     }
 
@@ -211,9 +212,9 @@ impl DirtyMark {
     }
 
     /// Releases the journal's handles on the files of a deleted log, which no longer need to be synced.
-    pub(crate) fn let_go_of_files(&self) {
+    pub(crate) fn release_files(&self) {
         if let Some(journal) = self.journal() {
-            journal.let_go(self.slot.id);
+            journal.release_files(self.slot.id);
         }
     }
 
@@ -245,11 +246,11 @@ struct Slot {
     log: Weak<dyn Syncable>,
     queued: AtomicBool,
     /// The log is queued for a deferred write.
-    ripe: AtomicBool,
+    write_due: AtomicBool,
     /// The log is being committed to its own files, and joins no round until that completes.
-    filing: AtomicBool,
+    in_file_commit: AtomicBool,
     /// A round skipped the log because of a file commit, so it is still marked dirty.
-    passed: AtomicBool,
+    skipped: AtomicBool,
     /// Held while the log's staged data is being written.
     writing: tokio::sync::Mutex<()>,
 }
@@ -259,11 +260,11 @@ struct Queue {
     dirty: Vec<Arc<Slot>>,
     logs: BTreeMap<u64, Arc<Slot>>,
     /// Logs that are due for a deferred write.
-    ripe: Vec<Arc<Slot>>,
+    write_due: Vec<Arc<Slot>>,
     next_id: u64,
     closed: bool,
     /// The logs have been notified that the directory is poisoned.
-    told: bool,
+    poison_notified: bool,
 }
 
 struct Shared {
@@ -271,15 +272,15 @@ struct Shared {
     health: Arc<DirHealth>,
     journal: Option<Arc<Journal>>,
     /// Wakes the loop that frees journal slots, whenever data is offered to the journal.
-    filled: Notify,
+    journal_offered: Notify,
     /// Wakes the deferred-write loop.
-    ripened: Notify,
-    filing: Filing,
+    write_scheduled: Notify,
+    file_commits: FileCommits,
     staged: Arc<AtomicU64>,
     /// A log was dropped with data that only the journal holds.
     orphaned: AtomicBool,
-    histories: AtomicU64,
-    turns: AtomicU64,
+    next_history: AtomicU64,
+    rounds: AtomicU64,
     syncs: AtomicU64,
     commits: AtomicU64,
     journaled: AtomicU64,
@@ -296,7 +297,7 @@ impl Shared {
     }
 
     fn begin_history(&self) -> u64 {
-        self.histories.fetch_add(1, Ordering::Relaxed)
+        self.next_history.fetch_add(1, Ordering::Relaxed)
     }
 }
 
@@ -347,13 +348,13 @@ impl GroupCommit {
                 queue: Mutex::default(),
                 health,
                 journal,
-                filled: Notify::new(),
-                ripened: Notify::new(),
-                filing: Filing::default(),
+                journal_offered: Notify::new(),
+                write_scheduled: Notify::new(),
+                file_commits: FileCommits::default(),
                 staged: Arc::default(),
                 orphaned: AtomicBool::new(false),
-                histories: AtomicU64::new(0),
-                turns: AtomicU64::new(0),
+                next_history: AtomicU64::new(0),
+                rounds: AtomicU64::new(0),
                 syncs: AtomicU64::new(0),
                 commits: AtomicU64::new(0),
                 journaled: AtomicU64::new(0),
@@ -370,8 +371,16 @@ impl GroupCommit {
         let mut queue = self.shared.queue.lock();
         let id = queue.next_id;
         queue.next_id += 1;
-        let [queued, ripe, filing, passed] = [false; 4].map(AtomicBool::new);
-        let slot = Arc::new(Slot { id, log, queued, ripe, filing, passed, writing: tokio::sync::Mutex::new(()) });
+        let [queued, write_due, in_file_commit, skipped] = [false; 4].map(AtomicBool::new);
+        let slot = Arc::new(Slot {
+            id,
+            log,
+            queued,
+            write_due,
+            in_file_commit,
+            skipped,
+            writing: tokio::sync::Mutex::new(()),
+        });
         queue.logs.insert(id, slot.clone());
         DirtyMark { slot, shared: self.shared.clone() }
     }
@@ -388,9 +397,9 @@ impl GroupCommit {
 
     /// Invalidates the journal entries of earlier logs with these names, before new logs reuse them. Durable on return.
     /// Blocks.
-    pub(crate) fn void_journal<'a>(&self, names: impl IntoIterator<Item = &'a str>) -> io::Result<()> {
+    pub(crate) fn invalidate_journal<'a>(&self, names: impl IntoIterator<Item = &'a str>) -> io::Result<()> {
         let Some(journal) = &self.shared.journal else { return Ok(()) };
-        journal.void(names, self.shared.begin_history())
+        journal.invalidate(names, self.shared.begin_history())
     }
 
     /// Returns the cumulative counters.
@@ -398,7 +407,7 @@ impl GroupCommit {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let shared = &self.shared;
         CommitStats {
-            turns: read(&shared.turns),
+            turns: read(&shared.rounds),
             syncs: read(&shared.syncs),
             commits: read(&shared.commits),
             journaled: read(&shared.journaled),
@@ -410,25 +419,25 @@ impl GroupCommit {
     /// Runs commit rounds until [`GroupCommit::close`], then a final one. Run one such loop per directory. Dropping the
     /// future in mid-round leaves that round's logs not durable, as a crash would.
     pub async fn run(&self, pacing: impl Pacing) {
-        let beside = join3(self.keep_filing(), self.keep_writing(), self.keep_journal_free());
-        let turns = self.run_turns(pacing);
-        pin_mut!(turns, beside);
-        match select(turns, beside).await {
+        let background = join3(self.file_commit_loop(), self.deferred_write_loop(), self.free_journal_loop());
+        let rounds = self.run_rounds(pacing);
+        pin_mut!(rounds, background);
+        match select(rounds, background).await {
             Either::Left(((), _)) | Either::Right((((), (), ()), _)) => {}
         }
     }
 
-    async fn run_turns(&self, mut pacing: impl Pacing) {
+    async fn run_rounds(&self, mut pacing: impl Pacing) {
         loop {
-            let (work, closed) = {
+            let (has_work, closed) = {
                 let queue = self.shared.queue.lock();
-                let untold = self.shared.health.is_poisoned() && !queue.told;
-                (!queue.dirty.is_empty() || untold, queue.closed)
+                let must_notify = self.shared.health.is_poisoned() && !queue.poison_notified;
+                (!queue.dirty.is_empty() || must_notify, queue.closed)
             };
-            if work {
+            if has_work {
                 pacing.rest().await;
-                self.short_turn().await;
-            } else if closed && self.shared.filing.is_idle() {
+                self.commit_round_pipelined().await;
+            } else if closed && self.shared.file_commits.is_idle() {
                 return;
             } else {
                 self.shared.health.woken().await;
@@ -442,3 +451,7 @@ impl GroupCommit {
         self.shared.health.wake();
     }
 }
+
+// Names of the last release.
+#[doc(hidden)]
+pub use self::WriteScope as What;

@@ -147,7 +147,7 @@ pub trait Disk: Send + Sync + fmt::Debug {
 }
 
 /// Returns an ID that is unique to this handle while it is alive. Two handles on the same file have different IDs.
-pub(crate) fn identity(file: &Arc<dyn DiskFile>) -> usize {
+pub(crate) fn handle_id(file: &Arc<dyn DiskFile>) -> usize {
     Arc::as_ptr(file).cast::<()>().addr()
 }
 
@@ -190,8 +190,13 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     ///
     /// Returns `Unsupported` if direct I/O is unavailable, if most of the range is cached, or if part of it is dirty,
     /// since writers would have to wait for the writeback. After any error the caller can fall back to a buffered read.
-    fn read_past_cache(&self, room: &dyn Fn() -> AlignedBuffer, offset: u64, len: usize) -> IoFuture<AlignedBuffer> {
-        let _ = (room, offset, len);
+    fn read_past_cache(
+        &self,
+        allocate: &dyn Fn() -> AlignedBuffer,
+        offset: u64,
+        len: usize,
+    ) -> IoFuture<AlignedBuffer> {
+        let _ = (allocate, offset, len);
         Box::pin(std::future::ready(Err(io::ErrorKind::Unsupported.into())))
     }
 
@@ -273,7 +278,7 @@ pub fn is_out_of_descriptors(error: &io::Error) -> bool {
 
 /// Returns whether an error was caused by a lack of disk space or file descriptors. The operation can be retried, and
 /// no existing data is lost.
-pub fn is_refusal(error: &io::Error) -> bool {
+pub fn is_resource_exhausted(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) || is_out_of_descriptors(error)
 }
 
@@ -296,7 +301,7 @@ pub fn read_small_file(disk: &dyn Disk, path: &Path, limit: usize) -> io::Result
 /// Replaces a small file atomically, so that a crash leaves either the old or the new content. Writes and syncs
 /// `<name>.tmp` (as Kafka does), renames it over the file and syncs the directory. Blocks.
 pub fn replace_file(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<()> {
-    let (dir, temporary) = beside(path)?;
+    let (dir, temporary) = temp_path_for(path)?;
     let file = disk.open(&temporary, OpenMode::Create)?;
     file.truncate(0)?;
     file.write_at(&[IoSlice::new(content)], 0)?;
@@ -320,10 +325,14 @@ fn same_directory(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// Returns the parent directory of `path` and the temporary path used to replace it.
-fn beside(path: &Path) -> io::Result<(&Path, std::path::PathBuf)> {
+fn temp_path_for(path: &Path) -> io::Result<(&Path, std::path::PathBuf)> {
     let invalid = || io::Error::new(io::ErrorKind::InvalidInput, format!("{} is not a file path", path.display()));
     let dir = path.parent().ok_or_else(invalid)?;
     let mut name = path.file_name().ok_or_else(invalid)?.to_owned();
     name.push(".tmp");
     Ok((dir, dir.join(name)))
 }
+
+// Names of the last release.
+#[doc(hidden)]
+pub use self::is_resource_exhausted as is_refusal;

@@ -35,7 +35,7 @@ use std::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use crate::io::{AlignedBuffer, DirectFile, DirectMode, Disk, DiskFile, IoFuture, identity};
+use crate::io::{AlignedBuffer, DirectFile, DirectMode, Disk, DiskFile, IoFuture, handle_id};
 
 mod choice;
 mod frame;
@@ -45,9 +45,9 @@ mod replay;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use choice::Way;
-use choice::{Room, Rule};
-use frame::{FrameBuilder, HEADER_LEN, Place, Stamp};
+pub(crate) use choice::Route;
+use choice::{Capacity, Thresholds};
+use frame::{FrameBuilder, HEADER_LEN, Location, Stamp};
 use head::Head;
 pub use replay::Replayed;
 
@@ -112,7 +112,7 @@ impl JournalLimits {
 
 /// Appended data that is not in any file yet: whole, contiguous batches of one segment.
 #[derive(Clone, Debug)]
-pub struct Recent {
+pub struct StagedWrite {
     /// Name of the log's directory.
     pub name: Arc<str>,
     /// The log's history number; see `Journal::invalidate`.
@@ -127,14 +127,14 @@ pub struct Recent {
     pub file: Arc<dyn DiskFile>,
 }
 
-impl Recent {
-    fn place(&self) -> Place<'_> {
-        Place { name: &self.name, history: self.history, segment: self.segment, position: self.position }
+impl StagedWrite {
+    fn location(&self) -> Location<'_> {
+        Location { name: &self.name, history: self.history, segment: self.segment, position: self.position }
     }
 
     /// Returns the size of this write's entry in a frame.
     fn len(&self) -> usize {
-        self.place().len() + self.data.iter().map(Bytes::len).sum::<usize>()
+        self.location().len() + self.data.iter().map(Bytes::len).sum::<usize>()
     }
 }
 
@@ -144,7 +144,7 @@ pub(crate) struct Offer<'a> {
     /// The log's ID in group commit.
     pub(crate) owner: u64,
     /// All of its staged data that is not journaled yet.
-    pub(crate) staged: &'a [Recent],
+    pub(crate) staged: &'a [StagedWrite],
 }
 
 /// A frame that is ready to be written.
@@ -165,7 +165,7 @@ impl Frame {
 
 /// Slots that are due to be freed, and the work needed to free them.
 #[derive(Debug)]
-pub(crate) struct Due {
+pub(crate) struct DueSlots {
     slots: Vec<usize>,
     /// IDs of the logs whose journaled data must be written to their segments first.
     pub(crate) owners: BTreeSet<u64>,
@@ -174,7 +174,7 @@ pub(crate) struct Due {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
+enum SlotPhase {
     /// All of the slot's data is durable in the segments.
     Free,
     /// New frames are appended to this slot.
@@ -185,10 +185,10 @@ enum Phase {
 
 struct Slot {
     file: Arc<dyn DirectFile>,
-    phase: Phase,
+    phase: SlotPhase,
     /// Sequence number of the slot's first durable frame. After reuse it keeps the old value until the new first frame
     /// is durable.
-    first: Option<u64>,
+    first_sequence: Option<u64>,
     /// Segment files with data that is durable only in this slot, keyed by handle ID, with the ID of the owning log.
     covered: HashMap<usize, (u64, Arc<dyn DiskFile>)>,
 }
@@ -196,7 +196,7 @@ struct Slot {
 #[derive(Default)]
 struct State {
     /// This incarnation's head file is durable, so valid frames may exist.
-    begun: bool,
+    started: bool,
     /// The journal accepts no more frames.
     closed: bool,
     incarnation: u64,
@@ -212,9 +212,9 @@ struct State {
 
 /// The content of the head file, plus the next frame sequence number at the time each history was invalidated.
 #[derive(Default)]
-struct Voids {
+struct Invalidations {
     head: Head,
-    ended_at: BTreeMap<String, u64>,
+    invalidated_at: BTreeMap<String, u64>,
 }
 
 /// Cumulative journal counters.
@@ -245,11 +245,11 @@ pub struct Journal {
     limits: JournalLimits,
     state: Mutex<State>,
     /// Held while the head file is written. Lock it before `state`.
-    voids: Mutex<Voids>,
+    invalidations: Mutex<Invalidations>,
     /// Commit rounds that could have used the journal before it existed.
     missed: AtomicU64,
     /// More slots should be created.
-    wanted: AtomicBool,
+    needs_slots: AtomicBool,
     /// The number of usable slots, so that [`Journal::is_ready`] needs no lock.
     ready: AtomicUsize,
     /// Segment files synced during replay, by log name and base offset.
@@ -276,19 +276,19 @@ impl Journal {
         disk: Arc<dyn Disk>,
         dir: &Path,
         limits: JournalLimits,
-        ended_in_order: bool,
+        clean_shutdown: bool,
         threads: usize,
     ) -> io::Result<(Arc<Journal>, Replayed)> {
         let mut synced = BTreeMap::new();
-        let (head, replayed) = replay::replay(&*disk, dir, ended_in_order, threads, &mut synced)?;
+        let (head, replayed) = replay::replay(&*disk, dir, clean_shutdown, threads, &mut synced)?;
         let journal = Journal {
             disk,
             dir: dir.to_owned(),
             limits,
             state: Mutex::default(),
-            voids: Mutex::new(Voids { head, ended_at: BTreeMap::new() }),
+            invalidations: Mutex::new(Invalidations { head, invalidated_at: BTreeMap::new() }),
             missed: AtomicU64::new(0),
-            wanted: AtomicBool::new(false),
+            needs_slots: AtomicBool::new(false),
             ready: AtomicUsize::new(0),
             synced: Mutex::new(synced),
             counters: Counters::default(),
@@ -303,13 +303,13 @@ impl Journal {
     }
 
     /// Returns whether to stage an append of this size that needs a sync, for a log with nothing staged yet.
-    pub(crate) fn stages(&self, bytes: u64) -> bool {
+    pub(crate) fn should_stage(&self, bytes: u64) -> bool {
         let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
         self.is_ready() && bytes <= self.limits.large_bytes
     }
 
     /// Returns the limit on staged bytes across all logs.
-    pub(crate) fn most_staged(&self) -> u64 {
+    pub(crate) fn max_staged_bytes(&self) -> u64 {
         u64::from(self.limits.slot_bytes) * (self.limits.slots as u64) / 2
     }
 
@@ -318,8 +318,8 @@ impl Journal {
         &self.limits
     }
 
-    fn rule(&self) -> Rule {
-        Rule { small: self.limits.small_bytes, long: self.limits.file_bytes }
+    fn thresholds(&self) -> Thresholds {
+        Thresholds { small: self.limits.small_bytes, large: self.limits.file_bytes }
     }
 
     /// Returns whether frames can be written. Call it before collecting a round's data from the logs. Any history that
@@ -336,48 +336,51 @@ impl Journal {
     }
 
     /// Returns whether valid frames may exist.
-    pub(crate) fn has_begun(&self) -> bool {
-        self.state.lock().begun
+    pub(crate) fn has_started(&self) -> bool {
+        self.state.lock().started
     }
 
     /// Records that a commit round had to sync files because there is no journal.
     pub(crate) fn missed(&self) {
         if self.missed.fetch_add(1, Ordering::Relaxed) + 1 >= self.limits.patience && self.limits.slots > 0 {
-            self.wanted.store(true, Ordering::Relaxed);
+            self.needs_slots.store(true, Ordering::Relaxed);
         }
     }
 
     /// Chooses a route for each offer and builds a frame from those routed to the journal. No offer may be empty.
-    pub(crate) fn admit(&self, offers: &[Offer<'_>]) -> (Vec<Way>, Option<Frame>) {
+    pub(crate) fn admit(&self, offers: &[Offer<'_>]) -> (Vec<Route>, Option<Frame>) {
         let mut state = self.state.lock();
-        let none = vec![Way::Files; offers.len()];
-        let sizes = || offers.iter().map(|offer| offer.staged.iter().map(Recent::len).sum::<usize>());
-        let (Some(smallest), false) = (sizes().min(), state.closed) else { return (none, None) };
+        let all_to_files = vec![Route::Files; offers.len()];
+        let sizes = || offers.iter().map(|offer| offer.staged.iter().map(StagedWrite::len).sum::<usize>());
+        let (Some(smallest), false) = (sizes().min(), state.closed) else { return (all_to_files, None) };
         if state.in_flight {
             // A round was cancelled, and its frame may still reach the slot at any time.
             state.seal();
         }
-        if smallest > self.longest() {
-            return (none, None);
+        if smallest > self.max_payload_bytes() {
+            return (all_to_files, None);
         }
-        let Some(slot) = self.find_room(&mut state, HEADER_LEN + smallest) else { return (none, None) };
-        let room = self.room(&state);
-        let ways = choice::choose(sizes(), self.rule(), room);
-        let wanted: usize = sizes().zip(&ways).filter(|(_, way)| **way == Way::Frame).map(|(size, _)| size).sum();
-        if wanted == 0 {
-            return (ways, None);
+        let Some(slot) = self.find_slot(&mut state, HEADER_LEN + smallest) else { return (all_to_files, None) };
+        let capacity = self.capacity(&state);
+        let routes = choice::choose(sizes(), self.thresholds(), capacity);
+        let payload_bytes: usize =
+            sizes().zip(&routes).filter(|(_, route)| **route == Route::Frame).map(|(size, _)| size).sum();
+        if payload_bytes == 0 {
+            return (routes, None);
         }
-        let buffer = state.buffer.take().filter(|buffer| buffer.room() >= HEADER_LEN + wanted);
-        let buffer = buffer.unwrap_or_else(|| AlignedBuffer::new((HEADER_LEN + wanted).max(256 << 10)));
+        let buffer = state.buffer.take().filter(|buffer| buffer.capacity() >= HEADER_LEN + payload_bytes);
+        let buffer = buffer.unwrap_or_else(|| AlignedBuffer::new((HEADER_LEN + payload_bytes).max(256 << 10)));
         let mut builder = FrameBuilder::new(buffer);
-        let chosen = offers.iter().zip(&ways).filter(|(_, way)| **way == Way::Frame);
-        for (offer, recent) in chosen.flat_map(|(offer, _)| offer.staged.iter().map(move |recent| (offer, recent))) {
-            if !builder.push(&recent.place(), &recent.data) {
+        let chosen = offers.iter().zip(&routes).filter(|(_, route)| **route == Route::Frame);
+        for (offer, staged_write) in
+            chosen.flat_map(|(offer, _)| offer.staged.iter().map(move |staged_write| (offer, staged_write)))
+        {
+            if !builder.push(&staged_write.location(), &staged_write.data) {
                 // The name is too long to belong to a valid log.
-                return (none, None);
+                return (all_to_files, None);
             }
-            let identity = identity(&recent.file);
-            state.slots[slot].covered.entry(identity).or_insert_with(|| (offer.owner, recent.file.clone()));
+            let identity = handle_id(&staged_write.file);
+            state.slots[slot].covered.entry(identity).or_insert_with(|| (offer.owner, staged_write.file.clone()));
         }
         let stamp = Stamp {
             incarnation: state.incarnation,
@@ -390,59 +393,64 @@ impl Journal {
         state.position += buffer.len() as u64;
         state.next_sequence += 1;
         state.in_flight = true;
-        (ways, Some(Frame { file, buffer, position }))
+        (routes, Some(Frame { file, buffer, position }))
     }
 
     /// Returns the maximum total size of a frame's entries.
-    fn longest(&self) -> usize {
+    fn max_payload_bytes(&self) -> usize {
         let slot = usize::try_from(self.limits.slot_bytes).unwrap_or(usize::MAX);
         slot.min(self.limits.frame_bytes).saturating_sub(HEADER_LEN)
     }
 
     /// Returns the slot for a frame of at least `bytes`, switching to a free slot if the active one is full.
-    fn find_room(&self, state: &mut State, bytes: usize) -> Option<usize> {
+    fn find_slot(&self, state: &mut State, bytes: usize) -> Option<usize> {
         let left = u64::from(self.limits.slot_bytes).saturating_sub(state.position);
-        let crowded = state.covered_files() >= self.limits.files;
-        let has_its_share = state.active.is_some_and(|slot| state.slots[slot].covered.len() >= self.files_of_a_lap());
-        if state.active.is_some() && (left < bytes as u64 || crowded || has_its_share) {
+        let too_many_files = state.covered_files() >= self.limits.files;
+        let at_sync_threshold =
+            state.active.is_some_and(|slot| state.slots[slot].covered.len() >= self.file_sync_threshold());
+        if state.active.is_some() && (left < bytes as u64 || too_many_files || at_sync_threshold) {
             state.seal();
         }
-        if state.active.is_none() && !crowded {
-            state.active = state.slots.iter().position(|slot| slot.phase == Phase::Free);
+        if state.active.is_none() && !too_many_files {
+            state.active = state.slots.iter().position(|slot| slot.phase == SlotPhase::Free);
             state.position = 0;
             if let Some(slot) = state.active {
-                state.slots[slot].phase = Phase::Active;
+                state.slots[slot].phase = SlotPhase::Active;
             }
         }
         // Request more slots before the last one fills up, so that no round goes without.
-        let last = !state.slots.iter().any(|slot| slot.phase == Phase::Free);
+        let last = !state.slots.iter().any(|slot| slot.phase == SlotPhase::Free);
         if last && state.slots.len() < self.limits.slots {
-            self.wanted.store(true, Ordering::Relaxed);
+            self.needs_slots.store(true, Ordering::Relaxed);
         }
         state.active
     }
 
     /// Returns the number of covered segment files at which a sync is due. It is half the limit, leaving the other half
     /// for the rounds that run meanwhile.
-    fn files_of_a_lap(&self) -> usize {
+    fn file_sync_threshold(&self) -> usize {
         (self.limits.files / 2).max(1)
     }
 
-    fn room(&self, state: &State) -> Room {
+    fn capacity(&self, state: &State) -> Capacity {
         let left = u64::from(self.limits.slot_bytes).saturating_sub(state.position);
         let left = usize::try_from(left).unwrap_or(usize::MAX).saturating_sub(HEADER_LEN);
-        Room { frame: left.min(self.longest()), longest: self.longest(), scarce: self.is_scarce(state) }
+        Capacity {
+            frame: left.min(self.max_payload_bytes()),
+            max_frame: self.max_payload_bytes(),
+            nearly_full: self.is_nearly_full(state),
+        }
     }
 
     /// Returns whether the journal fills faster than it is freed, so that only the active slot is left. Slots not yet
     /// created count as free.
-    fn is_scarce(&self, state: &State) -> bool {
-        let sealed = state.slots.iter().filter(|slot| slot.phase == Phase::Sealed).count();
+    fn is_nearly_full(&self, state: &State) -> bool {
+        let sealed = state.slots.iter().filter(|slot| slot.phase == SlotPhase::Sealed).count();
         self.limits.slots > 2 && sealed + 1 >= self.limits.slots
     }
 
     /// Records that the in-flight frame is durable.
-    pub(crate) fn written(&self, buffer: AlignedBuffer) {
+    pub(crate) fn complete_frame(&self, buffer: AlignedBuffer) {
         self.counters.frames.fetch_add(1, Ordering::Relaxed);
         self.counters.bytes.fetch_add(buffer.len() as u64, Ordering::Relaxed);
         let mut state = self.state.lock();
@@ -450,13 +458,13 @@ impl Journal {
         let first = state.position == buffer.len() as u64;
         let sequence = state.next_sequence - 1;
         if let (true, Some(slot)) = (first, state.active) {
-            state.slots[slot].first = Some(sequence);
+            state.slots[slot].first_sequence = Some(sequence);
         }
         state.buffer = Some(buffer);
     }
 
     /// Stops accepting frames, for example because overwriting a preallocated slot failed with a full disk.
-    pub(crate) fn give_up(&self) {
+    pub(crate) fn disable(&self) {
         self.ready.store(0, Ordering::Release);
         self.state.lock().closed = true;
     }
@@ -464,16 +472,16 @@ impl Journal {
     /// Returns the slots to free and the writes and syncs that this requires, if it is due. That is when half of the
     /// slot limit is sealed, all existing slots are sealed, or too many files are held open. `urgent` frees everything
     /// possible, because deleted files occupy disk space until the journal closes them.
-    pub(crate) fn due(&self, hurried: bool) -> Option<Due> {
+    pub(crate) fn due(&self, urgent: bool) -> Option<DueSlots> {
         let mut state = self.state.lock();
-        if hurried && !state.in_flight && state.active.is_some_and(|slot| !state.slots[slot].covered.is_empty()) {
+        if urgent && !state.in_flight && state.active.is_some_and(|slot| !state.slots[slot].covered.is_empty()) {
             state.seal();
         }
         let sealed: Vec<usize> =
-            (0..state.slots.len()).filter(|slot| state.slots[*slot].phase == Phase::Sealed).collect();
-        let crowded = state.covered_files() >= self.files_of_a_lap();
+            (0..state.slots.len()).filter(|slot| state.slots[*slot].phase == SlotPhase::Sealed).collect();
+        let too_many_files = state.covered_files() >= self.file_sync_threshold();
         let full = sealed.len() * 2 >= self.limits.slots || sealed.len() == state.slots.len();
-        if sealed.is_empty() || !(crowded || full || hurried) {
+        if sealed.is_empty() || !(too_many_files || full || urgent) {
             return None;
         }
         let (mut files, mut owners) = (HashMap::new(), BTreeSet::new());
@@ -481,30 +489,30 @@ impl Journal {
             owners.insert(*owner);
             files.insert(*identity, file.clone());
         }
-        Some(Due { slots: sealed, owners, files: files.into_values().collect() })
+        Some(DueSlots { slots: sealed, owners, files: files.into_values().collect() })
     }
 
     /// Returns whether more than `synced` of the due files may be synced yet. The allowance is twice the number of
     /// files that newer frames cover, so the backlog clears before an equal one builds up. It is unlimited when slots
     /// are running out.
-    pub(crate) fn in_step(&self, due: &Due, synced: usize) -> bool {
+    pub(crate) fn may_sync_more(&self, due: &DueSlots, synced: usize) -> bool {
         let state = self.state.lock();
         let others = || state.slots.iter().enumerate().filter(|(slot, _)| !due.slots.contains(slot));
         let since: usize = others().map(|(_, slot)| slot.covered.len()).sum();
-        let used = state.slots.iter().filter(|slot| slot.phase == Phase::Sealed).count();
-        let free = others().any(|(_, slot)| slot.phase != Phase::Sealed);
+        let used = state.slots.iter().filter(|slot| slot.phase == SlotPhase::Sealed).count();
+        let free = others().any(|(_, slot)| slot.phase != SlotPhase::Sealed);
         synced <= since.saturating_mul(2) || used * 2 >= self.limits.slots || !free
     }
 
     /// Frees the slots from `Journal::due` after their data has been written and synced. Returns the number of slots
     /// freed.
-    pub(crate) fn release(&self, due: &Due) -> usize {
+    pub(crate) fn release(&self, due: &DueSlots) -> usize {
         self.counters.checkpoints.fetch_add(1, Ordering::Relaxed);
         self.counters.files.fetch_add(due.files.len() as u64, Ordering::Relaxed);
         let mut state = self.state.lock();
         for slot in &due.slots {
             if let Some(slot) = state.slots.get_mut(*slot) {
-                slot.phase = Phase::Free;
+                slot.phase = SlotPhase::Free;
                 slot.covered = HashMap::new();
             }
         }
@@ -512,7 +520,7 @@ impl Journal {
     }
 
     /// Releases the open files of a deleted log, whose journaled data no longer needs to reach them.
-    pub(crate) fn let_go(&self, owner: u64) {
+    pub(crate) fn release_files(&self, owner: u64) {
         for slot in &mut self.state.lock().slots {
             slot.covered.retain(|_, (other, _)| *other != owner);
         }
@@ -520,36 +528,37 @@ impl Journal {
 
     /// Invalidates the entries of the named logs from histories before `history`, in both written and in-flight frames.
     /// The caller must first sync all acknowledged data that these logs keep. Durable on return. Blocks.
-    pub(crate) fn void<'a>(&self, names: impl IntoIterator<Item = &'a str>, history: u64) -> io::Result<()> {
-        let mut voids = self.voids.lock();
+    pub(crate) fn invalidate<'a>(&self, names: impl IntoIterator<Item = &'a str>, history: u64) -> io::Result<()> {
+        let mut invalidations = self.invalidations.lock();
         let (next, oldest) = {
             let state = self.state.lock();
-            if !state.begun {
+            if !state.started {
                 return Ok(());
             }
-            (state.next_sequence, state.slots.iter().filter_map(|slot| slot.first).min())
+            (state.next_sequence, state.slots.iter().filter_map(|slot| slot.first_sequence).min())
         };
-        let Voids { head, ended_at } = &mut *voids;
+        let Invalidations { head, invalidated_at } = &mut *invalidations;
         // A round in progress may still write data that it collected earlier, but only one frame.
-        let needed =
-            |name: &String, _: &mut u64| ended_at.get(name).is_none_or(|at| oldest.is_none_or(|first| first <= *at));
-        head.voids.retain(needed);
-        ended_at.retain(|name, _| head.voids.contains_key(name));
+        let needed = |name: &String, _: &mut u64| {
+            invalidated_at.get(name).is_none_or(|at| oldest.is_none_or(|first| first <= *at))
+        };
+        head.min_histories.retain(needed);
+        invalidated_at.retain(|name, _| head.min_histories.contains_key(name));
         for name in names {
-            head.voids.insert(name.to_owned(), history);
-            ended_at.insert(name.to_owned(), next);
+            head.min_histories.insert(name.to_owned(), history);
+            invalidated_at.insert(name.to_owned(), next);
         }
         head.write(&*self.disk, &self.dir)
     }
 
     /// Closes the journal: syncs the segment files that depend on it, then empties it. Blocks.
     pub fn close(&self) -> io::Result<()> {
-        let mut voids = self.voids.lock();
+        let mut invalidations = self.invalidations.lock();
         self.ready.store(0, Ordering::Release);
         let files: Vec<Arc<dyn DiskFile>> = {
             let mut state = self.state.lock();
             state.closed = true;
-            if !state.begun {
+            if !state.started {
                 return Ok(());
             }
             state
@@ -560,8 +569,9 @@ impl Journal {
                 .collect()
         };
         files.iter().try_for_each(|file| file.sync_now())?;
-        voids.head = Head { incarnation: voids.head.incarnation.saturating_add(1), voids: BTreeMap::new() };
-        voids.head.write(&*self.disk, &self.dir)
+        invalidations.head =
+            Head { incarnation: invalidations.head.incarnation.saturating_add(1), min_histories: BTreeMap::new() };
+        invalidations.head.write(&*self.disk, &self.dir)
     }
 }
 
@@ -569,7 +579,7 @@ impl State {
     fn seal(&mut self) {
         self.in_flight = false;
         if let Some(slot) = self.active.take() {
-            self.slots[slot].phase = Phase::Sealed;
+            self.slots[slot].phase = SlotPhase::Sealed;
         }
     }
 
@@ -577,3 +587,7 @@ impl State {
         self.slots.iter().map(|slot| slot.covered.len()).sum()
     }
 }
+
+// Names of the last release.
+#[doc(hidden)]
+pub use self::StagedWrite as Recent;

@@ -48,9 +48,9 @@ use parking_lot::{Condvar, Mutex};
 
 use tokio::sync::Notify;
 
-pub use heal::{Healing, Uncompacted};
+pub use heal::{CompactionPause, SegmentRepair};
 pub use loss::Loss;
-pub(crate) use open::{Known, Unsynced};
+pub(crate) use open::{OpenHints, Unsynced};
 pub use range::FileRange;
 pub use slice::{Located, LogSlice};
 pub use types::{
@@ -80,22 +80,22 @@ pub struct Log {
     mark: DirtyMark,
     listener: Mutex<Arc<dyn DurableListener>>,
     /// Held during listener calls to keep them in order.
-    telling: Mutex<()>,
+    notify_lock: Mutex<()>,
     /// Held while segments are removed, replaced or truncated. Lock it before [`Self::state`].
     structure: Mutex<()>,
     /// Held for a whole compaction run. Lock it before [`Self::structure`].
     compaction: Mutex<()>,
     /// Set while a segment is being repaired, which prevents compaction from starting.
-    healing: heal::HealingMark,
+    repairing: heal::RepairFlag,
     /// The number of guards that currently pause compaction.
-    holds: AtomicUsize,
+    compaction_pauses: AtomicUsize,
     /// Data loss that recovery detected, until it has been reported.
     loss: Mutex<Option<Loss>>,
     state: Mutex<State>,
     /// Signalled when a group commit write ends, for threads that wait with the state lock.
-    flown: Condvar,
+    write_done: Condvar,
     /// The same signal, for async tasks.
-    landings: Notify,
+    write_done_async: Notify,
     start: AtomicI64,
     end: AtomicI64,
     durable: AtomicI64,
@@ -125,8 +125,8 @@ impl Log {
         options: OpenOptions,
         now_ms: i64,
     ) -> Result<Arc<Log>, OpenError> {
-        let known = Known::default();
-        let (log, unsynced) = Log::open_unsynced(resources, commit, checkpoints, listener, options, &known, now_ms)?;
+        let hints = OpenHints::default();
+        let (log, unsynced) = Log::open_unsynced(resources, commit, checkpoints, listener, options, &hints, now_ms)?;
         unsynced.iter().try_for_each(|file| file.sync_now())?;
         Ok(log)
     }
@@ -139,15 +139,15 @@ impl Log {
         checkpoints: Arc<dyn Checkpoints>,
         listener: Arc<dyn DurableListener>,
         options: OpenOptions,
-        known: &Known,
+        hints: &OpenHints,
         now_ms: i64,
     ) -> Result<(Arc<Log>, Unsynced), OpenError> {
         let dir = options.dir.clone();
         let topic_id = options.topic_id;
         let name = dir.file_name().and_then(|name| name.to_str()).unwrap_or_default().to_owned();
-        let remembered = options.recovery_point;
-        let (state, unsynced, loss) = open::load(resources, options, known, now_ms)?;
-        if remembered.is_some_and(|point| point > state.end) {
+        let checkpointed = options.recovery_point;
+        let (state, unsynced, loss) = open::load(resources, options, hints, now_ms)?;
+        if checkpointed.is_some_and(|point| point > state.end) {
             // The old recovery point must not cover records that will be appended below it.
             checkpoints.lower_recovery_point(&name, state.end)?;
         }
@@ -160,18 +160,18 @@ impl Log {
             checkpoints,
             mark: commit.register(me.clone()),
             listener: Mutex::new(listener),
-            telling: Mutex::new(()),
+            notify_lock: Mutex::new(()),
             structure: Mutex::new(()),
             compaction: Mutex::new(()),
-            healing: heal::HealingMark::default(),
-            holds: AtomicUsize::new(0),
+            repairing: heal::RepairFlag::default(),
+            compaction_pauses: AtomicUsize::new(0),
             loss: Mutex::new(loss),
             start: AtomicI64::new(state.start),
             end: AtomicI64::new(state.end),
             durable: AtomicI64::new(state.durable),
             state: Mutex::new(state),
-            flown: Condvar::new(),
-            landings: Notify::new(),
+            write_done: Condvar::new(),
+            write_done_async: Notify::new(),
             hints: Hints::default(),
         });
         log.state.lock().history = log.mark.begin_history();
@@ -314,7 +314,7 @@ impl Log {
 
     /// Returns whether group commit is writing staged data. Truncation, checkpointing and closing wait for that write,
     /// so the task that polls group commit must not call them.
-    pub fn is_written_late(&self) -> bool {
+    pub fn has_write_in_flight(&self) -> bool {
         self.state.lock().staging.in_flight()
     }
 
@@ -333,15 +333,15 @@ impl Log {
     /// disappear under them. Later ones are rejected. Blocks.
     pub fn abandon(&self) {
         self.state.lock().closed = true;
-        let _compacted = self.compaction.lock();
-        let _ended = self.structure.lock();
+        let _compaction = self.compaction.lock();
+        let _structure = self.structure.lock();
         let mut state = self.state.lock();
         state.tail.clear();
         state.unsynced.clear();
         state.staging.clear();
         state.segments().for_each(|segment| segment.close());
-        self.mark.let_go_of_files();
-        self.landings.notify_waiters();
+        self.mark.release_files();
+        self.write_done_async.notify_waiters();
     }
 
     /// Evicts tail cache batches that exceed the shared budget, unless the log is locked.
@@ -357,14 +357,14 @@ impl Log {
     }
 
     /// Takes the directory offline after a failed write, sync or rename. Nothing in it may be acknowledged any more.
-    fn poison(&self, what: &str, error: io::Error) -> io::Error {
-        tracing::error!(log = %self.name, %error, "{what} failed; taking the log directory offline");
-        self.health().poison(&format!("{}: {what}: {error}", self.name));
+    fn poison(&self, operation: &str, error: io::Error) -> io::Error {
+        tracing::error!(log = %self.name, %error, "{operation} failed; taking the log directory offline");
+        self.health().poison(&format!("{}: {operation}: {error}", self.name));
         error
     }
 
     /// Returns an error if the log is closed or its directory is poisoned.
-    fn writable(&self, state: &State) -> Result<(), LogError> {
+    fn check_writable(&self, state: &State) -> Result<(), LogError> {
         if self.health().is_poisoned() {
             Err(LogError::Poisoned)
         } else if state.closed {
@@ -387,5 +387,17 @@ impl Drop for Log {
         if !self.state.get_mut().staging.is_idle() {
             self.mark.keep_journal();
         }
+    }
+}
+
+// Names of the last release.
+#[doc(hidden)]
+pub use self::CompactionPause as Uncompacted;
+#[doc(hidden)]
+pub use self::SegmentRepair as Healing;
+#[doc(hidden)]
+impl Log {
+    pub fn is_written_late(&self) -> bool {
+        self.has_write_in_flight()
     }
 }

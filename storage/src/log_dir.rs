@@ -35,7 +35,7 @@ use parking_lot::Mutex;
 
 use crate::{
     cache::spares::remove_leftovers,
-    config::{CacheLimits, UNPROVEN_BYTES},
+    config::{CacheLimits, MAX_UNCHECKPOINTED_BYTES},
     group_commit::{GroupCommit, Pacing},
     io::{Disk, Entry, FileLock, parallel, read_small_file, replace_file},
     journal::{Journal, JournalLimits},
@@ -121,7 +121,7 @@ pub struct LogDir {
     _lock: Box<dyn FileLock>,
     directory_id: Uuid,
     is_new: bool,
-    lives: Vec<Uuid>,
+    incarnations: Vec<Uuid>,
     last_shutdown: LastShutdown,
     found: Vec<FoundPartition>,
     found_futures: Vec<(String, i32)>,
@@ -131,14 +131,14 @@ pub struct LogDir {
     resources: Arc<LogResources>,
     checkpoints: Arc<OffsetCheckpoints>,
     recovery_threads: usize,
-    /// [`UNPROVEN_BYTES`]; tests lower it.
-    unproven_bytes: u64,
+    /// [`MAX_UNCHECKPOINTED_BYTES`]; tests lower it.
+    max_uncheckpointed_bytes: u64,
     logs: Mutex<BTreeMap<String, Arc<Log>>>,
     /// Logs found at startup that have been neither opened nor deleted since.
     unopened: Mutex<BTreeSet<String>>,
-    doomed: Mutex<VecDeque<deletion::Doomed>>,
+    pending_deletions: Mutex<VecDeque<deletion::DeletedLog>>,
     /// The directory may have unsynced entries, because file descriptors or disk space ran out.
-    unsynced_names: AtomicBool,
+    unsynced_entries: AtomicBool,
     /// Held by one maintenance run at a time.
     maintenance: Mutex<()>,
 }
@@ -174,7 +174,7 @@ impl LogDir {
         if entries.iter().any(|entry| entry.name == LOCK_FILE) {
             drop(lock(disk, path)?);
         }
-        refuse_poisoned(disk, path)?;
+        check_not_poisoned(disk, path)?;
         let is_empty = !entries.iter().any(|entry| entry.is_dir && parse_partition_dir(&entry.name).is_some());
         check_identity(disk, path, (cluster_id, node_id), is_empty)
     }
@@ -183,9 +183,9 @@ impl LogDir {
     /// belongs to another cluster or node, and lists its partitions. [`LogDir::open_logs`] opens the logs.
     pub fn open(disk: Arc<dyn Disk>, path: &Path, config: LogDirConfig) -> Result<Arc<LogDir>, LogDirError> {
         let step = Step(path);
-        step.run("creating the directory", make_dir(&*disk, path))?;
+        step.run("creating the directory", create_dir_durably(&*disk, path))?;
         let lock = lock(&*disk, path)?;
-        refuse_poisoned(&*disk, path)?;
+        check_not_poisoned(&*disk, path)?;
         let entries = step.run("listing", disk.list(path))?;
         let (directories, files): (Vec<Entry>, Vec<Entry>) = entries.into_iter().partition(|entry| entry.is_dir);
         let spares = remove_leftovers(&*disk, path, files.into_iter().map(|entry| entry.name));
@@ -194,11 +194,11 @@ impl LogDir {
         let logs: BTreeSet<String> =
             directories.iter().filter(|name| parse_partition_dir(name).is_some()).cloned().collect();
         let is_new = Self::identity(&*disk, path)?.is_none();
-        let directory_id = settle_identity(&*disk, path, &config, logs.is_empty())?;
-        let lives = step.run("reading the incarnation history", lives::read(&*disk, path))?;
-        let in_order =
+        let directory_id = verify_or_write_identity(&*disk, path, &config, logs.is_empty())?;
+        let incarnations = step.run("reading the incarnation history", lives::read(&*disk, path))?;
+        let was_clean =
             step.run("checking for the clean shutdown marker", disk.exists(&path.join(clean_shutdown::FILE_NAME)))?;
-        let journal = Journal::open(disk.clone(), path, config.journal, in_order, config.recovery_threads);
+        let journal = Journal::open(disk.clone(), path, config.journal, was_clean, config.recovery_threads);
         let (journal, _) = step.run("replaying the journal", journal)?;
         let last_shutdown = take_clean_marker(&*disk, path)?;
         let found = find_partitions(&*disk, path, &directories, config.recovery_threads);
@@ -209,14 +209,14 @@ impl LogDir {
         let checkpoints = OffsetCheckpoints::load(disk.clone(), path, health.clone(), &logs);
         let checkpoints = Arc::new(step.run("reading the checkpoint files", checkpoints)?);
         let unopened = logs.into_iter().filter(|name| is_partition(name)).collect();
-        let doomed = deletion::doomed_at_start(path, &directories);
+        let pending_deletions = deletion::pending_at_startup(path, &directories);
         Ok(Arc::new(LogDir {
             resources: LogResources::new(disk.clone(), config.caches),
             path: path.to_owned(),
             _lock: lock,
             directory_id,
             is_new,
-            lives,
+            incarnations,
             last_shutdown,
             found,
             found_futures,
@@ -225,11 +225,11 @@ impl LogDir {
             health,
             checkpoints,
             recovery_threads: config.recovery_threads,
-            unproven_bytes: UNPROVEN_BYTES,
+            max_uncheckpointed_bytes: MAX_UNCHECKPOINTED_BYTES,
             logs: Mutex::default(),
             unopened: Mutex::new(unopened),
-            doomed: Mutex::new(doomed),
-            unsynced_names: AtomicBool::new(false),
+            pending_deletions: Mutex::new(pending_deletions),
+            unsynced_entries: AtomicBool::new(false),
             maintenance: Mutex::new(()),
             disk,
         }))
@@ -251,13 +251,16 @@ impl LogDir {
     }
 
     /// Returns the incarnation IDs of the most recent earlier processes that used the directory, oldest first.
-    pub fn lives(&self) -> &[Uuid] {
-        &self.lives
+    pub fn incarnations(&self) -> &[Uuid] {
+        &self.incarnations
     }
 
     /// Durably records this process's incarnation ID. Call it before sending the ID to any other node. Blocks.
-    pub fn begin_life(&self, name: Uuid) -> Result<(), LogDirError> {
-        Step(&self.path).run("recording the incarnation ID", lives::add(&*self.disk, &self.path, &self.lives, name))
+    pub fn record_incarnation(&self, incarnation_id: Uuid) -> Result<(), LogDirError> {
+        Step(&self.path).run(
+            "recording the incarnation ID",
+            lives::add(&*self.disk, &self.path, &self.incarnations, incarnation_id),
+        )
     }
 
     /// Returns how the previous process shut down.
@@ -304,7 +307,7 @@ fn is_partition(name: &str) -> bool {
 }
 
 /// Creates a directory and any missing parents, durably.
-fn make_dir(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+fn create_dir_durably(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     let mut missing = Vec::new();
     let mut next = Some(path);
     while let Some(dir) = next.filter(|dir| !dir.as_os_str().is_empty()) {
@@ -322,7 +325,7 @@ fn make_dir(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn refuse_poisoned(disk: &dyn Disk, path: &Path) -> Result<(), LogDirError> {
+fn check_not_poisoned(disk: &dyn Disk, path: &Path) -> Result<(), LogDirError> {
     let poisoned = |reason: String| LogDirError::Poisoned { path: path.to_owned(), reason };
     match read_small_file(disk, &path.join(POISON_MARKER), 64 << 10) {
         Ok(content) => Err(poisoned(String::from_utf8_lossy(&content).trim().to_owned())),
@@ -361,7 +364,12 @@ fn check_identity(
 }
 
 /// Verifies that the directory belongs to this cluster and node, or claims it if it is new. Returns the directory ID.
-fn settle_identity(disk: &dyn Disk, path: &Path, config: &LogDirConfig, is_empty: bool) -> Result<Uuid, LogDirError> {
+fn verify_or_write_identity(
+    disk: &dyn Disk,
+    path: &Path,
+    config: &LogDirConfig,
+    is_empty: bool,
+) -> Result<Uuid, LogDirError> {
     if let Some(id) = check_identity(disk, path, (&config.cluster_id, config.node_id), is_empty)? {
         return Ok(id);
     }
@@ -421,4 +429,16 @@ fn find_partitions(
     let mut found: Vec<FoundPartition> = found.into_iter().flatten().collect();
     found.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     found
+}
+
+// Names of the last release.
+#[doc(hidden)]
+impl LogDir {
+    pub fn lives(&self) -> &[Uuid] {
+        self.incarnations()
+    }
+
+    pub fn begin_life(&self, incarnation_id: Uuid) -> Result<(), LogDirError> {
+        self.record_incarnation(incarnation_id)
+    }
 }

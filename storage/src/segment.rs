@@ -31,7 +31,7 @@ use crate::{
     cache::files::{FileCache, FileSlot},
     config::LogConfig,
     index::txn,
-    io::{Disk, DiskFile, is_refusal},
+    io::{Disk, DiskFile, is_resource_exhausted},
     log::AbortedTxn,
 };
 use exposed::Exposed;
@@ -40,7 +40,7 @@ use unindexed::UnindexedTimes;
 
 /// A summary of a segment's indexes, available once this process has verified or written them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct IndexFacts {
+pub(crate) struct IndexSummary {
     /// Number of offset index entries.
     pub(crate) offset_entries: u64,
     /// Number of time index entries.
@@ -63,11 +63,11 @@ pub(crate) struct Segment {
     /// Bytes of whole batches in the `.log` file. The writer may have staged more.
     size: AtomicU64,
     /// Set only for sealed segments.
-    facts: Mutex<Option<IndexFacts>>,
+    summary: Mutex<Option<IndexSummary>>,
     /// Returns whether the segment may have a transaction index.
     has_txns: AtomicBool,
     /// The position up to which readers have read the segment with direct I/O.
-    pub(crate) passed: AtomicU64,
+    pub(crate) direct_read_end: AtomicU64,
     exposed: Mutex<Exposed>,
     pub(crate) unindexed: Mutex<UnindexedTimes>,
     /// Wall time of the last append; negative until it is known.
@@ -85,9 +85,9 @@ impl Segment {
             time_index: slot(FileKind::TimeIndex),
             txn_index: slot(FileKind::TxnIndex),
             size: AtomicU64::new(size),
-            facts: Mutex::new(None),
+            summary: Mutex::new(None),
             has_txns: AtomicBool::new(false),
-            passed: AtomicU64::new(0),
+            direct_read_end: AtomicU64::new(0),
             exposed: Mutex::default(),
             unindexed: Mutex::default(),
             modified_ms: AtomicI64::new(-1),
@@ -120,19 +120,19 @@ impl Segment {
 
     /// Cuts off what the last block of its file was filled up with. Whether there was anything.
     pub(crate) fn trim(&self, file: &dyn DiskFile) -> io::Result<bool> {
-        let longer = file.len()? > self.size();
-        if longer {
+        let has_padding = file.len()? > self.size();
+        if has_padding {
             file.truncate(self.size())?;
         }
-        Ok(longer)
+        Ok(has_padding)
     }
 
-    pub(crate) fn facts(&self) -> Option<IndexFacts> {
-        *self.facts.lock()
+    pub(crate) fn summary(&self) -> Option<IndexSummary> {
+        *self.summary.lock()
     }
 
-    pub(crate) fn set_facts(&self, facts: Option<IndexFacts>) {
-        *self.facts.lock() = facts;
+    pub(crate) fn set_summary(&self, summary: Option<IndexSummary>) {
+        *self.summary.lock() = summary;
     }
 
     /// Returns whether the segment may have a transaction index.
@@ -199,7 +199,7 @@ impl Segment {
         let file = self.log.get_or_create()?;
         match file.preallocate(config.segment_limit()) {
             // Release the partial allocation, since other logs need the space.
-            Err(error) if is_refusal(&error) => file.truncate(file.len()?),
+            Err(error) if is_resource_exhausted(&error) => file.truncate(file.len()?),
             result => result,
         }
     }

@@ -31,27 +31,33 @@ const SEEDS: u64 = 300;
 /// - a sync failure in a cancelled commit round;
 /// - epochs and producers whose batches were compacted or deleted before a crash lost the recovery point;
 /// - a time index full of garbage.
-const FINDERS: [u64; 12] = [1281, 1508, 10_164, 3817, 4682, 6989, 2664, 2912, 8148, 14_016, 6521, 8192];
+const REGRESSION_SEEDS: [u64; 12] = [1281, 1508, 10_164, 3817, 4682, 6989, 2664, 2912, 8148, 14_016, 6521, 8192];
 
 /// Enables the journal for three seeds in four. The regression seeds need it disabled.
 fn has_journal(seed: u64) -> bool {
-    !FINDERS.contains(&seed) && !seed.is_multiple_of(4)
+    !REGRESSION_SEEDS.contains(&seed) && !seed.is_multiple_of(4)
 }
 
 /// Enables batches large enough for direct writes for half of the seeds.
-fn has_big(seed: u64) -> bool {
-    !FINDERS.contains(&seed) && seed % 8 >= 4
+fn has_large_batches(seed: u64) -> bool {
+    !REGRESSION_SEEDS.contains(&seed) && seed % 8 >= 4
 }
 
 #[test]
-fn whatever_was_acknowledged_survives() {
+fn acknowledged_records_survive() {
     let seeds = seeds::chosen(SEEDS);
-    let finders = FINDERS.into_iter().filter(|seed| seeds::number("GOATQ_SEED").is_none() && !seeds.contains(seed));
+    let regressions =
+        REGRESSION_SEEDS.into_iter().filter(|seed| seeds::number("GOATQ_SEED").is_none() && !seeds.contains(seed));
     let mut seen = workload::Coverage::default();
     let mut failed = Vec::new();
-    for seed in seeds.clone().chain(finders) {
+    for seed in seeds.clone().chain(regressions) {
         match catch_unwind(AssertUnwindSafe(|| {
-            workload::live(seed, seeds::number("GOATQ_SEED").is_some(), (has_journal(seed), has_big(seed)), None)
+            workload::run_seed(
+                seed,
+                seeds::number("GOATQ_SEED").is_some(),
+                (has_journal(seed), has_large_batches(seed)),
+                None,
+            )
         })) {
             Ok(coverage) => seen.add(&coverage),
             Err(_) => failed.push(seed),
@@ -60,7 +66,7 @@ fn whatever_was_acknowledged_survives() {
     assert!(failed.is_empty(), "{failed:?}: replay with GOATQ_SEED=<n> cargo test -p goatq-storage --test crash");
     println!("{seen:?}");
     if seeds.end - seeds.start >= SEEDS {
-        seen.must_be_complete();
+        seen.assert_complete();
     }
 }
 
@@ -72,7 +78,7 @@ fn an_acknowledgement_before_the_sync_is_caught() {
     for path_part in ["t-0/0", "goatq-journal-"] {
         let caught = |seed: &u64| {
             catch_unwind(AssertUnwindSafe(|| {
-                workload::live(*seed, false, (path_part != "t-0/0", has_big(*seed)), Some(path_part))
+                workload::run_seed(*seed, false, (path_part != "t-0/0", has_large_batches(*seed)), Some(path_part))
             }))
             .is_err()
         };

@@ -24,12 +24,12 @@ use std::{
 
 use bytes::Bytes;
 use goatq_storage::{
-    group_commit::{BlockWrite, DirtyMark, GroupCommit, Pacing, SyncBatch, Syncable, What},
+    group_commit::{BlockWrite, DirtyMark, GroupCommit, Pacing, SyncBatch, Syncable, WriteScope},
     io::{
         Disk, DiskFile, IoFuture, OpenMode,
         sim::{Fault, SimDisk},
     },
-    journal::{Journal, JournalLimits, Recent},
+    journal::{Journal, JournalLimits, StagedWrite},
     log_dir::health::{DirHealth, Reserve},
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
@@ -73,7 +73,7 @@ struct FileState {
 }
 
 #[derive(Debug)]
-struct SyncUnderWay {
+struct InFlightSync {
     file: usize,
     covers: u64,
     outcome: Option<Result<(), ()>>,
@@ -84,7 +84,7 @@ struct SyncUnderWay {
 #[derive(Debug, Default)]
 struct Model {
     files: Vec<FileState>,
-    syncs: Vec<SyncUnderWay>,
+    syncs: Vec<InFlightSync>,
     failed: bool,
 }
 
@@ -103,7 +103,7 @@ impl DiskFile for ModelFile {
             let mut model = model.lock().unwrap();
             let index = *began.get_or_insert_with(|| {
                 let covers = model.files[file].written;
-                model.syncs.push(SyncUnderWay { file, covers, outcome: None, waker: None });
+                model.syncs.push(InFlightSync { file, covers, outcome: None, waker: None });
                 model.syncs.len() - 1
             });
             let sync = &mut model.syncs[index];
@@ -202,7 +202,7 @@ impl Wake for Woken {
     }
 }
 
-struct World {
+struct Simulation {
     model: SharedModel,
     logs: Vec<Arc<ModelLog>>,
     /// Remaining writer steps per log. Even steps append, and odd steps mark the log dirty.
@@ -212,8 +212,8 @@ struct World {
     failing: Option<usize>,
 }
 
-impl World {
-    fn new(appends: &[usize], failing: Option<usize>) -> World {
+impl Simulation {
+    fn new(appends: &[usize], failing: Option<usize>) -> Simulation {
         let disk = SimDisk::new(0);
         disk.create_dir_all(Path::new("/d")).unwrap();
         let commit = GroupCommit::new(DirHealth::new(Arc::new(disk), Path::new("/d"), Reserve::default()));
@@ -233,15 +233,15 @@ impl World {
             })
         };
         let logs = appends.iter().map(log).collect();
-        World { model, logs, steps: appends.iter().map(|count| count * 2).collect(), commit, failing }
+        Simulation { model, logs, steps: appends.iter().map(|count| count * 2).collect(), commit, failing }
     }
 
     /// Completes the `nth` in-flight sync.
-    fn end_sync(&self, nth: usize) {
+    fn complete_sync(&self, nth: usize) {
         let mut model = self.model.lock().unwrap();
         let (index, file, covers) = {
-            let mut under_way = model.syncs.iter().enumerate().filter(|(_, sync)| sync.outcome.is_none());
-            let (index, sync) = under_way.nth(nth).unwrap();
+            let mut in_flight = model.syncs.iter().enumerate().filter(|(_, sync)| sync.outcome.is_none());
+            let (index, sync) = in_flight.nth(nth).unwrap();
             (index, sync.file, sync.covers)
         };
         let outcome = if self.failing == Some(index) {
@@ -278,7 +278,7 @@ impl World {
             }
             match explorer.choose(options) {
                 choice if choice < writers.len() => self.step(writers[choice]),
-                choice if choice < writers.len() + syncs => self.end_sync(choice - writers.len()),
+                choice if choice < writers.len() + syncs => self.complete_sync(choice - writers.len()),
                 _ => {
                     woken.0.store(false, Ordering::SeqCst);
                     let polled = committing.as_mut().poll(&mut Context::from_waker(&waker));
@@ -311,11 +311,11 @@ impl World {
 fn explore(appends: &[usize], failing: Option<usize>) -> (usize, usize) {
     let (mut explorer, mut orders, mut failures) = (Explorer::default(), 0, 0);
     loop {
-        let mut world = World::new(appends, failing);
-        world.run(&mut explorer);
-        world.check_end();
+        let mut simulation = Simulation::new(appends, failing);
+        simulation.run(&mut explorer);
+        simulation.check_end();
         orders += 1;
-        failures += usize::from(world.model.lock().unwrap().failed);
+        failures += usize::from(simulation.model.lock().unwrap().failed);
         if !explorer.advance() {
             return (orders, failures);
         }
@@ -323,7 +323,7 @@ fn explore(appends: &[usize], failing: Option<usize>) -> (usize, usize) {
 }
 
 #[test]
-fn no_order_of_events_acknowledges_before_the_sync_that_covers() {
+fn no_interleaving_acknowledges_before_the_sync() {
     let (orders, failures) = explore(&[2], None);
     assert!(orders > 100 && failures == 0, "{orders} orders");
     let (orders, failures) = explore(&[1, 1], None);
@@ -331,7 +331,7 @@ fn no_order_of_events_acknowledges_before_the_sync_that_covers() {
 }
 
 #[test]
-fn no_order_of_events_acknowledges_after_a_failed_sync() {
+fn no_interleaving_acknowledges_after_a_failed_sync() {
     for failing in 0..4 {
         let (orders, failures) = explore(&[2], Some(failing));
         assert!(failures > 0 && failures <= orders);
@@ -356,7 +356,7 @@ struct SimLogState {
     /// Everything below is in the file.
     written: i64,
     /// Everything below is in the file or in the journal.
-    secured: i64,
+    stored: i64,
     /// The file has unsynced, unjournaled data below this offset.
     unsynced: i64,
     acknowledged: i64,
@@ -377,14 +377,14 @@ impl SimLog {
     fn write(&self, state: &mut SimLogState, end: i64) -> io::Result<()> {
         let bytes: Vec<u8> = (state.written..end).map(|offset| offset as u8).collect();
         self.file.write_at(&[IoSlice::new(&bytes)], state.written as u64)?;
-        if end > state.secured {
-            (state.secured, state.unsynced) = (end, end);
+        if end > state.stored {
+            (state.stored, state.unsynced) = (end, end);
         }
         state.written = end;
         Ok(())
     }
 
-    fn batch(&self, state: &SimLogState, end: i64, staged: Vec<Recent>) -> Option<SyncBatch> {
+    fn batch(&self, state: &SimLogState, end: i64, staged: Vec<StagedWrite>) -> Option<SyncBatch> {
         let files: Vec<_> = (state.unsynced > 0).then(|| self.file.clone() as Arc<dyn DiskFile>).into_iter().collect();
         (!files.is_empty() || !staged.is_empty()).then_some(SyncBatch {
             files,
@@ -399,34 +399,34 @@ impl SimLog {
 impl Syncable for SimLog {
     fn begin_sync(&self) -> Option<SyncBatch> {
         let state = self.state.lock().unwrap();
-        let staged = Recent {
+        let staged = StagedWrite {
             name: self.name.clone(),
             history: 0,
             segment: 0,
-            position: state.secured as u64,
-            data: (state.secured..state.end).map(|offset| Bytes::from(vec![offset as u8])).collect(),
+            position: state.stored as u64,
+            data: (state.stored..state.end).map(|offset| Bytes::from(vec![offset as u8])).collect(),
             file: self.file.clone(),
         };
-        self.batch(&state, state.end, if state.secured < state.end { vec![staged] } else { Vec::new() })
+        self.batch(&state, state.end, if state.stored < state.end { vec![staged] } else { Vec::new() })
     }
 
     fn begin_files(&self) -> Option<SyncBatch> {
         let state = self.state.lock().unwrap();
-        self.batch(&state, state.secured, Vec::new())
+        self.batch(&state, state.stored, Vec::new())
     }
 
     fn complete_sync(&self, batch: &SyncBatch) {
         let mut state = self.state.lock().unwrap();
         state.acknowledged = state.acknowledged.max(batch.end);
-        state.secured = state.secured.max(batch.end);
+        state.stored = state.stored.max(batch.end);
         if !batch.files.is_empty() && state.unsynced <= batch.end {
             state.unsynced = 0;
         }
     }
 
-    fn begin_write(&self, what: What) -> io::Result<Option<Vec<BlockWrite>>> {
+    fn begin_write(&self, scope: WriteScope) -> io::Result<Option<Vec<BlockWrite>>> {
         let mut state = self.state.lock().unwrap();
-        let end = if what == What::All { state.end } else { state.secured };
+        let end = if scope == WriteScope::All { state.end } else { state.stored };
         if state.written < end {
             self.write(&mut state, end)?;
         }
@@ -435,7 +435,7 @@ impl Syncable for SimLog {
 
     fn journaled_bytes(&self) -> u64 {
         let state = self.state.lock().unwrap();
-        (state.secured - state.written) as u64
+        (state.stored - state.written) as u64
     }
 
     fn poisoned(&self, _reason: &str) {}
@@ -475,9 +475,9 @@ const JOURNAL: JournalLimits = JournalLimits {
 };
 
 /// Adds a random batching delay to some commit rounds.
-struct Naps(StdRng);
+struct RandomDelay(StdRng);
 
-impl Pacing for Naps {
+impl Pacing for RandomDelay {
     async fn rest(&mut self) {
         let mut polls = self.0.random_range(0..3);
         std::future::poll_fn(|cx| {
@@ -494,7 +494,7 @@ impl Pacing for Naps {
 
 /// Runs random appends and polls, possibly with a failed sync or journal write, then cuts the power. Returns the
 /// numbers of acknowledged records and written frames.
-fn live_and_die(seed: u64) -> (i64, u64) {
+fn run_until_crash(seed: u64) -> (i64, u64) {
     let mut rng = StdRng::seed_from_u64(seed);
     let disk = SimDisk::new(seed);
     disk.create_dir_all(Path::new("/d")).unwrap();
@@ -506,7 +506,7 @@ fn live_and_die(seed: u64) -> (i64, u64) {
     let logs = sim_logs(&disk, &commit, 4);
     disk.sync_dir(Path::new("/d")).unwrap();
     disk.set_slowness(4);
-    let mut committing = Box::pin(commit.run(Naps(StdRng::seed_from_u64(!seed))));
+    let mut committing = Box::pin(commit.run(RandomDelay(StdRng::seed_from_u64(!seed))));
     let woken = Arc::new(Woken(AtomicBool::new(true)));
     let waker = Waker::from(woken.clone());
     for _ in 0..rng.random_range(0..120) {
@@ -543,9 +543,9 @@ fn live_and_die(seed: u64) -> (i64, u64) {
 }
 
 #[test]
-fn what_was_acknowledged_survives_any_power_cut() {
-    let lives: Vec<(i64, u64)> = (0..4_000).map(live_and_die).collect();
-    let (acknowledged, frames): (Vec<i64>, Vec<u64>) = lives.into_iter().unzip();
+fn acknowledged_records_survive_any_power_loss() {
+    let runs: Vec<(i64, u64)> = (0..4_000).map(run_until_crash).collect();
+    let (acknowledged, frames): (Vec<i64>, Vec<u64>) = runs.into_iter().unzip();
     let (acknowledged, frames): (i64, u64) = (acknowledged.iter().sum(), frames.iter().sum());
     assert!(acknowledged > 40_000, "only {acknowledged} records were acknowledged");
     assert!(frames > 10_000, "only {frames} frames were written");

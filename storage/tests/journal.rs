@@ -32,7 +32,7 @@ use goatq_storage::{
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 const DIR: &str = "/data";
-const USUAL_SEEDS: u64 = 150;
+const DEFAULT_SEEDS: u64 = 150;
 const TOPICS: [&str; 5] = ["a", "b", "c", "d", "e"];
 
 fn wait<F: Future>(future: F) -> F::Output {
@@ -57,7 +57,7 @@ struct Topic {
     cached: bool,
 }
 
-struct World {
+struct Simulation {
     disk: SimDisk,
     dir: Arc<LogDir>,
     limits: JournalLimits,
@@ -66,7 +66,7 @@ struct World {
     count: u128,
     now_ms: i64,
     total: JournalStats,
-    playbacks: u64,
+    replays: u64,
 }
 
 fn open(disk: &SimDisk, journal: JournalLimits) -> Arc<LogDir> {
@@ -123,8 +123,8 @@ fn values(log: &Arc<Log>) -> BTreeMap<i64, String> {
     found
 }
 
-impl World {
-    fn new(seed: u64) -> World {
+impl Simulation {
+    fn new(seed: u64) -> Simulation {
         let mut rng = StdRng::seed_from_u64(seed);
         let limits = JournalLimits {
             slot_bytes: 4096 * rng.random_range(1..5),
@@ -143,10 +143,10 @@ impl World {
         let dir = open(&disk, limits);
         let topics = BTreeMap::new();
         let total = JournalStats::default();
-        World { disk, dir, limits, topics, rng, count: 0, now_ms: 0, total, playbacks: 0 }
+        Simulation { disk, dir, limits, topics, rng, count: 0, now_ms: 0, total, replays: 0 }
     }
 
-    fn some_topic(&mut self) -> Option<(&'static str, Arc<Log>)> {
+    fn random_topic(&mut self) -> Option<(&'static str, Arc<Log>)> {
         let name = TOPICS[self.rng.random_range(0..TOPICS.len())];
         self.dir.log(name, 0).map(|log| (name, log))
     }
@@ -168,7 +168,7 @@ impl World {
     }
 
     fn append(&mut self) {
-        if let Some((name, log)) = self.some_topic() {
+        if let Some((name, log)) = self.random_topic() {
             self.append_to(name, &log);
         }
     }
@@ -191,11 +191,11 @@ impl World {
         }
     }
 
-    fn turn(&mut self) {
-        wait(self.dir.commit().turn());
+    fn commit_round(&mut self) {
+        wait(self.dir.commit().commit_round());
         self.acknowledge();
         if self.rng.random_bool(0.3) {
-            wait(self.dir.commit().write_late());
+            wait(self.dir.commit().write_deferred());
         }
         if self.rng.random_bool(0.5) {
             wait(self.dir.commit().free_journal());
@@ -203,19 +203,19 @@ impl World {
     }
 
     /// Starts a commit round or a background write, modifies the logs meanwhile, and cancels it if it is unfinished.
-    fn abandoned_turn(&mut self) {
+    fn cancelled_round(&mut self) {
         let commit = self.dir.commit().clone();
-        let what = self.rng.random_range(0..4);
-        let mut turn = pin!(async move {
-            match what {
+        let action = self.rng.random_range(0..4);
+        let mut operation = pin!(async move {
+            match action {
                 0 => commit.free_journal().await,
-                1 => commit.write_late().await,
-                _ => commit.turn().await,
+                1 => commit.write_deferred().await,
+                _ => commit.commit_round().await,
             }
         });
         let mut context = Context::from_waker(Waker::noop());
         for _ in 0..self.rng.random_range(1..4) {
-            if turn.as_mut().poll(&mut context).is_ready() {
+            if operation.as_mut().poll(&mut context).is_ready() {
                 break;
             }
             match self.rng.random_range(0..4) {
@@ -229,13 +229,13 @@ impl World {
     }
 
     fn truncate(&mut self) {
-        let Some((name, log)) = self.some_topic() else { return };
+        let Some((name, log)) = self.random_topic() else { return };
         let topic = self.topics.get_mut(name).unwrap();
         if topic.compacts {
             return;
         }
         let offset = self.rng.random_range(log.log_start_offset()..=topic.end);
-        if log.is_written_late() {
+        if log.has_write_in_flight() {
             // This would deadlock: truncation waits for the write that this thread has to poll.
             return;
         }
@@ -247,7 +247,7 @@ impl World {
     }
 
     fn compact(&mut self) {
-        let Some((name, log)) = self.some_topic() else { return };
+        let Some((name, log)) = self.random_topic() else { return };
         let appends = self.rng.random_bool(0.5);
         if self.topics[name].compacts {
             self.compact_log(name, &log, appends);
@@ -260,7 +260,7 @@ impl World {
         let mut throttle = |_| {
             if appends {
                 self.append_to(name, log);
-                self.turn();
+                self.commit_round();
             }
             true
         };
@@ -269,7 +269,7 @@ impl World {
     }
 
     fn delete(&mut self) {
-        let Some((name, _)) = self.some_topic() else { return };
+        let Some((name, _)) = self.random_topic() else { return };
         self.count += 1;
         let id = Uuid::from_u128(self.count);
         self.dir.delete_logs(&[(name, 0)], self.now_ms, || id).unwrap();
@@ -280,14 +280,14 @@ impl World {
         self.now_ms += self.rng.random_range(0..400);
         match self.rng.random_range(0..100) {
             0..50 => self.append(),
-            50..75 => self.turn(),
+            50..75 => self.commit_round(),
             75..80 => self.dir.maintain(self.now_ms).unwrap(),
             80..82 => self.dir.checkpoint(self.now_ms).unwrap(),
             82..89 => self.create(),
             89..91 => self.delete(),
             91..93 => self.truncate(),
             93..96 => self.compact(),
-            96..98 => self.abandoned_turn(),
+            96..98 => self.cancelled_round(),
             _ => self.restart(),
         }
     }
@@ -311,7 +311,7 @@ impl World {
             1 => self.disk.restart(),
             _ => self.disk.crash(),
         };
-        self.playbacks += u64::from(end > 1 && frames > 0);
+        self.replays += u64::from(end > 1 && frames > 0);
         self.dir = open(&self.disk, self.limits);
         let found: Vec<&str> = self.dir.found().iter().map(|found| found.topic.as_str()).collect();
         assert_eq!(
@@ -322,8 +322,8 @@ impl World {
         for (name, topic) in &mut self.topics {
             let log = self.dir.open_log(request(name, topic), self.now_ms).unwrap();
             let log_end = log.log_end_offset();
-            let least = if topic.cached && end > 1 { 0 } else { topic.acked };
-            assert!((least..=topic.end).contains(&log_end), "{name} ends at {log_end}: {topic:?}");
+            let min_end = if topic.cached && end > 1 { 0 } else { topic.acked };
+            assert!((min_end..=topic.end).contains(&log_end), "{name} ends at {log_end}: {topic:?}");
             assert!(end > 0 || log_end == topic.end, "a clean shutdown loses nothing");
             topic.values.retain(|at, _| *at < log_end);
             (topic.end, topic.acked) = (log_end, log_end);
@@ -336,46 +336,48 @@ impl World {
         }
         // A commit round without a journal requests one, and maintenance creates it.
         self.append();
-        self.turn();
+        self.commit_round();
         self.dir.maintain(self.now_ms).unwrap();
     }
 }
 
-fn live(seed: u64) -> (JournalStats, u64) {
-    let mut world = World::new(seed);
+fn run_seed(seed: u64) -> (JournalStats, u64) {
+    let mut simulation = Simulation::new(seed);
     for _ in 0..150 {
-        world.step();
+        simulation.step();
     }
-    world.restart();
-    (world.total, world.playbacks)
+    simulation.restart();
+    (simulation.total, simulation.replays)
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_and_nothing_gone_comes_back() {
-    let seeds = seeds::chosen(USUAL_SEEDS);
-    let (mut frames, mut freed, mut playbacks) = (0, 0, 0);
+fn acknowledged_data_survives_and_removed_data_stays_removed() {
+    let seeds = seeds::chosen(DEFAULT_SEEDS);
+    let (mut frames, mut freed, mut replays) = (0, 0, 0);
     for seed in seeds.clone() {
-        let lived = std::panic::catch_unwind(|| live(seed));
-        let Ok((stats, played)) = lived else { panic!("seed {seed}: replay with GOATQ_SEED={seed}") };
-        (frames, freed, playbacks) = (frames + stats.frames, freed + stats.checkpoints, playbacks + played);
+        let result = std::panic::catch_unwind(|| run_seed(seed));
+        let Ok((stats, replayed)) = result else { panic!("seed {seed}: replay with GOATQ_SEED={seed}") };
+        (frames, freed, replays) = (frames + stats.frames, freed + stats.checkpoints, replays + replayed);
     }
-    println!("{frames} frames, {freed} times freed, {playbacks} playbacks");
-    let many = seeds.end - seeds.start;
-    assert!(many < USUAL_SEEDS || (frames > many * 5 && freed > many / 2 && playbacks > many / 2));
+    println!("{frames} frames, {freed} times freed, {replays} playbacks");
+    let seed_count = seeds.end - seeds.start;
+    assert!(
+        seed_count < DEFAULT_SEEDS || (frames > seed_count * 5 && freed > seed_count / 2 && replays > seed_count / 2)
+    );
 }
 
 #[test]
-fn what_is_appended_while_a_log_is_compacted_survives() {
+fn appends_during_compaction_survive() {
     for seed in 0..20 {
-        let mut world = World::new(seed);
-        world.create_topic("a", true, false);
-        let log = world.dir.log("a", 0).unwrap();
+        let mut simulation = Simulation::new(seed);
+        simulation.create_topic("a", true, false);
+        let log = simulation.dir.log("a", 0).unwrap();
         for _ in 0..30 {
-            world.append_to("a", &log);
-            world.turn();
-            world.dir.maintain(world.now_ms).unwrap();
+            simulation.append_to("a", &log);
+            simulation.commit_round();
+            simulation.dir.maintain(simulation.now_ms).unwrap();
         }
-        world.compact_log("a", &log, true);
-        world.restart_after(1 + seed as u32 % 2);
+        simulation.compact_log("a", &log, true);
+        simulation.restart_after(1 + seed as u32 % 2);
     }
 }

@@ -87,7 +87,7 @@ fn append_many(log: &Log, count: usize, value: &[u8]) {
 }
 
 fn commit(dir: &LogDir) -> usize {
-    tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(dir.commit().turn())
+    tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(dir.commit().commit_round())
 }
 
 fn names(disk: &SimDisk) -> Vec<String> {
@@ -96,7 +96,7 @@ fn names(disk: &SimDisk) -> Vec<String> {
 }
 
 #[test]
-fn logs_are_made_found_and_opened_once() {
+fn logs_are_created_discovered_and_opened_once() {
     let disk = SimDisk::new(1);
     let dir = open(&disk);
     let opened = dir.open_logs(vec![request("a", 0), request("b", 3), request("a", 0), request("../x", 0)], 0);
@@ -115,13 +115,13 @@ fn logs_are_made_found_and_opened_once() {
 
 /// Appends to `partitions` logs round-robin for ten rounds, committing each append before the next. The journal may
 /// hold `files` files open. Returns the commit statistics and the maximum number of syncs around one append.
-fn in_turn(partitions: i32, files: usize) -> (CommitStats, u64) {
+fn append_round_robin(partitions: i32, files: usize) -> (CommitStats, u64) {
     let disk = SimDisk::new(1);
     let journal = JournalLimits { slot_bytes: 512 << 10, files, patience: 1, ..JournalLimits::default() };
     let dir = LogDir::open(Arc::new(disk.clone()), Path::new(DIR), LogDirConfig { journal, ..config() }).unwrap();
     let logs: Vec<_> = (0..partitions).map(|partition| dir.open_log(request("a", partition), 0).unwrap()).collect();
     logs.iter().for_each(|log| append_many(log, 1, b"the names of a new log are synced"));
-    let mut most = 0;
+    let mut max_syncs = 0;
     tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(async {
         let run = tokio::spawn({
             let dir = dir.clone();
@@ -138,18 +138,18 @@ fn in_turn(partitions: i32, files: usize) -> (CommitStats, u64) {
                 for _ in 0..100 {
                     tokio::task::yield_now().await;
                 }
-                most = if round < 3 { 0 } else { most.max(disk.counters().syncs - before) };
+                max_syncs = if round < 3 { 0 } else { max_syncs.max(disk.counters().syncs - before) };
             }
             dir.maintain(round).unwrap();
         }
         run.abort();
     });
-    (dir.commit().stats(), most)
+    (dir.commit().stats(), max_syncs)
 }
 
 #[test]
-fn a_journal_of_more_files_than_may_be_open_is_freed_and_goes_on() {
-    let (stats, _) = in_turn(20, 8);
+fn the_journal_is_freed_at_its_open_file_limit() {
+    let (stats, _) = append_round_robin(20, 8);
     // All commits are journaled except those of the first round (no journal yet) and the second (the only slot is being
     // freed).
     assert!(stats.journaled >= 160, "{stats:?}");
@@ -158,10 +158,10 @@ fn a_journal_of_more_files_than_may_be_open_is_freed_and_goes_on() {
 }
 
 #[test]
-fn files_behind_the_journal_are_synced_some_at_a_time() {
-    let (stats, most) = in_turn(300, 256);
+fn journaled_files_are_synced_a_few_at_a_time() {
+    let (stats, max_syncs) = append_round_robin(300, 256);
     assert!(stats.journaled >= 2_400 && stats.journal.files > 1_500, "{stats:?}");
-    assert!((1..=32).contains(&most), "{most} of 128 at once");
+    assert!((1..=32).contains(&max_syncs), "{max_syncs} of 128 at once");
 }
 
 #[test]
@@ -172,10 +172,10 @@ fn checkpoints_that_are_due_at_once_are_spread_over_rounds() {
     let logs: Vec<_> = dir.open_logs(requests, 0).into_iter().map(Result::unwrap).collect();
     logs.iter().for_each(|log| append_many(log, 1, b"x"));
     commit(&dir);
-    let proven = || logs.iter().filter(|log| log.recovery_point() == 1).count();
+    let checkpointed = || logs.iter().filter(|log| log.recovery_point() == 1).count();
     for expected in [64, 128, 150] {
         dir.maintain(60_000).unwrap();
-        assert_eq!(proven(), expected);
+        assert_eq!(checkpointed(), expected);
     }
     // All logs are due again in every round, and the longest-waiting ones go first.
     for round in 2..5 {
@@ -187,7 +187,7 @@ fn checkpoints_that_are_due_at_once_are_spread_over_rounds() {
 }
 
 #[test]
-fn after_a_clean_end_nothing_is_read_but_what_names_the_logs() {
+fn startup_after_a_clean_shutdown_does_not_scan_the_logs() {
     let disk = SimDisk::new(1);
     let dir = open(&disk);
     for partition in 0..10 {
@@ -207,7 +207,7 @@ fn after_a_clean_end_nothing_is_read_but_what_names_the_logs() {
 }
 
 #[test]
-fn after_a_crash_only_what_is_behind_the_recovery_point_is_read() {
+fn crash_recovery_scans_only_past_the_recovery_point() {
     let disk = SimDisk::new(1);
     let dir = open(&disk);
     let log = dir.open_log(request("t", 0), 0).unwrap();
@@ -224,7 +224,7 @@ fn after_a_crash_only_what_is_behind_the_recovery_point_is_read() {
 }
 
 #[test]
-fn a_log_start_offset_is_remembered() {
+fn the_log_start_offset_is_persisted() {
     let disk = SimDisk::new(1);
     let dir = open(&disk);
     let log = dir.open_log(request("t", 0), 0).unwrap();
@@ -238,7 +238,7 @@ fn a_log_start_offset_is_remembered() {
 }
 
 #[test]
-fn high_watermarks_are_remembered_and_go_with_their_logs() {
+fn high_watermarks_are_persisted_and_deleted_with_their_logs() {
     let disk = SimDisk::new(1);
     let dir = open(&disk);
     dir.open_logs(vec![request("t", 0), request("t", 1)], 0);
@@ -247,19 +247,22 @@ fn high_watermarks_are_remembered_and_go_with_their_logs() {
     dir.maintain(0).unwrap();
     let disk = disk.crash();
     let dir = open(&disk);
-    let known = |dir: &LogDir, partition| dir.high_watermark("t", partition);
-    assert_eq!((known(&dir, 0), known(&dir, 1), dir.high_watermark("never", 0)), (Some(4), Some(5), None));
+    let high_watermark = |dir: &LogDir, partition| dir.high_watermark("t", partition);
+    assert_eq!(
+        (high_watermark(&dir, 0), high_watermark(&dir, 1), dir.high_watermark("never", 0)),
+        (Some(4), Some(5), None)
+    );
     // A recreated log has no high watermark, regardless of what is still on disk.
     dir.open_logs(vec![request("t", 0), request("t", 1)], 0);
     dir.delete_logs(&[("t", 1)], 0, || Uuid([1; 16])).unwrap();
     dir.set_high_watermarks([("t-1", 5)].into_iter());
     dir.open_log(request("t", 1), 0).unwrap();
     let dir = open(&disk.crash());
-    assert_eq!((known(&dir, 0), known(&dir, 1)), (Some(4), None));
+    assert_eq!((high_watermark(&dir, 0), high_watermark(&dir, 1)), (Some(4), None));
 }
 
 #[test]
-fn a_deleted_log_goes_at_once_and_its_files_after_the_delay() {
+fn a_deleted_log_closes_immediately_and_is_removed_after_the_delay() {
     let disk = SimDisk::new(1);
     let dir = open(&disk);
     let log = dir.open_log(request("t", 0), 0).unwrap();
@@ -276,8 +279,8 @@ fn a_deleted_log_goes_at_once_and_its_files_after_the_delay() {
 }
 
 #[test]
-fn files_of_many_deleted_logs_go_bit_by_bit_and_at_once_where_room_is_short() {
-    for short in [false, true] {
+fn deleted_logs_are_removed_gradually_unless_space_is_low() {
+    for low_space in [false, true] {
         let disk = SimDisk::new(1);
         let dir = open(&disk);
         for partition in 0..40 {
@@ -286,16 +289,16 @@ fn files_of_many_deleted_logs_go_bit_by_bit_and_at_once_where_room_is_short() {
         commit(&dir);
         let all: Vec<(&str, i32)> = (0..40).map(|partition| ("t", partition)).collect();
         dir.delete_logs(&all, 0, || Uuid([1; 16])).unwrap();
-        if short {
+        if low_space {
             disk.set_capacity(4096);
         }
         let mut left = Vec::new();
         while left.last() != Some(&0) {
             let maintained = dir.maintain(60_000);
-            assert!(short || maintained.is_ok(), "{maintained:?}");
+            assert!(low_space || maintained.is_ok(), "{maintained:?}");
             left.push(names(&disk).len());
         }
-        assert_eq!(left, if short { vec![0] } else { vec![24, 8, 0] });
+        assert_eq!(left, if low_space { vec![0] } else { vec![24, 8, 0] });
     }
 }
 
@@ -314,7 +317,7 @@ fn a_log_that_was_never_opened_can_be_deleted() {
 
 /// A recreated log must not inherit the recovery point of its predecessor.
 #[test]
-fn a_successor_of_the_same_name_starts_from_nothing_whenever_the_power_goes() {
+fn a_recreated_log_inherits_nothing_after_a_power_loss() {
     for seed in 0..300 {
         let disk = SimDisk::new(seed);
         let dir = open(&disk);
@@ -335,7 +338,7 @@ fn a_successor_of_the_same_name_starts_from_nothing_whenever_the_power_goes() {
 }
 
 #[test]
-fn logs_that_nobody_recovered_are_not_declared_clean() {
+fn unrecovered_logs_are_not_marked_clean() {
     let disk = SimDisk::new(1);
     let dir = open(&disk);
     dir.open_logs(vec![request("t", 0), request("t", 1)], 0);
@@ -358,7 +361,7 @@ fn logs_that_nobody_recovered_are_not_declared_clean() {
 }
 
 #[test]
-fn a_failed_sync_ends_the_directory_for_good() {
+fn a_failed_sync_poisons_the_directory_permanently() {
     let disk = SimDisk::new(1);
     let dir = open(&disk);
     let (a, b) = (dir.open_log(request("a", 0), 0).unwrap(), dir.open_log(request("b", 0), 0).unwrap());
@@ -375,7 +378,7 @@ fn a_failed_sync_ends_the_directory_for_good() {
 }
 
 #[test]
-fn maintenance_goes_on_where_one_log_fails() {
+fn maintenance_continues_when_one_log_fails() {
     let disk = SimDisk::new(1);
     let dir = open(&disk);
     dir.open_logs(vec![request("a", 0), request("b", 0)], 0);
@@ -391,9 +394,9 @@ fn maintenance_goes_on_where_one_log_fails() {
 /// Recovers logs after a kill, on the real disk with several threads. Every record must be present, and covered by the
 /// next checkpoint.
 #[test]
-fn many_logs_are_recovered_and_proven_side_by_side_on_the_real_disk() {
-    let place = tempfile::tempdir().unwrap();
-    let path: PathBuf = place.path().join("deep/er");
+fn logs_are_recovered_and_checkpointed_in_parallel_on_the_real_disk() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let path: PathBuf = temp_dir.path().join("deep/er");
     let config = LogDirConfig { recovery_threads: 4, ..config() };
     let requests = || (0..20).map(|partition| request("t", partition)).collect::<Vec<_>>();
     {
@@ -424,7 +427,7 @@ fn many_logs_are_recovered_and_proven_side_by_side_on_the_real_disk() {
 /// External tools read the files of a running broker and treat zeros after the last batch as corruption. After a clean
 /// shutdown, not even a power loss may bring the padding back.
 #[test]
-fn a_log_at_rest_ends_with_its_last_batch() {
+fn an_idle_log_has_no_padding() {
     for seed in 0..20 {
         let disk = SimDisk::new(seed);
         let journal = JournalLimits { patience: 0, ..JournalLimits::default() };
@@ -453,7 +456,7 @@ fn a_log_at_rest_ends_with_its_last_batch() {
 }
 
 #[test]
-fn who_wrote_old_records_a_moment_ago_is_known_after_a_crash() {
+fn a_recent_producer_with_old_timestamps_survives_a_crash() {
     const TEN_DAYS_MS: i64 = 864_000_000;
     let disk = SimDisk::new(1);
     let dir = open(&disk);

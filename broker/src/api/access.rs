@@ -4,27 +4,27 @@ use goatq_controller::image::{AclOperation, ResourceType};
 use goatq_protocol::ErrorCode;
 
 use super::RequestContext;
-use crate::security::access::Asker;
+use crate::security::access::PrincipalContext;
 
 /// The cluster's ACL resource name.
 pub(super) const CLUSTER: &str = "kafka-cluster";
 
 impl RequestContext {
-    fn asker(&self) -> Asker<'_> {
+    fn principal_context(&self) -> PrincipalContext<'_> {
         let connection = &self.connection;
-        Asker { principal: connection.login.principal(), address: connection.peer.ip().to_canonical() }
+        PrincipalContext { principal: connection.login.principal(), address: connection.peer.ip().to_canonical() }
     }
 
     /// Returns whether the client is authorized for `operation` on the resource.
-    pub(super) fn may(&self, operation: AclOperation, kind: ResourceType, name: &str) -> bool {
+    pub(super) fn is_authorized(&self, operation: AclOperation, kind: ResourceType, name: &str) -> bool {
         let access = self.node.access.as_ref();
-        access.is_none_or(|access| access.allows(self.asker(), operation, kind, name))
+        access.is_none_or(|access| access.allows(self.principal_context(), operation, kind, name))
     }
 
     /// Returns whether the client is authorized for `operation` on at least one resource of this type.
-    pub(super) fn may_with_any(&self, operation: AclOperation, kind: ResourceType) -> bool {
+    pub(super) fn is_authorized_for_any(&self, operation: AclOperation, kind: ResourceType) -> bool {
         let access = self.node.access.as_ref();
-        access.is_none_or(|access| access.allows_any(self.asker(), operation, kind))
+        access.is_none_or(|access| access.allows_any(self.principal_context(), operation, kind))
     }
 
     /// Authorizes `operation` on a topic.
@@ -32,8 +32,8 @@ impl RequestContext {
     /// # Errors
     /// Returns `TOPIC_AUTHORIZATION_FAILED` if denied.
     pub(super) fn check_topic(&self, operation: AclOperation, name: &str) -> Result<(), ErrorCode> {
-        let may = self.may(operation, ResourceType::Topic, name);
-        may.then_some(()).ok_or(ErrorCode::TopicAuthorizationFailed)
+        let is_authorized = self.is_authorized(operation, ResourceType::Topic, name);
+        is_authorized.then_some(()).ok_or(ErrorCode::TopicAuthorizationFailed)
     }
 
     /// Authorizes `operation` on a group.
@@ -41,8 +41,8 @@ impl RequestContext {
     /// # Errors
     /// Returns `GROUP_AUTHORIZATION_FAILED` if denied.
     pub(super) fn check_group(&self, operation: AclOperation, id: &str) -> Result<(), ErrorCode> {
-        let may = self.may(operation, ResourceType::Group, id);
-        may.then_some(()).ok_or(ErrorCode::GroupAuthorizationFailed)
+        let is_authorized = self.is_authorized(operation, ResourceType::Group, id);
+        is_authorized.then_some(()).ok_or(ErrorCode::GroupAuthorizationFailed)
     }
 
     /// Authorizes `operation` on a transactional id.
@@ -50,8 +50,8 @@ impl RequestContext {
     /// # Errors
     /// Returns `TRANSACTIONAL_ID_AUTHORIZATION_FAILED` if denied.
     pub(super) fn check_transaction(&self, operation: AclOperation, id: &str) -> Result<(), ErrorCode> {
-        let may = self.may(operation, ResourceType::TransactionalId, id);
-        may.then_some(()).ok_or(ErrorCode::TransactionalIdAuthorizationFailed)
+        let is_authorized = self.is_authorized(operation, ResourceType::TransactionalId, id);
+        is_authorized.then_some(()).ok_or(ErrorCode::TransactionalIdAuthorizationFailed)
     }
 
     /// Authorizes `operation` on the cluster.
@@ -59,7 +59,7 @@ impl RequestContext {
     /// # Errors
     /// Returns `CLUSTER_AUTHORIZATION_FAILED` if denied.
     pub(super) fn check_cluster(&self, operation: AclOperation) -> Result<(), ErrorCode> {
-        let may = self.may(operation, ResourceType::Cluster, CLUSTER);
-        may.then_some(()).ok_or(ErrorCode::ClusterAuthorizationFailed)
+        let is_authorized = self.is_authorized(operation, ResourceType::Cluster, CLUSTER);
+        is_authorized.then_some(()).ok_or(ErrorCode::ClusterAuthorizationFailed)
     }
 }

@@ -29,8 +29,8 @@ pub(super) fn permission(acl: &Acl) -> i8 {
 /// Returns `SECURITY_DISABLED` or `CLUSTER_AUTHORIZATION_FAILED`.
 pub(super) fn check(cx: &RequestContext, operation: AclOperation) -> Result<(), WireError> {
     if cx.node.access.is_none() {
-        let what_to_do = "No Authorizer is configured. Set authorizer.class.name to enable ACLs.";
-        return Err((ErrorCode::SecurityDisabled, what_to_do.into()));
+        let message = "No Authorizer is configured. Set authorizer.class.name to enable ACLs.";
+        return Err((ErrorCode::SecurityDisabled, message.into()));
     }
     cx.check_cluster(operation).map_err(refusal)
 }
@@ -39,7 +39,7 @@ pub(super) fn check(cx: &RequestContext, operation: AclOperation) -> Result<(), 
 ///
 /// # Errors
 /// Returns the error in `allowed`, or the reason the change failed.
-pub(super) async fn change<C, T>(
+pub(super) async fn submit_acl_change<C, T>(
     cx: &RequestContext,
     allowed: Result<(), WireError>,
     command: C,
@@ -53,8 +53,8 @@ where
     changed.map_err(|too_many| (too_many_code, too_many.to_string().into()))
 }
 
-fn invalid<T>(why: impl Into<ByteString>) -> Result<T, WireError> {
-    Err((ErrorCode::InvalidRequest, why.into()))
+fn invalid<T>(message: impl Into<ByteString>) -> Result<T, WireError> {
+    Err((ErrorCode::InvalidRequest, message.into()))
 }
 
 /// Parses an ACL filter from its resource (type, name, pattern type), principal, host, operation and permission type.
@@ -94,7 +94,7 @@ fn allows(permission: i8) -> Option<bool> {
 }
 
 /// Validates an ACL creation entry and converts it to an ACL.
-pub(super) fn rule(new: &AclCreation) -> Result<Acl, WireError> {
+pub(super) fn parse_acl(new: &AclCreation) -> Result<Acl, WireError> {
     let Some(resource_type) = ResourceType::from_id(new.resource_type) else { return invalid("Invalid resourceType") };
     let Some(pattern_type) = PatternType::from_id(new.resource_pattern_type) else {
         return invalid("Invalid patternType");

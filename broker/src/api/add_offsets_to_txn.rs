@@ -23,7 +23,7 @@ async fn add(cx: &RequestContext, request: AddOffsetsToTxnRequest) -> Result<(),
         id: request.transactional_id,
         producer: ProducerEpoch { id: request.producer_id, epoch: request.producer_epoch },
         partitions: vec![offsets],
-        bumps: false,
+        bumps_epoch: false,
     });
     added.await.map_err(|error| code_for(error, cx.api_version >= 2))
 }

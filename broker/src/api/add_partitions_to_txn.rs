@@ -21,10 +21,10 @@ use crate::coordinator::txn::state::TopicPartition;
 use crate::partition::ProducerEpoch;
 
 /// First version that is sent by brokers and batches multiple transactions.
-const OF_BROKERS: i16 = 4;
+const FIRST_BROKER_VERSION: i16 = 4;
 
 pub(crate) async fn handle(cx: &RequestContext, request: AddPartitionsToTxnRequest) -> AddPartitionsToTxnResponse {
-    if cx.api_version < OF_BROKERS {
+    if cx.api_version < FIRST_BROKER_VERSION {
         let transaction = AddPartitionsToTxnTransaction {
             transactional_id: request.v3_and_below_transactional_id,
             producer_id: request.v3_and_below_producer_id,
@@ -66,19 +66,20 @@ async fn add(
         let exists = image.topics.by_name(topic).is_some_and(|topic| topic.partition(*index).is_some());
         (!exists).then_some(ErrorCode::UnknownTopicOrPartition)
     };
-    let partitions: Vec<TopicPartition> = flat(&topics).collect();
+    let partitions: Vec<TopicPartition> = topic_partitions(&topics).collect();
     if partitions.iter().any(|partition| partition_error(partition).is_some()) {
         return results(&topics, |partition| partition_error(partition).unwrap_or(ErrorCode::OperationNotAttempted));
     }
     let producer = ProducerEpoch { id: transaction.producer_id, epoch: transaction.producer_epoch };
-    let request = AddRequest { id, producer, partitions: partitions.clone(), bumps: from_broker };
+    let request = AddRequest { id, producer, partitions: partitions.clone(), bumps_epoch: from_broker };
     if verify_only {
         let found = cx.node.txns.verify(request).await;
         let verified = partitions.iter().zip(found.iter().flatten());
-        let in_it: BTreeSet<_> = verified.filter(|(_, found)| **found).map(|(partition, _)| partition).collect();
+        let in_transaction: BTreeSet<_> =
+            verified.filter(|(_, found)| **found).map(|(partition, _)| partition).collect();
         return results(&topics, |partition| match &found {
             Err(error) => code(*error),
-            Ok(_) if in_it.contains(partition) => ErrorCode::None,
+            Ok(_) if in_transaction.contains(partition) => ErrorCode::None,
             Ok(_) => ErrorCode::TransactionAbortable,
         });
     }
@@ -87,9 +88,9 @@ async fn add(
     results(&topics, |_| code)
 }
 
-fn flat(topics: &[AddPartitionsToTxnTopic]) -> impl Iterator<Item = TopicPartition> + '_ {
-    let of = |topic: &ByteString, index: &i32| (topic.clone(), *index);
-    topics.iter().flat_map(move |topic| topic.partitions.iter().map(move |index| of(&topic.name, index)))
+fn topic_partitions(topics: &[AddPartitionsToTxnTopic]) -> impl Iterator<Item = TopicPartition> + '_ {
+    let topic_partition = |topic: &ByteString, index: &i32| (topic.clone(), *index);
+    topics.iter().flat_map(move |topic| topic.partitions.iter().map(move |index| topic_partition(&topic.name, index)))
 }
 
 fn results(

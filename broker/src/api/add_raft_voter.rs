@@ -12,9 +12,10 @@ use super::RequestContext;
 use super::voter_error::change_members;
 
 pub(crate) async fn handle(cx: &RequestContext, request: AddRaftVoterRequest) -> AddRaftVoterResponse {
-    let answer = |(error_code, error_message)| AddRaftVoterResponse { throttle_time_ms: 0, error_code, error_message };
+    let response =
+        |(error_code, error_message)| AddRaftVoterResponse { throttle_time_ms: 0, error_code, error_message };
     if let Err(error) = cx.check_cluster(AclOperation::Alter) {
-        return answer((error.code(), Some(error.name().into())));
+        return response((error.code(), Some(error.name().into())));
     }
     // A wrong cluster id, which the controller reports, takes precedence over a missing listener.
     let is_this_cluster = request.cluster_id.as_ref().is_none_or(|id| *id == cx.node.image().cluster_id);
@@ -22,7 +23,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: AddRaftVoterRequest) ->
     let names = config.quorum.listener_names.first().filter(|_| is_this_cluster);
     if let Some(name) = names.filter(|name| !request.listeners.iter().any(|listener| *listener.name == ***name)) {
         let message = format!("The request does not include the voter's endpoint for listener {name}.");
-        return answer((ErrorCode::InvalidRequest.code(), Some(message.into())));
+        return response((ErrorCode::InvalidRequest.code(), Some(message.into())));
     }
     let add =
         AddVoter { cluster_id: request.cluster_id, id: request.voter_id, directory_id: request.voter_directory_id };
@@ -30,5 +31,5 @@ pub(crate) async fn handle(cx: &RequestContext, request: AddRaftVoterRequest) ->
     if error_code == 0 {
         cx.log_change("added voter", request.voter_id, format_args!("directory_id={}", request.voter_directory_id));
     }
-    answer((error_code, error_message))
+    response((error_code, error_message))
 }

@@ -14,7 +14,7 @@ use goatq_protocol::message::describe_client_quotas::QuotaEntity;
 use super::RequestContext;
 use super::config_resource::outcome;
 use super::submit::{WireError, refusal, submit};
-use crate::quotas::entity::{Entity, Who};
+use crate::quotas::entity::{Entity, EntityName};
 
 /// Largest fraction that Kafka ignores in a quota that must be a whole number.
 const ROUNDING_ERROR: f64 = 1e-6;
@@ -25,9 +25,9 @@ pub(crate) async fn handle(cx: &RequestContext, request: AlterClientQuotasReques
         return AlterClientQuotasResponse { throttle_time_ms: 0, entries: entries.collect() };
     }
     let entities: Vec<_> = request.entries.iter().map(|entry| entity(&entry.entity)).collect();
-    let wanted = entities.iter().zip(&request.entries);
-    let wanted = wanted.filter_map(|(entity, entry)| Some((entity.as_ref().ok()?.resource(), changes(entry))));
-    let command = IncrementalAlterConfigs { resources: wanted.collect(), validate_only: request.validate_only };
+    let requested = entities.iter().zip(&request.entries);
+    let requested = requested.filter_map(|(entity, entry)| Some((entity.as_ref().ok()?.resource(), changes(entry))));
+    let command = IncrementalAlterConfigs { resources: requested.collect(), validate_only: request.validate_only };
     let decided = submit(cx, command, 0).await;
     // An entity that the request repeats gets one result.
     let mut seen = BTreeSet::new();
@@ -78,7 +78,7 @@ fn changes(entry: &QuotaChanges) -> Vec<ConfigChange> {
 }
 
 fn entity(parts: &[QuotaEntity]) -> Result<Entity, WireError> {
-    let invalid = |why: String| (ErrorCode::InvalidRequest, ByteString::from(why));
+    let invalid = |message: String| (ErrorCode::InvalidRequest, ByteString::from(message));
     let mut entity = Entity::default();
     for QuotaEntity { entity_type, entity_name } in parts {
         let part = entity.part(entity_type);
@@ -87,7 +87,7 @@ fn entity(parts: &[QuotaEntity]) -> Result<Entity, WireError> {
         if part.is_some() || entity_name.as_ref().is_some_and(|name| name.is_empty()) {
             return Err(invalid(format!("Quota entity type {entity_type} is duplicated or has an empty name.")));
         }
-        *part = Some(entity_name.clone().map_or(Who::Default, Who::Named));
+        *part = Some(entity_name.clone().map_or(EntityName::Default, EntityName::Named));
     }
     if entity == Entity::default() {
         return Err(invalid("The quota entity is empty; specify a user, a client-id or both.".to_owned()));

@@ -14,7 +14,7 @@ use super::config_resource::{BROKER_LOGGER, Resource, check_form, outcome, resol
 use super::distinct::duplicates;
 use super::submit::{WireError, submit};
 
-fn answer(resource: &AlterConfigsResource, error: Option<WireError>) -> AlterConfigsResourceResponse {
+fn resource_response(resource: &AlterConfigsResource, error: Option<WireError>) -> AlterConfigsResourceResponse {
     AlterConfigsResourceResponse {
         error_code: error.as_ref().map_or(ErrorCode::None, |(code, _)| *code).code(),
         error_message: error.map(|(_, message)| message),
@@ -23,7 +23,7 @@ fn answer(resource: &AlterConfigsResource, error: Option<WireError>) -> AlterCon
     }
 }
 
-fn stored(cx: &RequestContext, resource: &AlterConfigsResource) -> Result<ConfigResource, WireError> {
+fn authorized_resource(cx: &RequestContext, resource: &AlterConfigsResource) -> Result<ConfigResource, WireError> {
     if resource.resource_type != BROKER_LOGGER
         && let Resource::Stored(resource) =
             resolve(cx, AclOperation::AlterConfigs, resource.resource_type, &resource.resource_name)?
@@ -34,32 +34,34 @@ fn stored(cx: &RequestContext, resource: &AlterConfigsResource) -> Result<Config
 }
 
 pub(crate) async fn handle(cx: &RequestContext, request: AlterConfigsRequest) -> AlterConfigsResponse {
-    let (mut responses, mut wanted, mut asked) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut responses, mut changes, mut submitted) = (Vec::new(), Vec::new(), Vec::new());
     let identity = |resource: &AlterConfigsResource| (resource.resource_type, resource.resource_name.clone());
     let repeated = duplicates(request.resources.iter().map(identity));
     for resource in request.resources {
         let configs = resource.configs.iter().map(|config| (&config.name, config.value.is_none()));
-        match check_form(repeated.contains(&identity(&resource)), configs).and_then(|()| stored(cx, &resource)) {
+        match check_form(repeated.contains(&identity(&resource)), configs)
+            .and_then(|()| authorized_resource(cx, &resource))
+        {
             Ok(target) => {
                 let configs = resource.configs.iter().map(|config| (config.name.clone(), config.value.clone()));
-                wanted.push((target.clone(), configs.collect()));
-                asked.push((target, resource));
+                changes.push((target.clone(), configs.collect()));
+                submitted.push((target, resource));
             }
-            Err(error) => responses.push(answer(&resource, Some(error))),
+            Err(error) => responses.push(resource_response(&resource, Some(error))),
         }
     }
-    if !wanted.is_empty() {
-        let command = AlterConfigs { resources: wanted, validate_only: request.validate_only };
-        let decided = submit(cx, command, 0).await;
-        for (target, resource) in &asked {
-            let error = outcome(&decided, target);
+    if !changes.is_empty() {
+        let command = AlterConfigs { resources: changes, validate_only: request.validate_only };
+        let result = submit(cx, command, 0).await;
+        for (target, resource) in &submitted {
+            let error = outcome(&result, target);
             if error.is_none() && !request.validate_only {
                 cx.log_change("replaced all configs", format_args!("{:?}:{}", target.kind, target.name), "");
                 for config in &resource.configs {
                     cx.log_config_change(target, ConfigOperation::Set, &config.name, config.value.as_deref());
                 }
             }
-            responses.push(answer(resource, error));
+            responses.push(resource_response(resource, error));
         }
     }
     AlterConfigsResponse { throttle_time_ms: 0, responses }

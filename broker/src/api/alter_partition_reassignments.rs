@@ -9,7 +9,7 @@ use goatq_protocol::message::alter_partition_reassignments::{
 };
 
 use super::RequestContext;
-use super::submit::submit_with;
+use super::submit::submit_authorized;
 
 fn error_code(error: &ReassignError) -> ErrorCode {
     match error {
@@ -52,7 +52,7 @@ pub(crate) async fn handle(
         allow_replication_factor_change: allow_factor_change,
         ..AlterPartitionReassignmentsResponse::default()
     };
-    match submit_with(cx, AclOperation::Alter, command.clone(), request.timeout_ms).await {
+    match submit_authorized(cx, AclOperation::Alter, command.clone(), request.timeout_ms).await {
         Ok(topics) => {
             // The controller returns results in request order.
             for ((name, targets), (_, results)) in command.topics.iter().zip(&topics) {

@@ -12,27 +12,27 @@ use goatq_protocol::message::alter_replica_log_dirs::{
 };
 
 use super::RequestContext;
-use crate::directories::{MoveRefusal, ReplicaName};
+use crate::directories::{MoveRequestError, ReplicaName};
 
-fn ask(cx: &RequestContext, name: ReplicaName, path: &str) -> ErrorCode {
+fn request_move(cx: &RequestContext, name: ReplicaName, path: &str) -> ErrorCode {
     if let Err(error) = cx.check_cluster(AclOperation::Alter) {
         return error;
     }
     let (directories, partitions) = (&cx.node.directories, &cx.node.partitions);
-    let is_here = partitions.get(&name.0, name.1).is_some_and(|partition| !partition.is_failed());
+    let is_local = partitions.get(&name.0, name.1).is_some_and(|partition| !partition.is_failed());
     let exists = cx.node.image().topics.by_name(&name.0).is_some_and(|topic| topic.partition(name.1).is_some());
-    match directories.ask_move(name.clone(), path, is_here) {
-        Ok(()) if is_here => {
+    match directories.request_move(name.clone(), path, is_local) {
+        Ok(()) if is_local => {
             cx.log_change("requested log directory move", &name.0, format_args!("partition={} path={path}", name.1));
             ErrorCode::None
         }
         Ok(()) if exists => ErrorCode::ReplicaNotAvailable,
         Ok(()) => ErrorCode::UnknownTopicOrPartition,
-        Err(MoveRefusal::Name) => ErrorCode::InvalidTopicException,
-        Err(MoveRefusal::Unknown) => ErrorCode::LogDirNotFound,
-        Err(MoveRefusal::Failed) => ErrorCode::KafkaStorageError,
-        Err(MoveRefusal::Cordoned) => ErrorCode::InvalidReplicaAssignment,
-        Err(MoveRefusal::TooMany) => ErrorCode::PolicyViolation,
+        Err(MoveRequestError::NameTooLong) => ErrorCode::InvalidTopicException,
+        Err(MoveRequestError::Unknown) => ErrorCode::LogDirNotFound,
+        Err(MoveRequestError::Failed) => ErrorCode::KafkaStorageError,
+        Err(MoveRequestError::Cordoned) => ErrorCode::InvalidReplicaAssignment,
+        Err(MoveRequestError::TooMany) => ErrorCode::PolicyViolation,
     }
 }
 
@@ -40,11 +40,11 @@ pub(crate) async fn handle(cx: &RequestContext, request: AlterReplicaLogDirsRequ
     let mut results = Vec::new();
     for AlterReplicaLogDir { path, topics } in request.dirs {
         for topic in topics {
-            let one = |index: i32| AlterReplicaLogDirPartitionResult {
+            let partition_result = |index: i32| AlterReplicaLogDirPartitionResult {
                 partition_index: index,
-                error_code: ask(cx, (topic.name.clone(), index), &path).code(),
+                error_code: request_move(cx, (topic.name.clone(), index), &path).code(),
             };
-            let partitions = topic.partitions.iter().map(|index| one(*index)).collect();
+            let partitions = topic.partitions.iter().map(|index| partition_result(*index)).collect();
             results.push(AlterReplicaLogDirTopicResult { topic_name: topic.name.clone(), partitions });
         }
     }

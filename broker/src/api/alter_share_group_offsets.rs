@@ -15,12 +15,12 @@ use super::RequestContext;
 use super::group_error::error_code;
 use super::share_group::share_groups_enabled;
 use super::share_state_error;
-use super::share_states::{Beginning, begin, forget};
+use super::share_states::{Initialization, delete_state, initialize_state};
 use super::submit::{WireError, error_fields, refusal};
 use crate::coordinator::group::consumer::Partitions;
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::share::request::{ShareGroupRequest, ShareGroupResponse};
-use crate::coordinator::share::state::NOT_BEGUN;
+use crate::coordinator::share::state::UNINITIALIZED_START_OFFSET;
 
 pub(crate) async fn handle(
     cx: &RequestContext,
@@ -40,32 +40,32 @@ async fn alter(
 ) -> Result<AlterShareGroupOffsetsResponse, ErrorCode> {
     cx.check_group(AclOperation::Read, &request.group_id)?;
     let image = cx.node.image();
-    let mut wanted = Vec::new();
+    let mut start_offsets = Vec::new();
     for topic in &request.topics {
         let Some(known) = image.topics.by_name(&topic.topic_name) else { continue };
         if cx.check_topic(AclOperation::Read, &topic.topic_name).is_err() {
             continue;
         }
-        let partitions = topic.partitions.iter().filter(|one| known.partition(one.partition_index).is_some());
-        wanted.extend(partitions.map(|one| (known.id, one.partition_index, start_offset(one))));
+        let partitions = topic.partitions.iter().filter(|entry| known.partition(entry.partition_index).is_some());
+        start_offsets.extend(partitions.map(|entry| (known.id, entry.partition_index, start_offset(entry))));
     }
     let group = &request.group_id;
-    let outcomes = restart(cx, group, wanted).await.map_err(error_code)?;
+    let outcomes = reset_offsets(cx, group, start_offsets).await.map_err(error_code)?;
     let responses = request.topics.into_iter().map(|topic| {
         let may = |operation| cx.check_topic(operation, &topic.topic_name).is_ok();
         let is_visible = may(AclOperation::Read) || may(AclOperation::Describe);
         let topic_id = image.topics.id_of(&topic.topic_name).filter(|_| is_visible).unwrap_or_default();
-        let partition = |one: AlterSharePartition| {
+        let partition = |entry: AlterSharePartition| {
             let denied = cx.check_topic(AclOperation::Read, &topic.topic_name).err();
             let unknown = || Some(refusal(denied.unwrap_or(ErrorCode::UnknownTopicOrPartition)));
-            let outcome = outcomes.get(&(topic_id, one.partition_index)).cloned().unwrap_or_else(unknown);
+            let outcome = outcomes.get(&(topic_id, entry.partition_index)).cloned().unwrap_or_else(unknown);
             let (error_code, error_message) = error_fields(outcome);
             if error_code == 0 {
-                let (name, index, offset) = (&topic.topic_name, one.partition_index, one.start_offset);
+                let (name, index, offset) = (&topic.topic_name, entry.partition_index, entry.start_offset);
                 let details = format_args!("topic={name} partition={index} start_offset={offset}");
                 cx.log_change("altered share group offset", group, details);
             }
-            AlteredSharePartition { partition_index: one.partition_index, error_code, error_message }
+            AlteredSharePartition { partition_index: entry.partition_index, error_code, error_message }
         };
         let partitions = topic.partitions.into_iter().map(partition).collect();
         AlteredShareTopic { topic_name: topic.topic_name, topic_id, partitions }
@@ -75,11 +75,11 @@ async fn alter(
 
 /// -1 leaves the start offset to `share.auto.offset.reset`. Lower offsets mean the log start offset.
 fn start_offset(partition: &AlterSharePartition) -> i64 {
-    if partition.start_offset < NOT_BEGUN { 0 } else { partition.start_offset }
+    if partition.start_offset < UNINITIALIZED_START_OFFSET { 0 } else { partition.start_offset }
 }
 
 /// Resets the start offsets and returns the result for each partition.
-async fn restart(
+async fn reset_offsets(
     cx: &RequestContext,
     group: &ByteString,
     partitions: Vec<(Uuid, i32, i64)>,
@@ -89,19 +89,21 @@ async fn restart(
         return Ok(BTreeMap::new());
     }
     let ShareGroupResponse::Epoch(epoch) =
-        cx.node.groups.share(group, ShareGroupRequest::Restart(group.clone())).await?
+        cx.node.groups.share(group, ShareGroupRequest::ResetOffsets(group.clone())).await?
     else {
         return Err(GroupError::Unexpected);
     };
     // The share coordinator keeps existing state when it initializes a partition without a start offset.
     let mut unset = Partitions::new();
-    for (topic, index, _) in partitions.iter().filter(|(.., offset)| *offset == NOT_BEGUN) {
+    for (topic, index, _) in partitions.iter().filter(|(.., offset)| *offset == UNINITIALIZED_START_OFFSET) {
         unset.entry(*topic).or_default().insert(*index);
     }
-    if !forget(cx, group, &unset).await.is_empty() {
+    if !delete_state(cx, group, &unset).await.is_empty() {
         return Err(GroupError::NotAvailable);
     }
-    let outcomes = begin(cx, Beginning { group, epoch, partitions }).await?;
+    let outcomes = initialize_state(cx, Initialization { group, epoch, partitions }).await?;
     let outcomes = outcomes.into_iter();
-    Ok(outcomes.map(|(topic, index, outcome)| ((topic, index), outcome.err().map(share_state_error::told))).collect())
+    Ok(outcomes
+        .map(|(topic, index, outcome)| ((topic, index), outcome.err().map(share_state_error::to_wire_error)))
+        .collect())
 }

@@ -13,9 +13,9 @@ use goatq_protocol::message::alter_user_scram_credentials::{
 
 use super::RequestContext;
 use super::config_resource::outcome;
-use super::submit::{WireError, refusal, submit_with};
+use super::submit::{WireError, refusal, submit_authorized};
 use crate::security::scram::{Credential, Hash, ITERATIONS};
-use crate::security::users::{credential, keep, resource};
+use crate::security::users::{credential, resource, store_credential};
 
 type Change = Result<ConfigChange, WireError>;
 
@@ -32,7 +32,7 @@ pub(crate) async fn handle(
         let change = match seen.insert((user, mechanism)) {
             true => cx.check_cluster(AclOperation::Alter).map_err(refusal).and(change),
             false => {
-                refuse(ErrorCode::DuplicateResource, "A user credential cannot be altered twice in the same request.")
+                reject(ErrorCode::DuplicateResource, "A user credential cannot be altered twice in the same request.")
             }
         };
         let changes = users.entry(user.clone()).or_insert(Ok(Vec::new()));
@@ -42,12 +42,16 @@ pub(crate) async fn handle(
             (Err(_), _) => {}
         }
     }
-    let wanted = users.iter().filter_map(|(user, changes)| Some((resource(user), changes.clone().ok()?))).collect();
-    let decided =
-        submit_with(cx, AclOperation::Alter, IncrementalAlterConfigs { resources: wanted, validate_only: false }, 0)
-            .await;
+    let requested = users.iter().filter_map(|(user, changes)| Some((resource(user), changes.clone().ok()?))).collect();
+    let result = submit_authorized(
+        cx,
+        AclOperation::Alter,
+        IncrementalAlterConfigs { resources: requested, validate_only: false },
+        0,
+    )
+    .await;
     let results = users.into_iter().map(|(user, changes)| {
-        let error = changes.as_ref().err().cloned().or_else(|| outcome(&decided, &resource(&user)));
+        let error = changes.as_ref().err().cloned().or_else(|| outcome(&result, &resource(&user)));
         for change in changes.iter().flatten().filter(|_| error.is_none()) {
             cx.log_change("altered SCRAM credential", &user, format_args!("{:?} {}", change.operation, change.key));
         }
@@ -60,8 +64,8 @@ pub(crate) async fn handle(
     AlterUserScramCredentialsResponse { throttle_time_ms: 0, results: results.collect() }
 }
 
-fn refuse(code: ErrorCode, why: impl Into<ByteString>) -> Change {
-    Err((code, why.into()))
+fn reject(code: ErrorCode, message: impl Into<ByteString>) -> Change {
+    Err((code, message.into()))
 }
 
 fn hash(user: &str, mechanism: i8) -> Result<Hash, WireError> {
@@ -75,7 +79,7 @@ fn hash(user: &str, mechanism: i8) -> Result<Hash, WireError> {
 fn delete(image: &MetadataImage, old: &ScramCredentialDeletion) -> Change {
     let hash = hash(&old.name, old.mechanism)?;
     if credential(image, hash, &old.name).is_none() {
-        return refuse(ErrorCode::ResourceNotFound, "The user has no such credential.");
+        return reject(ErrorCode::ResourceNotFound, "The user has no such credential.");
     }
     Ok(ConfigChange { key: hash.mechanism().into(), operation: ConfigOperation::Delete, value: None })
 }
@@ -83,13 +87,13 @@ fn delete(image: &MetadataImage, old: &ScramCredentialDeletion) -> Change {
 fn set(new: &ScramCredentialUpsertion) -> Change {
     let hash = hash(&new.name, new.mechanism)?;
     if !ITERATIONS.contains(&new.iterations) {
-        let (fewest, most) = ITERATIONS.into_inner();
-        return refuse(ErrorCode::UnacceptableCredential, format!("Iterations must be between {fewest} and {most}."));
+        let (min, max) = ITERATIONS.into_inner();
+        return reject(ErrorCode::UnacceptableCredential, format!("Iterations must be between {min} and {max}."));
     }
     // Any client could compute the proof for an empty key.
     if new.salted_password.is_empty() {
-        return refuse(ErrorCode::UnacceptableCredential, "The salted password must not be empty.");
+        return reject(ErrorCode::UnacceptableCredential, "The salted password must not be empty.");
     }
-    let credential = Credential::of_salted(hash, &new.salted_password, new.salt.to_vec(), new.iterations);
-    Ok(keep(hash, &credential))
+    let credential = Credential::from_salted(hash, &new.salted_password, new.salt.to_vec(), new.iterations);
+    Ok(store_credential(hash, &credential))
 }

@@ -32,7 +32,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: ApiVersionsRequest) -> 
         ErrorCode::None => {}
         error => return ApiVersionsResponse { error_code: error.code(), ..ApiVersionsResponse::default() },
     }
-    let (image, on_controller) = (cx.node.image(), cx.on_controller());
+    let (image, on_controller) = (cx.node.image(), cx.is_controller_listener());
     // Before version 4, clients cannot handle a feature whose minimum version is 0 (KAFKA-17011).
     let lowest = if cx.api_version < 4 { 1 } else { 0 };
     let supported = SupportedFeatures::current();
@@ -86,7 +86,7 @@ mod tests {
     use super::is_valid_name;
 
     #[test]
-    fn names_of_software() {
+    fn validates_client_software_names() {
         for good in ["a", "apache-kafka-java", "4.3.1", "0"] {
             assert!(is_valid_name(good), "{good}");
         }

@@ -53,23 +53,23 @@ fn failed(group_id: ByteString, error: ErrorCode) -> DescribedConsumerGroup {
 fn describe(image: &MetadataImage, group_id: ByteString, found: request::DescribedConsumers) -> DescribedConsumerGroup {
     let members = found.members.into_iter().map(|member| DescribedConsumer {
         member_id: member.id,
-        instance_id: member.about.instance.clone(),
-        rack_id: member.about.rack.clone(),
-        member_epoch: member.holding.epoch,
-        client_id: member.about.client_id.clone(),
-        client_host: member.about.client_host.clone(),
-        subscribed_topic_names: member.about.topics.iter().cloned().collect(),
+        instance_id: member.subscriber.instance.clone(),
+        rack_id: member.subscriber.rack.clone(),
+        member_epoch: member.current.epoch,
+        client_id: member.subscriber.client_id.clone(),
+        client_host: member.subscriber.client_host.clone(),
+        subscribed_topic_names: member.subscriber.topics.iter().cloned().collect(),
         // Kafka returns an empty string for members with no regex.
-        subscribed_topic_regex: Some(member.about.pattern.clone().unwrap_or_default()),
-        assignment: describe_assignment(image, &member.holding.partitions()),
+        subscribed_topic_regex: Some(member.subscriber.pattern.clone().unwrap_or_default()),
+        assignment: describe_assignment(image, &member.current.partitions()),
         target_assignment: describe_assignment(image, &member.target),
-        member_type: if member.about.classic.is_some() { CLASSIC } else { CONSUMER },
+        member_type: if member.subscriber.classic.is_some() { CLASSIC } else { CONSUMER },
     });
     DescribedConsumerGroup {
         group_id,
         group_state: found.state.name().into(),
         group_epoch: found.epoch,
-        assignment_epoch: found.assigned_epoch,
+        assignment_epoch: found.assignment_epoch,
         assignor_name: found.assignor.into(),
         members: members.collect(),
         ..DescribedConsumerGroup::default()

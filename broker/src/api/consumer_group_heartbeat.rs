@@ -18,71 +18,71 @@ use super::group_error::error_code;
 use super::group_membership::{client_host, encode_partitions, group_settings};
 use crate::coordinator::group::GroupCoordinator;
 use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::request::{ConsumerHeartbeat, ConsumerLeave, Heard, TopicFilter};
-use crate::security::access::Asker;
+use crate::coordinator::group::request::{ConsumerHeartbeat, ConsumerLeave, HeartbeatResult, TopicFilter};
+use crate::security::access::PrincipalContext;
 
 /// Member epoch a static member sends to leave temporarily. Epoch -1 leaves permanently.
-const LEAVES_FOR_A_WHILE: i32 = -2;
+const LEAVE_GROUP_STATIC_MEMBER_EPOCH: i32 = -2;
 /// First version in which members generate their own ids.
-const OWN_NAMES: i16 = 1;
+const CLIENT_MEMBER_ID_VERSION: i16 = 1;
 
 pub(crate) async fn handle(
     cx: &RequestContext,
     mut request: ConsumerGroupHeartbeatRequest,
 ) -> ConsumerGroupHeartbeatResponse {
     if cx.node.image().features.level(GROUP_VERSION) < 1 {
-        return refused(
+        return error_response(
             ErrorCode::UnsupportedVersion,
             "group.version is 0; raise it with kafka-features.sh to enable the consumer protocol",
         );
     }
     let names = request.subscribed_topic_names.iter().flatten();
     let may_read = cx.check_group(AclOperation::Read, &request.group_id);
-    let mut seen = names.map(|name| cx.check_topic(AclOperation::Describe, name));
-    if let Err(error) = may_read.and_then(|()| seen.find(Result::is_err).unwrap_or(Ok(()))) {
-        return refused(error, error.name());
+    let mut topic_checks = names.map(|name| cx.check_topic(AclOperation::Describe, name));
+    if let Err(error) = may_read.and_then(|()| topic_checks.find(Result::is_err).unwrap_or(Ok(()))) {
+        return error_response(error, error.name());
     }
-    if let Err(why) = check(&request, cx.api_version) {
-        return refused(ErrorCode::InvalidRequest, why);
+    if let Err(message) = check(&request, cx.api_version) {
+        return error_response(ErrorCode::InvalidRequest, message);
     }
     if request.member_id.is_empty() {
-        request.member_id = cx.node.groups.new_member();
+        request.member_id = cx.node.groups.new_member_id();
     }
     let member = request.member_id.clone();
-    let heard = if request.member_epoch < 0 { leave(cx, request).await } else { stay(cx, request).await };
-    match heard {
-        Ok(heard) => ConsumerGroupHeartbeatResponse {
+    let result = if request.member_epoch < 0 { leave(cx, request).await } else { join_or_heartbeat(cx, request).await };
+    match result {
+        Ok(result) => ConsumerGroupHeartbeatResponse {
             member_id: Some(member),
-            member_epoch: heard.epoch,
-            heartbeat_interval_ms: heard.interval_ms,
-            assignment: heard
+            member_epoch: result.epoch,
+            heartbeat_interval_ms: result.interval_ms,
+            assignment: result
                 .assignment
                 .map(|assigned| MemberAssignment { topic_partitions: encode_partitions(assigned) }),
             ..ConsumerGroupHeartbeatResponse::default()
         },
-        Err(error) => refused(error_code(error), &error.to_string()),
+        Err(error) => error_response(error_code(error), &error.to_string()),
     }
 }
 
-type Answer = Result<Heard, GroupError>;
+type HeartbeatOutcome = Result<HeartbeatResult, GroupError>;
 
-async fn leave(cx: &RequestContext, request: ConsumerGroupHeartbeatRequest) -> Answer {
-    let returns = request.member_epoch == LEAVES_FOR_A_WHILE;
+async fn leave(cx: &RequestContext, request: ConsumerGroupHeartbeatRequest) -> HeartbeatOutcome {
+    let returns = request.member_epoch == LEAVE_GROUP_STATIC_MEMBER_EPOCH;
     let (group, member, instance) = (request.group_id, request.member_id, request.instance_id);
-    cx.node.groups.consumer_leave(ConsumerLeave { group, member, instance, returns }).await
+    cx.node.groups.consumer_leave(ConsumerLeave { group, member, instance, is_temporary: returns }).await
 }
 
-async fn stay(cx: &RequestContext, request: ConsumerGroupHeartbeatRequest) -> Answer {
+async fn join_or_heartbeat(cx: &RequestContext, request: ConsumerGroupHeartbeatRequest) -> HeartbeatOutcome {
     let image = cx.node.image();
     if let Some(pattern) = &request.subscribed_topic_regex {
         GroupCoordinator::check_pattern(pattern, &image, || cx.node.clock.monotonic())?;
     }
-    let held = request.topic_partitions.map(|topics| {
+    let owned = request.topic_partitions.map(|topics| {
         let topics = topics.into_iter().filter(|topic| !topic.partitions.is_empty());
         topics.map(|topic| (topic.topic_id, topic.partitions.into_iter().collect::<BTreeSet<_>>())).collect()
     });
     let heartbeat = ConsumerHeartbeat {
-        times: group_settings(cx, &request.group_id).consumers,
+        timeouts: group_settings(cx, &request.group_id).consumers,
         group: request.group_id,
         member: request.member_id,
         epoch: request.member_epoch,
@@ -96,7 +96,7 @@ async fn stay(cx: &RequestContext, request: ConsumerGroupHeartbeatRequest) -> An
         describable: describable_topics(cx),
         assignor: request.server_assignor,
         classic: None,
-        held,
+        owned,
         image,
     };
     cx.node.groups.consumer_heartbeat(heartbeat).await
@@ -107,7 +107,12 @@ fn describable_topics(cx: &RequestContext) -> TopicFilter {
     let Some(access) = cx.node.access.clone() else { return TopicFilter::default() };
     let (principal, address) = (cx.connection.login.principal().to_owned(), cx.connection.peer.ip().to_canonical());
     TopicFilter::new(move |topic| {
-        access.allows(Asker { principal: &principal, address }, AclOperation::Describe, ResourceType::Topic, topic)
+        access.allows(
+            PrincipalContext { principal: &principal, address },
+            AclOperation::Describe,
+            ResourceType::Topic,
+            topic,
+        )
     })
 }
 
@@ -115,7 +120,7 @@ fn describable_topics(cx: &RequestContext) -> TopicFilter {
 fn check(request: &ConsumerGroupHeartbeatRequest, version: i16) -> Result<(), &'static str> {
     let is_empty = |text: &Option<ByteString>| text.as_ref().is_some_and(|text| text.trim().is_empty());
     let joins = request.member_epoch == 0;
-    if version >= OWN_NAMES && request.member_id.trim().is_empty() {
+    if version >= CLIENT_MEMBER_ID_VERSION && request.member_id.trim().is_empty() {
         return Err("MemberId can't be empty.");
     }
     if request.group_id.trim().is_empty() {
@@ -130,16 +135,16 @@ fn check(request: &ConsumerGroupHeartbeatRequest, version: i16) -> Result<(), &'
     if !joins && request.member_id.trim().is_empty() {
         return Err("MemberId can't be empty.");
     }
-    if request.member_epoch < LEAVES_FOR_A_WHILE {
+    if request.member_epoch < LEAVE_GROUP_STATIC_MEMBER_EPOCH {
         return Err("MemberEpoch is invalid.");
     }
-    if request.member_epoch == LEAVES_FOR_A_WHILE && request.instance_id.is_none() {
+    if request.member_epoch == LEAVE_GROUP_STATIC_MEMBER_EPOCH && request.instance_id.is_none() {
         return Err("InstanceId can't be null.");
     }
     if joins && request.rebalance_timeout_ms < 0 {
         return Err("RebalanceTimeoutMs must be provided in first request.");
     }
-    if joins && request.topic_partitions.as_ref().is_none_or(|held| !held.is_empty()) {
+    if joins && request.topic_partitions.as_ref().is_none_or(|owned| !owned.is_empty()) {
         return Err("TopicPartitions must be empty when (re-)joining.");
     }
     if joins && request.subscribed_topic_names.is_none() && request.subscribed_topic_regex.is_none() {
@@ -148,7 +153,7 @@ fn check(request: &ConsumerGroupHeartbeatRequest, version: i16) -> Result<(), &'
     Ok(())
 }
 
-fn refused(error: ErrorCode, why: &str) -> ConsumerGroupHeartbeatResponse {
-    let error_message = Some(why.to_owned().into());
+fn error_response(error: ErrorCode, message: &str) -> ConsumerGroupHeartbeatResponse {
+    let error_message = Some(message.to_owned().into());
     ConsumerGroupHeartbeatResponse { error_code: error.code(), error_message, ..Default::default() }
 }

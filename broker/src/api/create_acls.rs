@@ -6,17 +6,17 @@ use goatq_protocol::ErrorCode;
 use goatq_protocol::message::create_acls::{AclCreationResult, CreateAclsRequest, CreateAclsResponse};
 
 use super::RequestContext;
-use super::acls::{change, check, rule};
+use super::acls::{check, parse_acl, submit_acl_change};
 
 pub(crate) async fn handle(cx: &RequestContext, request: CreateAclsRequest) -> CreateAclsResponse {
     let allowed = check(cx, AclOperation::Alter);
-    let rules: Vec<_> = request.creations.iter().map(|new| allowed.clone().and_then(|()| rule(new))).collect();
+    let rules: Vec<_> = request.creations.iter().map(|new| allowed.clone().and_then(|()| parse_acl(new))).collect();
     let acls = rules.iter().flatten().cloned().collect();
-    let made = change(cx, allowed, CreateAcls { acls }, ErrorCode::PolicyViolation).await;
-    if made.is_ok() {
+    let created = submit_acl_change(cx, allowed, CreateAcls { acls }, ErrorCode::PolicyViolation).await;
+    if created.is_ok() {
         rules.iter().flatten().for_each(|acl| cx.log_acl_change("created ACL", acl));
     }
-    let results = rules.into_iter().map(|rule| match rule.and_then(|_| made.clone()) {
+    let results = rules.into_iter().map(|rule| match rule.and_then(|_| created.clone()) {
         Ok(()) => AclCreationResult::default(),
         Err((code, message)) => AclCreationResult { error_code: code.code(), error_message: Some(message) },
     });

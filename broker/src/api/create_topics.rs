@@ -20,9 +20,9 @@ use crate::config::describe;
 use crate::topics::auto_create::default_replication_factor;
 
 fn new_topic(topic: CreatableTopic, default_factor: i16) -> NewTopic {
-    let chosen_by_hand = !topic.assignments.is_empty();
+    let manually_assigned = !topic.assignments.is_empty();
     let replication_factor = match topic.replication_factor {
-        -1 if !chosen_by_hand => default_factor,
+        -1 if !manually_assigned => default_factor,
         factor => factor,
     };
     let assignments = topic.assignments.into_iter();

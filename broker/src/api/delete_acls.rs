@@ -10,19 +10,19 @@ use goatq_protocol::message::delete_acls::{
 };
 
 use super::RequestContext;
-use super::acls::{change, check, filter, permission};
+use super::acls::{check, filter, permission, submit_acl_change};
 
 pub(crate) async fn handle(cx: &RequestContext, request: DeleteAclsRequest) -> DeleteAclsResponse {
     let allowed = check(cx, AclOperation::Alter);
-    let read = |wanted: DeleteAclsFilter| {
+    let parse_filter = |requested: DeleteAclsFilter| {
         allowed.clone()?;
-        let resource = (wanted.resource_type_filter, wanted.resource_name_filter, wanted.pattern_type_filter);
-        let who = (wanted.principal_filter, wanted.host_filter);
-        filter(resource, who, (wanted.operation, wanted.permission_type))
+        let resource = (requested.resource_type_filter, requested.resource_name_filter, requested.pattern_type_filter);
+        let principal_and_host = (requested.principal_filter, requested.host_filter);
+        filter(resource, principal_and_host, (requested.operation, requested.permission_type))
     };
-    let filters: Vec<_> = request.filters.into_iter().map(read).collect();
-    let wanted = filters.iter().flatten().cloned().collect();
-    let deleted = change(cx, allowed, DeleteAcls { filters: wanted }, ErrorCode::InvalidRequest).await;
+    let filters: Vec<_> = request.filters.into_iter().map(parse_filter).collect();
+    let requested = filters.iter().flatten().cloned().collect();
+    let deleted = submit_acl_change(cx, allowed, DeleteAcls { filters: requested }, ErrorCode::InvalidRequest).await;
     // Several filters may match the same ACL.
     for acl in deleted.iter().flatten().flatten().collect::<BTreeSet<_>>() {
         cx.log_acl_change("deleted ACL", acl);
@@ -35,7 +35,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: DeleteAclsRequest) -> D
         };
         match acls {
             Ok(acls) => DeleteAclsFilterResult {
-                matching_acls: acls.into_iter().flatten().map(told).collect(),
+                matching_acls: acls.into_iter().flatten().map(matching_acl).collect(),
                 ..DeleteAclsFilterResult::default()
             },
             Err((code, message)) => DeleteAclsFilterResult {
@@ -48,7 +48,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: DeleteAclsRequest) -> D
     DeleteAclsResponse { throttle_time_ms: 0, filter_results: results.collect() }
 }
 
-fn told(acl: &Acl) -> DeleteAclsMatchingAcl {
+fn matching_acl(acl: &Acl) -> DeleteAclsMatchingAcl {
     DeleteAclsMatchingAcl {
         error_code: ErrorCode::None.code(),
         error_message: None,

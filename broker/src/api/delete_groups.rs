@@ -13,7 +13,7 @@ use goatq_protocol::message::delete_groups::{DeletableGroupResult, DeleteGroupsR
 use super::RequestContext;
 use super::distinct::distinct;
 use super::group_error::code;
-use super::share_states::give_up;
+use super::share_states::delete_topic_state;
 
 pub(crate) async fn handle(cx: &RequestContext, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
     let may_delete = |group: &ByteString| cx.check_group(AclOperation::Delete, group).is_ok();
@@ -21,16 +21,16 @@ pub(crate) async fn handle(cx: &RequestContext, request: DeleteGroupsRequest) ->
     let mut kept = BTreeSet::new();
     for group in &groups {
         // Group-level errors are ignored here; `delete_groups` below reports them.
-        if give_up(cx, group, None).await.is_ok_and(|failed| !failed.is_empty()) {
+        if delete_topic_state(cx, group, None).await.is_ok_and(|failed| !failed.is_empty()) {
             kept.insert(group.clone());
         }
     }
-    let given_up: Vec<ByteString> = groups.iter().filter(|group| !kept.contains(*group)).cloned().collect();
-    let outcomes = cx.node.groups.delete_groups(given_up.clone()).await;
-    for (group, _) in given_up.iter().zip(&outcomes).filter(|(_, error)| error.is_none()) {
+    let deletable: Vec<ByteString> = groups.iter().filter(|group| !kept.contains(*group)).cloned().collect();
+    let outcomes = cx.node.groups.delete_groups(deletable.clone()).await;
+    for (group, _) in deletable.iter().zip(&outcomes).filter(|(_, error)| error.is_none()) {
         cx.log_change("deleted group", group, "");
     }
-    let deleted = given_up.into_iter().zip(outcomes).map(|(group, outcome)| (group, code(outcome)));
+    let deleted = deletable.into_iter().zip(outcomes).map(|(group, outcome)| (group, code(outcome)));
     let kept = kept.into_iter().map(|group| (group, ErrorCode::GroupDeletionFailed.code()));
     let denied = denied.into_iter().map(|group| (group, ErrorCode::GroupAuthorizationFailed.code()));
     let result = |(group_id, error_code)| DeletableGroupResult { group_id, error_code, ..Default::default() };

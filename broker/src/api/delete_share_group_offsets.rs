@@ -10,7 +10,7 @@ use super::RequestContext;
 use super::group_error::error_code;
 use super::share_group::{describe_share_group, share_groups_enabled};
 use super::share_state_error;
-use super::share_states::give_up;
+use super::share_states::delete_topic_state;
 use super::submit::{error_fields, refusal};
 use crate::coordinator::group::error::GroupError;
 
@@ -32,7 +32,7 @@ async fn delete(
 ) -> Result<DeleteShareGroupOffsetsResponse, ErrorCode> {
     let group = &request.group_id;
     cx.check_group(AclOperation::Delete, group)?;
-    let known = known(cx, group).await.map_err(error_code)?;
+    let topics_with_state = topics_with_state(cx, group).await.map_err(error_code)?;
     let may_read = |topic: &str| cx.check_topic(AclOperation::Read, topic);
     let image = cx.node.image();
     let topics: Vec<(_, Option<Uuid>)> = request
@@ -43,15 +43,15 @@ async fn delete(
             (topic.topic_name, id)
         })
         .collect();
-    let wanted: Vec<Uuid> = topics.iter().filter_map(|(_, id)| *id).collect();
-    let failed = give_up(cx, group, Some(wanted)).await.map_err(error_code)?;
+    let topic_ids: Vec<Uuid> = topics.iter().filter_map(|(_, id)| *id).collect();
+    let failed = delete_topic_state(cx, group, Some(topic_ids)).await.map_err(error_code)?;
     let responses = topics.into_iter().map(|(topic_name, id)| {
         let outcome = match id {
             None => Some(refusal(may_read(&topic_name).err().unwrap_or(ErrorCode::UnknownTopicOrPartition))),
-            Some(id) if !known.contains(&id) => {
+            Some(id) if !topics_with_state.contains(&id) => {
                 Some((ErrorCode::UnknownTopicOrPartition, "There is no offset information to delete.".into()))
             }
-            Some(id) => failed.get(&id).map(|error| share_state_error::told(*error)),
+            Some(id) => failed.get(&id).map(|error| share_state_error::to_wire_error(*error)),
         };
         let (error_code, error_message) = error_fields(outcome);
         if error_code == 0 {
@@ -59,7 +59,7 @@ async fn delete(
         }
         DeletedShareTopic {
             topic_name,
-            topic_id: id.filter(|id| known.contains(id)).unwrap_or_default(),
+            topic_id: id.filter(|id| topics_with_state.contains(id)).unwrap_or_default(),
             error_code,
             error_message,
         }
@@ -68,7 +68,7 @@ async fn delete(
 }
 
 /// Returns the topics the group has share state for, including those whose earlier deletion did not finish.
-async fn known(cx: &RequestContext, group: &bytestring::ByteString) -> Result<Vec<Uuid>, GroupError> {
+async fn topics_with_state(cx: &RequestContext, group: &bytestring::ByteString) -> Result<Vec<Uuid>, GroupError> {
     let states = describe_share_group(cx, group).await?.states;
-    Ok(states.begun.keys().chain(states.forgetting.keys()).copied().collect())
+    Ok(states.initialized.keys().chain(states.deleting.keys()).copied().collect())
 }

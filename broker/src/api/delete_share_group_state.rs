@@ -19,10 +19,10 @@ pub(crate) async fn handle(
     let mut results = Vec::new();
     for topic in request.topics {
         let mut partitions = Vec::new();
-        for one in topic.partitions {
-            let key = ShareKey { group: request.group_id.clone(), topic: topic.topic_id, partition: one.partition };
-            let forgotten = call_local_coordinator(cx, &key, ShareRequest::Forget(key.clone())).await;
-            partitions.push(partition_state_result(one.partition, forgotten.err()));
+        for entry in topic.partitions {
+            let key = ShareKey { group: request.group_id.clone(), topic: topic.topic_id, partition: entry.partition };
+            let deleted = call_local_coordinator(cx, &key, ShareRequest::Delete(key.clone())).await;
+            partitions.push(partition_state_result(entry.partition, deleted.err()));
         }
         results.push(StateResult { topic_id: topic.topic_id, partitions });
     }

@@ -10,11 +10,11 @@ use super::acls::{check, filter, permission};
 
 pub(crate) async fn handle(cx: &RequestContext, request: DescribeAclsRequest) -> DescribeAclsResponse {
     let resource = (request.resource_type_filter, request.resource_name_filter, request.pattern_type_filter);
-    let who = (request.principal_filter, request.host_filter);
-    let wanted = check(cx, AclOperation::Describe)
-        .and_then(|()| filter(resource, who, (request.operation, request.permission_type)));
-    let wanted = match wanted {
-        Ok(wanted) => wanted,
+    let principal_and_host = (request.principal_filter, request.host_filter);
+    let acl_filter = check(cx, AclOperation::Describe)
+        .and_then(|()| filter(resource, principal_and_host, (request.operation, request.permission_type)));
+    let acl_filter = match acl_filter {
+        Ok(acl_filter) => acl_filter,
         Err((code, message)) => {
             let (error_code, error_message) = (code.code(), Some(message));
             return DescribeAclsResponse { error_code, error_message, ..DescribeAclsResponse::default() };
@@ -22,7 +22,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: DescribeAclsRequest) ->
     };
     let image = cx.node.image();
     let mut resources: Vec<DescribeAclsResource> = Vec::new();
-    for acl in image.acls.iter().filter(|acl| wanted.matches(acl)) {
+    for acl in image.acls.iter().filter(|acl| acl_filter.matches(acl)) {
         let description = AclDescription {
             principal: acl.principal.clone(),
             host: acl.host.clone(),

@@ -20,12 +20,12 @@ const CONTROLLERS: i8 = 2;
 fn controllers(cx: &RequestContext, request: &DescribeClusterRequest) -> DescribeClusterResponse {
     let status = cx.node.controller.status();
     let voters = status.voters.iter().filter_map(|(id, voter)| {
-        let at = voter.endpoints.iter().find(|endpoint| endpoint.listener == *cx.connection.listener);
-        let at = at.or(voter.endpoints.first())?;
+        let address = voter.endpoints.iter().find(|endpoint| endpoint.listener == *cx.connection.listener);
+        let address = address.or(voter.endpoints.first())?;
         Some(DescribeClusterBroker {
             broker_id: *id,
-            host: at.host.clone(),
-            port: at.port.into(),
+            host: address.host.clone(),
+            port: address.port.into(),
             rack: None,
             is_fenced: false,
         })
@@ -41,19 +41,19 @@ fn controllers(cx: &RequestContext, request: &DescribeClusterRequest) -> Describ
 }
 
 pub(crate) async fn handle(cx: &RequestContext, request: DescribeClusterRequest) -> DescribeClusterResponse {
-    let refused = match request.endpoint_type {
-        _ if cx.on_controller() && cx.check_cluster(AclOperation::Alter).is_err() => {
+    let rejection = match request.endpoint_type {
+        _ if cx.is_controller_listener() && cx.check_cluster(AclOperation::Alter).is_err() => {
             Some((ErrorCode::ClusterAuthorizationFailed, "A controller listener requires ALTER on the cluster"))
         }
-        BROKERS if cx.on_controller() => {
+        BROKERS if cx.is_controller_listener() => {
             Some((ErrorCode::MismatchedEndpointType, "The request was sent to an endpoint of type CONTROLLER"))
         }
         BROKERS => None,
-        CONTROLLERS if cx.on_controller() => return controllers(cx, &request),
+        CONTROLLERS if cx.is_controller_listener() => return controllers(cx, &request),
         CONTROLLERS => Some((ErrorCode::MismatchedEndpointType, "The request was sent to an endpoint of type BROKER")),
         _ => Some((ErrorCode::UnsupportedEndpointType, "Unsupported endpoint type")),
     };
-    if let Some((error, message)) = refused {
+    if let Some((error, message)) = rejection {
         return DescribeClusterResponse {
             error_code: error.code(),
             error_message: Some(message.into()),

@@ -40,19 +40,19 @@ fn type_id(kind: Kind) -> i8 {
 }
 
 /// The keys and details the client requested.
-struct Wish<'a> {
+struct DescribeOptions<'a> {
     keys: Option<&'a [ByteString]>,
     synonyms: bool,
     documentation: bool,
 }
 
-impl Wish<'_> {
-    fn wants(&self, name: &str) -> bool {
+impl DescribeOptions<'_> {
+    fn includes(&self, name: &str) -> bool {
         // A null or empty key list selects all keys.
         self.keys.is_none_or(|keys| keys.is_empty() || keys.iter().any(|key| &**key == name))
     }
 
-    fn show(&self, entry: Described) -> DescribeConfigsResourceResult {
+    fn encode_entry(&self, entry: Described) -> DescribeConfigsResourceResult {
         let synonyms = if self.synonyms { entry.synonyms } else { Vec::new() };
         DescribeConfigsResourceResult {
             name: entry.name.into(),
@@ -78,7 +78,7 @@ fn invalid<T>(message: impl Into<ByteString>) -> Result<T, WireError> {
     Err((ErrorCode::InvalidRequest, message.into()))
 }
 
-fn topic(cx: &RequestContext, name: &str, wish: &Wish<'_>) -> Result<Vec<Described>, WireError> {
+fn topic(cx: &RequestContext, name: &str, options: &DescribeOptions<'_>) -> Result<Vec<Described>, WireError> {
     if name.is_empty() {
         return Err((
             ErrorCode::InvalidTopicException,
@@ -92,61 +92,63 @@ fn topic(cx: &RequestContext, name: &str, wish: &Wish<'_>) -> Result<Vec<Describ
     }
     let none = BTreeMap::new();
     let overrides = image.config(&ConfigResource::topic(name)).unwrap_or(&none);
-    Ok(cx.node.config.with_layers(|layers| describe::topic(overrides, layers, |key| wish.wants(key))))
+    Ok(cx.node.config.with_layers(|layers| describe::topic(overrides, layers, |key| options.includes(key))))
 }
 
-fn broker(cx: &RequestContext, name: &str, wish: &Wish<'_>) -> Result<Vec<Described>, WireError> {
+fn broker(cx: &RequestContext, name: &str, options: &DescribeOptions<'_>) -> Result<Vec<Described>, WireError> {
     if name.is_empty() {
-        return Ok(cx.node.config.with_layers(|layers| describe::all_brokers(layers, |key| wish.wants(key))));
+        return Ok(cx.node.config.with_layers(|layers| describe::all_brokers(layers, |key| options.includes(key))));
     }
     let own = cx.node.id();
     match name.parse::<i32>() {
-        Ok(id) if id == own => Ok(cx.node.config.with_layers(|layers| describe::broker(layers, |key| wish.wants(key)))),
+        Ok(id) if id == own => {
+            Ok(cx.node.config.with_layers(|layers| describe::broker(layers, |key| options.includes(key))))
+        }
         Ok(id) => invalid(format!("Unexpected broker id, expected {own} or empty string, but received {id}")),
         Err(_) => invalid(format!("Broker id must be an integer, but it is: {name}")),
     }
 }
 
-fn group(cx: &RequestContext, group: &ConfigResource, wish: &Wish<'_>) -> Vec<Described> {
+fn group(cx: &RequestContext, group: &ConfigResource, options: &DescribeOptions<'_>) -> Vec<Described> {
     let (image, none) = (cx.node.image(), BTreeMap::new());
     let overrides = image.config(group).unwrap_or(&none);
-    cx.node.config.with_layers(|layers| describe::group(overrides, layers, |key| wish.wants(key)))
+    cx.node.config.with_layers(|layers| describe::group(overrides, layers, |key| options.includes(key)))
 }
 
-fn loggers(cx: &RequestContext, wish: &Wish<'_>) -> Vec<DescribeConfigsResourceResult> {
+fn loggers(cx: &RequestContext, options: &DescribeOptions<'_>) -> Vec<DescribeConfigsResourceResult> {
     let logger = |(name, level): (&'static str, &'static str)| DescribeConfigsResourceResult {
         name: name.into(),
         value: Some(level.into()),
         config_source: LOGGER_SOURCE,
         ..Default::default()
     };
-    cx.node.loggers.all().into_iter().filter(|(name, _)| wish.wants(name)).map(logger).collect()
+    cx.node.loggers.all().into_iter().filter(|(name, _)| options.includes(name)).map(logger).collect()
 }
 
 fn describe(
     cx: &RequestContext,
     resource: &DescribeConfigsResource,
-    wish: &Wish<'_>,
+    options: &DescribeOptions<'_>,
 ) -> Result<Vec<DescribeConfigsResourceResult>, WireError> {
     let entries = match resolve(cx, AclOperation::DescribeConfigs, resource.resource_type, &resource.resource_name)? {
-        Resource::Loggers => return Ok(loggers(cx, wish)),
-        Resource::Stored(ConfigResource { kind: ConfigKind::Topic, name }) => topic(cx, &name, wish)?,
-        Resource::Stored(ConfigResource { kind: ConfigKind::Broker, name }) => broker(cx, &name, wish)?,
+        Resource::Loggers => return Ok(loggers(cx, options)),
+        Resource::Stored(ConfigResource { kind: ConfigKind::Topic, name }) => topic(cx, &name, options)?,
+        Resource::Stored(ConfigResource { kind: ConfigKind::Broker, name }) => broker(cx, &name, options)?,
         Resource::Stored(ConfigResource { kind: ConfigKind::Group, name }) if name.is_empty() => {
             return invalid("Group name must not be empty");
         }
-        Resource::Stored(resource) if resource.kind == ConfigKind::Group => group(cx, &resource, wish),
+        Resource::Stored(resource) if resource.kind == ConfigKind::Group => group(cx, &resource, options),
         Resource::Stored(ConfigResource { kind: ConfigKind::ClientMetrics, name }) if name.is_empty() => {
             return invalid("Client metrics subscription name must not be empty");
         }
         Resource::Stored(_) => Vec::new(),
     };
-    Ok(entries.into_iter().map(|entry| wish.show(entry)).collect())
+    Ok(entries.into_iter().map(|entry| options.encode_entry(entry)).collect())
 }
 
 /// Returns the key used to deduplicate resources. Broker ids are compared numerically because one id has many
 /// spellings.
-fn identity(resource: &DescribeConfigsResource) -> (i8, Result<i32, ByteString>) {
+fn dedup_key(resource: &DescribeConfigsResource) -> (i8, Result<i32, ByteString>) {
     let name = &resource.resource_name;
     let names_broker = [ConfigKind::Broker.id(), BROKER_LOGGER].contains(&resource.resource_type);
     let id = name.parse().ok().filter(|_| names_broker);
@@ -154,13 +156,13 @@ fn identity(resource: &DescribeConfigsResource) -> (i8, Result<i32, ByteString>)
 }
 
 pub(crate) async fn handle(cx: &RequestContext, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
-    let results = distinct(request.resources, identity).map(|resource| {
-        let wish = Wish {
+    let results = distinct(request.resources, dedup_key).map(|resource| {
+        let options = DescribeOptions {
             keys: resource.configuration_keys.as_deref(),
             synonyms: request.include_synonyms,
             documentation: request.include_documentation,
         };
-        let (error, configs) = match describe(cx, &resource, &wish) {
+        let (error, configs) = match describe(cx, &resource, &options) {
             Ok(configs) => (None, configs),
             Err(error) => (Some(error), Vec::new()),
         };

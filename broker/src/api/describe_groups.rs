@@ -19,15 +19,15 @@ use crate::coordinator::group::state::GroupState;
 
 /// Limit on response bytes spent on duplicate group ids. Kafka describes every occurrence, so a few request bytes can
 /// each cost a large group description.
-const REPEATED: usize = 1 << 20;
+const MAX_DUPLICATE_BYTES: usize = 1 << 20;
 
 pub(crate) async fn handle(cx: &RequestContext, request: DescribeGroupsRequest) -> DescribeGroupsResponse {
-    let mut known = BTreeSet::new();
-    let mut repeated = 0;
+    let mut seen = BTreeSet::new();
+    let mut duplicate_bytes = 0;
     let mut groups = Vec::new();
     for group in request.groups {
-        let again = !known.insert(group.clone());
-        if again && repeated > REPEATED {
+        let is_duplicate = !seen.insert(group.clone());
+        if is_duplicate && duplicate_bytes > MAX_DUPLICATE_BYTES {
             groups.push(failed(group, ErrorCode::InvalidRequest));
             continue;
         }
@@ -41,9 +41,9 @@ pub(crate) async fn handle(cx: &RequestContext, request: DescribeGroupsRequest) 
             Err(GroupError::NotClassic) => missing(group, cx.api_version, "is not a classic group"),
             Err(error) => failed(group, error_code(error)),
         };
-        repeated += if again { size(&described) } else { 0 };
-        let told = request.include_authorized_operations && described.error_code == 0;
-        described.authorized_operations = authorized::on_group(cx, told, &described.group_id);
+        duplicate_bytes += if is_duplicate { size(&described) } else { 0 };
+        let include_operations = request.include_authorized_operations && described.error_code == 0;
+        described.authorized_operations = authorized::on_group(cx, include_operations, &described.group_id);
         groups.push(described);
     }
     DescribeGroupsResponse { groups, ..DescribeGroupsResponse::default() }
@@ -51,11 +51,11 @@ pub(crate) async fn handle(cx: &RequestContext, request: DescribeGroupsRequest) 
 
 /// Estimates the description's size in memory and on the wire.
 fn size(group: &DescribedGroup) -> usize {
-    let of = |member: &DescribedGroupMember| {
+    let member_size = |member: &DescribedGroupMember| {
         let texts = member.member_id.len() + member.client_id.len() + member.client_host.len();
         size_of::<DescribedGroupMember>() + texts + member.member_metadata.len() + member.member_assignment.len()
     };
-    size_of::<DescribedGroup>() + group.members.iter().map(of).sum::<usize>()
+    size_of::<DescribedGroup>() + group.members.iter().map(member_size).sum::<usize>()
 }
 
 fn failed(group_id: ByteString, error: ErrorCode) -> DescribedGroup {
@@ -81,9 +81,9 @@ fn describe(group_id: ByteString, found: request::DescribedGroup) -> DescribedGr
     }
 }
 
-fn missing(group_id: ByteString, version: i16, why: &str) -> DescribedGroup {
+fn missing(group_id: ByteString, version: i16, reason: &str) -> DescribedGroup {
     let error = if version >= 6 { ErrorCode::GroupIdNotFound } else { ErrorCode::None };
-    let error_message = (version >= 6).then(|| format!("Group {group_id} {why}.").into());
+    let error_message = (version >= 6).then(|| format!("Group {group_id} {reason}.").into());
     let group_state = GroupState::Dead.name().into();
     DescribedGroup { group_id, group_state, error_code: error.code(), error_message, ..DescribedGroup::default() }
 }

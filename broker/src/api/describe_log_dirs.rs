@@ -18,13 +18,13 @@ use goatq_storage::log::Log;
 use goatq_storage::log_dir::{LogDir, parse_partition_dir};
 
 use super::RequestContext;
-use crate::directories::{Directories, full};
+use crate::directories::{Directories, normalize_path};
 use crate::partition::PartitionRegistry;
 
 /// The requested partitions; `None` selects all.
-struct Wanted(Option<BTreeSet<(ByteString, i32)>>);
+struct PartitionFilter(Option<BTreeSet<(ByteString, i32)>>);
 
-impl Wanted {
+impl PartitionFilter {
     fn new(topics: Option<Vec<DescribableLogDirTopic>>) -> Self {
         let partitions = |topic: DescribableLogDirTopic| {
             let name = topic.topic;
@@ -33,14 +33,14 @@ impl Wanted {
         Self(topics.map(|topics| topics.into_iter().flat_map(partitions).collect()))
     }
 
-    fn has(&self, topic: &ByteString, index: i32) -> bool {
-        self.0.as_ref().is_none_or(|wanted| wanted.contains(&(topic.clone(), index)))
+    fn contains(&self, topic: &ByteString, index: i32) -> bool {
+        self.0.as_ref().is_none_or(|requested| requested.contains(&(topic.clone(), index)))
     }
 }
 
 /// Lists a directory's replicas. Lag is measured against the high watermark for current logs, and against the current
 /// log's end offset for future logs.
-fn topics(cx: &Described, at: usize, dir: &LogDir) -> Vec<DescribeLogDirsTopic> {
+fn topics(cx: &DescribeContext, dir_index: usize, dir: &LogDir) -> Vec<DescribeLogDirsTopic> {
     let mut topics: BTreeMap<ByteString, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
     let mut add = |topic: ByteString, index: i32, log: &Log, end: i64, is_future_key: bool| {
         let partition = DescribeLogDirsPartition {
@@ -54,13 +54,13 @@ fn topics(cx: &Described, at: usize, dir: &LogDir) -> Vec<DescribeLogDirsTopic> 
     for log in dir.logs() {
         let Some((topic, index)) = parse_partition_dir(log.name()) else { continue };
         let topic = ByteString::from(topic);
-        if cx.wanted.has(&topic, index) {
+        if cx.requested.contains(&topic, index) {
             let end = cx.partitions.get(&topic, index).map_or(0, |partition| partition.high_watermark());
             add(topic, index, &log, end, false);
         }
     }
-    for ((topic, index), copy) in cx.directories.copies().into_iter().filter(|(_, copy)| copy.to == at) {
-        if cx.wanted.has(&topic, index) {
+    for ((topic, index), copy) in cx.directories.future_logs().into_iter().filter(|(_, copy)| copy.to == dir_index) {
+        if cx.requested.contains(&topic, index) {
             let end = cx.partitions.get(&topic, index).map_or(0, |partition| partition.log_end_offset());
             add(topic, index, &copy.log, end, true);
         }
@@ -69,20 +69,20 @@ fn topics(cx: &Described, at: usize, dir: &LogDir) -> Vec<DescribeLogDirsTopic> 
 }
 
 /// The inputs needed to build the response.
-struct Described {
+struct DescribeContext {
     directories: Arc<Directories>,
     partitions: Arc<PartitionRegistry>,
-    wanted: Wanted,
+    requested: PartitionFilter,
 }
 
-fn describe(cx: &Described, at: usize, dir: &LogDir) -> DescribeLogDirsResult {
+fn describe(cx: &DescribeContext, dir_index: usize, dir: &LogDir) -> DescribeLogDirsResult {
     let bytes = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
     let space = dir.disk().space(dir.path()).ok();
     let failed = dir.health().is_poisoned();
     DescribeLogDirsResult {
         error_code: if failed { ErrorCode::KafkaStorageError } else { ErrorCode::None }.code(),
-        log_dir: told(dir.path()),
-        topics: if failed { Vec::new() } else { topics(cx, at, dir) },
+        log_dir: absolute_path(dir.path()),
+        topics: if failed { Vec::new() } else { topics(cx, dir_index, dir) },
         total_bytes: space.map_or(-1, |space| bytes(space.total)),
         usable_bytes: space.map_or(-1, |space| bytes(space.available)),
         is_cordoned: cx.directories.is_cordoned(dir.path()),
@@ -90,15 +90,15 @@ fn describe(cx: &Described, at: usize, dir: &LogDir) -> DescribeLogDirsResult {
 }
 
 /// Returns the absolute path, as Kafka does, because tools compare it with user input.
-fn told(path: &Path) -> ByteString {
-    full(path).to_string_lossy().into_owned().into()
+fn absolute_path(path: &Path) -> ByteString {
+    normalize_path(path).to_string_lossy().into_owned().into()
 }
 
 /// Describes a directory that could not be opened.
 fn offline(path: &Path) -> DescribeLogDirsResult {
     DescribeLogDirsResult {
         error_code: ErrorCode::KafkaStorageError.code(),
-        log_dir: told(path),
+        log_dir: absolute_path(path),
         total_bytes: -1,
         usable_bytes: -1,
         ..DescribeLogDirsResult::default()
@@ -110,11 +110,11 @@ pub(crate) async fn handle(cx: &RequestContext, request: DescribeLogDirsRequest)
         return DescribeLogDirsResponse { error_code: error.code(), ..Default::default() };
     }
     let (directories, partitions) = (cx.node.directories.clone(), cx.node.partitions.clone());
-    let described = Described { directories, partitions, wanted: Wanted::new(request.topics) };
+    let context = DescribeContext { directories, partitions, requested: PartitionFilter::new(request.topics) };
     let work = move || {
-        let open = described.directories.open().iter().enumerate();
-        let open = open.map(|(at, dir)| describe(&described, at, dir));
-        open.chain(described.directories.failed().iter().map(|path| offline(path))).collect()
+        let open = context.directories.open().iter().enumerate();
+        let open = open.map(|(dir_index, dir)| describe(&context, dir_index, dir));
+        open.chain(context.directories.failed().iter().map(|path| offline(path))).collect()
     };
     let results = cx.node.offload.run(work).await;
     DescribeLogDirsResponse { throttle_time_ms: 0, error_code: ErrorCode::None.code(), results }

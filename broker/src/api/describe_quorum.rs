@@ -24,8 +24,8 @@ pub(crate) async fn handle(cx: &RequestContext, request: DescribeQuorumRequest) 
     if !names_quorum {
         return unknown_partitions(request);
     }
-    let patience = cx.node.config.current().network.controller_timeout;
-    let status = match tokio::time::timeout(patience, cx.node.controller.describe()).await {
+    let timeout = cx.node.config.current().network.controller_timeout;
+    let status = match tokio::time::timeout(timeout, cx.node.controller.describe()).await {
         Ok(Ok(status)) => status,
         Ok(Err(error)) => return failed(submit_code(&error), error.to_string()),
         Err(_) => {
@@ -83,17 +83,18 @@ fn partition(status: &QuorumStatus, now_ms: i64) -> DescribeQuorumPartition {
 
 /// Describes one quorum replica. Its log end offset is one past its last entry.
 fn replica(status: &QuorumStatus, id: i32, node: &QuorumNode, now_ms: i64) -> DescribeQuorumReplica {
-    let leads = status.leader == Some(id);
-    let last = if leads { Some(status.last_index) } else { status.replicated.get(&id).copied() };
-    let heard = status.heard_ms.get(&id).map(|ago| now_ms.saturating_sub(i64::try_from(*ago).unwrap_or(i64::MAX)));
-    let heard = if leads { Some(now_ms) } else { heard };
+    let is_leader = status.leader == Some(id);
+    let last = if is_leader { Some(status.last_index) } else { status.replicated.get(&id).copied() };
+    let last_ack_ms =
+        status.heard_ms.get(&id).map(|ago| now_ms.saturating_sub(i64::try_from(*ago).unwrap_or(i64::MAX)));
+    let last_ack_ms = if is_leader { Some(now_ms) } else { last_ack_ms };
     let is_caught_up = last.is_some_and(|last| last >= status.committed_index);
     DescribeQuorumReplica {
         replica_id: id,
         replica_directory_id: node.directory_id,
         log_end_offset: last.map_or(-1, |last| last.saturating_add(1)),
-        last_fetch_timestamp: heard.unwrap_or(-1),
-        last_caught_up_timestamp: heard.filter(|_| is_caught_up).unwrap_or(-1),
+        last_fetch_timestamp: last_ack_ms.unwrap_or(-1),
+        last_caught_up_timestamp: last_ack_ms.filter(|_| is_caught_up).unwrap_or(-1),
     }
 }
 

@@ -22,10 +22,10 @@ use super::share_states::has_state_topic;
 use super::submit::{error_fields, refusal};
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::share::error::ShareStateError;
-use crate::coordinator::share::state::{NOT_BEGUN, ShareKey};
+use crate::coordinator::share::state::{ShareKey, UNINITIALIZED_START_OFFSET};
 
 /// ListOffsets version used between brokers.
-const LIST_OFFSETS: i16 = 10;
+const LIST_OFFSETS_VERSION: i16 = 10;
 /// Marks an unknown offset or lag.
 const UNKNOWN: i64 = -1;
 
@@ -54,15 +54,20 @@ pub(crate) async fn handle(
 async fn describe(cx: &RequestContext, group: ShareOffsetsGroup) -> Result<Vec<DescribedShareTopic>, ErrorCode> {
     let id = group.group_id;
     cx.check_group(AclOperation::Describe, &id)?;
-    let may_see = |topic: &str| cx.check_topic(AclOperation::Describe, topic).is_ok();
-    let wanted = match group.topics {
+    let may_describe = |topic: &str| cx.check_topic(AclOperation::Describe, topic).is_ok();
+    let requested = match group.topics {
         Some(topics) => topics,
-        None => known(cx, &id).await.map_err(error_code)?.into_iter().filter(|one| may_see(&one.topic_name)).collect(),
+        None => topics_with_state(cx, &id)
+            .await
+            .map_err(error_code)?
+            .into_iter()
+            .filter(|one| may_describe(&one.topic_name))
+            .collect(),
     };
     let image = cx.node.image();
-    let topics = wanted.into_iter().map(async |ShareOffsetsTopic { topic_name, partitions }| {
-        let topic_id = image.topics.id_of(&topic_name).filter(|_| may_see(&topic_name)).unwrap_or_default();
-        let found = partitions.iter().map(|partition| describe_one(cx, &id, (&topic_name, topic_id), *partition));
+    let topics = requested.into_iter().map(async |ShareOffsetsTopic { topic_name, partitions }| {
+        let topic_id = image.topics.id_of(&topic_name).filter(|_| may_describe(&topic_name)).unwrap_or_default();
+        let found = partitions.iter().map(|partition| describe_partition(cx, &id, (&topic_name, topic_id), *partition));
         let partitions = join_all(found).await;
         DescribedShareTopic { topic_name, topic_id, partitions }
     });
@@ -70,7 +75,7 @@ async fn describe(cx: &RequestContext, group: ShareOffsetsGroup) -> Result<Vec<D
 }
 
 /// Returns the partitions the group has share state for.
-async fn known(cx: &RequestContext, group: &ByteString) -> Result<Vec<ShareOffsetsTopic>, GroupError> {
+async fn topics_with_state(cx: &RequestContext, group: &ByteString) -> Result<Vec<ShareOffsetsTopic>, GroupError> {
     let found = match describe_share_group(cx, group).await {
         Err(GroupError::GroupNotFound | GroupError::InvalidGroupId) => return Ok(Vec::new()),
         found => found?,
@@ -82,7 +87,7 @@ async fn known(cx: &RequestContext, group: &ByteString) -> Result<Vec<ShareOffse
         .collect())
 }
 
-async fn describe_one(
+async fn describe_partition(
     cx: &RequestContext,
     group: &ByteString,
     (name, topic): (&ByteString, Uuid),
@@ -98,35 +103,36 @@ async fn describe_one(
         return unknown;
     }
     let key = ShareKey { group: group.clone(), topic, partition: partition_index };
-    let standing = match cx.node.share_states.look(key).await {
-        Ok(Some(standing)) if standing.start_offset != NOT_BEGUN => standing,
+    let summary = match cx.node.share_states.read_summary(key).await {
+        Ok(Some(summary)) if summary.start_offset != UNINITIALIZED_START_OFFSET => summary,
         Ok(_) | Err(ShareStateError::UnknownPartition) => return unknown,
         Err(error) => {
-            let (error_code, error_message) = error_fields(Some(share_state_error::told(error)));
+            let (error_code, error_message) = error_fields(Some(share_state_error::to_wire_error(error)));
             return DescribedSharePartition { error_code, error_message, ..unknown };
         }
     };
-    let done = i64::from(standing.done.max(0));
-    let end = end_of(cx, name, partition_index).await;
+    let done = i64::from(summary.delivery_complete_count.max(0));
+    let end = fetch_high_watermark(cx, name, partition_index).await;
     DescribedSharePartition {
-        start_offset: standing.start_offset,
-        leader_epoch: standing.leader_epoch,
-        lag: end.map_or(UNKNOWN, |end| end.saturating_sub(standing.start_offset).saturating_sub(done).max(0)),
+        start_offset: summary.start_offset,
+        leader_epoch: summary.leader_epoch,
+        lag: end.map_or(UNKNOWN, |end| end.saturating_sub(summary.start_offset).saturating_sub(done).max(0)),
         ..unknown
     }
 }
 
 /// Gets the partition's high watermark from its leader.
-async fn end_of(cx: &RequestContext, topic: &ByteString, partition: i32) -> Option<i64> {
+async fn fetch_high_watermark(cx: &RequestContext, topic: &ByteString, partition: i32) -> Option<i64> {
     let image = cx.node.image();
     let leader = image.topics.by_name(topic)?.partition(partition)?.leader;
     if leader == cx.node.id {
         return Some(cx.node.partitions.get(topic, partition)?.high_watermark());
     }
-    let wanted = ListOffsetsPartition { partition_index: partition, timestamp: LATEST_TIMESTAMP, ..Default::default() };
-    let topics = vec![ListOffsetsTopic { name: topic.clone(), partitions: vec![wanted] }];
+    let requested =
+        ListOffsetsPartition { partition_index: partition, timestamp: LATEST_TIMESTAMP, ..Default::default() };
+    let topics = vec![ListOffsetsTopic { name: topic.clone(), partitions: vec![requested] }];
     let request = ListOffsetsRequest { replica_id: -1, topics, ..ListOffsetsRequest::default() };
-    let response = cx.node.colleagues.ask(leader, &request, LIST_OFFSETS).await.ok()?;
+    let response = cx.node.inter_broker.send(leader, &request, LIST_OFFSETS_VERSION).await.ok()?;
     let found = response.topics.into_iter().flat_map(|topic| topic.partitions).next()?;
     (found.error_code == ErrorCode::None.code()).then_some(found.offset)
 }

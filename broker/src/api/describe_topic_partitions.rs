@@ -30,12 +30,13 @@ pub(crate) async fn handle(
     }
     let image = cx.node.image();
     let limit = cx.node.config.current().topics.max_request_partitions;
-    let wished = usize::try_from(request.response_partition_limit).unwrap_or(0);
-    let mut page = Page { cx, image: &image, left: wished.min(limit).max(1), response: Default::default() };
+    let requested_limit = usize::try_from(request.response_partition_limit).unwrap_or(0);
+    let mut page =
+        Page { cx, image: &image, remaining: requested_limit.min(limit).max(1), response: Default::default() };
     let start = request.cursor.unwrap_or(Cursor { topic_name: ByteString::new(), partition_index: 0 });
     if request.topics.is_empty() {
-        let told = |topic: &&Arc<TopicImage>| cx.check_topic(AclOperation::Describe, &topic.name).is_ok();
-        for topic in image.topics.iter_from(&start.topic_name).filter(told) {
+        let is_visible = |topic: &&Arc<TopicImage>| cx.check_topic(AclOperation::Describe, &topic.name).is_ok();
+        for topic in image.topics.iter_from(&start.topic_name).filter(is_visible) {
             if !page.add(&topic.name, Some(topic), start_index(&start, &topic.name)) {
                 break;
             }
@@ -73,14 +74,14 @@ fn start_index(start: &Cursor, name: &str) -> i32 {
 struct Page<'a> {
     cx: &'a RequestContext,
     image: &'a MetadataImage,
-    left: usize,
+    remaining: usize,
     response: DescribeTopicPartitionsResponse,
 }
 
 impl Page<'_> {
     /// Adds as many of the topic's partitions as fit, beginning at `start`. Returns false when the page is full.
     fn add(&mut self, name: &ByteString, topic: Option<&TopicImage>, start: i32) -> bool {
-        if self.left == 0 {
+        if self.remaining == 0 {
             self.response.next_cursor = Some(Cursor { topic_name: name.clone(), partition_index: start });
             return false;
         }
@@ -90,10 +91,10 @@ impl Page<'_> {
             self.response.topics.push(failed(name, missing));
             return true;
         };
-        let indexes = (start..topic.partition_count()).take(self.left);
+        let indexes = (start..topic.partition_count()).take(self.remaining);
         let partitions: Vec<_> =
             indexes.filter_map(|index| Some(self.partition(index, topic.partition(index)?))).collect();
-        self.left -= partitions.len();
+        self.remaining -= partitions.len();
         let next = start.saturating_add(i32::try_from(partitions.len()).unwrap_or(i32::MAX));
         self.response.topics.push(DescribeTopicPartitionsResponseTopic {
             error_code: ErrorCode::None.code(),

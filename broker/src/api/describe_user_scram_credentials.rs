@@ -24,27 +24,27 @@ pub(crate) async fn handle(
         return DescribeUserScramCredentialsResponse { error_code: error.code(), results, ..Default::default() };
     }
     let image = cx.node.image();
-    let mut wanted: BTreeMap<ByteString, usize> = BTreeMap::new();
+    let mut requested: BTreeMap<ByteString, usize> = BTreeMap::new();
     for user in request.users.into_iter().flatten() {
-        *wanted.entry(user.name).or_default() += 1;
+        *requested.entry(user.name).or_default() += 1;
     }
-    if wanted.is_empty() {
+    if requested.is_empty() {
         let known = image.configs.iter().filter(|(resource, _)| resource.kind == ConfigKind::ScramUser);
         let known =
             known.filter(|(user, _)| Hash::ALL.iter().any(|hash| credential(&image, *hash, &user.name).is_some()));
-        wanted = known.map(|(resource, _)| (resource.name.as_str().into(), 1)).collect();
+        requested = known.map(|(resource, _)| (resource.name.as_str().into(), 1)).collect();
     }
-    let results = wanted.into_iter().map(|(user, times)| describe(&image, user, times)).collect();
+    let results = requested.into_iter().map(|(user, occurrences)| describe(&image, user, occurrences)).collect();
     DescribeUserScramCredentialsResponse { results, ..Default::default() }
 }
 
-fn describe(image: &MetadataImage, user: ByteString, times: usize) -> ScramUserResult {
+fn describe(image: &MetadataImage, user: ByteString, occurrences: usize) -> ScramUserResult {
     let info = |hash: Hash| {
         let iterations = credential(image, hash, &user)?.iterations;
         Some(ScramCredentialInfo { mechanism: hash.id(), iterations })
     };
     let credential_infos: Vec<_> = Hash::ALL.into_iter().filter_map(info).collect();
-    let error = match (times, credential_infos.is_empty()) {
+    let error = match (occurrences, credential_infos.is_empty()) {
         (1, false) => return ScramUserResult { user, credential_infos, ..Default::default() },
         (1, true) => (ErrorCode::ResourceNotFound, "The user has no SCRAM credentials."),
         _ => (ErrorCode::DuplicateResource, "The request names the user more than once."),

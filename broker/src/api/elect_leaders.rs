@@ -26,17 +26,18 @@ fn error_code(error: &ElectLeadersError) -> ErrorCode {
 }
 
 pub(crate) async fn handle(cx: &RequestContext, request: ElectLeadersRequest) -> ElectLeadersResponse {
-    let partitions = request.topic_partitions.map(|topics| topics.into_iter().map(|of| (of.topic, of.partitions)));
+    let partitions =
+        request.topic_partitions.map(|topics| topics.into_iter().map(|entry| (entry.topic, entry.partitions)));
     let partitions = partitions.map(Iterator::collect::<Vec<_>>);
     match elect(cx, request.election_type, partitions.clone(), request.timeout_ms).await {
         Ok(replica_election_results) => ElectLeadersResponse { replica_election_results, ..Default::default() },
         // Version 0 has no top-level error code, so each partition repeats it.
         Err((code, message)) => {
             let all = partitions.into_iter().flatten();
-            let named = all.flat_map(|(topic, numbers)| numbers.into_iter().map(move |number| (topic.clone(), number)));
-            let replica_election_results = group(named.map(|(topic, number)| {
+            let named = all.flat_map(|(topic, indexes)| indexes.into_iter().map(move |index| (topic.clone(), index)));
+            let replica_election_results = group_by_topic(named.map(|(topic, index)| {
                 let error_message = Some(message.clone());
-                (topic, PartitionResult { partition_id: number, error_code: code.code(), error_message })
+                (topic, PartitionResult { partition_id: index, error_code: code.code(), error_message })
             }));
             ElectLeadersResponse { throttle_time_ms: 0, error_code: code.code(), replica_election_results }
         }
@@ -63,20 +64,20 @@ async fn elect(
             cx.log_change("elected leader", topic, format_args!("partition={index} leader={leader} type={election:?}"));
         }
     }
-    warn(election, &elected);
-    Ok(group(elected.into_iter().map(|(topic, number, elected)| (topic, result(election, number, elected)))))
+    log_unclean_elections(election, &elected);
+    Ok(group_by_topic(elected.into_iter().map(|(topic, number, elected)| (topic, result(election, number, elected)))))
 }
 
-fn result(election: Election, number: i32, elected: Result<ElectedLeader, ElectLeadersError>) -> PartitionResult {
+fn result(election: Election, index: i32, elected: Result<ElectedLeader, ElectLeadersError>) -> PartitionResult {
     let (code, message) = match elected {
-        Ok(leader) if election == Election::Unclean => (ErrorCode::None, Some(at_risk(&leader).into())),
+        Ok(leader) if election == Election::Unclean => (ErrorCode::None, Some(data_loss_message(&leader).into())),
         Ok(_) => (ErrorCode::None, None),
         Err(error) => (error_code(&error), Some(error.to_string().into())),
     };
-    PartitionResult { partition_id: number, error_code: code.code(), error_message: message }
+    PartitionResult { partition_id: index, error_code: code.code(), error_message: message }
 }
 
-fn at_risk(elected: &ElectedLeader) -> String {
+fn data_loss_message(elected: &ElectedLeader) -> String {
     match &elected.at_risk[..] {
         [] if !elected.is_unclean => {
             format!("Replica {} was elected leader and has all acknowledged records.", elected.leader)
@@ -95,19 +96,19 @@ fn at_risk(elected: &ElectedLeader) -> String {
     }
 }
 
-fn warn(election: Election, elected: &ElectedLeaders) {
+fn log_unclean_elections(election: Election, elected: &ElectedLeaders) {
     if election != Election::Unclean {
         return;
     }
     for (topic, partition, leader) in elected {
         if let Ok(leader) = leader {
-            tracing::warn!(%topic, partition, leader = leader.leader, lost_from = ?leader.at_risk, "{}", at_risk(leader));
+            tracing::warn!(%topic, partition, leader = leader.leader, lost_from = ?leader.at_risk, "{}", data_loss_message(leader));
         }
     }
 }
 
 /// Groups results by topic. Each topic's results must be consecutive.
-fn group(results: impl Iterator<Item = (ByteString, PartitionResult)>) -> Vec<ReplicaElectionResult> {
+fn group_by_topic(results: impl Iterator<Item = (ByteString, PartitionResult)>) -> Vec<ReplicaElectionResult> {
     let mut topics: Vec<ReplicaElectionResult> = Vec::new();
     for (topic, result) in results {
         match topics.last_mut() {

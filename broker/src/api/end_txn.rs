@@ -14,23 +14,23 @@ use crate::coordinator::txn::state::EndRequest;
 use crate::partition::ProducerEpoch;
 
 /// First version that bumps the producer epoch on every transaction.
-const BUMPS: i16 = 5;
+const EPOCH_BUMP_VERSION: i16 = 5;
 
 pub(crate) async fn handle(cx: &RequestContext, request: EndTxnRequest) -> EndTxnResponse {
-    let refused = |error: ErrorCode| EndTxnResponse { error_code: error.code(), ..EndTxnResponse::default() };
+    let error_response = |error: ErrorCode| EndTxnResponse { error_code: error.code(), ..EndTxnResponse::default() };
     if let Err(error) = cx.check_transaction(AclOperation::Write, &request.transactional_id) {
-        return refused(error);
+        return error_response(error);
     }
     let end = EndRequest {
         producer: ProducerEpoch { id: request.producer_id, epoch: request.producer_epoch },
         committed: request.committed,
-        bumps: cx.api_version >= BUMPS,
-        fresh: None,
+        bumps_epoch: cx.api_version >= EPOCH_BUMP_VERSION,
+        new_producer_id: None,
     };
     match cx.node.txns.end(&request.transactional_id, end).await {
         Ok(ProducerEpoch { id, epoch }) => {
             EndTxnResponse { producer_id: id, producer_epoch: epoch, ..EndTxnResponse::default() }
         }
-        Err(error) => refused(code_for(error, cx.api_version >= 2)),
+        Err(error) => error_response(code_for(error, cx.api_version >= 2)),
     }
 }

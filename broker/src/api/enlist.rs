@@ -9,7 +9,7 @@ use goatq_protocol::message::add_partitions_to_txn::{
 };
 
 use super::RequestContext;
-use super::txn_error::refusal;
+use super::txn_error::decode_error;
 use crate::coordinator::txn::error::TxnError;
 use crate::coordinator::txn::request::AddRequest;
 use crate::coordinator::txn::state::{TopicPartition, by_topic};
@@ -20,12 +20,15 @@ const VERSION: i16 = 5;
 /// Sends the request to the transaction coordinator and returns each partition's error, in request order. Producers
 /// that bump their epoch per transaction do not add partitions themselves, so the broker adds them; for older producers
 /// it only verifies.
-pub(super) async fn enlist(cx: &RequestContext, request: AddRequest) -> Result<Vec<Option<TxnError>>, TxnError> {
+pub(super) async fn add_or_verify_partitions(
+    cx: &RequestContext,
+    request: AddRequest,
+) -> Result<Vec<Option<TxnError>>, TxnError> {
     let coordinator = cx.node.txns.coordinator_of(&request.id).ok_or(TxnError::NotAvailable)?;
     if coordinator != cx.node.id {
-        return ask(cx, coordinator, request).await;
+        return send_to_coordinator(cx, coordinator, request).await;
     }
-    if request.bumps {
+    if request.bumps_epoch {
         let count = request.partitions.len();
         return cx.node.txns.add(request).await.map(|()| vec![None; count]);
     }
@@ -33,8 +36,12 @@ pub(super) async fn enlist(cx: &RequestContext, request: AddRequest) -> Result<V
     Ok(found.into_iter().map(|found| (!found).then_some(TxnError::NotInTransaction)).collect())
 }
 
-async fn ask(cx: &RequestContext, coordinator: i32, request: AddRequest) -> Result<Vec<Option<TxnError>>, TxnError> {
-    let AddRequest { id, producer, partitions, bumps } = request;
+async fn send_to_coordinator(
+    cx: &RequestContext,
+    coordinator: i32,
+    request: AddRequest,
+) -> Result<Vec<Option<TxnError>>, TxnError> {
+    let AddRequest { id, producer, partitions, bumps_epoch: bumps } = request;
     let topics = by_topic(&partitions)
         .into_iter()
         .map(|(name, indexes)| AddPartitionsToTxnTopic { name: name.clone(), partitions: indexes });
@@ -46,7 +53,7 @@ async fn ask(cx: &RequestContext, coordinator: i32, request: AddRequest) -> Resu
         topics: topics.collect(),
     };
     let request = AddPartitionsToTxnRequest { transactions: vec![transaction], ..AddPartitionsToTxnRequest::default() };
-    let response = cx.node.colleagues.ask(coordinator, &request, VERSION).await.map_err(|error| {
+    let response = cx.node.inter_broker.send(coordinator, &request, VERSION).await.map_err(|error| {
         tracing::debug!(coordinator, %error, "AddPartitionsToTxn failed to reach the transaction coordinator");
         TxnError::NotAvailable
     })?;
@@ -54,14 +61,14 @@ async fn ask(cx: &RequestContext, coordinator: i32, request: AddRequest) -> Resu
         tracing::warn!(coordinator, "cannot verify a transaction: grant this broker's principal ClusterAction");
         return Err(TxnError::InvalidState);
     }
-    if let Some(error) = refusal(response.error_code) {
+    if let Some(error) = decode_error(response.error_code) {
         return Err(error);
     }
     let codes = codes(response);
     let outcome = |partition| match codes.get(partition) {
         // A different partition was rejected, so this one can be retried.
         Some(code) if *code == ErrorCode::OperationNotAttempted.code() => Some(TxnError::NotAvailable),
-        Some(code) => refusal(*code),
+        Some(code) => decode_error(*code),
         None => Some(TxnError::Unexpected),
     };
     Ok(partitions.iter().map(outcome).collect())
@@ -72,7 +79,7 @@ fn codes(response: AddPartitionsToTxnResponse) -> BTreeMap<TopicPartition, i16> 
     let codes = topics.flat_map(|topic| {
         let name = topic.name;
         let partitions = topic.results_by_partition.into_iter();
-        partitions.map(move |one| ((name.clone(), one.partition_index), one.partition_error_code))
+        partitions.map(move |entry| ((name.clone(), entry.partition_index), entry.partition_error_code))
     });
     codes.collect()
 }

@@ -24,74 +24,78 @@ use super::RequestContext;
 use crate::fetch::planner::Isolation;
 use crate::fetch::session::{FINAL_EPOCH, NO_SESSION, PartitionKey, Position, SessionError, SessionRequest, TopicKey};
 use crate::net::{Outcome, Reply};
-use crate::quotas::Flow;
-use read::{Follower, Reading, Wanted};
+use crate::quotas::QuotaType;
+use read::{FetchOperation, FetchParams, Follower};
 
 /// First version with fetch sessions.
-const SESSIONS: i16 = 7;
+const SESSIONS_VERSION: i16 = 7;
 /// First version in which consumers send their rack and may fetch from followers (KIP-392).
-const RACKS: i16 = 11;
+const RACK_ID_VERSION: i16 = 11;
 /// First version that identifies topics by id.
-const TOPIC_IDS: i16 = 13;
+const TOPIC_ID_VERSION: i16 = 13;
 /// First version that carries the replica id in `replica_state`.
-const REPLICA_STATE: i16 = 15;
+const REPLICA_STATE_VERSION: i16 = 15;
 /// Upper bound on `max_wait_ms`. A client that wants to wait longer fetches again.
 const MAX_WAIT: Duration = Duration::from_secs(300);
 
 pub(crate) async fn handle(cx: &RequestContext, request: FetchRequest) -> Outcome {
     let (replica_id, replica_epoch) = match cx.api_version {
-        REPLICA_STATE.. => (request.replica_state.replica_id, request.replica_state.replica_epoch),
+        REPLICA_STATE_VERSION.. => (request.replica_state.replica_id, request.replica_state.replica_epoch),
         _ => (request.replica_id, -1),
     };
     let allowance = || if replica_id < 0 { cx.fetch_allowance() } else { i32::MAX };
     let request = FetchRequest { max_bytes: request.max_bytes.min(allowance()), ..request };
     let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(cx.node.fetch.max_bytes);
-    let wanted = Wanted {
+    let params = FetchParams {
         min_bytes: usize::try_from(request.min_bytes).unwrap_or(0).min(max_bytes),
         max_bytes: request.max_bytes,
         max_wait: Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(MAX_WAIT),
         isolation: isolation(replica_id, request.isolation_level),
         follower: (replica_id >= 0).then_some(Follower { node: replica_id, broker_epoch: replica_epoch }),
-        any_replica: replica_id < 0 && cx.api_version >= RACKS,
+        any_replica: replica_id < 0 && cx.api_version >= RACK_ID_VERSION,
     };
     let now = cx.node.clock.monotonic();
-    let rack = near(cx, wanted, &request);
-    let begun = match cx.node.fetch.begin(session_request(cx.api_version, replica_id, wanted.isolation, request), now) {
-        Ok(begun) => begun,
-        Err(error) => return refuse(cx, error),
+    let rack = client_rack(cx, params, &request);
+    let session = match cx.node.fetch.begin(session_request(cx.api_version, replica_id, params.isolation, request), now)
+    {
+        Ok(session) => session,
+        Err(error) => return session_error_reply(cx, error),
     };
-    let kind = begun.kind;
-    let mut reading = Reading::new(cx, wanted, rack, begun);
-    reading.until_enough().await;
+    let kind = session.kind;
+    let mut operation = FetchOperation::new(cx, params, rack, session);
+    operation.wait_for_min_bytes().await;
     // Other connections may have used up the quota during the wait.
     if allowance() == 0 {
-        reading.withhold_records();
+        operation.withhold_records();
     }
-    let (answers, watch, charge) = reading.load().await;
-    let finished = cx.node.fetch.finish(kind, &answer::told(&answers), watch, cx.node.clock.monotonic());
+    let (results, watch, charge) = operation.load().await;
+    let finished = cx.node.fetch.finish(kind, &answer::summarize(&results), watch, cx.node.clock.monotonic());
     match finished {
         Ok(finished) => {
             // Follower fetches are never marked cold, because a lagging replica must catch up quickly.
-            let cold = wanted.follower.is_none() && answers.iter().any(|(_, answer)| answer.records.is_from_disk());
-            let throttle_time_ms = match wanted.follower {
+            let cold = params.follower.is_none() && results.iter().any(|(_, result)| result.records.is_from_disk());
+            let throttle_time_ms = match params.follower {
                 Some(_) => 0,
-                None => cx.spend(Flow::Consumed, || answers.iter().map(|(_, answer)| answer.records.len()).sum()),
+                None => cx.record_quota_usage(QuotaType::Consumed, || {
+                    results.iter().map(|(_, result)| result.records.len()).sum()
+                }),
             };
-            let (response, files) = answer::response(cx, answers, &finished);
+            let (response, files) = answer::response(cx, results, &finished);
             let response = FetchResponse { throttle_time_ms, ..response };
             match cx.reply_with_files(&response, files, charge) {
                 Outcome::Reply(reply) => Outcome::Reply(Reply { cold, ..reply }),
                 other => other,
             }
         }
-        Err(error) => refuse(cx, error),
+        Err(error) => session_error_reply(cx, error),
     }
 }
 
 /// Returns the consumer's rack if rack-aware replica selection applies to this request.
-fn near(cx: &RequestContext, wanted: Wanted, request: &FetchRequest) -> Option<ByteString> {
-    let looks = wanted.any_replica && !request.rack_id.is_empty() && cx.node.config.current().replication.rack_aware;
-    looks.then(|| request.rack_id.clone())
+fn client_rack(cx: &RequestContext, params: FetchParams, request: &FetchRequest) -> Option<ByteString> {
+    let is_rack_aware =
+        params.any_replica && !request.rack_id.is_empty() && cx.node.config.current().replication.rack_aware;
+    is_rack_aware.then(|| request.rack_id.clone())
 }
 
 fn isolation(replica_id: i32, level: i8) -> Isolation {
@@ -102,7 +106,7 @@ fn isolation(replica_id: i32, level: i8) -> Isolation {
     }
 }
 
-fn refuse(cx: &RequestContext, error: SessionError) -> Outcome {
+fn session_error_reply(cx: &RequestContext, error: SessionError) -> Outcome {
     let code = match error {
         SessionError::NotFound => ErrorCode::FetchSessionIdNotFound,
         SessionError::InvalidEpoch => ErrorCode::InvalidFetchSessionEpoch,
@@ -112,7 +116,7 @@ fn refuse(cx: &RequestContext, error: SessionError) -> Outcome {
 }
 
 fn session_request(version: i16, replica_id: i32, isolation: Isolation, request: FetchRequest) -> SessionRequest {
-    let uses_ids = version >= TOPIC_IDS;
+    let uses_ids = version >= TOPIC_ID_VERSION;
     let key = |id, name: &str| if uses_ids { TopicKey::Id(id) } else { TopicKey::Name(name.into()) };
     let mut partitions = Vec::new();
     for topic in request.topics {
@@ -134,7 +138,7 @@ fn session_request(version: i16, replica_id: i32, isolation: Isolation, request:
         let keys = topic.partitions.iter();
         forgotten.extend(keys.map(|partition| PartitionKey { topic: topic_key.clone(), partition: *partition }));
     }
-    let has_session = version >= SESSIONS;
+    let has_session = version >= SESSIONS_VERSION;
     SessionRequest {
         id: if has_session { request.session_id } else { NO_SESSION },
         epoch: if has_session { request.session_epoch } else { FINAL_EPOCH },

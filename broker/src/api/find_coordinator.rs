@@ -30,13 +30,13 @@ pub(crate) async fn handle(cx: &RequestContext, request: FindCoordinatorRequest)
     }
     let found = find(cx, request.key_type, &request.key).await;
     let error = found.as_ref().err().copied().unwrap_or(ErrorCode::None);
-    let one = coordinator(request.key, found);
+    let entry = coordinator(request.key, found);
     FindCoordinatorResponse {
-        error_code: one.error_code,
+        error_code: entry.error_code,
         error_message: Some(error.name().into()),
-        node_id: one.node_id,
-        host: one.host,
-        port: one.port,
+        node_id: entry.node_id,
+        host: entry.host,
+        port: entry.port,
         ..FindCoordinatorResponse::default()
     }
 }

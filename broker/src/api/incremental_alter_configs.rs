@@ -17,7 +17,7 @@ use super::distinct::duplicates;
 use super::submit::{WireError, submit};
 use crate::loggers::{LoggerError, Loggers};
 
-fn answer(resource: &AlterConfigsResource, error: Option<WireError>) -> AlterConfigsResourceResponse {
+fn resource_response(resource: &AlterConfigsResource, error: Option<WireError>) -> AlterConfigsResourceResponse {
     AlterConfigsResourceResponse {
         error_code: error.as_ref().map_or(ErrorCode::None, |(code, _)| *code).code(),
         error_message: error.map(|(_, message)| message),
@@ -70,7 +70,7 @@ pub(crate) async fn handle(
     cx: &RequestContext,
     request: IncrementalAlterConfigsRequest,
 ) -> IncrementalAlterConfigsResponse {
-    let (mut responses, mut wanted, mut asked) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut responses, mut updates, mut submitted) = (Vec::new(), Vec::new(), Vec::new());
     let identity = |resource: &AlterConfigsResource| (resource.resource_type, resource.resource_name.clone());
     let repeated = duplicates(request.resources.iter().map(identity));
     for resource in request.resources {
@@ -83,27 +83,27 @@ pub(crate) async fn handle(
             .and_then(|target| Ok((target, changes(&resource)?)));
         match parsed {
             Ok((Resource::Stored(target), changes)) => {
-                wanted.push((target.clone(), changes));
-                asked.push((target, resource));
+                updates.push((target.clone(), changes));
+                submitted.push((target, resource));
             }
             Ok((Resource::Loggers, changes)) => {
                 let changed = change_loggers(cx, &changes, request.validate_only);
-                responses.push(answer(&resource, changed.err()));
+                responses.push(resource_response(&resource, changed.err()));
             }
-            Err(error) => responses.push(answer(&resource, Some(error))),
+            Err(error) => responses.push(resource_response(&resource, Some(error))),
         }
     }
-    if !wanted.is_empty() {
-        let command = IncrementalAlterConfigs { resources: wanted, validate_only: request.validate_only };
-        let decided = submit(cx, command, 0).await;
-        for (target, resource) in &asked {
-            let error = outcome(&decided, target);
+    if !updates.is_empty() {
+        let command = IncrementalAlterConfigs { resources: updates, validate_only: request.validate_only };
+        let result = submit(cx, command, 0).await;
+        for (target, resource) in &submitted {
+            let error = outcome(&result, target);
             if error.is_none() && !request.validate_only {
                 for change in changes(resource).iter().flatten() {
                     cx.log_config_change(target, change.operation, &change.key, change.value.as_deref());
                 }
             }
-            responses.push(answer(resource, error));
+            responses.push(resource_response(resource, error));
         }
     }
     IncrementalAlterConfigsResponse { throttle_time_ms: 0, responses }

@@ -14,7 +14,7 @@ use super::txn_error::code_for;
 use crate::partition::ProducerEpoch;
 
 /// First version that supports PRODUCER_FENCED.
-const FENCED: i16 = 4;
+const PRODUCER_FENCED_VERSION: i16 = 4;
 
 pub(crate) async fn handle(cx: &RequestContext, request: InitProducerIdRequest) -> InitProducerIdResponse {
     match init(cx, &request).await {
@@ -33,10 +33,10 @@ pub(crate) async fn handle(cx: &RequestContext, request: InitProducerIdRequest) 
 async fn init(cx: &RequestContext, request: &InitProducerIdRequest) -> Result<ProducerEpoch, ErrorCode> {
     match &request.transactional_id {
         Some(id) => cx.check_transaction(AclOperation::Write, id)?,
-        None if cx.may_with_any(AclOperation::Write, ResourceType::Topic) => {}
+        None if cx.is_authorized_for_any(AclOperation::Write, ResourceType::Topic) => {}
         None => cx.check_cluster(AclOperation::IdempotentWrite)?,
     }
-    let was = match (request.producer_id, request.producer_epoch) {
+    let previous = match (request.producer_id, request.producer_epoch) {
         (-1, -1) => None,
         (-1, _) | (_, -1) => return Err(ErrorCode::InvalidRequest),
         (id, epoch) => Some(ProducerEpoch { id, epoch }),
@@ -46,8 +46,8 @@ async fn init(cx: &RequestContext, request: &InitProducerIdRequest) -> Result<Pr
         return match u128::try_from(request.transaction_timeout_ms) {
             _ if id.is_empty() => Err(ErrorCode::InvalidRequest),
             Ok(timeout) if timeout > 0 && timeout <= max.as_millis() => {
-                let producer = cx.node.txns.init(id, request.transaction_timeout_ms, was).await;
-                producer.map_err(|error| code_for(error, cx.api_version >= FENCED))
+                let producer = cx.node.txns.init(id, request.transaction_timeout_ms, previous).await;
+                producer.map_err(|error| code_for(error, cx.api_version >= PRODUCER_FENCED_VERSION))
             }
             _ => Err(ErrorCode::InvalidTransactionTimeout),
         };

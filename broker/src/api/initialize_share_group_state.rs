@@ -21,11 +21,14 @@ pub(crate) async fn handle(
     let mut results = Vec::new();
     for topic in request.topics {
         let mut partitions = Vec::new();
-        for one in topic.partitions {
-            let key = ShareKey { group: request.group_id.clone(), topic: topic.topic_id, partition: one.partition };
-            let (state_epoch, start_offset) = (one.state_epoch, one.start_offset);
-            let begin = ShareRequest::Begin { key: key.clone(), state_epoch, start_offset };
-            partitions.push(partition_state_result(one.partition, call_local_coordinator(cx, &key, begin).await.err()));
+        for entry in topic.partitions {
+            let key = ShareKey { group: request.group_id.clone(), topic: topic.topic_id, partition: entry.partition };
+            let (state_epoch, start_offset) = (entry.state_epoch, entry.start_offset);
+            let initialize = ShareRequest::Initialize { key: key.clone(), state_epoch, start_offset };
+            partitions.push(partition_state_result(
+                entry.partition,
+                call_local_coordinator(cx, &key, initialize).await.err(),
+            ));
         }
         results.push(StateResult { topic_id: topic.topic_id, partitions });
     }

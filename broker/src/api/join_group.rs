@@ -37,8 +37,8 @@ pub(crate) async fn handle(cx: &RequestContext, request: JoinGroupRequest) -> Jo
         protocol_type: request.protocol_type,
         protocols: distinct(request.protocols),
         new_member: ByteString::new(),
-        two_steps: version >= 4,
-        skips_assignment: version >= 9,
+        requires_known_member_id: version >= 4,
+        supports_skip_assignment: version >= 9,
         image: cx.node.image(),
     });
     match joined.await {
@@ -52,17 +52,17 @@ pub(crate) async fn handle(cx: &RequestContext, request: JoinGroupRequest) -> Jo
             members: joined
                 .members
                 .into_iter()
-                .map(|one| JoinGroupResponseMember {
-                    member_id: one.member,
-                    group_instance_id: one.instance,
-                    metadata: one.metadata,
+                .map(|entry| JoinGroupResponseMember {
+                    member_id: entry.member,
+                    group_instance_id: entry.instance,
+                    metadata: entry.metadata,
                 })
                 .collect(),
             ..JoinGroupResponse::default()
         },
-        Err(refused) => JoinGroupResponse {
-            error_code: error_code(refused.error).code(),
-            member_id: refused.member,
+        Err(rejection) => JoinGroupResponse {
+            error_code: error_code(rejection.error).code(),
+            member_id: rejection.member,
             ..JoinGroupResponse::default()
         },
     }

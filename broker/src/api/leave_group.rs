@@ -13,16 +13,16 @@ pub(crate) async fn handle(cx: &RequestContext, request: LeaveGroupRequest) -> L
     if let Err(error) = cx.check_group(AclOperation::Read, &request.group_id) {
         return LeaveGroupResponse { error_code: error.code(), ..LeaveGroupResponse::default() };
     }
-    let one_only = cx.api_version < 3;
-    let identities = if one_only {
+    let single_member = cx.api_version < 3;
+    let identities = if single_member {
         vec![MemberIdentity { member_id: request.member_id, ..MemberIdentity::default() }]
     } else {
         request.members
     };
-    let leaving = identities.iter().map(|one| LeavingMember {
-        member: one.member_id.clone(),
-        instance: one.group_instance_id.clone(),
-        reason: one.reason.clone(),
+    let leaving = identities.iter().map(|identity| LeavingMember {
+        member: identity.member_id.clone(),
+        instance: identity.group_instance_id.clone(),
+        reason: identity.reason.clone(),
     });
     let outcomes = match cx.node.groups.leave(request.group_id, leaving.collect()).await {
         Ok(outcomes) => outcomes,
@@ -30,13 +30,13 @@ pub(crate) async fn handle(cx: &RequestContext, request: LeaveGroupRequest) -> L
             return LeaveGroupResponse { error_code: error_code(error).code(), ..LeaveGroupResponse::default() };
         }
     };
-    if one_only {
+    if single_member {
         let error_code = code(outcomes.into_iter().next().flatten());
         return LeaveGroupResponse { error_code, ..LeaveGroupResponse::default() };
     }
-    let members = identities.into_iter().zip(outcomes).map(|(one, outcome)| MemberResponse {
-        member_id: one.member_id,
-        group_instance_id: one.group_instance_id,
+    let members = identities.into_iter().zip(outcomes).map(|(identity, outcome)| MemberResponse {
+        member_id: identity.member_id,
+        group_instance_id: identity.group_instance_id,
         error_code: code(outcome),
     });
     LeaveGroupResponse { members: members.collect(), ..LeaveGroupResponse::default() }

@@ -32,8 +32,8 @@ fn resources(image: &MetadataImage, kind: i8) -> Vec<ConfigResource> {
         Some(ConfigKind::Broker) | None => {
             image.brokers.iter().map(|broker| resource(&broker.id.to_string())).collect()
         }
-        Some(wanted) => {
-            let set = image.configs.iter().filter(|(found, _)| found.kind == wanted);
+        Some(requested) => {
+            let set = image.configs.iter().filter(|(found, _)| found.kind == requested);
             set.map(|(found, _)| resource(&found.name)).collect()
         }
     }
@@ -44,15 +44,15 @@ pub(crate) async fn handle(cx: &RequestContext, request: ListConfigResourcesRequ
         return ListConfigResourcesResponse { error_code: error.code(), ..Default::default() };
     }
     let image = cx.node.image();
-    let wanted: BTreeSet<i8> = match cx.api_version {
+    let requested: BTreeSet<i8> = match cx.api_version {
         0 => [ConfigKind::ClientMetrics.id()].into(),
         _ if request.resource_types.is_empty() => all_types().into(),
         _ => request.resource_types.into_iter().collect(),
     };
-    if !wanted.iter().all(|kind| all_types().contains(kind)) {
+    if !requested.iter().all(|kind| all_types().contains(kind)) {
         let error_code = ErrorCode::UnsupportedVersion.code();
         return ListConfigResourcesResponse { error_code, ..Default::default() };
     }
-    let config_resources = wanted.into_iter().flat_map(|kind| resources(&image, kind)).collect();
+    let config_resources = requested.into_iter().flat_map(|kind| resources(&image, kind)).collect();
     ListConfigResourcesResponse { throttle_time_ms: 0, error_code: ErrorCode::None.code(), config_resources }
 }

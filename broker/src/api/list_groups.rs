@@ -13,13 +13,13 @@ pub(crate) async fn handle(cx: &RequestContext, request: ListGroupsRequest) -> L
     let filter = ListFilter { states: request.states_filter, types: request.types_filter };
     match cx.node.groups.list(filter).await {
         Ok(listed) => {
-            let sees_all = cx.check_cluster(AclOperation::Describe).is_ok();
-            let sees = |id: &str| sees_all || cx.check_group(AclOperation::Describe, id).is_ok();
-            let groups = listed.into_iter().filter(|one| sees(&one.group)).map(|one| ListedGroup {
-                group_id: one.group,
-                protocol_type: one.protocol_type,
-                group_state: one.state.into(),
-                group_type: one.kind.into(),
+            let may_describe_all = cx.check_cluster(AclOperation::Describe).is_ok();
+            let may_describe = |id: &str| may_describe_all || cx.check_group(AclOperation::Describe, id).is_ok();
+            let groups = listed.into_iter().filter(|entry| may_describe(&entry.group)).map(|entry| ListedGroup {
+                group_id: entry.group,
+                protocol_type: entry.protocol_type,
+                group_state: entry.state.into(),
+                group_type: entry.kind.into(),
             });
             ListGroupsResponse { groups: groups.collect(), ..ListGroupsResponse::default() }
         }

@@ -17,7 +17,7 @@ use goatq_protocol::message::list_offsets::{
 use goatq_storage::log::TimestampOffset;
 
 use super::RequestContext;
-use super::partition_error::{find_led, find_replica, read_code};
+use super::partition_error::{find_leader_partition, find_replica, read_code};
 use crate::fetch::planner::Isolation;
 use crate::partition::{Partition, PartitionReadError};
 
@@ -29,7 +29,7 @@ const DEBUGGING: i32 = -2;
 const UNKNOWN: i64 = -1;
 
 /// First version whose clients understand OFFSET_NOT_AVAILABLE.
-const OFFSET_NOT_AVAILABLE: i16 = 5;
+const OFFSET_NOT_AVAILABLE_VERSION: i16 = 5;
 
 pub(crate) async fn handle(cx: &RequestContext, request: ListOffsetsRequest) -> ListOffsetsResponse {
     let isolation = match (request.replica_id, request.isolation_level) {
@@ -38,12 +38,12 @@ pub(crate) async fn handle(cx: &RequestContext, request: ListOffsetsRequest) -> 
         _ => Isolation::LogEnd,
     };
     let mut seen = BTreeSet::new();
-    let mut twice = BTreeSet::new();
+    let mut duplicates = BTreeSet::new();
     for topic in &request.topics {
         for partition in &topic.partitions {
             let key = (&topic.name, partition.partition_index);
             if !seen.insert(key) {
-                twice.insert(key);
+                duplicates.insert(key);
             }
         }
     }
@@ -51,15 +51,15 @@ pub(crate) async fn handle(cx: &RequestContext, request: ListOffsetsRequest) -> 
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         let allowed = cx.check_topic(AclOperation::Describe, &topic.name);
-        for wanted in &topic.partitions {
+        for requested in &topic.partitions {
             let found = if let Err(error) = allowed {
                 Err(error)
-            } else if twice.contains(&(&topic.name, wanted.partition_index)) {
+            } else if duplicates.contains(&(&topic.name, requested.partition_index)) {
                 Err(ErrorCode::InvalidRequest)
             } else {
-                find(cx, &topic.name, wanted, (isolation, request.replica_id == DEBUGGING)).await
+                find(cx, &topic.name, requested, (isolation, request.replica_id == DEBUGGING)).await
             };
-            partitions.push(response(wanted.partition_index, found));
+            partitions.push(response(requested.partition_index, found));
         }
         topics.push(ListOffsetsTopicResponse { name: topic.name.clone(), partitions });
     }
@@ -78,7 +78,7 @@ fn response(partition_index: i32, found: Result<Option<TimestampOffset>, ErrorCo
 }
 
 /// Returns the first request version that supports `timestamp`, or `None` for an unknown sentinel.
-fn known_since(timestamp: i64) -> Option<i16> {
+fn min_version_for(timestamp: i64) -> Option<i16> {
     match timestamp {
         LATEST_TIMESTAMP | EARLIEST_TIMESTAMP => Some(1),
         MAX_TIMESTAMP => Some(7),
@@ -92,26 +92,26 @@ fn known_since(timestamp: i64) -> Option<i16> {
 async fn find(
     cx: &RequestContext,
     topic: &str,
-    wanted: &ListOffsetsPartition,
+    requested: &ListOffsetsPartition,
     (isolation, any_replica): (Isolation, bool),
 ) -> Result<Option<TimestampOffset>, ErrorCode> {
-    if known_since(wanted.timestamp).is_none_or(|since| cx.api_version < since) {
+    if min_version_for(requested.timestamp).is_none_or(|since| cx.api_version < since) {
         return Err(ErrorCode::UnsupportedVersion);
     }
     let partition = match any_replica {
-        true => find_replica(cx, topic, wanted.partition_index, wanted.current_leader_epoch)?,
-        false => find_led(cx, topic, wanted.partition_index, wanted.current_leader_epoch)?,
+        true => find_replica(cx, topic, requested.partition_index, requested.current_leader_epoch)?,
+        false => find_leader_partition(cx, topic, requested.partition_index, requested.current_leader_epoch)?,
     };
-    let asks_for_the_begin = matches!(wanted.timestamp, EARLIEST_TIMESTAMP | EARLIEST_LOCAL_TIMESTAMP);
-    if isolation != Isolation::LogEnd && !asks_for_the_begin && !partition.knows_what_is_committed() {
+    let is_earliest = matches!(requested.timestamp, EARLIEST_TIMESTAMP | EARLIEST_LOCAL_TIMESTAMP);
+    if isolation != Isolation::LogEnd && !is_earliest && !partition.knows_what_is_committed() {
         // A new leader's high watermark may trail the old leader's, so the offset could appear to go backwards
         // (KIP-207).
         return Err(match cx.api_version {
-            OFFSET_NOT_AVAILABLE.. => ErrorCode::OffsetNotAvailable,
+            OFFSET_NOT_AVAILABLE_VERSION.. => ErrorCode::OffsetNotAvailable,
             _ => ErrorCode::LeaderNotAvailable,
         });
     }
-    look_up(&partition, wanted.timestamp, isolation).await.map_err(|error| {
+    look_up(&partition, requested.timestamp, isolation).await.map_err(|error| {
         tracing::warn!(?partition, %error, "ListOffsets lookup failed; returning an error for the partition");
         read_code(&error)
     })
@@ -122,20 +122,23 @@ async fn look_up(
     timestamp: i64,
     isolation: Isolation,
 ) -> Result<Option<TimestampOffset>, PartitionReadError> {
-    let at = |offset, leader_epoch| Ok(Some(TimestampOffset { timestamp: UNKNOWN, offset, leader_epoch }));
+    let offset_result = |offset, leader_epoch| Ok(Some(TimestampOffset { timestamp: UNKNOWN, offset, leader_epoch }));
     let end = partition.end_for(isolation);
     let found = match timestamp {
-        LATEST_TIMESTAMP => return at(end, partition.leader_epoch()),
+        LATEST_TIMESTAMP => return offset_result(end, partition.leader_epoch()),
         EARLIEST_TIMESTAMP | EARLIEST_LOCAL_TIMESTAMP => {
             let start = partition.log_start_offset();
             if partition.is_leader() && start == partition.log().log_end_offset() {
-                return at(start, partition.leader_epoch());
+                return offset_result(start, partition.leader_epoch());
             }
             // DeleteRecords may have moved the start past the first epochs of the oldest segment.
             let epochs = partition.log().epochs();
-            return at(start, epochs.iter().rfind(|(_, offset)| *offset <= start).map_or(-1, |(epoch, _)| *epoch));
+            return offset_result(
+                start,
+                epochs.iter().rfind(|(_, offset)| *offset <= start).map_or(-1, |(epoch, _)| *epoch),
+            );
         }
-        LATEST_TIERED_TIMESTAMP | EARLIEST_PENDING_UPLOAD_TIMESTAMP => return at(UNKNOWN, -1),
+        LATEST_TIERED_TIMESTAMP | EARLIEST_PENDING_UPLOAD_TIMESTAMP => return offset_result(UNKNOWN, -1),
         MAX_TIMESTAMP => partition.log().max_timestamp_offset().await?,
         timestamp => partition.log().offset_for_timestamp(timestamp).await?,
     };

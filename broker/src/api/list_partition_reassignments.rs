@@ -19,11 +19,11 @@ pub(crate) async fn handle(
     let image = cx.node.image();
     let topics = match request.topics {
         None => image.topics.iter().filter_map(|topic| ongoing(topic, 0..topic.partition_count())).collect(),
-        Some(wanted) => {
-            let named = |wanted: ListPartitionReassignmentsTopics| {
-                ongoing(image.topics.by_name(&wanted.name)?, wanted.partition_indexes)
+        Some(requested) => {
+            let named = |requested: ListPartitionReassignmentsTopics| {
+                ongoing(image.topics.by_name(&requested.name)?, requested.partition_indexes)
             };
-            wanted.into_iter().filter_map(named).collect()
+            requested.into_iter().filter_map(named).collect()
         }
     };
     ListPartitionReassignmentsResponse { topics, ..ListPartitionReassignmentsResponse::default() }

@@ -17,12 +17,12 @@ use crate::re2::{Alphabet, Pattern};
 const TRANSIENT_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
 pub(crate) async fn handle(cx: &RequestContext, request: ListTransactionsRequest) -> ListTransactionsResponse {
-    let refused =
+    let error_response =
         |error: ErrorCode| ListTransactionsResponse { error_code: error.code(), ..ListTransactionsResponse::default() };
     let pattern = request.transactional_id_pattern.filter(|pattern| !pattern.is_empty());
     // The pattern must match the whole id, as Kafka's tools expect.
     let Ok(pattern) = pattern.map(|pattern| Pattern::new(&pattern, Alphabet::Unicode)).transpose() else {
-        return refused(ErrorCode::InvalidRegularExpression);
+        return error_response(ErrorCode::InvalidRegularExpression);
     };
     let known = request.state_filters.iter().filter_map(|name| TxnState::from_name(name));
     let filter = TxnFilter {
@@ -38,7 +38,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: ListTransactionsRequest
     }
     let listed = match cx.node.txns.list(&filter).await {
         Ok(listed) => listed,
-        Err(error) => return refused(code(error)),
+        Err(error) => return error_response(code(error)),
     };
     let matching = listed.into_iter().filter(|txn| pattern.as_ref().is_none_or(|pattern| pattern.matches(&txn.id)));
     let visible = matching.filter(|txn| cx.check_transaction(AclOperation::Describe, &txn.id).is_ok());

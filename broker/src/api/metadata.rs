@@ -24,24 +24,25 @@ use super::{RequestContext, authorized};
 use crate::topics::auto_create::InternalTopic;
 
 /// Total time a request waits for topic auto-creation. Later requests on the connection are blocked meanwhile.
-const CREATION: Duration = Duration::from_secs(2);
+const AUTO_CREATE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) async fn handle(cx: &RequestContext, request: MetadataRequest) -> MetadataResponse {
-    let wanted = match request.topics {
+    let requested = match request.topics {
         // Version 0 has no null, so an empty list means all topics.
         Some(topics) if topics.is_empty() && cx.api_version == 0 => None,
-        wanted => wanted,
+        requested => requested,
     };
-    let topics = match wanted {
-        Some(wanted) if cx.api_version < 12 && wanted.iter().any(names_no_topic) => {
-            return MetadataResponse { topics: refused(wanted), ..MetadataResponse::default() };
+    let topics = match requested {
+        Some(requested) if cx.api_version < 12 && requested.iter().any(is_lookup_by_id) => {
+            return MetadataResponse { topics: invalid_topics(requested), ..MetadataResponse::default() };
         }
         None => {
             let image = cx.node.image();
-            let told = image.topics.iter().filter(|topic| cx.check_topic(AclOperation::Describe, &topic.name).is_ok());
-            told.map(|topic| describe(cx, &image, topic)).collect()
+            let visible =
+                image.topics.iter().filter(|topic| cx.check_topic(AclOperation::Describe, &topic.name).is_ok());
+            visible.map(|topic| describe(cx, &image, topic)).collect()
         }
-        Some(wanted) => named(cx, wanted, request.allow_auto_topic_creation).await,
+        Some(requested) => describe_requested(cx, requested, request.allow_auto_topic_creation).await,
     };
     let image = cx.node.image();
     let mut response = MetadataResponse {
@@ -52,63 +53,64 @@ pub(crate) async fn handle(cx: &RequestContext, request: MetadataRequest) -> Met
         cluster_authorized_operations: authorized::on_cluster(cx, request.include_cluster_authorized_operations),
         ..MetadataResponse::default()
     };
-    let asked = request.include_topic_authorized_operations;
+    let include_operations = request.include_topic_authorized_operations;
     for topic in &mut response.topics {
         let name = topic.name.as_deref().unwrap_or_default();
-        topic.topic_authorized_operations = authorized::on_topic(cx, asked, name);
+        topic.topic_authorized_operations = authorized::on_topic(cx, include_operations, name);
     }
     response
 }
 
 /// Returns whether the entry needs lookup by id, which requires version 12. Earlier versions have topic ids only in
 /// responses.
-fn names_no_topic(topic: &MetadataRequestTopic) -> bool {
+fn is_lookup_by_id(topic: &MetadataRequestTopic) -> bool {
     topic.name.is_none() || !topic.topic_id.is_zero()
 }
 
-fn refused(wanted: Vec<MetadataRequestTopic>) -> Vec<MetadataResponseTopic> {
-    let refused = wanted.into_iter().map(|topic| MetadataResponseTopic {
+fn invalid_topics(requested: Vec<MetadataRequestTopic>) -> Vec<MetadataResponseTopic> {
+    let invalid_topics = requested.into_iter().map(|topic| MetadataResponseTopic {
         error_code: ErrorCode::InvalidRequest.code(),
         name: Some(topic.name.unwrap_or_default()),
         ..MetadataResponseTopic::default()
     });
-    refused.collect()
+    invalid_topics.collect()
 }
 
 fn brokers(cx: &RequestContext, image: &MetadataImage) -> Vec<MetadataResponseBroker> {
     let all: Vec<&BrokerImage> = image.brokers.iter().map(|broker| &**broker).collect();
-    let reachable = told(&all, |id| cx.node.lost.is_left(id)).into_iter().filter_map(|broker| {
-        let endpoint = broker.endpoint(&cx.connection.listener)?;
-        Some(MetadataResponseBroker {
-            node_id: broker.id,
-            host: endpoint.host.clone(),
-            port: endpoint.port.into(),
-            rack: broker.rack.clone(),
-        })
-    });
+    let reachable =
+        advertised_brokers(&all, |id| cx.node.lost_brokers.is_in_grace_period(id)).into_iter().filter_map(|broker| {
+            let endpoint = broker.endpoint(&cx.connection.listener)?;
+            Some(MetadataResponseBroker {
+                node_id: broker.id,
+                host: endpoint.host.clone(),
+                port: endpoint.port.into(),
+                rack: broker.rack.clone(),
+            })
+        });
     reachable.collect()
 }
 
 /// Returns the brokers to advertise: those that are unfenced or were until very recently. If there are none, as when
 /// the whole cluster is starting, returns all of them. librdkafka drops brokers missing from the response, so an empty
 /// list would stall it permanently.
-fn told<'a>(all: &[&'a BrokerImage], is_left: impl Fn(i32) -> bool) -> Vec<&'a BrokerImage> {
-    let serving: Vec<_> = all.iter().copied().filter(|broker| !broker.fenced || is_left(broker.id)).collect();
+fn advertised_brokers<'a>(all: &[&'a BrokerImage], recently_fenced: impl Fn(i32) -> bool) -> Vec<&'a BrokerImage> {
+    let serving: Vec<_> = all.iter().copied().filter(|broker| !broker.fenced || recently_fenced(broker.id)).collect();
     if serving.is_empty() { all.to_vec() } else { serving }
 }
 
-async fn named(
+async fn describe_requested(
     cx: &RequestContext,
-    wanted: Vec<MetadataRequestTopic>,
+    requested: Vec<MetadataRequestTopic>,
     client_allows_creation: bool,
 ) -> Vec<MetadataResponseTopic> {
     let may_create = client_allows_creation && cx.node.config.current().topics.auto_create;
     // As in Kafka, a single topic id makes the whole request a lookup by id.
-    let by_id = wanted.iter().any(|topic| !topic.topic_id.is_zero());
-    let mut topics = Vec::with_capacity(wanted.len());
+    let by_id = requested.iter().any(|topic| !topic.topic_id.is_zero());
+    let mut topics = Vec::with_capacity(requested.len());
     let mut seen = std::collections::BTreeSet::new();
-    let deadline = Instant::now() + CREATION;
-    for topic in wanted {
+    let deadline = Instant::now() + AUTO_CREATE_TIMEOUT;
+    for topic in requested {
         if by_id {
             if !topic.topic_id.is_zero() && seen.insert((topic.topic_id, None)) {
                 topics.push(find_by_id(cx, topic.topic_id));
@@ -186,7 +188,8 @@ async fn find_by_name(cx: &RequestContext, name: ByteString, create_by: Option<I
 }
 
 fn describe(cx: &RequestContext, image: &MetadataImage, topic: &TopicImage) -> MetadataResponseTopic {
-    let partitions = (0..).zip(&topic.partitions).map(|(index, partition)| partition_of(cx, image, index, partition));
+    let partitions =
+        (0..).zip(&topic.partitions).map(|(index, partition)| describe_partition(cx, image, index, partition));
     MetadataResponseTopic {
         error_code: ErrorCode::None.code(),
         name: Some(topic.name.clone()),
@@ -197,7 +200,7 @@ fn describe(cx: &RequestContext, image: &MetadataImage, topic: &TopicImage) -> M
     }
 }
 
-fn partition_of(
+fn describe_partition(
     cx: &RequestContext,
     image: &MetadataImage,
     index: i32,
@@ -208,7 +211,7 @@ fn partition_of(
     let (error, leader_id) = match leader {
         None => (ErrorCode::LeaderNotAvailable, -1),
         // The controller is about to fence this broker.
-        Some(broker) if cx.node.lost.is_lost(broker.id) => (ErrorCode::LeaderNotAvailable, -1),
+        Some(broker) if cx.node.lost_brokers.is_lost(broker.id) => (ErrorCode::LeaderNotAvailable, -1),
         Some(broker) if broker.endpoint(listener).is_some() => (ErrorCode::None, broker.id),
         Some(_) if cx.api_version >= 6 => (ErrorCode::ListenerNotFound, -1),
         Some(_) => (ErrorCode::LeaderNotAvailable, -1),
@@ -246,11 +249,11 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_never_all_that_clients_are_told() {
+    fn advertised_broker_list_is_never_empty() {
         let ids = |fenced: [bool; 3], left: &[i32]| {
             let all: Vec<_> = (1..).zip(fenced).map(|(id, fenced)| broker(id, fenced)).collect();
             let all: Vec<_> = all.iter().collect();
-            told(&all, |id| left.contains(&id)).iter().map(|broker| broker.id).collect::<Vec<_>>()
+            advertised_brokers(&all, |id| left.contains(&id)).iter().map(|broker| broker.id).collect::<Vec<_>>()
         };
         assert_eq!(ids([false, true, false], &[]), [1, 3]);
         assert_eq!(ids([false, true, false], &[2]), [1, 2, 3]);

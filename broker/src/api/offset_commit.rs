@@ -11,7 +11,7 @@ use super::group_error::error_code;
 use crate::coordinator::group::request::CommitRequest;
 
 /// First version that identifies topics by id.
-const BY_ID: i16 = 10;
+const TOPIC_ID_VERSION: i16 = 10;
 
 pub(crate) async fn handle(cx: &RequestContext, request: OffsetCommitRequest) -> OffsetCommitResponse {
     let commit = CommitRequest {
@@ -20,11 +20,11 @@ pub(crate) async fn handle(cx: &RequestContext, request: OffsetCommitRequest) ->
         instance: request.group_instance_id,
         generation: request.generation_id_or_member_epoch,
         retention_ms: (request.retention_time_ms >= 0).then_some(request.retention_time_ms),
-        knows_group_not_found: cx.api_version >= 9,
+        supports_group_not_found: cx.api_version >= 9,
         transaction: None,
         topics: Vec::new(),
     };
     let write = |commit| async move { cx.node.groups.commit(commit).await.map_err(error_code) };
-    let topics = commit_existing(cx, commit, &request.topics, cx.api_version >= BY_ID, write).await;
+    let topics = commit_existing(cx, commit, &request.topics, cx.api_version >= TOPIC_ID_VERSION, write).await;
     OffsetCommitResponse { topics, ..OffsetCommitResponse::default() }
 }

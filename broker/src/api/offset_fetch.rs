@@ -19,13 +19,13 @@ use super::group_error::{code, error_code};
 use crate::coordinator::group::request::{FetchRequest, FetchedOffset, FetchedTopic};
 
 /// First version that batches multiple groups.
-const MANY_GROUPS: i16 = 8;
+const BATCHED_GROUPS_VERSION: i16 = 8;
 /// First version that identifies topics by id.
-const BY_ID: i16 = 10;
+const TOPIC_ID_VERSION: i16 = 10;
 
 pub(crate) async fn handle(cx: &RequestContext, request: OffsetFetchRequest) -> OffsetFetchResponse {
     let stable = request.require_stable;
-    if cx.api_version >= MANY_GROUPS {
+    if cx.api_version >= BATCHED_GROUPS_VERSION {
         let groups =
             join_all(distinct(request.groups, |group| group.group_id.clone()).map(|group| fetch(cx, group, stable)))
                 .await;
@@ -39,36 +39,41 @@ pub(crate) async fn handle(cx: &RequestContext, request: OffsetFetchRequest) -> 
         });
         topics.collect::<Vec<_>>()
     });
-    let asked = OffsetFetchRequestGroup { group_id: request.group_id, topics, ..OffsetFetchRequestGroup::default() };
-    let per_partition = (cx.api_version < 2).then(|| asked.topics.clone()).flatten();
-    let group = fetch(cx, asked, stable).await;
+    let requested =
+        OffsetFetchRequestGroup { group_id: request.group_id, topics, ..OffsetFetchRequestGroup::default() };
+    let per_partition = (cx.api_version < 2).then(|| requested.topics.clone()).flatten();
+    let group = fetch(cx, requested, stable).await;
     match per_partition {
         // Version 1 has no top-level error code.
         Some(topics) if group.error_code != 0 => OffsetFetchResponse {
-            topics: topics.into_iter().map(|topic| failed(topic, group.error_code)).map(old_topic).collect(),
+            topics: topics.into_iter().map(|topic| failed(topic, group.error_code)).map(to_legacy_topic).collect(),
             ..OffsetFetchResponse::default()
         },
         _ => OffsetFetchResponse {
-            topics: group.topics.into_iter().map(old_topic).collect(),
+            topics: group.topics.into_iter().map(to_legacy_topic).collect(),
             error_code: group.error_code,
             ..OffsetFetchResponse::default()
         },
     }
 }
 
-async fn fetch(cx: &RequestContext, asked: OffsetFetchRequestGroup, require_stable: bool) -> OffsetFetchResponseGroup {
-    if let Err(error) = cx.check_group(AclOperation::Describe, &asked.group_id) {
-        return OffsetFetchResponseGroup { group_id: asked.group_id, topics: Vec::new(), error_code: error.code() };
+async fn fetch(
+    cx: &RequestContext,
+    requested: OffsetFetchRequestGroup,
+    require_stable: bool,
+) -> OffsetFetchResponseGroup {
+    if let Err(error) = cx.check_group(AclOperation::Describe, &requested.group_id) {
+        return OffsetFetchResponseGroup { group_id: requested.group_id, topics: Vec::new(), error_code: error.code() };
     }
-    let may_see = |name: &str| cx.check_topic(AclOperation::Describe, name);
+    let may_describe = |name: &str| cx.check_topic(AclOperation::Describe, name);
     let image = cx.node.image();
-    let by_id = cx.api_version >= BY_ID;
+    let by_id = cx.api_version >= TOPIC_ID_VERSION;
     let mut unknown = Vec::new();
-    let topics = asked.topics.map(|topics| {
+    let topics = requested.topics.map(|topics| {
         let mut known = Vec::new();
         for topic in topics {
             match name(&image, by_id, &topic) {
-                Some((name, id)) => match may_see(&name) {
+                Some((name, id)) => match may_describe(&name) {
                     Ok(()) => known.push((name, id, topic.partition_indexes)),
                     Err(error) => unknown.push(failed(topic, error.code())),
                 },
@@ -78,20 +83,20 @@ async fn fetch(cx: &RequestContext, asked: OffsetFetchRequestGroup, require_stab
         known
     });
     let all = topics.is_none();
-    let member = asked.member_id.unwrap_or_default();
-    let member = (!member.is_empty() || asked.member_epoch >= 0).then_some((member, asked.member_epoch));
-    let request = FetchRequest { group: asked.group_id.clone(), topics, require_stable, member };
+    let member = requested.member_id.unwrap_or_default();
+    let member = (!member.is_empty() || requested.member_epoch >= 0).then_some((member, requested.member_epoch));
+    let request = FetchRequest { group: requested.group_id.clone(), topics, require_stable, member };
     match cx.node.groups.fetch(request).await {
         Ok(fetched) => {
             // When responding by id, offsets of deleted topics are omitted because they no longer have one.
-            let visible = fetched.into_iter().filter(|topic| !all || may_see(&topic.topic).is_ok());
-            let told = visible.filter_map(|topic| tell(&image, by_id && all, topic));
-            let topics = told.chain(unknown).collect();
-            OffsetFetchResponseGroup { group_id: asked.group_id, topics, error_code: 0 }
+            let visible = fetched.into_iter().filter(|topic| !all || may_describe(&topic.topic).is_ok());
+            let encoded = visible.filter_map(|topic| encode_topic(&image, by_id && all, topic));
+            let topics = encoded.chain(unknown).collect();
+            OffsetFetchResponseGroup { group_id: requested.group_id, topics, error_code: 0 }
         }
         Err(error) => {
             let error_code = error_code(error).code();
-            OffsetFetchResponseGroup { group_id: asked.group_id, topics: Vec::new(), error_code }
+            OffsetFetchResponseGroup { group_id: requested.group_id, topics: Vec::new(), error_code }
         }
     }
 }
@@ -104,13 +109,13 @@ fn name(image: &MetadataImage, by_id: bool, topic: &OffsetFetchRequestTopics) ->
     Some((topic.name.clone(), image.topics.id_of(&topic.name).unwrap_or_default()))
 }
 
-fn tell(image: &MetadataImage, find_id: bool, topic: FetchedTopic) -> Option<OffsetFetchResponseTopics> {
+fn encode_topic(image: &MetadataImage, find_id: bool, topic: FetchedTopic) -> Option<OffsetFetchResponseTopics> {
     let topic_id = if find_id { image.topics.id_of(&topic.topic)? } else { topic.topic_id };
-    let partitions = topic.offsets.into_iter().map(told_partition).collect();
+    let partitions = topic.offsets.into_iter().map(encode_partition).collect();
     Some(OffsetFetchResponseTopics { topic_id, name: topic.topic, partitions })
 }
 
-fn told_partition(offset: FetchedOffset) -> OffsetFetchResponsePartitions {
+fn encode_partition(offset: FetchedOffset) -> OffsetFetchResponsePartitions {
     OffsetFetchResponsePartitions {
         partition_index: offset.partition,
         committed_offset: offset.offset,
@@ -131,8 +136,8 @@ fn failed(topic: OffsetFetchRequestTopics, error_code: i16) -> OffsetFetchRespon
     OffsetFetchResponseTopics { topic_id: topic.topic_id, name: topic.name, partitions: partitions.collect() }
 }
 
-/// Converts a topic to the response format used before [`MANY_GROUPS`].
-fn old_topic(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
+/// Converts a topic to the response format used before [`BATCHED_GROUPS_VERSION`].
+fn to_legacy_topic(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
     let partitions = topic.partitions.into_iter().map(|partition| OffsetFetchResponsePartition {
         partition_index: partition.partition_index,
         committed_offset: partition.committed_offset,

@@ -9,13 +9,13 @@ use goatq_protocol::message::offset_for_leader_epoch::{
 };
 
 use super::RequestContext;
-use super::partition_error::find_led;
+use super::partition_error::find_leader_partition;
 
 pub(crate) async fn handle(cx: &RequestContext, request: OffsetForLeaderEpochRequest) -> OffsetForLeaderEpochResponse {
     let topics = request.topics.into_iter().map(|topic| {
-        let partitions = topic.partitions.iter().map(|wanted| {
-            let partition = wanted.partition;
-            match end_of_epoch(cx, &topic.topic, wanted) {
+        let partitions = topic.partitions.iter().map(|requested| {
+            let partition = requested.partition;
+            match end_of_epoch(cx, &topic.topic, requested) {
                 Ok(Some((leader_epoch, end_offset))) => {
                     EpochEndOffset { error_code: ErrorCode::None.code(), partition, leader_epoch, end_offset }
                 }
@@ -32,10 +32,10 @@ pub(crate) async fn handle(cx: &RequestContext, request: OffsetForLeaderEpochReq
 fn end_of_epoch(
     cx: &RequestContext,
     topic: &str,
-    wanted: &OffsetForLeaderPartition,
+    requested: &OffsetForLeaderPartition,
 ) -> Result<Option<(i32, i64)>, ErrorCode> {
     // A broker's CLUSTER_ACTION covers every topic.
     cx.check_cluster(AclOperation::ClusterAction).or_else(|_| cx.check_topic(AclOperation::Describe, topic))?;
-    let partition = find_led(cx, topic, wanted.partition, wanted.current_leader_epoch)?;
-    Ok(partition.end_of_epoch(wanted.leader_epoch))
+    let partition = find_leader_partition(cx, topic, requested.partition, requested.current_leader_epoch)?;
+    Ok(partition.end_of_epoch(requested.leader_epoch))
 }

@@ -21,7 +21,7 @@ pub(super) fn is_internal(topic: &str) -> bool {
 }
 
 /// Returns the error code for a partition this broker does not host, depending on whether it exists in the metadata.
-pub(super) fn missing(image: &MetadataImage, topic: &str, index: i32) -> ErrorCode {
+pub(super) fn not_hosted_code(image: &MetadataImage, topic: &str, index: i32) -> ErrorCode {
     match image.topics.by_name(topic).and_then(|topic| topic.partition(index)) {
         Some(_) => ErrorCode::NotLeaderOrFollower,
         None => ErrorCode::UnknownTopicOrPartition,
@@ -29,14 +29,14 @@ pub(super) fn missing(image: &MetadataImage, topic: &str, index: i32) -> ErrorCo
 }
 
 /// Returns the partition if this broker is its leader and the client's leader epoch (-1 for none) is current.
-pub(super) fn find_led(
+pub(super) fn find_leader_partition(
     cx: &RequestContext,
     topic: &str,
     index: i32,
-    epoch_of_client: i32,
+    client_epoch: i32,
 ) -> Result<Arc<Partition>, ErrorCode> {
-    let partition = find_replica(cx, topic, index, epoch_of_client)?;
-    partition.check_leader(epoch_of_client).map_err(leader_code)?;
+    let partition = find_replica(cx, topic, index, client_epoch)?;
+    partition.check_leader(client_epoch).map_err(leader_code)?;
     Ok(partition)
 }
 
@@ -45,12 +45,12 @@ pub(super) fn find_replica(
     cx: &RequestContext,
     topic: &str,
     index: i32,
-    epoch_of_client: i32,
+    client_epoch: i32,
 ) -> Result<Arc<Partition>, ErrorCode> {
     let Some(partition) = cx.node.partitions.get(topic, index) else {
-        return Err(missing(&cx.node.image(), topic, index));
+        return Err(not_hosted_code(&cx.node.image(), topic, index));
     };
-    partition.check_replica(epoch_of_client).map_err(leader_code)?;
+    partition.check_replica(client_epoch).map_err(leader_code)?;
     Ok(partition)
 }
 
@@ -75,9 +75,9 @@ pub(super) fn read_code(error: &PartitionReadError) -> ErrorCode {
 
 /// Maps a read error to its error code and reports any corruption. Corruption that can be repaired from another replica
 /// gets a retriable code.
-pub(super) fn damage_code(partition: &Partition, error: &PartitionReadError) -> ErrorCode {
+pub(super) fn report_read_error(partition: &Partition, error: &PartitionReadError) -> ErrorCode {
     match error {
-        PartitionReadError::Corrupt { segment, .. } if partition.report_damage(*segment) => {
+        PartitionReadError::Corrupt { segment, .. } if partition.report_corruption(*segment) => {
             ErrorCode::KafkaStorageError
         }
         error => read_code(error),
@@ -148,7 +148,7 @@ pub(super) struct LeaderHint {
 
 impl LeaderHint {
     /// Converts the hint for a fetch response, adding the leader to `endpoints` unless it is already listed.
-    pub(super) fn told_with(self, endpoints: &mut Vec<NodeEndpoint>) -> LeaderIdAndEpoch {
+    pub(super) fn into_current_leader(self, endpoints: &mut Vec<NodeEndpoint>) -> LeaderIdAndEpoch {
         if endpoints.iter().all(|endpoint| endpoint.node_id != self.leader_id) {
             endpoints.push(NodeEndpoint { node_id: self.leader_id, host: self.host, port: self.port, rack: self.rack });
         }

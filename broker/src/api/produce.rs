@@ -26,20 +26,20 @@ use goatq_protocol::wire::Records;
 use goatq_protocol::{ApiKey, ErrorCode};
 use tokio::time::Instant;
 
-use super::partition_error::{append_code, commit_code, is_internal, leader_hint, missing};
+use super::partition_error::{append_code, commit_code, is_internal, leader_hint, not_hosted_code};
 use super::{RequestContext, Stage};
 use crate::metrics::topics::TopicCounts;
 use crate::net::{CloseReason, Outcome};
-use crate::partition::validate::{Pace, RefusalKind};
+use crate::partition::validate::{RefusalKind, ValidationMode};
 use crate::partition::{AppendError, Appended, ClientAppend, Partition, ProducerEpoch, TopicPartitions};
-use crate::quotas::Flow;
+use crate::quotas::QuotaType;
 
 /// Maximum time a request waits for a leadership handover to complete.
-const LEAVING: Duration = Duration::from_millis(200);
+const HANDOVER_TIMEOUT: Duration = Duration::from_millis(200);
 /// First version whose responses include the current leader's endpoint.
-const LEADER_HINTS: i16 = 10;
+const LEADER_HINTS_VERSION: i16 = 10;
 /// First version that identifies topics by id.
-const TOPIC_IDS: i16 = 13;
+const TOPIC_ID_VERSION: i16 = 13;
 /// Most invalid records that a response names. Its partitions get equal shares, but at least one each.
 const MAX_RECORD_ERRORS: usize = 100_000;
 
@@ -61,14 +61,14 @@ impl Acks {
         }
     }
 
-    fn how(self, cx: &RequestContext) -> ClientAppend {
+    fn append_options(self, cx: &RequestContext) -> ClientAppend {
         let all_in_sync = self == Self::AllInSync;
-        ClientAppend { version: cx.api_version, all_in_sync, admission: None, pace: Pace::InPassing }
+        ClientAppend { version: cx.api_version, all_in_sync, admission: None, pace: ValidationMode::InPassing }
     }
 }
 
 /// An append awaiting acknowledgement: its position in the response and its last offset.
-struct Pending {
+struct PendingAck {
     topic: usize,
     partition: usize,
     log: Arc<Partition>,
@@ -76,14 +76,14 @@ struct Pending {
     leader_epoch: i32,
 }
 
-impl Pending {
-    fn of((topic, partition): (usize, usize), log: Arc<Partition>, appended: &Appended) -> Self {
+impl PendingAck {
+    fn new((topic, partition): (usize, usize), log: Arc<Partition>, appended: &Appended) -> Self {
         let Appended { last_offset, leader_epoch, .. } = *appended;
         Self { topic, partition, log, last_offset, leader_epoch }
     }
 
     /// Returns whether the append already satisfies `acks`.
-    fn is_over(&self, acks: Acks) -> bool {
+    fn is_satisfied(&self, acks: Acks) -> bool {
         match acks {
             Acks::AllInSync => self.log.is_committed(self.last_offset, self.leader_epoch),
             Acks::Leader | Acks::None => self.log.is_durable(self.last_offset, self.leader_epoch),
@@ -93,15 +93,15 @@ impl Pending {
 
 /// A partition that rejects appends while it hands over leadership. The response is delayed until clients can find the
 /// new leader.
-struct Leaving {
+struct PendingHandover {
     log: Arc<Partition>,
     leader_epoch: i32,
 }
 
 /// A transaction's first batch in a partition, which the coordinator must confirm before it is appended.
-struct Beginning {
+struct UnverifiedAppend {
     /// Topic and partition position in the response.
-    place: (usize, usize),
+    response_index: (usize, usize),
     log: Arc<Partition>,
     records: Option<Records>,
     producer: ProducerEpoch,
@@ -110,13 +110,13 @@ struct Beginning {
 }
 
 /// Records too expensive to validate on the network thread.
-struct Long {
+struct OffloadedAppend {
     /// Topic and partition position in the response.
-    place: (usize, usize),
+    response_index: (usize, usize),
     log: Arc<Partition>,
     records: Option<Records>,
-    /// [`Pace::Thorough`] if the batch is known to be too large for this thread.
-    pace: Pace,
+    /// [`ValidationMode::Thorough`] if the batch is known to be too large for this thread.
+    pace: ValidationMode,
 }
 
 /// Why a partition's records were not appended.
@@ -159,82 +159,95 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
     let acks = match transaction::check(&cx, &request).and(acks) {
         Ok(acks) => acks,
         Err(error) => {
-            let responses: Vec<_> = request.topic_data.into_iter().map(|topic| refuse(topic, error)).collect();
+            let responses: Vec<_> = request.topic_data.into_iter().map(|topic| reject_topic(topic, error)).collect();
             if acks == Ok(Acks::None) {
-                return Stage::Answered(unacknowledged(&cx, &responses));
+                return Stage::Completed(complete_without_acks(&cx, &responses));
             }
-            return Stage::Answered(cx.reply(&ProduceResponse { responses, ..ProduceResponse::default() }));
+            return Stage::Completed(cx.reply(&ProduceResponse { responses, ..ProduceResponse::default() }));
         }
     };
-    let throttle_time_ms = cx.spend(Flow::Produced, || cx.size);
+    let throttle_time_ms = cx.record_quota_usage(QuotaType::Produced, || cx.size);
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let transaction = request.transactional_id;
     let now_ms = cx.node.clock.wall_ms();
-    let mut append = Append {
+    let mut append = AppendStage {
         cx: &cx,
         acks,
         now_ms,
         partitions: request.topic_data.iter().map(|topic| topic.partition_data.len()).sum(),
         cost: 0,
         pending: Vec::new(),
-        leaving: Vec::new(),
-        beginning: Vec::new(),
-        long: Vec::new(),
+        handovers: Vec::new(),
+        unverified: Vec::new(),
+        offloaded: Vec::new(),
     };
     let topics = request.topic_data.into_iter().enumerate();
-    let mut responses: Vec<_> = topics.map(|(at, topic)| append.topic(at, topic)).collect();
-    let Append { mut pending, leaving, mut beginning, long, cost, .. } = append;
+    let mut responses: Vec<_> = topics.map(|(position, topic)| append.topic(position, topic)).collect();
+    let AppendStage { mut pending, handovers, mut unverified, offloaded, cost, .. } = append;
     // If this uses up the budget, the connection yields before it reads its next request.
     apart::charge(cost).now_or_never();
-    if acks == Acks::None && long.is_empty() && beginning.is_empty() {
-        return Stage::Answered(unacknowledged(&cx, &responses));
+    if acks == Acks::None && offloaded.is_empty() && unverified.is_empty() {
+        return Stage::Completed(complete_without_acks(&cx, &responses));
     }
     // Appends that need no fsync may already be complete.
-    pending.retain(|pending| !pending.is_over(acks));
-    if pending.is_empty() && leaving.is_empty() && beginning.is_empty() && long.is_empty() {
-        return Stage::Answered(answer(&cx, throttle_time_ms, responses));
+    pending.retain(|pending| !pending.is_satisfied(acks));
+    if pending.is_empty() && handovers.is_empty() && unverified.is_empty() && offloaded.is_empty() {
+        return Stage::Completed(build_reply(&cx, throttle_time_ms, responses));
     }
     let deadline = Instant::now() + timeout;
-    let holds_up = !beginning.is_empty() || !long.is_empty();
-    let rest = async move {
-        for Long { place, log, records, pace } in long {
-            match apart::append_later(&cx, &log, records.clone(), ClientAppend { pace, ..acks.how(&cx) }, now_ms).await
+    let blocks_connection = !unverified.is_empty() || !offloaded.is_empty();
+    let completion = async move {
+        for OffloadedAppend { response_index, log, records, pace } in offloaded {
+            match apart::append_later(
+                &cx,
+                &log,
+                records.clone(),
+                ClientAppend { pace, ..acks.append_options(&cx) },
+                now_ms,
+            )
+            .await
             {
                 Err(AppendError::NotInTransaction { producer, sequence }) => {
-                    beginning.push(Beginning { place, log, records, producer, sequence, now_ms });
+                    unverified.push(UnverifiedAppend { response_index, log, records, producer, sequence, now_ms });
                 }
-                appended => pending.extend(settle(&mut responses, place, log, appended.map_err(Into::into))),
+                appended => pending.extend(record_append_result(
+                    &mut responses,
+                    response_index,
+                    log,
+                    appended.map_err(Into::into),
+                )),
             }
         }
-        if let Some(id) = transaction.filter(|_| !beginning.is_empty()) {
-            pending.extend(transaction::begin(&cx, &id, acks, beginning, &mut responses).await);
+        if let Some(id) = transaction.filter(|_| !unverified.is_empty()) {
+            pending.extend(transaction::verify_and_append(&cx, &id, acks, unverified, &mut responses).await);
         }
         if acks == Acks::None {
-            return unacknowledged(&cx, &responses);
+            return complete_without_acks(&cx, &responses);
         }
-        wait(&cx, acks, pending, deadline, &mut responses).await;
-        let soon = deadline.min(Instant::now() + LEAVING);
-        for Leaving { log, leader_epoch } in leaving {
-            let _ = cx.connection.timer.limit(soon, log.until_handed_over(leader_epoch)).await;
+        wait_for_acks(&cx, acks, pending, deadline, &mut responses).await;
+        let handover_deadline = deadline.min(Instant::now() + HANDOVER_TIMEOUT);
+        for PendingHandover { log, leader_epoch } in handovers {
+            let _ = cx.connection.timer.limit(handover_deadline, log.until_handed_over(leader_epoch)).await;
         }
-        answer(&cx, throttle_time_ms, responses)
+        build_reply(&cx, throttle_time_ms, responses)
     };
     // Later requests on the connection may come from the same producer, and must not overtake a deferred append.
-    if holds_up { Stage::Alone(rest) } else { Stage::Waiting(rest) }
+    if blocks_connection { Stage::Exclusive(completion) } else { Stage::Waiting(completion) }
 }
 
-fn answer(cx: &RequestContext, throttle_time_ms: i32, mut responses: Vec<TopicProduceResponse>) -> Outcome {
+fn build_reply(cx: &RequestContext, throttle_time_ms: i32, mut responses: Vec<TopicProduceResponse>) -> Outcome {
     let errors = responses.iter().flat_map(|topic| &topic.partition_responses);
     for error in errors.filter(|partition| partition.error_code != 0) {
         let error = ErrorCode::from_code(error.error_code).unwrap_or(ErrorCode::UnknownServerError);
         cx.node.metrics.requests.errors(ApiKey::Produce, error, 1);
     }
-    let node_endpoints = if cx.api_version >= LEADER_HINTS { add_leaders(cx, &mut responses) } else { Vec::new() };
+    let node_endpoints =
+        if cx.api_version >= LEADER_HINTS_VERSION { add_leader_hints(cx, &mut responses) } else { Vec::new() };
     cx.reply(&ProduceResponse { responses, throttle_time_ms, node_endpoints })
 }
 
 /// State of the first stage, which appends the records.
-struct Append<'a> {
+struct AppendStage<'a> {
     cx: &'a RequestContext,
     acks: Acks,
     now_ms: i64,
@@ -242,16 +255,16 @@ struct Append<'a> {
     partitions: usize,
     /// The [`apart::cost`] of the batches validated so far.
     cost: usize,
-    pending: Vec<Pending>,
-    leaving: Vec<Leaving>,
-    beginning: Vec<Beginning>,
-    long: Vec<Long>,
+    pending: Vec<PendingAck>,
+    handovers: Vec<PendingHandover>,
+    unverified: Vec<UnverifiedAppend>,
+    offloaded: Vec<OffloadedAppend>,
 }
 
-impl Append<'_> {
-    fn topic(&mut self, at: usize, topic: TopicProduceData) -> TopicProduceResponse {
+impl AppendStage<'_> {
+    fn topic(&mut self, position: usize, topic: TopicProduceData) -> TopicProduceResponse {
         let found = self.find(&topic);
-        let by_id = self.cx.api_version >= TOPIC_IDS;
+        let by_id = self.cx.api_version >= TOPIC_ID_VERSION;
         // The topic may exist although this node has no replica of it.
         let image = (by_id && found.is_none()).then(|| self.cx.node.image());
         let elsewhere = image.as_ref().and_then(|image| image.topics.by_id(&topic.topic_id));
@@ -261,28 +274,28 @@ impl Append<'_> {
             true => Err(ErrorCode::UnknownTopicId),
             false => self.cx.check_topic(AclOperation::Write, name),
         };
-        let mut answers = Vec::with_capacity(topic.partition_data.len());
+        let mut responses = Vec::with_capacity(topic.partition_data.len());
         for data in topic.partition_data {
             let index = data.index;
-            let place = (at, answers.len());
+            let response_index = (position, responses.len());
             let appended = allowed.map_err(Failure::from);
-            let appended = appended.and_then(|()| self.partition(name, found.as_deref(), place, data));
-            let answer = match appended {
+            let appended = appended.and_then(|()| self.partition(name, found.as_deref(), response_index, data));
+            let response = match appended {
                 Ok((log, appended)) => {
-                    let answer = success(index, &appended);
-                    self.pending.push(Pending::of(place, log, &appended));
-                    answer
+                    let response = success(index, &appended);
+                    self.pending.push(PendingAck::new(response_index, log, &appended));
+                    response
                 }
                 Err(failure) => failed(index, failure.limit_records(|| self.partitions)),
             };
-            answers.push(answer);
+            responses.push(response);
         }
-        TopicProduceResponse { topic_id: topic.topic_id, name: topic.name, partition_responses: answers }
+        TopicProduceResponse { topic_id: topic.topic_id, name: topic.name, partition_responses: responses }
     }
 
     fn find(&self, topic: &TopicProduceData) -> Option<Arc<TopicPartitions>> {
         match self.cx.api_version {
-            TOPIC_IDS.. => self.cx.node.partitions.topic_by_id(topic.topic_id),
+            TOPIC_ID_VERSION.. => self.cx.node.partitions.topic_by_id(topic.topic_id),
             _ => self.cx.node.partitions.topic(&topic.name),
         }
     }
@@ -291,11 +304,11 @@ impl Append<'_> {
         &mut self,
         name: &str,
         found: Option<&TopicPartitions>,
-        place: (usize, usize),
+        response_index: (usize, usize),
         data: PartitionProduceData,
     ) -> Result<(Arc<Partition>, Appended), Failure> {
         let Some(partition) = found.and_then(|found| found.get(data.index)) else {
-            return Err(missing(&self.cx.node.image(), name, data.index).into());
+            return Err(not_hosted_code(&self.cx.node.image(), name, data.index).into());
         };
         if is_internal(name) {
             return Err(ErrorCode::InvalidTopicException.into());
@@ -303,28 +316,38 @@ impl Append<'_> {
         partition.counts().produce_requests.add(1);
         let cost = apart::cost(partition, data.records.as_ref());
         if cost > 0 && self.cost >= apart::FIRST_STAGE_COST {
-            self.long.push(Long { place, log: Arc::clone(partition), records: data.records, pace: Pace::InPassing });
+            self.offloaded.push(OffloadedAppend {
+                response_index,
+                log: Arc::clone(partition),
+                records: data.records,
+                pace: ValidationMode::InPassing,
+            });
             // The second stage replaces this result.
             return Err(ErrorCode::RequestTimedOut.into());
         }
         self.cost += cost;
         // Keep the records in case the append is deferred.
-        let kept = data.records.clone();
-        match append(partition, data.records, self.acks.how(self.cx), self.now_ms) {
+        let retry_records = data.records.clone();
+        match append(partition, data.records, self.acks.append_options(self.cx), self.now_ms) {
             Ok(appended) => Ok((Arc::clone(partition), appended)),
             Err(error @ AppendError::HandsOver { leader_epoch }) => {
-                self.leaving.push(Leaving { log: Arc::clone(partition), leader_epoch });
+                self.handovers.push(PendingHandover { log: Arc::clone(partition), leader_epoch });
                 Err(error.into())
             }
-            Err(error) if takes_long(&error) => {
-                self.long.push(Long { place, log: Arc::clone(partition), records: kept, pace: Pace::Thorough });
+            Err(error) if needs_offload(&error) => {
+                self.offloaded.push(OffloadedAppend {
+                    response_index,
+                    log: Arc::clone(partition),
+                    records: retry_records,
+                    pace: ValidationMode::Thorough,
+                });
                 Err(error.into())
             }
             Err(error @ AppendError::NotInTransaction { producer, sequence }) => {
-                self.beginning.push(Beginning {
-                    place,
+                self.unverified.push(UnverifiedAppend {
+                    response_index,
                     log: Arc::clone(partition),
-                    records: kept,
+                    records: retry_records,
                     producer,
                     sequence,
                     now_ms: self.now_ms,
@@ -340,35 +363,35 @@ impl Append<'_> {
 fn append(
     partition: &Partition,
     records: Option<Records>,
-    how: ClientAppend,
+    append_options: ClientAppend,
     now_ms: i64,
 ) -> Result<Appended, AppendError> {
     let size = records.as_ref().map_or(0, Records::len);
-    let appended = partition.append_client(records, how, now_ms);
+    let appended = partition.append_client(records, append_options, now_ms);
     appended.inspect_err(|error| count_failure(partition.counts(), error, size))
 }
 
-fn takes_long(error: &AppendError) -> bool {
+fn needs_offload(error: &AppendError) -> bool {
     matches!(error, AppendError::Refused(refusal) if refusal.kind == RefusalKind::TakesLong)
 }
 
 /// Stores a deferred append's result in the response. Returns the acknowledgement to wait for, if any.
-fn settle(
+fn record_append_result(
     responses: &mut [TopicProduceResponse],
-    place: (usize, usize),
+    response_index: (usize, usize),
     log: Arc<Partition>,
     appended: Result<Appended, Failure>,
-) -> Option<Pending> {
+) -> Option<PendingAck> {
     let partitions = || responses.iter().map(|topic| topic.partition_responses.len()).sum();
     let appended = appended.map_err(|failure| failure.limit_records(partitions));
-    let answer = responses.get_mut(place.0)?.partition_responses.get_mut(place.1)?;
+    let response = responses.get_mut(response_index.0)?.partition_responses.get_mut(response_index.1)?;
     match appended {
         Ok(appended) => {
-            *answer = success(answer.index, &appended);
-            Some(Pending::of(place, log, &appended))
+            *response = success(response.index, &appended);
+            Some(PendingAck::new(response_index, log, &appended))
         }
         Err(failure) => {
-            *answer = failed(answer.index, failure);
+            *response = failed(response.index, failure);
             None
         }
     }
@@ -377,7 +400,7 @@ fn settle(
 fn count_failure(counts: &TopicCounts, error: &AppendError, size: usize) {
     match error {
         // Not a failure: the append is retried on an offload thread.
-        error if takes_long(error) => {}
+        error if needs_offload(error) => {}
         AppendError::Refused(refusal) => {
             counts.bytes_rejected.add(size as u64);
             match refusal.kind {
@@ -394,14 +417,14 @@ fn count_failure(counts: &TopicCounts, error: &AppendError, size: usize) {
 }
 
 /// Runs the second stage: waits for every partition to satisfy `acks`, or for the request to time out.
-async fn wait(
+async fn wait_for_acks(
     cx: &RequestContext,
     acks: Acks,
-    pending: Vec<Pending>,
+    pending: Vec<PendingAck>,
     deadline: Instant,
     responses: &mut [TopicProduceResponse],
 ) {
-    for Pending { topic, partition, log, last_offset, leader_epoch } in pending {
+    for PendingAck { topic, partition, log, last_offset, leader_epoch } in pending {
         let committed = async {
             match acks {
                 Acks::AllInSync => log.wait_committed(last_offset, leader_epoch).await,
@@ -416,15 +439,15 @@ async fn wait(
             Some(Err(error)) => commit_code(error),
             None => ErrorCode::RequestTimedOut,
         };
-        let answer = responses.get_mut(topic).and_then(|topic| topic.partition_responses.get_mut(partition));
-        if let Some(answer) = answer {
-            *answer = failed(answer.index, error.into());
+        let response = responses.get_mut(topic).and_then(|topic| topic.partition_responses.get_mut(partition));
+        if let Some(response) = response {
+            *response = failed(response.index, error.into());
         }
     }
 }
 
 /// Completes an `acks=0` request. There is no response, so the only way to signal an error is to close the connection.
-fn unacknowledged(cx: &RequestContext, responses: &[TopicProduceResponse]) -> Outcome {
+fn complete_without_acks(cx: &RequestContext, responses: &[TopicProduceResponse]) -> Outcome {
     let mut partitions =
         responses.iter().flat_map(|topic| topic.partition_responses.iter().map(move |partition| (topic, partition)));
     let Some((topic, failed)) = partitions.find(|(_, partition)| partition.error_code != 0) else {
@@ -436,7 +459,7 @@ fn unacknowledged(cx: &RequestContext, responses: &[TopicProduceResponse]) -> Ou
     Outcome::Close(CloseReason::UnacknowledgedProduceFailed(reason))
 }
 
-fn add_leaders(cx: &RequestContext, responses: &mut [TopicProduceResponse]) -> Vec<NodeEndpoint> {
+fn add_leader_hints(cx: &RequestContext, responses: &mut [TopicProduceResponse]) -> Vec<NodeEndpoint> {
     let mut endpoints: Vec<NodeEndpoint> = Vec::new();
     for topic in responses {
         for partition in &mut topic.partition_responses {
@@ -456,7 +479,7 @@ fn add_leaders(cx: &RequestContext, responses: &mut [TopicProduceResponse]) -> V
     endpoints
 }
 
-fn refuse(topic: TopicProduceData, error: ErrorCode) -> TopicProduceResponse {
+fn reject_topic(topic: TopicProduceData, error: ErrorCode) -> TopicProduceResponse {
     let partitions = topic.partition_data.iter().map(|data| failed(data.index, error.into()));
     TopicProduceResponse { topic_id: topic.topic_id, partition_responses: partitions.collect(), name: topic.name }
 }
@@ -490,7 +513,7 @@ fn failed(index: i32, failure: Failure) -> PartitionProduceResponse {
 fn shorten(mut message: String) -> String {
     const LIMIT: usize = 1000;
     if message.len() > LIMIT {
-        let end = (0..=LIMIT).rev().find(|at| message.is_char_boundary(*at)).unwrap_or(0);
+        let end = (0..=LIMIT).rev().find(|position| message.is_char_boundary(*position)).unwrap_or(0);
         message.truncate(end);
     }
     message

@@ -19,19 +19,19 @@ pub(crate) async fn handle(cx: &RequestContext, request: ReadShareGroupStateRequ
     let mut results = Vec::new();
     for topic in request.topics {
         let mut partitions = Vec::new();
-        for one in topic.partitions {
-            let key = ShareKey { group: request.group_id.clone(), topic: topic.topic_id, partition: one.partition };
-            let lead = ShareRequest::Lead { key: key.clone(), leader_epoch: one.leader_epoch };
-            let known = call_local_coordinator(cx, &key, lead).await;
-            let known = known.and_then(|known| known.ok_or(ShareStateError::Unexpected));
-            let refused = partition_state_result(one.partition, known.as_ref().err().copied());
+        for entry in topic.partitions {
+            let key = ShareKey { group: request.group_id.clone(), topic: topic.topic_id, partition: entry.partition };
+            let read = ShareRequest::Read { key: key.clone(), leader_epoch: entry.leader_epoch };
+            let state = call_local_coordinator(cx, &key, read).await;
+            let state = state.and_then(|state| state.ok_or(ShareStateError::Unexpected));
+            let status = partition_state_result(entry.partition, state.as_ref().err().copied());
             partitions.push(PartitionState {
-                partition: one.partition,
-                error_code: refused.error_code,
-                error_message: refused.error_message,
-                state_epoch: known.as_ref().map_or(0, |known| known.state_epoch),
-                start_offset: known.as_ref().map_or(0, |known| known.start_offset),
-                state_batches: known.iter().flat_map(|known| known.records.iter().map(to_batch)).collect(),
+                partition: entry.partition,
+                error_code: status.error_code,
+                error_message: status.error_message,
+                state_epoch: state.as_ref().map_or(0, |state| state.state_epoch),
+                start_offset: state.as_ref().map_or(0, |state| state.start_offset),
+                state_batches: state.iter().flat_map(|state| state.records.iter().map(to_batch)).collect(),
             });
         }
         results.push(ReadStateResult { topic_id: topic.topic_id, partitions });

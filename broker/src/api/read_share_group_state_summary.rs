@@ -20,20 +20,20 @@ pub(crate) async fn handle(
     let mut results = Vec::new();
     for topic in request.topics {
         let mut partitions = Vec::new();
-        for one in topic.partitions {
-            let key = ShareKey { group: request.group_id.clone(), topic: topic.topic_id, partition: one.partition };
-            let known = call_local_coordinator(cx, &key, ShareRequest::Look(key.clone())).await;
-            let refused = partition_state_result(one.partition, known.as_ref().err().copied());
-            let no_offset = if known.is_ok() { -1 } else { 0 };
-            let known = known.ok().flatten();
+        for entry in topic.partitions {
+            let key = ShareKey { group: request.group_id.clone(), topic: topic.topic_id, partition: entry.partition };
+            let state = call_local_coordinator(cx, &key, ShareRequest::ReadSummary(key.clone())).await;
+            let status = partition_state_result(entry.partition, state.as_ref().err().copied());
+            let no_offset = if state.is_ok() { -1 } else { 0 };
+            let state = state.ok().flatten();
             partitions.push(PartitionStateSummary {
-                partition: one.partition,
-                error_code: refused.error_code,
-                error_message: refused.error_message,
-                state_epoch: known.as_ref().map_or(0, |known| known.state_epoch),
-                leader_epoch: known.as_ref().map_or(0, |known| known.leader_epoch),
-                start_offset: known.as_ref().map_or(no_offset, |known| known.start_offset),
-                delivery_complete_count: known.as_ref().map_or(-1, |known| known.done),
+                partition: entry.partition,
+                error_code: status.error_code,
+                error_message: status.error_message,
+                state_epoch: state.as_ref().map_or(0, |state| state.state_epoch),
+                leader_epoch: state.as_ref().map_or(0, |state| state.leader_epoch),
+                start_offset: state.as_ref().map_or(no_offset, |state| state.start_offset),
+                delivery_complete_count: state.as_ref().map_or(-1, |state| state.delivery_complete_count),
             });
         }
         results.push(StateSummaryResult { topic_id: topic.topic_id, partitions });

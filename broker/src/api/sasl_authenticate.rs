@@ -16,11 +16,17 @@ use crate::node::Node;
 
 pub(crate) async fn handle(cx: &RequestContext, request: SaslAuthenticateRequest) -> SaslAuthenticateResponse {
     if cx.connection.login.is_done() {
-        return refused(ErrorCode::IllegalSaslState, "No SASL authentication is in progress on this connection.");
+        return error_response(
+            ErrorCode::IllegalSaslState,
+            "No SASL authentication is in progress on this connection.",
+        );
     }
     match evaluate(&cx.node, &cx.connection, &request.auth_bytes).await {
         Some(auth_bytes) => SaslAuthenticateResponse { auth_bytes, ..Default::default() },
-        None => refused(ErrorCode::SaslAuthenticationFailed, "Authentication failed: unknown user or wrong password."),
+        None => error_response(
+            ErrorCode::SaslAuthenticationFailed,
+            "Authentication failed: unknown user or wrong password.",
+        ),
     }
 }
 
@@ -37,26 +43,26 @@ pub(super) async fn handle_raw_token(node: Arc<Node>, connection: Arc<Connection
 /// Advances the exchange by one client token. Returns the broker's token, or `None` if authentication failed.
 async fn evaluate(node: &Node, connection: &ConnectionInfo, token: &[u8]) -> Option<Bytes> {
     let login = &connection.login;
-    let evaluated = node.users.hear(login.take()?, token, &node.image());
+    let evaluated = node.users.authenticate(login.take()?, token, &node.image());
     match evaluated {
         Ok((step, exchange)) => {
             match &step.user {
                 Some(user) => {
-                    login.prove(user);
+                    login.set_authenticated(user);
                     node.metrics.network.listener(&connection.listener).logins.add(1);
                 }
                 None => login.begin(exchange),
             }
-            Some(step.answer)
+            Some(step.response)
         }
-        Err(why) => {
-            on_failure(node, connection, why).await;
+        Err(reason) => {
+            on_failure(node, connection, reason).await;
             None
         }
     }
 }
 
-fn refused(error: ErrorCode, message: &'static str) -> SaslAuthenticateResponse {
+fn error_response(error: ErrorCode, message: &'static str) -> SaslAuthenticateResponse {
     SaslAuthenticateResponse {
         error_code: error.code(),
         error_message: Some(message.into()),

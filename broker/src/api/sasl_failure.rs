@@ -9,7 +9,7 @@ use crate::node::Node;
 pub(super) async fn on_failure(node: &Node, connection: &ConnectionInfo, reason: impl Display) {
     let (peer, listener) = (connection.peer, &connection.listener);
     node.metrics.network.listener(listener).failed_logins.add(1);
-    if let Some(suppressed) = node.users.on_refusal(node.clock.monotonic()) {
+    if let Some(suppressed) = node.users.on_failure(node.clock.monotonic()) {
         tracing::warn!(%peer, listener, %reason, suppressed, "SASL authentication failed");
     }
     tokio::time::sleep(node.users.failure_delay).await;

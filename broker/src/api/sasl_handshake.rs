@@ -23,7 +23,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: SaslHandshakeRequest) -
     }
     let enabled = &cx.node.users.mechanisms;
     let selected = enabled.iter().find(|mechanism| mechanism.name() == &*request.mechanism);
-    login.begin(selected.map(|mechanism| Exchange::Begun(*mechanism)));
+    login.begin(selected.map(|mechanism| Exchange::Started(*mechanism)));
     if selected.is_none() {
         on_failure(&cx.node, &cx.connection, "the client's mechanism is not in sasl.enabled.mechanisms").await;
     } else if cx.api_version == 0 {

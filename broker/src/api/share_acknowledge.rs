@@ -11,18 +11,18 @@ use super::group_membership::group_settings;
 use super::share_group::{is_valid_member_id, share_groups_enabled};
 use super::share_response::{current_leader, lock_timeout_ms, null_group_error, session_error};
 use super::submit::{WireError, error_fields, refusal};
-use super::verdicts::{Heard, Said, Speaker, hear};
+use super::verdicts::{Acknowledger, PartitionAckResult, PartitionAcks, acknowledge};
 use crate::share::session::FINAL;
 
 pub(crate) async fn handle(cx: &RequestContext, request: ShareAcknowledgeRequest) -> ShareAcknowledgeResponse {
-    answer(cx, request).await.unwrap_or_else(|(code, message)| ShareAcknowledgeResponse {
+    process(cx, request).await.unwrap_or_else(|(code, message)| ShareAcknowledgeResponse {
         error_code: code.code(),
         error_message: Some(message),
         ..ShareAcknowledgeResponse::default()
     })
 }
 
-async fn answer(cx: &RequestContext, request: ShareAcknowledgeRequest) -> Result<ShareAcknowledgeResponse, WireError> {
+async fn process(cx: &RequestContext, request: ShareAcknowledgeRequest) -> Result<ShareAcknowledgeResponse, WireError> {
     if !share_groups_enabled(cx) {
         return Err((ErrorCode::UnsupportedVersion, "share.version is 0".into()));
     }
@@ -34,25 +34,25 @@ async fn answer(cx: &RequestContext, request: ShareAcknowledgeRequest) -> Result
     }
     cx.node.shares.touch(&group, &member, request.share_session_epoch).map_err(session_error)?;
     let rules = group_settings(cx, &group).share;
-    let said: Vec<Said> = request
+    let acknowledgements: Vec<PartitionAcks> = request
         .topics
         .into_iter()
         .flat_map(|topic| {
             let partitions = topic.partitions.into_iter();
-            partitions.map(move |one| (topic.topic_id, one.partition_index, one.acknowledgement_batches))
+            partitions.map(move |entry| (topic.topic_id, entry.partition_index, entry.acknowledgement_batches))
         })
         .collect();
-    let speaker = Speaker { group: &group, member: &member, renews: request.is_renew_ack, rules };
-    let heard = hear(cx, &speaker, said).await;
+    let acknowledger = Acknowledger { group: &group, member: &member, renews: request.is_renew_ack, rules };
+    let ack_results = acknowledge(cx, &acknowledger, acknowledgements).await;
     if request.share_session_epoch == FINAL {
         cx.node.shares.end(&group, &member);
     }
-    Ok(response(cx, heard, lock_timeout_ms(&rules)))
+    Ok(response(cx, ack_results, lock_timeout_ms(&rules)))
 }
 
-fn response(cx: &RequestContext, heard: Vec<Heard>, lock_ms: i32) -> ShareAcknowledgeResponse {
+fn response(cx: &RequestContext, ack_results: Vec<PartitionAckResult>, lock_ms: i32) -> ShareAcknowledgeResponse {
     let mut response = ShareAcknowledgeResponse { acquisition_lock_timeout_ms: lock_ms, ..Default::default() };
-    for (topic_id, partition_index, error) in heard {
+    for (topic_id, partition_index, error) in ack_results {
         let (error_code, error_message) = error_fields(error);
         let current_leader = current_leader(cx, (topic_id, partition_index), error_code, &mut response.node_endpoints);
         let partition = AcknowledgedPartition { partition_index, error_code, error_message, current_leader };

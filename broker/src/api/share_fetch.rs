@@ -22,23 +22,24 @@ use super::group_membership::group_settings;
 use super::share_group::{is_valid_member_id, share_groups_enabled};
 use super::share_response::{current_leader, lock_timeout_ms, null_group_error, session_error};
 use super::submit::{WireError, error_fields, refusal};
-use super::verdicts::{Heard, Said, Speaker, hear};
+use super::verdicts::{Acknowledger, PartitionAckResult, PartitionAcks, acknowledge};
 use crate::net::Outcome;
 use crate::net::budget::Charge;
-use crate::quotas::Flow;
-use crate::share::Line;
-use crate::share::session::{FINAL, FIRST, Opened, SessionError};
-use reading::{Found, Reader, Wanted};
+use crate::quotas::QuotaType;
+use crate::share::SessionGuard;
+use crate::share::session::{FINAL, FIRST, SessionError, ShareSessionRequest};
+use reading::{PartitionResult, Reader, ShareFetchParams};
 
 /// Upper bound on `max_wait_ms`. A client that wants to wait longer fetches again.
 const MAX_WAIT: Duration = Duration::from_secs(300);
 
 pub(crate) async fn handle(cx: &RequestContext, request: ShareFetchRequest) -> Outcome {
-    match answer(cx, request).await {
+    match process(cx, request).await {
         Ok((mut response, charge)) => {
             let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
             let records = partitions.filter_map(|partition| partition.records.as_ref());
-            response.throttle_time_ms = cx.spend(Flow::Consumed, || records.map(|records| records.len() as u64).sum());
+            response.throttle_time_ms =
+                cx.record_quota_usage(QuotaType::Consumed, || records.map(|records| records.len() as u64).sum());
             cx.reply_with_files(&response, Vec::new(), charge)
         }
         Err((code, message)) => cx.reply(&ShareFetchResponse {
@@ -49,17 +50,18 @@ pub(crate) async fn handle(cx: &RequestContext, request: ShareFetchRequest) -> O
     }
 }
 
-type Answer = (ShareFetchResponse, Option<Charge>);
+type ChargedResponse = (ShareFetchResponse, Option<Charge>);
 
-async fn answer(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<Answer, WireError> {
+async fn process(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<ChargedResponse, WireError> {
     check(cx, &request)?;
     let (group, member) = (request.group_id.take().unwrap_or_default(), request.member_id.take().unwrap_or_default());
     let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(MAX_WAIT);
     let topics = request.topics.iter();
-    let partitions = topics.flat_map(|topic| topic.partitions.iter().map(|one| (topic.topic_id, one.partition_index)));
+    let partitions =
+        topics.flat_map(|topic| topic.partitions.iter().map(|entry| (topic.topic_id, entry.partition_index)));
     let forgotten = request.forgotten_topics_data.iter();
     let forgotten = forgotten.flat_map(|topic| topic.partitions.iter().map(|partition| (topic.topic_id, *partition)));
-    let opened = Opened {
+    let session_request = ShareSessionRequest {
         group: &group,
         member: &member,
         epoch: request.share_session_epoch,
@@ -67,8 +69,8 @@ async fn answer(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<A
         partitions: partitions.collect(),
         forgotten: forgotten.collect(),
     };
-    cx.connection.keepsake.keep(|| Line { shares: cx.node.shares.clone(), connection: cx.connection.id });
-    let partitions = match cx.node.shares.open(opened) {
+    cx.connection.keepsake.keep(|| SessionGuard { shares: cx.node.shares.clone(), connection: cx.connection.id });
+    let partitions = match cx.node.shares.open(session_request) {
         Ok(partitions) => partitions,
         Err(error) => {
             if error == SessionError::TooMany {
@@ -79,7 +81,7 @@ async fn answer(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<A
         }
     };
     let rules = group_settings(cx, &group).share;
-    let wanted = Wanted {
+    let params = ShareFetchParams {
         group: &group,
         member: &member,
         rules,
@@ -88,24 +90,25 @@ async fn answer(cx: &RequestContext, mut request: ShareFetchRequest) -> Result<A
         max_bytes: request.max_bytes.min(cx.fetch_allowance()),
         max_records: request.max_records.into(),
         batch_size: request.batch_size.into(),
-        exact: request.share_acquire_mode == 1,
+        strict_limit: request.share_acquire_mode == 1,
     };
-    let said = said(&mut request);
-    let speaker = Speaker { group: &group, member: &member, renews: request.is_renew_ack, rules };
+    let acknowledgements = acknowledgements(&mut request);
+    let acknowledger = Acknowledger { group: &group, member: &member, renews: request.is_renew_ack, rules };
     // Lock renewals get an immediate response and fetch nothing.
-    let reads = !request.is_renew_ack && request.share_session_epoch != FINAL;
-    let reader = Reader { cx, wanted };
-    let fetching = reader.run(if reads { partitions } else { Vec::new() });
-    let (heard, (found, charge)) = futures_util::future::join(hear(cx, &speaker, said), fetching).await;
+    let should_fetch = !request.is_renew_ack && request.share_session_epoch != FINAL;
+    let reader = Reader { cx, params };
+    let fetching = reader.run(if should_fetch { partitions } else { Vec::new() });
+    let (ack_results, (fetched, charge)) =
+        futures_util::future::join(acknowledge(cx, &acknowledger, acknowledgements), fetching).await;
     if request.share_session_epoch == FINAL {
         cx.node.shares.end(&group, &member);
     }
-    Ok((response(cx, found, heard, lock_timeout_ms(&rules)), charge))
+    Ok((response(cx, fetched, ack_results, lock_timeout_ms(&rules)), charge))
 }
 
 /// Authorizes the request and runs the stateless checks.
 fn check(cx: &RequestContext, request: &ShareFetchRequest) -> Result<(), WireError> {
-    let invalid = |why: &'static str| Err((ErrorCode::InvalidRequest, ByteString::from_static(why)));
+    let invalid = |message: &'static str| Err((ErrorCode::InvalidRequest, ByteString::from_static(message)));
     if !share_groups_enabled(cx) {
         return Err((ErrorCode::UnsupportedVersion, "share.version is 0".into()));
     }
@@ -118,25 +121,30 @@ fn check(cx: &RequestContext, request: &ShareFetchRequest) -> Result<(), WireErr
         return invalid("maxBytes, minBytes, maxRecords and maxWaitMs must be set to 0 if isRenewAck is true.");
     }
     let mut partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
-    if request.share_session_epoch == FIRST && partitions.any(|one| !one.acknowledgement_batches.is_empty()) {
+    if request.share_session_epoch == FIRST && partitions.any(|entry| !entry.acknowledgement_batches.is_empty()) {
         return invalid("A new share session has nothing to acknowledge.");
     }
     Ok(())
 }
 
 /// Takes the acknowledgements out of the request.
-fn said(request: &mut ShareFetchRequest) -> Vec<Said> {
-    let mut said = Vec::new();
+fn acknowledgements(request: &mut ShareFetchRequest) -> Vec<PartitionAcks> {
+    let mut acknowledgements = Vec::new();
     for topic in &mut request.topics {
-        for partition in topic.partitions.iter_mut().filter(|one| !one.acknowledgement_batches.is_empty()) {
+        for partition in topic.partitions.iter_mut().filter(|entry| !entry.acknowledgement_batches.is_empty()) {
             let batches = std::mem::take(&mut partition.acknowledgement_batches);
-            said.push((topic.topic_id, partition.partition_index, batches));
+            acknowledgements.push((topic.topic_id, partition.partition_index, batches));
         }
     }
-    said
+    acknowledgements
 }
 
-fn response(cx: &RequestContext, found: Vec<Found>, heard: Vec<Heard>, lock_ms: i32) -> ShareFetchResponse {
+fn response(
+    cx: &RequestContext,
+    fetched: Vec<PartitionResult>,
+    ack_results: Vec<PartitionAckResult>,
+    lock_ms: i32,
+) -> ShareFetchResponse {
     let mut response = ShareFetchResponse { acquisition_lock_timeout_ms: lock_ms, ..ShareFetchResponse::default() };
     let mut partitions: BTreeMap<(Uuid, i32), ShareFetchedPartition> = BTreeMap::new();
     let empty = |partition_index| ShareFetchedPartition {
@@ -145,8 +153,8 @@ fn response(cx: &RequestContext, found: Vec<Found>, heard: Vec<Heard>, lock_ms: 
         current_leader: LeaderIdAndEpoch::default(),
         ..ShareFetchedPartition::default()
     };
-    for Found { topic, partition, outcome } in found {
-        let answer = match outcome {
+    for PartitionResult { topic, partition, outcome } in fetched {
+        let data = match outcome {
             Ok((records, acquired_records)) => ShareFetchedPartition {
                 records: Some(Records::from_iter(records)),
                 acquired_records,
@@ -158,14 +166,14 @@ fn response(cx: &RequestContext, found: Vec<Found>, heard: Vec<Heard>, lock_ms: 
                 ShareFetchedPartition { error_code, error_message, current_leader, ..empty(partition) }
             }
         };
-        partitions.insert((topic, partition), answer);
+        partitions.insert((topic, partition), data);
     }
-    for (topic, partition, error) in heard {
+    for (topic, partition, error) in ack_results {
         let (code, message) = error_fields(error);
-        let answer = partitions.entry((topic, partition)).or_insert_with(|| empty(partition));
-        (answer.acknowledge_error_code, answer.acknowledge_error_message) = (code, message);
-        if answer.error_code == ErrorCode::None.code() {
-            answer.current_leader = current_leader(cx, (topic, partition), code, &mut response.node_endpoints);
+        let data = partitions.entry((topic, partition)).or_insert_with(|| empty(partition));
+        (data.acknowledge_error_code, data.acknowledge_error_message) = (code, message);
+        if data.error_code == ErrorCode::None.code() {
+            data.current_leader = current_leader(cx, (topic, partition), code, &mut response.node_endpoints);
         }
     }
     for ((topic_id, _), partition) in partitions {

@@ -5,7 +5,7 @@ use goatq_controller::feature::SHARE_VERSION;
 
 use super::RequestContext;
 use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::share::request::{DescribedShares, ShareGroupRequest, ShareGroupResponse};
+use crate::coordinator::group::share::request::{ShareGroupDescription, ShareGroupRequest, ShareGroupResponse};
 
 /// The length of a UUID in text form.
 const MAX_MEMBER_ID_LEN: usize = 36;
@@ -24,7 +24,7 @@ pub(super) fn is_valid_member_id(member: &str) -> bool {
 pub(super) async fn describe_share_group(
     cx: &RequestContext,
     group: &ByteString,
-) -> Result<DescribedShares, GroupError> {
+) -> Result<ShareGroupDescription, GroupError> {
     match cx.node.groups.share(group, ShareGroupRequest::Describe(group.clone())).await? {
         ShareGroupResponse::Described(found) => Ok(found),
         _ => Err(GroupError::Unexpected),

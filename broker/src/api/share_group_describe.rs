@@ -13,7 +13,7 @@ use super::group_error::error_code;
 use super::share_group::{describe_share_group, share_groups_enabled};
 use super::{RequestContext, authorized};
 use crate::coordinator::group::share::ASSIGNOR;
-use crate::coordinator::group::share::request::DescribedShares;
+use crate::coordinator::group::share::request::ShareGroupDescription;
 
 pub(crate) async fn handle(cx: &RequestContext, request: ShareGroupDescribeRequest) -> ShareGroupDescribeResponse {
     let mut groups = Vec::new();
@@ -43,16 +43,16 @@ fn failed(group_id: ByteString, error: ErrorCode) -> DescribedShareGroup {
     DescribedShareGroup { group_id, error_code: error.code(), error_message, ..DescribedShareGroup::default() }
 }
 
-fn describe(cx: &RequestContext, group_id: ByteString, found: DescribedShares) -> DescribedShareGroup {
+fn describe(cx: &RequestContext, group_id: ByteString, found: ShareGroupDescription) -> DescribedShareGroup {
     let image = cx.node.image();
     let members = found.members.into_iter().map(|member| DescribedShareMember {
         member_id: member.id,
-        rack_id: member.about.rack.clone(),
-        member_epoch: member.share.epoch,
-        client_id: member.about.client_id.clone(),
-        client_host: member.about.client_host.clone(),
-        subscribed_topic_names: member.about.topics.iter().cloned().collect(),
-        assignment: describe_assignment(&image, &member.share.partitions),
+        rack_id: member.metadata.rack.clone(),
+        member_epoch: member.assignment.epoch,
+        client_id: member.metadata.client_id.clone(),
+        client_host: member.metadata.client_host.clone(),
+        subscribed_topic_names: member.metadata.topics.iter().cloned().collect(),
+        assignment: describe_assignment(&image, &member.assignment.partitions),
     });
     DescribedShareGroup {
         group_id,

@@ -13,60 +13,67 @@ use super::RequestContext;
 use super::group_error::error_code;
 use super::group_membership::{client_host, encode_partitions, group_settings};
 use super::share_group::{is_valid_member_id, share_groups_enabled};
-use super::share_states::{Beginning, begin, forget};
-use crate::coordinator::group::consumer::places;
+use super::share_states::{Initialization, delete_state, initialize_state};
+use crate::coordinator::group::consumer::iter_partitions;
 use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::request::Heard;
+use crate::coordinator::group::request::HeartbeatResult;
 use crate::coordinator::group::share::request::{
-    Missing, ShareGroupRequest, ShareGroupResponse, ShareHeard, ShareHeartbeat,
+    ShareGroupRequest, ShareGroupResponse, ShareHeartbeat, ShareHeartbeatResult, UninitializedPartitions,
 };
 
 /// Member epoch sent to leave the group.
-const LEAVES: i32 = -1;
+const LEAVE_GROUP_MEMBER_EPOCH: i32 = -1;
 
 pub(crate) async fn handle(cx: &RequestContext, request: ShareGroupHeartbeatRequest) -> ShareGroupHeartbeatResponse {
     if !share_groups_enabled(cx) {
-        return refused(
+        return error_response(
             ErrorCode::UnsupportedVersion,
             "share.version is 0; raise it with kafka-features.sh to enable share groups",
         );
     }
     if let Err(error) = cx.check_group(AclOperation::Read, &request.group_id) {
-        return refused(error, error.name());
+        return error_response(error, error.name());
     }
     if !is_valid_member_id(&request.member_id) {
-        return refused(ErrorCode::InvalidRequest, "Invalid member id in the request.");
+        return error_response(ErrorCode::InvalidRequest, "Invalid member id in the request.");
     }
     let mut names = request.subscribed_topic_names.iter().flatten();
     if let Err(error) = names.try_for_each(|name| cx.check_topic(AclOperation::Describe, name)) {
-        return refused(error, error.name());
+        return error_response(error, error.name());
     }
-    if let Err(why) = check(&request) {
-        return refused(ErrorCode::InvalidRequest, why);
+    if let Err(message) = check(&request) {
+        return error_response(ErrorCode::InvalidRequest, message);
     }
     let member = request.member_id.clone();
-    let heard = if request.member_epoch == LEAVES { leave(cx, request).await } else { stay(cx, request).await };
-    match heard {
-        Ok(Heard { epoch, interval_ms, assignment }) => ShareGroupHeartbeatResponse {
+    let result = if request.member_epoch == LEAVE_GROUP_MEMBER_EPOCH {
+        leave(cx, request).await
+    } else {
+        join_or_heartbeat(cx, request).await
+    };
+    match result {
+        Ok(HeartbeatResult { epoch, interval_ms, assignment }) => ShareGroupHeartbeatResponse {
             member_id: Some(member),
             member_epoch: epoch,
             heartbeat_interval_ms: interval_ms,
             assignment: assignment.map(|assigned| MemberAssignment { topic_partitions: encode_partitions(assigned) }),
             ..ShareGroupHeartbeatResponse::default()
         },
-        Err(error) => refused(error_code(error), &error.to_string()),
+        Err(error) => error_response(error_code(error), &error.to_string()),
     }
 }
 
-async fn leave(cx: &RequestContext, request: ShareGroupHeartbeatRequest) -> Result<Heard, GroupError> {
+async fn leave(cx: &RequestContext, request: ShareGroupHeartbeatRequest) -> Result<HeartbeatResult, GroupError> {
     let (group, member) = (request.group_id, request.member_id);
     match cx.node.groups.share(&group.clone(), ShareGroupRequest::Leave { group, member }).await? {
-        ShareGroupResponse::Heard(heard) => Ok(heard.heard),
+        ShareGroupResponse::Heartbeat(result) => Ok(result.result),
         _ => Err(GroupError::Unexpected),
     }
 }
 
-async fn stay(cx: &RequestContext, request: ShareGroupHeartbeatRequest) -> Result<Heard, GroupError> {
+async fn join_or_heartbeat(
+    cx: &RequestContext,
+    request: ShareGroupHeartbeatRequest,
+) -> Result<HeartbeatResult, GroupError> {
     let group = request.group_id;
     let heartbeat = ShareHeartbeat {
         group: group.clone(),
@@ -76,39 +83,40 @@ async fn stay(cx: &RequestContext, request: ShareGroupHeartbeatRequest) -> Resul
         client_id: cx.client_id.clone().unwrap_or_default(),
         client_host: client_host(cx),
         topics: request.subscribed_topic_names,
-        times: group_settings(cx, &group).sharers,
+        timeouts: group_settings(cx, &group).sharers,
         image: cx.node.image(),
     };
-    let ShareHeard { heard, missing } = beat(cx, heartbeat.clone()).await?;
-    if missing.partitions.is_empty() || !complete(cx, &group, missing).await {
-        return Ok(heard);
+    let ShareHeartbeatResult { result, missing } = send_heartbeat(cx, heartbeat.clone()).await?;
+    if missing.partitions.is_empty() || !initialize_missing(cx, &group, missing).await {
+        return Ok(result);
     }
     // Heartbeat again to pick up the newly initialized partitions. The first heartbeat already joined the group.
-    let again = ShareHeartbeat { epoch: heard.epoch, image: cx.node.image(), ..heartbeat };
-    let tells = heard.assignment.is_some();
-    let ShareHeard { heard, .. } =
-        beat(cx, ShareHeartbeat { topics: again.topics.clone().filter(|_| tells), ..again }).await?;
-    Ok(heard)
+    let follow_up = ShareHeartbeat { epoch: result.epoch, image: cx.node.image(), ..heartbeat };
+    let has_assignment = result.assignment.is_some();
+    let ShareHeartbeatResult { result, .. } =
+        send_heartbeat(cx, ShareHeartbeat { topics: follow_up.topics.clone().filter(|_| has_assignment), ..follow_up })
+            .await?;
+    Ok(result)
 }
 
-async fn beat(cx: &RequestContext, heartbeat: ShareHeartbeat) -> Result<ShareHeard, GroupError> {
+async fn send_heartbeat(cx: &RequestContext, heartbeat: ShareHeartbeat) -> Result<ShareHeartbeatResult, GroupError> {
     let group = heartbeat.group.clone();
     match cx.node.groups.share(&group, ShareGroupRequest::Heartbeat(heartbeat)).await? {
-        ShareGroupResponse::Heard(heard) => Ok(heard),
+        ShareGroupResponse::Heartbeat(result) => Ok(result),
         _ => Err(GroupError::Unexpected),
     }
 }
 
 /// Initializes the missing partitions on the share coordinator and returns whether any succeeded. The others are
 /// retried on the next heartbeat.
-async fn complete(cx: &RequestContext, group: &ByteString, missing: Missing) -> bool {
+async fn initialize_missing(cx: &RequestContext, group: &ByteString, missing: UninitializedPartitions) -> bool {
     let stale = missing.partitions.iter().filter(|(topic, _)| missing.stale.contains(*topic));
     let stale = stale.map(|(topic, all)| (*topic, all.clone())).collect();
-    if !forget(cx, group, &stale).await.is_empty() {
+    if !delete_state(cx, group, &stale).await.is_empty() {
         return false;
     }
-    let all = places(&missing.partitions).map(|(topic, partition)| (topic, partition, -1));
-    match begin(cx, Beginning { group, epoch: missing.epoch, partitions: all.collect() }).await {
+    let all = iter_partitions(&missing.partitions).map(|(topic, partition)| (topic, partition, -1));
+    match initialize_state(cx, Initialization { group, epoch: missing.epoch, partitions: all.collect() }).await {
         Ok(outcomes) => outcomes.iter().any(|(.., outcome)| outcome.is_ok()),
         Err(error) => {
             tracing::warn!(%group, %error, "failed to initialize share group partitions; retrying on the next heartbeat");
@@ -131,13 +139,13 @@ fn check(request: &ShareGroupHeartbeatRequest) -> Result<(), &'static str> {
     if request.member_epoch == 0 && request.subscribed_topic_names.as_ref().is_none_or(Vec::is_empty) {
         return Err("SubscribedTopicNames must be set in first request.");
     }
-    if request.member_epoch < LEAVES {
+    if request.member_epoch < LEAVE_GROUP_MEMBER_EPOCH {
         return Err("MemberEpoch is invalid.");
     }
     Ok(())
 }
 
-fn refused(error: ErrorCode, why: &str) -> ShareGroupHeartbeatResponse {
-    let error_message = Some(why.to_owned().into());
+fn error_response(error: ErrorCode, message: &str) -> ShareGroupHeartbeatResponse {
+    let error_message = Some(message.to_owned().into());
     ShareGroupHeartbeatResponse { error_code: error.code(), error_message, ..Default::default() }
 }

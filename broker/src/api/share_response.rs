@@ -21,7 +21,7 @@ pub(super) fn current_leader(
     }
     let image = cx.node.image();
     let hint = image.topics.by_id(&topic).and_then(|topic| leader_hint(cx, &topic.name, partition));
-    hint.map(|hint| hint.told_with(endpoints)).unwrap_or_default()
+    hint.map(|hint| hint.into_current_leader(endpoints)).unwrap_or_default()
 }
 
 /// Returns the acquisition lock timeout.

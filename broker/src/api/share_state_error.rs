@@ -7,7 +7,7 @@ use super::submit::WireError;
 use crate::coordinator::share::error::ShareStateError;
 
 /// Converts an error for a client. As in Kafka, clients get less specific codes than brokers do.
-pub(super) fn told(error: ShareStateError) -> WireError {
+pub(super) fn to_wire_error(error: ShareStateError) -> WireError {
     let code = match error {
         ShareStateError::FencedLeader | ShareStateError::FencedState => ErrorCode::NotLeaderOrFollower,
         ShareStateError::UnknownPartition | ShareStateError::NegativePartition => ErrorCode::UnknownTopicOrPartition,
@@ -15,8 +15,8 @@ pub(super) fn told(error: ShareStateError) -> WireError {
             ErrorCode::CoordinatorNotAvailable
         }
         ShareStateError::Denied => ErrorCode::ClusterAuthorizationFailed,
-        ShareStateError::NotBegun
-        | ShareStateError::TooMuch
+        ShareStateError::NotInitialized
+        | ShareStateError::TooManyBatches
         | ShareStateError::InvalidBatch
         | ShareStateError::Unexpected => ErrorCode::UnknownServerError,
     };

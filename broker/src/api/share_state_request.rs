@@ -7,16 +7,20 @@ use goatq_protocol::message::write_share_group_state::PartitionStateResult;
 use super::RequestContext;
 use crate::coordinator::share::error::ShareStateError;
 use crate::coordinator::share::remote::code;
-use crate::coordinator::share::shard::{ShareAnswer, ShareRequest};
+use crate::coordinator::share::shard::{ShareRequest, ShareStateResult};
 use crate::coordinator::share::state::ShareKey;
 
 /// Authorizes a request and passes it to this node's share coordinator.
-pub(super) async fn call_local_coordinator(cx: &RequestContext, key: &ShareKey, request: ShareRequest) -> ShareAnswer {
+pub(super) async fn call_local_coordinator(
+    cx: &RequestContext,
+    key: &ShareKey,
+    request: ShareRequest,
+) -> ShareStateResult {
     authorize(cx)?;
     if key.partition < 0 {
         return Err(ShareStateError::NegativePartition);
     }
-    cx.node.share_states.here(key, request).await
+    cx.node.share_states.call_local(key, request).await
 }
 
 /// Requires CLUSTER_ACTION on the cluster.

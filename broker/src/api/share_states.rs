@@ -8,7 +8,7 @@ use futures_util::stream;
 use goatq_protocol::Uuid;
 
 use super::RequestContext;
-use crate::coordinator::group::consumer::{Partitions, places};
+use crate::coordinator::group::consumer::{Partitions, iter_partitions};
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::share::request::ShareGroupRequest;
 use crate::coordinator::share::error::ShareStateError;
@@ -16,13 +16,13 @@ use crate::coordinator::share::state::ShareKey;
 use crate::topics::auto_create::InternalTopic;
 
 /// Maximum number of concurrent per-partition requests.
-const AT_A_TIME: usize = 64;
+const MAX_CONCURRENT_REQUESTS: usize = 64;
 
 /// A topic id, a partition index and the result for that partition.
 pub(super) type Outcome = (Uuid, i32, Result<(), ShareStateError>);
 
 /// The partitions to initialize for a group.
-pub(super) struct Beginning<'a> {
+pub(super) struct Initialization<'a> {
     pub(super) group: &'a ByteString,
     /// The group's epoch.
     pub(super) epoch: i32,
@@ -36,31 +36,36 @@ pub(super) fn has_state_topic(cx: &RequestContext) -> bool {
 }
 
 /// Initializes partitions on the share coordinator, then records the successful ones in the group.
-pub(super) async fn begin(cx: &RequestContext, beginning: Beginning<'_>) -> Result<Vec<Outcome>, GroupError> {
-    let Beginning { group, epoch, partitions } = beginning;
+pub(super) async fn initialize_state(
+    cx: &RequestContext,
+    initialization: Initialization<'_>,
+) -> Result<Vec<Outcome>, GroupError> {
+    let Initialization { group, epoch, partitions } = initialization;
     let topic = InternalTopic::ShareGroupState;
     if !has_state_topic(cx) && cx.node.auto_create.internal(topic).await.is_err() {
         return Err(GroupError::NotAvailable);
     }
-    let begin = async |(topic, partition, offset)| {
+    let initialize_state = async |(topic, partition, offset)| {
         let key = ShareKey { group: group.clone(), topic, partition };
-        (topic, partition, cx.node.share_states.begin(key, epoch, offset).await)
+        (topic, partition, cx.node.share_states.initialize(key, epoch, offset).await)
     };
-    let outcomes: Vec<Outcome> = stream::iter(partitions).map(begin).buffer_unordered(AT_A_TIME).collect().await;
-    let mut begun = Partitions::new();
+    let outcomes: Vec<Outcome> =
+        stream::iter(partitions).map(initialize_state).buffer_unordered(MAX_CONCURRENT_REQUESTS).collect().await;
+    let mut initialized = Partitions::new();
     for (topic, partition, _) in outcomes.iter().filter(|(.., outcome)| outcome.is_ok()) {
-        begun.entry(*topic).or_default().insert(*partition);
+        initialized.entry(*topic).or_default().insert(*partition);
     }
-    if !begun.is_empty() {
-        let known = ShareGroupRequest::Begun { group: group.clone(), partitions: begun, image: cx.node.image() };
-        cx.node.groups.share(group, known).await?;
+    if !initialized.is_empty() {
+        let request =
+            ShareGroupRequest::Initialized { group: group.clone(), partitions: initialized, image: cx.node.image() };
+        cx.node.groups.share(group, request).await?;
     }
     Ok(outcomes)
 }
 
 /// Deletes the partitions' state from the share coordinator. Returns an error for each topic that was not fully
 /// deleted.
-pub(super) async fn forget(
+pub(super) async fn delete_state(
     cx: &RequestContext,
     group: &ByteString,
     partitions: &Partitions,
@@ -68,11 +73,13 @@ pub(super) async fn forget(
     if !has_state_topic(cx) {
         return BTreeMap::new();
     }
-    let forget = async |(topic, partition)| {
+    let delete_state = async |(topic, partition)| {
         let key = ShareKey { group: group.clone(), topic, partition };
-        (topic, cx.node.share_states.forget(key).await)
+        (topic, cx.node.share_states.delete(key).await)
     };
-    let outcomes = stream::iter(places(partitions).collect::<Vec<_>>()).map(forget).buffer_unordered(AT_A_TIME);
+    let outcomes = stream::iter(iter_partitions(partitions).collect::<Vec<_>>())
+        .map(delete_state)
+        .buffer_unordered(MAX_CONCURRENT_REQUESTS);
     let outcomes: Vec<_> = outcomes.collect().await;
     let failed = outcomes.into_iter().filter_map(|(topic, outcome)| Some((topic, outcome.err()?)));
     // An unknown partition has no state to delete.
@@ -84,21 +91,21 @@ pub(super) async fn forget(
 ///
 /// # Errors
 /// Fails if the group does not exist, has members, or cannot be updated.
-pub(super) async fn give_up(
+pub(super) async fn delete_topic_state(
     cx: &RequestContext,
     group: &ByteString,
     topics: Option<Vec<Uuid>>,
 ) -> Result<BTreeMap<Uuid, ShareStateError>, GroupError> {
-    use crate::coordinator::group::share::request::ShareGroupResponse::GivenUp;
-    let GivenUp(partitions) =
-        cx.node.groups.share(group, ShareGroupRequest::GiveUp { group: group.clone(), topics }).await?
+    use crate::coordinator::group::share::request::ShareGroupResponse::PartitionsToDelete;
+    let PartitionsToDelete(partitions) =
+        cx.node.groups.share(group, ShareGroupRequest::DeleteState { group: group.clone(), topics }).await?
     else {
         return Err(GroupError::Unexpected);
     };
-    let failed = forget(cx, group, &partitions).await;
+    let failed = delete_state(cx, group, &partitions).await;
     let topics: Vec<Uuid> = partitions.into_keys().filter(|topic| !failed.contains_key(topic)).collect();
     if !topics.is_empty() {
-        cx.node.groups.share(group, ShareGroupRequest::Forgotten { group: group.clone(), topics }).await?;
+        cx.node.groups.share(group, ShareGroupRequest::StateDeleted { group: group.clone(), topics }).await?;
     }
     Ok(failed)
 }

@@ -32,13 +32,13 @@ pub(super) fn refusal(code: ErrorCode) -> WireError {
 ///
 /// # Errors
 /// Returns `CLUSTER_AUTHORIZATION_FAILED` or any error from `submit`.
-pub(super) async fn submit_with<C: LeaderRequest>(
+pub(super) async fn submit_authorized<C: LeaderRequest>(
     cx: &RequestContext,
-    right: AclOperation,
+    operation: AclOperation,
     command: C,
     timeout_ms: i32,
 ) -> Result<C::Answer, WireError> {
-    cx.check_cluster(right).map_err(refusal)?;
+    cx.check_cluster(operation).map_err(refusal)?;
     submit(cx, command, timeout_ms).await
 }
 
@@ -52,11 +52,11 @@ pub(super) async fn submit<C: LeaderRequest>(
     command: C,
     timeout_ms: i32,
 ) -> Result<C::Answer, WireError> {
-    let patience = match u64::try_from(timeout_ms) {
+    let timeout = match u64::try_from(timeout_ms) {
         Ok(ms) if ms > 0 => Duration::from_millis(ms),
         _ => cx.node.config.current().network.controller_timeout,
     };
-    match tokio::time::timeout(patience, cx.node.submit(command)).await {
+    match tokio::time::timeout(timeout, cx.node.submit(command)).await {
         Ok(Ok(response)) => Ok(response),
         Ok(Err(error)) => Err((submit_code(&error), error.to_string().into())),
         Err(_) => Err((ErrorCode::RequestTimedOut, "The request timed out.".into())),

@@ -11,9 +11,10 @@ use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::request::SyncRequest;
 
 pub(crate) async fn handle(cx: &RequestContext, request: SyncGroupRequest) -> SyncGroupResponse {
-    let refuse = |error| SyncGroupResponse { error_code: error_code(error).code(), ..SyncGroupResponse::default() };
+    let error_response =
+        |error| SyncGroupResponse { error_code: error_code(error).code(), ..SyncGroupResponse::default() };
     if cx.api_version >= 5 && (request.protocol_type.is_none() || request.protocol_name.is_none()) {
-        return refuse(GroupError::InconsistentProtocol);
+        return error_response(GroupError::InconsistentProtocol);
     }
     if let Err(error) = cx.check_group(AclOperation::Read, &request.group_id) {
         return SyncGroupResponse { error_code: error.code(), ..SyncGroupResponse::default() };
@@ -25,7 +26,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: SyncGroupRequest) -> Sy
         generation: request.generation_id,
         protocol_type: request.protocol_type,
         protocol: request.protocol_name,
-        assignments: request.assignments.into_iter().map(|one| (one.member_id, one.assignment)).collect(),
+        assignments: request.assignments.into_iter().map(|entry| (entry.member_id, entry.assignment)).collect(),
         image: cx.node.image(),
     });
     match synced.await {
@@ -35,6 +36,6 @@ pub(crate) async fn handle(cx: &RequestContext, request: SyncGroupRequest) -> Sy
             assignment: synced.assignment,
             ..SyncGroupResponse::default()
         },
-        Err(error) => refuse(error),
+        Err(error) => error_response(error),
     }
 }

@@ -21,7 +21,7 @@ pub(crate) struct Api {
 }
 
 /// APIs that Kafka's tools send directly to a controller (`--bootstrap-controller`).
-const ON_CONTROLLERS: [ApiKey; 17] = [
+const CONTROLLER_APIS: [ApiKey; 17] = [
     ApiKey::ApiVersions,
     ApiKey::DescribeAcls,
     ApiKey::CreateAcls,
@@ -44,7 +44,7 @@ const ON_CONTROLLERS: [ApiKey; 17] = [
 impl Api {
     /// Returns whether controller listeners also serve this API.
     pub(crate) fn is_on_controllers(&self) -> bool {
-        ON_CONTROLLERS.contains(&self.key)
+        CONTROLLER_APIS.contains(&self.key)
     }
 
     /// Versions that ApiVersions tells. Produce is told from 0 on though 0 to 2 are gone: librdkafka before 2.8 takes any
@@ -77,12 +77,12 @@ macro_rules! apis {
                 Err(close) => return Started::Done(close),
             };
             match stage {
-                Stage::Answered(outcome) => {
-                    watch.answered();
+                Stage::Completed(outcome) => {
+                    watch.record_completed();
                     Started::Done(outcome)
                 }
                 Stage::Waiting(rest) => Started::Running(watch.waiting(rest).boxed()),
-                Stage::Alone(rest) => Started::Alone(watch.waiting(rest).boxed()),
+                Stage::Exclusive(rest) => Started::Alone(watch.waiting(rest).boxed()),
             }
         }
     };
@@ -189,8 +189,8 @@ pub(crate) fn all() -> &'static [Api] {
 
 /// Returns the API with this key, if supported.
 pub(crate) fn find(key: i16) -> Option<&'static Api> {
-    let at = APIS.binary_search_by_key(&key, |api| api.key.code()).ok()?;
-    APIS.get(at)
+    let index = APIS.binary_search_by_key(&key, |api| api.key.code()).ok()?;
+    APIS.get(index)
 }
 
 #[cfg(test)]
@@ -198,7 +198,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_ascend_and_belong_to_brokers() {
+    fn table_is_sorted_and_matches_api_scopes() {
         assert!(APIS.is_sorted_by(|a, b| a.key < b.key));
         assert!(APIS.iter().all(|api| api.key.scope().on_broker()));
         assert!(APIS.iter().all(|api| !api.is_on_controllers() || api.key.scope().on_controller()));

@@ -25,15 +25,15 @@ pub(super) fn code(error: TxnError) -> ErrorCode {
 }
 
 /// Like `code`, but returns INVALID_PRODUCER_EPOCH to older clients that do not support PRODUCER_FENCED.
-pub(super) fn code_for(error: TxnError, knows_fenced: bool) -> ErrorCode {
+pub(super) fn code_for(error: TxnError, supports_fenced: bool) -> ErrorCode {
     match error {
-        TxnError::Fenced if !knows_fenced => ErrorCode::InvalidProducerEpoch,
+        TxnError::Fenced if !supports_fenced => ErrorCode::InvalidProducerEpoch,
         error => code(error),
     }
 }
 
 /// Decodes a remote coordinator's error code. Returns `None` for success.
-pub(super) fn refusal(code: i16) -> Option<TxnError> {
+pub(super) fn decode_error(code: i16) -> Option<TxnError> {
     let code = ErrorCode::from_code(code);
     if code == Some(ErrorCode::None) {
         return None;
@@ -47,11 +47,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_mean_the_same_both_ways() {
+    fn error_codes_round_trip() {
         for (error, _) in CODES {
-            assert_eq!(refusal(code(error).code()), Some(error));
+            assert_eq!(decode_error(code(error).code()), Some(error));
         }
-        assert_eq!(refusal(0), None);
-        assert_eq!(refusal(ErrorCode::InvalidTopicException.code()), Some(TxnError::Unexpected));
+        assert_eq!(decode_error(0), None);
+        assert_eq!(decode_error(ErrorCode::InvalidTopicException.code()), Some(TxnError::Unexpected));
     }
 }

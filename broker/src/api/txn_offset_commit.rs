@@ -15,7 +15,7 @@ use goatq_protocol::record::NO_SEQUENCE;
 
 use super::RequestContext;
 use super::commit_offsets::commit_existing;
-use super::enlist::enlist;
+use super::enlist::add_or_verify_partitions;
 use super::group_error::error_code;
 use super::txn_error::code;
 use crate::coordinator::group::error::GroupError;
@@ -26,13 +26,13 @@ use crate::partition::{ProducerEpoch, TxnWriter};
 use crate::topics::auto_create::InternalTopic;
 
 /// First version for which the broker adds the offsets partition to the transaction implicitly.
-const ADDS: i16 = 5;
+const IMPLICIT_ADD_VERSION: i16 = 5;
 /// First version that identifies topics by id.
-const BY_ID: i16 = 6;
+const TOPIC_ID_VERSION: i16 = 6;
 
 pub(crate) async fn handle(cx: &RequestContext, request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
     if let Err(error) = cx.check_transaction(AclOperation::Write, &request.transactional_id) {
-        return refuse(&request.topics, error);
+        return error_response(&request.topics, error);
     }
     let producer = ProducerEpoch { id: request.producer_id, epoch: request.producer_epoch };
     let commit = CommitRequest {
@@ -41,17 +41,17 @@ pub(crate) async fn handle(cx: &RequestContext, request: TxnOffsetCommitRequest)
         instance: request.group_instance_id,
         generation: request.generation_id,
         retention_ms: None,
-        knows_group_not_found: false,
+        supports_group_not_found: false,
         transaction: None,
         topics: Vec::new(),
     };
     let topics: Vec<_> = request.topics.into_iter().map(topic).collect();
     let write = |commit| write_offsets(cx, request.transactional_id, producer, commit);
-    let committed = commit_existing(cx, commit, &topics, cx.api_version >= BY_ID, write).await;
+    let committed = commit_existing(cx, commit, &topics, cx.api_version >= TOPIC_ID_VERSION, write).await;
     let rows = committed.into_iter().map(|topic| TxnOffsetCommitResponseTopic {
         name: topic.name,
         topic_id: topic.topic_id,
-        partitions: topic.partitions.iter().map(|one| row(one.partition_index, one.error_code)).collect(),
+        partitions: topic.partitions.iter().map(|entry| row(entry.partition_index, entry.error_code)).collect(),
     });
     TxnOffsetCommitResponse { topics: rows.collect(), ..TxnOffsetCommitResponse::default() }
 }
@@ -73,9 +73,16 @@ async fn write_offsets(
     }
     // Taken before the coordinator is asked, so that a marker that overtakes its response revokes it.
     let admission = Some(log.admit(producer, NO_SEQUENCE));
-    let request = AddRequest { id, producer, partitions: vec![(topic.into(), index)], bumps: cx.api_version >= ADDS };
-    if let Some(error) = enlist(cx, request).await.map_or_else(Some, |errors| errors.into_iter().flatten().next()) {
-        return Err(refusal_code(error, cx.api_version));
+    let request = AddRequest {
+        id,
+        producer,
+        partitions: vec![(topic.into(), index)],
+        bumps_epoch: cx.api_version >= IMPLICIT_ADD_VERSION,
+    };
+    if let Some(error) =
+        add_or_verify_partitions(cx, request).await.map_or_else(Some, |errors| errors.into_iter().flatten().next())
+    {
+        return Err(client_error_code(error, cx.api_version));
     }
     let commit = CommitRequest { transaction: Some(TxnWriter { producer, admission }), ..commit };
     cx.node.groups.commit(commit).await.map_err(|error| match error {
@@ -93,9 +100,9 @@ fn retry_code(version: i16) -> ErrorCode {
 
 /// Translates a transaction coordinator error. Passed through as is, most would make the client rediscover the *group*
 /// coordinator, which is not the one that failed.
-fn refusal_code(error: TxnError, version: i16) -> ErrorCode {
+fn client_error_code(error: TxnError, version: i16) -> ErrorCode {
     match error {
-        TxnError::Concurrent if version >= ADDS => ErrorCode::ConcurrentTransactions,
+        TxnError::Concurrent if version >= IMPLICIT_ADD_VERSION => ErrorCode::ConcurrentTransactions,
         TxnError::NotInTransaction if version < 4 => ErrorCode::InvalidTxnState,
         TxnError::Fenced => ErrorCode::InvalidProducerEpoch,
         TxnError::Concurrent
@@ -108,11 +115,11 @@ fn refusal_code(error: TxnError, version: i16) -> ErrorCode {
 }
 
 fn topic(topic: TxnOffsetCommitRequestTopic) -> OffsetCommitRequestTopic {
-    let partition = |one: TxnOffsetCommitRequestPartition| OffsetCommitRequestPartition {
-        partition_index: one.partition_index,
-        committed_offset: one.committed_offset,
-        committed_leader_epoch: one.committed_leader_epoch,
-        committed_metadata: one.committed_metadata,
+    let partition = |entry: TxnOffsetCommitRequestPartition| OffsetCommitRequestPartition {
+        partition_index: entry.partition_index,
+        committed_offset: entry.committed_offset,
+        committed_leader_epoch: entry.committed_leader_epoch,
+        committed_metadata: entry.committed_metadata,
     };
     OffsetCommitRequestTopic {
         topic_id: topic.topic_id,
@@ -125,11 +132,11 @@ fn row(partition_index: i32, error_code: i16) -> TxnOffsetCommitResponsePartitio
     TxnOffsetCommitResponsePartition { partition_index, error_code }
 }
 
-fn refuse(topics: &[TxnOffsetCommitRequestTopic], error: ErrorCode) -> TxnOffsetCommitResponse {
+fn error_response(topics: &[TxnOffsetCommitRequestTopic], error: ErrorCode) -> TxnOffsetCommitResponse {
     let topics = topics.iter().map(|topic| TxnOffsetCommitResponseTopic {
         name: topic.name.clone(),
         topic_id: topic.topic_id,
-        partitions: topic.partitions.iter().map(|one| row(one.partition_index, error.code())).collect(),
+        partitions: topic.partitions.iter().map(|entry| row(entry.partition_index, error.code())).collect(),
     });
     TxnOffsetCommitResponse { topics: topics.collect(), ..TxnOffsetCommitResponse::default() }
 }

@@ -9,16 +9,16 @@ use goatq_protocol::ErrorCode;
 use goatq_protocol::message::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
 use super::RequestContext;
-use super::submit::{submit, submit_with};
+use super::submit::{submit, submit_authorized};
 
 pub(crate) async fn handle(cx: &RequestContext, request: UnregisterBrokerRequest) -> UnregisterBrokerResponse {
     let id = request.broker_id;
-    let (code, message) = match submit_with(cx, AclOperation::Alter, UnregisterBroker { id }, 0).await {
+    let (code, message) = match submit_authorized(cx, AclOperation::Alter, UnregisterBroker { id }, 0).await {
         Ok(Ok(())) => {
             cx.log_change("unregistered broker", id, "");
             // Best effort: the broker is unregistered either way.
-            if let Ok(Err(kept)) = submit(cx, ForgetNode { id }, 0).await {
-                tracing::debug!(broker = id, %kept, "broker unregistered, but its node remains in the metadata quorum");
+            if let Ok(Err(reason)) = submit(cx, ForgetNode { id }, 0).await {
+                tracing::debug!(broker = id, %reason, "broker unregistered, but its node remains in the metadata quorum");
             }
             (ErrorCode::None, None)
         }

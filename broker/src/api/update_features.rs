@@ -14,7 +14,7 @@ use goatq_protocol::message::update_features::{
 };
 
 use super::RequestContext;
-use super::submit::submit_with;
+use super::submit::submit_authorized;
 
 fn update(key: &FeatureUpdateKey, version: i16) -> FeatureUpdate {
     let upgrade_type = match (version, key.allow_downgrade) {
@@ -41,7 +41,7 @@ fn explain(error: &UpdateFeaturesError) -> String {
 pub(crate) async fn handle(cx: &RequestContext, request: UpdateFeaturesRequest) -> UpdateFeaturesResponse {
     let updates = request.feature_updates.iter().map(|key| update(key, cx.api_version)).collect();
     let command = UpdateFeatures { updates, validate_only: request.validate_only };
-    let error = match submit_with(cx, AclOperation::Alter, command, request.timeout_ms).await {
+    let error = match submit_authorized(cx, AclOperation::Alter, command, request.timeout_ms).await {
         Ok(Ok(())) => None,
         Ok(Err(refused)) => {
             let refused = explain(&refused);

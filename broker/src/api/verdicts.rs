@@ -7,24 +7,24 @@ use goatq_protocol::message::share_acknowledge::AcknowledgementBatch;
 use goatq_protocol::{ErrorCode, Uuid};
 
 use super::RequestContext;
-use super::partition_error::missing;
-use super::share_state_error::told;
+use super::partition_error::not_hosted_code;
+use super::share_state_error::to_wire_error;
 use super::submit::WireError;
 use crate::config::group::ShareRules;
-use crate::coordinator::share::state::{Fate, ShareKey};
+use crate::coordinator::share::state::{DeliveryState, ShareKey};
 use crate::metrics::shares::ShareMetrics;
-use crate::share::led::SettleError;
-use crate::share::partition::{Verdict, VerdictError};
+use crate::share::led::AcknowledgeError;
+use crate::share::partition::{AcknowledgeType, InvalidAcknowledgement};
 use crate::share::runs::Run;
 
 /// First version in which members can renew acquisition locks.
-const RENEWALS: i16 = 2;
+const RENEW_VERSION: i16 = 2;
 
 /// Acknowledge type that renews the acquisition lock.
 const RENEW: i8 = 4;
 
 /// The acknowledging member and its group.
-pub(super) struct Speaker<'a> {
+pub(super) struct Acknowledger<'a> {
     pub(super) group: &'a ByteString,
     pub(super) member: &'a ByteString,
     /// Whether the request sets `is_renew_ack`.
@@ -33,71 +33,79 @@ pub(super) struct Speaker<'a> {
 }
 
 /// A topic id, a partition index and that partition's acknowledgement batches.
-pub(super) type Said = (Uuid, i32, Vec<AcknowledgementBatch>);
+pub(super) type PartitionAcks = (Uuid, i32, Vec<AcknowledgementBatch>);
 
 /// The acknowledgement result for one partition.
-pub(super) type Heard = (Uuid, i32, Option<WireError>);
+pub(super) type PartitionAckResult = (Uuid, i32, Option<WireError>);
 
 /// Applies and persists all of a member's acknowledgements.
-pub(super) async fn hear(cx: &RequestContext, speaker: &Speaker<'_>, said: Vec<Said>) -> Vec<Heard> {
-    let heard = said.into_iter().map(async |(topic, partition, batches)| {
-        let outcome = hear_one(cx, speaker, (topic, partition), &batches).await;
+pub(super) async fn acknowledge(
+    cx: &RequestContext,
+    acknowledger: &Acknowledger<'_>,
+    acknowledgements: Vec<PartitionAcks>,
+) -> Vec<PartitionAckResult> {
+    let results = acknowledgements.into_iter().map(async |(topic, partition, batches)| {
+        let outcome = acknowledge_partition(cx, acknowledger, (topic, partition), &batches).await;
         (topic, partition, outcome.err())
     });
-    join_all(heard).await
+    join_all(results).await
 }
 
-async fn hear_one(
+async fn acknowledge_partition(
     cx: &RequestContext,
-    speaker: &Speaker<'_>,
+    acknowledger: &Acknowledger<'_>,
     (topic, partition): (Uuid, i32),
     batches: &[AcknowledgementBatch],
 ) -> Result<(), WireError> {
     let wire = |code: ErrorCode| (code, ByteString::from_static(code.name()));
-    let renews = cx.api_version >= RENEWALS && speaker.renews;
+    let renews = cx.api_version >= RENEW_VERSION && acknowledger.renews;
     let image = cx.node.image();
     let known = image.topics.by_id(&topic).ok_or_else(|| wire(ErrorCode::UnknownTopicId))?;
-    let verdicts = read(batches, renews).ok_or_else(|| wire(ErrorCode::InvalidRequest))?;
+    let acks = parse_batches(batches, renews).ok_or_else(|| wire(ErrorCode::InvalidRequest))?;
     cx.check_topic(AclOperation::Read, &known.name).map_err(wire)?;
     if batches.is_empty() && known.partition(partition).is_some() {
         return Ok(());
     }
-    let key = ShareKey { group: speaker.group.clone(), topic, partition };
-    let here = cx.node.partitions.get_by_id(topic, partition).filter(|partition| partition.is_leader());
-    let Some(led) = here.and_then(|_| cx.node.shares.get(&key)) else {
-        let leads = known.partition(partition).is_some_and(|known| known.leader == cx.node.id);
+    let key = ShareKey { group: acknowledger.group.clone(), topic, partition };
+    let local = cx.node.partitions.get_by_id(topic, partition).filter(|partition| partition.is_leader());
+    let Some(share_partition) = local.and_then(|_| cx.node.shares.get(&key)) else {
+        let is_leader = known.partition(partition).is_some_and(|known| known.leader == cx.node.id);
         // The share partition is not loaded: no member has fetched it from this broker.
-        return Err(wire(if leads {
+        return Err(wire(if is_leader {
             ErrorCode::UnknownTopicOrPartition
         } else {
-            missing(&image, &known.name, partition)
+            not_hosted_code(&image, &known.name, partition)
         }));
     };
-    led.settle(&cx.node.shares, speaker.member, &verdicts, &speaker.rules).await.map_err(|error| match error {
-        SettleError::Refused(error @ (VerdictError::NotHeld | VerdictError::NoRenewal)) => {
-            (ErrorCode::InvalidRecordState, error.to_string().into())
-        }
-        SettleError::Refused(error @ VerdictError::Beyond) => (ErrorCode::InvalidRequest, error.to_string().into()),
-        SettleError::Forgotten(error) => told(error),
-    })?;
-    count(&cx.node.shares.metrics, batches);
+    share_partition.acknowledge(&cx.node.shares, acknowledger.member, &acks, &acknowledger.rules).await.map_err(
+        |error| match error {
+            AcknowledgeError::Refused(
+                error @ (InvalidAcknowledgement::NotHeld | InvalidAcknowledgement::NoRenewal),
+            ) => (ErrorCode::InvalidRecordState, error.to_string().into()),
+            AcknowledgeError::Refused(error @ InvalidAcknowledgement::Beyond) => {
+                (ErrorCode::InvalidRequest, error.to_string().into())
+            }
+            AcknowledgeError::NotPersisted(error) => to_wire_error(error),
+        },
+    )?;
+    record_metrics(&cx.node.shares.metrics, batches);
     Ok(())
 }
 
-fn verdict(id: i8) -> Option<Verdict> {
+fn acknowledge_type(id: i8) -> Option<AcknowledgeType> {
     Some(match id {
-        0 | 3 => Verdict::Settle(Fate::Archived),
-        1 => Verdict::Settle(Fate::Acknowledged),
-        2 => Verdict::Settle(Fate::Available),
-        RENEW => Verdict::Renew,
+        0 | 3 => AcknowledgeType::Resolve(DeliveryState::Archived),
+        1 => AcknowledgeType::Resolve(DeliveryState::Acknowledged),
+        2 => AcknowledgeType::Resolve(DeliveryState::Available),
+        RENEW => AcknowledgeType::Renew,
         _ => return None,
     })
 }
 
 /// Parses acknowledgement batches into offset ranges. Returns `None` if they are malformed, overlapping or out of
 /// order, or use an invalid acknowledge type.
-fn read(batches: &[AcknowledgementBatch], renews: bool) -> Option<Vec<Run<Verdict>>> {
-    let mut verdicts: Vec<Run<Verdict>> = Vec::new();
+fn parse_batches(batches: &[AcknowledgementBatch], renews: bool) -> Option<Vec<Run<AcknowledgeType>>> {
+    let mut acks: Vec<Run<AcknowledgeType>> = Vec::new();
     let mut last = -1;
     for batch in batches {
         let length = batch.last_offset.checked_sub(batch.first_offset)?.saturating_add(1);
@@ -109,21 +117,21 @@ fn read(batches: &[AcknowledgementBatch], renews: bool) -> Option<Vec<Run<Verdic
         }
         last = batch.last_offset;
         if let [one] = types[..] {
-            verdicts.push(Run { first: batch.first_offset, last, value: verdict(one)? });
+            acks.push(Run { first: batch.first_offset, last, value: acknowledge_type(one)? });
             continue;
         }
         for (offset, id) in (batch.first_offset..=last).zip(types) {
-            let value = verdict(*id)?;
-            match verdicts.last_mut().filter(|run| run.last + 1 == offset && run.value == value) {
+            let value = acknowledge_type(*id)?;
+            match acks.last_mut().filter(|run| run.last + 1 == offset && run.value == value) {
                 Some(run) => run.last = offset,
-                None => verdicts.push(Run { first: offset, last: offset, value }),
+                None => acks.push(Run { first: offset, last: offset, value }),
             }
         }
     }
-    Some(verdicts)
+    Some(acks)
 }
 
-fn count(metrics: &ShareMetrics, batches: &[AcknowledgementBatch]) {
+fn record_metrics(metrics: &ShareMetrics, batches: &[AcknowledgementBatch]) {
     for batch in batches {
         let each = match batch.acknowledge_types.len() {
             1 => u64::try_from(batch.last_offset - batch.first_offset + 1).unwrap_or(0),
@@ -150,24 +158,27 @@ mod tests {
     }
 
     #[test]
-    fn one_type_holds_for_all_and_several_for_one_each() {
-        let run = |first, last, fate| Run { first, last, value: Verdict::Settle(fate) };
-        assert_eq!(read(&[batch(5, 9, &[1])], false), Some(vec![run(5, 9, Fate::Acknowledged)]));
+    fn acknowledge_types_apply_per_batch_or_per_offset() {
+        let run = |first, last, state| Run { first, last, value: AcknowledgeType::Resolve(state) };
+        assert_eq!(parse_batches(&[batch(5, 9, &[1])], false), Some(vec![run(5, 9, DeliveryState::Acknowledged)]));
         let mixed = [batch(5, 8, &[1, 1, 2, 0]), batch(9, 9, &[3])];
-        let wanted = [
-            run(5, 6, Fate::Acknowledged),
-            run(7, 7, Fate::Available),
-            run(8, 8, Fate::Archived),
-            run(9, 9, Fate::Archived),
+        let expected = [
+            run(5, 6, DeliveryState::Acknowledged),
+            run(7, 7, DeliveryState::Available),
+            run(8, 8, DeliveryState::Archived),
+            run(9, 9, DeliveryState::Archived),
         ];
-        assert_eq!(read(&mixed, false), Some(wanted.to_vec()));
-        let highest = run(i64::MAX - 1, i64::MAX, Fate::Acknowledged);
-        assert_eq!(read(&[batch(highest.first, highest.last, &[1, 1])], false), Some(vec![highest]));
-        assert_eq!(read(&[batch(1, 1, &[4])], true), Some(vec![Run { first: 1, last: 1, value: Verdict::Renew }]));
+        assert_eq!(parse_batches(&mixed, false), Some(expected.to_vec()));
+        let highest = run(i64::MAX - 1, i64::MAX, DeliveryState::Acknowledged);
+        assert_eq!(parse_batches(&[batch(highest.first, highest.last, &[1, 1])], false), Some(vec![highest]));
+        assert_eq!(
+            parse_batches(&[batch(1, 1, &[4])], true),
+            Some(vec![Run { first: 1, last: 1, value: AcknowledgeType::Renew }])
+        );
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused_whole() {
+    fn malformed_batches_are_rejected() {
         let cases: [&[AcknowledgementBatch]; 8] = [
             &[batch(5, 4, &[1])],
             &[batch(5, 6, &[])],
@@ -179,7 +190,7 @@ mod tests {
             &[batch(i64::MIN, i64::MAX, &[1])],
         ];
         for case in cases {
-            assert_eq!(read(case, false), None, "{case:?}");
+            assert_eq!(parse_batches(case, false), None, "{case:?}");
         }
     }
 }

@@ -7,7 +7,7 @@ use goatq_controller::service::calls::LeaderRequest;
 use goatq_protocol::ErrorCode;
 
 use super::RequestContext;
-use super::submit::submit_with;
+use super::submit::submit_authorized;
 
 /// Maps a voter change error to its error code.
 fn error_code(error: &VoterError) -> ErrorCode {
@@ -27,7 +27,7 @@ pub(super) async fn change_members<C>(cx: &RequestContext, change: C, timeout_ms
 where
     C: LeaderRequest<Answer = Result<(), VoterError>>,
 {
-    match submit_with(cx, AclOperation::Alter, change, timeout_ms).await {
+    match submit_authorized(cx, AclOperation::Alter, change, timeout_ms).await {
         Ok(Ok(())) => (ErrorCode::None.code(), None),
         Ok(Err(error)) => (error_code(&error).code(), Some(error.to_string().into())),
         Err((code, message)) => (code.code(), Some(message)),

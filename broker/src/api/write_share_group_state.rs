@@ -19,9 +19,9 @@ pub(crate) async fn handle(cx: &RequestContext, request: WriteShareGroupStateReq
     let mut results = Vec::new();
     for topic in request.topics {
         let mut partitions = Vec::new();
-        for one in topic.partitions {
-            let key = ShareKey { group: request.group_id.clone(), topic: topic.topic_id, partition: one.partition };
-            partitions.push(partition_state_result(key.partition, write(cx, key, one).await.err()));
+        for entry in topic.partitions {
+            let key = ShareKey { group: request.group_id.clone(), topic: topic.topic_id, partition: entry.partition };
+            partitions.push(partition_state_result(key.partition, write(cx, key, entry).await.err()));
         }
         results.push(StateResult { topic_id: topic.topic_id, partitions });
     }
@@ -37,7 +37,7 @@ async fn write(cx: &RequestContext, key: ShareKey, written: WriteStatePartition)
         state_epoch: written.state_epoch,
         leader_epoch: written.leader_epoch,
         start_offset: written.start_offset,
-        done: written.delivery_complete_count,
+        delivery_complete_count: written.delivery_complete_count,
         records,
     };
     call_local_coordinator(cx, &key, ShareRequest::Write { key: key.clone(), change }).await.map(drop)

@@ -13,12 +13,12 @@ use goatq_protocol::message::write_txn_markers::{
 };
 
 use super::RequestContext;
-use super::partition_error::missing;
+use super::partition_error::not_hosted_code;
 use crate::coordinator::txn::markers::MarkerError;
 use crate::partition::{ProducerEpoch, TxnEnd};
 
 /// First transaction version that bumps the producer epoch on every transaction.
-const BUMPS: i8 = 2;
+const EPOCH_BUMP_TXN_VERSION: i8 = 2;
 
 pub(crate) async fn handle(cx: &RequestContext, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
     let markers = join_all(request.markers.into_iter().map(|marker| write(cx, marker))).await;
@@ -30,18 +30,23 @@ async fn write(cx: &RequestContext, marker: WritableTxnMarker) -> WritableTxnMar
         producer: ProducerEpoch { id: marker.producer_id, epoch: marker.producer_epoch },
         committed: marker.transaction_result,
         coordinator_epoch: marker.coordinator_epoch,
-        has_later_epoch: marker.transaction_version >= BUMPS,
+        has_later_epoch: marker.transaction_version >= EPOCH_BUMP_TXN_VERSION,
     };
     // Write concurrently. With sequential writes, the sender could time out and retry.
     let topics = marker.topics.into_iter().map(async |topic| {
-        let partitions = topic.partition_indexes.iter().map(|index| write_one(cx, &topic.name, *index, &end));
+        let partitions = topic.partition_indexes.iter().map(|index| write_to_partition(cx, &topic.name, *index, &end));
         let partitions = join_all(partitions).await;
         WritableTxnMarkerTopicResult { name: topic.name, partitions }
     });
     WritableTxnMarkerResult { producer_id: marker.producer_id, topics: join_all(topics).await }
 }
 
-async fn write_one(cx: &RequestContext, topic: &str, index: i32, end: &TxnEnd) -> WritableTxnMarkerPartitionResult {
+async fn write_to_partition(
+    cx: &RequestContext,
+    topic: &str,
+    index: i32,
+    end: &TxnEnd,
+) -> WritableTxnMarkerPartitionResult {
     // Brokers have ClusterAction; an operator who aborts a hanging transaction needs only Alter.
     if let Err(error) = cx.check_cluster(AclOperation::ClusterAction).or_else(|_| cx.check_cluster(AclOperation::Alter))
     {
@@ -49,7 +54,7 @@ async fn write_one(cx: &RequestContext, topic: &str, index: i32, end: &TxnEnd) -
     }
     let error = match cx.node.markers.write(topic, index, end).await {
         Ok(()) => ErrorCode::None,
-        Err(MarkerError::NotLeader) => missing(&cx.node.image(), topic, index),
+        Err(MarkerError::NotLeader) => not_hosted_code(&cx.node.image(), topic, index),
         Err(MarkerError::ProducerFenced) => ErrorCode::InvalidProducerEpoch,
         Err(MarkerError::CoordinatorFenced) => ErrorCode::TransactionCoordinatorFenced,
         Err(MarkerError::Storage) => ErrorCode::KafkaStorageError,

@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use super::error::StartError;
 use super::listeners::Bound;
 use super::network::{limits, net_config};
-use super::start::Starting;
+use super::start::StartupContext;
 use super::storage::OpenDirs;
 use crate::config::BrokerConfig;
 use crate::config::broker::QuorumAddress;
@@ -31,7 +31,7 @@ use crate::config::validator::TableValidator;
 use crate::directories::Directories;
 use crate::health::Health;
 use crate::lifecycle::{self, Registration};
-use crate::metadata::applied::Applied;
+use crate::metadata::applied::AppliedMetadata;
 use crate::net::budget::MemoryBudget;
 use crate::net::connection::ConnectionConfig;
 use crate::net::server::{NetConfig, Server};
@@ -46,14 +46,14 @@ use crate::threads::workers::Workers;
 /// Memory budget for requests from other nodes, separate from the client budget. Always fits the largest request.
 const PEER_MEMORY: usize = MAX_REQUEST + (64 << 20);
 /// Number of leader heartbeat intervals in one election timeout.
-const HEARTBEATS: u32 = 4;
+const HEARTBEATS_PER_ELECTION_TIMEOUT: u32 = 4;
 /// Grace period for a late heartbeat from a node whose other connection has dropped.
-const HEARTBEAT_IS_LATE: Duration = Duration::from_millis(50);
+const HEARTBEAT_GRACE: Duration = Duration::from_millis(50);
 /// How often the health output is refreshed.
 const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Publishes the Kafka request dispatcher to the peer service once it exists.
-pub(super) type Doors = watch::Sender<Option<Arc<dyn Service>>>;
+pub(super) type ClientServiceSender = watch::Sender<Option<Arc<dyn Service>>>;
 
 /// Returns this node's identity within the cluster.
 pub(super) fn identity(config: &BrokerConfig, dirs: &OpenDirs) -> Identity {
@@ -64,7 +64,7 @@ pub(super) fn identity(config: &BrokerConfig, dirs: &OpenDirs) -> Identity {
     }
 }
 
-fn at(listener: &str, address: &QuorumAddress) -> Endpoint {
+fn quorum_endpoint(listener: &str, address: &QuorumAddress) -> Endpoint {
     let listener = if listener.is_empty() { "CONTROLLER" } else { listener };
     Endpoint {
         listener: listener.into(),
@@ -80,12 +80,12 @@ pub(super) fn endpoint(
     advertised: &BTreeMap<String, Listener>,
     addresses: &BTreeMap<String, SocketAddr>,
 ) -> Endpoint {
-    let told = advertised.get(&listener.name).unwrap_or(listener);
-    let bound = addresses.get(&listener.name).map_or(told.port, SocketAddr::port);
+    let effective = advertised.get(&listener.name).unwrap_or(listener);
+    let bound = addresses.get(&listener.name).map_or(effective.port, SocketAddr::port);
     Endpoint {
         listener: listener.name.as_str().into(),
-        host: told.host.as_str().into(),
-        port: if told.port == 0 { bound } else { told.port },
+        host: effective.host.as_str().into(),
+        port: if effective.port == 0 { bound } else { effective.port },
         security: listener.security,
     }
 }
@@ -95,7 +95,11 @@ pub(super) fn endpoint(
 fn own_endpoints(config: &BrokerConfig, addresses: &BTreeMap<String, SocketAddr>) -> Vec<Endpoint> {
     let quorum = &config.quorum;
     if let Some(address) = quorum.voters.get(&config.identity.node_id) {
-        return if quorum.listeners.is_empty() { Vec::new() } else { vec![at(first_name(config), address)] };
+        return if quorum.listeners.is_empty() {
+            Vec::new()
+        } else {
+            vec![quorum_endpoint(controller_listener_name(config), address)]
+        };
     }
     if quorum.is_controller {
         return quorum.listeners.iter().map(|listener| endpoint(listener, &quorum.advertised, addresses)).collect();
@@ -105,7 +109,7 @@ fn own_endpoints(config: &BrokerConfig, addresses: &BTreeMap<String, SocketAddr>
     listener.map(|listener| endpoint(listener, &network.advertised, addresses)).into_iter().collect()
 }
 
-fn first_name(config: &BrokerConfig) -> &str {
+fn controller_listener_name(config: &BrokerConfig) -> &str {
     config.quorum.listener_names.first().map_or("", String::as_str)
 }
 
@@ -114,28 +118,38 @@ pub(super) fn cluster_config(
     config: &BrokerConfig,
     own: &Identity,
     addresses: &BTreeMap<String, SocketAddr>,
-    (seed, planted): ([u8; 32], Option<Planted>),
+    (seed, injected_bug): ([u8; 32], Option<Planted>),
 ) -> ClusterConfig {
     let quorum = &config.quorum;
     // Omit directory ids: voters do not know each other's, and all must bootstrap with the same voter set.
     let voter = |(id, address): (&i32, &QuorumAddress)| {
-        (*id, QuorumNode { directory_id: Uuid::ZERO, endpoints: vec![at(first_name(config), address)] })
+        (
+            *id,
+            QuorumNode {
+                directory_id: Uuid::ZERO,
+                endpoints: vec![quorum_endpoint(controller_listener_name(config), address)],
+            },
+        )
     };
-    let alone = quorum.votes_alone(own.node_id);
-    let timing = if quorum.is_closed(own.node_id) {
+    let sole_voter = quorum.is_sole_voter(own.node_id);
+    let timing = if quorum.is_standalone(own.node_id) {
         QuorumTiming::ALONE
     } else {
         QuorumTiming {
-            heartbeat: quorum.election_timeout / HEARTBEATS,
+            heartbeat: quorum.election_timeout / HEARTBEATS_PER_ELECTION_TIMEOUT,
             election_timeout: quorum.election_timeout,
-            lost_after: quorum.election_timeout / HEARTBEATS + HEARTBEAT_IS_LATE,
+            lost_after: quorum.election_timeout / HEARTBEATS_PER_ELECTION_TIMEOUT + HEARTBEAT_GRACE,
             ..QuorumTiming::default()
         }
     };
     ClusterConfig {
         cluster_id: Some(own.cluster_id.as_str().into()),
-        voters: if alone { BTreeMap::new() } else { quorum.voters.iter().map(voter).collect() },
-        servers: quorum.servers.iter().map(|address| at(first_name(config), address)).collect(),
+        voters: if sole_voter { BTreeMap::new() } else { quorum.voters.iter().map(voter).collect() },
+        servers: quorum
+            .servers
+            .iter()
+            .map(|address| quorum_endpoint(controller_listener_name(config), address))
+            .collect(),
         endpoints: own_endpoints(config, addresses),
         auto_join: quorum.auto_join,
         session_timeout: quorum.session_timeout,
@@ -146,21 +160,21 @@ pub(super) fn cluster_config(
         },
         timing,
         balance: config.balance.clone(),
-        planted,
+        planted: injected_bug,
         ..ClusterConfig::single(own.node_id, own.directory_id, seed)
     }
 }
 
 /// Starts the controller. A sole voter is already the leader when this returns.
 pub(super) async fn start_controller(
-    starting: &mut Starting,
+    starting: &mut StartupContext,
     config: &BrokerConfig,
     dirs: &OpenDirs,
     disk: Arc<dyn Disk>,
     addresses: &BTreeMap<String, SocketAddr>,
 ) -> Result<Controller, StartError> {
     let own = identity(config, dirs);
-    let mut cluster = cluster_config(config, &own, addresses, (starting.seed(), starting.planted));
+    let mut cluster = cluster_config(config, &own, addresses, (starting.seed(), starting.injected_bug));
     let topics = starting.config.topic(None);
     cluster.topic_defaults.min_insync_replicas = topics.min_insync_replicas;
     cluster.topic_defaults.synced = topics.log.durability == Durability::Fsync;
@@ -191,7 +205,7 @@ async fn report_problems(controller: Controller, disks: Vec<Arc<DirHealth>>, hea
     loop {
         tokio::time::sleep(HEALTH_INTERVAL).await;
         let quorum = controller.quorum_problem().map(|reason| format!("no metadata quorum: {reason}"));
-        let full = disks.iter().filter(|disk| !disk.has_room()).map(|disk| {
+        let full = disks.iter().filter(|disk| !disk.has_space()).map(|disk| {
             format!("disk full: produce requests to {} fail. Add space or lower retention", disk.path().display())
         });
         health.set_problems(quorum.into_iter().chain(full).collect());
@@ -205,35 +219,35 @@ pub(super) struct PeerServers {
     /// The server for the client listeners, if it also carries quorum traffic.
     pub(super) clients: Option<Arc<Server>>,
     /// Client requests wait until a dispatcher is published here.
-    pub(super) doors: Doors,
+    pub(super) client_service: ClientServiceSender,
 }
 
 /// Starts serving other nodes on the controller listeners or, on a broker-only node, on the inter-broker listener.
 pub(super) fn serve_peers(
-    starting: &Starting,
+    starting: &StartupContext,
     config: &BrokerConfig,
     dirs: &OpenDirs,
     controller: &Controller,
     bound: &mut Bound,
     workers: &Arc<Workers>,
 ) -> PeerServers {
-    let doors = Doors::new(None);
+    let client_service = ClientServiceSender::new(None);
     let service = |listeners: BTreeSet<String>, clients: Ready| {
         Arc::new(PeerService::new(identity(config, dirs), controller.clone(), listeners, clients))
     };
     let network = starting.metrics.network.clone();
     if !config.quorum.is_controller {
         let listeners = BTreeSet::from([config.network.inter_broker_listener.clone()]);
-        let service = service(listeners, doors.subscribe());
+        let service = service(listeners, client_service.subscribe());
         let clients = std::mem::take(&mut bound.clients);
         let server = clients.serve(net_config(&config.network), workers.clone(), service, network);
-        return PeerServers { nodes: None, clients: Some(Arc::new(server)), doors };
+        return PeerServers { nodes: None, clients: Some(Arc::new(server)), client_service };
     }
     if config.quorum.listeners.is_empty() {
-        return PeerServers { nodes: None, clients: None, doors };
+        return PeerServers { nodes: None, clients: None, client_service };
     }
     let names = config.quorum.listeners.iter().map(|listener| listener.name.clone()).collect();
-    let service = service(names, doors.subscribe());
+    let service = service(names, client_service.subscribe());
     let nodes = std::mem::take(&mut bound.nodes);
     let settings = NetConfig {
         connection: ConnectionConfig { max_frame: MAX_REQUEST, ..net_config(&config.network).connection },
@@ -241,12 +255,12 @@ pub(super) fn serve_peers(
         request_budget: MemoryBudget::new(PEER_MEMORY),
     };
     let server = nodes.serve(settings, workers.clone(), service, network);
-    PeerServers { nodes: Some(Arc::new(server)), clients: None, doors }
+    PeerServers { nodes: Some(Arc::new(server)), clients: None, client_service }
 }
 
 /// Builds the broker registration request.
 pub(super) fn registration(
-    starting: &mut Starting,
+    starting: &mut StartupContext,
     config: &BrokerConfig,
     dirs: &OpenDirs,
     addresses: &BTreeMap<String, SocketAddr>,
@@ -265,7 +279,7 @@ pub(super) fn registration(
         rack: config.identity.rack.as_deref().map(Into::into),
         features: supported.iter().map(|(name, range)| (name.clone(), (range.min, range.max))).collect(),
         log_dirs: dirs.data.iter().map(|dir| dir.directory_id()).collect::<Vec<Uuid>>(),
-        before: dirs.earlier_lives(),
+        before: dirs.incarnation_histories(),
         losses: Vec::new(),
         fenced,
     }
@@ -275,7 +289,7 @@ pub(super) fn registration(
 /// local metadata includes the registration.
 pub(super) async fn join(
     controller: &Controller,
-    applied: &Applied,
+    applied: &AppliedMetadata,
     command: RegisterBroker,
     interval: Duration,
     directories: Arc<Directories>,

@@ -8,21 +8,21 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 
 use super::replication;
-use super::start::Starting;
+use super::start::StartupContext;
 use crate::coordinator::group::{GroupCoordinator, GroupParts};
 use crate::coordinator::placement;
 use crate::coordinator::share::{ShareCoordinator, ShareParts};
-use crate::coordinator::txn::colleagues::Colleagues;
+use crate::coordinator::txn::colleagues::InterBrokerClient;
 use crate::coordinator::txn::markers::Markers;
 use crate::coordinator::txn::{TxnCoordinator, TxnParts};
 use crate::fetcher::lost::LostBrokers;
-use crate::metadata::applied::Applied;
+use crate::metadata::applied::AppliedMetadata;
 use crate::partition::PartitionRegistry;
 use crate::producer_ids::ProducerIds;
 use crate::share::Shares;
 
 /// How long a transaction marker may take to commit before the sender gets a timeout.
-const MARKER: Duration = Duration::from_secs(5);
+const MARKER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The coordinator handles used by request handlers.
 pub(super) struct Coordinators {
@@ -31,16 +31,16 @@ pub(super) struct Coordinators {
     pub(super) share_states: Arc<ShareCoordinator>,
     pub(super) shares: Arc<Shares>,
     pub(super) markers: Arc<Markers>,
-    pub(super) colleagues: Arc<Colleagues>,
+    pub(super) inter_broker: Arc<InterBrokerClient>,
     pub(super) producer_ids: Arc<ProducerIds>,
 }
 
 /// Starts the coordinators. Each loads the partitions the metadata assigns to this broker.
 pub(super) fn start(
-    starting: &mut Starting,
+    starting: &mut StartupContext,
     controller: &Controller,
     partitions: &Arc<PartitionRegistry>,
-    (applied, lost): (&Applied, &LostBrokers),
+    (applied, lost): (&AppliedMetadata, &LostBrokers),
 ) -> Coordinators {
     let config = starting.config.current();
     let node_id = config.identity.node_id;
@@ -59,13 +59,13 @@ pub(super) fn start(
         partitions: partitions.clone(),
         groups: groups.clone(),
         clock: starting.clock.clone(),
-        timeout: MARKER,
+        timeout: MARKER_TIMEOUT,
     });
-    let ways = (starting.transport.clone(), applied.clone(), lost.clone());
-    let reach = |purpose| Arc::new(Colleagues::new(replication::peers(&config, ways.clone(), purpose)));
+    let routing = (starting.transport.clone(), applied.clone(), lost.clone());
+    let new_client = |purpose| Arc::new(InterBrokerClient::new(replication::peers(&config, routing.clone(), purpose)));
     // Adding partitions uses a short timeout so that a dead broker does not stall producers. Markers get the full
     // marker timeout.
-    let colleagues = reach(("transactions", config.replication.fetch_max_wait));
+    let inter_broker = new_client(("transactions", config.replication.fetch_max_wait));
     let producer_ids = Arc::new(ProducerIds::new(controller.clone(), node_id));
     let txns = Arc::new(TxnCoordinator::new(TxnParts {
         node_id,
@@ -74,7 +74,7 @@ pub(super) fn start(
         images: applied.watch(),
         producer_ids: producer_ids.clone(),
         markers: markers.clone(),
-        colleagues: reach(("markers", MARKER)),
+        inter_broker: new_client(("markers", MARKER_TIMEOUT)),
         tasks: starting.tracker.clone(),
         cancel: starting.cancel.clone(),
     }));
@@ -83,7 +83,7 @@ pub(super) fn start(
         config: config.share_states.clone(),
         clock: starting.clock.clone(),
         images: applied.watch(),
-        colleagues: reach(("share groups", config.share_states.write_timeout)),
+        inter_broker: new_client(("share groups", config.share_states.write_timeout)),
         tasks: starting.tracker.clone(),
         cancel: starting.cancel.clone(),
     }));
@@ -98,5 +98,5 @@ pub(super) fn start(
     tracker.spawn(placement::follow(groups.clone(), partitions.clone(), applied.watch(), cancel.clone()));
     tracker.spawn(placement::follow(txns.clone(), partitions.clone(), applied.watch(), cancel.clone()));
     tracker.spawn(placement::follow(share_states.clone(), partitions.clone(), applied.watch(), cancel.clone()));
-    Coordinators { groups, txns, share_states, shares, markers, colleagues, producer_ids }
+    Coordinators { groups, txns, share_states, shares, markers, inter_broker, producer_ids }
 }

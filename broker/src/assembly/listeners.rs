@@ -11,19 +11,22 @@ use super::cluster::PeerServers;
 use super::error::StartError;
 use super::network::{limits, net_config, sockets};
 use super::security::certificates;
-use super::start::Starting;
+use super::start::StartupContext;
 use crate::api::Dispatcher;
 use crate::config::BrokerConfig;
 use crate::config::listener::Listener;
 use crate::http::{HttpServer, HttpState};
 use crate::metrics::idle::IdleCollector;
-use crate::net::server::{BoundListeners, Entrance, Server};
+use crate::net::server::{BoundListeners, ListenerSecurity, Server};
 use crate::node::Node;
 use crate::scrape::leaders::LeaderWatermarks;
 use crate::threads::workers::Workers;
 
 /// Starts the HTTP server. It comes up first so that probes can see startup progress.
-pub(super) async fn start_http(starting: &Starting, config: &BrokerConfig) -> Result<Option<SocketAddr>, StartError> {
+pub(super) async fn start_http(
+    starting: &StartupContext,
+    config: &BrokerConfig,
+) -> Result<Option<SocketAddr>, StartError> {
     let Some(address) = &config.network.http_listener else { return Ok(None) };
     let failed = |source| StartError::Http { address: address.clone(), source };
     let server = HttpServer::bind(address).await.map_err(failed)?;
@@ -54,17 +57,17 @@ pub(super) type Addresses = BTreeMap<String, SocketAddr>;
 
 /// Binds all listeners. Returns them with the client addresses and the controller addresses.
 pub(super) async fn bind(
-    starting: &Starting,
+    starting: &StartupContext,
     config: &BrokerConfig,
 ) -> Result<(Bound, Addresses, Addresses), StartError> {
     let tls = certificates(starting, config).await?;
-    let (clients, of_clients) = bind_all(starting, config, &config.network.listeners, tls.as_ref())?;
-    let (nodes, of_nodes) = bind_all(starting, config, &config.quorum.listeners, None)?;
-    Ok((Bound { clients, nodes }, of_clients, of_nodes))
+    let (clients, client_addresses) = bind_all(starting, config, &config.network.listeners, tls.as_ref())?;
+    let (nodes, controller_addresses) = bind_all(starting, config, &config.quorum.listeners, None)?;
+    Ok((Bound { clients, nodes }, client_addresses, controller_addresses))
 }
 
 fn bind_all(
-    starting: &Starting,
+    starting: &StartupContext,
     config: &BrokerConfig,
     listeners: &[Listener],
     tls: Option<&Arc<ServerConfig>>,
@@ -73,11 +76,11 @@ fn bind_all(
     let mut addresses = BTreeMap::new();
     for listener in listeners {
         let tls = tls.filter(|_| listener.security.has_tls()).cloned();
-        let entrance = Entrance { tls, login: listener.security.has_sasl() };
-        let address = match bound.bind(&listener.name, resolve(listener)?, &sockets, &entrance) {
+        let security = ListenerSecurity { tls, login: listener.security.has_sasl() };
+        let address = match bound.bind(&listener.name, resolve(listener)?, &sockets, &security) {
             // Fall back to IPv4 on hosts without IPv6.
             Err(_) if listener.host.is_empty() => {
-                bound.bind(&listener.name, SocketAddr::from(([0, 0, 0, 0], listener.port)), &sockets, &entrance)?
+                bound.bind(&listener.name, SocketAddr::from(([0, 0, 0, 0], listener.port)), &sockets, &security)?
             }
             address => address?,
         };
@@ -96,7 +99,7 @@ pub(super) struct Servers {
 
 /// Starts serving requests from clients and other nodes.
 pub(super) fn serve(
-    starting: &Starting,
+    starting: &StartupContext,
     node: &Arc<Node>,
     bound: Bound,
     peers: PeerServers,
@@ -107,7 +110,7 @@ pub(super) fn serve(
     node.metrics.remote_watermarks.set_source(LeaderWatermarks(Arc::downgrade(node)));
     let clients = match peers.clients {
         Some(server) => {
-            peers.doors.send_replace(Some(Arc::new(Dispatcher::new(node.clone()))));
+            peers.client_service.send_replace(Some(Arc::new(Dispatcher::new(node.clone()))));
             server
         }
         None => {
@@ -117,9 +120,9 @@ pub(super) fn serve(
         }
     };
     if peers.nodes.is_some() {
-        peers.doors.send_replace(Some(Arc::new(Dispatcher::of_controller(node.clone()))));
+        peers.client_service.send_replace(Some(Arc::new(Dispatcher::of_controller(node.clone()))));
     }
-    let (live, follower) = (node.config.clone(), clients.clone());
+    let (live, client_server) = (node.config.clone(), clients.clone());
     let cancel = starting.cancel.clone();
     starting.tracker.spawn(async move {
         let mut changes = live.changes();
@@ -128,7 +131,7 @@ pub(super) fn serve(
                 () = cancel.cancelled() => return,
                 changed = changes.changed() => if changed.is_err() { return },
             }
-            follower.set_limits(limits(&live.current().network));
+            client_server.set_limits(limits(&live.current().network));
         }
     });
     Servers { clients, nodes: peers.nodes }

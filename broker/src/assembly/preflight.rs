@@ -12,7 +12,7 @@ use goatq_storage::log_dir::{CLUSTER_METADATA_DIR, LogDir, LogDirError, parse_pa
 
 use super::error::StartError;
 use super::format_marker;
-use super::storage::{configured_or_known_cluster, is_of_the_disk, paths};
+use super::storage::{configured_or_known_cluster, is_disk_failure, paths};
 use crate::config::BrokerConfig;
 
 /// Every directory that a goatQ node has used holds a file with this prefix.
@@ -68,7 +68,7 @@ pub(super) fn check(disk: &dyn Disk, config: &BrokerConfig) -> Result<(), StartE
     for path in paths(config) {
         let checked = LogDir::check(disk, &path, &cluster_id, config.identity.node_id);
         let (directory_id, contents) = match checked.and_then(|id| Ok((id, Contents::read(disk, &path)?))) {
-            Err(error) if path != config.log.metadata_dir && is_of_the_disk(&error) => continue,
+            Err(error) if path != config.log.metadata_dir && is_disk_failure(&error) => continue,
             checked => checked?,
         };
         if let Some(other) = directory_id.and_then(|id| ids.insert(id, path.clone())) {
@@ -116,7 +116,7 @@ fn check_metadata_log(config: &BrokerConfig, all: &[Contents]) -> Result<(), Str
         ));
     }
     match all.iter().find(|dir| dir.has_partitions()) {
-        Some(dir) if config.quorum.votes_alone(config.identity.node_id) => Err(format!(
+        Some(dir) if config.quorum.is_sole_voter(config.identity.node_id) => Err(format!(
             "{} holds partitions, but {metadata_dir} has no metadata log and no other voter is configured to supply \
              it. Set metadata.log.dir to the directory that holds {CLUSTER_METADATA_DIR}, mount or restore that \
              directory, or choose empty log.dirs for a new cluster",

@@ -14,7 +14,7 @@ use goatq_storage::log_dir::{CLUSTER_METADATA_DIR, LastShutdown, LogRequest};
 use tokio_util::task::TaskTracker;
 
 use super::cluster::{cluster_config, identity, metadata_storage};
-use super::storage::{OpenDirs, open_dirs, openers, run_commits};
+use super::storage::{OpenDirs, open_dirs, recovery_thread_count, run_commits};
 use super::{NodeOptions, preflight};
 use crate::config::LiveConfig;
 use crate::quorum::transport::Peers;
@@ -39,9 +39,13 @@ pub async fn recover_quorum(options: NodeOptions, confirm: impl FnOnce(&str) -> 
         "the survivor becomes a voter: add controller to process.roles and give the node a controller listener"
     );
     preflight::check(&*options.disk, &config)?;
-    let dirs =
-        open_dirs(&options.disk, &config, openers(&config, options.offload), &mut Entropy::from_seed(options.seed))
-            .context("cannot open the log directories; the node must be stopped")?;
+    let dirs = open_dirs(
+        &options.disk,
+        &config,
+        recovery_thread_count(&config, options.offload),
+        &mut Entropy::from_seed(options.seed),
+    )
+    .context("cannot open the log directories; the node must be stopped")?;
     let commits = TaskTracker::new();
     run_commits(&dirs.all(), &options.workers, &commits);
     let recovered = recover(&options, &live, &dirs, confirm).await;

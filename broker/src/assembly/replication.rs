@@ -9,14 +9,14 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use tokio_util::sync::CancellationToken;
 
-use super::start::Starting;
+use super::start::StartupContext;
 use crate::config::{BrokerConfig, LiveConfig};
 use crate::fetcher::lost::LostBrokers;
 use crate::fetcher::peers::{PeerConfig, Peers, TcpPeers};
 use crate::fetcher::{FetcherConfig, FetcherParts, ReplicaFetchers};
-use crate::healing::Healer;
-use crate::in_sync::InSync;
-use crate::metadata::applied::Applied;
+use crate::healing::SegmentRepairer;
+use crate::in_sync::IsrManager;
+use crate::metadata::applied::AppliedMetadata;
 use crate::moves::Mover;
 use crate::net::Transport;
 use crate::node::Node;
@@ -25,60 +25,60 @@ use crate::replication::throttle::Throttles;
 
 /// How long a leader may stay silent beyond the requested wait before the connection is replaced. After an outage, TCP
 /// backoff can stall an old connection for as long again, whereas a new one sends immediately.
-const OVERDUE: Duration = Duration::from_secs(3);
+const RESPONSE_GRACE: Duration = Duration::from_secs(3);
 
 /// Builds the context shared by all partitions.
 pub(super) fn context(
-    starting: &Starting,
+    starting: &StartupContext,
     config: &BrokerConfig,
-    (proposals, damages): (UnboundedSender<PartitionProposal>, UnboundedSender<Corruption>),
+    (proposals, corruptions): (UnboundedSender<PartitionProposal>, UnboundedSender<Corruption>),
 ) -> PartitionContext {
     PartitionContext {
         node_id: config.identity.node_id,
-        commits: starting.waiting.clone(),
+        commits: starting.commit_purgatory.clone(),
         max_lag: config.replication.max_lag,
         fetch_backoff: config.replication.fetch_backoff,
         proposals,
-        damages,
-        planted: starting.planted,
+        damages: corruptions,
+        planted: starting.injected_bug,
         counts: starting.metrics.replication.clone(),
     }
 }
 
 /// Starts the replication tasks.
 pub(super) fn start(
-    starting: &Starting,
+    starting: &StartupContext,
     node: &Arc<Node>,
-    (proposed, damaged): (UnboundedReceiver<PartitionProposal>, UnboundedReceiver<Corruption>),
+    (proposed, corruptions): (UnboundedReceiver<PartitionProposal>, UnboundedReceiver<Corruption>),
 ) {
     let (tracker, cancel) = (&starting.tracker, &starting.cancel);
-    let in_sync = InSync {
+    let in_sync = IsrManager {
         node_id: node.id,
         controller: node.controller.clone(),
         partitions: node.partitions.clone(),
         applied: node.applied.clone(),
         clock: node.clock.clone(),
         max_lag: node.config.current().replication.max_lag,
-        planted: starting.planted,
+        injected_bug: starting.injected_bug,
     };
     tracker.spawn(in_sync.run(proposed, cancel.clone()));
-    let ways = (node.transport.clone(), node.applied.clone(), node.lost.clone());
+    let routing = (node.transport.clone(), node.applied.clone(), node.lost_brokers.clone());
     let peers: Arc<dyn Peers> =
-        Arc::new(peers(&node.config.current(), ways, ("fetcher", node.config.current().replication.fetch_max_wait)));
+        Arc::new(peers(&node.config.current(), routing, ("fetcher", node.config.current().replication.fetch_max_wait)));
     tracker.spawn(fetchers(node, peers.clone()).run(cancel.clone()));
-    let healer = Healer {
+    let repairer = SegmentRepairer {
         partitions: node.partitions.clone(),
         peers,
         clock: node.clock.clone(),
         offload: node.offload,
         counts: node.metrics.replication.clone(),
     };
-    tracker.spawn(healer.run(damaged, cancel.clone()));
-    tracker.spawn(throttle(node.config.clone(), node.throttles.clone(), cancel.clone()));
+    tracker.spawn(repairer.run(corruptions, cancel.clone()));
+    tracker.spawn(watch_throttle_rates(node.config.clone(), node.throttles.clone(), cancel.clone()));
 }
 
 /// Starts the task that moves replicas between log directories. It reports their new locations on `misplaced`.
-pub(super) fn start_moves(starting: &mut Starting, node: &Node, misplaced: UnboundedSender<PlacedReplica>) {
+pub(super) fn start_moves(starting: &mut StartupContext, node: &Node, misplaced: UnboundedSender<PlacedReplica>) {
     let mover = Mover {
         directories: node.directories.clone(),
         partitions: node.partitions.clone(),
@@ -87,13 +87,13 @@ pub(super) fn start_moves(starting: &mut Starting, node: &Node, misplaced: Unbou
         offload: node.offload,
         misplaced,
         entropy: Mutex::new(Entropy::from_seed(starting.seed())),
-        at_once: node.config.current().replication.moves_at_once,
+        max_concurrent: node.config.current().replication.moves_at_once,
     };
     starting.tracker.spawn(mover.run(starting.cancel.clone()));
 }
 
 /// Applies dynamic changes to the replication throttle rates.
-async fn throttle(config: Arc<LiveConfig>, throttles: Arc<Throttles>, cancel: CancellationToken) {
+async fn watch_throttle_rates(config: Arc<LiveConfig>, throttles: Arc<Throttles>, cancel: CancellationToken) {
     let mut changes = config.changes();
     loop {
         let replication = &config.current().replication;
@@ -111,16 +111,16 @@ async fn throttle(config: Arc<LiveConfig>, throttles: Arc<Throttles>, cancel: Ca
 /// a request.
 pub(super) fn peers(
     config: &BrokerConfig,
-    (transport, applied, lost): (Transport, Applied, LostBrokers),
-    (purpose, patience): (&str, Duration),
+    (transport, applied, lost): (Transport, AppliedMetadata, LostBrokers),
+    (purpose, max_wait): (&str, Duration),
 ) -> TcpPeers {
     let replication = &config.replication;
     let batch = config.network.request_max_bytes;
     let config = PeerConfig {
         listener: config.network.inter_broker_listener.clone(),
-        timeout: replication.socket_timeout.min(patience + OVERDUE),
-        whole: replication.socket_timeout,
-        max_answer: usize::try_from(replication.fetch_response_bytes).unwrap_or(0).saturating_add(batch),
+        timeout: replication.socket_timeout.min(max_wait + RESPONSE_GRACE),
+        request_timeout: replication.socket_timeout,
+        max_response_bytes: usize::try_from(replication.fetch_response_bytes).unwrap_or(0).saturating_add(batch),
         client_id: format!("broker-{}-{purpose}", config.identity.node_id).into(),
     };
     TcpPeers { transport, applied, lost, config }
@@ -135,7 +135,7 @@ fn fetchers(node: &Node, peers: Arc<dyn Peers>) -> ReplicaFetchers {
             min_bytes: replication.fetch_min_bytes,
             partition_bytes: replication.fetch_partition_bytes,
             response_bytes: replication.fetch_response_bytes,
-            max_pause: replication.fetch_backoff,
+            max_backoff: replication.fetch_backoff,
         },
         partitions: node.partitions.clone(),
         applied: node.applied.clone(),

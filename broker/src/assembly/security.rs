@@ -6,27 +6,27 @@ use goatq_controller::decide::configs::IncrementalAlterConfigs;
 use rustls::ServerConfig;
 
 use super::error::StartError;
-use super::start::Starting;
+use super::start::StartupContext;
 use crate::config::BrokerConfig;
 use crate::node::Node;
 use crate::security::Secret;
 use crate::security::scram::Credential;
-use crate::security::tls::Shown;
-use crate::security::users::{keep, resource};
+use crate::security::tls::CertResolver;
+use crate::security::users::{resource, store_credential};
 
 /// Builds the TLS server config if a keystore is configured, and starts watching the file for changes.
 pub(super) async fn certificates(
-    starting: &Starting,
+    starting: &StartupContext,
     config: &BrokerConfig,
 ) -> Result<Option<Arc<ServerConfig>>, StartError> {
     let Some(store) = config.security.key_store.clone() else { return Ok(None) };
-    let shown = starting.offload.run(move || Shown::read(store)).await?;
-    starting.tracker.spawn(Arc::clone(&shown).follow(starting.offload, starting.cancel.clone()));
-    Ok(Some(shown.server_config()?))
+    let resolver = starting.offload.run(move || CertResolver::read(store)).await?;
+    starting.tracker.spawn(Arc::clone(&resolver).watch_keystore(starting.offload, starting.cancel.clone()));
+    Ok(Some(resolver.server_config()?))
 }
 
 /// Creates the SCRAM user of `sasl.jaas.config`, unless the cluster has that user or has deleted it.
-pub(super) async fn first_user(node: &Node) -> Result<(), StartError> {
+pub(super) async fn create_initial_user(node: &Node) -> Result<(), StartError> {
     let config = node.config.current();
     let Some((user, Secret(password))) = &config.security.first_user else { return Ok(()) };
     let is_known = || {
@@ -38,14 +38,14 @@ pub(super) async fn first_user(node: &Node) -> Result<(), StartError> {
     }
     // A node that is only a controller may still have stale metadata. A command without effect brings it up to date.
     node.submit(IncrementalAlterConfigs { resources: Vec::new(), validate_only: true }).await?;
-    if !config.quorum.is_broker && !node.applied.until(node.controller.describe().await?.applied_index).await {
+    if !config.quorum.is_broker && !node.applied.wait_for(node.controller.describe().await?.applied_index).await {
         let reason = "this node has not caught up with the metadata log; start it again";
         return Err(StartError::FirstUser(user.clone(), reason.to_owned()));
     }
     if is_known() {
         return Ok(());
     }
-    let change = |hash| keep(hash, &Credential::of_password(hash, password, node.users.salt()));
+    let change = |hash| store_credential(hash, &Credential::from_password(hash, password, node.users.salt()));
     let resources = vec![(resource(user), config.security.scram().map(change).collect())];
     let command = IncrementalAlterConfigs { resources, validate_only: false };
     for (_, outcome) in node.submit(command).await?.resources {

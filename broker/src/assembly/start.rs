@@ -24,8 +24,8 @@ use super::cluster::{join, registration as registration_of, serve_peers, start_c
 use super::coordinators::{self, Coordinators};
 use super::error::StartError;
 use super::listeners::{Addresses, bind, serve, start_http};
-use super::security::first_user;
-use super::storage::{OpenDirs, configured_or_known_cluster, open_dirs, openers, run_commits};
+use super::security::create_initial_user;
+use super::storage::{OpenDirs, configured_or_known_cluster, open_dirs, recovery_thread_count, run_commits};
 use super::{format_marker, preflight, replication};
 use crate::clock::Clock;
 use crate::config::machine::Machine;
@@ -37,11 +37,11 @@ use crate::fetch::{FetchLimits, FetchState};
 use crate::fetcher::lost::LostBrokers;
 use crate::health::{Health, Phase};
 use crate::lifecycle::{
-    FoundLoss, Registration, catch_up, found_losses, keep_alive, losses_are_known, tell_directories, tell_later_losses,
-    tell_losses, until_unfenced,
+    DetectedLoss, Registration, catch_up, clear_loss_markers, drain_losses, report_directories, report_later_losses,
+    report_losses, send_heartbeats, wait_unfenced,
 };
 use crate::loggers::Loggers;
-use crate::metadata::applied::Applied;
+use crate::metadata::applied::AppliedMetadata;
 use crate::metadata::apply::{Applier, ApplyParts};
 use crate::metrics::Metrics;
 use crate::net::Transport;
@@ -52,7 +52,7 @@ use crate::quotas::ClientQuotas;
 use crate::replication::throttle::Throttles;
 use crate::report;
 use crate::scrape::StateCollector;
-use crate::security::access::Access;
+use crate::security::access::Authorizer;
 use crate::security::users::Users;
 use crate::tasks::{self, TaskParts};
 use crate::threads::offload::Offload;
@@ -88,7 +88,7 @@ pub struct NodeOptions {
 }
 
 /// State shared by the startup steps.
-pub(super) struct Starting {
+pub(super) struct StartupContext {
     pub(super) config: Arc<LiveConfig>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) offload: Offload,
@@ -98,16 +98,16 @@ pub(super) struct Starting {
     pub(super) entropy: Entropy,
     seeds: StdRng,
     /// Purgatory for producer and coordinator writes awaiting commit.
-    pub(super) waiting: Arc<Purgatory>,
+    pub(super) commit_purgatory: Arc<Purgatory>,
     pub(super) quotas: Arc<ClientQuotas>,
-    pub(super) access: Option<Arc<Access>>,
+    pub(super) access: Option<Arc<Authorizer>>,
     pub(super) tracker: TaskTracker,
     commits: TaskTracker,
     pub(super) cancel: CancellationToken,
-    pub(super) planted: Option<Planted>,
+    pub(super) injected_bug: Option<Planted>,
 }
 
-impl Starting {
+impl StartupContext {
     pub(super) fn seed(&mut self) -> [u8; 32] {
         next_seed(&mut self.seeds)
     }
@@ -139,9 +139,9 @@ pub(super) async fn start(options: NodeOptions) -> Result<RunningNode, StartErro
 
 async fn start_all(options: NodeOptions, cancel: CancellationToken) -> Result<RunningNode, StartError> {
     let config = Arc::new(LiveConfig::new(options.settings, options.machine)?);
-    let fixed = config.current();
+    let initial_config = config.current();
     let mut seeds = StdRng::from_seed(options.seed);
-    let mut starting = Starting {
+    let mut starting = StartupContext {
         config,
         clock: options.clock,
         offload: options.offload,
@@ -150,48 +150,48 @@ async fn start_all(options: NodeOptions, cancel: CancellationToken) -> Result<Ru
         health: Arc::default(),
         entropy: Entropy::from_seed(next_seed(&mut seeds)),
         seeds,
-        waiting: Purgatory::new(MAX_COMMIT_WAITERS),
-        quotas: Arc::new(ClientQuotas::new(fixed.network.quota_windows)),
-        access: fixed.security.access.clone().map(|config| Arc::new(Access::new(config))),
+        commit_purgatory: Purgatory::new(MAX_COMMIT_WAITERS),
+        quotas: Arc::new(ClientQuotas::new(initial_config.network.quota_windows)),
+        access: initial_config.security.access.clone().map(|config| Arc::new(Authorizer::new(config))),
         tracker: TaskTracker::new(),
         commits: TaskTracker::new(),
         cancel,
-        planted: options.planted,
+        injected_bug: options.planted,
     };
-    let http_address = start_http(&starting, &fixed).await?;
+    let http_address = start_http(&starting, &initial_config).await?;
     check_directories(&starting, options.disk.clone()).await?;
-    let (mut bound, addresses, quorum_addresses) = bind(&starting, &fixed).await?;
+    let (mut bound, addresses, quorum_addresses) = bind(&starting, &initial_config).await?;
     let dirs = open_directories(&mut starting, options.disk.clone(), &options.workers).await?;
     starting.enter("metadata");
     let all = addresses.iter().chain(&quorum_addresses).map(|(name, address)| (name.clone(), *address)).collect();
-    let controller = start_controller(&mut starting, &fixed, &dirs, options.disk, &all).await?;
+    let controller = start_controller(&mut starting, &initial_config, &dirs, options.disk, &all).await?;
     // Taken before other nodes can add to it.
     let local_image = controller.image();
     let workers = Arc::new(options.workers);
-    let peers = serve_peers(&starting, &fixed, &dirs, &controller, &mut bound, &workers);
+    let peers = serve_peers(&starting, &initial_config, &dirs, &controller, &mut bound, &workers);
     let partitions = Arc::new(PartitionRegistry::default());
-    let (reports, mut reported) = Reports::new();
+    let (reports, mut receivers) = ReportSenders::new();
     let directories = Arc::new(Directories::new(dirs.data.clone(), dirs.failed.clone(), starting.config.clone()));
-    let applier = applier(&mut starting, &fixed, &directories, &partitions, reports);
-    let applied = Applied::new(applier.published());
+    let applier = applier(&mut starting, &initial_config, &directories, &partitions, reports);
+    let applied = AppliedMetadata::new(applier.published());
     let registration = enter_cluster(
         &mut starting,
-        (&fixed, &dirs, &addresses),
+        (&initial_config, &dirs, &addresses),
         &controller,
         (&applier, &applied, local_image),
-        (&directories, &mut reported.losses),
+        (&directories, &mut receivers.losses),
     )
     .await?;
     starting.tracker.spawn(applier.run(controller.watch(), starting.cancel.clone()));
-    applied.until(controller.image().applied_index).await;
+    applied.wait_for(controller.image().applied_index).await;
     let node = node(&mut starting, directories, controller, partitions, applied, options.loggers);
-    observe(&starting, &node, &dirs);
-    replication::start(&starting, &node, (reported.proposals, reported.damages));
-    replication::start_moves(&mut starting, &node, reported.homes);
-    first_user(&node).await?;
+    start_background_tasks(&starting, &node, &dirs);
+    replication::start(&starting, &node, (receivers.proposals, receivers.corruptions));
+    replication::start_moves(&mut starting, &node, receivers.misplaced_tx);
+    create_initial_user(&node).await?;
     let servers = serve(&starting, &node, bound, peers, workers);
     if let Some(registration) = &registration {
-        take_part(&starting, &node, registration, (reported.misplaced, reported.losses)).await?;
+        start_broker_lifecycle(&starting, &node, registration, (receivers.misplaced, receivers.losses)).await?;
     }
     starting.health.enter(Phase::Serving);
     Ok(RunningNode {
@@ -211,22 +211,22 @@ async fn start_all(options: NodeOptions, cancel: CancellationToken) -> Result<Ru
 
 /// Starts the tasks that report to the controller, and waits until the broker is unfenced. A standalone node serves
 /// immediately.
-async fn take_part(
-    starting: &Starting,
+async fn start_broker_lifecycle(
+    starting: &StartupContext,
     node: &Arc<Node>,
     registration: &Registration,
-    (misplaced, losses): (mpsc::UnboundedReceiver<PlacedReplica>, mpsc::UnboundedReceiver<FoundLoss>),
+    (misplaced, losses): (mpsc::UnboundedReceiver<PlacedReplica>, mpsc::UnboundedReceiver<DetectedLoss>),
 ) -> Result<(), StartError> {
     let (tracker, cancel) = (&starting.tracker, &starting.cancel);
-    tracker.spawn(tell_directories(registration.clone(), misplaced, cancel.clone()));
-    tracker.spawn(tell_later_losses(registration.clone(), losses, starting.offload, cancel.clone()));
-    if node.config.current().quorum.is_closed(node.id) {
+    tracker.spawn(report_directories(registration.clone(), misplaced, cancel.clone()));
+    tracker.spawn(report_later_losses(registration.clone(), losses, starting.offload, cancel.clone()));
+    if node.config.current().quorum.is_standalone(node.id) {
         return Ok(());
     }
     tracker.spawn(report::run(node.clone(), cancel.clone()));
     starting.enter("unfencing");
-    until_unfenced(registration).await?;
-    tracker.spawn(keep_alive(registration.clone(), starting.health.clone(), cancel.clone()));
+    wait_unfenced(registration).await?;
+    tracker.spawn(send_heartbeats(registration.clone(), starting.health.clone(), cancel.clone()));
     Ok(())
 }
 
@@ -237,86 +237,89 @@ async fn take_part(
 /// registering as fenced. Either way, the controller learns of replicas that lost acknowledged records before they can
 /// become leader.
 async fn enter_cluster(
-    starting: &mut Starting,
+    starting: &mut StartupContext,
     (config, dirs, addresses): (&BrokerConfig, &OpenDirs, &Addresses),
     controller: &Controller,
-    (applier, applied, local_image): (&Applier, &Applied, SharedImage),
-    (directories, losses): (&Arc<Directories>, &mut mpsc::UnboundedReceiver<FoundLoss>),
+    (applier, applied, local_image): (&Applier, &AppliedMetadata, SharedImage),
+    (directories, losses): (&Arc<Directories>, &mut mpsc::UnboundedReceiver<DetectedLoss>),
 ) -> Result<Option<Registration>, StartError> {
-    let alone = controller.votes_alone();
-    if alone {
+    let sole_voter = controller.votes_alone();
+    if sole_voter {
         starting.enter("partitions");
         applier.start(local_image.clone(), controller.image()).await;
     }
     starting.enter("registration");
     let mut registration = None;
     if config.quorum.is_broker {
-        let mut command = registration_of(starting, config, dirs, addresses, !alone);
-        let begun = directories.clone();
+        let mut command = registration_of(starting, config, dirs, addresses, !sole_voter);
+        let log_dirs = directories.clone();
         let incarnation = command.incarnation;
-        starting.offload.run(move || begun.begin_life(incarnation)).await?;
+        starting.offload.run(move || log_dirs.record_incarnation(incarnation)).await?;
         command.log_dirs = directories.online();
-        let lost = found_losses(losses);
+        let lost = drain_losses(losses);
         command.losses = lost.iter().map(|found| found.replica).collect();
         registration =
             Some(join(controller, applied, command, config.quorum.heartbeat_interval, directories.clone()).await?);
-        losses_are_known(lost, starting.offload).await;
+        clear_loss_markers(lost, starting.offload).await;
     }
-    if !alone {
+    if !sole_voter {
         starting.enter("partitions");
         applier.start(local_image, controller.image()).await;
     }
     if let Some(registration) = &registration {
-        tell_losses(registration, found_losses(losses), starting.offload).await?;
+        report_losses(registration, drain_losses(losses), starting.offload).await?;
     }
     Ok(registration)
 }
 
 /// Channels on which partitions and the metadata applier report events that the controller must know of or decide on.
-struct Reports {
+struct ReportSenders {
     proposals: mpsc::UnboundedSender<PartitionProposal>,
     /// Corrupt segments.
-    damages: mpsc::UnboundedSender<Corruption>,
+    corruptions: mpsc::UnboundedSender<Corruption>,
     /// Replicas found in a different log directory than the metadata records.
     misplaced: mpsc::UnboundedSender<PlacedReplica>,
     /// Replicas that lost acknowledged records.
-    losses: mpsc::UnboundedSender<FoundLoss>,
+    losses: mpsc::UnboundedSender<DetectedLoss>,
 }
 
 /// The receiving ends of the report channels.
-struct Reported {
+struct ReportReceivers {
     proposals: mpsc::UnboundedReceiver<PartitionProposal>,
-    damages: mpsc::UnboundedReceiver<Corruption>,
+    corruptions: mpsc::UnboundedReceiver<Corruption>,
     misplaced: mpsc::UnboundedReceiver<PlacedReplica>,
     /// Lets the log directory mover report moved replicas on the `misplaced` channel.
-    homes: mpsc::UnboundedSender<PlacedReplica>,
-    losses: mpsc::UnboundedReceiver<FoundLoss>,
+    misplaced_tx: mpsc::UnboundedSender<PlacedReplica>,
+    losses: mpsc::UnboundedReceiver<DetectedLoss>,
 }
 
-impl Reports {
-    fn new() -> (Reports, Reported) {
+impl ReportSenders {
+    fn new() -> (ReportSenders, ReportReceivers) {
         let (proposals, proposed) = mpsc::unbounded_channel();
-        let (damages, damaged) = mpsc::unbounded_channel();
-        let (homes, misplaced) = mpsc::unbounded_channel();
+        let (corruptions, corruption_rx) = mpsc::unbounded_channel();
+        let (misplaced_tx, misplaced) = mpsc::unbounded_channel();
         let (losses, lost) = mpsc::unbounded_channel();
-        let reports = Reports { proposals, damages, misplaced: homes.clone(), losses };
-        (reports, Reported { proposals: proposed, damages: damaged, misplaced, homes, losses: lost })
+        let reports = ReportSenders { proposals, corruptions, misplaced: misplaced_tx.clone(), losses };
+        (
+            reports,
+            ReportReceivers { proposals: proposed, corruptions: corruption_rx, misplaced, misplaced_tx, losses: lost },
+        )
     }
 }
 
 /// Builds the applier of metadata changes.
 fn applier(
-    starting: &mut Starting,
+    starting: &mut StartupContext,
     config: &BrokerConfig,
     directories: &Arc<Directories>,
     partitions: &Arc<PartitionRegistry>,
-    reports: Reports,
+    reports: ReportSenders,
 ) -> Applier {
-    let Reports { proposals, damages, misplaced, losses } = reports;
+    let ReportSenders { proposals, corruptions, misplaced, losses } = reports;
     Applier::new(ApplyParts {
         quotas: starting.quotas.clone(),
-        access: starting.access.clone(),
-        context: replication::context(starting, config, (proposals, damages)),
+        authorizer: starting.access.clone(),
+        context: replication::context(starting, config, (proposals, corruptions)),
         directories: directories.clone(),
         misplaced,
         losses,
@@ -331,35 +334,35 @@ fn applier(
 
 /// Assembles the state shared with request handlers from the started components.
 fn node(
-    starting: &mut Starting,
+    starting: &mut StartupContext,
     directories: Arc<Directories>,
     controller: Controller,
     partitions: Arc<PartitionRegistry>,
-    applied: Applied,
+    applied: AppliedMetadata,
     loggers: Loggers,
 ) -> Arc<Node> {
     let config = starting.config.clone();
-    let fixed = config.current();
+    let initial_config = config.current();
     let lost = LostBrokers::default();
-    let Coordinators { groups, txns, share_states, shares, markers, colleagues, producer_ids } =
+    let Coordinators { groups, txns, share_states, shares, markers, inter_broker, producer_ids } =
         coordinators::start(starting, &controller, &partitions, (&applied, &lost));
     Arc::new(Node {
-        id: fixed.identity.node_id,
+        id: initial_config.identity.node_id,
         auto_create: AutoCreate::new(controller.clone(), config.clone(), applied.clone()),
         producer_ids,
-        fetch: FetchState::new(fetch_limits(&fixed), starting.seed()),
-        waiting: starting.waiting.clone(),
+        fetch: FetchState::new(fetch_limits(&initial_config), starting.seed()),
+        commit_purgatory: starting.commit_purgatory.clone(),
         clock: starting.clock.clone(),
         metrics: starting.metrics.clone(),
         directories,
         offload: starting.offload,
-        inflating: Arc::default(),
+        decompression_lock: Arc::default(),
         transport: starting.transport.clone(),
-        lost,
-        throttles: Arc::new(throttles(&fixed)),
+        lost_brokers: lost,
+        throttles: Arc::new(throttles(&initial_config)),
         quotas: starting.quotas.clone(),
         access: starting.access.clone(),
-        users: Users::new(&fixed.security, StdRng::from_seed(starting.seed())),
+        users: Users::new(&initial_config.security, StdRng::from_seed(starting.seed())),
         loggers,
         partitions,
         groups,
@@ -367,7 +370,7 @@ fn node(
         share_states,
         shares,
         markers,
-        colleagues,
+        inter_broker,
         applied,
         config,
         controller,
@@ -379,9 +382,9 @@ fn throttles(config: &BrokerConfig) -> Throttles {
     Throttles::new(replication.leader_throttle, replication.follower_throttle, replication.move_throttle)
 }
 
-async fn check_directories(starting: &Starting, disk: Arc<dyn Disk>) -> Result<(), StartError> {
+async fn check_directories(starting: &StartupContext, disk: Arc<dyn Disk>) -> Result<(), StartError> {
     starting.enter("log directories");
-    if starting.planted.is_some_and(Planted::deletes_unknown_logs) {
+    if starting.injected_bug.is_some_and(Planted::deletes_unknown_logs) {
         return Ok(());
     }
     let config = starting.config.current();
@@ -389,19 +392,19 @@ async fn check_directories(starting: &Starting, disk: Arc<dyn Disk>) -> Result<(
 }
 
 async fn open_directories(
-    starting: &mut Starting,
+    starting: &mut StartupContext,
     disk: Arc<dyn Disk>,
     workers: &Workers,
 ) -> Result<OpenDirs, StartError> {
     let config = starting.config.current();
     let mut entropy = Entropy::from_seed(starting.seed());
-    let alone = config.quorum.votes_alone(config.identity.node_id);
-    if !alone && config.identity.cluster_id.is_none() {
+    let sole_voter = config.quorum.is_sole_voter(config.identity.node_id);
+    if !sole_voter && config.identity.cluster_id.is_none() {
         let (disk, config) = (disk.clone(), config.clone());
         let known = starting.offload.run(move || configured_or_known_cluster(&*disk, &config)).await?;
         known.ok_or_else(|| StartError::NoClusterId(entropy.uuid()))?;
     }
-    let openers = openers(&config, starting.offload);
+    let openers = recovery_thread_count(&config, starting.offload);
     let dirs = starting.offload.run(move || open_dirs(&disk, &config, openers, &mut entropy)).await?;
     run_commits(&dirs.all(), workers, &starting.commits);
     Ok(dirs)
@@ -416,7 +419,7 @@ fn fetch_limits(config: &BrokerConfig) -> FetchLimits {
 }
 
 /// Starts the background tasks and registers the metrics collector.
-fn observe(starting: &Starting, node: &Arc<Node>, dirs: &OpenDirs) {
+fn start_background_tasks(starting: &StartupContext, node: &Arc<Node>, dirs: &OpenDirs) {
     let (images, health) = (node.applied.watch(), starting.health.clone());
     starting.tracker.spawn(catch_up(images, node.id, health, starting.cancel.clone()));
     starting.tracker.spawn(format_marker::maintain(node.applied.watch(), dirs.all(), starting.offload));

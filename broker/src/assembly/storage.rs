@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use goatq_controller::decide::brokers::EarlierLives;
+use goatq_controller::decide::brokers::IncarnationHistory;
 use goatq_controller::entropy::Entropy;
 use goatq_storage::config::CacheLimits;
 use goatq_storage::io::Disk;
@@ -40,13 +40,13 @@ impl OpenDirs {
     }
 
     /// Returns the incarnation history of each data directory. New directories have none.
-    pub(super) fn earlier_lives(&self) -> Vec<EarlierLives> {
-        let lives = |dir: &Arc<LogDir>| EarlierLives {
+    pub(super) fn incarnation_histories(&self) -> Vec<IncarnationHistory> {
+        let history = |dir: &Arc<LogDir>| IncarnationHistory {
             directory: dir.directory_id(),
-            incarnations: dir.lives().to_vec(),
+            incarnations: dir.incarnations().to_vec(),
             ended_in_order: dir.last_shutdown() != LastShutdown::Unclean,
         };
-        self.data.iter().filter(|dir| !dir.is_new()).map(lives).collect()
+        self.data.iter().filter(|dir| !dir.is_new()).map(history).collect()
     }
 }
 
@@ -84,23 +84,23 @@ pub(super) fn configured_or_known_cluster(
 pub(super) fn open_dirs(
     disk: &Arc<dyn Disk>,
     config: &BrokerConfig,
-    openers: usize,
+    recovery_thread_count: usize,
     entropy: &mut Entropy,
 ) -> Result<OpenDirs, LogDirError> {
     let paths = paths(config);
     // Opening a directory fails if its cluster id differs from the configured one.
     let cluster_id = configured_or_known_cluster(&**disk, config)?.unwrap_or_else(|| entropy.uuid().to_string());
     let (mut data, mut failed, mut metadata) = (Vec::with_capacity(paths.len()), Vec::new(), None);
-    let mut last = None;
+    let mut last_error = None;
     for path in &paths {
-        let opened = LogDir::open(disk.clone(), path, dir_config(config, &cluster_id, openers, entropy));
+        let opened = LogDir::open(disk.clone(), path, dir_config(config, &cluster_id, recovery_thread_count, entropy));
         let is_metadata = *path == config.log.metadata_dir;
         let dir = match opened {
             Ok(dir) => dir,
-            Err(error) if !is_metadata && is_of_the_disk(&error) => {
+            Err(error) if !is_metadata && is_disk_failure(&error) => {
                 tracing::error!(%error, "failed to open log directory; continuing without it, so its replicas are offline");
                 failed.push(path.clone());
-                last = Some(error);
+                last_error = Some(error);
                 continue;
             }
             Err(error) => return Err(error),
@@ -112,7 +112,7 @@ pub(super) fn open_dirs(
             data.push(dir);
         }
     }
-    match (metadata, last) {
+    match (metadata, last_error) {
         (Some(metadata), _) if !data.is_empty() => Ok(OpenDirs { data, failed, metadata, cluster_id }),
         (_, Some(error)) => Err(error),
         (_, None) => Err(LogDirError::NoIdentity { path: config.log.metadata_dir.clone() }),
@@ -121,25 +121,33 @@ pub(super) fn open_dirs(
 
 /// Returns whether the error is a disk failure, which a node with other directories can tolerate. Any other error needs
 /// an operator.
-pub(super) fn is_of_the_disk(error: &LogDirError) -> bool {
+pub(super) fn is_disk_failure(error: &LogDirError) -> bool {
     matches!(error, LogDirError::Poisoned { .. } | LogDirError::Io { .. })
 }
 
 /// Multiplier for `num.recovery.threads.per.data.dir`, since recovery threads mostly wait for I/O.
-const OPENERS: usize = 8;
+const RECOVERY_THREAD_MULTIPLIER: usize = 8;
 /// Maximum recovery threads per directory.
-const MAX_OPENERS: usize = 512;
+const MAX_RECOVERY_THREADS: usize = 512;
 
 /// Returns the number of threads that open a directory's logs at startup. With inline offload, the caller opens them
 /// sequentially.
-pub(super) fn openers(config: &BrokerConfig, offload: Offload) -> usize {
+pub(super) fn recovery_thread_count(config: &BrokerConfig, offload: Offload) -> usize {
     match offload {
-        Offload::Threads => config.log.recovery_threads.clamp(1, MAX_OPENERS / OPENERS) * OPENERS,
+        Offload::Threads => {
+            config.log.recovery_threads.clamp(1, MAX_RECOVERY_THREADS / RECOVERY_THREAD_MULTIPLIER)
+                * RECOVERY_THREAD_MULTIPLIER
+        }
         Offload::Inline => 1,
     }
 }
 
-fn dir_config(config: &BrokerConfig, cluster_id: &str, openers: usize, entropy: &mut Entropy) -> LogDirConfig {
+fn dir_config(
+    config: &BrokerConfig,
+    cluster_id: &str,
+    recovery_thread_count: usize,
+    entropy: &mut Entropy,
+) -> LogDirConfig {
     let caches = CacheLimits::default();
     // Most file descriptors are reserved for connections. The directories split the remainder.
     let open_files = caches.open_files.min(config.log.open_files / config.log.dirs.len().max(1));
@@ -150,7 +158,7 @@ fn dir_config(config: &BrokerConfig, cluster_id: &str, openers: usize, entropy: 
         fresh_directory_id: entropy.uuid(),
         reserve: Reserve { bytes: config.log.reserve_bytes, percent: config.log.reserve_percent },
         caches: CacheLimits { open_files: open_files.max(16), ..caches },
-        recovery_threads: openers,
+        recovery_threads: recovery_thread_count,
         journal: JournalLimits { files: journal.files.min(open_files.max(64) * 4), ..journal },
     }
 }
@@ -159,7 +167,7 @@ fn dir_config(config: &BrokerConfig, cluster_id: &str, openers: usize, entropy: 
 /// closed.
 pub(super) fn run_commits(dirs: &[Arc<LogDir>], workers: &Workers, tracker: &TaskTracker) {
     for dir in dirs {
-        let (dir, pace) = (dir.clone(), workers.turn_pace());
+        let (dir, pace) = (dir.clone(), workers.commit_pacer());
         tracker.spawn(async move {
             match pace {
                 Some(pace) => dir.run(pace).await,

@@ -97,7 +97,7 @@ pub(super) fn run(command: &ClusterCommand) -> anyhow::Result<ExitCode> {
             ClusterCommand::Recover(arguments) => recover::run(arguments).await,
             ClusterCommand::Balance { server, dry_run } => even::balance(server, *dry_run).await,
             ClusterCommand::Drain { broker, server, undo: true, .. } => even::undo(server, *broker).await,
-            ClusterCommand::Drain { broker, server, dry_run: true, .. } => even::would_drain(server, *broker).await,
+            ClusterCommand::Drain { broker, server, dry_run: true, .. } => even::drain_dry_run(server, *broker).await,
             ClusterCommand::Drain { broker, server, no_wait, .. } => even::drain(server, *broker, !no_wait).await,
             ClusterCommand::Upgrade(arguments) => upgrade::run(arguments).await,
             ClusterCommand::Unclean { topic, elect, server } => {
@@ -109,7 +109,7 @@ pub(super) fn run(command: &ClusterCommand) -> anyhow::Result<ExitCode> {
 }
 
 /// Converts a non-zero response error code into an error.
-fn sound(code: i16, message: Option<&str>) -> anyhow::Result<()> {
+fn check_error(code: i16, message: Option<&str>) -> anyhow::Result<()> {
     if code == ErrorCode::None.code() {
         return Ok(());
     }
@@ -119,30 +119,30 @@ fn sound(code: i16, message: Option<&str>) -> anyhow::Result<()> {
 
 async fn metadata(connection: &mut Connection) -> anyhow::Result<MetadataResponse> {
     let request = MetadataRequest { topics: None, allow_auto_topic_creation: false, ..MetadataRequest::default() };
-    connection.ask(&request, 12).await
+    connection.send(&request, 12).await
 }
 
 async fn quorum(connection: &mut Connection) -> anyhow::Result<DescribeQuorumPartition> {
     let partitions = vec![DescribeQuorumRequestPartition { partition_index: 0 }];
     let topics = vec![DescribeQuorumRequestTopic { topic_name: "__cluster_metadata".into(), partitions }];
-    let answer = connection.ask(&DescribeQuorumRequest { topics }, 2).await?;
-    sound(answer.error_code, answer.error_message.as_deref())?;
-    let partition = answer.topics.into_iter().flat_map(|topic| topic.partitions).next();
+    let response = connection.send(&DescribeQuorumRequest { topics }, 2).await?;
+    check_error(response.error_code, response.error_message.as_deref())?;
+    let partition = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
     partition.context("the DescribeQuorum response contains no partition")
 }
 
 /// Describes all brokers, including fenced ones.
 async fn brokers(connection: &mut Connection) -> anyhow::Result<DescribeClusterResponse> {
     let all = DescribeClusterRequest { include_fenced_brokers: true, ..DescribeClusterRequest::default() };
-    let cluster = connection.ask(&all, 2).await?;
-    sound(cluster.error_code, cluster.error_message.as_deref())?;
+    let cluster = connection.send(&all, 2).await?;
+    check_error(cluster.error_code, cluster.error_message.as_deref())?;
     Ok(cluster)
 }
 
 /// Lists the ongoing partition reassignments.
-async fn moving(connection: &mut Connection) -> anyhow::Result<ListPartitionReassignmentsResponse> {
-    let moving = ListPartitionReassignmentsRequest { timeout_ms: TIMEOUT_MS, topics: None };
-    let moving = connection.ask(&moving, 0).await?;
-    sound(moving.error_code, moving.error_message.as_deref())?;
-    Ok(moving)
+async fn reassignments(connection: &mut Connection) -> anyhow::Result<ListPartitionReassignmentsResponse> {
+    let reassignments = ListPartitionReassignmentsRequest { timeout_ms: TIMEOUT_MS, topics: None };
+    let reassignments = connection.send(&reassignments, 0).await?;
+    check_error(reassignments.error_code, reassignments.error_message.as_deref())?;
+    Ok(reassignments)
 }

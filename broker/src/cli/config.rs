@@ -13,7 +13,7 @@ use crate::config::describe::documentation;
 use crate::config::key::{Key, Scope, Status, Valid};
 use crate::config::machine::Machine;
 use crate::config::table;
-use crate::config::validator::SHARED;
+use crate::config::validator::CLUSTER_WIDE_ONLY;
 
 /// Validates the configuration and prints its errors or its settings.
 pub(super) fn check(file: Option<PathBuf>, mut args: SettingsArgs) -> anyhow::Result<ExitCode> {
@@ -41,7 +41,7 @@ pub(super) fn explain(name: Option<&str>) -> anyhow::Result<ExitCode> {
     let (broker, topic, group) = (table::broker_key(name), table::topic_key(name), table::group_key(name));
     if let Some(key) = broker {
         print_key("broker", key);
-        println!("  changes:   {}", changes(key));
+        println!("  changes:   {}", update_mode(key));
         let others: Vec<_> = table::broker_synonyms(key.name).into_iter().filter(|other| *other != name).collect();
         if !others.is_empty() {
             println!("  see also:  {}", others.join(", "));
@@ -71,15 +71,15 @@ pub(super) fn explain(name: Option<&str>) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn changes(key: &Key) -> &'static str {
+fn update_mode(key: &Key) -> &'static str {
     match key.scope {
         Scope::ReadOnly => "read-only (requires a restart)",
-        Scope::Cluster if SHARED.contains(&key.name) => "dynamic, cluster-wide only",
+        Scope::Cluster if CLUSTER_WIDE_ONLY.contains(&key.name) => "dynamic, cluster-wide only",
         Scope::Cluster => "dynamic, per broker or cluster-wide",
     }
 }
 
-fn legal(key: &Key) -> String {
+fn valid_values(key: &Key) -> String {
     match key.valid {
         Valid::Any => "any".to_owned(),
         Valid::AtLeast(low) => format!("{low} or more"),
@@ -97,7 +97,7 @@ fn print_key(kind: &str, key: &Key) {
     println!("{} ({kind}, {})", key.name, key.kind.name().to_ascii_lowercase());
     println!("  {}", documentation(key));
     println!("  default:   {}", key.default.unwrap_or("not set"));
-    println!("  values:    {}", legal(key));
+    println!("  values:    {}", valid_values(key));
 }
 
 fn list() {
@@ -117,7 +117,7 @@ fn list() {
 
 /// Prints the tables of `docs/reference/config.md`.
 pub(super) fn print_markdown() {
-    print_markdown_section("Broker", table::broker_keys(), "Update mode", |key| changes(key).to_owned());
+    print_markdown_section("Broker", table::broker_keys(), "Update mode", |key| update_mode(key).to_owned());
     print_markdown_section("Topic", table::topic_keys(), "Inherits from", |key| {
         code_list(table::topic_synonyms(key.name).iter().map(|(synonym, _)| *synonym))
     });
@@ -149,7 +149,7 @@ fn print_markdown_section(
             Some("") => "empty".to_owned(),
             Some(value) => format!("`{value}`"),
         };
-        let (kind, values) = (key.kind.name().to_ascii_lowercase(), escape_markdown(&legal(key)));
+        let (kind, values) = (key.kind.name().to_ascii_lowercase(), escape_markdown(&valid_values(key)));
         println!("| `{}` | {kind} | {default} | {values} | {} | {description} |", key.name, extra_cell(key));
     }
     if !unused.is_empty() {

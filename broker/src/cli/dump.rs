@@ -20,18 +20,18 @@ use goatq_storage::io::{Disk, DiskFile, OpenMode};
 pub(super) fn run(files: &[PathBuf], records: bool) -> anyhow::Result<ExitCode> {
     let disk = BlockingDisk::new(1);
     let mut out = io::BufWriter::new(io::stdout().lock());
-    let mut sound = true;
+    let mut intact = true;
     for path in files {
-        let about = || path.display().to_string();
-        match dump(&disk, path, records, &mut out).with_context(about) {
-            Ok(file_is_sound) => sound &= file_is_sound,
+        let file_name = || path.display().to_string();
+        match dump(&disk, path, records, &mut out).with_context(file_name) {
+            Ok(file_is_intact) => intact &= file_is_intact,
             // A closed pipe, as with `| head`, is not an error.
             Err(error) if is_closed_pipe(&error) => break,
             Err(error) => return Err(error),
         }
     }
     out.flush().or_else(|error| if error.kind() == io::ErrorKind::BrokenPipe { Ok(()) } else { Err(error) })?;
-    Ok(if sound { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if intact { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 fn is_closed_pipe(error: &anyhow::Error) -> bool {
@@ -43,13 +43,13 @@ fn dump(disk: &dyn Disk, path: &Path, records: bool, out: &mut dyn Write) -> any
     writeln!(out, "Dumping {}", path.display())?;
     let file = disk.open(path, OpenMode::Read)?;
     match path.extension().and_then(|extension| extension.to_str()) {
-        Some("log") => segment::dump(&*file, start_of(path), records, out),
+        Some("log") => segment::dump(&*file, base_offset_of(path), records, out),
         Some("recycled") => bail!(
             "this is a recycled segment that is being overwritten, and only the node knows its valid length; \
              dump the .log file it becomes when the segment rolls or the node stops"
         ),
-        Some("index") => index::offsets(&*file, start_of(path), out),
-        Some("timeindex") => index::times(&*file, start_of(path), out),
+        Some("index") => index::offsets(&*file, base_offset_of(path), out),
+        Some("timeindex") => index::times(&*file, base_offset_of(path), out),
         Some("txnindex") => index::transactions(&*file, out),
         Some("snapshot") => snapshot::dump(&*file, out),
         _ => text::dump(&*file, out),
@@ -57,14 +57,14 @@ fn dump(disk: &dyn Disk, path: &Path, records: bool, out: &mut dyn Write) -> any
 }
 
 /// Parses the base offset from a file name, defaulting to 0.
-fn start_of(path: &Path) -> i64 {
+fn base_offset_of(path: &Path) -> i64 {
     path.file_stem().and_then(|stem| stem.to_str()).and_then(|stem| stem.parse().ok()).unwrap_or(0)
 }
 
 /// Reads a small file into memory.
-fn read_all(file: &dyn DiskFile, most: u64) -> anyhow::Result<Vec<u8>> {
+fn read_all(file: &dyn DiskFile, max_bytes: u64) -> anyhow::Result<Vec<u8>> {
     let len = file.len()?;
-    if len > most {
+    if len > max_bytes {
         bail!("the file is too large for its type: {len} bytes");
     }
     let mut content = vec![0; usize::try_from(len)?];
@@ -97,19 +97,19 @@ mod tests {
         let file = disk.open(&path, OpenMode::CreateNew).unwrap();
         file.write_at(&[io::IoSlice::new(content)], 0).unwrap();
         let mut out = Vec::new();
-        let sound = dump(&disk, &path, true, &mut out).unwrap();
+        let intact = dump(&disk, &path, true, &mut out).unwrap();
         let text = String::from_utf8(out).unwrap();
         let (_, body) = text.split_once('\n').unwrap();
-        (body.to_owned(), sound)
+        (body.to_owned(), intact)
     }
 
     #[test]
-    fn segments_with_their_records() {
+    fn dumps_segments_and_detects_corruption() {
         let mut content = batch(5, &["one", "two"], Compression::None).to_vec();
         let second = content.len();
         content.extend_from_slice(&batch(7, &["three"], Compression::Zstd));
-        let (text, sound) = dump_text("00000000000000000005.log", &content);
-        assert!(sound, "{text}");
+        let (text, intact) = dump_text("00000000000000000005.log", &content);
+        assert!(intact, "{text}");
         let lines: Vec<_> = text.lines().collect();
         assert_eq!(lines[0], "Log starting offset: 5");
         assert!(lines[1].starts_with("baseOffset: 5 lastOffset: 6 count: 2 baseSequence: -1"), "{}", lines[1]);
@@ -127,32 +127,32 @@ mod tests {
 
         let last = content.len() - 1;
         content[last] ^= 1;
-        let (text, sound) = dump_text("00000000000000000005.log", &content);
-        assert!(!sound && text.contains("isvalid: false"), "{text}");
-        let (text, sound) = dump_text("00000000000000000005.log", &content[..last]);
-        assert!(!sound && text.contains("bytes of truncated or corrupt data"), "{text}");
+        let (text, intact) = dump_text("00000000000000000005.log", &content);
+        assert!(!intact && text.contains("isvalid: false"), "{text}");
+        let (text, intact) = dump_text("00000000000000000005.log", &content[..last]);
+        assert!(!intact && text.contains("bytes of truncated or corrupt data"), "{text}");
     }
 
     #[test]
-    fn indexes_and_their_disorder() {
-        let (text, sound) = dump_text("00000000000000000100.index", &[0, 0, 0, 3, 0, 0, 1, 0, 0, 0, 0, 9, 0, 0, 2, 0]);
-        assert_eq!((text.as_str(), sound), ("offset: 103 position: 256\noffset: 109 position: 512\n", true));
-        let (text, sound) = dump_text("00000000000000000000.index", &[0, 0, 0, 9, 0, 0, 1, 0, 0, 0, 0, 3, 0, 0, 2, 0]);
-        assert!(!sound && text.contains("out of order"), "{text}");
-        let (text, sound) = dump_text("00000000000000000000.index", &[0; 9]);
-        assert!(!sound && text.contains("1 unexpected bytes"), "{text}");
+    fn dumps_indexes_and_detects_bad_entries() {
+        let (text, intact) = dump_text("00000000000000000100.index", &[0, 0, 0, 3, 0, 0, 1, 0, 0, 0, 0, 9, 0, 0, 2, 0]);
+        assert_eq!((text.as_str(), intact), ("offset: 103 position: 256\noffset: 109 position: 512\n", true));
+        let (text, intact) = dump_text("00000000000000000000.index", &[0, 0, 0, 9, 0, 0, 1, 0, 0, 0, 0, 3, 0, 0, 2, 0]);
+        assert!(!intact && text.contains("out of order"), "{text}");
+        let (text, intact) = dump_text("00000000000000000000.index", &[0; 9]);
+        assert!(!intact && text.contains("1 unexpected bytes"), "{text}");
         let mut entry = 1_000_i64.to_be_bytes().to_vec();
         entry.extend_from_slice(&4_i32.to_be_bytes());
-        let (text, sound) = dump_text("00000000000000000010.timeindex", &entry);
-        assert_eq!((text.as_str(), sound), ("timestamp: 1000 offset: 14\n", true));
+        let (text, intact) = dump_text("00000000000000000010.timeindex", &entry);
+        assert_eq!((text.as_str(), intact), ("timestamp: 1000 offset: 14\n", true));
     }
 
     #[test]
     fn text_files_are_shown_and_garbage_is_not() {
         assert_eq!(dump_text("leader-epoch-checkpoint", b"0\n1\n0 0\n"), ("0\n1\n0 0\n".to_owned(), true));
-        let (text, sound) = dump_text("x", b"\xff\xfe\0");
-        assert!(!sound && text.contains("not text"), "{text}");
-        let (text, sound) = dump_text("00000000000000000000.snapshot", b"\0\x01\0\0\0\0\0\0\0\x01");
-        assert!(!sound && text.contains("checksum"), "{text}");
+        let (text, intact) = dump_text("x", b"\xff\xfe\0");
+        assert!(!intact && text.contains("not text"), "{text}");
+        let (text, intact) = dump_text("00000000000000000000.snapshot", b"\0\x01\0\0\0\0\0\0\0\x01");
+        assert!(!intact && text.contains("checksum"), "{text}");
     }
 }

@@ -21,14 +21,14 @@ pub(super) struct Loaded {
 }
 
 fn read_file(path: &Path) -> anyhow::Result<Vec<Entry>> {
-    let about = || format!("configuration file {}", path.display());
-    let size = std::fs::metadata(path).with_context(about)?.len();
+    let description = || format!("configuration file {}", path.display());
+    let size = std::fs::metadata(path).with_context(description)?.len();
     if size > MAX_FILE {
-        return Err(anyhow!("larger than {MAX_FILE} bytes")).with_context(about);
+        return Err(anyhow!("larger than {MAX_FILE} bytes")).with_context(description);
     }
-    let text = std::fs::read_to_string(path).with_context(about)?;
+    let text = std::fs::read_to_string(path).with_context(description)?;
     match path.extension().and_then(|extension| extension.to_str()) {
-        Some("yaml" | "yml") => yaml::parse(&text, path).with_context(about),
+        Some("yaml" | "yml") => yaml::parse(&text, path).with_context(description),
         _ => Ok(properties::parse(&text, path)),
     }
 }

@@ -11,12 +11,12 @@ use crate::loggers::Loggers;
 
 /// The filter used when `GOATQ_LOG` is unset. openraft is restricted because it logs every heartbeat at info and every
 /// connection attempt at warn.
-const DEFAULT: &str = "info,openraft=error";
+const DEFAULT_FILTER: &str = "info,openraft=error";
 
 /// Initializes logging for the process and returns a handle for changing levels.
 pub(super) fn init() -> anyhow::Result<Loggers> {
-    let wanted = std::env::var("GOATQ_LOG").unwrap_or_else(|_| DEFAULT.to_owned());
-    let filter = EnvFilter::try_new(&wanted).with_context(|| format!("GOATQ_LOG={wanted}"))?;
+    let filter_spec = std::env::var("GOATQ_LOG").unwrap_or_else(|_| DEFAULT_FILTER.to_owned());
+    let filter = EnvFilter::try_new(&filter_spec).with_context(|| format!("GOATQ_LOG={filter_spec}"))?;
     let (filter, handle) = reload::Layer::new(filter);
     let lines: Box<dyn Layer<Registry> + Send + Sync> = if std::io::stderr().is_terminal() {
         Box::new(fmt::layer().with_writer(std::io::stderr).with_target(false).compact().with_filter(filter))

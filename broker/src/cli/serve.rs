@@ -37,17 +37,17 @@ pub(super) fn run(args: &SettingsArgs) -> anyhow::Result<ExitCode> {
     let options = node_options(settings, machine, workers, loggers)?;
     // One thread runs everything except connections: metadata, coordinators, group commit, background tasks and HTTP.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().thread_name("goatq").build()?;
-    let ended = runtime.block_on(async {
+    let exit_code = runtime.block_on(async {
         let node = RunningNode::start(options).await?;
         if let Some(file) = file {
             tracing::info!(file = %file.display(), "loaded configuration file");
         }
-        greet(&node);
+        print_banner(&node);
         serve(node).await
     });
     worker_threads.join();
     runtime.shutdown_background();
-    ended
+    exit_code
 }
 
 /// The options of a node on this machine's real disk, network and clock.
@@ -121,7 +121,7 @@ fn client_options(security: SecurityProtocol) -> String {
 }
 
 /// Prints the node's addresses and example client commands.
-fn greet(node: &RunningNode) {
+fn print_banner(node: &RunningNode) {
     let (shared, config) = (node.node(), node.node().config.current());
     let dirs: Vec<_> = config.log.dirs.iter().map(|dir| dir.display().to_string()).collect();
     println!("goatq {}: node {} of cluster {}", env!("CARGO_PKG_VERSION"), shared.id(), shared.image().cluster_id);

@@ -103,7 +103,7 @@ pub struct QuorumConfig {
 
 impl QuorumConfig {
     /// Returns whether the node is configured as the sole voter. Other voters may have been added since.
-    pub fn votes_alone(&self, node_id: i32) -> bool {
+    pub fn is_sole_voter(&self, node_id: i32) -> bool {
         let others = self.voters.keys().any(|id| *id != node_id);
         self.is_controller && !others && self.servers.is_empty()
     }
@@ -118,8 +118,8 @@ impl QuorumConfig {
     }
 
     /// Returns whether the node is standalone: the sole voter, with no controller listener for others to join through.
-    pub fn is_closed(&self, node_id: i32) -> bool {
-        self.votes_alone(node_id) && self.listeners.is_empty()
+    pub fn is_standalone(&self, node_id: i32) -> bool {
+        self.is_sole_voter(node_id) && self.listeners.is_empty()
     }
 }
 
@@ -389,4 +389,16 @@ pub struct ProducerConfig {
     pub id_expiration: Duration,
     /// `producer.id.expiration.check.interval.ms`.
     pub id_expiration_check_interval: Duration,
+}
+
+// Names of the last release.
+#[doc(hidden)]
+impl QuorumConfig {
+    pub fn votes_alone(&self, node_id: i32) -> bool {
+        self.is_sole_voter(node_id)
+    }
+
+    pub fn is_closed(&self, node_id: i32) -> bool {
+        self.is_standalone(node_id)
+    }
 }

@@ -21,15 +21,15 @@ use super::table::RACK_AWARE_SELECTOR;
 use crate::replication::throttle::{ThrottleConfig, UNLIMITED};
 
 /// Cap on durations: effectively infinite, yet small enough that sums do not overflow.
-const FOR_EVER: Duration = Duration::from_secs(100 * 365 * 86_400);
+const MAX_DURATION: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// Parses config values key by key. Errors name the offending key.
-pub(super) struct Build<'a> {
+pub(super) struct ConfigBuilder<'a> {
     pub(super) layers: &'a Layers<'a>,
     machine: &'a Machine,
 }
 
-pub(super) type Built<T> = Result<T, InvalidValue>;
+pub(super) type BuildResult<T> = Result<T, InvalidValue>;
 
 /// Converts an integer to another type, saturating at `low` or `high` if it does not fit.
 fn clamp<T: TryFrom<i64>>(number: i64, low: T, high: T) -> T {
@@ -39,39 +39,39 @@ fn clamp<T: TryFrom<i64>>(number: i64, low: T, high: T) -> T {
 /// The bound listeners, and their advertised endpoints by name.
 type Listeners = (Vec<Listener>, BTreeMap<String, Listener>);
 
-impl<'a> Build<'a> {
+impl<'a> ConfigBuilder<'a> {
     pub(super) fn new(layers: &'a Layers<'a>, machine: &'a Machine) -> Self {
         Self { layers, machine }
     }
 
-    pub(super) fn invalid(&self, key: &'static str, why: impl ToString) -> InvalidValue {
+    pub(super) fn invalid(&self, key: &'static str, reason: impl ToString) -> InvalidValue {
         let value = self.layers.value(key).unwrap_or("null").to_owned();
-        InvalidValue { key: key.to_owned(), value, why: why.to_string() }
+        InvalidValue { key: key.to_owned(), value, why: reason.to_string() }
     }
 
-    fn number(&self, key: &'static str) -> Built<i64> {
+    fn number(&self, key: &'static str) -> BuildResult<i64> {
         self.layers.get(key)
     }
 
-    fn size(&self, key: &'static str) -> Built<usize> {
+    fn size(&self, key: &'static str) -> BuildResult<usize> {
         Ok(clamp(self.number(key)?, 0, usize::MAX))
     }
 
-    fn int(&self, key: &'static str) -> Built<i32> {
+    fn int(&self, key: &'static str) -> BuildResult<i32> {
         Ok(clamp(self.number(key)?, i32::MIN, i32::MAX))
     }
 
     /// Parses a duration in milliseconds. Negative values, where Kafka permits them, mean "never".
-    pub(super) fn ms(&self, key: &'static str) -> Built<Duration> {
+    pub(super) fn ms(&self, key: &'static str) -> BuildResult<Duration> {
         let ms = self.number(key)?;
-        Ok(u64::try_from(ms).map_or(FOR_EVER, Duration::from_millis).min(FOR_EVER))
+        Ok(u64::try_from(ms).map_or(MAX_DURATION, Duration::from_millis).min(MAX_DURATION))
     }
 
     pub(super) fn text(&self, key: &'static str) -> Option<String> {
         self.layers.value(key).map(str::trim).filter(|text| !text.is_empty()).map(str::to_owned)
     }
 
-    pub(super) fn all(&self) -> Built<BrokerConfig> {
+    pub(super) fn all(&self) -> BuildResult<BrokerConfig> {
         Ok(BrokerConfig {
             identity: self.identity()?,
             quorum: self.quorum()?,
@@ -118,7 +118,7 @@ impl<'a> Build<'a> {
         })
     }
 
-    fn identity(&self) -> Built<IdentityConfig> {
+    fn identity(&self) -> BuildResult<IdentityConfig> {
         let cluster_id = self.text("cluster.id");
         if cluster_id.as_ref().is_some_and(|id| id.parse::<goatq_protocol::Uuid>().is_err()) {
             return Err(self.invalid("cluster.id", "expected 22 characters of URL-safe base64"));
@@ -128,29 +128,29 @@ impl<'a> Build<'a> {
         Ok(IdentityConfig { node_id: self.int("node.id")?, rack, cluster_id })
     }
 
-    fn quorum(&self) -> Built<QuorumConfig> {
+    fn quorum(&self) -> BuildResult<QuorumConfig> {
         let (listener_names, security) = self.security()?;
         let (listeners, mut advertised) =
             self.listeners_where(&security, |listener| listener_names.contains(&listener.name))?;
         for listener in listeners.iter().filter(|listener| listener.is_wildcard()) {
-            let told = Listener { host: self.machine.host_name.clone(), ..listener.clone() };
-            advertised.entry(listener.name.clone()).or_insert(told);
+            let with_host_name = Listener { host: self.machine.host_name.clone(), ..listener.clone() };
+            advertised.entry(listener.name.clone()).or_insert(with_host_name);
         }
-        let has = |role: &str| self.layers.list("process.roles").any(|given| given == role);
+        let has_role = |role: &str| self.layers.list("process.roles").any(|given| given == role);
         let key = "controller.quorum.bootstrap.servers";
         let mut servers = Vec::new();
         for item in self.layers.list(key) {
-            let address = quorum::address(item).map_err(|why| self.invalid(key, why))?;
-            let this_node = |listener: &Listener| quorum::is_at(listener, &address, &self.machine.host_name);
+            let address = quorum::address(item).map_err(|reason| self.invalid(key, reason))?;
+            let this_node = |listener: &Listener| quorum::is_own_address(listener, &address, &self.machine.host_name);
             if !listeners.iter().chain(advertised.values()).any(this_node) {
                 servers.push(address);
             }
         }
         let key = "controller.quorum.voters";
         Ok(QuorumConfig {
-            is_broker: has("broker"),
-            is_controller: has("controller"),
-            voters: quorum::voters(self.layers.list(key)).map_err(|why| self.invalid(key, why))?,
+            is_broker: has_role("broker"),
+            is_controller: has_role("controller"),
+            voters: quorum::voters(self.layers.list(key)).map_err(|reason| self.invalid(key, reason))?,
             servers,
             listeners,
             advertised,
@@ -164,19 +164,19 @@ impl<'a> Build<'a> {
         })
     }
 
-    fn listener_list(&self, key: &'static str, security: &SecurityMap) -> Built<Vec<Listener>> {
+    fn listener_list(&self, key: &'static str, security: &SecurityMap) -> BuildResult<Vec<Listener>> {
         let parse = |text| Listener::parse(text, security).map_err(|error| self.invalid(key, error));
         self.layers.list(key).map(parse).collect()
     }
 
     /// Returns the client listeners and their advertised endpoints.
-    fn listeners(&self) -> Built<Listeners> {
+    fn listeners(&self) -> BuildResult<Listeners> {
         let (controllers, security) = self.security()?;
         self.listeners_where(&security, |listener| !controllers.contains(&listener.name))
     }
 
     /// Returns the controller listener names in upper case, and the security protocol map.
-    fn security(&self) -> Built<(Vec<String>, SecurityMap)> {
+    fn security(&self) -> BuildResult<(Vec<String>, SecurityMap)> {
         let controllers: Vec<_> = self.layers.list("controller.listener.names").map(str::to_ascii_uppercase).collect();
         let map = "listener.security.protocol.map";
         let security = SecurityMap::parse(self.layers.list(map), controllers.iter().map(String::as_str))
@@ -184,19 +184,19 @@ impl<'a> Build<'a> {
         Ok((controllers, security))
     }
 
-    fn listeners_where(&self, security: &SecurityMap, wanted: impl Fn(&Listener) -> bool) -> Built<Listeners> {
-        let bound = self.listener_list("listeners", security)?.into_iter().filter(&wanted).collect::<Vec<_>>();
-        let advertised = self.listener_list("advertised.listeners", security)?.into_iter().filter(&wanted);
+    fn listeners_where(&self, security: &SecurityMap, predicate: impl Fn(&Listener) -> bool) -> BuildResult<Listeners> {
+        let bound = self.listener_list("listeners", security)?.into_iter().filter(&predicate).collect::<Vec<_>>();
+        let advertised = self.listener_list("advertised.listeners", security)?.into_iter().filter(&predicate);
         let mut advertised: BTreeMap<_, _> = advertised.map(|listener| (listener.name.clone(), listener)).collect();
         for listener in bound.iter().filter(|listener| listener.host.is_empty()) {
-            let told = Listener { host: self.machine.host_name.clone(), ..listener.clone() };
-            advertised.entry(listener.name.clone()).or_insert(told);
+            let with_host_name = Listener { host: self.machine.host_name.clone(), ..listener.clone() };
+            advertised.entry(listener.name.clone()).or_insert(with_host_name);
         }
         Ok((bound, advertised))
     }
 
     /// Returns the inter-broker listener: the configured one, or else the first using `security.inter.broker.protocol`.
-    fn inter_broker_listener(&self, listeners: &[Listener]) -> Built<String> {
+    fn inter_broker_listener(&self, listeners: &[Listener]) -> BuildResult<String> {
         if let Some(name) = self.text("inter.broker.listener.name") {
             return Ok(name.to_ascii_uppercase());
         }
@@ -206,7 +206,7 @@ impl<'a> Build<'a> {
         Ok(with_protocol.or(listeners.first()).map(|listener| listener.name.clone()).unwrap_or_default())
     }
 
-    fn per_ip_overrides(&self) -> Built<BTreeMap<IpAddr, usize>> {
+    fn per_ip_overrides(&self) -> BuildResult<BTreeMap<IpAddr, usize>> {
         let key = "max.connections.per.ip.overrides";
         let mut overrides = BTreeMap::new();
         for item in self.layers.list(key) {
@@ -220,11 +220,11 @@ impl<'a> Build<'a> {
         Ok(overrides)
     }
 
-    fn buffer(&self, key: &'static str) -> Built<Option<usize>> {
+    fn buffer(&self, key: &'static str) -> BuildResult<Option<usize>> {
         Ok(usize::try_from(self.number(key)?).ok())
     }
 
-    fn network(&self) -> Built<NetworkConfig> {
+    fn network(&self) -> BuildResult<NetworkConfig> {
         let (listeners, advertised) = self.listeners()?;
         let inter_broker_listener = self.inter_broker_listener(&listeners)?;
         let request_memory = self.number("queued.max.request.bytes")?;
@@ -267,7 +267,7 @@ impl<'a> Build<'a> {
         self.layers.settings.get(key).is_some()
     }
 
-    fn topics(&self) -> Built<TopicDefaults> {
+    fn topics(&self) -> BuildResult<TopicDefaults> {
         let replicas: i64 = self.number("default.replication.factor")?;
         Ok(TopicDefaults {
             auto_create: self.layers.flag("auto.create.topics.enable")?,
@@ -282,7 +282,7 @@ impl<'a> Build<'a> {
         })
     }
 
-    fn log(&self) -> Built<LogConfig> {
+    fn log(&self) -> BuildResult<LogConfig> {
         let dirs_key = if self.text("log.dirs").is_some() { "log.dirs" } else { "log.dir" };
         let dirs: Vec<PathBuf> = self.layers.list(dirs_key).map(PathBuf::from).collect();
         let first = dirs.first().cloned().ok_or_else(|| self.invalid("log.dirs", "must name a directory"))?;
@@ -300,7 +300,7 @@ impl<'a> Build<'a> {
         })
     }
 
-    fn cleaner(&self) -> Built<CleanerConfig> {
+    fn cleaner(&self) -> BuildResult<CleanerConfig> {
         Ok(CleanerConfig {
             enabled: self.layers.flag("log.cleaner.enable")?,
             threads: self.size("log.cleaner.threads")?,
@@ -311,7 +311,7 @@ impl<'a> Build<'a> {
         })
     }
 
-    fn balance(&self) -> Built<BalanceSettings> {
+    fn balance(&self) -> BuildResult<BalanceSettings> {
         let key = "balancer.drain";
         let id = |item: &str| {
             let id = item.parse().ok().filter(|id| *id >= 0);
@@ -323,13 +323,18 @@ impl<'a> Build<'a> {
             repair_delay: self.ms("balancer.repair.delay.ms")?,
             interval: self.ms("balancer.interval.ms")?,
             moves_per_broker: self.size("balancer.moves.per.broker")?,
-            drain: self.layers.list(key).map(id).collect::<Built<_>>()?,
+            drain: self.layers.list(key).map(id).collect::<BuildResult<_>>()?,
             restore_leaders: self.layers.flag("auto.leader.rebalance.enable")?,
-            leader_interval: Duration::from_secs(clamp(seconds, 1, u64::MAX)).min(FOR_EVER),
+            leader_interval: Duration::from_secs(clamp(seconds, 1, u64::MAX)).min(MAX_DURATION),
         })
     }
 
-    fn throttle(&self, rate: &'static str, windows: &'static str, seconds: &'static str) -> Built<ThrottleConfig> {
+    fn throttle(
+        &self,
+        rate: &'static str,
+        windows: &'static str,
+        seconds: &'static str,
+    ) -> BuildResult<ThrottleConfig> {
         let seconds = self.number(seconds)?;
         Ok(ThrottleConfig {
             rate: clamp(self.number(rate)?, 0, u64::MAX),
@@ -338,11 +343,11 @@ impl<'a> Build<'a> {
         })
     }
 
-    fn replication_throttle(&self, rate: &'static str) -> Built<ThrottleConfig> {
+    fn replication_throttle(&self, rate: &'static str) -> BuildResult<ThrottleConfig> {
         self.throttle(rate, "replication.quota.window.num", "replication.quota.window.size.seconds")
     }
 
-    fn groups(&self) -> Built<GroupConfig> {
+    fn groups(&self) -> BuildResult<GroupConfig> {
         Ok(GroupConfig {
             min_session_timeout: self.ms("group.min.session.timeout.ms")?,
             max_session_timeout: self.ms("group.max.session.timeout.ms")?,
@@ -357,12 +362,12 @@ impl<'a> Build<'a> {
         })
     }
 
-    fn consumer_groups(&self) -> Built<ConsumerGroupConfig> {
+    fn consumer_groups(&self) -> BuildResult<ConsumerGroupConfig> {
         let session_timeout = self.ms("group.consumer.session.timeout.ms")?;
         let heartbeat_interval = self.ms("group.consumer.heartbeat.interval.ms")?;
         if heartbeat_interval >= session_timeout {
-            let why = "must be less than group.consumer.session.timeout.ms";
-            return Err(self.invalid("group.consumer.heartbeat.interval.ms", why));
+            let reason = "must be less than group.consumer.session.timeout.ms";
+            return Err(self.invalid("group.consumer.heartbeat.interval.ms", reason));
         }
         let max_size = self.size("group.consumer.max.size")?;
         let assignors = self.layers.list("group.consumer.assignors").map(str::to_owned).collect();
@@ -372,7 +377,7 @@ impl<'a> Build<'a> {
         Ok(ConsumerGroupConfig { session_timeout, max_size, assignors, upgrades, downgrades })
     }
 
-    fn transactions(&self) -> Built<TransactionConfig> {
+    fn transactions(&self) -> BuildResult<TransactionConfig> {
         const KEY: &str = "transaction.state.log.replication.factor";
         Ok(TransactionConfig {
             max_timeout: self.ms("transaction.max.timeout.ms")?,
@@ -388,7 +393,7 @@ impl<'a> Build<'a> {
         })
     }
 
-    fn share_states(&self) -> Built<ShareStateConfig> {
+    fn share_states(&self) -> BuildResult<ShareStateConfig> {
         const KEY: &str = "share.coordinator.state.topic.replication.factor";
         Ok(ShareStateConfig {
             partitions: self.int("share.coordinator.state.topic.num.partitions")?,
@@ -401,7 +406,7 @@ impl<'a> Build<'a> {
         })
     }
 
-    fn offsets(&self) -> Built<OffsetsConfig> {
+    fn offsets(&self) -> BuildResult<OffsetsConfig> {
         const KEY: &str = "offsets.topic.replication.factor";
         let minutes = self.number("offsets.retention.minutes")?;
         Ok(OffsetsConfig {
@@ -409,7 +414,7 @@ impl<'a> Build<'a> {
             replication_factor: self.is_set(KEY).then_some(clamp(self.number(KEY)?, 1, i16::MAX)),
             segment_bytes: self.int("offsets.topic.segment.bytes")?,
             compression_codec: clamp(self.number("offsets.topic.compression.codec")?, 0, i8::MAX),
-            retention: Duration::from_secs(clamp::<u64>(minutes, 0, u64::MAX).saturating_mul(60)).min(FOR_EVER),
+            retention: Duration::from_secs(clamp::<u64>(minutes, 0, u64::MAX).saturating_mul(60)).min(MAX_DURATION),
             retention_check_interval: self.ms("offsets.retention.check.interval.ms")?,
             metadata_max_bytes: self.size("offset.metadata.max.bytes")?,
             commit_timeout: self.ms("offsets.commit.timeout.ms")?,

@@ -20,7 +20,7 @@ pub fn list_items(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
-fn number_in(valid: Valid, number: i64) -> Result<(), String> {
+fn check_range(valid: Valid, number: i64) -> Result<(), String> {
     let (low, high) = match valid {
         Valid::AtLeast(low) => (low, i64::MAX),
         Valid::Between(low, high) => (low, high),
@@ -37,7 +37,7 @@ fn number_in(valid: Valid, number: i64) -> Result<(), String> {
     Ok(())
 }
 
-fn whole(kind: Kind, text: &str) -> Result<i64, String> {
+fn parse_integer(kind: Kind, text: &str) -> Result<i64, String> {
     let in_type = |number: &i64| match kind {
         Kind::Short => i16::try_from(*number).is_ok(),
         Kind::Int => i32::try_from(*number).is_ok(),
@@ -56,16 +56,16 @@ fn throttled_replicas(text: &str) -> bool {
     text.is_empty() || text == "*" || text.split(',').all(|item| pair(item.trim()))
 }
 
-fn text_in(valid: Valid, text: &str) -> Result<(), String> {
-    let one_of = |legal: &[&str]| Err(format!("String must be one of: {}", legal.join(", ")));
+fn check_string(valid: Valid, text: &str) -> Result<(), String> {
+    let one_of = |allowed: &[&str]| Err(format!("String must be one of: {}", allowed.join(", ")));
     match valid {
-        Valid::OneOf(legal) if !legal.contains(&text) => one_of(legal),
-        Valid::OneOfIgnoringCase(legal) if !legal.iter().any(|l| l.eq_ignore_ascii_case(text)) => one_of(legal),
-        Valid::ListOf(legal) if list_items(text).next().is_none() => {
-            Err(format!("must contain at least one of: {}", legal.join(", ")))
+        Valid::OneOf(allowed) if !allowed.contains(&text) => one_of(allowed),
+        Valid::OneOfIgnoringCase(allowed) if !allowed.iter().any(|l| l.eq_ignore_ascii_case(text)) => one_of(allowed),
+        Valid::ListOf(allowed) if list_items(text).next().is_none() => {
+            Err(format!("must contain at least one of: {}", allowed.join(", ")))
         }
-        Valid::ListOf(legal) | Valid::AnyOf(legal) if list_items(text).any(|item| !legal.contains(&item)) => {
-            one_of(legal)
+        Valid::ListOf(allowed) | Valid::AnyOf(allowed) if list_items(text).any(|item| !allowed.contains(&item)) => {
+            one_of(allowed)
         }
         Valid::ThrottledReplicas if !throttled_replicas(text) => {
             Err("must be the literal '*' or a list of replicas: [partitionId]:[brokerId],...".to_owned())
@@ -77,11 +77,11 @@ fn text_in(valid: Valid, text: &str) -> Result<(), String> {
     }
 }
 
-fn value_of(key: &Key, text: &str) -> Result<(), String> {
+fn check_value(key: &Key, text: &str) -> Result<(), String> {
     match key.kind {
         Kind::Boolean if text.eq_ignore_ascii_case("true") || text.eq_ignore_ascii_case("false") => Ok(()),
         Kind::Boolean => Err("Expected value to be either true or false".to_owned()),
-        Kind::Short | Kind::Int | Kind::Long => number_in(key.valid, whole(key.kind, text)?),
+        Kind::Short | Kind::Int | Kind::Long => check_range(key.valid, parse_integer(key.kind, text)?),
         Kind::Double => {
             let number: f64 = text.parse().ok().filter(|n: &f64| !n.is_nan()).ok_or("Not a number of type DOUBLE")?;
             match key.valid {
@@ -90,7 +90,7 @@ fn value_of(key: &Key, text: &str) -> Result<(), String> {
                 _ => Ok(()),
             }
         }
-        Kind::Text | Kind::List | Kind::Class | Kind::Password => text_in(key.valid, text),
+        Kind::Text | Kind::List | Kind::Class | Kind::Password => check_string(key.valid, text),
     }
 }
 
@@ -99,7 +99,7 @@ fn value_of(key: &Key, text: &str) -> Result<(), String> {
 /// # Errors
 /// Returns the reason the value is invalid, in Kafka's wording.
 pub fn check(key: &Key, text: &str) -> Result<(), InvalidValue> {
-    value_of(key, text.trim()).map_err(|why| InvalidValue {
+    check_value(key, text.trim()).map_err(|why| InvalidValue {
         key: key.name.to_owned(),
         value: if key.kind == Kind::Password { "[hidden]".to_owned() } else { text.to_owned() },
         why,

@@ -90,7 +90,7 @@ fn described(key: &'static Key, value: Option<&str>, values: Vec<Layered<'_>>, r
 pub fn topic(
     overrides: &BTreeMap<String, String>,
     layers: &Layers<'_>,
-    wanted: impl Fn(&str) -> bool,
+    include: impl Fn(&str) -> bool,
 ) -> Vec<Described> {
     let describe = |key: &'static Key| {
         let own = overrides.get(key.name);
@@ -99,14 +99,14 @@ pub fn topic(
         let inherited = layers.topic_default(key);
         described(key, own.map(String::as_str).or(inherited.as_deref()), values, false)
     };
-    table::topic_keys().filter(|key| wanted(key.name)).map(describe).collect()
+    table::topic_keys().filter(|key| include(key.name)).map(describe).collect()
 }
 
 /// Describes the configs of a group with the given `overrides`.
 pub fn group(
     overrides: &BTreeMap<String, String>,
     layers: &Layers<'_>,
-    wanted: impl Fn(&str) -> bool,
+    include: impl Fn(&str) -> bool,
 ) -> Vec<Described> {
     let describe = |key: &'static Key| {
         let own = overrides.get(key.name).map(|value| Layered { name: key.name, value, source: Source::Group });
@@ -118,25 +118,25 @@ pub fn group(
         let value = values.first().map(|layered| layered.value).or(key.default);
         described(key, value, values, false)
     };
-    table::group_keys().filter(|key| wanted(key.name)).map(describe).collect()
+    table::group_keys().filter(|key| include(key.name)).map(describe).collect()
 }
 
 /// Describes this broker's configs.
-pub fn broker(layers: &Layers<'_>, wanted: impl Fn(&str) -> bool) -> Vec<Described> {
+pub fn broker(layers: &Layers<'_>, include: impl Fn(&str) -> bool) -> Vec<Described> {
     let describe = |key: &'static Key| {
         let read_only = key.scope == Scope::ReadOnly;
         described(key, layers.value(key.name), layers.synonyms(key), read_only)
     };
-    table::broker_keys().filter(|key| wanted(key.name)).map(describe).collect()
+    table::broker_keys().filter(|key| include(key.name)).map(describe).collect()
 }
 
 /// Describes only the cluster-wide dynamic defaults.
-pub fn all_brokers(layers: &Layers<'_>, wanted: impl Fn(&str) -> bool) -> Vec<Described> {
+pub fn all_brokers(layers: &Layers<'_>, include: impl Fn(&str) -> bool) -> Vec<Described> {
     let set = layers.dynamic.cluster.iter().filter_map(|(name, value)| Some((table::broker_key(name)?, value)));
     let describe = |(key, value): (&'static Key, &String)| {
         let mut values = layers.synonyms(key);
         values.retain(|layered| layered.source == Source::DynamicDefault);
         described(key, Some(value), values, key.scope == Scope::ReadOnly)
     };
-    set.filter(|(key, _)| wanted(key.name)).map(describe).collect()
+    set.filter(|(key, _)| include(key.name)).map(describe).collect()
 }

@@ -48,11 +48,11 @@ fn iso_duration(text: &str) -> Option<Duration> {
         return None;
     }
     let mut seconds = 0.0;
-    let mut part = |rest: &mut &str, unit: char, worth: f64| {
-        let Some((number, behind)) = rest.split_once(unit) else { return Some(()) };
+    let mut part = |rest: &mut &str, unit: char, unit_seconds: f64| {
+        let Some((number, after)) = rest.split_once(unit) else { return Some(()) };
         let number =
             number.parse::<f64>().ok().filter(|_| number.bytes().all(|byte| b"0123456789.".contains(&byte)))?;
-        (seconds, *rest) = (seconds + number * worth, behind);
+        (seconds, *rest) = (seconds + number * unit_seconds, after);
         Some(())
     };
     let (mut days, mut time) = (days, time.unwrap_or_default());
@@ -114,8 +114,8 @@ impl Values<'_> {
         // Clamp overrides, because the bounds may have changed since they were set. Defaults may be out of bounds.
         let bounded = match table::group_bounds(name).filter(|_| self.overrides.contains_key(name)) {
             Some(bounds) => {
-                let most = self.layers.get(bounds.most).unwrap_or(i64::MAX);
-                number.min(most).max(self.layers.get(bounds.least).unwrap_or(i64::MIN).min(most))
+                let upper = self.layers.get(bounds.max).unwrap_or(i64::MAX);
+                number.min(upper).max(self.layers.get(bounds.min).unwrap_or(i64::MIN).min(upper))
             }
             None => number,
         };
@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_those_of_java() {
+    fn parses_durations_like_java() {
         let start = |text: &str| format!("by_duration:{text}").parse::<ShareStart>();
         let since = |seconds| Ok(ShareStart::Since(Duration::from_secs_f64(seconds)));
         assert_eq!(start("P1DT2H3M4.5S"), since(93_784.5));

@@ -20,7 +20,7 @@ pub(super) struct LoginModule {
 pub(super) enum JaasError {
     /// An unterminated module.
     #[error("each login module must end with a semicolon")]
-    Unended,
+    Unterminated,
     /// An option without a value.
     #[error("options must have the form name=\"value\"")]
     Option,
@@ -31,21 +31,21 @@ pub(super) fn parse(text: &str) -> Result<Vec<LoginModule>, JaasError> {
     let (mut rest, mut modules) = (text.chars().peekable(), Vec::new());
     while let Some(class) = word(&mut rest)? {
         // Skip the control flag, such as `required`.
-        word(&mut rest)?.ok_or(JaasError::Unended)?;
+        word(&mut rest)?.ok_or(JaasError::Unterminated)?;
         let mut options = Vec::new();
         while let Some(option) = word(&mut rest)? {
             let (name, value) = option.split_once('=').ok_or(JaasError::Option)?;
             options.push((name.to_owned(), value.to_owned()));
         }
         if rest.next() != Some(';') {
-            return Err(JaasError::Unended);
+            return Err(JaasError::Unterminated);
         }
         let class = class.rsplit('.').next().unwrap_or_default().to_owned();
         modules.push(LoginModule { class, options });
     }
     match rest.next() {
         None => Ok(modules),
-        Some(_) => Err(JaasError::Unended),
+        Some(_) => Err(JaasError::Unterminated),
     }
 }
 
@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn modules_as_kafka_has_them() {
+    fn parses_kafka_login_modules() {
         let text = r#"org.apache.kafka.common.security.plain.PlainLoginModule required
             username="admin" password="a;\"=b" user_ada="x y" ;
             ScramLoginModule required username=eve password="";"#;
@@ -83,9 +83,9 @@ mod tests {
         };
         let plain = options(&[("username", "admin"), ("password", "a;\"=b"), ("user_ada", "x y")]);
         let scram = options(&[("username", "eve"), ("password", "")]);
-        let wanted = [("PlainLoginModule", plain), ("ScramLoginModule", scram)];
-        let wanted = wanted.map(|(class, options)| LoginModule { class: class.to_owned(), options });
-        assert_eq!(parse(text), Ok(wanted.to_vec()));
+        let expected = [("PlainLoginModule", plain), ("ScramLoginModule", scram)];
+        let expected = expected.map(|(class, options)| LoginModule { class: class.to_owned(), options });
+        assert_eq!(parse(text), Ok(expected.to_vec()));
         assert_eq!(parse("  "), Ok(Vec::new()));
         for bad in ["A", "A required", "A required;;", "A required x;", "A required x=\"", ";", "A required x=1"] {
             assert!(parse(bad).is_err(), "{bad}");

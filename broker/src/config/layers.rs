@@ -147,6 +147,6 @@ impl<'a> Layers<'a> {
     }
 }
 
-fn invalid(name: &str, value: &str, why: &str) -> InvalidValue {
-    InvalidValue { key: name.to_owned(), value: value.to_owned(), why: why.to_owned() }
+fn invalid(name: &str, value: &str, reason: &str) -> InvalidValue {
+    InvalidValue { key: name.to_owned(), value: value.to_owned(), why: reason.to_owned() }
 }

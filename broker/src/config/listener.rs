@@ -67,16 +67,16 @@ impl Listener {
     /// # Errors
     /// See [`ListenerError`].
     pub fn parse(text: &str, security: &SecurityMap) -> Result<Self, ListenerError> {
-        let form = || ListenerError::Form(text.to_owned());
-        let (name, address) = text.split_once("://").ok_or_else(form)?;
-        let (host, port) = address.rsplit_once(':').ok_or_else(form)?;
+        let malformed = || ListenerError::Form(text.to_owned());
+        let (name, address) = text.split_once("://").ok_or_else(malformed)?;
+        let (host, port) = address.rsplit_once(':').ok_or_else(malformed)?;
         let host = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
-        let legal = |c: char| c.is_ascii_alphanumeric() || "-%._:".contains(c);
+        let is_host_char = |c: char| c.is_ascii_alphanumeric() || "-%._:".contains(c);
         let name = name.trim().to_ascii_uppercase();
-        if name.is_empty() || !host.chars().all(legal) {
-            return Err(form());
+        if name.is_empty() || !host.chars().all(is_host_char) {
+            return Err(malformed());
         }
-        let port = port.trim().parse().map_err(|_| form())?;
+        let port = port.trim().parse().map_err(|_| malformed())?;
         let security = *security.0.get(&name).ok_or_else(|| ListenerError::Unmapped(name.clone()))?;
         Ok(Self { name, host: host.to_owned(), port, security })
     }
@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn listeners_are_read_as_kafka_reads_them() {
+    fn parses_listeners_like_kafka() {
         let map = SecurityMap::parse(["PLAINTEXT:PLAINTEXT", "in:SSL"].into_iter(), ["CONTROLLER"].into_iter());
         let map = map.unwrap();
         let cases = [

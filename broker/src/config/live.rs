@@ -6,7 +6,7 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 use tokio::sync::watch;
 
-use super::build::{Build, listener_hosts_are_loopback};
+use super::build::{ConfigBuilder, listener_hosts_are_loopback};
 use super::layers::{Dynamic, Layers};
 use super::machine::Machine;
 use super::settings::{ConfigErrors, Problem, Settings};
@@ -58,16 +58,19 @@ fn derive_defaults(settings: &mut Settings, machine: &Machine) {
 
 fn build(settings: &Settings, dynamic: &Dynamic, machine: &Machine) -> Result<BrokerConfig, ConfigErrors> {
     let layers = Layers { settings, dynamic };
-    let problem =
-        |key: &str, what: String| Problem { key: key.to_owned(), origin: settings.origin(key).cloned(), what };
-    let config = Build::new(&layers, machine)
+    let problem = |key: &str, message: String| Problem {
+        key: key.to_owned(),
+        origin: settings.origin(key).cloned(),
+        what: message,
+    };
+    let config = ConfigBuilder::new(&layers, machine)
         .all()
         .map_err(|error| ConfigErrors(vec![problem(&error.key, error.to_string())]))?;
-    let broken = rules::broken(&layers, &config);
-    if broken.is_empty() {
+    let violations = rules::violations(&layers, &config);
+    if violations.is_empty() {
         return Ok(config);
     }
-    Err(ConfigErrors(broken.into_iter().map(|(key, what)| problem(key, what)).collect()))
+    Err(ConfigErrors(violations.into_iter().map(|(key, message)| problem(key, message)).collect()))
 }
 
 impl LiveConfig {

@@ -56,7 +56,9 @@ fn limit_files(groups: &str) -> Vec<PathBuf> {
         let (Some(controllers), Some(group)) = (parts.next(), parts.next()) else { continue };
         let (root, name) = match controllers {
             "" => ("/sys/fs/cgroup", "memory.max"),
-            some if some.split(',').any(|one| one == "memory") => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
+            some if some.split(',').any(|controller| controller == "memory") => {
+                ("/sys/fs/cgroup/memory", "memory.limit_in_bytes")
+            }
             _ => continue,
         };
         let group = Path::new(group.trim_start_matches('/'));
@@ -77,24 +79,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn memory_is_read_from_the_kernels_table() {
+    fn parses_total_memory_from_meminfo() {
         assert_eq!(total_memory("MemTotal:       24594968 kB\nMemFree: 1 kB\n"), Some(24_594_968 * 1024));
         assert_eq!(total_memory("MemTotal: many kB\n"), None);
         assert_eq!(total_memory(""), None);
     }
 
     #[test]
-    fn limits_are_those_of_the_groups_that_the_process_is_in() {
-        let of =
+    fn finds_limit_files_of_the_process_cgroups() {
+        let files_for =
             |groups| limit_files(groups).split_off(2).iter().map(|path| path.display().to_string()).collect::<Vec<_>>();
         assert_eq!(
-            of("0::/system.slice/goatq.service\n"),
+            files_for("0::/system.slice/goatq.service\n"),
             ["/sys/fs/cgroup/system.slice/goatq.service/memory.max", "/sys/fs/cgroup/system.slice/memory.max"]
         );
         assert_eq!(
-            of("9:name=systemd:/x\n4:cpu,memory:/jobs\n3:cpuset:/\n0::/\n"),
+            files_for("9:name=systemd:/x\n4:cpu,memory:/jobs\n3:cpuset:/\n0::/\n"),
             ["/sys/fs/cgroup/memory/jobs/memory.limit_in_bytes"]
         );
-        assert_eq!(of("4:memory:/\nnonsense"), Vec::<String>::new());
+        assert_eq!(files_for("4:memory:/\nnonsense"), Vec::<String>::new());
     }
 }

@@ -10,13 +10,13 @@ use super::listener::Listener;
 /// # Errors
 /// Returns a message stating the expected format.
 pub(super) fn address(text: &str) -> Result<QuorumAddress, String> {
-    let form = || format!("{text:?} is not host:port");
-    let (host, port) = text.rsplit_once(':').ok_or_else(form)?;
+    let malformed = || format!("{text:?} is not host:port");
+    let (host, port) = text.rsplit_once(':').ok_or_else(malformed)?;
     let host = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);
-    let legal = |c: char| c.is_ascii_alphanumeric() || "-%._:".contains(c);
-    let port = port.trim().parse().ok().filter(|port| *port != 0).ok_or_else(form)?;
-    if host.is_empty() || !host.chars().all(legal) {
-        return Err(form());
+    let is_host_char = |c: char| c.is_ascii_alphanumeric() || "-%._:".contains(c);
+    let port = port.trim().parse().ok().filter(|port| *port != 0).ok_or_else(malformed)?;
+    if host.is_empty() || !host.chars().all(is_host_char) {
+        return Err(malformed());
     }
     Ok(QuorumAddress { host: host.to_owned(), port })
 }
@@ -28,10 +28,10 @@ pub(super) fn address(text: &str) -> Result<QuorumAddress, String> {
 pub(super) fn voters<'a>(items: impl Iterator<Item = &'a str>) -> Result<BTreeMap<i32, QuorumAddress>, String> {
     let mut voters = BTreeMap::new();
     for item in items {
-        let form = || format!("{item:?} is not id@host:port");
-        let (id, rest) = item.split_once('@').ok_or_else(form)?;
-        let id = id.trim().parse().ok().filter(|id| *id >= 0).ok_or_else(form)?;
-        let address = address(rest.trim()).map_err(|_| form())?;
+        let malformed = || format!("{item:?} is not id@host:port");
+        let (id, rest) = item.split_once('@').ok_or_else(malformed)?;
+        let id = id.trim().parse().ok().filter(|id| *id >= 0).ok_or_else(malformed)?;
+        let address = address(rest.trim()).map_err(|_| malformed())?;
         if address.host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_unspecified()) {
             return Err(format!("{item:?} is not an address that another node could connect to"));
         }
@@ -46,7 +46,7 @@ pub(super) fn voters<'a>(items: impl Iterator<Item = &'a str>) -> Result<BTreeMa
 }
 
 /// Returns whether `address` refers to this local listener.
-pub(super) fn is_at(listener: &Listener, address: &QuorumAddress, host_name: &str) -> bool {
+pub(super) fn is_own_address(listener: &Listener, address: &QuorumAddress, host_name: &str) -> bool {
     let local = |host: &str| host.eq_ignore_ascii_case("localhost") || host == host_name || host == "127.0.0.1";
     let same = listener.host.eq_ignore_ascii_case(&address.host);
     listener.port == address.port
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_are_read_as_kafka_reads_them() {
+    fn parses_addresses_like_kafka() {
         let at = |host: &str, port| Ok(QuorumAddress { host: host.to_owned(), port });
         assert_eq!(address("a.example:9093"), at("a.example", 9093));
         assert_eq!(address("[::1]:1"), at("::1", 1));
@@ -67,7 +67,7 @@ mod tests {
         }
         let read = |items: &[&'static str]| voters(items.iter().copied());
         assert_eq!(read(&["1@a:1", " 2@b:1 ".trim(), "3@a:2"]).map(|voters| voters.len()), Ok(3));
-        for (items, why) in [
+        for (items, expected) in [
             (&["a:1"][..], "is not id@host:port"),
             (&["-1@a:1"], "is not id@host:port"),
             (&["1@a"], "is not id@host:port"),
@@ -75,7 +75,7 @@ mod tests {
             (&["1@a:1", "2@a:1"], "the same address"),
             (&["1@a:1", "1@b:1"], "listed twice"),
         ] {
-            assert!(read(items).is_err_and(|error| error.contains(why)), "{items:?}");
+            assert!(read(items).is_err_and(|error| error.contains(expected)), "{items:?}");
         }
     }
 }

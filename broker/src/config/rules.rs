@@ -8,17 +8,17 @@ use super::listener::{Listener, SecurityProtocol};
 use crate::security::Mechanism;
 
 /// A violated constraint: the key to fix and the error message.
-pub(super) type Broken = (&'static str, String);
+pub(super) type Violation = (&'static str, String);
 
 struct Rules<'a> {
     layers: &'a Layers<'a>,
     config: &'a BrokerConfig,
-    broken: Vec<Broken>,
+    violations: Vec<Violation>,
 }
 
 /// Returns every constraint the configuration violates.
-pub(super) fn broken(layers: &Layers<'_>, config: &BrokerConfig) -> Vec<Broken> {
-    let mut rules = Rules { layers, config, broken: Vec::new() };
+pub(super) fn violations(layers: &Layers<'_>, config: &BrokerConfig) -> Vec<Violation> {
+    let mut rules = Rules { layers, config, violations: Vec::new() };
     rules.roles();
     rules.quorum();
     rules.listeners();
@@ -29,13 +29,13 @@ pub(super) fn broken(layers: &Layers<'_>, config: &BrokerConfig) -> Vec<Broken> 
     rules.log();
     rules.cleaner();
     rules.groups();
-    rules.broken
+    rules.violations
 }
 
 impl Rules<'_> {
-    fn unless(&mut self, holds: bool, key: &'static str, what: impl FnOnce() -> String) {
-        if !holds {
-            self.broken.push((key, what()));
+    fn require(&mut self, condition: bool, key: &'static str, message: impl FnOnce() -> String) {
+        if !condition {
+            self.violations.push((key, message()));
         }
     }
 
@@ -46,7 +46,7 @@ impl Rules<'_> {
     fn roles(&mut self) {
         let node_id = self.config.identity.node_id;
         let broker_id = self.number("broker.id").unwrap_or(-1);
-        self.unless(broker_id == -1 || broker_id == i64::from(node_id), "broker.id", || {
+        self.require(broker_id == -1 || broker_id == i64::from(node_id), "broker.id", || {
             format!("differs from node.id ({node_id}); remove it")
         });
     }
@@ -55,38 +55,38 @@ impl Rules<'_> {
     fn quorum(&mut self) {
         let (node_id, quorum) = (self.config.identity.node_id, &self.config.quorum);
         let (key, servers) = ("controller.quorum.voters", "controller.quorum.bootstrap.servers");
-        let (votes, count) = (quorum.voters.contains_key(&node_id), quorum.voters.len());
-        self.unless(matches!(count, 0 | 1 | 3 | 5), key, || {
+        let (is_voter, count) = (quorum.voters.contains_key(&node_id), quorum.voters.len());
+        self.require(matches!(count, 0 | 1 | 3 | 5), key, || {
             format!("lists {count} voters; a quorum must have 1, 3 or 5")
         });
         if quorum.is_controller {
-            self.unless(votes || count == 0, key, || {
+            self.require(is_voter || count == 0, key, || {
                 format!("must include this node ({node_id}), because process.roles includes controller")
             });
-            let alone = count <= 1 && quorum.servers.is_empty();
-            self.unless(alone || !quorum.listeners.is_empty(), "listeners", || {
+            let sole_voter = count <= 1 && quorum.servers.is_empty();
+            self.require(sole_voter || !quorum.listeners.is_empty(), "listeners", || {
                 "must include a listener from controller.listener.names: the other controllers connect to it".to_owned()
             });
         } else {
-            self.unless(!votes, key, || {
+            self.require(!is_voter, key, || {
                 format!("includes this node ({node_id}), but process.roles does not include controller")
             });
-            self.unless(count > 0 || !quorum.servers.is_empty(), servers, || {
+            self.require(count > 0 || !quorum.servers.is_empty(), servers, || {
                 format!("must be set on a broker-only node, unless {key} is set")
             });
-            self.unless(!quorum.auto_join, "controller.quorum.auto.join.enable", || {
+            self.require(!quorum.auto_join, "controller.quorum.auto.join.enable", || {
                 "requires the controller role in process.roles".to_owned()
             });
-            self.unless(quorum.listeners.is_empty(), "listeners", || {
+            self.require(quorum.listeners.is_empty(), "listeners", || {
                 "must not include a listener from controller.listener.names on a broker-only node".to_owned()
             });
         }
-        let several = !quorum.votes_alone(node_id);
-        self.unless(!several || !quorum.listener_names.is_empty(), "controller.listener.names", || {
+        let multi_node = !quorum.is_sole_voter(node_id);
+        self.require(!multi_node || !quorum.listener_names.is_empty(), "controller.listener.names", || {
             "must name the listener used to connect to the controllers".to_owned()
         });
         let sessions = quorum.session_timeout >= quorum.heartbeat_interval * 2;
-        self.unless(sessions, "broker.session.timeout.ms", || {
+        self.require(sessions, "broker.session.timeout.ms", || {
             "must be at least twice broker.heartbeat.interval.ms".to_owned()
         });
     }
@@ -95,28 +95,30 @@ impl Rules<'_> {
         let quorum = &self.config.quorum;
         let listeners: Vec<_> = self.config.network.listeners.iter().chain(&quorum.listeners).collect();
         let names: BTreeSet<_> = listeners.iter().map(|listener| &listener.name).collect();
-        let (unique, some) = (names.len() == listeners.len(), !self.config.network.listeners.is_empty());
+        let (unique, has_client_listener) = (names.len() == listeners.len(), !self.config.network.listeners.is_empty());
         let (is_broker, is_controller) = (quorum.is_broker, quorum.is_controller);
         let clash = port_clash(&listeners);
         let inter_broker = &self.config.network.inter_broker_listener;
         let has_inter_broker = self.config.network.listeners.iter().any(|listener| listener.name == *inter_broker);
         let quorum_listeners = quorum.listeners.clone();
         let protocol = self.layers.value("security.inter.broker.protocol").unwrap_or("PLAINTEXT").trim().to_owned();
-        self.unless(protocol == SecurityProtocol::Plaintext.name(), "security.inter.broker.protocol", || {
+        self.require(protocol == SecurityProtocol::Plaintext.name(), "security.inter.broker.protocol", || {
             format!("{protocol} is not supported in this version; use PLAINTEXT")
         });
-        self.unless(some || !is_broker, "listeners", || "must include at least one non-controller listener".to_owned());
-        self.unless(is_broker || (is_controller && !some), "listeners", || {
+        self.require(has_client_listener || !is_broker, "listeners", || {
+            "must include at least one non-controller listener".to_owned()
+        });
+        self.require(is_broker || (is_controller && !has_client_listener), "listeners", || {
             "must all be in controller.listener.names on a controller-only node".to_owned()
         });
-        self.unless(is_broker || !quorum_listeners.is_empty(), "listeners", || {
+        self.require(is_broker || !quorum_listeners.is_empty(), "listeners", || {
             "must include a listener from controller.listener.names on a controller-only node".to_owned()
         });
-        self.unless(unique, "listeners", || "each listener must have a unique name".to_owned());
-        self.unless(clash.is_none(), "listeners", || {
+        self.require(unique, "listeners", || "each listener must have a unique name".to_owned());
+        self.require(clash.is_none(), "listeners", || {
             format!("each listener must have a unique port, but {} is used twice", clash.unwrap_or_default())
         });
-        self.unless(has_inter_broker || !some, "inter.broker.listener.name", || {
+        self.require(has_inter_broker || !has_client_listener, "inter.broker.listener.name", || {
             format!("{inter_broker} is not defined in listeners")
         });
     }
@@ -128,14 +130,14 @@ impl Rules<'_> {
         let listeners: Vec<_> = network.listeners.iter().chain(&quorum.listeners).collect();
         for advertised in network.advertised.values().chain(quorum.advertised.values()) {
             let bound = listeners.iter().any(|listener| listener.name == advertised.name);
-            self.unless(bound, key, || format!("{} is not defined in listeners", advertised.name));
-            self.unless(!advertised.is_wildcard(), key, || {
+            self.require(bound, key, || format!("{} is not defined in listeners", advertised.name));
+            self.require(!advertised.is_wildcard(), key, || {
                 format!("{advertised} is a wildcard address, which clients cannot connect to")
             });
         }
         // Controller listeners are exempt, because nodes find controllers through controller.quorum.voters.
         for listener in network.listeners.iter().filter(|listener| listener.is_wildcard()) {
-            self.unless(network.advertised.contains_key(&listener.name), key, || {
+            self.require(network.advertised.contains_key(&listener.name), key, || {
                 format!("must give a routable address for listener {listener}, which binds all interfaces")
             });
         }
@@ -146,49 +148,52 @@ impl Rules<'_> {
         let (node_id, quorum, network) = (self.config.identity.node_id, &self.config.quorum, &self.config.network);
         let security = &self.config.security;
         let inter_broker = network.inter_broker_listener.clone();
-        let is_for_nodes = |listener: &&Listener| listener.name == network.inter_broker_listener;
-        let of_brokers = network.listeners.iter().filter(is_for_nodes).filter(|_| !quorum.is_closed(node_id));
-        let of_nodes = quorum.listeners.iter().chain(of_brokers);
-        let hidden = of_nodes.clone().find(|listener| listener.security != SecurityProtocol::Plaintext).cloned();
+        let is_inter_broker = |listener: &&Listener| listener.name == network.inter_broker_listener;
+        let broker_listeners =
+            network.listeners.iter().filter(is_inter_broker).filter(|_| !quorum.is_standalone(node_id));
+        let internal_listeners = quorum.listeners.iter().chain(broker_listeners);
+        let secured_internal =
+            internal_listeners.clone().find(|listener| listener.security != SecurityProtocol::Plaintext).cloned();
         let with_tls = network.listeners.iter().find(|listener| listener.security.has_tls()).cloned();
         let with_sasl = network.listeners.iter().find(|listener| listener.security.has_sasl()).cloned();
-        let told =
+        let unencrypted_sasl =
             |listener: &&Listener| listener.security == SecurityProtocol::SaslPlaintext && !listener.is_loopback();
-        let told = network.listeners.iter().find(told).cloned();
+        let unencrypted_sasl = network.listeners.iter().find(unencrypted_sasl).cloned();
         let (has_keys, has_plain) = (security.key_store.is_some(), security.mechanisms.contains(&Mechanism::Plain));
         let has_users = !security.plain_users.is_empty();
         let is_pem = self.layers.value("ssl.keystore.type").is_some_and(|kind| kind.trim() == "PEM");
         let allowed = self.layers.flag("allow.insecure.listeners").unwrap_or(false);
-        self.unless(hidden.is_none(), "listener.security.protocol.map", || {
-            let name = hidden.map(|listener| listener.name).unwrap_or_default();
+        self.require(secured_internal.is_none(), "listener.security.protocol.map", || {
+            let name = secured_internal.map(|listener| listener.name).unwrap_or_default();
             format!(
                 "{name} carries inter-node traffic, which must use PLAINTEXT in this version: give clients a \
                  separate listener, and set inter.broker.listener.name to a PLAINTEXT one"
             )
         });
         let nodes = "User:ANONYMOUS";
-        let is_alone = quorum.is_closed(node_id) || !quorum.is_broker;
-        let knows_nodes = security.access.as_ref().is_none_or(|access| is_alone || access.super_users.contains(nodes));
-        self.unless(knows_nodes, "super.users", || {
+        let is_alone = quorum.is_standalone(node_id) || !quorum.is_broker;
+        let brokers_authorized =
+            security.access.as_ref().is_none_or(|access| is_alone || access.super_users.contains(nodes));
+        self.require(brokers_authorized, "super.users", || {
             format!(
                 "must include {nodes}, the principal other brokers use for replication and coordination on \
              {inter_broker}"
             )
         });
-        self.unless(with_tls.is_none() || has_keys, "ssl.keystore.location", || {
+        self.require(with_tls.is_none() || has_keys, "ssl.keystore.location", || {
             let name = with_tls.map(|listener| listener.name).unwrap_or_default();
             format!("must name a PEM file with the private key and certificate chain for TLS listener {name}")
         });
-        self.unless(!has_keys || is_pem, "ssl.keystore.type", || {
+        self.require(!has_keys || is_pem, "ssl.keystore.type", || {
             "must be PEM; convert a PKCS12 keystore with: openssl pkcs12 -in keystore.p12 -nodes".to_owned()
         });
-        self.unless(with_sasl.is_none() || !has_plain || has_users, "sasl.jaas.config", || {
+        self.require(with_sasl.is_none() || !has_plain || has_users, "sasl.jaas.config", || {
             "must include a PlainLoginModule with users (user_ada=\"password\") when the PLAIN mechanism is \
              enabled"
                 .to_owned()
         });
-        self.unless(told.is_none() || !has_plain || allowed, "sasl.enabled.mechanisms", || {
-            let listener = told.map(|listener| listener.to_string()).unwrap_or_default();
+        self.require(unencrypted_sasl.is_none() || !has_plain || allowed, "sasl.enabled.mechanisms", || {
+            let listener = unencrypted_sasl.map(|listener| listener.to_string()).unwrap_or_default();
             format!("PLAIN sends passwords unencrypted on {listener}: use SASL_SSL, or enable only SCRAM")
         });
     }
@@ -198,7 +203,7 @@ impl Rules<'_> {
         let allowed = self.layers.flag("allow.insecure.listeners").unwrap_or(false);
         let listeners = self.config.network.listeners.iter().chain(&self.config.quorum.listeners);
         let exposed = listeners.into_iter().find(|listener| !listener.is_loopback() && !listener.security.has_sasl());
-        self.unless(allowed || exposed.is_none(), "listeners", || {
+        self.require(allowed || exposed.is_none(), "listeners", || {
             let listener = exposed.map(Listener::to_string).unwrap_or_default();
             format!(
                 "{listener} can be reached from other machines without authentication: any client can read, \
@@ -212,53 +217,53 @@ impl Rules<'_> {
         let network = &self.config.network;
         let queued = self.number("queued.max.request.bytes").unwrap_or(-1);
         let largest = i64::try_from(network.request_max_bytes).unwrap_or(i64::MAX);
-        self.unless(queued <= 0 || queued >= largest, "queued.max.request.bytes", || {
+        self.require(queued <= 0 || queued >= largest, "queued.max.request.bytes", || {
             format!("must be at least socket.request.max.bytes ({largest}), or -1")
         });
         let possible = network.max_connections_per_ip > 0 || !network.max_connections_per_ip_overrides.is_empty();
-        self.unless(possible, "max.connections.per.ip", || {
+        self.require(possible, "max.connections.per.ip", || {
             "can be 0 only if max.connections.per.ip.overrides is set; otherwise every connection is rejected"
                 .to_owned()
         });
         if let Some(address) = network.http_listener.clone() {
             let port = address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
-            self.unless(port.is_some(), "http.listener", || format!("{address:?} is not host:port"));
+            self.require(port.is_some(), "http.listener", || format!("{address:?} is not host:port"));
         }
     }
 
     fn log(&mut self) {
         for key in ["log.retention.ms", "log.retention.minutes", "log.retention.hours"] {
             let value = self.number(key).unwrap_or(-1);
-            self.unless(value != 0 && value >= -1, key, || "must be -1 or above 0".to_owned());
+            self.require(value != 0 && value >= -1, key, || "must be -1 or above 0".to_owned());
         }
         let roll = self.number("log.roll.ms").unwrap_or(1);
-        self.unless(roll >= 1, "log.roll.ms", || "must be at least 1".to_owned());
+        self.require(roll >= 1, "log.roll.ms", || "must be at least 1".to_owned());
         let jitter = self.number("log.roll.jitter.ms").unwrap_or(0);
-        self.unless(jitter >= 0, "log.roll.jitter.ms", || "must be at least 0".to_owned());
+        self.require(jitter >= 0, "log.roll.jitter.ms", || "must be at least 0".to_owned());
         let flush = self.number("log.flush.interval.ms").unwrap_or(1);
-        self.unless(flush >= 0, "log.flush.interval.ms", || "must be at least 0".to_owned());
+        self.require(flush >= 0, "log.flush.interval.ms", || "must be at least 0".to_owned());
     }
 
     fn cleaner(&mut self) {
         let cleaner = &self.config.cleaner;
         let threads = u64::try_from(cleaner.threads.max(1)).unwrap_or(1);
         let enough = cleaner.dedupe_buffer_bytes / threads > 1 << 20;
-        self.unless(enough, "log.cleaner.dedupe.buffer.size", || {
+        self.require(enough, "log.cleaner.dedupe.buffer.size", || {
             "must be more than 1 MiB for each of log.cleaner.threads".to_owned()
         });
         let factor = cleaner.load_factor;
-        self.unless(factor > 0.0 && factor <= 1.0, "log.cleaner.io.buffer.load.factor", || {
+        self.require(factor > 0.0 && factor <= 1.0, "log.cleaner.io.buffer.load.factor", || {
             "must be above 0 and at most 1".to_owned()
         });
         let (low, high) = ("log.cleaner.min.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms");
         let ordered = self.number(low).zip(self.number(high)).is_none_or(|(low, high)| low <= high);
-        self.unless(ordered, high, || format!("must be at least {low}"));
+        self.require(ordered, high, || format!("must be at least {low}"));
     }
 
     fn groups(&mut self) {
         let groups = &self.config.groups;
         let key = "group.max.session.timeout.ms";
-        self.unless(groups.min_session_timeout <= groups.max_session_timeout, key, || {
+        self.require(groups.min_session_timeout <= groups.max_session_timeout, key, || {
             "must be at least group.min.session.timeout.ms".to_owned()
         });
         let codecs = [
@@ -266,12 +271,12 @@ impl Rules<'_> {
             ("share.coordinator.state.topic.compression.codec", self.config.share_states.compression_codec),
         ];
         for (key, codec) in codecs {
-            self.unless((0..=4).contains(&codec), key, || {
+            self.require((0..=4).contains(&codec), key, || {
                 "must be 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 (zstd)".to_owned()
             });
         }
         let (heartbeat, session) = ("group.share.heartbeat.interval.ms", "group.share.session.timeout.ms");
-        self.unless(self.number(heartbeat) < self.number(session), heartbeat, || {
+        self.require(self.number(heartbeat) < self.number(session), heartbeat, || {
             format!("must be less than {session}")
         });
     }

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::build::{Build, Built};
+use super::build::{BuildResult, ConfigBuilder};
 use super::jaas;
 use crate::security::Secret;
 use crate::security::access::AccessConfig;
@@ -11,12 +11,12 @@ use crate::security::tls::KeyStore;
 #[doc(hidden)]
 pub use crate::security::SecurityConfig;
 
-impl Build<'_> {
-    pub(super) fn security_config(&self) -> Built<SecurityConfig> {
+impl ConfigBuilder<'_> {
+    pub(super) fn security_config(&self) -> BuildResult<SecurityConfig> {
         let key = "sasl.enabled.mechanisms";
         let mechanism = |name: &str| name.parse().map_err(|error| self.invalid(key, error));
         let mut config = SecurityConfig {
-            mechanisms: self.layers.list(key).map(mechanism).collect::<Built<_>>()?,
+            mechanisms: self.layers.list(key).map(mechanism).collect::<BuildResult<_>>()?,
             failure_delay: self.ms("connection.failed.authentication.delay.ms")?,
             key_store: self.key_store(),
             access: self.access()?,
@@ -24,9 +24,10 @@ impl Build<'_> {
         };
         let key = "sasl.jaas.config";
         // Errors must not include the value, which contains passwords.
-        let secret =
+        let redacted_error =
             |why: String| super::check::InvalidValue { key: key.to_owned(), value: "[hidden]".to_owned(), why };
-        let modules = jaas::parse(&self.text(key).unwrap_or_default()).map_err(|error| secret(error.to_string()))?;
+        let modules =
+            jaas::parse(&self.text(key).unwrap_or_default()).map_err(|error| redacted_error(error.to_string()))?;
         for module in modules {
             let option = |name: &str| module.options.iter().find(|(given, _)| given == name).map(|(_, value)| value);
             match &*module.class {
@@ -38,18 +39,21 @@ impl Build<'_> {
                 }
                 "ScramLoginModule" => {
                     let user = option("username").zip(option("password"));
-                    let (user, password) = user.ok_or_else(|| secret("username or password is missing".to_owned()))?;
+                    let (user, password) =
+                        user.ok_or_else(|| redacted_error("username or password is missing".to_owned()))?;
                     config.first_user = Some((user.clone(), Secret(password.clone())));
                 }
                 other => {
-                    return Err(secret(format!("{other} is not supported; use PlainLoginModule or ScramLoginModule")));
+                    return Err(redacted_error(format!(
+                        "{other} is not supported; use PlainLoginModule or ScramLoginModule"
+                    )));
                 }
             }
         }
         Ok(config)
     }
 
-    fn access(&self) -> Built<Option<AccessConfig>> {
+    fn access(&self) -> BuildResult<Option<AccessConfig>> {
         if self.text("authorizer.class.name").is_none() {
             return Ok(None);
         }

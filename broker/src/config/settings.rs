@@ -101,7 +101,7 @@ impl Settings {
         let (mut settings, mut problems) = (Self::default(), Vec::new());
         for Entry { name, value, origin } in entries {
             let problem = |what: String| Problem { key: name.clone(), origin: Some(origin.clone()), what };
-            match judge(&name, &value) {
+            match validate_entry(&name, &value) {
                 Ok((key, warning)) => {
                     settings.warnings.extend(warning.map(problem));
                     // An empty value unsets a key that has no default, overriding earlier entries. Storing it would
@@ -158,8 +158,8 @@ fn is_unset(key: &Key, value: &str) -> bool {
 }
 
 /// Looks up an entry's key and validates its value. Returns the key and an optional warning, or an error message.
-fn judge(name: &str, value: &str) -> Result<(&'static Key, Option<String>), String> {
-    let key = table::broker_key(name).ok_or_else(|| unknown(name))?;
+fn validate_entry(name: &str, value: &str) -> Result<(&'static Key, Option<String>), String> {
+    let key = table::broker_key(name).ok_or_else(|| unknown_key_message(name))?;
     if is_unset(key, value) {
         return Ok((key, None));
     }
@@ -172,14 +172,14 @@ fn judge(name: &str, value: &str) -> Result<(&'static Key, Option<String>), Stri
             if key.kind != Kind::Class {
                 check::check(key, value).map_err(|error| error.to_string())?;
             }
-            let idle = key.status == Status::Inert && !is_default;
-            Ok((key, idle.then(|| format!("has no effect. {}", key.doc))))
+            let ignored = key.status == Status::Inert && !is_default;
+            Ok((key, ignored.then(|| format!("has no effect. {}", key.doc))))
         }
     }
 }
 
 /// Builds the error message for an unknown key.
-fn unknown(name: &str) -> String {
+fn unknown_key_message(name: &str) -> String {
     if let Some(advice) = table::former_key(name) {
         return format!("not supported. {advice}");
     }

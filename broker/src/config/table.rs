@@ -23,13 +23,13 @@ const ALWAYS_VERIFIED: &str = "Transactional writes are always verified with the
      read_committed consumers indefinitely.";
 const BY_FEATURE: &str = "The finalized features (group.version, share.version, streams.version) determine which group protocols are \
  enabled.";
-const BY_HAND: &str = "Automatic unclean elections can lose acknowledged records without an operator's decision. If a partition has no \
+const MANUAL_ELECTION_ONLY: &str = "Automatic unclean elections can lose acknowledged records without an operator's decision. If a partition has no \
  eligible leader, review `goatq cluster unclean` and elect one manually: kafka-leader-election --election-type \
  unclean.";
 const NO_2PC: &str = "Two-phase commit (KIP-939) is not implemented.";
 const OWN_ASSIGNMENT: &str = "Assignments are recomputed immediately after every change.";
 const ONE_ASSIGNOR: &str = "Share groups always use the simple assignor.";
-const OWN_BEGINNINGS: &str = "Share partitions are initialized as soon as a member subscribes to them.";
+const OWN_SHARE_INIT: &str = "Share partitions are initialized as soon as a member subscribes to them.";
 const OWN_STATES: &str =
     "Every __share_group_state record is a full snapshot of a share partition, and the topic is compacted.";
 const OWN_SUBSCRIPTIONS: &str = "Regex subscriptions are re-evaluated on every metadata change.";
@@ -93,7 +93,7 @@ const BROKER: &[&[Key]] = &[
 ];
 
 /// Groups of broker keys that express one setting in different units. The first one that is set wins.
-const UNITS: &[&[&str]] = &[
+const UNIT_SYNONYMS: &[&[&str]] = &[
     &["log.retention.ms", "log.retention.minutes", "log.retention.hours"],
     &["log.roll.ms", "log.roll.hours"],
     &["log.roll.jitter.ms", "log.roll.jitter.hours"],
@@ -101,7 +101,7 @@ const UNITS: &[&[&str]] = &[
 ];
 
 /// Keys from other Kafka versions or from plugins, with migration advice.
-const FORMER: &[(&str, &str)] = &[
+const REMOVED_KEYS: &[(&str, &str)] = &[
     ("zookeeper.connect", "There is no ZooKeeper; remove the line."),
     ("inter.broker.protocol.version", "Protocol versions are negotiated through features; remove the line."),
     ("log.message.format.version", "Only one record format is supported; remove the line."),
@@ -128,7 +128,7 @@ pub fn broker_keys() -> impl Iterator<Item = &'static Key> {
 
 /// Looks up a broker key by name.
 pub fn broker_key(name: &str) -> Option<&'static Key> {
-    BROKER.iter().find_map(|keys| keys.binary_search_by(|key| key.name.cmp(name)).ok().map(|at| &keys[at]))
+    BROKER.iter().find_map(|keys| keys.binary_search_by(|key| key.name.cmp(name)).ok().map(|index| &keys[index]))
 }
 
 /// Returns all topic keys, sorted by name.
@@ -138,7 +138,7 @@ pub fn topic_keys() -> impl Iterator<Item = &'static Key> {
 
 /// Looks up a topic key by name.
 pub fn topic_key(name: &str) -> Option<&'static Key> {
-    topic::KEYS.binary_search_by(|key| key.name.cmp(name)).ok().map(|at| &topic::KEYS[at])
+    topic::KEYS.binary_search_by(|key| key.name.cmp(name)).ok().map(|index| &topic::KEYS[index])
 }
 
 /// Returns all group keys, sorted by name.
@@ -148,7 +148,7 @@ pub fn group_keys() -> impl Iterator<Item = &'static Key> {
 
 /// Looks up a group key by name.
 pub fn group_key(name: &str) -> Option<&'static Key> {
-    group::KEYS.binary_search_by(|key| key.name.cmp(name)).ok().map(|at| &group::KEYS[at])
+    group::KEYS.binary_search_by(|key| key.name.cmp(name)).ok().map(|index| &group::KEYS[index])
 }
 
 /// Returns the broker keys that set a group key's default and bounds, if any.
@@ -164,19 +164,19 @@ pub fn topic_synonyms(name: &str) -> &'static [(&'static str, i64)] {
 
 /// Returns this key and its synonyms in other units, in order of precedence.
 pub fn broker_synonyms(name: &'static str) -> Vec<&'static str> {
-    UNITS.iter().find(|units| units.contains(&name)).map_or_else(|| vec![name], |units| units.to_vec())
+    UNIT_SYNONYMS.iter().find(|units| units.contains(&name)).map_or_else(|| vec![name], |units| units.to_vec())
 }
 
 /// Returns migration advice for a Kafka key that is not in the table.
 pub fn former_key(name: &str) -> Option<&'static str> {
-    FORMER.iter().find(|(former, _)| *former == name).map(|(_, advice)| *advice)
+    REMOVED_KEYS.iter().find(|(former, _)| *former == name).map(|(_, advice)| *advice)
 }
 
 /// Returns the known name most similar to `name`, if any is close enough.
 pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     known
         .map(|candidate| (strsim::jaro_winkler(name, candidate), candidate))
-        .filter(|(likeness, _)| *likeness > 0.85)
+        .filter(|(similarity, _)| *similarity > 0.85)
         .max_by(|(a, _), (b, _)| a.total_cmp(b))
         .map(|(_, candidate)| candidate)
 }

@@ -33,7 +33,7 @@ fn map(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
 }
 
 #[test]
-fn tables_are_sorted_and_their_defaults_are_legal() {
+fn tables_are_sorted_and_defaults_are_valid() {
     let broker: Vec<_> = table::broker_keys().collect();
     let names: BTreeSet<_> = broker.iter().map(|key| key.name).collect();
     assert_eq!(names.len(), broker.len(), "duplicate key");
@@ -60,26 +60,26 @@ fn tables_are_sorted_and_their_defaults_are_legal() {
 }
 
 #[test]
-fn what_leaders_and_controllers_have_to_agree_on_is_not_set_for_one_broker() {
+fn cluster_wide_keys_cannot_be_set_per_broker() {
     let validator = validator::TableValidator::new(Arc::new(live(&[]).unwrap()));
     let set = |resource, name| {
         let value = if name == "log.durability" { "page-cache" } else { "2" };
         validator.validate(&resource, &map(&[(name, value)]), &[name]).is_ok()
     };
-    for name in validator::SHARED {
+    for name in validator::CLUSTER_WIDE_ONLY {
         assert!(set(ConfigResource::all_brokers(), name) && !set(ConfigResource::broker(1), name), "{name}");
     }
     assert!(set(ConfigResource::broker(1), "max.connections"));
 }
 
 #[test]
-fn an_empty_value_hides_no_synonym() {
+fn empty_value_does_not_mask_synonyms() {
     let live = live(&[("log.retention.hours", "-1"), ("log.retention.ms", "5"), ("log.retention.ms", "")]).unwrap();
     assert_eq!(live.topic(None).log.retention_ms, -1);
 }
 
 #[test]
-fn synonyms_of_topics_are_keys_of_brokers() {
+fn topic_synonyms_are_broker_keys() {
     for key in table::topic_keys() {
         for (synonym, factor) in table::topic_synonyms(key.name) {
             let synonym = table::broker_key(synonym).expect("a broker key");
@@ -91,7 +91,7 @@ fn synonyms_of_topics_are_keys_of_brokers() {
 
 /// Topic defaults are inherited from the broker defaults and match Kafka's.
 #[test]
-fn topic_defaults_are_kafkas() {
+fn topic_defaults_match_kafka() {
     let live = live(&[]).unwrap();
     for key in table::topic_keys() {
         let inherited = live.with_layers(|layers| layers.topic_default(key).map(|text| text.into_owned()));
@@ -105,7 +105,7 @@ fn topic_defaults_are_kafkas() {
 }
 
 #[test]
-fn entries_are_judged_one_by_one() {
+fn validates_individual_entries() {
     let cases = [
         ("num.partitions", "3", Ok(0)),
         ("num.partitions", " 3 ", Ok(0)),
@@ -159,7 +159,7 @@ fn entries_are_judged_one_by_one() {
 }
 
 #[test]
-fn all_problems_are_told_at_once_with_their_place() {
+fn reports_all_errors_with_their_origins() {
     let mut list = entries(&[("a.b", "1"), ("num.partitions", "0")]);
     list[1].origin = Origin::File("server.properties".into(), 7);
     let text = Settings::new(list).unwrap_err().to_string();
@@ -183,7 +183,7 @@ fn check_cases(cases: &[Case<'_>]) {
 }
 
 #[test]
-fn rules_between_keys() {
+fn validates_cross_key_constraints() {
     let cases: &[Case<'_>] = &[
         (&[], Ok(())),
         (&[("listeners", "PLAINTEXT://:9092")], Err("can be reached from other machines")),
@@ -237,18 +237,19 @@ fn rules_between_keys() {
 }
 
 #[test]
-fn rules_of_listeners_that_ask_who_comes() {
-    const KEYS: (&str, &str) = ("ssl.keystore.location", "/k.pem");
+fn validates_listener_security() {
+    const KEYSTORE: (&str, &str) = ("ssl.keystore.location", "/k.pem");
     const PEM: (&str, &str) = ("ssl.keystore.type", "PEM");
-    const RIGHTS: (&str, &str) = ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
+    const AUTHORIZER: (&str, &str) =
+        ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
     const PLAIN: (&str, &str) = ("sasl.enabled.mechanisms", "PLAIN");
     const ADA: (&str, &str) = ("sasl.jaas.config", "PlainLoginModule required user_ada=\"secret\";");
     let cases: &[Case<'_>] = &[
         (&[("listeners", "SSL://127.0.0.1:1")], Err("must name a PEM file")),
-        (&[("listeners", "SSL://127.0.0.1:1"), KEYS], Err("must be PEM")),
-        (&[("listeners", "SSL://127.0.0.1:1"), KEYS, PEM], Ok(())),
-        (&[("listeners", "SSL://10.0.0.1:1"), KEYS, PEM], Err("can be reached from other machines")),
-        (&[("listeners", "SASL_SSL://10.0.0.1:1"), KEYS, PEM], Ok(())),
+        (&[("listeners", "SSL://127.0.0.1:1"), KEYSTORE], Err("must be PEM")),
+        (&[("listeners", "SSL://127.0.0.1:1"), KEYSTORE, PEM], Ok(())),
+        (&[("listeners", "SSL://10.0.0.1:1"), KEYSTORE, PEM], Err("can be reached from other machines")),
+        (&[("listeners", "SASL_SSL://10.0.0.1:1"), KEYSTORE, PEM], Ok(())),
         (&[("listeners", "SASL_PLAINTEXT://10.0.0.1:1")], Ok(())),
         (&[("listeners", "SASL_PLAINTEXT://127.0.0.1:1"), PLAIN], Err("with users")),
         (&[("listeners", "SASL_PLAINTEXT://127.0.0.1:1"), PLAIN, ADA], Ok(())),
@@ -256,48 +257,48 @@ fn rules_of_listeners_that_ask_who_comes() {
         (&[("sasl.jaas.config", "Krb5LoginModule required secret=\"x\";")], Err("Krb5LoginModule is not supported")),
         (&[("sasl.jaas.config", "ScramLoginModule required username=ada;")], Err("password is missing")),
         (
-            &[("listeners", "SASL_PLAINTEXT://127.0.0.1:1,CONTROLLER://127.0.0.1:2"), THREE, ("node.id", "1")],
+            &[("listeners", "SASL_PLAINTEXT://127.0.0.1:1,CONTROLLER://127.0.0.1:2"), THREE_VOTERS, ("node.id", "1")],
             Err("carries inter-node traffic"),
         ),
-        (&[RIGHTS, ("super.users", "User:ada")], Ok(())),
-        (&[RIGHTS, ("super.users", "User:ada"), LISTENERS], Err("must include User:ANONYMOUS")),
-        (&[RIGHTS, ("super.users", "User:ada; User:ANONYMOUS"), LISTENERS], Ok(())),
+        (&[AUTHORIZER, ("super.users", "User:ada")], Ok(())),
+        (&[AUTHORIZER, ("super.users", "User:ada"), LISTENERS], Err("must include User:ANONYMOUS")),
+        (&[AUTHORIZER, ("super.users", "User:ada; User:ANONYMOUS"), LISTENERS], Ok(())),
     ];
     check_cases(cases);
-    let told =
+    let message =
         live(&[("sasl.jaas.config", "ScramLoginModule required username=\"ada\" password=\"secret")]).unwrap_err();
-    assert!(!told.contains("secret"), "{told}");
+    assert!(!message.contains("secret"), "{message}");
 }
 
 /// A listener for clients and one for controllers.
 const LISTENERS: (&str, &str) = ("listeners", "PLAINTEXT://127.0.0.1:1,CONTROLLER://127.0.0.1:2");
-const THREE: (&str, &str) = ("controller.quorum.voters", "1@a:2,2@b:2,3@c:2");
+const THREE_VOTERS: (&str, &str) = ("controller.quorum.voters", "1@a:2,2@b:2,3@c:2");
 
 #[test]
-fn roles_and_voters_fit_together() {
+fn validates_roles_against_voters() {
     let broker = ("process.roles", "broker");
     let controller = ("process.roles", "controller");
     let only_controllers = ("listeners", "CONTROLLER://127.0.0.1:2");
     let servers = ("controller.quorum.bootstrap.servers", "a:2,b:2");
     let cases: &[Case<'_>] = &[
-        (&[THREE, LISTENERS], Ok(())),
-        (&[THREE], Err("the other controllers connect to it")),
+        (&[THREE_VOTERS, LISTENERS], Ok(())),
+        (&[THREE_VOTERS], Err("the other controllers connect to it")),
         (
             &[("controller.quorum.voters", "1@a:2,2@b:2"), LISTENERS],
             Err("lists 2 voters; a quorum must have 1, 3 or 5"),
         ),
         (&[("controller.quorum.voters", "1@a:2,1@b:2"), LISTENERS], Err("node 1 is listed twice")),
         (&[("controller.quorum.voters", "a:2"), LISTENERS], Err("is not id@host:port")),
-        (&[THREE, LISTENERS, ("node.id", "4")], Err("must include this node (4)")),
+        (&[THREE_VOTERS, LISTENERS, ("node.id", "4")], Err("must include this node (4)")),
         (&[servers, LISTENERS], Ok(())),
         (&[servers], Err("the other controllers connect to it")),
-        (&[THREE, broker], Err("includes this node (1), but process.roles does not include controller")),
-        (&[THREE, broker, ("node.id", "4")], Ok(())),
+        (&[THREE_VOTERS, broker], Err("includes this node (1), but process.roles does not include controller")),
+        (&[THREE_VOTERS, broker, ("node.id", "4")], Ok(())),
         (&[broker, servers], Ok(())),
         (&[broker], Err("must be set on a broker-only node")),
         (&[broker, servers, LISTENERS], Err("controller.listener.names on a broker-only node")),
         (&[controller, only_controllers], Ok(())),
-        (&[controller, only_controllers, THREE], Ok(())),
+        (&[controller, only_controllers, THREE_VOTERS], Ok(())),
         (&[controller, LISTENERS], Err("must all be in controller.listener.names")),
         (&[controller], Err("on a controller-only node")),
         (&[("process.roles", "")], Err("process.roles")),
@@ -307,17 +308,17 @@ fn roles_and_voters_fit_together() {
         (&[servers, broker, ("controller.quorum.auto.join.enable", "true")], Err("requires the controller role")),
     ];
     check_cases(cases);
-    let alone = |pairs: &[(&str, &str)]| live(pairs).unwrap().current().quorum.votes_alone(1);
-    assert!(alone(&[]) && alone(&[LISTENERS, ("controller.quorum.voters", "1@a:2")]));
-    assert!(!alone(&[LISTENERS, THREE]) && !alone(&[broker, servers]));
+    let sole_voter = |pairs: &[(&str, &str)]| live(pairs).unwrap().current().quorum.is_sole_voter(1);
+    assert!(sole_voter(&[]) && sole_voter(&[LISTENERS, ("controller.quorum.voters", "1@a:2")]));
+    assert!(!sole_voter(&[LISTENERS, THREE_VOTERS]) && !sole_voter(&[broker, servers]));
 
     let peers = |pairs: &[(&str, &str)]| live(pairs).unwrap().current().quorum.peers();
-    assert_eq!((peers(&[]), peers(&[LISTENERS, THREE]), peers(&[LISTENERS, servers])), (1, 3, 3));
+    assert_eq!((peers(&[]), peers(&[LISTENERS, THREE_VOTERS]), peers(&[LISTENERS, servers])), (1, 3, 3));
     assert_eq!(peers(&[broker, servers]), 0, "a broker-only node does not count controllers as peers");
 }
 
 #[test]
-fn views_take_values_defaults_and_the_machine() {
+fn views_combine_settings_defaults_and_host_properties() {
     let config = live(&[]).unwrap().current();
     assert_eq!(config.network.listeners[0].to_string(), "PLAINTEXT://127.0.0.1:9092");
     assert_eq!((config.network.threads, config.network.request_memory_bytes), (2, 1 << 30));
@@ -343,7 +344,7 @@ fn views_take_values_defaults_and_the_machine() {
 }
 
 #[test]
-fn the_layer_that_wins_and_the_synonyms_that_are_shown() {
+fn layer_precedence_and_reported_synonyms() {
     let live = live(&[("log.retention.hours", "2"), ("num.partitions", "3")]).unwrap();
     let dynamic = Dynamic {
         cluster: map(&[("log.segment.bytes", "2000000"), ("message.max.bytes", "5")]),
@@ -379,7 +380,7 @@ fn the_layer_that_wins_and_the_synonyms_that_are_shown() {
 }
 
 #[test]
-fn units_of_time_and_odd_stored_values() {
+fn converts_time_units_and_ignores_invalid_overrides() {
     let cases = [
         (&[("log.retention.hours", "-1")][..], -1),
         (&[("log.retention.minutes", "5"), ("log.retention.hours", "9")][..], 300_000),
@@ -406,7 +407,7 @@ fn a_dynamic_change_that_breaks_a_rule_is_not_applied() {
 }
 
 #[test]
-fn a_group_has_its_own_values_within_the_bounds_of_brokers() {
+fn group_overrides_respect_broker_bounds() {
     let broker = [("group.share.max.session.timeout.ms", "50000"), ("group.share.heartbeat.interval.ms", "6000")];
     let live = Arc::new(live(&broker).unwrap());
     let validator = validator::TableValidator::new(live.clone());
@@ -422,10 +423,12 @@ fn a_group_has_its_own_values_within_the_bounds_of_brokers() {
         ("streams.num.standby.replicas", "1", "not supported"),
         ("retention.ms", "1", "Unknown group config name: retention.ms"),
     ];
-    for (name, value, refusal) in cases {
+    for (name, value, expected_error) in cases {
         match set(name, value) {
-            Ok(()) => assert!(refusal.is_empty(), "{name}={value} should have been rejected"),
-            Err(why) => assert!(!refusal.is_empty() && why.contains(refusal), "{name}={value}: {why}"),
+            Ok(()) => assert!(expected_error.is_empty(), "{name}={value} should have been rejected"),
+            Err(error) => {
+                assert!(!expected_error.is_empty() && error.contains(expected_error), "{name}={value}: {error}")
+            }
         }
     }
     // The bounds may have changed since the override was stored.
@@ -448,10 +451,10 @@ fn honoured_keys_are_read() {
         include_str!("table/group.rs"),
     ];
     let sources = sources.concat();
-    let of_topics: BTreeSet<_> =
+    let topic_defaults: BTreeSet<_> =
         table::topic_keys().flat_map(|key| table::topic_synonyms(key.name)).map(|(name, _)| *name).collect();
     for key in table::broker_keys().filter(|key| key.status == Status::Honoured) {
-        let read = sources.contains(&format!("\"{}\"", key.name)) || of_topics.contains(key.name);
+        let read = sources.contains(&format!("\"{}\"", key.name)) || topic_defaults.contains(key.name);
         assert!(read, "{} is never read", key.name);
     }
     for key in table::topic_keys().chain(table::group_keys()).filter(|key| key.status == Status::Honoured) {

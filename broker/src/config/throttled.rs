@@ -26,8 +26,8 @@ impl ThrottledReplicas {
             let (partition, broker) = item.split_once(':')?;
             Some((partition.trim().parse().ok()?, broker.trim().parse().ok()?))
         };
-        let these: BTreeSet<(i32, i32)> = list_items(text).filter_map(pair).collect();
-        if these.is_empty() { Self::None } else { Self::These(these) }
+        let replicas: BTreeSet<(i32, i32)> = list_items(text).filter_map(pair).collect();
+        if replicas.is_empty() { Self::None } else { Self::These(replicas) }
     }
 
     /// Returns whether the partition's replica on `broker` is throttled.
@@ -35,7 +35,7 @@ impl ThrottledReplicas {
         match self {
             Self::None => false,
             Self::All => true,
-            Self::These(these) => these.contains(&(partition, broker)),
+            Self::These(replicas) => replicas.contains(&(partition, broker)),
         }
     }
 }
@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replicas_are_named_by_partition_and_broker() {
+    fn parses_partition_broker_pairs() {
         let some = ThrottledReplicas::parse("0:101, 1:102");
         assert!(some.has(0, 101) && some.has(1, 102) && !some.has(0, 102));
         assert!(ThrottledReplicas::parse("*").has(7, 7));

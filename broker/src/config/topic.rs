@@ -64,8 +64,8 @@ struct Values<'a> {
 impl Values<'_> {
     fn text(&self, name: &str) -> String {
         let Some(key) = table::topic_key(name) else { return String::new() };
-        let legal = |text: &&String| check::check(key, text).is_ok();
-        if let Some(own) = self.overrides.get(name).filter(legal) {
+        let is_valid = |text: &&String| check::check(key, text).is_ok();
+        if let Some(own) = self.overrides.get(name).filter(is_valid) {
             return own.trim().to_owned();
         }
         let inherited = self.layers.topic_default(key).filter(|text| check::check(key, text).is_ok());

@@ -22,9 +22,9 @@ type Checked = Result<(), InvalidConfig>;
 
 /// Keys that must be identical on all brokers, because the controller relies on them to infer what leaders have
 /// acknowledged (KIP-966).
-pub(crate) const SHARED: [&str; 2] = ["min.insync.replicas", "log.durability"];
+pub(crate) const CLUSTER_WIDE_ONLY: [&str; 2] = ["min.insync.replicas", "log.durability"];
 
-fn refuse<T>(text: impl Into<String>) -> Result<T, InvalidConfig> {
+fn reject<T>(text: impl Into<String>) -> Result<T, InvalidConfig> {
     Err(InvalidConfig(text.into()))
 }
 
@@ -32,7 +32,7 @@ fn refuse<T>(text: impl Into<String>) -> Result<T, InvalidConfig> {
 fn check_value(key: &Key, value: &str) -> Checked {
     check::check(key, value).map_err(|error| InvalidConfig(error.to_string()))?;
     if key.status == Status::Refused && !check::is_default(key, value) {
-        return refuse(format!("Configuration {} is not supported. {}", key.name, key.doc));
+        return reject(format!("Configuration {} is not supported. {}", key.name, key.doc));
     }
     Ok(())
 }
@@ -43,7 +43,7 @@ fn check_topic(values: &BTreeMap<String, String>, changed: &[&str]) -> Checked {
         let key = key.ok_or_else(|| InvalidConfig(format!("Unknown topic config name: {name}")))?;
         let value = values.get(*name).map(String::as_str).unwrap_or_default();
         if key.name == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true") {
-            return refuse(
+            return reject(
                 "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log \
                  storage.",
             );
@@ -54,7 +54,7 @@ fn check_topic(values: &BTreeMap<String, String>, changed: &[&str]) -> Checked {
     let (low, high) = ("min.compaction.lag.ms", "max.compaction.lag.ms");
     match (number(low), number(high)) {
         (Some(min), Some(max)) if min > max => {
-            refuse(format!("conflict topic config setting {low} ({min}) > {high} ({max})"))
+            reject(format!("conflict topic config setting {low} ({min}) > {high} ({max})"))
         }
         _ => Ok(()),
     }
@@ -69,17 +69,17 @@ fn check_group(values: &BTreeMap<String, String>, changed: &[&str], layers: &Lay
         check_value(key, value)?;
         let Some(bounds) = table::group_bounds(name) else { continue };
         let number = value.trim().parse::<i64>().unwrap_or_default();
-        if layers.get(bounds.least).is_ok_and(|least: i64| number < least) {
-            return refuse(format!("{name} must be greater than or equal to {}", bounds.least));
+        if layers.get(bounds.min).is_ok_and(|min: i64| number < min) {
+            return reject(format!("{name} must be greater than or equal to {}", bounds.min));
         }
-        if layers.get(bounds.most).is_ok_and(|most: i64| number > most) {
-            return refuse(format!("{name} must be less than or equal to {}", bounds.most));
+        if layers.get(bounds.max).is_ok_and(|max: i64| number > max) {
+            return reject(format!("{name} must be less than or equal to {}", bounds.max));
         }
     }
     let settings = GroupSettings::build(values, layers);
-    for (kind, times) in [("consumer", settings.consumers), ("share", settings.sharers)] {
-        if times.session_timeout.as_millis() <= u128::try_from(times.heartbeat_interval_ms).unwrap_or(0) {
-            return refuse(format!("{kind}.session.timeout.ms must be greater than {kind}.heartbeat.interval.ms"));
+    for (kind, timeouts) in [("consumer", settings.consumers), ("share", settings.sharers)] {
+        if timeouts.session_timeout.as_millis() <= u128::try_from(timeouts.heartbeat_interval_ms).unwrap_or(0) {
+            return reject(format!("{kind}.session.timeout.ms must be greater than {kind}.heartbeat.interval.ms"));
         }
     }
     Ok(())
@@ -94,14 +94,14 @@ fn check_quota(values: &BTreeMap<String, String>, changed: &[&str]) -> Checked {
         match *name {
             "producer_byte_rate" | "consumer_byte_rate" if rate.is_some_and(|rate| rate > 0) => {}
             "producer_byte_rate" | "consumer_byte_rate" => {
-                return refuse(format!("{name} is a whole number of bytes a second, from 1 to 2^63"));
+                return reject(format!("{name} is a whole number of bytes a second, from 1 to 2^63"));
             }
             "request_percentage" | "controller_mutation_rate" | "connection_creation_rate" => {
-                return refuse(format!(
+                return reject(format!(
                     "{name} is not supported; the supported quotas are producer_byte_rate and consumer_byte_rate"
                 ));
             }
-            _ => return refuse(format!("Invalid configuration key {name:.100}")),
+            _ => return reject(format!("Invalid configuration key {name:.100}")),
         }
     }
     Ok(())
@@ -116,13 +116,13 @@ impl TableValidator {
     fn check_broker(&self, name: &str, values: &BTreeMap<String, String>, changed: &[&str]) -> Checked {
         for changed in changed {
             let Some(key) = table::broker_key(changed) else {
-                return refuse(format!("Unknown broker config name: {changed}"));
+                return reject(format!("Unknown broker config name: {changed}"));
             };
             if key.scope == Scope::ReadOnly {
-                return refuse(format!("Cannot update these configs dynamically: [{changed}]"));
+                return reject(format!("Cannot update these configs dynamically: [{changed}]"));
             }
-            if !name.is_empty() && SHARED.contains(&key.name) {
-                return refuse(format!(
+            if !name.is_empty() && CLUSTER_WIDE_ONLY.contains(&key.name) {
+                return reject(format!(
                     "{changed} cannot be set per broker, because all brokers must agree on it. Set it as a \
                      cluster-wide default."
                 ));
@@ -146,7 +146,7 @@ impl ConfigValidator for TableValidator {
             ConfigKind::Broker => self.check_broker(&resource.name, values, changed),
             ConfigKind::Group => self.config.with_layers(|layers| check_group(values, changed, layers)),
             // Reject configs that would be stored but never enforced.
-            ConfigKind::ClientMetrics => refuse("Client telemetry (KIP-714) is not supported."),
+            ConfigKind::ClientMetrics => reject("Client telemetry (KIP-714) is not supported."),
             ConfigKind::ClientQuota => check_quota(values, changed),
             // Generated only by nodes, from AlterUserScramCredentials requests.
             ConfigKind::ScramUser => Ok(()),

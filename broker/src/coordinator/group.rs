@@ -58,11 +58,11 @@ use consumer::assignor::Assignor;
 use error::GroupError;
 use request::{
     CommitRequest, ConsumerHeartbeat, ConsumerLeave, DescribedConsumers, DescribedGroup, FetchRequest, FetchedTopic,
-    GroupRequest, GroupResponse, Heard, HeartbeatRequest, JoinRefused, JoinRequest, Joined, LeavingMember, ListFilter,
-    ListedGroup, SyncRequest, Synced, TopicOutcomes,
+    GroupRequest, GroupResponse, HeartbeatRequest, HeartbeatResult, JoinRefused, JoinRequest, Joined, LeavingMember,
+    ListFilter, ListedGroup, SyncRequest, Synced, TopicOutcomes,
 };
 use shard::GroupShard;
-use share::request::{ShareGroupAnswer, ShareGroupRequest};
+use share::request::{ShareGroupRequest, ShareGroupResult};
 use turn::GroupRules;
 
 /// How long a new member's first JoinGroup may wait, as in Kafka.
@@ -70,9 +70,9 @@ const NEW_MEMBER_TIMEOUT: Duration = Duration::from_mins(5);
 /// Maximum member ids per group that have been issued but not yet used to join.
 const MAX_PENDING_MEMBERS: usize = 10_000;
 /// Maximum total size of a consumer's subscribed topic names, which must fit in one record.
-const MAX_SUBSCRIPTION: usize = 512 << 10;
+const MAX_SUBSCRIPTION_BYTES: usize = 512 << 10;
 /// Time limit for matching a subscription regex against all topics.
-const LONGEST_MATCH: Duration = Duration::from_millis(50);
+const REGEX_MATCH_TIMEOUT: Duration = Duration::from_millis(50);
 /// Attempts to stay within that time. The error is fatal to a consumer, so one scheduling pause must not cause it.
 const MATCH_ATTEMPTS: u32 = 3;
 /// Maximum groups per shard.
@@ -185,7 +185,7 @@ impl GroupCoordinator {
 
     /// Handles SyncGroup. Waits until the group leader's assignment is committed to the log.
     pub(crate) async fn sync(&self, request: SyncRequest) -> Result<Synced, GroupError> {
-        let group = named(&request.group)?;
+        let group = require_group_id(&request.group)?;
         match self.call(&group, GroupRequest::Sync(request)).await? {
             GroupResponse::Sync(result) => result,
             _ => Err(GroupError::Unexpected),
@@ -194,7 +194,7 @@ impl GroupCoordinator {
 
     /// Handles Heartbeat. While the shard is loading, every heartbeat succeeds.
     pub(crate) async fn heartbeat(&self, request: HeartbeatRequest) -> Result<(), GroupError> {
-        let group = named(&request.group)?;
+        let group = require_group_id(&request.group)?;
         match self.call(&group, GroupRequest::Heartbeat(request)).await {
             Ok(GroupResponse::Heartbeat(result)) => result,
             Ok(_) => Err(GroupError::Unexpected),
@@ -204,12 +204,12 @@ impl GroupCoordinator {
     }
 
     /// Handles ConsumerGroupHeartbeat from a joining or existing member.
-    pub(crate) async fn consumer_heartbeat(&self, request: ConsumerHeartbeat) -> Result<Heard, GroupError> {
-        if request.topics.iter().flatten().map(|name| name.len() + 5).sum::<usize>() > MAX_SUBSCRIPTION {
+    pub(crate) async fn consumer_heartbeat(&self, request: ConsumerHeartbeat) -> Result<HeartbeatResult, GroupError> {
+        if request.topics.iter().flatten().map(|name| name.len() + 5).sum::<usize>() > MAX_SUBSCRIPTION_BYTES {
             return Err(GroupError::Unexpected);
         }
         if let Some(assignor) = &request.assignor {
-            let known = Assignor::named(assignor).filter(|known| self.rules.consumers.assignors.contains(known));
+            let known = Assignor::from_name(assignor).filter(|known| self.rules.consumers.assignors.contains(known));
             known.ok_or(GroupError::UnsupportedAssignor)?;
         }
         let group = request.group.clone();
@@ -220,7 +220,7 @@ impl GroupCoordinator {
     }
 
     /// Handles ConsumerGroupHeartbeat from a leaving member.
-    pub(crate) async fn consumer_leave(&self, request: ConsumerLeave) -> Result<Heard, GroupError> {
+    pub(crate) async fn consumer_leave(&self, request: ConsumerLeave) -> Result<HeartbeatResult, GroupError> {
         let group = request.group.clone();
         match self.call(&group, GroupRequest::ConsumerLeave(request)).await? {
             GroupResponse::ConsumerHeartbeat(result) => result,
@@ -230,7 +230,7 @@ impl GroupCoordinator {
 
     /// Handles ConsumerGroupDescribe for one group.
     pub(crate) async fn describe_consumers(&self, group: &ByteString) -> Result<DescribedConsumers, GroupError> {
-        let group = named(group)?;
+        let group = require_group_id(group)?;
         match self.call(&group, GroupRequest::DescribeConsumers(group.clone())).await? {
             GroupResponse::DescribeConsumers(result) => result,
             _ => Err(GroupError::Unexpected),
@@ -249,23 +249,23 @@ impl GroupCoordinator {
             let started = now();
             image.topics.iter().all(|topic| {
                 std::hint::black_box(pattern.matches(&topic.name));
-                now().saturating_sub(started) <= LONGEST_MATCH
+                now().saturating_sub(started) <= REGEX_MATCH_TIMEOUT
             })
         };
         if (0..MATCH_ATTEMPTS).any(is_fast) { Ok(()) } else { Err(GroupError::InvalidPattern(PatternError::TooLarge)) }
     }
 
     /// Routes a share group request to the group's shard.
-    pub(crate) async fn share(&self, group: &ByteString, request: ShareGroupRequest) -> ShareGroupAnswer {
-        let group = named(group)?;
+    pub(crate) async fn share(&self, group: &ByteString, request: ShareGroupRequest) -> ShareGroupResult {
+        let group = require_group_id(group)?;
         match self.call(&group, GroupRequest::Share(request)).await? {
-            GroupResponse::Share(answer) => answer,
+            GroupResponse::Share(result) => result,
             _ => Err(GroupError::Unexpected),
         }
     }
 
     /// Generates an id for a member that did not supply one.
-    pub(crate) fn new_member(&self) -> ByteString {
+    pub(crate) fn new_member_id(&self) -> ByteString {
         self.new_uuid().into()
     }
 
@@ -275,7 +275,7 @@ impl GroupCoordinator {
         group: ByteString,
         members: Vec<LeavingMember>,
     ) -> Result<Vec<Option<GroupError>>, GroupError> {
-        let group = named(&group)?;
+        let group = require_group_id(&group)?;
         match self.call(&group, GroupRequest::Leave { group: group.clone(), members }).await? {
             GroupResponse::Leave(result) => result,
             _ => Err(GroupError::Unexpected),
@@ -310,7 +310,7 @@ impl GroupCoordinator {
         group: ByteString,
         topics: Vec<(ByteString, Vec<i32>)>,
     ) -> Result<TopicOutcomes, GroupError> {
-        let group = named(&group)?;
+        let group = require_group_id(&group)?;
         match self.call(&group, GroupRequest::DeleteOffsets { group: group.clone(), topics }).await? {
             GroupResponse::DeleteOffsets(result) => result,
             _ => Err(GroupError::Unexpected),
@@ -366,7 +366,7 @@ impl GroupCoordinator {
     }
 
     async fn call(&self, group: &str, request: GroupRequest) -> Result<GroupResponse, GroupError> {
-        Ok(self.ask(group, request).await?)
+        Ok(self.call_shard(group, request).await?)
     }
 
     fn new_uuid(&self) -> String {
@@ -395,11 +395,11 @@ impl Coordinator for GroupCoordinator {
         if deleted.is_empty() {
             return;
         }
-        let held = self.runtime.partitions();
-        let calls = held
+        let shards = self.runtime.partitions();
+        let calls = shards
             .iter()
             .map(|(partition, _)| self.runtime.call(*partition, GroupRequest::TopicsDeleted(deleted.clone())));
-        for (result, (partition, _)) in join_all(calls).await.into_iter().zip(&held) {
+        for (result, (partition, _)) in join_all(calls).await.into_iter().zip(&shards) {
             if let Err(error) = result {
                 tracing::warn!(partition, %error, "failed to delete the committed offsets of deleted topics; they remain until they expire");
             }
@@ -419,7 +419,7 @@ impl GroupSource for GroupCoordinator {
     }
 }
 
-fn named(group: &ByteString) -> Result<ByteString, GroupError> {
+fn require_group_id(group: &ByteString) -> Result<ByteString, GroupError> {
     if group.is_empty() { Err(GroupError::InvalidGroupId) } else { Ok(group.clone()) }
 }
 
@@ -440,12 +440,12 @@ fn rules(groups: &GroupConfig, offsets: &OffsetsConfig) -> GroupRules {
         consumers: ConsumerRules {
             session_timeout: groups.consumers.session_timeout,
             max_members: groups.consumers.max_size,
-            assignors: groups.consumers.assignors.iter().filter_map(|name| Assignor::named(name)).collect(),
+            assignors: groups.consumers.assignors.iter().filter_map(|name| Assignor::from_name(name)).collect(),
             upgrades: groups.consumers.upgrades,
             downgrades: groups.consumers.downgrades,
         },
-        max_sharers: groups.shares.max_sharers,
-        sharer_session_timeout: groups.shares.session_timeout,
+        max_share_members: groups.shares.max_sharers,
+        share_session_timeout: groups.shares.session_timeout,
     }
 }
 

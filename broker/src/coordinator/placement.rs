@@ -16,7 +16,7 @@ use crate::partition::PartitionRegistry;
 use crate::topics::auto_create::InternalTopic;
 
 /// Retry interval for a partition that this node leads according to the metadata but has not opened yet.
-const RETRY: Duration = Duration::from_millis(20);
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 
 /// Maps coordinator keys to internal topic partitions and their leaders.
 #[derive(Debug, Clone)]
@@ -32,22 +32,24 @@ pub(crate) struct Placement {
 }
 
 impl Placement {
-    fn of_topic<T>(&self, look: impl FnOnce(&TopicImage) -> T) -> Option<T> {
-        self.images.borrow().topics.by_name(self.topic.name()).map(|topic| look(topic))
+    fn with_topic<T>(&self, read: impl FnOnce(&TopicImage) -> T) -> Option<T> {
+        self.images.borrow().topics.by_name(self.topic.name()).map(|topic| read(topic))
     }
 
     /// Returns the partition that owns a key, such as a group id or transactional id.
     pub(crate) fn partition_of(&self, key: &str) -> i32 {
-        partition_of(key, self.of_topic(TopicImage::partition_count).unwrap_or(self.partitions))
+        partition_of(key, self.with_topic(TopicImage::partition_count).unwrap_or(self.partitions))
     }
 
     /// Returns a partition's leader according to the metadata.
     pub(crate) fn leader_of(&self, partition: i32) -> Option<i32> {
-        self.of_topic(|topic| topic.partition(partition).map(|one| one.leader)).flatten().filter(|leader| *leader >= 0)
+        self.with_topic(|topic| topic.partition(partition).map(|state| state.leader))
+            .flatten()
+            .filter(|leader| *leader >= 0)
     }
 
     /// Returns whether this node leads a partition according to the metadata.
-    pub(crate) fn is_here(&self, partition: i32) -> bool {
+    pub(crate) fn is_local(&self, partition: i32) -> bool {
         self.leader_of(partition) == Some(self.node_id)
     }
 }
@@ -71,7 +73,7 @@ pub(crate) trait Coordinator: Send + Sync + 'static {
     fn runtime(&self) -> &Runtime<Self::Machine>;
 
     /// Sends a request to the shard that owns `key` and waits for the response.
-    fn ask(
+    fn call_shard(
         &self,
         key: &str,
         request: <Self::Machine as StateMachine>::Request,
@@ -81,7 +83,7 @@ pub(crate) trait Coordinator: Send + Sync + 'static {
             match self.runtime().call(partition, request).await {
                 // The metadata already names this node as leader, so the shard is about to load.
                 Err(CallError::NotCoordinator)
-                    if !self.runtime().holds(partition) && self.placement().is_here(partition) =>
+                    if !self.runtime().has_shard(partition) && self.placement().is_local(partition) =>
                 {
                     Err(CallError::Loading)
                 }
@@ -107,20 +109,20 @@ pub(crate) async fn follow<C: Coordinator>(
     images: watch::Receiver<Arc<MetadataImage>>,
     cancel: CancellationToken,
 ) {
-    Follower { coordinator, partitions, topic: None }.run(images, cancel).await;
+    LeadershipWatcher { coordinator, partitions, topic: None }.run(images, cancel).await;
 }
 
-struct Follower<C> {
+struct LeadershipWatcher<C> {
     coordinator: Arc<C>,
     partitions: Arc<PartitionRegistry>,
     /// The topic that the shards were loaded from.
     topic: Option<Uuid>,
 }
 
-impl<C: Coordinator> Follower<C> {
+impl<C: Coordinator> LeadershipWatcher<C> {
     async fn run(mut self, mut images: watch::Receiver<Arc<MetadataImage>>, cancel: CancellationToken) {
         let mut before = images.borrow_and_update().clone();
-        let mut complete = self.place(&before);
+        let mut complete = self.reconcile(&before);
         loop {
             let next = tokio::select! {
                 () = cancel.cancelled() => return,
@@ -130,9 +132,9 @@ impl<C: Coordinator> Follower<C> {
                     }
                     images.borrow_and_update().clone()
                 }
-                () = tokio::time::sleep(RETRY), if !complete => before.clone(),
+                () = tokio::time::sleep(RETRY_BACKOFF), if !complete => before.clone(),
             };
-            complete = self.place(&next);
+            complete = self.reconcile(&next);
             tokio::select! {
                 () = cancel.cancelled() => return,
                 () = self.coordinator.on_metadata(&before, &next) => {}
@@ -142,7 +144,7 @@ impl<C: Coordinator> Follower<C> {
     }
 
     /// Loads and unloads shards to match `image`. Returns false if a partition is not open yet.
-    fn place(&mut self, image: &MetadataImage) -> bool {
+    fn reconcile(&mut self, image: &MetadataImage) -> bool {
         let (runtime, placement) = (self.coordinator.runtime(), self.coordinator.placement());
         let topic = image.topics.by_name(placement.topic.name());
         let id = topic.map(|topic| topic.id);
@@ -150,18 +152,18 @@ impl<C: Coordinator> Follower<C> {
             // A recreated topic restarts its leader epochs, so unload all shards.
             runtime.partitions().into_iter().for_each(|(partition, epoch)| runtime.resigned(partition, epoch));
         }
-        let held = runtime.partitions();
-        for (partition, epoch) in &held {
-            let now = topic.and_then(|topic| topic.partition(*partition));
-            if now.is_none_or(|now| now.leader != placement.node_id) {
-                let epoch = now.map_or(*epoch, |now| now.leader_epoch);
+        let loaded = runtime.partitions();
+        for (partition, epoch) in &loaded {
+            let latest = topic.and_then(|topic| topic.partition(*partition));
+            if latest.is_none_or(|latest| latest.leader != placement.node_id) {
+                let epoch = latest.map_or(*epoch, |latest| latest.leader_epoch);
                 runtime.resigned(*partition, epoch);
             }
         }
         let Some(topic) = topic else { return true };
         let mut complete = true;
         for (partition, image) in (0..).zip(&topic.partitions) {
-            let current = held.iter().any(|(held, epoch)| *held == partition && *epoch >= image.leader_epoch);
+            let current = loaded.iter().any(|(loaded, epoch)| *loaded == partition && *epoch >= image.leader_epoch);
             if image.leader != placement.node_id || current {
                 continue;
             }

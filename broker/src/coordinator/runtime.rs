@@ -30,8 +30,8 @@ use crate::clock::Clock;
 use crate::partition::TxnEnd;
 use log::{CoordinatorLog, WriteError};
 use machine::{Now, StateMachine};
-use round::LoadRound;
-use shard::{CallError, Lost, ShardCore, ShardLimits, Waits};
+use round::LoadTracker;
+use shard::{CallError, LeadershipLost, ShardCore, ShardLimits, Wakeup};
 
 /// Creates an empty state machine for a partition and leader epoch.
 pub(crate) type MakeMachine<M> = Arc<dyn Fn(i32, i32) -> M + Send + Sync>;
@@ -55,7 +55,7 @@ pub(crate) struct RuntimeParts<M: StateMachine> {
 /// All shards of one coordinator on this node.
 pub(crate) struct Runtime<M: StateMachine> {
     parts: RuntimeParts<M>,
-    loads: LoadRound,
+    loads: LoadTracker,
     shards: RwLock<BTreeMap<i32, Arc<Shard<M>>>>,
 }
 
@@ -78,7 +78,7 @@ enum Phase<M: StateMachine> {
 impl<M: StateMachine> Runtime<M> {
     /// Creates a runtime with no shards.
     pub(crate) fn new(parts: RuntimeParts<M>) -> Self {
-        let loads = LoadRound::new(parts.name, parts.clock.clone());
+        let loads = LoadTracker::new(parts.name, parts.clock.clone());
         Self { parts, loads, shards: RwLock::new(BTreeMap::new()) }
     }
 
@@ -133,7 +133,7 @@ impl<M: StateMachine> Runtime<M> {
     }
 
     /// Returns whether a shard exists for the partition, in any phase.
-    pub(crate) fn holds(&self, partition: i32) -> bool {
+    pub(crate) fn has_shard(&self, partition: i32) -> bool {
         self.shards.read().contains_key(&partition)
     }
 
@@ -143,8 +143,8 @@ impl<M: StateMachine> Runtime<M> {
     /// See [`CallError`].
     pub(crate) async fn call(&self, partition: i32, request: M::Request) -> Result<M::Response, CallError> {
         let shard = self.shards.read().get(&partition).cloned().ok_or(CallError::NotCoordinator)?;
-        let answer = shard.call(request, self.now())?;
-        answer.await.unwrap_or(Err(CallError::NotCoordinator))
+        let receiver = shard.call(request, self.now())?;
+        receiver.await.unwrap_or(Err(CallError::NotCoordinator))
     }
 
     /// Writes a transaction marker to a shard's log and waits for it to commit.
@@ -160,11 +160,11 @@ impl<M: StateMachine> Runtime<M> {
 
     /// Visits the state machine of each loaded shard in partition order, until `visit` breaks. The state includes
     /// uncommitted records.
-    pub(crate) fn inspect(&self, mut look: impl FnMut(&M) -> std::ops::ControlFlow<()>) {
+    pub(crate) fn inspect(&self, mut visit: impl FnMut(&M) -> std::ops::ControlFlow<()>) {
         let shards: Vec<_> = self.shards.read().values().cloned().collect();
         for shard in shards {
             if let Phase::Active(core) = &*shard.phase.lock()
-                && look(core.machine()).is_break()
+                && visit(core.machine()).is_break()
             {
                 return;
             }
@@ -203,16 +203,16 @@ impl<M: StateMachine> Runtime<M> {
 }
 
 impl<M: StateMachine> Shard<M> {
-    fn call(&self, request: M::Request, now: Now) -> Result<shard::Answer<M>, CallError> {
+    fn call(&self, request: M::Request, now: Now) -> Result<shard::ResponseReceiver<M>, CallError> {
         let mut phase = self.phase.lock();
         let core = match &mut *phase {
             Phase::Loading => return Err(CallError::Loading),
             Phase::Closed => return Err(CallError::NotCoordinator),
             Phase::Active(core) => core,
         };
-        let before = core.waits();
-        let (answer, result) = core.call(request, now);
-        let sooner = core.waits().sooner_than(&before);
+        let before = core.next_wakeup();
+        let (receiver, result) = core.call(request, now);
+        let sooner = core.next_wakeup().sooner_than(&before);
         if result.is_err() {
             drop(phase);
             self.close();
@@ -220,7 +220,7 @@ impl<M: StateMachine> Shard<M> {
             drop(phase);
             self.wake.notify_one();
         }
-        Ok(answer)
+        Ok(receiver)
     }
 
     fn end_transaction(&self, end: &TxnEnd, now: Now) -> Result<(Arc<dyn CoordinatorLog>, i64), CallError> {
@@ -239,23 +239,23 @@ impl<M: StateMachine> Shard<M> {
     }
 
     /// Activates a loaded shard, unless it was closed while loading.
-    fn activate(&self, mut core: ShardCore<M>, now: Now) -> Result<(), Lost> {
+    fn activate(&self, mut core: ShardCore<M>, now: Now) -> Result<(), LeadershipLost> {
         let mut phase = self.phase.lock();
         if matches!(*phase, Phase::Closed) {
-            return Err(Lost);
+            return Err(LeadershipLost);
         }
         core.start(now)?;
         *phase = Phase::Active(core);
         Ok(())
     }
 
-    fn turn(&self, now: Now) -> Result<Waits, Lost> {
+    fn tick(&self, now: Now) -> Result<Wakeup, LeadershipLost> {
         match &mut *self.phase.lock() {
             Phase::Active(core) => {
-                core.turn(now)?;
-                Ok(core.waits())
+                core.tick(now)?;
+                Ok(core.next_wakeup())
             }
-            Phase::Loading | Phase::Closed => Err(Lost),
+            Phase::Loading | Phase::Closed => Err(LeadershipLost),
         }
     }
 

@@ -26,20 +26,20 @@ use tokio_util::task::TaskTracker;
 use super::placement::{Coordinator, Placement};
 use super::runtime::shard::ShardLimits;
 use super::runtime::{Runtime, RuntimeParts};
-use super::txn::colleagues::Colleagues;
+use super::txn::colleagues::InterBrokerClient;
 use crate::clock::Clock;
 use crate::config::broker::ShareStateConfig;
 use crate::topics::auto_create::InternalTopic;
 use error::ShareStateError;
-use shard::{ShareAnswer, ShareRequest, ShareShard};
-use state::{ShareKey, Standing, StateChange};
+use shard::{ShareRequest, ShareShard, ShareStateResult};
+use state::{ShareKey, ShareProgress, StateChange};
 
 /// Maximum pending calls per shard.
 const MAX_CALLS: usize = 100_000;
 /// Delay between attempts while a coordinator is moving or loading.
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
 /// Maximum number of attempts.
-const TRIES: u32 = 100;
+const MAX_ATTEMPTS: u32 = 100;
 
 /// The share coordinator's dependencies.
 pub(crate) struct ShareParts {
@@ -52,7 +52,7 @@ pub(crate) struct ShareParts {
     /// Metadata image updates.
     pub(crate) images: watch::Receiver<Arc<MetadataImage>>,
     /// Client for requests to other brokers.
-    pub(crate) colleagues: Arc<Colleagues>,
+    pub(crate) inter_broker: Arc<InterBrokerClient>,
     /// Tracks the coordinator's tasks.
     pub(crate) tasks: TaskTracker,
     /// Stops the coordinator.
@@ -63,7 +63,7 @@ pub(crate) struct ShareParts {
 pub(crate) struct ShareCoordinator {
     placement: Placement,
     runtime: Runtime<ShareShard>,
-    colleagues: Arc<Colleagues>,
+    inter_broker: Arc<InterBrokerClient>,
 }
 
 impl ShareCoordinator {
@@ -88,7 +88,7 @@ impl ShareCoordinator {
             partitions: parts.config.partitions,
             images: parts.images,
         };
-        Self { placement, runtime, colleagues: parts.colleagues }
+        Self { placement, runtime, inter_broker: parts.inter_broker }
     }
 
     /// Checks each idle shard's durable state against a replay of its log. Returns the partition, the leader epoch and
@@ -111,22 +111,22 @@ impl ShareCoordinator {
     ///
     /// # Errors
     /// See [`ShareStateError`].
-    pub(crate) async fn begin(
+    pub(crate) async fn initialize(
         &self,
         key: ShareKey,
         state_epoch: i32,
         start_offset: i64,
     ) -> Result<(), ShareStateError> {
-        self.ask_whoever(&key.clone(), ShareRequest::Begin { key, state_epoch, start_offset }).await.map(drop)
+        self.route(&key.clone(), ShareRequest::Initialize { key, state_epoch, start_offset }).await.map(drop)
     }
 
     /// Reads a share partition's state for its leader, fencing earlier leader epochs.
     ///
     /// # Errors
     /// See [`ShareStateError`].
-    pub(crate) async fn lead(&self, key: ShareKey, leader_epoch: i32) -> Result<Standing, ShareStateError> {
-        let known = self.ask_whoever(&key.clone(), ShareRequest::Lead { key, leader_epoch }).await?;
-        known.map(|known| *known).ok_or(ShareStateError::Unexpected)
+    pub(crate) async fn read_state(&self, key: ShareKey, leader_epoch: i32) -> Result<ShareProgress, ShareStateError> {
+        let state = self.route(&key.clone(), ShareRequest::Read { key, leader_epoch }).await?;
+        state.map(|state| *state).ok_or(ShareStateError::Unexpected)
     }
 
     /// Persists a state change from the partition leader.
@@ -134,56 +134,56 @@ impl ShareCoordinator {
     /// # Errors
     /// See [`ShareStateError`].
     pub(crate) async fn write(&self, key: ShareKey, change: StateChange) -> Result<(), ShareStateError> {
-        self.ask_whoever(&key.clone(), ShareRequest::Write { key, change }).await.map(drop)
+        self.route(&key.clone(), ShareRequest::Write { key, change }).await.map(drop)
     }
 
     /// Reads a share partition's progress, if it is initialized. Per-record states may be omitted.
     ///
     /// # Errors
     /// See [`ShareStateError`].
-    pub(crate) async fn look(&self, key: ShareKey) -> ShareAnswer {
-        self.ask_whoever(&key.clone(), ShareRequest::Look(key)).await
+    pub(crate) async fn read_summary(&self, key: ShareKey) -> ShareStateResult {
+        self.route(&key.clone(), ShareRequest::ReadSummary(key)).await
     }
 
     /// Deletes a share partition's state.
     ///
     /// # Errors
     /// See [`ShareStateError`].
-    pub(crate) async fn forget(&self, key: ShareKey) -> Result<(), ShareStateError> {
-        self.ask_whoever(&key.clone(), ShareRequest::Forget(key)).await.map(drop)
+    pub(crate) async fn delete(&self, key: ShareKey) -> Result<(), ShareStateError> {
+        self.route(&key.clone(), ShareRequest::Delete(key)).await.map(drop)
     }
 
     /// Handles a request on this node, without forwarding it.
     ///
     /// # Errors
     /// See [`ShareStateError`].
-    pub(crate) async fn here(&self, key: &ShareKey, request: ShareRequest) -> ShareAnswer {
-        if key.partition < 0 || !self.is_known(key) {
+    pub(crate) async fn call_local(&self, key: &ShareKey, request: ShareRequest) -> ShareStateResult {
+        if key.partition < 0 || !self.partition_exists(key) {
             return Err(ShareStateError::UnknownPartition);
         }
-        self.ask(&key.text(), request).await?
+        self.call_shard(&key.text(), request).await?
     }
 
     /// Sends a request to the share partition's coordinator, retrying briefly after a leader election.
-    async fn ask_whoever(&self, key: &ShareKey, request: ShareRequest) -> ShareAnswer {
+    async fn route(&self, key: &ShareKey, request: ShareRequest) -> ShareStateResult {
         let mut tries = 0;
         loop {
             tries += 1;
-            let answer = match self.placement.leader_of(self.partition_of(&key.text())) {
+            let result = match self.placement.leader_of(self.partition_of(&key.text())) {
                 None => Err(ShareStateError::NotAvailable),
-                Some(leader) if leader == self.placement.node_id => self.here(key, request.clone()).await,
-                Some(leader) => remote::ask(&self.colleagues, leader, request.clone()).await,
+                Some(leader) if leader == self.placement.node_id => self.call_local(key, request.clone()).await,
+                Some(leader) => remote::forward(&self.inter_broker, leader, request.clone()).await,
             };
-            match answer {
-                Err(ShareStateError::NotCoordinator | ShareStateError::Loading) if tries < TRIES => {
-                    tokio::time::sleep(PAUSE).await;
+            match result {
+                Err(ShareStateError::NotCoordinator | ShareStateError::Loading) if tries < MAX_ATTEMPTS => {
+                    tokio::time::sleep(RETRY_BACKOFF).await;
                 }
-                answer => return answer,
+                result => return result,
             }
         }
     }
 
-    fn is_known(&self, key: &ShareKey) -> bool {
+    fn partition_exists(&self, key: &ShareKey) -> bool {
         let image = self.placement.images.borrow().clone();
         image.topics.by_id(&key.topic).is_some_and(|topic| topic.partition(key.partition).is_some())
     }
@@ -208,8 +208,8 @@ impl Coordinator for ShareCoordinator {
         if deleted.is_empty() {
             return;
         }
-        let held = self.runtime.partitions();
+        let shards = self.runtime.partitions();
         let request = || ShareRequest::TopicsDeleted(deleted.clone());
-        join_all(held.iter().map(|(partition, _)| self.runtime.call(*partition, request()))).await;
+        join_all(shards.iter().map(|(partition, _)| self.runtime.call(*partition, request()))).await;
     }
 }

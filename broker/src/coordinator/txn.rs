@@ -38,8 +38,8 @@ use crate::config::broker::TransactionConfig;
 use crate::partition::ProducerEpoch;
 use crate::producer_ids::ProducerIds;
 use crate::topics::auto_create::InternalTopic;
-use colleagues::Colleagues;
-use courier::Courier;
+use colleagues::InterBrokerClient;
+use courier::MarkerSender;
 use error::TxnError;
 use markers::Markers;
 use request::{AddRequest, InitRequest, ListedTxn, TxnFilter, TxnRequest, TxnResponse};
@@ -68,7 +68,7 @@ pub(crate) struct TxnParts {
     /// Writes markers to partitions this node leads.
     pub(crate) markers: Arc<Markers>,
     /// Client for requests to other brokers.
-    pub(crate) colleagues: Arc<Colleagues>,
+    pub(crate) inter_broker: Arc<InterBrokerClient>,
     /// Tracks the coordinator's tasks.
     pub(crate) tasks: TaskTracker,
     /// Stops the coordinator.
@@ -81,7 +81,7 @@ pub(crate) struct TxnCoordinator {
     runtime: Runtime<TxnShard>,
     parts: TxnParts,
     /// Number of transactions whose markers have all been written.
-    ended: watch::Sender<u64>,
+    completed: watch::Sender<u64>,
 }
 
 impl TxnCoordinator {
@@ -109,7 +109,7 @@ impl TxnCoordinator {
             partitions: config.partitions,
             images: parts.images.clone(),
         };
-        Self { placement, runtime, parts, ended: watch::Sender::new(0) }
+        Self { placement, runtime, parts, completed: watch::Sender::new(0) }
     }
 
     /// Checks each idle shard's durable state against a replay of its log. Returns the partition, the leader epoch and
@@ -138,13 +138,15 @@ impl TxnCoordinator {
         &self,
         id: &ByteString,
         timeout_ms: i32,
-        was: Option<ProducerEpoch>,
+        previous: Option<ProducerEpoch>,
     ) -> Result<ProducerEpoch, TxnError> {
-        let mut patience = self.patience();
+        let mut new_retry = self.new_retry();
         loop {
-            let ask = |fresh| TxnRequest::Init(InitRequest { id: id.clone(), timeout_ms, was, fresh });
-            let result = self.with_producer_id(id, ask).await;
-            if !patience.asks_again(result.as_ref().err()).await {
+            let make_request = |new_producer_id| {
+                TxnRequest::Init(InitRequest { id: id.clone(), timeout_ms, previous, new_producer_id })
+            };
+            let result = self.with_producer_id(id, make_request).await;
+            if !new_retry.should_retry(result.as_ref().err()).await {
                 return result;
             }
         }
@@ -152,11 +154,12 @@ impl TxnCoordinator {
 
     /// Handles EndTxn. Returns the producer id and epoch to use next.
     pub(crate) async fn end(&self, id: &ByteString, end: EndRequest) -> Result<ProducerEpoch, TxnError> {
-        let mut patience = self.patience();
+        let mut new_retry = self.new_retry();
         loop {
-            let ask = |fresh| TxnRequest::End { id: id.clone(), end: EndRequest { fresh, ..end } };
-            let result = self.with_producer_id(id, ask).await;
-            if !patience.asks_again(result.as_ref().err()).await {
+            let make_request =
+                |new_producer_id| TxnRequest::End { id: id.clone(), end: EndRequest { new_producer_id, ..end } };
+            let result = self.with_producer_id(id, make_request).await;
+            if !new_retry.should_retry(result.as_ref().err()).await {
                 return result;
             }
         }
@@ -164,13 +167,13 @@ impl TxnCoordinator {
 
     /// Adds partitions to a producer's transaction.
     pub(crate) async fn add(&self, request: AddRequest) -> Result<(), TxnError> {
-        let mut patience = self.patience();
+        let mut new_retry = self.new_retry();
         loop {
             let result = match self.call(&request.id, TxnRequest::Add(request.clone())).await? {
                 TxnResponse::Added(result) => result,
                 _ => Err(TxnError::Unexpected),
             };
-            if !patience.asks_again(result.as_ref().err()).await {
+            if !new_retry.should_retry(result.as_ref().err()).await {
                 return result;
             }
         }
@@ -217,15 +220,15 @@ impl TxnCoordinator {
     async fn with_producer_id(
         &self,
         id: &ByteString,
-        ask: impl Fn(Option<i64>) -> TxnRequest,
+        make_request: impl Fn(Option<i64>) -> TxnRequest,
     ) -> Result<ProducerEpoch, TxnError> {
-        let mut fresh = None;
+        let mut new_producer_id = None;
         loop {
-            match self.call(id, ask(fresh)).await? {
+            match self.call(id, make_request(new_producer_id)).await? {
                 TxnResponse::Producer(result) => return result,
-                TxnResponse::NeedsProducerId if fresh.is_none() => {
+                TxnResponse::NeedsProducerId if new_producer_id.is_none() => {
                     let next = self.parts.producer_ids.next().await;
-                    fresh = Some(next.map_err(|error| {
+                    new_producer_id = Some(next.map_err(|error| {
                         tracing::warn!(%error, "failed to allocate a producer id; returning COORDINATOR_LOAD_IN_PROGRESS so the client \
                          retries");
                         TxnError::Loading
@@ -236,11 +239,11 @@ impl TxnCoordinator {
         }
     }
 
-    fn patience(&self) -> Patience {
-        Patience {
-            ended: self.ended.subscribe(),
-            until: Instant::now() + self.parts.config.longest_retry,
-            pause: self.parts.config.retry_pause,
+    fn new_retry(&self) -> ConcurrentTxnRetry {
+        ConcurrentTxnRetry {
+            completed: self.completed.subscribe(),
+            deadline: Instant::now() + self.parts.config.longest_retry,
+            backoff: self.parts.config.retry_pause,
         }
     }
 
@@ -248,28 +251,28 @@ impl TxnCoordinator {
         if id.is_empty() {
             return Err(TxnError::EmptyId);
         }
-        Ok(self.ask(id, request).await?)
+        Ok(self.call_shard(id, request).await?)
     }
 }
 
 /// Briefly retries a request while the previous transaction completes. Otherwise the client would retry, with a longer
 /// backoff.
-struct Patience {
-    ended: watch::Receiver<u64>,
-    until: Instant,
-    pause: Duration,
+struct ConcurrentTxnRetry {
+    completed: watch::Receiver<u64>,
+    deadline: Instant,
+    backoff: Duration,
 }
 
-impl Patience {
+impl ConcurrentTxnRetry {
     /// After a concurrent transaction error, waits for a transaction to complete and returns true. Returns false if the
     /// result is final.
-    async fn asks_again(&mut self, refusal: Option<&TxnError>) -> bool {
-        if refusal != Some(&TxnError::Concurrent) || Instant::now() >= self.until {
+    async fn should_retry(&mut self, error: Option<&TxnError>) -> bool {
+        if error != Some(&TxnError::Concurrent) || Instant::now() >= self.deadline {
             return false;
         }
         // The wakeup may be for a different transaction, in which case the retry waits again.
-        let next = (Instant::now() + self.pause).min(self.until);
-        let _ = tokio::time::timeout_at(next, self.ended.changed()).await;
+        let next = (Instant::now() + self.backoff).min(self.deadline);
+        let _ = tokio::time::timeout_at(next, self.completed.changed()).await;
         true
     }
 }
@@ -286,8 +289,8 @@ impl Coordinator for TxnCoordinator {
     }
 
     fn on_elected(self: &Arc<Self>, partition: i32, epoch: i32) {
-        let courier = Courier { coordinator: self.clone(), partition, epoch };
+        let sender = MarkerSender { coordinator: self.clone(), partition, epoch };
         let cancel = self.parts.cancel.clone();
-        self.parts.tasks.spawn(async move { cancel.run_until_cancelled(courier.run()).await });
+        self.parts.tasks.spawn(async move { cancel.run_until_cancelled(sender.run()).await });
     }
 }

@@ -9,25 +9,25 @@ use goatq_storage::log_dir::{LogDir, partition_dir};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::{Directories, Home, ReplicaName, full};
+use super::{Directories, LogLocation, ReplicaName, normalize_path};
 
 /// Maximum number of pending move requests.
-const MAX_WANTED: usize = 100_000;
+const MAX_MOVE_REQUESTS: usize = 100_000;
 /// Maximum length of a directory name.
 const MAX_NAME: usize = 255;
 /// Length of the suffix added to a future log's directory name.
-const COPY_SUFFIX: usize = ".-future".len() + 32;
+const FUTURE_SUFFIX_LEN: usize = ".-future".len() + 32;
 
 /// The requested directory for each replica.
 #[derive(Debug, Default)]
-pub(super) struct Wanted {
+pub(super) struct MoveRequests {
     replicas: Mutex<BTreeMap<ReplicaName, usize>>,
     changed: Notify,
 }
 
 /// The copy of a log being built in its destination directory.
 #[derive(Debug, Clone)]
-pub(crate) struct LogCopy {
+pub(crate) struct FutureLog {
     /// The destination, as an index into [`Directories::open`].
     pub(crate) to: usize,
     /// The data copied so far.
@@ -36,7 +36,7 @@ pub(crate) struct LogCopy {
 
 /// The reason a move request was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum MoveRefusal {
+pub(crate) enum MoveRequestError {
     /// There is no such directory.
     Unknown,
     /// The directory has failed.
@@ -44,7 +44,7 @@ pub(crate) enum MoveRefusal {
     /// The directory is cordoned.
     Cordoned,
     /// The future log's directory name would be too long.
-    Name,
+    NameTooLong,
     /// Too many moves are pending.
     TooMany,
 }
@@ -53,110 +53,110 @@ impl Directories {
     /// Requests that a replica be moved to a directory, or created there if it is not on this broker yet.
     ///
     /// # Errors
-    /// See [`MoveRefusal`].
-    pub(crate) fn ask_move(&self, name: ReplicaName, path: &str, is_here: bool) -> Result<(), MoveRefusal> {
-        if partition_dir(&name.0, name.1).len() + COPY_SUFFIX > MAX_NAME {
-            return Err(MoveRefusal::Name);
+    /// See [`MoveRequestError`].
+    pub(crate) fn request_move(&self, name: ReplicaName, path: &str, is_local: bool) -> Result<(), MoveRequestError> {
+        if partition_dir(&name.0, name.1).len() + FUTURE_SUFFIX_LEN > MAX_NAME {
+            return Err(MoveRequestError::NameTooLong);
         }
-        let path = full(Path::new(path));
-        let Some(to) = self.open.iter().position(|dir| full(dir.path()) == path) else {
-            let is_failed = self.failed.iter().any(|failed| full(failed) == path);
-            return Err(if is_failed { MoveRefusal::Failed } else { MoveRefusal::Unknown });
+        let path = normalize_path(Path::new(path));
+        let Some(to) = self.open.iter().position(|dir| normalize_path(dir.path()) == path) else {
+            let is_failed = self.failed.iter().any(|failed| normalize_path(failed) == path);
+            return Err(if is_failed { MoveRequestError::Failed } else { MoveRequestError::Unknown });
         };
         if self.open[to].health().is_poisoned() {
-            return Err(MoveRefusal::Failed);
+            return Err(MoveRequestError::Failed);
         }
-        let is_home = is_here && self.homes.lock().get(&name).is_some_and(|home| home.at == to);
-        if !is_home && self.is_cordoned(&path) {
-            return Err(MoveRefusal::Cordoned);
+        let already_there = is_local && self.locations.lock().get(&name).is_some_and(|dir_of| dir_of.dir_index == to);
+        if !already_there && self.is_cordoned(&path) {
+            return Err(MoveRequestError::Cordoned);
         }
-        self.want(name, to, is_home)
+        self.set_destination(name, to, already_there)
     }
 
-    fn want(&self, name: ReplicaName, to: usize, is_home: bool) -> Result<(), MoveRefusal> {
-        let mut wanted = self.wanted.replicas.lock();
-        if is_home {
-            wanted.remove(&name);
-        } else if wanted.len() < MAX_WANTED || wanted.contains_key(&name) {
-            wanted.insert(name, to);
+    fn set_destination(&self, name: ReplicaName, to: usize, already_there: bool) -> Result<(), MoveRequestError> {
+        let mut requested = self.requested.replicas.lock();
+        if already_there {
+            requested.remove(&name);
+        } else if requested.len() < MAX_MOVE_REQUESTS || requested.contains_key(&name) {
+            requested.insert(name, to);
         } else {
-            return Err(MoveRefusal::TooMany);
+            return Err(MoveRequestError::TooMany);
         }
-        drop(wanted);
-        self.wanted.changed.notify_one();
+        drop(requested);
+        self.requested.changed.notify_one();
         Ok(())
     }
 
     /// Resumes a move that was interrupted by a restart.
     pub(crate) fn resume_move(&self, name: ReplicaName, to: usize) {
         // If too many moves are pending, the replica stays where it is.
-        self.want(name, to, false).ok();
+        self.set_destination(name, to, false).ok();
     }
 
     /// Removes and returns the directory requested for a new replica, if that directory is healthy.
-    pub(crate) fn take_wish(&self, name: &ReplicaName) -> Option<usize> {
-        let to = self.wanted.replicas.lock().remove(name)?;
+    pub(crate) fn take_requested_dir(&self, name: &ReplicaName) -> Option<usize> {
+        let to = self.requested.replicas.lock().remove(name)?;
         self.open.get(to).is_some_and(|dir| !dir.health().is_poisoned()).then_some(to)
     }
 
     /// Removes a deleted replica's location and any move request for it.
-    pub(crate) fn forget(&self, name: &ReplicaName) -> Option<Home> {
-        self.wanted.replicas.lock().remove(name);
-        self.homes.lock().remove(name)
+    pub(crate) fn remove_replica(&self, name: &ReplicaName) -> Option<LogLocation> {
+        self.requested.replicas.lock().remove(name);
+        self.locations.lock().remove(name)
     }
 
     /// Returns the next replica that needs moving, and its destination.
     pub(crate) fn next_move(&self, busy: &[ReplicaName]) -> Option<(ReplicaName, usize)> {
-        let homes = self.homes.lock();
-        let wanted = self.wanted.replicas.lock();
+        let locations = self.locations.lock();
+        let requested = self.requested.replicas.lock();
         let is_due = |(name, to): &(&ReplicaName, &usize)| {
-            !busy.contains(name) && homes.get(*name).is_some_and(|home| home.at != **to)
+            !busy.contains(name) && locations.get(*name).is_some_and(|dir_of| dir_of.dir_index != **to)
         };
-        wanted.iter().find(is_due).map(|(name, to)| (name.clone(), *to))
+        requested.iter().find(is_due).map(|(name, to)| (name.clone(), *to))
     }
 
     /// Waits until the move requests may have changed.
     pub(crate) async fn moves_changed(&self) {
-        self.wanted.changed.notified().await;
+        self.requested.changed.notified().await;
     }
 
     /// Returns whether a move to this directory is still requested.
-    pub(crate) fn is_wanted(&self, name: &ReplicaName, to: usize) -> bool {
-        self.wanted.replicas.lock().get(name) == Some(&to)
+    pub(crate) fn is_move_requested(&self, name: &ReplicaName, to: usize) -> bool {
+        self.requested.replicas.lock().get(name) == Some(&to)
     }
 
     /// Removes the replica's move request if its destination is still `to`.
-    pub(crate) fn give_up_move(&self, name: &ReplicaName, to: usize) {
-        let mut wanted = self.wanted.replicas.lock();
-        if wanted.get(name) == Some(&to) {
-            wanted.remove(name);
+    pub(crate) fn clear_move_request(&self, name: &ReplicaName, to: usize) {
+        let mut requested = self.requested.replicas.lock();
+        if requested.get(name) == Some(&to) {
+            requested.remove(name);
         }
     }
 
     /// Returns the directory that contains a replica's log.
-    pub(crate) fn home(&self, name: &ReplicaName) -> Option<Arc<LogDir>> {
-        let at = self.homes.lock().get(name)?.at;
-        self.open.get(at).cloned()
+    pub(crate) fn dir_of(&self, name: &ReplicaName) -> Option<Arc<LogDir>> {
+        let dir_index = self.locations.lock().get(name)?.dir_index;
+        self.open.get(dir_index).cloned()
     }
 
     /// Records a completed move.
-    pub(crate) fn moved(&self, name: &ReplicaName, to: usize) {
-        self.homes.lock().insert(name.clone(), Home { at: to, anew: false });
-        self.give_up_move(name, to);
+    pub(crate) fn complete_move(&self, name: &ReplicaName, to: usize) {
+        self.locations.lock().insert(name.clone(), LogLocation { dir_index: to, newly_created: false });
+        self.clear_move_request(name, to);
     }
 
     /// Registers a future log so that DescribeLogDirs reports it.
-    pub(crate) fn show_copy(&self, name: &ReplicaName, to: usize, log: Arc<Log>) {
-        self.copies.lock().insert(name.clone(), LogCopy { to, log });
+    pub(crate) fn register_future_log(&self, name: &ReplicaName, to: usize, log: Arc<Log>) {
+        self.future_logs.lock().insert(name.clone(), FutureLog { to, log });
     }
 
     /// Unregisters a future log.
-    pub(crate) fn forget_copy(&self, name: &ReplicaName) {
-        self.copies.lock().remove(name);
+    pub(crate) fn unregister_future_log(&self, name: &ReplicaName) {
+        self.future_logs.lock().remove(name);
     }
 
     /// Returns the future logs of all moves in progress.
-    pub(crate) fn copies(&self) -> BTreeMap<ReplicaName, LogCopy> {
-        self.copies.lock().clone()
+    pub(crate) fn future_logs(&self) -> BTreeMap<ReplicaName, FutureLog> {
+        self.future_logs.lock().clone()
     }
 }

@@ -17,7 +17,7 @@ use crate::health::Phase;
 use crate::partition::Partition;
 
 /// Every step is fast, so reaching this timeout means a hang.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn node(disk: &SimDisk) -> RunningNode {
     let settings = [
@@ -36,24 +36,24 @@ async fn create(node: &RunningNode, name: &str, partitions: i32) {
     assert!(created.expect("decided").topics.iter().all(|(_, created)| created.is_ok()));
 }
 
-async fn until(what: &str, holds: impl Fn() -> bool) {
+async fn wait_until(what: &str, condition: impl Fn() -> bool) {
     let reached = async {
-        while !holds() {
+        while !condition() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    assert!(tokio::time::timeout(PATIENCE, reached).await.is_ok(), "timed out waiting until {what}");
+    assert!(tokio::time::timeout(TEST_TIMEOUT, reached).await.is_ok(), "timed out waiting until {what}");
 }
 
 /// Waits until this node leads partition 0 of the topic, and returns it.
-async fn led(node: &RunningNode, topic: &str) -> Arc<Partition> {
+async fn wait_for_leadership(node: &RunningNode, topic: &str) -> Arc<Partition> {
     let partition = || node.node().partitions.get(topic, 0).filter(|partition| partition.is_leader());
-    until("this node leads the partition", || partition().is_some()).await;
+    wait_until("this node leads the partition", || partition().is_some()).await;
     partition().expect("still the leader")
 }
 
 /// Returns the log directory and leader of each partition of a topic, according to the metadata.
-fn places(node: &RunningNode, topic: &str) -> Vec<(Uuid, i32)> {
+fn placements(node: &RunningNode, topic: &str) -> Vec<(Uuid, i32)> {
     let image = node.node().controller.image();
     let topic = image.topics.by_name(topic).expect("there");
     topic
@@ -75,33 +75,37 @@ async fn cordon(node: &RunningNode, directories: &str) {
     assert!(set.resources.iter().all(|(_, set)| set.is_ok()), "{set:?}");
 }
 
-fn on_a_runtime(test: impl Future<Output = ()>) {
+fn block_on(test: impl Future<Output = ()>) {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     runtime.expect("a runtime").block_on(test);
 }
 
 #[test]
-fn a_node_goes_on_without_a_directory_that_failed() {
-    on_a_runtime(async {
+fn node_survives_log_directory_failure() {
+    block_on(async {
         let disk = SimDisk::new(1);
         let running = node(&disk).await;
         let ids = running.node().directories.online();
         create(&running, "t", 6).await;
-        let all = || places(&running, "t").iter().map(|(directory, _)| *directory).collect::<BTreeSet<_>>();
-        until("the controller has the directory assignments", || all() == ids.iter().copied().collect()).await;
+        let all = || placements(&running, "t").iter().map(|(directory, _)| *directory).collect::<BTreeSet<_>>();
+        wait_until("the controller has the directory assignments", || all() == ids.iter().copied().collect()).await;
         running.node().directories.open()[1].health().poison("for the test");
-        until("the controller sees the directory failure", || {
+        wait_until("the controller sees the directory failure", || {
             let image = running.node().controller.image();
             image.brokers.get(1).is_some_and(|broker| broker.log_dirs == [ids[0], ids[2]])
         })
         .await;
-        let lost = places(&running, "t").into_iter().filter(|place| *place == (LOST_DIRECTORY, -1)).count();
-        assert_eq!(lost, 2, "{:?}", places(&running, "t"));
-        assert!(places(&running, "t").iter().all(|(directory, leader)| *leader == 1 || *directory == LOST_DIRECTORY));
+        let lost = placements(&running, "t").into_iter().filter(|placement| *placement == (LOST_DIRECTORY, -1)).count();
+        assert_eq!(lost, 2, "{:?}", placements(&running, "t"));
+        assert!(
+            placements(&running, "t").iter().all(|(directory, leader)| *leader == 1 || *directory == LOST_DIRECTORY)
+        );
         // New replicas go to the remaining directories.
         create(&running, "u", 4).await;
-        until("the new replicas are in online directories", || {
-            places(&running, "u").iter().all(|(directory, leader)| *leader == 1 && [ids[0], ids[2]].contains(directory))
+        wait_until("the new replicas are in online directories", || {
+            placements(&running, "u")
+                .iter()
+                .all(|(directory, leader)| *leader == 1 && [ids[0], ids[2]].contains(directory))
         })
         .await;
         assert_eq!(running.health().phase(), Phase::Serving);
@@ -111,16 +115,16 @@ fn a_node_goes_on_without_a_directory_that_failed() {
         let running = node(&disk.restart()).await;
         assert_eq!(running.node().directories.failed(), [PathBuf::from("/b")]);
         assert_eq!(running.node().partitions.all().len(), 8);
-        assert_eq!(places(&running, "t").iter().filter(|(_, leader)| *leader == -1).count(), 2);
+        assert_eq!(placements(&running, "t").iter().filter(|(_, leader)| *leader == -1).count(), 2);
         // Losing the metadata directory is fatal.
         running.node().directories.open()[0].health().poison("for the test");
-        until("the node fails", || matches!(running.health().phase(), Phase::Failed(_))).await;
+        wait_until("the node fails", || matches!(running.health().phase(), Phase::Failed(_))).await;
     });
 }
 
 #[test]
-fn nothing_new_goes_to_a_cordoned_directory() {
-    on_a_runtime(async {
+fn cordoned_directory_gets_no_new_replicas() {
+    block_on(async {
         let running = node(&SimDisk::new(2)).await;
         let ids = running.node().directories.online();
         cordon(&running, "/a,/c").await;
@@ -128,11 +132,12 @@ fn nothing_new_goes_to_a_cordoned_directory() {
             let image = running.node().controller.image();
             image.brokers.get(1).is_some_and(|broker| broker.cordoned_dirs == ids)
         };
-        until("the controller sees the cordon", || cordoned(&[ids[0], ids[2]])).await;
+        wait_until("the controller sees the cordon", || cordoned(&[ids[0], ids[2]])).await;
         create(&running, "t", 3).await;
-        until("the controller has the directory assignments", || places(&running, "t") == [(ids[1], 1); 3]).await;
+        wait_until("the controller has the directory assignments", || placements(&running, "t") == [(ids[1], 1); 3])
+            .await;
         cordon(&running, "*").await;
-        until("the controller sees the cordon", || cordoned(&ids)).await;
+        wait_until("the controller sees the cordon", || cordoned(&ids)).await;
         let topic = NewTopic { partitions: 1, replication_factor: 1, ..NewTopic::named("u") };
         let refused =
             running.node().controller.submit(CreateTopics { topics: vec![topic], validate_only: false }).await;
@@ -168,61 +173,64 @@ async fn committed(partition: &Partition) -> i64 {
 
 #[test]
 fn a_replica_moves_while_it_is_written_to() {
-    on_a_runtime(async {
+    block_on(async {
         let disk = SimDisk::new(3);
         let running = node(&disk).await;
         create(&running, "t", 1).await;
         let (directories, name) = (running.node().directories.clone(), ReplicaName::from(("t".into(), 0)));
-        let partition = led(&running, "t").await;
+        let partition = wait_for_leadership(&running, "t").await;
         for _ in 0..100 {
             append(&partition, &"x".repeat(1_000));
         }
-        let home = || directories.home(&name).expect("known").path().to_owned();
+        let log_dir = || directories.dir_of(&name).expect("known").path().to_owned();
         for path in ["/b", "/c", "/a"] {
-            let is_elsewhere = home() != Path::new(path);
-            assert_eq!(directories.ask_move(name.clone(), path, true), Ok(()));
-            while home() != Path::new(path) {
+            let is_elsewhere = log_dir() != Path::new(path);
+            assert_eq!(directories.request_move(name.clone(), path, true), Ok(()));
+            while log_dir() != Path::new(path) {
                 append(&partition, "while it moves");
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
             let id = directories.open().iter().find(|dir| dir.path() == Path::new(path)).map(|dir| dir.directory_id());
-            until("the controller sees the new directory", || Some(places(&running, "t")[0].0) == id).await;
+            wait_until("the controller sees the new directory", || Some(placements(&running, "t")[0].0) == id).await;
             let last = append(&partition, "afterwards");
             assert_eq!(partition.wait_committed(last, partition.leader_epoch()).await, Ok(()));
             assert_eq!(committed(&partition).await, last + 1, "{is_elsewhere}");
-            assert!(directories.copies().is_empty());
+            assert!(directories.future_logs().is_empty());
         }
-        assert_eq!(directories.ask_move(name.clone(), "/d", true), Err(MoveRefusal::Unknown));
-        assert_eq!(directories.ask_move(("x".repeat(249).into(), 0), "/b", true), Err(MoveRefusal::Name));
+        assert_eq!(directories.request_move(name.clone(), "/d", true), Err(MoveRequestError::Unknown));
+        assert_eq!(
+            directories.request_move(("x".repeat(249).into(), 0), "/b", true),
+            Err(MoveRequestError::NameTooLong)
+        );
         let end = committed(&partition).await;
 
         // Crash in the middle of a move: the move resumes and no data is lost.
-        assert_eq!(directories.ask_move(name.clone(), "/b", true), Ok(()));
-        until("the move starts", || !directories.copies().is_empty() || home() == Path::new("/b")).await;
+        assert_eq!(directories.request_move(name.clone(), "/b", true), Ok(()));
+        wait_until("the move starts", || !directories.future_logs().is_empty() || log_dir() == Path::new("/b")).await;
         let disk = disk.crash();
         running.shutdown().await;
         let running = node(&disk).await;
         let directories = running.node().directories.clone();
-        let partition = led(&running, "t").await;
+        let partition = wait_for_leadership(&running, "t").await;
         assert_eq!(committed(&partition).await, end);
-        until("the move is no longer pending", || !directories.is_wanted(&name, 1)).await;
+        wait_until("the move is no longer pending", || !directories.is_move_requested(&name, 1)).await;
         assert_eq!(committed(&partition).await, end);
         running.shutdown().await;
     });
 }
 
 #[test]
-fn a_replica_is_made_where_it_was_asked_to_be() {
-    on_a_runtime(async {
+fn replica_is_created_in_requested_directory() {
+    block_on(async {
         let running = node(&SimDisk::new(4)).await;
         let directories = running.node().directories.clone();
         for number in 0..3 {
-            assert_eq!(directories.ask_move(("t".into(), number), "/c", false), Ok(()));
+            assert_eq!(directories.request_move(("t".into(), number), "/c", false), Ok(()));
         }
         create(&running, "t", 4).await;
-        let home = |number| directories.home(&("t".into(), number));
-        until("the replicas are created", || (0..4).all(|number| home(number).is_some())).await;
-        let path = |number| home(number).expect("known").path().to_owned();
+        let log_dir = |number| directories.dir_of(&("t".into(), number));
+        wait_until("the replicas are created", || (0..4).all(|number| log_dir(number).is_some())).await;
+        let path = |number| log_dir(number).expect("known").path().to_owned();
         assert!((0..3).all(|number| path(number) == Path::new("/c")));
         assert!(path(3) != Path::new("/c"), "the other directories have fewer replicas");
         running.shutdown().await;
@@ -230,17 +238,17 @@ fn a_replica_is_made_where_it_was_asked_to_be() {
 }
 
 #[test]
-fn a_directory_without_room_for_the_name_of_a_process_is_not_marked_as_failed() {
-    on_a_runtime(async {
+fn directory_too_full_for_incarnation_id_is_not_marked_failed() {
+    block_on(async {
         let disk = SimDisk::new(3);
         let running = node(&disk).await;
         disk.set_capacity(0);
-        let refused = running.node().directories.begin_life(Uuid::from_u128(5)).expect_err("disk full");
-        assert!(refused.may_pass(), "{refused}");
-        until("all directories are offline", || running.node().directories.online().is_empty()).await;
+        let refused = running.node().directories.record_incarnation(Uuid::from_u128(5)).expect_err("disk full");
+        assert!(refused.is_transient(), "{refused}");
+        wait_until("all directories are offline", || running.node().directories.online().is_empty()).await;
         disk.set_capacity(1 << 30);
         // If the node tried to write a failure marker, it would now have the space.
-        until("the node fails", || matches!(running.health().phase(), Phase::Failed(_))).await;
+        wait_until("the node fails", || matches!(running.health().phase(), Phase::Failed(_))).await;
         running.shutdown().await;
         let running = node(&disk.restart()).await;
         assert_eq!(running.node().directories.online().len(), 3);

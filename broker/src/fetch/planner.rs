@@ -28,7 +28,7 @@ pub struct ReadBounds {
 /// Divides the bytes of one response among its partitions.
 #[derive(Debug, Clone)]
 pub struct Planner {
-    left: usize,
+    remaining: usize,
     first: bool,
 }
 
@@ -36,13 +36,13 @@ impl Planner {
     /// Plans a response limited by the client's `request_max` and by `broker_max` (`fetch.max.bytes`). A zero or
     /// negative `request_max` means as little as possible.
     pub fn new(request_max: i32, broker_max: usize) -> Self {
-        Self { left: usize::try_from(request_max).unwrap_or(0).min(broker_max), first: true }
+        Self { remaining: usize::try_from(request_max).unwrap_or(0).min(broker_max), first: true }
     }
 
     /// Returns the bounds for the next partition, given the client's `partition_max`. Returns `None` if the response is
     /// full, in which case the partition is returned without records.
     pub fn next_read(&self, partition_max: i32) -> Option<ReadBounds> {
-        let max_bytes = usize::try_from(partition_max).unwrap_or(0).min(self.left);
+        let max_bytes = usize::try_from(partition_max).unwrap_or(0).min(self.remaining);
         (max_bytes > 0 || self.first).then_some(ReadBounds { max_bytes, min_one_batch: self.first })
     }
 
@@ -51,7 +51,7 @@ impl Planner {
         if bytes > 0 {
             self.first = false;
         }
-        self.left = self.left.saturating_sub(bytes);
+        self.remaining = self.remaining.saturating_sub(bytes);
     }
 }
 
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn senseless_limits_still_give_one_batch() {
+    fn negative_limits_still_return_one_batch() {
         let planner = Planner::new(-1, 1000);
         assert_eq!(planner.next_read(i32::MIN), Some(ReadBounds { max_bytes: 0, min_one_batch: true }));
     }

@@ -103,12 +103,12 @@ pub trait Watches: Default {
     fn take_woken(&mut self) -> Vec<u64>;
 
     /// Stops watching the partition at this session index, which is no longer quiet or was removed.
-    fn leave(&mut self, turn: u64);
+    fn leave(&mut self, index: u64);
 }
 
 /// A partition to read.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Asked {
+pub struct SessionPartition {
     /// Session index: lower indexes are read first. A session never reuses an index.
     pub turn: u64,
     /// The partition.
@@ -119,9 +119,9 @@ pub struct Asked {
 
 /// The result of merging a request into its session.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Begun<W> {
+pub struct FetchContext<W> {
     /// Partitions to read, ordered by session index.
-    pub partitions: Vec<Asked>,
+    pub partitions: Vec<SessionPartition>,
     /// Number of other partitions in the session, all of which are quiet.
     pub quiet: usize,
     /// Watches the quiet partitions. Pass it back to `finish`.
@@ -155,7 +155,7 @@ pub enum Kind {
 
 /// A summary of the read result for one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Told {
+pub struct ReadSummary {
     /// Whether the read returned records.
     pub records: bool,
     /// High watermark.
@@ -189,7 +189,7 @@ pub fn next_epoch(epoch: i32) -> i32 {
 }
 
 #[derive(Debug, Clone)]
-struct Cached {
+struct CachedPartition {
     key: PartitionKey,
     position: Position,
     /// The value last sent to the client, or -1 to force a resend.
@@ -197,23 +197,23 @@ struct Cached {
     log_start_offset: i64,
 }
 
-impl Cached {
+impl CachedPartition {
     fn new(key: PartitionKey, position: Position) -> Self {
         Self { key, position, high_watermark: -1, log_start_offset: -1 }
     }
 
     /// Caches the result and returns whether it must be included in the response.
-    fn tell(&mut self, told: Told) -> bool {
-        let mut must = told.records || told.notable;
-        must |= self.high_watermark != told.high_watermark || self.log_start_offset != told.log_start_offset;
-        self.high_watermark = told.high_watermark;
-        self.log_start_offset = told.log_start_offset;
-        if told.error {
+    fn update(&mut self, summary: ReadSummary) -> bool {
+        let mut include = summary.records || summary.notable;
+        include |= self.high_watermark != summary.high_watermark || self.log_start_offset != summary.log_start_offset;
+        self.high_watermark = summary.high_watermark;
+        self.log_start_offset = summary.log_start_offset;
+        if summary.error {
             // Include the partition while the error lasts, and once more after it clears.
             self.high_watermark = -1;
-            must = true;
+            include = true;
         }
-        must
+        include
     }
 }
 
@@ -229,9 +229,9 @@ struct Session<W> {
     created: Duration,
     last_used: Duration,
     /// Partitions by session index. A partition that returns records moves to the end.
-    order: BTreeMap<u64, Cached>,
-    turns: BTreeMap<PartitionKey, u64>,
-    next_turn: u64,
+    order: BTreeMap<u64, CachedPartition>,
+    indexes: BTreeMap<PartitionKey, u64>,
+    next_index: u64,
     /// Session indexes of the partitions that are not quiet.
     ready: BTreeSet<u64>,
     /// `None` while borrowed by a request.
@@ -244,44 +244,44 @@ impl<W: Watches> Session<W> {
     }
 
     fn set(&mut self, key: PartitionKey, position: Position) {
-        if let Some(turn) = self.turns.get(&key)
-            && let Some(cached) = self.order.get_mut(turn)
+        if let Some(index) = self.indexes.get(&key)
+            && let Some(cached) = self.order.get_mut(index)
         {
             cached.position = position;
-            self.ready.insert(*turn);
+            self.ready.insert(*index);
             return;
         }
-        self.append(Cached::new(key, position));
+        self.append(CachedPartition::new(key, position));
     }
 
-    fn append(&mut self, cached: Cached) {
-        self.turns.insert(cached.key.clone(), self.next_turn);
-        self.order.insert(self.next_turn, cached);
-        self.ready.insert(self.next_turn);
-        self.next_turn += 1;
+    fn append(&mut self, cached: CachedPartition) {
+        self.indexes.insert(cached.key.clone(), self.next_index);
+        self.order.insert(self.next_index, cached);
+        self.ready.insert(self.next_index);
+        self.next_index += 1;
     }
 
-    fn put_last(&mut self, turn: u64) {
-        if self.order.last_key_value().is_none_or(|(last, _)| *last != turn)
-            && let Some(cached) = self.order.remove(&turn)
+    fn move_to_end(&mut self, index: u64) {
+        if self.order.last_key_value().is_none_or(|(last, _)| *last != index)
+            && let Some(cached) = self.order.remove(&index)
         {
-            self.ready.remove(&turn);
+            self.ready.remove(&index);
             self.append(cached);
         }
     }
 
     fn forget(&mut self, key: &PartitionKey) {
-        if let Some(turn) = self.turns.remove(key) {
-            self.order.remove(&turn);
-            self.ready.remove(&turn);
+        if let Some(index) = self.indexes.remove(key) {
+            self.order.remove(&index);
+            self.ready.remove(&index);
             if let Some(watch) = &mut self.watch {
-                watch.leave(turn);
+                watch.leave(index);
             }
         }
     }
 
     /// Lends the watch to a request and returns the partitions that are not quiet.
-    fn lend(&mut self, isolation: Isolation) -> (W, Vec<Asked>) {
+    fn lend_watch(&mut self, isolation: Isolation) -> (W, Vec<SessionPartition>) {
         let lent = self.watch.take().filter(|_| self.isolation == isolation);
         self.isolation = isolation;
         let watch = match lent {
@@ -294,38 +294,42 @@ impl<W: Watches> Session<W> {
                 W::default()
             }
         };
-        (watch, self.asked(self.ready.iter().copied()))
+        (watch, self.partitions_at(self.ready.iter().copied()))
     }
 
     /// Marks these partitions as ready. Returns those that are still in the session.
-    fn wake(&mut self, turns: Vec<u64>) -> Vec<u64> {
-        let there: Vec<u64> = turns.into_iter().filter(|turn| self.order.contains_key(turn)).collect();
-        self.ready.extend(&there);
-        there
+    fn wake(&mut self, indexes: Vec<u64>) -> Vec<u64> {
+        let present: Vec<u64> = indexes.into_iter().filter(|index| self.order.contains_key(index)).collect();
+        self.ready.extend(&present);
+        present
     }
 
-    fn asked(&self, turns: impl Iterator<Item = u64>) -> Vec<Asked> {
-        let asked = |turn| {
-            self.order.get(&turn).map(|cached| Asked { turn, key: cached.key.clone(), position: cached.position })
+    fn partitions_at(&self, indexes: impl Iterator<Item = u64>) -> Vec<SessionPartition> {
+        let partitions_at = |turn| {
+            self.order.get(&turn).map(|cached| SessionPartition {
+                turn,
+                key: cached.key.clone(),
+                position: cached.position,
+            })
         };
-        turns.filter_map(asked).collect()
+        indexes.filter_map(partitions_at).collect()
     }
 
     /// Applies read results, keyed by session index, and returns which to include in the response. Partitions that
     /// returned records move to the end.
-    fn tell(&mut self, told: &[(u64, Told)], mut watch: W) -> Vec<bool> {
-        let mut include = Vec::with_capacity(told.len());
-        for (turn, told) in told {
-            let Some(cached) = self.order.get_mut(turn) else {
+    fn apply_results(&mut self, summary: &[(u64, ReadSummary)], mut watch: W) -> Vec<bool> {
+        let mut include = Vec::with_capacity(summary.len());
+        for (index, summary) in summary {
+            let Some(cached) = self.order.get_mut(index) else {
                 include.push(true);
                 continue;
             };
-            include.push(cached.tell(*told));
-            if told.records {
-                watch.leave(*turn);
-                self.put_last(*turn);
-            } else if told.is_quiet() {
-                self.ready.remove(turn);
+            include.push(cached.update(*summary));
+            if summary.records {
+                watch.leave(*index);
+                self.move_to_end(*index);
+            } else if summary.is_quiet() {
+                self.ready.remove(index);
             }
         }
         self.watch = Some(watch);
@@ -333,7 +337,7 @@ impl<W: Watches> Session<W> {
     }
 }
 
-impl Told {
+impl ReadSummary {
     /// Returns whether the partition can be skipped until the watch fires.
     fn is_quiet(&self) -> bool {
         self.watched && !self.records && !self.error && !self.notable
@@ -342,3 +346,11 @@ impl Told {
 
 #[cfg(test)]
 mod tests;
+
+// Names of the last release.
+#[doc(hidden)]
+pub use self::FetchContext as Begun;
+#[doc(hidden)]
+pub use self::ReadSummary as Told;
+#[doc(hidden)]
+pub use self::SessionPartition as Asked;

@@ -12,7 +12,7 @@ use goatq_protocol::wire::Request;
 use tokio::time::timeout;
 
 use super::lost::LostBrokers;
-use crate::metadata::applied::Applied;
+use crate::metadata::applied::AppliedMetadata;
 use crate::net::client::{Client, ClientError};
 use crate::net::transport::Transport;
 
@@ -66,9 +66,9 @@ pub(crate) struct PeerConfig {
     /// Timeout for connecting and for each socket read.
     pub(crate) timeout: Duration,
     /// Timeout for a whole request: `replica.socket.timeout.ms`.
-    pub(crate) whole: Duration,
+    pub(crate) request_timeout: Duration,
     /// Maximum response size.
-    pub(crate) max_answer: usize,
+    pub(crate) max_response_bytes: usize,
     /// The client id that this broker sends.
     pub(crate) client_id: ByteString,
 }
@@ -76,7 +76,7 @@ pub(crate) struct PeerConfig {
 /// Connects over TCP to the endpoints that brokers have registered.
 pub(crate) struct TcpPeers {
     pub(crate) transport: Transport,
-    pub(crate) applied: Applied,
+    pub(crate) applied: AppliedMetadata,
     pub(crate) lost: LostBrokers,
     pub(crate) config: PeerConfig,
 }
@@ -92,12 +92,16 @@ impl TcpPeers {
         let endpoint = registered.endpoint(&self.config.listener).ok_or(PeerError::NoEndpoint(broker))?;
         let connecting = self.transport.connect(&endpoint.host, endpoint.port);
         let connected = timeout(self.config.timeout, connecting).await.map_err(|_| PeerError::Timeout)?;
-        let stream = connected.inspect_err(|_| self.lost.lose(broker))?;
-        self.lost.find(broker);
+        let stream = connected.inspect_err(|_| self.lost.mark_lost(broker))?;
+        self.lost.mark_reachable(broker);
         let codec = ClientCodec::new(self.config.client_id.clone());
-        let client =
-            Client { stream, codec, read_timeout: self.config.timeout, max_response_bytes: self.config.max_answer };
-        Ok(TcpConnection { client, broker, lost: self.lost.clone(), request_timeout: self.config.whole })
+        let client = Client {
+            stream,
+            codec,
+            read_timeout: self.config.timeout,
+            max_response_bytes: self.config.max_response_bytes,
+        };
+        Ok(TcpConnection { client, broker, lost: self.lost.clone(), request_timeout: self.config.request_timeout })
     }
 }
 
@@ -117,7 +121,7 @@ pub(crate) struct TcpConnection {
 
 impl LeaderConnection for TcpConnection {
     fn fetch(&mut self, request: FetchRequest) -> BoxFuture<'_, Result<FetchResponse, PeerError>> {
-        async move { self.ask(&request, FETCH_VERSION).await }.boxed()
+        async move { self.send(&request, FETCH_VERSION).await }.boxed()
     }
 }
 
@@ -127,17 +131,17 @@ impl TcpConnection {
     ///
     /// # Errors
     /// See [`PeerError`].
-    pub(crate) async fn ask<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, PeerError> {
-        let answer = timeout(self.request_timeout, self.client.call(request, version)).await;
-        let answer = answer.unwrap_or(Err(ClientError::Timeout)).map_err(PeerError::from);
-        if matches!(answer, Err(PeerError::Timeout)) {
+    pub(crate) async fn send<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, PeerError> {
+        let response = timeout(self.request_timeout, self.client.call(request, version)).await;
+        let response = response.unwrap_or(Err(ClientError::Timeout)).map_err(PeerError::from);
+        if matches!(response, Err(PeerError::Timeout)) {
             // The caller may retry, and the original request must not arrive after the retry.
             self.client.stream.abandon();
             return Err(PeerError::Timeout);
         }
-        if matches!(answer, Err(PeerError::Io(_))) {
-            self.lost.lose(self.broker);
+        if matches!(response, Err(PeerError::Io(_))) {
+            self.lost.mark_lost(self.broker);
         }
-        answer
+        response
     }
 }

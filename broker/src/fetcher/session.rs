@@ -13,7 +13,7 @@ pub(super) type PartitionId = (Uuid, i32);
 
 /// The session-related fields of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Ask {
+pub(super) struct SessionDelta {
     /// Session id.
     pub(super) id: i32,
     /// Session epoch.
@@ -35,31 +35,31 @@ pub(super) struct FetchSession {
 
 impl FetchSession {
     /// Builds the next request so that the session holds exactly these partitions.
-    pub(super) fn ask(&mut self, wanted: BTreeMap<PartitionId, FetchPosition>) -> Ask {
+    pub(super) fn next_request(&mut self, positions: BTreeMap<PartitionId, FetchPosition>) -> SessionDelta {
         let fresh = self.epoch == INITIAL_EPOCH;
         if fresh {
             self.known.clear();
         }
-        let news = wanted.iter().filter(|(key, position)| self.known.get(key) != Some(position));
-        let partitions = news.map(|(key, position)| (*key, *position)).collect();
-        let forgotten = self.known.keys().filter(|key| !wanted.contains_key(key)).copied().collect();
-        self.known = wanted;
-        Ask { id: self.id, epoch: self.epoch, partitions, forgotten }
+        let changed = positions.iter().filter(|(key, position)| self.known.get(key) != Some(position));
+        let partitions = changed.map(|(key, position)| (*key, *position)).collect();
+        let forgotten = self.known.keys().filter(|key| !positions.contains_key(key)).copied().collect();
+        self.known = positions;
+        SessionDelta { id: self.id, epoch: self.epoch, partitions, forgotten }
     }
 
     /// Returns the position last requested for a partition.
-    pub(super) fn asked(&self, key: PartitionId) -> Option<FetchPosition> {
+    pub(super) fn requested(&self, key: PartitionId) -> Option<FetchPosition> {
         self.known.get(&key).copied()
     }
 
     /// Handles the session id in a response: either the session continues, or the next request must be a full one.
-    pub(super) fn on_answer(&mut self, id: i32) {
+    pub(super) fn on_response(&mut self, id: i32) {
         self.id = id;
         self.epoch = if id == NO_SESSION { INITIAL_EPOCH } else { next_epoch(self.epoch) };
     }
 
     /// Makes the next request open a new session and close the old one, if the leader still has it.
-    pub(super) fn on_refused(&mut self) {
+    pub(super) fn reset(&mut self) {
         self.epoch = INITIAL_EPOCH;
     }
 }
@@ -77,33 +77,33 @@ mod tests {
     }
 
     #[test]
-    fn only_news_are_told() {
+    fn only_changes_are_sent() {
         let mut session = FetchSession::default();
-        let first = session.ask([(key(0), at(5)), (key(1), at(6))].into());
+        let first = session.next_request([(key(0), at(5)), (key(1), at(6))].into());
         assert_eq!((first.id, first.epoch, first.partitions.len()), (0, 0, 2));
-        session.on_answer(77);
-        let second = session.ask([(key(0), at(5)), (key(1), at(9)), (key(2), at(1))].into());
+        session.on_response(77);
+        let second = session.next_request([(key(0), at(5)), (key(1), at(9)), (key(2), at(1))].into());
         assert_eq!((second.id, second.epoch, second.forgotten.len()), (77, 1, 0));
         assert_eq!(second.partitions, [(key(1), at(9)), (key(2), at(1))]);
-        assert_eq!(session.asked(key(0)), Some(at(5)));
-        session.on_answer(77);
-        let third = session.ask([(key(2), at(1))].into());
+        assert_eq!(session.requested(key(0)), Some(at(5)));
+        session.on_response(77);
+        let third = session.next_request([(key(2), at(1))].into());
         assert_eq!((third.epoch, third.partitions.len(), third.forgotten), (2, 0, vec![key(0), key(1)]));
-        assert_eq!(session.asked(key(0)), None);
+        assert_eq!(session.requested(key(0)), None);
     }
 
     #[test]
-    fn a_lost_session_begins_anew() {
+    fn lost_session_is_recreated() {
         let mut session = FetchSession::default();
-        session.ask([(key(0), at(5))].into());
-        session.on_answer(77);
-        session.ask([(key(0), at(5))].into());
-        session.on_refused();
-        let again = session.ask([(key(0), at(5))].into());
+        session.next_request([(key(0), at(5))].into());
+        session.on_response(77);
+        session.next_request([(key(0), at(5))].into());
+        session.reset();
+        let again = session.next_request([(key(0), at(5))].into());
         assert_eq!((again.id, again.epoch, again.partitions.len()), (77, 0, 1));
         // The leader's session cache is full.
-        session.on_answer(0);
-        let full = session.ask([(key(0), at(5))].into());
+        session.on_response(0);
+        let full = session.next_request([(key(0), at(5))].into());
         assert_eq!((full.id, full.epoch, full.partitions.len()), (0, 0, 1));
     }
 }

@@ -25,14 +25,14 @@ use super::*;
 use crate::assembly::RunningNode;
 use crate::assembly::testing::started;
 use crate::fetch::planner::{Isolation, ReadBounds};
-use crate::partition::validate::Pace;
+use crate::partition::validate::ValidationMode;
 use crate::partition::{Assignment, ClientAppend, LeaderRecords, PartitionContext, PartitionName};
 use crate::purgatory::Purgatory;
 
 const LEADER: i32 = 1;
 const FOLLOWER: i32 = 2;
 /// Every step is fast, so reaching this timeout means a hang.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Creates a topic with two replicas, bypassing replication factor validation.
 #[derive(Clone)]
@@ -84,7 +84,7 @@ async fn leader(dir: &Path) -> RunningNode {
     let controller = &node.node().controller;
     controller.submit(follower).await.expect("decided").expect("registered");
     controller.submit_here(TwoReplicas).await.expect("decided");
-    assert!(node.node().applied.until(controller.image().applied_index).await);
+    assert!(node.node().applied.wait_for(controller.image().applied_index).await);
     node
 }
 
@@ -102,9 +102,9 @@ fn parts(leader: &RunningNode, partitions: Arc<PartitionRegistry>) -> FetcherPar
     let node = leader.node();
     let config = PeerConfig {
         listener: "PLAINTEXT".to_owned(),
-        timeout: PATIENCE,
-        whole: PATIENCE,
-        max_answer: 1 << 20,
+        timeout: TEST_TIMEOUT,
+        request_timeout: TEST_TIMEOUT,
+        max_response_bytes: 1 << 20,
         client_id: "follower".into(),
     };
     let (transport, applied) = (node.transport.clone(), node.applied.clone());
@@ -115,7 +115,7 @@ fn parts(leader: &RunningNode, partitions: Arc<PartitionRegistry>) -> FetcherPar
             min_bytes: 1,
             partition_bytes: 1 << 20,
             response_bytes: 1 << 20,
-            max_pause: Duration::from_millis(100),
+            max_backoff: Duration::from_millis(100),
         },
         partitions,
         peers: Arc::new(TcpPeers { transport, applied: applied.clone(), lost: LostBrokers::default(), config }),
@@ -163,7 +163,7 @@ impl Follower {
         let context = PartitionContext {
             node_id: FOLLOWER,
             commits: Purgatory::new(1000),
-            max_lag: PATIENCE,
+            max_lag: TEST_TIMEOUT,
             fetch_backoff: Duration::from_millis(100),
             proposals: mpsc::unbounded_channel().0,
             planted: None,
@@ -197,7 +197,7 @@ impl Follower {
         self.tasks.spawn(ReplicaFetchers::new(self.parts.clone()).run(self.stop.clone()));
     }
 
-    async fn end(self) {
+    async fn shutdown(self) {
         self.stop.cancel();
         self.dir.close_clean(0, 0).expect("closes");
         self.tasks.close();
@@ -212,143 +212,145 @@ fn batch(value: &str) -> bytes::Bytes {
 }
 
 fn produce(partition: &Partition, value: &str) -> crate::partition::Appended {
-    let how = ClientAppend { version: 9, all_in_sync: true, admission: None, pace: Pace::InPassing };
-    partition.append_client(Some(batch(value).into()), how, 1).expect("appended")
+    let options = ClientAppend { version: 9, all_in_sync: true, admission: None, pace: ValidationMode::InPassing };
+    partition.append_client(Some(batch(value).into()), options, 1).expect("appended")
 }
 
-async fn isr(node: &RunningNode, wanted: &[i32]) {
+async fn wait_for_isr(node: &RunningNode, expected: &[i32]) {
     let mut images = node.node().applied.watch();
     let reached = images.wait_for(|image| {
         let partition = image.topics.by_name("t").and_then(|topic| topic.partition(0));
-        partition.is_some_and(|partition| partition.isr == wanted)
+        partition.is_some_and(|partition| partition.isr == expected)
     });
-    tokio::time::timeout(PATIENCE, reached).await.expect("in time").expect("the node runs");
+    tokio::time::timeout(TEST_TIMEOUT, reached).await.expect("in time").expect("the node runs");
 }
 
 #[tokio::test]
 async fn a_follower_over_loopback() {
-    let (here, there) = (TempDir::new().expect("temp dir"), TempDir::new().expect("temp dir"));
-    let node = leader(here.path()).await;
-    let led = node.node().partitions.get("t", 0).expect("led");
-    let mut follower = Follower::new(&node, there.path());
+    let (leader_dir, follower_dir) = (TempDir::new().expect("temp dir"), TempDir::new().expect("temp dir"));
+    let node = leader(leader_dir.path()).await;
+    let leader_replica = node.node().partitions.get("t", 0).expect("led");
+    let mut follower = Follower::new(&node, follower_dir.path());
     follower.sync();
-    assert_eq!(led.in_sync_replicas(), 2);
+    assert_eq!(leader_replica.in_sync_replicas(), 2);
     // The follower is in the ISR, so nothing is committed until it fetches.
-    let first = produce(&led, "a");
-    led.wait_durable(first.last_offset, first.leader_epoch).await.expect("durable");
-    assert_eq!(led.high_watermark(), 0);
+    let first = produce(&leader_replica, "a");
+    leader_replica.wait_durable(first.last_offset, first.leader_epoch).await.expect("durable");
+    assert_eq!(leader_replica.high_watermark(), 0);
     follower.fetch();
     for value in ["b", "c", "d"] {
-        let appended = produce(&led, value);
-        let committed = led.wait_committed(appended.last_offset, appended.leader_epoch);
-        tokio::time::timeout(PATIENCE, committed).await.expect("in time").expect("still leading");
+        let appended = produce(&leader_replica, value);
+        let committed = leader_replica.wait_committed(appended.last_offset, appended.leader_epoch);
+        tokio::time::timeout(TEST_TIMEOUT, committed).await.expect("in time").expect("still leading");
         assert!(follower.partition.log().durable_end() > appended.last_offset, "acknowledged before it was durable");
     }
     // The follower learns the high watermark from the next response.
     let gate = follower.partition.high_watermark_gate().clone();
-    assert!(tokio::time::timeout(PATIENCE, gate.pass(4, &Purgatory::new(10))).await.expect("in time"));
+    assert!(tokio::time::timeout(TEST_TIMEOUT, gate.pass(4, &Purgatory::new(10))).await.expect("in time"));
     let read = |partition: Arc<Partition>| async move {
         partition.read_committed_batches(0, 1 << 20).await.expect("readable").concat()
     };
-    assert_eq!(read(follower.partition.clone()).await, read(led.clone()).await);
+    assert_eq!(read(follower.partition.clone()).await, read(leader_replica.clone()).await);
     // A follower that stops fetching leaves the ISR and no longer blocks commits. When it returns, it catches up and
     // rejoins.
     follower.stop.cancel();
-    let alone = produce(&led, "e");
-    isr(&node, &[LEADER]).await;
-    let committed = led.wait_committed(alone.last_offset, alone.leader_epoch);
-    tokio::time::timeout(PATIENCE, committed).await.expect("in time").expect("still leading");
+    let alone = produce(&leader_replica, "e");
+    wait_for_isr(&node, &[LEADER]).await;
+    let committed = leader_replica.wait_committed(alone.last_offset, alone.leader_epoch);
+    tokio::time::timeout(TEST_TIMEOUT, committed).await.expect("in time").expect("still leading");
     follower.fetch();
-    isr(&node, &[LEADER, FOLLOWER]).await;
+    wait_for_isr(&node, &[LEADER, FOLLOWER]).await;
     assert_eq!(follower.partition.log_end_offset(), 5);
-    follower.end().await;
+    follower.shutdown().await;
     node.shutdown().await;
 }
 
 #[tokio::test]
-async fn a_fetcher_waits_for_what_an_earlier_one_left() {
-    let (here, there) = (TempDir::new().expect("temp dir"), TempDir::new().expect("temp dir"));
-    let node = leader(here.path()).await;
-    let led = node.node().partitions.get("t", 0).expect("led");
-    let mut follower = Follower::new(&node, there.path());
-    produce(&led, "a");
+async fn fetcher_waits_for_unsynced_records_of_previous_fetcher() {
+    let (leader_dir, follower_dir) = (TempDir::new().expect("temp dir"), TempDir::new().expect("temp dir"));
+    let node = leader(leader_dir.path()).await;
+    let leader_replica = node.node().partitions.get("t", 0).expect("led");
+    let mut follower = Follower::new(&node, follower_dir.path());
+    produce(&leader_replica, "a");
     // Simulate records that an earlier fetcher appended without waiting for durability.
-    let asked = follower.partition.next_fetch(Duration::ZERO).expect("nothing to wait for");
+    let requested = follower.partition.next_fetch(Duration::ZERO).expect("nothing to wait for");
     let bounds = ReadBounds { max_bytes: 1 << 20, min_one_batch: true };
-    let read = led.read(0, Some(bounds), Isolation::LogEnd).expect("readable");
+    let read = leader_replica.read(0, Some(bounds), Isolation::LogEnd).expect("readable");
     let records = read.slice.expect("something").load().await.expect("readable").concat();
-    let answer = LeaderRecords { records: bytes::Bytes::from(records).into(), high_watermark: 0, log_start: 0 };
-    follower.partition.on_leader_records(&asked, answer, Duration::ZERO, 1).expect("appended");
+    let fetched = LeaderRecords { records: bytes::Bytes::from(records).into(), high_watermark: 0, log_start: 0 };
+    follower.partition.on_leader_records(&requested, fetched, Duration::ZERO, 1).expect("appended");
     assert!(follower.partition.has_undurable());
     // Ensure that only durability, not backoff expiry, can trigger the next fetch.
-    follower.parts.config.max_pause = 5 * PATIENCE;
+    follower.parts.config.max_backoff = 5 * TEST_TIMEOUT;
     follower.fetch();
     // Give the fetcher time to find that nothing is fetchable.
     tokio::time::sleep(Duration::from_millis(100)).await;
     follower.sync();
-    let appended = produce(&led, "b");
-    let committed = led.wait_committed(appended.last_offset, appended.leader_epoch);
-    tokio::time::timeout(PATIENCE, committed).await.expect("in time").expect("still leading");
-    follower.end().await;
+    let appended = produce(&leader_replica, "b");
+    let committed = leader_replica.wait_committed(appended.last_offset, appended.leader_epoch);
+    tokio::time::timeout(TEST_TIMEOUT, committed).await.expect("in time").expect("still leading");
+    follower.shutdown().await;
     node.shutdown().await;
 }
 
 /// Wraps leader connections to count requests for partition 1.
-struct Counted {
+struct CountingPeers {
     peers: Arc<dyn Peers>,
-    asked: Arc<watch::Sender<u32>>,
+    requested: Arc<watch::Sender<u32>>,
 }
 
-impl Peers for Counted {
+impl Peers for CountingPeers {
     fn connect(&self, broker: i32) -> BoxFuture<'_, Result<Box<dyn LeaderConnection>, PeerError>> {
-        let asked = self.asked.clone();
-        let counted = move |connection| Box::new(CountedConnection { connection, asked }) as Box<dyn LeaderConnection>;
+        let requested = self.requested.clone();
+        let counted =
+            move |connection| Box::new(CountingConnection { connection, requested }) as Box<dyn LeaderConnection>;
         self.peers.connect(broker).map_ok(counted).boxed()
     }
 }
 
-struct CountedConnection {
+struct CountingConnection {
     connection: Box<dyn LeaderConnection>,
-    asked: Arc<watch::Sender<u32>>,
+    requested: Arc<watch::Sender<u32>>,
 }
 
-impl LeaderConnection for CountedConnection {
+impl LeaderConnection for CountingConnection {
     fn fetch(&mut self, request: FetchRequest) -> BoxFuture<'_, Result<FetchResponse, PeerError>> {
-        if request.topics.iter().flat_map(|topic| &topic.partitions).any(|asked| asked.partition == 1) {
-            self.asked.send_modify(|asked| *asked += 1);
+        if request.topics.iter().flat_map(|topic| &topic.partitions).any(|requested| requested.partition == 1) {
+            self.requested.send_modify(|requested| *requested += 1);
         }
         self.connection.fetch(request)
     }
 }
 
 #[tokio::test]
-async fn a_partition_whose_pause_ends_does_not_wait_for_a_silent_one() {
-    let (here, there) = (TempDir::new().expect("temp dir"), TempDir::new().expect("temp dir"));
-    let node = leader(here.path()).await;
-    let mut follower = Follower::new(&node, there.path());
+async fn idle_partition_does_not_delay_retry_of_another() {
+    let (leader_dir, follower_dir) = (TempDir::new().expect("temp dir"), TempDir::new().expect("temp dir"));
+    let node = leader(leader_dir.path()).await;
+    let mut follower = Follower::new(&node, follower_dir.path());
     follower.sync();
     follower.parts.partitions.insert(Follower::partition(&node, &follower.dir, 1));
-    let (asked, mut times) = watch::channel(0);
-    follower.parts.peers = Arc::new(Counted { peers: follower.parts.peers.clone(), asked: Arc::new(asked) });
+    let (requested, mut times) = watch::channel(0);
+    follower.parts.peers =
+        Arc::new(CountingPeers { peers: follower.parts.peers.clone(), requested: Arc::new(requested) });
     // Partition 0 gets no writes, so its fetches wait at the leader.
-    follower.parts.config.max_wait = 5 * PATIENCE;
+    follower.parts.config.max_wait = 5 * TEST_TIMEOUT;
     follower.fetch();
-    let often = tokio::time::timeout(PATIENCE, times.wait_for(|times| *times >= 3)).await;
-    often.expect("the partition is retried").expect("the fetcher runs");
-    follower.end().await;
+    let retried = tokio::time::timeout(TEST_TIMEOUT, times.wait_for(|times| *times >= 3)).await;
+    retried.expect("the partition is retried").expect("the fetcher runs");
+    follower.shutdown().await;
     node.shutdown().await;
 }
 
 /// Runs on its own thread, because a fetcher that never yields would hang the test.
 #[test]
 #[allow(clippy::disallowed_methods, reason = "see above")]
-fn a_fetcher_without_anything_to_ask_for_rests_when_its_assignment_ends() {
-    let (rested, rests) = std::sync::mpsc::channel();
+fn idle_fetcher_does_not_spin_when_assignment_channel_closes() {
+    let (done_tx, done_rx) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         runtime.block_on(async {
-            let here = TempDir::new().expect("temp dir");
-            let node = leader(here.path()).await;
+            let leader_dir = TempDir::new().expect("temp dir");
+            let node = leader(leader_dir.path()).await;
             let parts = parts(&node, Arc::default());
             let (_, partitions) = watch::channel(Followed::new());
             let fetcher = LeaderFetcher {
@@ -356,8 +358,8 @@ fn a_fetcher_without_anything_to_ask_for_rests_when_its_assignment_ends() {
                 leader: LEADER,
                 partitions,
                 session: FetchSession::default(),
-                late: BTreeSet::new(),
-                hurries_until: None,
+                stalled: BTreeSet::new(),
+                short_wait_until: None,
             };
             assert!(
                 tokio::time::timeout(Duration::from_millis(200), fetcher.run()).await.is_err(),
@@ -365,7 +367,7 @@ fn a_fetcher_without_anything_to_ask_for_rests_when_its_assignment_ends() {
             );
             node.shutdown().await;
         });
-        rested.send(()).expect("the test waits");
+        done_tx.send(()).expect("the test waits");
     });
-    rests.recv_timeout(PATIENCE).expect("the fetcher yields");
+    done_rx.recv_timeout(TEST_TIMEOUT).expect("the fetcher yields");
 }

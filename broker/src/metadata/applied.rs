@@ -7,15 +7,15 @@ use goatq_controller::image::MetadataImage;
 use tokio::sync::watch;
 
 /// There is no point in waiting longer, because the client retries.
-const PATIENCE: Duration = Duration::from_secs(5);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A handle to the applied image, whose partitions are open and whose configs are in effect.
 #[derive(Debug, Clone)]
-pub(crate) struct Applied {
+pub(crate) struct AppliedMetadata {
     images: watch::Receiver<Arc<MetadataImage>>,
 }
 
-impl Applied {
+impl AppliedMetadata {
     /// Creates a handle that tracks `images`.
     pub(crate) fn new(images: watch::Receiver<Arc<MetadataImage>>) -> Self {
         Self { images }
@@ -32,9 +32,9 @@ impl Applied {
     }
 
     /// Waits until the metadata log is applied up to `index`. Returns false on timeout or shutdown.
-    pub(crate) async fn until(&self, index: i64) -> bool {
+    pub(crate) async fn wait_for(&self, index: i64) -> bool {
         let mut images = self.images.clone();
         let reached = images.wait_for(|image| image.applied_index >= index);
-        matches!(tokio::time::timeout(PATIENCE, reached).await, Ok(Ok(_)))
+        matches!(tokio::time::timeout(APPLY_TIMEOUT, reached).await, Ok(Ok(_)))
     }
 }

@@ -1,6 +1,6 @@
 //! Applies the metadata image on this node: opens, assigns, reconfigures and deletes partitions.
 //!
-//! A single task applies images in order. [`Applied`](super::applied::Applied) exposes its progress.
+//! A single task applies images in order. [`Applied`](super::applied::AppliedMetadata) exposes its progress.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,19 +25,19 @@ use super::plan::{PartitionKey, Plan, plan};
 use super::reconcile::{Reconciler, Restorable, Transition};
 use crate::clock::Clock;
 use crate::config::layers::Dynamic;
-use crate::config::validator::SHARED;
+use crate::config::validator::CLUSTER_WIDE_ONLY;
 use crate::config::{LiveConfig, TopicConfig};
-use crate::directories::{Directories, Home};
-use crate::lifecycle::FoundLoss;
+use crate::directories::{Directories, LogLocation};
+use crate::lifecycle::DetectedLoss;
 use crate::metrics::Metrics;
 use crate::partition::{Assignment, Partition, PartitionContext, PartitionName, PartitionRegistry};
 use crate::quotas::ClientQuotas;
-use crate::replication::returning::{self, Lack, Opened};
-use crate::security::access::Access;
+use crate::replication::returning::{self, MissingRecords, Opened};
+use crate::security::access::Authorizer;
 use crate::threads::offload::Offload;
 
 /// Backoff before reopening logs that failed for lack of file descriptors or disk space.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Dependencies for applying an image.
 pub(crate) struct ApplyParts {
@@ -45,13 +45,13 @@ pub(crate) struct ApplyParts {
     pub(crate) context: PartitionContext,
     /// Client quotas.
     pub(crate) quotas: Arc<ClientQuotas>,
-    pub(crate) access: Option<Arc<Access>>,
+    pub(crate) authorizer: Option<Arc<Authorizer>>,
     /// The log directories.
     pub(crate) directories: Arc<Directories>,
     /// Receives replicas whose directory differs from the one in the metadata.
     pub(crate) misplaced: UnboundedSender<PlacedReplica>,
     /// Receives replicas that lost acknowledged records.
-    pub(crate) losses: UnboundedSender<FoundLoss>,
+    pub(crate) losses: UnboundedSender<DetectedLoss>,
     /// Supplies topic defaults and receives dynamic broker configs.
     pub(crate) config: Arc<LiveConfig>,
     /// Open partitions.
@@ -75,10 +75,10 @@ pub(crate) struct Applier {
 struct Parts {
     context: PartitionContext,
     quotas: Arc<ClientQuotas>,
-    access: Option<Arc<Access>>,
+    authorizer: Option<Arc<Authorizer>>,
     directories: Arc<Directories>,
     misplaced: UnboundedSender<PlacedReplica>,
-    losses: UnboundedSender<FoundLoss>,
+    losses: UnboundedSender<DetectedLoss>,
     config: Arc<LiveConfig>,
     partitions: Arc<PartitionRegistry>,
     metrics: Arc<Metrics>,
@@ -88,7 +88,7 @@ struct Parts {
     /// A node that is only a controller never registers, so its image may be stale: it touches no partition log.
     is_broker: bool,
     /// Partitions whose logs failed to open for lack of file descriptors or disk space.
-    waiting: Mutex<BTreeSet<PartitionKey>>,
+    pending_open: Mutex<BTreeSet<PartitionKey>>,
 }
 
 impl Applier {
@@ -107,7 +107,7 @@ impl Applier {
             is_broker: parts.config.current().quorum.is_broker,
             context: parts.context,
             quotas: parts.quotas,
-            access: parts.access,
+            authorizer: parts.authorizer,
             directories: parts.directories,
             misplaced: parts.misplaced,
             losses: parts.losses,
@@ -116,7 +116,7 @@ impl Applier {
             metrics: parts.metrics,
             clock: parts.clock,
             offload: parts.offload,
-            waiting: Mutex::default(),
+            pending_open: Mutex::default(),
         };
         Self { parts: Arc::new(parts), published }
     }
@@ -141,22 +141,22 @@ impl Applier {
         loop {
             let image = images.borrow_and_update().clone();
             self.advance(image).await;
-            let waits = !self.parts.waiting.lock().is_empty();
+            let has_pending = !self.parts.pending_open.lock().is_empty();
             tokio::select! {
                 () = cancel.cancelled() => return,
                 changed = images.changed() => if changed.is_err() { return },
-                () = tokio::time::sleep(AGAIN), if waits => self.try_again().await,
+                () = tokio::time::sleep(RETRY_BACKOFF), if has_pending => self.retry_open().await,
             }
         }
     }
 
     /// Retries the logs that failed to open.
-    async fn try_again(&self) {
+    async fn retry_open(&self) {
         let image = self.published.borrow().clone();
         let parts = self.parts.clone();
         let work = move || {
-            let keep = parts.still_waiting(&image);
-            parts.carry_out(Plan { keep, ..Plan::default() }, &image, &image);
+            let keep = parts.still_pending(&image);
+            parts.execute(Plan { keep, ..Plan::default() }, &image, &image);
         };
         self.parts.offload.run(work).await;
     }
@@ -172,7 +172,7 @@ impl Applier {
         }
         if steps != Plan::default() {
             let (parts, after) = (self.parts.clone(), after.clone());
-            let work = move || parts.carry_out(steps, &before, &after);
+            let work = move || parts.execute(steps, &before, &after);
             self.parts.offload.run(work).await;
         }
         self.published.send_replace(after);
@@ -180,12 +180,12 @@ impl Applier {
 }
 
 impl Parts {
-    fn carry_out(&self, steps: Plan, before: &MetadataImage, image: &MetadataImage) {
+    fn execute(&self, steps: Plan, before: &MetadataImage, image: &MetadataImage) {
         if steps.quotas {
-            self.quotas.learn(image);
+            self.quotas.update(image);
         }
-        if let Some(access) = self.access.as_ref().filter(|_| steps.access) {
-            access.learn(&image.acls);
+        if let Some(authorizer) = self.authorizer.as_ref().filter(|_| steps.acls) {
+            authorizer.update(&image.acls);
         }
         let broker_config = steps.broker_config && self.configure_broker(image);
         let reconfigured = self.reconfigured(broker_config, &steps.reconfigure, image);
@@ -198,7 +198,7 @@ impl Parts {
             self.partitions.remove(key.id, key.index);
         }
         self.reconciler.remove(Transition { before, after: image }, &steps.remove);
-        for topic in &steps.forget {
+        for topic in &steps.deleted_topics {
             // The topic may have been recreated under the same name.
             if image.topics.by_name(topic).is_none() {
                 self.metrics.topics.remove(topic);
@@ -224,7 +224,7 @@ impl Parts {
         let set = |resource: ConfigResource| image.config(&resource).cloned().unwrap_or_default();
         let own = ConfigResource::broker(self.context.node_id);
         let dynamic = Dynamic { cluster: set(ConfigResource::all_brokers()), broker: set(own) };
-        let shared = SHARED.map(|key| (key, dynamic.cluster.get(key).cloned()));
+        let shared = CLUSTER_WIDE_ONLY.map(|key| (key, dynamic.cluster.get(key).cloned()));
         let Err(error) = self.config.apply(dynamic) else {
             tracing::info!("dynamic broker configuration changed");
             return true;
@@ -273,12 +273,13 @@ impl Parts {
 
     /// The directory of a log: where it lies (in quarantine, too), else what the metadata says, else the one with the fewest logs. `None` while the directory that
     /// has it, or may have it, has failed: a log that is made anew elsewhere would pass for what it was.
-    fn home(&self, key: &PartitionKey, image: &MetadataImage, restorable: &Restorable) -> Option<usize> {
+    fn choose_directory(&self, key: &PartitionKey, image: &MetadataImage, restorable: &Restorable) -> Option<usize> {
         let directories = &self.directories;
-        let is_healthy = |at: usize| directories.open().get(at).is_some_and(|dir| !dir.health().is_poisoned());
+        let is_healthy =
+            |dir_index: usize| directories.open().get(dir_index).is_some_and(|dir| !dir.health().is_poisoned());
         let name = (key.topic.clone(), key.index);
-        if let Some(home) = directories.homes().get(&name) {
-            return Some(home.at).filter(|at| is_healthy(*at));
+        if let Some(choose_directory) = directories.locations().get(&name) {
+            return Some(choose_directory.dir_index).filter(|dir_index| is_healthy(*dir_index));
         }
         let partition = image.topics.by_id(&key.id).and_then(|topic| topic.partition(key.index));
         let assigned = partition.and_then(|partition| partition.directory(self.context.node_id)).unwrap_or(Uuid::ZERO);
@@ -287,23 +288,23 @@ impl Parts {
             return None;
         }
         let restored = self.reconciler.restore(key, restorable).inspect_err(|error| {
-            if self.waiting.lock().insert(key.clone()) {
+            if self.pending_open.lock().insert(key.clone()) {
                 tracing::error!(topic = %key.topic, partition = key.index, %error, "failed to restore a quarantined log");
             }
         });
         let restored = restored.ok()?;
         let mut counts = vec![0_usize; directories.open().len()];
-        for home in directories.homes().values() {
-            counts[home.at] += 1;
+        for choose_directory in directories.locations().values() {
+            counts[choose_directory.dir_index] += 1;
         }
-        let wish = directories.take_wish(&name);
-        let at = restored.or(wish).or(named).unwrap_or_else(|| directories.for_new(&counts));
+        let requested = directories.take_requested_dir(&name);
+        let dir_index = restored.or(requested).or(named).unwrap_or_else(|| directories.select_for_new_replica(&counts));
         if restored.is_none() {
-            self.reconciler.clear_name(key, &directories.open()[at]);
+            self.reconciler.clear_name(key, &directories.open()[dir_index]);
         }
         // A restored log may be an old copy, so the controller must trust it no more than a new one.
-        directories.homes().insert(name, Home { at, anew: true });
-        Some(at)
+        directories.locations().insert(name, LogLocation { dir_index, newly_created: true });
+        Some(dir_index)
     }
 
     fn open(&self, keys: &[PartitionKey], image: &MetadataImage) {
@@ -312,41 +313,41 @@ impl Parts {
         let restorable = LazyCell::new(|| self.reconciler.restorable());
         for key in keys.iter().filter(|key| self.partitions.get_by_id(key.id, key.index).is_none()) {
             let config = configs.entry(&key.topic).or_insert_with(|| self.topic_config(&key.topic, image)).clone();
-            match self.home(key, image, &restorable) {
-                Some(home) => by_dir.entry(home).or_default().push((key, config)),
+            match self.choose_directory(key, image, &restorable) {
+                Some(choose_directory) => by_dir.entry(choose_directory).or_default().push((key, config)),
                 None => {
                     tracing::warn!(topic = %key.topic, partition = key.index, "partition is offline: its log directory has failed");
                 }
             }
         }
-        for (at, wanted) in by_dir {
-            let requests = wanted.iter().map(|(key, config)| LogRequest {
+        for (dir_index, to_open) in by_dir {
+            let requests = to_open.iter().map(|(key, config)| LogRequest {
                 topic: key.topic.to_string(),
                 partition: key.index,
                 topic_id: Some(key.id),
                 config: config.log.clone(),
                 listener: Arc::new(NoListener),
             });
-            let opened = self.directories.open()[at].open_logs(requests.collect(), self.clock.wall_ms());
-            for ((key, config), log) in wanted.into_iter().zip(opened) {
-                let dir = &self.directories.open()[at];
+            let opened = self.directories.open()[dir_index].open_logs(requests.collect(), self.clock.wall_ms());
+            for ((key, config), log) in to_open.into_iter().zip(opened) {
+                let dir = &self.directories.open()[dir_index];
                 if let Ok(log) = &log {
                     self.report_if_replaced(key, log, dir, image);
                 }
-                self.take_in(key, config, log, dir);
+                self.on_log_opened(key, config, log, dir);
             }
         }
     }
 
     /// Returns the partitions that failed to open and are still assigned to this node.
-    fn still_waiting(&self, image: &MetadataImage) -> Vec<PartitionKey> {
+    fn still_pending(&self, image: &MetadataImage) -> Vec<PartitionKey> {
         let is_assigned = |key: &PartitionKey| {
             let partition = image.topics.by_id(&key.id).and_then(|topic| topic.partition(key.index));
             partition.is_some_and(|partition| partition.replicas.contains(&self.context.node_id))
         };
-        let mut waiting = self.waiting.lock();
-        waiting.retain(is_assigned);
-        waiting.iter().cloned().collect()
+        let mut pending_open = self.pending_open.lock();
+        pending_open.retain(is_assigned);
+        pending_open.iter().cloned().collect()
     }
 
     /// Reports an empty log that replaces one in a lost directory, so that the replica stops being an eligible leader.
@@ -359,14 +360,20 @@ impl Parts {
         let is_lost = assigned.is_some_and(|id| !id.is_zero() && self.directories.with_id(id).is_none());
         if is_lost && log.log_end_offset() == 0 && dir.high_watermark(&key.topic, key.index).is_none() {
             let replica = ShortReplica { topic_id: key.id, partition: key.index, certain: true };
-            self.losses.send(FoundLoss { replica, log: log.clone() }).ok();
+            self.losses.send(DetectedLoss { replica, log: log.clone() }).ok();
         }
     }
 
-    fn take_in(&self, key: &PartitionKey, config: Arc<TopicConfig>, log: Result<Arc<Log>, OpenLogError>, dir: &LogDir) {
+    fn on_log_opened(
+        &self,
+        key: &PartitionKey,
+        config: Arc<TopicConfig>,
+        log: Result<Arc<Log>, OpenLogError>,
+        dir: &LogDir,
+    ) {
         match log {
             Ok(log) => {
-                self.waiting.lock().remove(key);
+                self.pending_open.lock().remove(key);
                 let name = PartitionName { topic: Arc::from(&*key.topic), topic_id: key.id, index: key.index };
                 let counts = self.metrics.topics.topic(&key.topic);
                 self.check_loss(key, &config, &log, dir);
@@ -376,12 +383,12 @@ impl Parts {
                 }
                 self.partitions.insert(partition);
             }
-            Err(error) if error.may_pass() && !self.waiting.lock().insert(key.clone()) => {
+            Err(error) if error.is_transient() && !self.pending_open.lock().insert(key.clone()) => {
                 tracing::debug!(topic = %key.topic, partition = key.index, %error, "partition is still offline: failed to open its log; retrying");
             }
             Err(error) => {
                 tracing::error!(topic = %key.topic, partition = key.index, %error, "partition is offline: failed to open its log");
-                if !error.may_pass() {
+                if !error.is_transient() {
                     // Notify the controller so that another replica can lead.
                     let (topic_id, partition) = (key.id, key.index);
                     let lost = PlacedReplica { topic_id, partition, directory: LOST_DIRECTORY, anew: false };
@@ -402,24 +409,24 @@ impl Parts {
             after_crash: dir.last_shutdown() == LastShutdown::Unclean,
             page_cache: config.log.durability == Durability::PageCache,
         };
-        let noted = match returning::lack(&opened) {
-            None => return self.forget_loss(log),
-            Some(Lack::Until(until)) => log.note_loss(until),
-            Some(Lack::Suspected) => Ok(()),
+        let marked = match returning::missing_records(&opened) {
+            None => return self.clear_loss_marker(log),
+            Some(MissingRecords::Until(until)) => log.note_loss(until),
+            Some(MissingRecords::Suspected) => Ok(()),
         };
         let certain = log.loss().is_some_and(|loss| loss.until.is_some_and(|until| until > opened.end));
         tracing::error!(
-            topic = %key.topic, partition = key.index, end = opened.end, loss = ?log.loss(), marker_error = ?noted.err(), certain,
+            topic = %key.topic, partition = key.index, end = opened.end, loss = ?log.loss(), marker_error = ?marked.err(), certain,
             "log is corrupt: acknowledged records may be missing from its end; the replica is treated as out of \
              sync"
         );
         self.context.counts.short_logs.add(1);
         let replica = ShortReplica { topic_id: key.id, partition: key.index, certain };
         // A controller-only node has no receiver, but no replicas either.
-        self.losses.send(FoundLoss { replica, log: log.clone() }).ok();
+        self.losses.send(DetectedLoss { replica, log: log.clone() }).ok();
     }
 
-    fn forget_loss(&self, log: &Log) {
+    fn clear_loss_marker(&self, log: &Log) {
         if let Err(error) = log.forget_loss() {
             tracing::warn!(log = log.name(), %error, "failed to remove the data loss marker; the loss will be reported again at the next startup");
         }
@@ -431,15 +438,15 @@ impl Parts {
         let assigned = topic.and_then(|topic| topic.partition(key.index));
         if let (Some(partition), Some(assigned)) = (partition, assigned) {
             partition.assign(assignment(assigned), self.clock.monotonic());
-            self.tell_directory(key, assigned);
+            self.report_directory(key, assigned);
         }
     }
 
     /// Reports a replica's directory to the controller if the metadata differs.
-    fn tell_directory(&self, key: &PartitionKey, assigned: &PartitionImage) {
-        let home = self.directories.homes().get(&(key.topic.clone(), key.index)).copied();
-        let Some(Home { at, anew }) = home else { return };
-        let Some(dir) = self.directories.open().get(at) else { return };
+    fn report_directory(&self, key: &PartitionKey, assigned: &PartitionImage) {
+        let choose_directory = self.directories.locations().get(&(key.topic.clone(), key.index)).copied();
+        let Some(LogLocation { dir_index, newly_created: anew }) = choose_directory else { return };
+        let Some(dir) = self.directories.open().get(dir_index) else { return };
         let (known, directory) = (assigned.directory(self.context.node_id), dir.directory_id());
         if !dir.health().is_poisoned() && known.is_some_and(|known| known != directory) {
             let placed = PlacedReplica { topic_id: key.id, partition: key.index, directory, anew };

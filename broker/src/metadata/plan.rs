@@ -25,11 +25,11 @@ pub(crate) struct Plan {
     /// Whether client quotas changed.
     pub(crate) quotas: bool,
     /// Whether ACLs changed.
-    pub(crate) access: bool,
+    pub(crate) acls: bool,
     /// Partitions that are not this node's any more: to be closed, their logs deleted or quarantined.
     pub(crate) remove: Vec<PartitionKey>,
     /// Topics that no longer exist.
-    pub(crate) forget: Vec<ByteString>,
+    pub(crate) deleted_topics: Vec<ByteString>,
     /// Partitions that this node must host. Those already open only get the new assignment.
     pub(crate) keep: Vec<PartitionKey>,
     /// Topics whose configuration changed.
@@ -39,7 +39,7 @@ pub(crate) struct Plan {
 /// Computes the steps that take node `node_id` from `before` to `after`.
 pub(crate) fn plan(before: &MetadataImage, after: &MetadataImage, node_id: i32) -> Plan {
     let delta = MetadataDelta::between(before, after);
-    let mut plan = Plan { access: delta.acls, ..Plan::default() };
+    let mut plan = Plan { acls: delta.acls, ..Plan::default() };
     for change in &delta.topics {
         plan_topic(&mut plan, change, node_id);
     }
@@ -60,15 +60,15 @@ pub(crate) fn plan(before: &MetadataImage, after: &MetadataImage, node_id: i32) 
 
 fn plan_topic(plan: &mut Plan, change: &TopicChange, node_id: i32) {
     if change.after.is_none() {
-        plan.forget.push(change.name.clone());
+        plan.deleted_topics.push(change.name.clone());
     }
     for &index in &change.partitions {
-        let has = |topic: &Option<std::sync::Arc<goatq_controller::image::TopicImage>>| {
+        let has_replica = |topic: &Option<std::sync::Arc<goatq_controller::image::TopicImage>>| {
             let partition = topic.as_ref().and_then(|topic| topic.partition(index));
             partition.is_some_and(|partition| partition.replicas.contains(&node_id))
         };
         let key = PartitionKey { topic: change.name.clone(), id: change.id, index };
-        match (has(&change.before), has(&change.after)) {
+        match (has_replica(&change.before), has_replica(&change.after)) {
             (_, true) => plan.keep.push(key),
             (true, false) => plan.remove.push(key),
             (false, false) => {}
@@ -120,20 +120,20 @@ mod tests {
     }
 
     #[test]
-    fn topics_come_and_go() {
+    fn topic_creation_and_deletion() {
         let empty = MetadataImage::default();
         let one = image(&topic("a", 11, &[&[1, 2], &[2, 3], &[3, 1]]));
-        let made = plan(&empty, &one, 1);
-        assert_eq!(made.keep, [key("a", 11, 0), key("a", 11, 2)]);
-        assert_eq!((made.remove, made.forget.len()), (vec![], 0));
+        let created = plan(&empty, &one, 1);
+        assert_eq!(created.keep, [key("a", 11, 0), key("a", 11, 2)]);
+        assert_eq!((created.remove, created.deleted_topics.len()), (vec![], 0));
         let deleted = plan(&one, &empty, 1);
         assert_eq!(deleted.remove, [key("a", 11, 0), key("a", 11, 2)]);
-        assert_eq!(deleted.forget, ["a"]);
+        assert_eq!(deleted.deleted_topics, ["a"]);
         assert_eq!(plan(&one, &one, 1), Plan::default());
     }
 
     #[test]
-    fn a_topic_made_again_is_another_one() {
+    fn recreated_topic_is_a_new_topic() {
         let old = topic("a", 11, &[&[1]]);
         let mut new = old.clone();
         new.push(RemoveTopicRecord { topic_id: id(11) }.into());

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 
 use super::plan::PartitionKey;
 use crate::clock::Clock;
-use crate::directories::{Directories, Home, ReplicaName};
+use crate::directories::{Directories, LogLocation, ReplicaName};
 
 const REMEDY: &str = "goatQ neither serves nor deletes a quarantined log. Read it with `goatq log dump`, remove the \
                       folder if it is not needed, or see docs/quarantine.md to put it back into service";
@@ -84,7 +84,7 @@ impl Reconciler {
             });
             let Some((&(at, ..), surplus)) = copies.split_first() else { continue };
             surplus.iter().for_each(|(at, ..)| self.quarantine(&dirs[*at], (&name.0, name.1), false, DUPLICATE));
-            self.directories.homes().insert(name, Home { at, anew: false });
+            self.directories.locations().insert(name, LogLocation { dir_index: at, newly_created: false });
         }
         for (at, dir) in dirs.iter().enumerate().filter(|(_, dir)| !dir.found_futures().is_empty()) {
             if let Err(error) = self.adopt_futures(images, at, dir) {
@@ -97,7 +97,7 @@ impl Reconciler {
     fn adopt_futures(&self, images: Transition<'_>, to: usize, dir: &LogDir) -> std::io::Result<()> {
         for future in dir.future_folders()? {
             let name: ReplicaName = (future.topic.as_str().into(), future.partition);
-            let has_source = self.directories.homes().get(&name).is_some_and(|home| home.at != to);
+            let has_source = self.directories.locations().get(&name).is_some_and(|home| home.dir_index != to);
             let is_current = future.topic_id.is_none_or(|id| images.after.topics.id_of(&future.topic) == Some(id));
             if has_source && is_current {
                 self.directories.resume_move(name, to);
@@ -114,15 +114,15 @@ impl Reconciler {
     pub(super) fn remove(&self, images: Transition<'_>, keys: &[PartitionKey]) {
         let mut removed: BTreeMap<usize, Vec<(&str, i32)>> = BTreeMap::new();
         for key in keys {
-            let Some(home) = self.directories.forget(&(key.topic.clone(), key.index)) else { continue };
-            let dir = &self.directories.open()[home.at];
+            let Some(home) = self.directories.remove_replica(&(key.topic.clone(), key.index)) else { continue };
+            let dir = &self.directories.open()[home.dir_index];
             // A folder that never opened may belong to another topic.
             let topic_id = match dir.log(&key.topic, key.index) {
                 Some(_) => Some(key.id),
                 None => dir.folder(&key.topic, key.index).map_or(Some(key.id), |folder| folder.topic_id),
             };
             match self.may_delete(images, topic_id, key.index) {
-                true => removed.entry(home.at).or_default().push((&key.topic, key.index)),
+                true => removed.entry(home.dir_index).or_default().push((&key.topic, key.index)),
                 false => self.quarantine(dir, (&key.topic, key.index), false, NO_REMOVAL),
             }
         }

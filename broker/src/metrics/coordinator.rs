@@ -30,8 +30,8 @@ impl Collector for GroupMetrics {
             ("offset_expiration", "Offsets expired.", &self.offset_expirations),
             ("offset_deletion", "Offsets deleted.", &self.offset_deletions),
         ];
-        for (what, help, count) in counters {
-            let family = format!("kafka_server_group_coordinator_metrics_{what}");
+        for (suffix, help, count) in counters {
+            let family = format!("kafka_server_group_coordinator_metrics_{suffix}");
             Metric::counter(&mut encoder, &family, help)?.count(&[], count.get())?;
         }
         Ok(())

@@ -61,7 +61,7 @@ impl<'a> Metric<'a> {
     }
 
     /// Writes one integer gauge sample, which has no fraction and stays exact above 2^53.
-    pub(crate) fn whole(&mut self, labels: Labels<'_>, value: i64) -> fmt::Result {
+    pub(crate) fn integer(&mut self, labels: Labels<'_>, value: i64) -> fmt::Result {
         if labels.is_empty() {
             return self.encoder.encode_gauge(&value);
         }

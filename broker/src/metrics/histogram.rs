@@ -91,9 +91,9 @@ impl Histogram {
         }
         let (mut seen, mut bucket) = (at(0), 0);
         for (slot, quantile) in result.iter_mut().zip(quantiles) {
-            let wanted = ((total as f64 * quantile).ceil() as u64).clamp(1, total);
+            let rank = ((total as f64 * quantile).ceil() as u64).clamp(1, total);
             // Concurrent writers may have changed the counts since `total` was summed: stop at the last bucket.
-            while seen < wanted && bucket + 1 < BUCKETS {
+            while seen < rank && bucket + 1 < BUCKETS {
                 bucket += 1;
                 seen += at(bucket);
             }

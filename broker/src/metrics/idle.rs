@@ -13,7 +13,7 @@ use crate::clock::Clock;
 use crate::threads::workers::Busy;
 
 /// More frequent scrapes get the previous value.
-const SHORTEST: Duration = Duration::from_secs(1);
+const MIN_WINDOW: Duration = Duration::from_secs(1);
 
 /// Reports the idle ratio between two scrapes.
 pub(crate) struct IdleCollector {
@@ -24,7 +24,7 @@ pub(crate) struct IdleCollector {
 
 /// The start of the current window and the result of the previous one.
 struct Window {
-    begun: Duration,
+    started_at: Duration,
     busy: Duration,
     idle: f64,
 }
@@ -38,7 +38,7 @@ impl fmt::Debug for IdleCollector {
 impl IdleCollector {
     /// Creates a collector for the threads that `busy` tracks.
     pub(crate) fn new(busy: Busy, clock: Arc<dyn Clock>) -> Self {
-        let last = Mutex::new(Window { begun: clock.monotonic(), busy: busy.total(), idle: 1.0 });
+        let last = Mutex::new(Window { started_at: clock.monotonic(), busy: busy.total(), idle: 1.0 });
         Self { busy, clock, last }
     }
 
@@ -49,10 +49,11 @@ impl IdleCollector {
 
 impl Window {
     fn advance(&mut self, now: Duration, busy: Duration, threads: usize) -> f64 {
-        let elapsed = now.saturating_sub(self.begun);
-        if elapsed >= SHORTEST {
-            let share = busy.saturating_sub(self.busy).as_secs_f64() / (elapsed.as_secs_f64() * threads.max(1) as f64);
-            *self = Window { begun: now, busy, idle: (1.0 - share).clamp(0.0, 1.0) };
+        let elapsed = now.saturating_sub(self.started_at);
+        if elapsed >= MIN_WINDOW {
+            let busy_ratio =
+                busy.saturating_sub(self.busy).as_secs_f64() / (elapsed.as_secs_f64() * threads.max(1) as f64);
+            *self = Window { started_at: now, busy, idle: (1.0 - busy_ratio).clamp(0.0, 1.0) };
         }
         self.idle
     }
@@ -78,9 +79,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn idle_is_what_two_scrapes_leave_over() {
+    fn idle_ratio_is_measured_between_scrapes() {
         let seconds = Duration::from_secs;
-        let mut window = Window { begun: seconds(10), busy: seconds(3), idle: 1.0 };
+        let mut window = Window { started_at: seconds(10), busy: seconds(3), idle: 1.0 };
         assert_eq!(window.advance(seconds(14), seconds(5), 2), 0.75);
         assert_eq!(window.advance(seconds(14), seconds(9), 2), 0.75, "too soon for a new window");
         assert_eq!(window.advance(seconds(16), seconds(9), 2), 0.0);

@@ -83,7 +83,7 @@ impl Collector for NetworkMetrics {
         let name = "kafka_server_socket_server_metrics_connection_count";
         let mut open = Metric::gauge(&mut encoder, name, "Currently open connections.")?;
         for (listener, counts) in listeners.iter() {
-            open.whole(&[("listener", listener)], counts.connections.get())?;
+            open.integer(&[("listener", listener)], counts.connections.get())?;
         }
         let counters: [(&str, &str, Read); 6] = [
             ("connection_creation", "Connections accepted.", |c| c.accepted.get()),
@@ -97,8 +97,8 @@ impl Collector for NetworkMetrics {
             ("successful_authentication", "Successful authentications.", |c| c.logins.get()),
             ("failed_authentication", "Failed authentications.", |c| c.failed_logins.get()),
         ];
-        for (what, help, read) in counters {
-            let family = format!("kafka_server_socket_server_metrics_{what}");
+        for (suffix, help, read) in counters {
+            let family = format!("kafka_server_socket_server_metrics_{suffix}");
             let mut metric = Metric::counter(&mut encoder, &family, help)?;
             for (listener, counts) in listeners.iter() {
                 metric.count(&[("listener", listener)], read(counts))?;
@@ -114,7 +114,7 @@ impl Collector for NetworkMetrics {
             ),
         ];
         for (family, help, level) in levels {
-            Metric::gauge(&mut encoder, family, help)?.whole(&[], level)?;
+            Metric::gauge(&mut encoder, family, help)?.integer(&[], level)?;
         }
         Ok(())
     }

@@ -94,7 +94,7 @@ impl RequestMetrics {
 
     /// Records a completed request. `local` is the processing time; `remote` is the time spent waiting for durability,
     /// other replicas, fetch data or a rebalance.
-    pub fn answered(&self, key: ApiKey, version: i16, local: Duration, remote: Duration) {
+    pub fn record_completed(&self, key: ApiKey, version: i16, local: Duration, remote: Duration) {
         let Some(api) = self.api(key) else { return };
         if let Some(count) = usize::try_from(version).ok().and_then(|v| api.by_version.get(v)) {
             count.fetch_add(1, Ordering::Relaxed);
@@ -196,5 +196,13 @@ impl Collector for RequestMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         self.encode_counts(&mut encoder)?;
         self.encode_times(&mut encoder)
+    }
+}
+
+// Names of the last release.
+#[doc(hidden)]
+impl RequestMetrics {
+    pub fn answered(&self, key: ApiKey, version: i16, local: Duration, remote: Duration) {
+        self.record_completed(key, version, local, remote)
     }
 }

@@ -89,7 +89,7 @@ impl TopicCounts {
 pub struct TopicMetrics {
     topics: RwLock<BTreeMap<String, Arc<TopicCounts>>>,
     /// Shared by topics over the limit. Also absorbs the counts of deleted topics.
-    rest: Arc<TopicCounts>,
+    overflow: Arc<TopicCounts>,
 }
 
 impl TopicMetrics {
@@ -100,7 +100,7 @@ impl TopicMetrics {
         }
         let mut topics = self.topics.write();
         if topics.len() >= MAX_TOPICS && !topics.contains_key(name) {
-            return self.rest.clone();
+            return self.overflow.clone();
         }
         topics.entry(name.to_owned()).or_default().clone()
     }
@@ -108,7 +108,7 @@ impl TopicMetrics {
     /// Removes a deleted topic; its counts stay in the totals.
     pub fn remove(&self, name: &str) {
         if let Some(counts) = self.topics.write().remove(name) {
-            counts.add_to(&self.rest);
+            counts.add_to(&self.overflow);
         }
     }
 }
@@ -117,7 +117,7 @@ impl Collector for TopicMetrics {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         let topics = self.topics.read();
         let total = TopicCounts::default();
-        self.rest.add_to(&total);
+        self.overflow.add_to(&total);
         topics.values().for_each(|counts| counts.add_to(&total));
         for (index, (name, total)) in total.all().into_iter().enumerate() {
             let family = format!("kafka_server_brokertopicmetrics_{name}");

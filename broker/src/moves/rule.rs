@@ -12,7 +12,7 @@ pub(super) enum Step {
     /// Discard the copy and restart at this offset.
     StartOver(i64),
     /// Truncate the copy to this offset.
-    Cut(i64),
+    Truncate(i64),
     /// Copy records starting at this offset.
     Copy(i64),
     /// The copy has caught up.
@@ -25,17 +25,17 @@ pub(super) fn next(log: &impl ReplicaLog, copy: &impl ReplicaLog) -> Step {
     if is_empty && end != start || end < start {
         return Step::StartOver(start);
     }
-    let same = if is_empty { end } else { same_until(log, copy) };
-    match same {
-        same if same >= end && end == log.end() => Step::Complete,
-        same if same >= end => Step::Copy(end),
-        same if same > copy.start() => Step::Cut(same),
+    let common_end = if is_empty { end } else { divergence_offset(log, copy) };
+    match common_end {
+        common_end if common_end >= end && end == log.end() => Step::Complete,
+        common_end if common_end >= end => Step::Copy(end),
+        common_end if common_end > copy.start() => Step::Truncate(common_end),
         _ => Step::StartOver(start),
     }
 }
 
 /// Returns the offset at which the copy diverges from the log.
-fn same_until(log: &impl ReplicaLog, copy: &impl ReplicaLog) -> i64 {
+fn divergence_offset(log: &impl ReplicaLog, copy: &impl ReplicaLog) -> i64 {
     let Some(epoch) = copy.last_epoch() else { return copy.end().min(log.end()) };
     // The newest epoch of the log that is not above the copy's last one.
     let known = log.end_of_epoch(epoch).or_else(|| log.end_of_epoch(log.last_epoch()?));
@@ -60,7 +60,7 @@ mod tests {
     }
 
     impl Model {
-        fn cut(&mut self, offset: i64) {
+        fn truncate(&mut self, offset: i64) {
             self.epochs.truncate(usize::try_from(offset - self.start).unwrap_or(0));
         }
 
@@ -116,17 +116,17 @@ mod tests {
     }
 
     /// Applies a step, copying up to `chunk` records. Returns whether there was anything to do.
-    fn carry_out(step: Step, log: &Model, copy: &mut Model, piece: usize) -> bool {
+    fn apply_step(step: Step, log: &Model, copy: &mut Model, chunk: usize) -> bool {
         match step {
             Step::StartOver(offset) => *copy = Model { start: offset, epochs: Vec::new() },
-            Step::Cut(offset) => {
+            Step::Truncate(offset) => {
                 assert!(offset < copy.end());
-                copy.cut(offset);
+                copy.truncate(offset);
             }
             Step::Copy(from) => {
                 assert_eq!(from, copy.end());
                 let at = usize::try_from(from - log.start).unwrap();
-                copy.epochs.extend(log.epochs[at..].iter().take(piece));
+                copy.epochs.extend(log.epochs[at..].iter().take(chunk));
             }
             Step::Complete => return false,
         }
@@ -142,7 +142,7 @@ mod tests {
                     Event::Append(count) => log.epochs.extend(std::iter::repeat_n(epoch, count)),
                     Event::Diverge(lost) => {
                         let end = log.end() - i64::try_from(lost.min(log.epochs.len())).unwrap();
-                        log.cut(end);
+                        log.truncate(end);
                         epoch += 1;
                     }
                     Event::Delete(count) => {
@@ -151,12 +151,12 @@ mod tests {
                     }
                     Event::Step => {
                         let step = next(&log, &copy);
-                        carry_out(step, &log, &mut copy, piece);
+                        apply_step(step, &log, &mut copy, piece);
                     }
                 }
             }
             let mut steps = 0;
-            while carry_out(next(&log, &copy), &log, &mut copy, piece) {
+            while apply_step(next(&log, &copy), &log, &mut copy, piece) {
                 steps += 1;
                 prop_assert!(steps < 1_000, "did not converge: {log:?} {copy:?}");
             }

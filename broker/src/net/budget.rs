@@ -51,19 +51,19 @@ impl MemoryBudget {
     }
 
     /// Reserves as many free bytes as possible up to `max`. Returns `None` if fewer than `min` are free.
-    pub fn try_charge_between(&self, least: usize, most: usize) -> Option<(usize, Charge)> {
-        let mut bytes = most.min(self.total);
-        let least = least.min(self.total);
+    pub fn try_charge_between(&self, min: usize, max: usize) -> Option<(usize, Charge)> {
+        let mut bytes = max.min(self.total);
+        let min = min.min(self.total);
         loop {
             if let Some(charge) = self.try_charge(bytes) {
                 return Some((bytes, charge));
             }
             let available = self.available();
-            if available < least || bytes == least {
+            if available < min || bytes == min {
                 return None;
             }
             // Strictly smaller on each iteration, so the loop terminates.
-            bytes = available.min(bytes - 1).max(least);
+            bytes = available.min(bytes - 1).max(min);
         }
     }
 
@@ -80,8 +80,8 @@ impl MemoryBudget {
         if charge.overdraft.is_some() || bytes == 0 {
             return;
         }
-        let most = self.total.saturating_sub(charge.permit.num_permits());
-        let bytes = bytes.min(most);
+        let max = self.total.saturating_sub(charge.permit.num_permits());
+        let bytes = bytes.min(max);
         if let Some(more) = self.try_charge(bytes) {
             charge.permit.merge(more.permit);
             return;
@@ -112,7 +112,7 @@ mod tests {
     use futures_util::FutureExt;
 
     #[test]
-    fn gives_back_on_drop() {
+    fn releases_on_drop() {
         let budget = MemoryBudget::new(100);
         let charge = budget.try_charge(60).expect("60 of 100");
         assert_eq!(charge.bytes(), 60);
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn half_read_frames_do_not_wait_for_each_other() {
+    fn partial_frames_do_not_deadlock() {
         let budget = MemoryBudget::new(100);
         let mut first = budget.try_charge(50).expect("fits");
         let mut second = budget.try_charge(50).expect("fits");

@@ -23,7 +23,7 @@ use super::deadlines::{DeadlineConfig, Deadlines, Observation};
 use super::frames::Frames;
 use super::info::ConnectionInfo;
 use super::outbox::Outbox;
-use super::seats::Seat;
+use super::seats::ThreadAssignment;
 use super::service::{Outcome, Service, Started};
 use super::transport::{Incoming, ReadSide, Stream};
 use crate::metrics::network::NetworkMetrics;
@@ -32,7 +32,7 @@ use crate::threads::pace::{Flow, Wait};
 /// How often a connection with a partial frame or unread responses checks its deadlines.
 const BUSY_TICK: Duration = Duration::from_millis(500);
 /// How often an idle connection checks its deadlines.
-const QUIET_TICK: Duration = Duration::from_secs(15);
+const IDLE_TICK: Duration = Duration::from_secs(15);
 
 /// Limits of one connection.
 #[derive(Debug, Clone)]
@@ -76,21 +76,21 @@ struct InFlight {
     progress: Progress,
     /// Held until the request completes.
     _charge: Option<Charge>,
-    _counted: Counted,
+    _counted: InFlightGuard,
     _wait: Option<Wait>,
 }
 
 /// Counts a request in the in-flight metric until dropped.
-struct Counted(Arc<NetworkMetrics>);
+struct InFlightGuard(Arc<NetworkMetrics>);
 
-impl Counted {
+impl InFlightGuard {
     fn new(metrics: &Arc<NetworkMetrics>) -> Self {
         metrics.requests_in_flight.add(1);
         Self(Arc::clone(metrics))
     }
 }
 
-impl Drop for Counted {
+impl Drop for InFlightGuard {
     fn drop(&mut self) {
         self.0.requests_in_flight.add(-1);
     }
@@ -102,7 +102,7 @@ enum Progress {
 }
 
 /// A complete frame that cannot start yet.
-struct Held {
+struct PendingFrame {
     frame: Bytes,
     charge: Option<Charge>,
 }
@@ -112,22 +112,22 @@ struct Reader {
     /// The charge for the partial frame, once it outgrows the first read.
     charge: Option<Charge>,
     /// Whether the charge comes from the reserve budget.
-    reserved: bool,
+    uses_reserve: bool,
     /// Whether reading is blocked on the request budget. That time does not count against the peer.
     waiting: bool,
-    ended: bool,
+    eof: bool,
 }
 
 /// A connection's state without its socket. Moves with the connection to another thread.
 pub(super) struct Connection {
     info: Arc<ConnectionInfo>,
     shared: Arc<Shared>,
-    seat: Arc<Seat>,
+    assignment: Arc<ThreadAssignment>,
     reader: Reader,
     in_flight: VecDeque<InFlight>,
-    held: Option<Held>,
+    held: Option<PendingFrame>,
     /// Whether new requests must wait for the last in-flight request to complete.
-    alone: bool,
+    exclusive: bool,
     outbox: Outbox,
     requests: u64,
     /// Set to stop reading; the connection closes once all started requests have been responded to.
@@ -154,24 +154,24 @@ pub(super) enum Ended {
 }
 
 /// Why [`Connection::run`] returned.
-enum Pause {
+enum Exit {
     Close(CloseReason),
     Move(usize),
 }
 
 impl Connection {
     /// Creates the state for a new connection.
-    pub(super) fn new(info: Arc<ConnectionInfo>, shared: Arc<Shared>, seat: Arc<Seat>) -> Self {
-        let frames = Frames::new(info.login.longest_request(shared.config.max_frame));
+    pub(super) fn new(info: Arc<ConnectionInfo>, shared: Arc<Shared>, assignment: Arc<ThreadAssignment>) -> Self {
+        let frames = Frames::new(info.login.max_request_size(shared.config.max_frame));
         let deadlines = Deadlines::new(shared.config.deadlines.clone(), Duration::ZERO);
         Self {
             info,
             shared,
-            seat,
-            reader: Reader { frames, charge: None, reserved: false, waiting: false, ended: false },
+            assignment,
+            reader: Reader { frames, charge: None, uses_reserve: false, waiting: false, eof: false },
             in_flight: VecDeque::new(),
             held: None,
-            alone: false,
+            exclusive: false,
             outbox: Outbox::default(),
             requests: 0,
             closing: None,
@@ -189,21 +189,21 @@ impl Connection {
     /// Serves the connection over `stream` until it closes or migrates. Records its traffic in the thread's `flow`.
     pub(super) async fn serve(mut self: Box<Self>, mut stream: Stream, flow: Arc<Flow>) -> Ended {
         match self.run(&mut stream, &flow).await {
-            Pause::Close(reason) => {
+            Exit::Close(reason) => {
                 if self.outbox.is_empty() {
                     // Ignore errors: the peer may already have disconnected.
                     let _ = stream.split().1.shut_down().await;
                 }
                 Ended::Closed(reason)
             }
-            Pause::Move(worker) => match stream.detach() {
+            Exit::Move(worker) => match stream.detach() {
                 Ok(incoming) => Ended::Moved { worker, incoming, connection: self },
                 Err(error) => Ended::Closed(error.into()),
             },
         }
     }
 
-    async fn run(&mut self, stream: &mut Stream, flow: &Arc<Flow>) -> Pause {
+    async fn run(&mut self, stream: &mut Stream, flow: &Arc<Flow>) -> Exit {
         let shared = Arc::clone(&self.shared);
         let (mut read, mut write) = stream.split();
         let mut drained = pin!(shared.drain.cancelled());
@@ -213,25 +213,25 @@ impl Connection {
         loop {
             self.start_requests(flow);
             if let Some(reason) = self.finished() {
-                return Pause::Close(reason);
+                return Exit::Close(reason);
             }
-            if !gathered && !self.outbox.is_empty() && flow.is_crowded() {
+            if !gathered && !self.outbox.is_empty() && flow.is_saturated() {
                 gathered = true;
                 match self.gather(&mut read).await {
                     Ok(true) => continue,
                     Ok(false) => {}
-                    Err(error) => return Pause::Close(error.into()),
+                    Err(error) => return Exit::Close(error.into()),
                 }
             }
-            if let Some(worker) = self.seat.leave() {
-                return Pause::Move(worker);
+            if let Some(worker) = self.assignment.take_migration() {
+                return Exit::Move(worker);
             }
             if !tick_is_short && self.is_busy() {
                 tick.as_mut().reset(Instant::now() + self.tick_period());
                 tick_is_short = true;
             }
             let may_pop = self.outbox.bytes() < self.shared.config.max_unread;
-            let due = self.held.as_ref().filter(|held| held.charge.is_none()).map(|held| held.frame.len());
+            let uncharged = self.held.as_ref().filter(|held| held.charge.is_none()).map(|held| held.frame.len());
             let may_read = self.may_read();
             let throttled_until = self.throttled_until;
             tokio::select! {
@@ -239,30 +239,30 @@ impl Connection {
                 outcome = next_outcome(&mut self.in_flight), if may_pop && !self.in_flight.is_empty() => {
                     self.on_outcome(outcome);
                 }
-                written = self.outbox.write(&mut write, self.seat.is_among_lively()), if !self.outbox.is_empty() => {
+                written = self.outbox.write(&mut write, self.assignment.should_pace_cold_reads()), if !self.outbox.is_empty() => {
                     match written {
                         Ok(bytes) => {
                             gathered = false;
                             flow.sent(bytes as u64);
                         }
-                        Err(error) => return Pause::Close(error.into()),
+                        Err(error) => return Exit::Close(error.into()),
                     }
                 }
-                charge = shared.budget.charge(due.unwrap_or(0)), if due.is_some() => {
+                charge = shared.budget.charge(uncharged.unwrap_or(0)), if uncharged.is_some() => {
                     if let Some(held) = &mut self.held {
                         held.charge = Some(charge);
                     }
                 }
                 filled = self.reader.fill(&mut read, &shared), if may_read => {
                     if let Err(error) = filled {
-                        return Pause::Close(error.into());
+                        return Exit::Close(error.into());
                     }
                 }
-                () = rest(throttled_until), if throttled_until.is_some() => self.throttled_until = None,
+                () = wait_for_throttle(throttled_until), if throttled_until.is_some() => self.throttled_until = None,
                 () = &mut drained, if self.closing.is_none() => self.closing = Some(CloseReason::Shutdown),
                 () = &mut tick => {
                     if let Some(reason) = self.deadlines.on_tick(self.observe(), self.started.elapsed()) {
-                        return Pause::Close(reason);
+                        return Exit::Close(reason);
                     }
                     if !self.is_busy() {
                         self.reader.release();
@@ -293,7 +293,7 @@ impl Connection {
         if self.is_busy() {
             BUSY_TICK.min(deadlines.frame / 4).min(deadlines.stalled / 4)
         } else {
-            QUIET_TICK.min(deadlines.idle / 4)
+            IDLE_TICK.min(deadlines.idle / 4)
         }
         .max(Duration::from_millis(1))
     }
@@ -311,14 +311,14 @@ impl Connection {
 
     /// Returns whether another request may start.
     fn may_start(&self) -> bool {
-        !self.alone
+        !self.exclusive
             && self.throttled_until.is_none()
             && self.in_flight.len() < self.shared.config.max_in_flight
             && self.outbox.bytes() < self.shared.config.max_unread
     }
 
     fn may_read(&self) -> bool {
-        self.closing.is_none() && !self.reader.ended && self.held.is_none() && self.may_start()
+        self.closing.is_none() && !self.reader.eof && self.held.is_none() && self.may_start()
     }
 
     /// Returns the close reason once all started requests have completed and their responses are written.
@@ -329,14 +329,14 @@ impl Connection {
         if self.closing.is_some() {
             return self.closing.take();
         }
-        self.reader.ended.then_some(CloseReason::PeerClosed)
+        self.reader.eof.then_some(CloseReason::PeerClosed)
     }
 
     /// Starts buffered requests as far as ordering and limits allow.
     fn start_requests(&mut self, flow: &Arc<Flow>) {
         while self.may_start() {
             // The previous frame may have advanced authentication.
-            self.reader.frames.allow(self.info.login.longest_request(self.shared.config.max_frame));
+            self.reader.frames.allow(self.info.login.max_request_size(self.shared.config.max_frame));
             self.reader.frames.set_raw_tokens(self.info.login.expects_raw_token());
             let held = match self.held.take() {
                 Some(held) => held,
@@ -359,27 +359,27 @@ impl Connection {
             // Produce requests waiting for replication may hold the entire budget, so follower fetches and other
             // non-pipelined requests do not wait for it here.
             if charge.is_none() && pipelined {
-                self.held = Some(Held { frame: held.frame, charge });
+                self.held = Some(PendingFrame { frame: held.frame, charge });
                 return;
             }
-            flow.took(held.frame.len(), pipelined);
+            flow.record_request(held.frame.len(), pipelined);
             self.start(held.frame, charge, pipelined, flow);
         }
     }
 
     fn start(&mut self, frame: Bytes, charge: Option<Charge>, pipelined: bool, flow: &Arc<Flow>) {
         self.requests += 1;
-        self.seat.worked(frame.len());
-        let (polled, alone) = match self.shared.service.call(&self.info, frame) {
+        self.assignment.record_request(frame.len());
+        let (polled, exclusive) = match self.shared.service.call(&self.info, frame) {
             Started::Done(outcome) => (Ok(outcome), false),
             Started::Running(future) => (first_poll(future), !pipelined),
             Started::Alone(future) => (first_poll(future), true),
         };
         let progress = match polled {
-            Ok(outcome) if self.in_flight.is_empty() => return self.answer(outcome),
+            Ok(outcome) if self.in_flight.is_empty() => return self.respond(outcome),
             Ok(outcome) => Progress::Done(Some(outcome)),
             Err(future) => {
-                self.alone = alone;
+                self.exclusive = exclusive;
                 Progress::Running(future)
             }
         };
@@ -387,15 +387,15 @@ impl Connection {
         self.apply_throttle();
         // Only pipelined requests count as waiting; others may be waiting for data that has not been sent yet.
         let wait = (pipelined && matches!(progress, Progress::Running(_))).then(|| flow.wait());
-        let counted = Counted::new(&self.shared.metrics);
+        let counted = InFlightGuard::new(&self.shared.metrics);
         self.in_flight.push_back(InFlight { progress, _charge: charge, _counted: counted, _wait: wait });
     }
 
     fn on_outcome(&mut self, outcome: Outcome) {
         self.in_flight.pop_front();
         // An exclusive request is always the last one in flight.
-        self.alone &= !self.in_flight.is_empty();
-        self.answer(outcome);
+        self.exclusive &= !self.in_flight.is_empty();
+        self.respond(outcome);
     }
 
     /// Mutes the connection for the throttle time that a handler has set, if any.
@@ -403,7 +403,7 @@ impl Connection {
         self.throttled_until = self.info.rest.take().map(|time| Instant::now() + time).max(self.throttled_until);
     }
 
-    fn answer(&mut self, outcome: Outcome) {
+    fn respond(&mut self, outcome: Outcome) {
         self.apply_throttle();
         if self.info.login.has_failed() {
             self.closing = Some(CloseReason::InvalidRequest("SASL authentication failed".to_owned()));
@@ -411,7 +411,7 @@ impl Connection {
         match outcome {
             Outcome::Reply(reply) => {
                 if reply.cold {
-                    self.seat.read_cold();
+                    self.assignment.record_cold_read();
                 }
                 self.outbox.push(reply);
             }
@@ -426,7 +426,7 @@ impl Connection {
 }
 
 /// Sleeps until the given time, or forever. Lazy, so an unthrottled connection sets no timer.
-async fn rest(until: Option<Instant>) {
+async fn wait_for_throttle(until: Option<Instant>) {
     match until {
         Some(until) => tokio::time::sleep_until(until).await,
         None => std::future::pending().await,
@@ -451,44 +451,44 @@ async fn next_outcome(in_flight: &mut VecDeque<InFlight>) -> Outcome {
 impl Reader {
     /// Charges the buffer space that a read may need, then reads once. Cancel-safe.
     async fn fill(&mut self, side: &mut ReadSide<'_>, shared: &Shared) -> std::io::Result<()> {
-        let wanted = self.frames.wanted();
+        let needed = self.frames.required_capacity();
         if self.frames.announced().is_ok_and(|size| size.is_some_and(|size| size > Frames::FIRST_READ)) {
             self.waiting = true;
-            self.pay(wanted, shared).await;
+            self.charge_buffer(needed, shared).await;
             self.waiting = false;
         }
         if self.frames.is_released() {
             side.readable().await?;
             // Preallocate so that one read gets the whole frame. If the budget is short, start with a small buffer.
-            if let Some(room) = self.frames.ahead()
-                && let Some(charge) = shared.budget.try_charge(room)
+            if let Some(capacity) = self.frames.ahead()
+                && let Some(charge) = shared.budget.try_charge(capacity)
             {
-                (self.charge, self.reserved) = (Some(charge), false);
-                self.frames.make_room(room);
+                (self.charge, self.uses_reserve) = (Some(charge), false);
+                self.frames.preallocate(capacity);
             }
         }
         if side.read(self.frames.buffer_for_read()).await? == 0 {
-            self.ended = true;
+            self.eof = true;
         }
         Ok(())
     }
 
-    async fn pay(&mut self, wanted: usize, shared: &Shared) {
-        self.reserved &= self.charge.is_some();
-        let more = wanted.saturating_sub(self.charge.as_ref().map_or(0, Charge::bytes));
-        let is_other = self.frames.beginning().is_some_and(|begun| !shared.service.is_pipelined(begun));
-        if is_other && !self.reserved {
+    async fn charge_buffer(&mut self, needed: usize, shared: &Shared) {
+        self.uses_reserve &= self.charge.is_some();
+        let more = needed.saturating_sub(self.charge.as_ref().map_or(0, Charge::bytes));
+        let is_unpipelined = self.frames.beginning().is_some_and(|prefix| !shared.service.is_pipelined(prefix));
+        if is_unpipelined && !self.uses_reserve {
             match (shared.budget.try_charge(more), &mut self.charge) {
                 (Some(more), Some(charge)) => charge.add(more),
                 (Some(all), none) => *none = Some(all),
-                (None, _) => (self.charge, self.reserved) = (Some(shared.reserve.charge(wanted).await), true),
+                (None, _) => (self.charge, self.uses_reserve) = (Some(shared.reserve.charge(needed).await), true),
             }
             return;
         }
-        let budget = if self.reserved { &shared.reserve } else { &shared.budget };
+        let budget = if self.uses_reserve { &shared.reserve } else { &shared.budget };
         match &mut self.charge {
             Some(charge) => budget.grow(charge, more).await,
-            None => self.charge = Some(budget.charge(wanted).await),
+            None => self.charge = Some(budget.charge(needed).await),
         }
     }
 
@@ -498,7 +498,7 @@ impl Reader {
         self.charge = None;
     }
 
-    fn next_frame(&mut self) -> Result<Option<Held>, CloseReason> {
-        Ok(self.frames.next_frame()?.map(|frame| Held { frame, charge: self.charge.take() }))
+    fn next_frame(&mut self) -> Result<Option<PendingFrame>, CloseReason> {
+        Ok(self.frames.next_frame()?.map(|frame| PendingFrame { frame, charge: self.charge.take() }))
     }
 }

@@ -58,7 +58,7 @@ pub struct Observation {
 #[derive(Debug)]
 pub struct Deadlines {
     config: DeadlineConfig,
-    begun: Duration,
+    opened_at: Duration,
     active: (u64, Duration),
     stalled: Option<(u64, Duration)>,
     frame: Option<FrameProgress>,
@@ -76,23 +76,23 @@ struct FrameProgress {
 impl Deadlines {
     /// Starts at `now` (monotonic).
     pub fn new(config: DeadlineConfig, now: Duration) -> Self {
-        Self { config, begun: now, active: (0, now), stalled: None, frame: None }
+        Self { config, opened_at: now, active: (0, now), stalled: None, frame: None }
     }
 
     /// Returns a close reason if a deadline has passed.
-    pub fn on_tick(&mut self, seen: Observation, now: Duration) -> Option<CloseReason> {
-        if seen.requests != self.active.0 || seen.in_flight || seen.unread {
-            self.active = (seen.requests, now);
+    pub fn on_tick(&mut self, observed: Observation, now: Duration) -> Option<CloseReason> {
+        if observed.requests != self.active.0 || observed.in_flight || observed.unread {
+            self.active = (observed.requests, now);
         }
         self.stalled = match self.stalled {
-            _ if !seen.unread => None,
-            Some((written, since)) if written == seen.written => Some((written, since)),
-            _ => Some((seen.written, now)),
+            _ if !observed.unread => None,
+            Some((written, since)) if written == observed.written => Some((written, since)),
+            _ => Some((observed.written, now)),
         };
-        let progress = FrameProgress { requests: seen.requests, bytes: seen.frame, since: now };
-        self.frame = match self.frame.filter(|last| last.requests == seen.requests) {
-            _ if seen.frame == 0 => None,
-            Some(last) if seen.frame.saturating_sub(last.bytes) < FRAME_PROGRESS_BYTES => Some(last),
+        let progress = FrameProgress { requests: observed.requests, bytes: observed.frame, since: now };
+        self.frame = match self.frame.filter(|last| last.requests == observed.requests) {
+            _ if observed.frame == 0 => None,
+            Some(last) if observed.frame.saturating_sub(last.bytes) < FRAME_PROGRESS_BYTES => Some(last),
             Some(_) => Some(progress),
             None => {
                 self.active.1 = now;
@@ -103,12 +103,12 @@ impl Deadlines {
             return Some(CloseReason::StalledReader(self.config.stalled));
         }
         if let Some(FrameProgress { since, .. }) = self.frame {
-            let earned = Duration::from_secs_f64(seen.frame as f64 / f64::from(self.config.frame_min_rate.max(1)));
+            let earned = Duration::from_secs_f64(observed.frame as f64 / f64::from(self.config.frame_min_rate.max(1)));
             if now.saturating_sub(since) >= self.config.frame.saturating_add(earned) {
                 return Some(CloseReason::SlowFrame(now.saturating_sub(since)));
             }
         }
-        if !seen.proved && now.saturating_sub(self.begun) >= self.config.login {
+        if !observed.proved && now.saturating_sub(self.opened_at) >= self.config.login {
             return Some(CloseReason::SlowLogin(self.config.login));
         }
         (now.saturating_sub(self.active.1) >= self.config.idle).then_some(CloseReason::Idle)
@@ -141,12 +141,12 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_say_who_it_is_has_ten_seconds() {
+    fn authentication_times_out_after_ten_seconds() {
         let mut deadlines = deadlines();
-        let talking = |requests| Observation { requests, in_flight: true, proved: false, ..QUIET };
-        assert_eq!(deadlines.on_tick(talking(1), at(9)), None);
-        assert_eq!(deadlines.on_tick(talking(2), at(10)), Some(CloseReason::SlowLogin(at(10))));
-        assert_eq!(deadlines.on_tick(Observation { proved: true, ..talking(3) }, at(11)), None);
+        let unauthenticated = |requests| Observation { requests, in_flight: true, proved: false, ..QUIET };
+        assert_eq!(deadlines.on_tick(unauthenticated(1), at(9)), None);
+        assert_eq!(deadlines.on_tick(unauthenticated(2), at(10)), Some(CloseReason::SlowLogin(at(10))));
+        assert_eq!(deadlines.on_tick(Observation { proved: true, ..unauthenticated(3) }, at(11)), None);
     }
 
     #[test]
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_earn_time_and_a_new_frame_starts_anew() {
+    fn received_bytes_extend_deadline_and_new_frame_resets_it() {
         let mut deadlines = deadlines();
         assert_eq!(deadlines.on_tick(Observation { frame: 4, ..QUIET }, at(0)), None);
         assert_eq!(deadlines.on_tick(Observation { frame: 1 << 20, ..QUIET }, at(25)), None);
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_stops_is_cut_after_a_minute_without_progress() {
+    fn stalled_reader_is_closed_after_a_minute() {
         let mut deadlines = deadlines();
         let unread = |written| Observation { unread: true, written, in_flight: true, ..QUIET };
         assert_eq!(deadlines.on_tick(unread(10), at(0)), None);
@@ -192,8 +192,8 @@ mod tests {
     fn upload(start: u64, received: impl Fn(usize) -> usize) -> Option<(usize, CloseReason)> {
         let mut deadlines = deadlines();
         (0..1000).find_map(|second| {
-            let seen = Observation { frame: 4 + received(second), ..QUIET };
-            Some((second, deadlines.on_tick(seen, at(start + second as u64))?))
+            let observed = Observation { frame: 4 + received(second), ..QUIET };
+            Some((second, deadlines.on_tick(observed, at(start + second as u64))?))
         })
     }
 

@@ -9,9 +9,9 @@ use goatq_protocol::frame::{FrameError, PREFIX_LEN, request_length};
 
 /// The least spare capacity that is worth a system call. Each frame also gets this much slack, because after a read
 /// that fills the buffer it takes another system call to learn whether more data is waiting.
-const WORTH_READING: usize = 512;
+const MIN_READ_BYTES: usize = 512;
 /// Initial buffer size; most requests are smaller.
-const SMALLEST: usize = 1024;
+const INITIAL_CAPACITY: usize = 1024;
 /// Minimum buffer size for a larger frame, however little has arrived. One memory page costs next to nothing.
 const FIRST_STEP: usize = 4096;
 /// Maximum ratio of buffer size to bytes received. Growing copies each byte once on average.
@@ -28,7 +28,7 @@ pub struct Frames {
     /// large ones.
     shared: usize,
     /// Size of the largest recent complete frame. The next frame may allocate this much up front.
-    proven: usize,
+    recent_frame_size: usize,
 }
 
 impl Frames {
@@ -37,7 +37,7 @@ impl Frames {
 
     /// Creates a decoder for frames of up to `limit` bytes.
     pub fn new(limit: usize) -> Self {
-        Self { buffer: BytesMut::new(), limit, raw_tokens: false, shared: SMALLEST, proven: 0 }
+        Self { buffer: BytesMut::new(), limit, raw_tokens: false, shared: INITIAL_CAPACITY, recent_frame_size: 0 }
     }
 
     /// Sets the maximum frame size.
@@ -61,7 +61,7 @@ impl Frames {
         }
         self.buffer.advance(PREFIX_LEN);
         let frame = self.buffer.split_to(size).freeze();
-        self.proven = size.max(self.proven / 2);
+        self.recent_frame_size = size.max(self.recent_frame_size / 2);
         if self.buffer.is_empty() && size > Self::FIRST_READ {
             // The leftover capacity would pin the whole allocation.
             self.buffer = BytesMut::new();
@@ -73,19 +73,19 @@ impl Frames {
     pub fn release(&mut self) {
         if self.buffer.is_empty() {
             self.buffer = BytesMut::new();
-            self.shared = SMALLEST;
+            self.shared = INITIAL_CAPACITY;
         }
     }
 
     /// Returns the capacity to preallocate for the next frame, if recent frames were large and the buffer is empty.
     pub fn ahead(&self) -> Option<usize> {
-        let large = self.proven > Self::FIRST_READ;
-        (self.buffer.is_empty() && large).then_some(self.proven + PREFIX_LEN + WORTH_READING)
+        let large = self.recent_frame_size > Self::FIRST_READ;
+        (self.buffer.is_empty() && large).then_some(self.recent_frame_size + PREFIX_LEN + MIN_READ_BYTES)
     }
 
     /// Allocates the capacity that [`Self::ahead`] returned.
-    pub fn make_room(&mut self, room: usize) {
-        self.buffer = BytesMut::with_capacity(room);
+    pub fn preallocate(&mut self, capacity: usize) {
+        self.buffer = BytesMut::with_capacity(capacity);
     }
 
     /// Returns whether no buffer is allocated. If so, wait for the socket to become readable before allocating one.
@@ -107,7 +107,7 @@ impl Frames {
 
     /// Returns the bytes received of the current frame, once they include the API key.
     pub fn beginning(&self) -> Option<&[u8]> {
-        self.buffer.get(PREFIX_LEN..).filter(|begun| begun.len() >= size_of::<i16>())
+        self.buffer.get(PREFIX_LEN..).filter(|prefix| prefix.len() >= size_of::<i16>())
     }
 
     /// Returns the number of buffered bytes of a partial frame.
@@ -117,12 +117,13 @@ impl Frames {
 
     /// Returns the bytes to charge for the current frame: an upper bound on its capacity after
     /// [`Self::buffer_for_read`].
-    pub fn wanted(&self) -> usize {
-        let have = self.buffer.len();
+    pub fn required_capacity(&self) -> usize {
+        let buffered = self.buffer.len();
         match self.announced() {
             Ok(Some(size)) => {
-                let ahead = have.saturating_mul(GROWTH).max(FIRST_STEP).max(self.proven.saturating_mul(2));
-                (size + PREFIX_LEN + WORTH_READING).min(ahead).max(have).max(self.shared)
+                let ahead =
+                    buffered.saturating_mul(GROWTH).max(FIRST_STEP).max(self.recent_frame_size.saturating_mul(2));
+                (size + PREFIX_LEN + MIN_READ_BYTES).min(ahead).max(buffered).max(self.shared)
             }
             _ => self.shared,
         }
@@ -130,21 +131,24 @@ impl Frames {
 
     /// Returns the buffer to read into, with at least one byte of spare capacity.
     pub fn buffer_for_read(&mut self) -> &mut BytesMut {
-        let have = self.buffer.len();
-        let rest = match self.announced() {
-            Ok(Some(size)) => (size + PREFIX_LEN).saturating_sub(have).max(1),
-            _ => WORTH_READING,
+        let buffered = self.buffer.len();
+        let remaining = match self.announced() {
+            Ok(Some(size)) => (size + PREFIX_LEN).saturating_sub(buffered).max(1),
+            _ => MIN_READ_BYTES,
         };
-        let (spare, wanted) = (self.buffer.capacity() - have, self.wanted());
+        let (spare, required) = (self.buffer.capacity() - buffered, self.required_capacity());
         // Do not grow on every read: a frame that trickles in would be copied each time.
-        let is_small = spare < WORTH_READING || self.buffer.capacity() < wanted / GROWTH;
+        let is_small = spare < MIN_READ_BYTES || self.buffer.capacity() < required / GROWTH;
         // The last read filled the buffer. Grow it so that the socket's backlog arrives in one read, not a frame at a
         // time.
-        let overran = spare == 0 && have + rest <= Self::FIRST_READ && self.shared < Self::FIRST_READ;
+        let overran = spare == 0 && buffered + remaining <= Self::FIRST_READ && self.shared < Self::FIRST_READ;
         // Small frames share an allocation: a frame that stays alive in a log's cache pins little besides itself.
-        if spare < rest && is_small && (overran || !self.buffer.try_reclaim(rest.min(wanted.saturating_sub(have)))) {
+        if spare < remaining
+            && is_small
+            && (overran || !self.buffer.try_reclaim(remaining.min(required.saturating_sub(buffered))))
+        {
             // Avoid `reserve`: the allocator would also copy the unused capacity and make it resident.
-            let mut larger = BytesMut::with_capacity(wanted.max(have + 1));
+            let mut larger = BytesMut::with_capacity(required.max(buffered + 1));
             larger.extend_from_slice(&self.buffer);
             self.buffer = larger;
             self.shared = (self.shared * 2).min(Self::FIRST_READ);
@@ -155,3 +159,15 @@ impl Frames {
 
 #[cfg(test)]
 mod tests;
+
+// Names of the last release.
+#[doc(hidden)]
+impl Frames {
+    pub fn make_room(&mut self, capacity: usize) {
+        self.preallocate(capacity)
+    }
+
+    pub fn wanted(&self) -> usize {
+        self.required_capacity()
+    }
+}

@@ -26,41 +26,53 @@ pub struct ConnectionInfo {
     /// The timer for this connection's delayed requests.
     pub timer: LazyTimer,
     /// A guard that is dropped when the connection closes.
-    pub keepsake: Keepsake,
+    pub keepsake: DisconnectGuard,
     /// The pending throttle time.
-    pub rest: Rest,
+    pub rest: ThrottleTime,
 }
 
 /// How long to mute a connection, starting with its next response.
 #[derive(Debug, Default)]
-pub struct Rest(AtomicU64);
+pub struct ThrottleTime(AtomicU64);
 
-impl Rest {
+impl ThrottleTime {
     /// Requests a throttle time; the longest request wins.
-    pub fn ask(&self, time: Duration) {
+    pub fn request(&self, time: Duration) {
         self.0.fetch_max(u64::try_from(time.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
     /// Takes the pending throttle time, if any.
     pub(super) fn take(&self) -> Option<Duration> {
-        let is_asked = self.0.load(Ordering::Relaxed) > 0;
-        is_asked.then(|| Duration::from_millis(self.0.swap(0, Ordering::Relaxed)))
+        let is_pending = self.0.load(Ordering::Relaxed) > 0;
+        is_pending.then(|| Duration::from_millis(self.0.swap(0, Ordering::Relaxed)))
     }
 }
 
 /// Holds a value that is dropped with the connection, so that its `Drop` can react to the disconnect.
 #[derive(Default)]
-pub struct Keepsake(OnceLock<Box<dyn Any + Send + Sync>>);
+pub struct DisconnectGuard(OnceLock<Box<dyn Any + Send + Sync>>);
 
-impl Keepsake {
+impl DisconnectGuard {
     /// Stores the result of `make`, unless a value is already stored.
     pub fn keep<T: Any + Send + Sync>(&self, make: impl FnOnce() -> T) {
         self.0.get_or_init(|| Box::new(make()));
     }
 }
 
-impl fmt::Debug for Keepsake {
+impl fmt::Debug for DisconnectGuard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.0.get().is_some() { "DisconnectGuard(..)" } else { "DisconnectGuard" })
+    }
+}
+
+// Names of the last release.
+#[doc(hidden)]
+pub use self::DisconnectGuard as Keepsake;
+#[doc(hidden)]
+pub use self::ThrottleTime as Rest;
+#[doc(hidden)]
+impl ThrottleTime {
+    pub fn ask(&self, time: Duration) {
+        self.request(time)
     }
 }

@@ -23,19 +23,19 @@ use super::service::{Chunk, Reply};
 use super::transport::WriteSide;
 
 /// Maximum slices per vectored write.
-const SLICES: usize = 64;
+const MAX_SLICES: usize = 64;
 /// Maximum file bytes sent per call.
-const PIECE: u64 = 512 << 10;
+const MAX_SENDFILE_BYTES: u64 = 512 << 10;
 /// Maximum in-memory bytes written per call. They are copied, which costs twice as much as sendfile.
-const MEMORY: usize = 256 << 10;
+const MAX_WRITE_BYTES: usize = 256 << 10;
 /// Maximum file bytes that a connection loads at a time.
-const LOAD: u64 = 256 << 10;
+const MAX_LOAD_BYTES: u64 = 256 << 10;
 /// File bytes covered by one page cache check.
-const LOOK: u64 = 4 << 20;
+const PAGE_CACHE_CHECK_BYTES: u64 = 4 << 20;
 /// How long a page cache hit is trusted. The kernel evicts less recently used pages first.
-const BELIEF: Duration = Duration::from_millis(100);
+const PAGE_CACHE_CHECK_TTL: Duration = Duration::from_millis(100);
 /// Bytes written before yielding to the thread's other connections.
-const TURN: usize = 512 << 10;
+const YIELD_AFTER_BYTES: usize = 512 << 10;
 
 /// Bytes per second for cold reads while latency-sensitive clients are active.
 const COLD_RATE: f64 = 200e6;
@@ -48,11 +48,11 @@ pub(super) struct Outbox {
     /// The in-progress load of the start of the first chunk.
     loading: Option<BoxFuture<'static, io::Result<Bytes>>>,
     /// The file position up to which the first chunk was in the page cache, and the time of that check.
-    warm: Option<(u64, Instant)>,
+    cached_prefix: Option<(u64, Instant)>,
     bytes: usize,
     written: u64,
     /// Bytes written since the last yield.
-    turn: usize,
+    bytes_since_yield: usize,
     /// The earliest send time for the next cold response.
     cold_at: Option<Instant>,
     /// The earliest send time for the queued cold response.
@@ -94,16 +94,16 @@ impl Outbox {
 
     /// Writes as much as the socket accepts and returns the byte count. Cold data is rate-limited if `pace_cold` is
     /// set, that is, while other connections carry many small requests. Cancel-safe.
-    pub(super) async fn write(&mut self, side: &mut WriteSide<'_>, lively: bool) -> io::Result<usize> {
+    pub(super) async fn write(&mut self, side: &mut WriteSide<'_>, pace_cold: bool) -> io::Result<usize> {
         match self.held_until {
-            Some(due) if lively => tokio::time::sleep_until(due).await,
+            Some(due) if pace_cold => tokio::time::sleep_until(due).await,
             // Data sent while pacing is off does not count against later responses.
             Some(_) => self.cold_at = None,
             None => {}
         }
         self.held_until = None;
-        if self.turn >= TURN {
-            self.turn = 0;
+        if self.bytes_since_yield >= YIELD_AFTER_BYTES {
+            self.bytes_since_yield = 0;
             tokio::task::yield_now().await;
         }
         let written = match self.chunks.front() {
@@ -114,21 +114,21 @@ impl Outbox {
             }
             _ => Self::write_memory(&self.chunks, side).await?,
         };
-        self.turn += written;
+        self.bytes_since_yield += written;
         self.advance(written);
         Ok(written)
     }
 
     /// Writes the in-memory chunks that precede the first file chunk.
     async fn write_memory(chunks: &VecDeque<(Chunk, Option<Charge>)>, side: &mut WriteSide<'_>) -> io::Result<usize> {
-        let mut slices: SmallVec<[IoSlice<'_>; SLICES]> = SmallVec::new();
-        let (mut file_follows, mut room) = (false, MEMORY);
-        for (chunk, _) in chunks.iter().take(SLICES) {
+        let mut slices: SmallVec<[IoSlice<'_>; MAX_SLICES]> = SmallVec::new();
+        let (mut file_follows, mut remaining) = (false, MAX_WRITE_BYTES);
+        for (chunk, _) in chunks.iter().take(MAX_SLICES) {
             match chunk {
-                Chunk::Memory(_) if room == 0 => break,
+                Chunk::Memory(_) if remaining == 0 => break,
                 Chunk::Memory(bytes) => {
-                    let bytes = &bytes[..bytes.len().min(room)];
-                    room -= bytes.len();
+                    let bytes = &bytes[..bytes.len().min(remaining)];
+                    remaining -= bytes.len();
                     slices.push(IoSlice::new(bytes));
                 }
                 Chunk::File(_) => {
@@ -149,12 +149,12 @@ impl Outbox {
         {
             // Check the page cache last, because waiting for a slow peer can take a long time.
             side.writable().await?;
-            if let Some(len) = self.warm(&range) {
+            if let Some(len) = self.cached_prefix(&range) {
                 return Ok(side.try_send_file(file, range.position(), len)?.unwrap_or(0));
             }
         }
-        let piece = range.first(PIECE);
-        let loaded = self.loading.get_or_insert_with(|| Box::pin(piece.first(LOAD).load())).await;
+        let piece = range.first(MAX_SENDFILE_BYTES);
+        let loaded = self.loading.get_or_insert_with(|| Box::pin(piece.first(MAX_LOAD_BYTES).load())).await;
         self.loading = None;
         let loaded = loaded.inspect_err(
             |error| tracing::error!(%error, ?piece, "failed to read log data for a response; closing the connection"),
@@ -163,7 +163,7 @@ impl Outbox {
             range.advance(loaded.len() as u64);
             if range.is_empty() {
                 let charge = self.chunks.pop_front().and_then(|(_, charge)| charge);
-                self.warm = None;
+                self.cached_prefix = None;
                 self.chunks.push_front((Chunk::Memory(loaded), charge));
             } else {
                 self.chunks.push_front((Chunk::Memory(loaded), None));
@@ -174,14 +174,18 @@ impl Outbox {
 
     /// Returns how many bytes of `range`, the first chunk, can be sent without disk I/O. Returns `None` if its first
     /// piece is not in the page cache.
-    fn warm(&mut self, range: &FileRange) -> Option<usize> {
+    fn cached_prefix(&mut self, range: &FileRange) -> Option<usize> {
         let now = Instant::now();
-        let (from, piece) = (range.position(), range.len().min(PIECE));
-        let believed = self.warm.filter(|(_, at)| now.saturating_duration_since(*at) < BELIEF);
-        let known = match believed.map_or(0, |(end, _)| end.saturating_sub(from)) {
+        let (from, piece) = (range.position(), range.len().min(MAX_SENDFILE_BYTES));
+        let recent_check =
+            self.cached_prefix.filter(|(_, at)| now.saturating_duration_since(*at) < PAGE_CACHE_CHECK_TTL);
+        let known = match recent_check.map_or(0, |(end, _)| end.saturating_sub(from)) {
             0 => {
-                let found = [LOOK, PIECE].map(|most| range.first(most)).into_iter().find(FileRange::is_cached)?;
-                self.warm = Some((from + found.len(), now));
+                let found = [PAGE_CACHE_CHECK_BYTES, MAX_SENDFILE_BYTES]
+                    .map(|max| range.first(max))
+                    .into_iter()
+                    .find(FileRange::is_cached)?;
+                self.cached_prefix = Some((from + found.len(), now));
                 found.len()
             }
             known => known,
@@ -202,7 +206,7 @@ impl Outbox {
             }
             written -= chunk.len();
             self.chunks.pop_front();
-            self.warm = None;
+            self.cached_prefix = None;
         }
     }
 }

@@ -18,9 +18,9 @@ use tokio_util::task::TaskTracker;
 use super::budget::MemoryBudget;
 use super::close::{CloseReason, Fault};
 use super::connection::{Connection, ConnectionConfig, Ended, Shared};
-use super::info::{ConnectionInfo, Keepsake, Rest};
+use super::info::{ConnectionInfo, DisconnectGuard, ThrottleTime};
 use super::limits::{Accepting, Admission, ConnectionLimits, LimitConfig};
-use super::seats::Seats;
+use super::seats::ThreadAssignments;
 use super::service::Service;
 use super::timer::LazyTimer;
 use super::transport::{Incoming, Listener, SocketConfig, Transport};
@@ -30,21 +30,21 @@ use crate::security::login::Login;
 use crate::threads::workers::Workers;
 
 /// Backoff after an accept error that is not specific to one connection, such as running out of file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The reserve for non-produce requests is the request budget divided by this, in addition to that budget.
-const RESERVE: usize = 8;
+const RESERVE_DIVISOR: usize = 8;
 
 /// Listeners that are bound but not yet accepting, so that their ports are known before the node advertises them.
 #[derive(Debug, Default)]
 pub struct BoundListeners {
     transport: Transport,
-    listeners: Vec<(String, Listener, Entrance)>,
+    listeners: Vec<(String, Listener, ListenerSecurity)>,
 }
 
 /// The security requirements of a listener.
 #[derive(Debug, Clone, Default)]
-pub struct Entrance {
+pub struct ListenerSecurity {
     /// The TLS config, if the listener uses TLS.
     pub tls: Option<Arc<ServerConfig>>,
     /// Whether clients must authenticate.
@@ -86,7 +86,7 @@ pub struct Server {
 
 struct State {
     shared: Arc<Shared>,
-    seats: Seats,
+    assignments: ThreadAssignments,
     limits: Mutex<ConnectionLimits>,
     slot_freed: Notify,
     next_id: AtomicU64,
@@ -110,12 +110,12 @@ impl BoundListeners {
         name: &str,
         address: SocketAddr,
         config: &SocketConfig,
-        entrance: &Entrance,
+        security: &ListenerSecurity,
     ) -> Result<SocketAddr, BindError> {
         let failed = |source| BindError { name: name.to_owned(), address, source };
-        let listener = self.transport.bind(address, config).map_err(failed)?.with_tls(entrance.tls.clone());
+        let listener = self.transport.bind(address, config).map_err(failed)?.with_tls(security.tls.clone());
         let bound = listener.address();
-        self.listeners.push((name.to_owned(), listener, entrance.clone()));
+        self.listeners.push((name.to_owned(), listener, security.clone()));
         Ok(bound)
     }
 
@@ -131,14 +131,14 @@ impl BoundListeners {
         let shared = Shared {
             config: config.connection,
             service,
-            reserve: MemoryBudget::new(config.request_budget.total() / RESERVE),
+            reserve: MemoryBudget::new(config.request_budget.total() / RESERVE_DIVISOR),
             budget: config.request_budget,
             metrics,
             drain: CancellationToken::new(),
         };
         let state = Arc::new(State {
             shared: Arc::new(shared),
-            seats: Seats::new(),
+            assignments: ThreadAssignments::new(),
             limits: Mutex::new(ConnectionLimits::new(config.limits, Duration::ZERO)),
             slot_freed: Notify::new(),
             next_id: AtomicU64::new(1),
@@ -148,14 +148,14 @@ impl BoundListeners {
         });
         let (tracker, kill) = (TaskTracker::new(), CancellationToken::new());
         let mut addresses = BTreeMap::new();
-        for (name, listener, entrance) in self.listeners {
+        for (name, listener, security) in self.listeners {
             addresses.insert(name.clone(), listener.address());
             let acceptor = Acceptor {
                 state: Arc::clone(&state),
                 tracker: tracker.clone(),
                 kill: kill.clone(),
                 counts: state.shared.metrics.listener(&name),
-                login: entrance.login,
+                login: security.login,
                 name,
             };
             tracker.spawn(acceptor.run(listener));
@@ -164,7 +164,7 @@ impl BoundListeners {
         tracker.spawn(async move {
             tokio::select! {
                 () = drain.cancelled() => {}
-                () = balanced.seats.keep_balanced(&balanced.workers) => {}
+                () = balanced.assignments.keep_balanced(&balanced.workers) => {}
             }
         });
         Server { state, tracker, kill, addresses }
@@ -190,16 +190,16 @@ impl Server {
 
     /// Stops accepting and reading, completes in-flight requests, and returns when all connections are closed.
     /// Connections still open after `grace_period` are force-closed; returns their number.
-    pub async fn drain(&self, patience: Duration) -> usize {
+    pub async fn drain(&self, grace_period: Duration) -> usize {
         self.state.shared.drain.cancel();
         self.tracker.close();
-        if tokio::time::timeout(patience, self.tracker.wait()).await.is_ok() {
+        if tokio::time::timeout(grace_period, self.tracker.wait()).await.is_ok() {
             return 0;
         }
-        let cut = self.connections();
+        let force_closed = self.connections();
         self.kill.cancel();
         self.tracker.wait().await;
-        cut
+        force_closed
     }
 }
 
@@ -233,10 +233,10 @@ impl Acceptor {
             match accepted {
                 Ok(incoming) => self.admit(incoming),
                 Err(error) => {
-                    if let Some(held_back) = self.state.on_line("accept") {
-                        tracing::warn!(listener = self.name, %error, held_back, "failed to accept connection; retrying");
+                    if let Some(suppressed) = self.state.on_line("accept") {
+                        tracing::warn!(listener = self.name, %error, suppressed, "failed to accept connection; retrying");
                     }
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }
             }
         }
@@ -260,8 +260,8 @@ impl Acceptor {
         let peer = incoming.peer;
         if state.limits.lock().on_accept(&self.name, peer.ip()) == Admission::RefuseAddress {
             self.counts.refused.add(1);
-            if let Some(held_back) = state.on_line("refused") {
-                tracing::warn!(%peer, listener = self.name, held_back, "connection rejected: too many connections from this address (max.connections.per.ip)");
+            if let Some(suppressed) = state.on_line("refused") {
+                tracing::warn!(%peer, listener = self.name, suppressed, "connection rejected: too many connections from this address (max.connections.per.ip)");
             }
             return;
         }
@@ -276,27 +276,27 @@ impl Acceptor {
             login: Login::new(self.login),
             node: OnceLock::new(),
             timer: LazyTimer::default(),
-            keepsake: Keepsake::default(),
-            rest: Rest::default(),
+            keepsake: DisconnectGuard::default(),
+            rest: ThrottleTime::default(),
         });
-        let seat = state.seats.take(id);
-        let worker = seat.worker();
-        let connection = Box::new(Connection::new(info, Arc::clone(&state.shared), seat));
-        let running = Running { slot, tracker: self.tracker.clone(), kill: self.kill.clone() };
-        running.settle(worker, incoming, connection);
+        let assignment = state.assignments.assign(id);
+        let worker = assignment.worker();
+        let connection = Box::new(Connection::new(info, Arc::clone(&state.shared), assignment));
+        let running = ConnectionTask { slot, tracker: self.tracker.clone(), kill: self.kill.clone() };
+        running.spawn_on(worker, incoming, connection);
     }
 }
 
 /// The handles that accompany a connection to its thread.
-struct Running {
+struct ConnectionTask {
     slot: Slot,
     tracker: TaskTracker,
     kill: CancellationToken,
 }
 
-impl Running {
+impl ConnectionTask {
     /// Runs the connection on thread `worker`.
-    fn settle(self, worker: usize, incoming: Incoming, connection: Box<Connection>) {
+    fn spawn_on(self, worker: usize, incoming: Incoming, connection: Box<Connection>) {
         let state = Arc::clone(&self.slot.state);
         let flow = state.workers.flow(worker);
         let token = self.tracker.token();
@@ -313,7 +313,7 @@ impl Running {
             };
             match ended {
                 Ended::Closed(reason) => self.slot.closed(&reason, &info),
-                Ended::Moved { worker, incoming, connection } => self.settle(worker, incoming, connection),
+                Ended::Moved { worker, incoming, connection } => self.spawn_on(worker, incoming, connection),
             }
         });
         state.workers.spawn_on(worker, task);
@@ -329,15 +329,15 @@ impl Slot {
         }
         if reason.fault().is_none() {
             tracing::debug!(peer = %info.peer, %reason, "connection closed");
-        } else if let Some(held_back) = self.state.on_line(reason.label()) {
-            tracing::warn!(peer = %info.peer, listener = info.listener, %reason, held_back, "connection closed");
+        } else if let Some(suppressed) = self.state.on_line(reason.label()) {
+            tracing::warn!(peer = %info.peer, listener = info.listener, %reason, suppressed, "connection closed");
         }
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.state.seats.free(self.connection);
+        self.state.assignments.free(self.connection);
         self.state.limits.lock().on_close(self.ip);
         self.counts.connections.add(-1);
         self.state.slot_freed.notify_waiters();
@@ -352,3 +352,7 @@ impl State {
 
 #[cfg(test)]
 mod tests;
+
+// Names of the last release.
+#[doc(hidden)]
+pub use self::ListenerSecurity as Entrance;

@@ -19,11 +19,11 @@ pub struct LazyTimer {
 impl LazyTimer {
     /// Runs `future`, returning `None` if `deadline` passes first. Cancel-safe if the future is.
     pub async fn limit<T>(&self, deadline: Instant, future: impl Future<Output = T>) -> Option<T> {
-        let passed = std::future::poll_fn(|cx| self.poll_until(deadline, cx));
+        let expired = std::future::poll_fn(|cx| self.poll_until(deadline, cx));
         tokio::select! {
             biased;
             value = future => Some(value),
-            () = passed => None,
+            () = expired => None,
         }
     }
 
@@ -56,21 +56,21 @@ mod tests {
     const MS: Duration = Duration::from_millis(1);
 
     #[tokio::test(start_paused = true)]
-    async fn deadlines_are_kept_whatever_the_timer_was_set_for_before() {
+    async fn deadlines_are_independent_of_earlier_timer_state() {
         let timer = LazyTimer::default();
-        let begun = Instant::now();
+        let start = Instant::now();
         let never = std::future::pending::<()>;
         // Completes long before its deadline; the timer stays armed.
-        assert_eq!(timer.limit(begun + 50 * MS, async { 7 }).await, Some(7));
-        let soon = timer.limit(begun + 50 * MS, tokio::time::sleep(10 * MS));
+        assert_eq!(timer.limit(start + 50 * MS, async { 7 }).await, Some(7));
+        let soon = timer.limit(start + 50 * MS, tokio::time::sleep(10 * MS));
         assert_eq!(soon.await, Some(()));
         // A later deadline outlives the earlier one.
-        assert_eq!(timer.limit(begun + 400 * MS, never()).await, None);
-        assert!((400 * MS..405 * MS).contains(&begun.elapsed()), "{:?}", begun.elapsed());
+        assert_eq!(timer.limit(start + 400 * MS, never()).await, None);
+        assert!((400 * MS..405 * MS).contains(&start.elapsed()), "{:?}", start.elapsed());
         // A deadline earlier than the armed one fires on time.
-        assert_eq!(timer.limit(begun + 10_000 * MS, tokio::time::sleep(MS)).await, Some(()));
-        assert_eq!(timer.limit(begun + 500 * MS, never()).await, None);
-        assert!((500 * MS..505 * MS).contains(&begun.elapsed()), "{:?}", begun.elapsed());
-        assert_eq!(timer.limit(begun, never()).await, None, "a deadline that has passed");
+        assert_eq!(timer.limit(start + 10_000 * MS, tokio::time::sleep(MS)).await, Some(()));
+        assert_eq!(timer.limit(start + 500 * MS, never()).await, None);
+        assert!((500 * MS..505 * MS).contains(&start.elapsed()), "{:?}", start.elapsed());
+        assert_eq!(timer.limit(start, never()).await, None, "a deadline that has passed");
     }
 }

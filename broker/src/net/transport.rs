@@ -19,7 +19,7 @@ use rustix::io::Errno;
 use rustix::net::SendFlags;
 use rustls::ServerConfig;
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
-pub use stand_in::{Door, Network, Pipe};
+pub use stand_in::{Network, NetworkListener, Pipe};
 use stand_in::{PipeReader, PipeWriter};
 use tls::{Session, TlsSocket};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, Interest};
@@ -69,7 +69,7 @@ pub struct Listener {
 #[derive(Debug)]
 enum Listening {
     Socket(tokio::net::TcpListener),
-    Door(Box<dyn Door>),
+    Simulated(Box<dyn NetworkListener>),
 }
 
 /// An accepted socket that is not registered with a runtime yet.
@@ -125,10 +125,10 @@ impl Transport {
     /// Fails if the address is in use, not local, or not permitted.
     pub fn bind(&self, address: SocketAddr, config: &SocketConfig) -> io::Result<Listener> {
         match self {
-            Self::System => Listener::of_system(address, config),
+            Self::System => Listener::bind_system(address, config),
             Self::StandIn(network) => {
-                let door = network.bind(address)?;
-                Ok(Listener { address: door.address(), inner: Listening::Door(door), tls: None })
+                let simulated = network.bind(address)?;
+                Ok(Listener { address: simulated.address(), inner: Listening::Simulated(simulated), tls: None })
             }
         }
     }
@@ -153,7 +153,7 @@ impl Transport {
 /// Disables TCP pacing. With BBR, the kernel sets a timer for every 64 KiB, even on loopback, where there is no
 /// congestion.
 #[cfg(target_os = "linux")]
-fn do_not_pace(socket: &Socket) {
+fn disable_pacing(socket: &Socket) {
     // Best effort: keep the default if this is not permitted.
     let _ = socket.set_tcp_congestion(UNPACED);
 }
@@ -194,7 +194,7 @@ fn bind_socket(address: SocketAddr, config: &SocketConfig) -> io::Result<tokio::
     }
     if address.ip().is_loopback() {
         // Set this on the listener, because a socket that starts out paced never fully stops pacing.
-        do_not_pace(&socket);
+        disable_pacing(&socket);
     }
     socket.bind(&address.into())?;
     socket.listen(i32::try_from(config.backlog).unwrap_or(i32::MAX))?;
@@ -202,7 +202,7 @@ fn bind_socket(address: SocketAddr, config: &SocketConfig) -> io::Result<tokio::
 }
 
 impl Listener {
-    fn of_system(address: SocketAddr, config: &SocketConfig) -> io::Result<Self> {
+    fn bind_system(address: SocketAddr, config: &SocketConfig) -> io::Result<Self> {
         let (inner, address) = listen(address, config)?;
         Ok(Self { inner: Listening::Socket(inner), address, tls: None })
     }
@@ -236,8 +236,8 @@ impl Listener {
                 };
                 Ok(Incoming { inner, peer })
             }
-            Listening::Door(door) => {
-                let pipe = door.accept().await?;
+            Listening::Simulated(simulated) => {
+                let pipe = simulated.accept().await?;
                 Ok(Incoming { peer: pipe.peer, inner: Detached::Pipe(pipe) })
             }
         }
@@ -260,7 +260,7 @@ impl Incoming {
         let socket = SockRef::from(&stream);
         socket.set_tcp_keepalive(&keepalive)?;
         if self.peer.ip().to_canonical().is_loopback() {
-            do_not_pace(&socket);
+            disable_pacing(&socket);
         }
         let socket = tokio::net::TcpStream::from_std(stream)?;
         let inner = match session {
@@ -441,12 +441,16 @@ impl WriteSide<'_> {
     }
 }
 
+// Names of the last release.
+#[doc(hidden)]
+pub use self::NetworkListener as Door;
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn accepted_sockets_have_the_buffers_asked_for() {
+    async fn accepted_sockets_have_configured_buffer_sizes() {
         let config = SocketConfig { backlog: 5, send_buffer: Some(50_000), receive_buffer: Some(40_000) };
         let listener = Transport::System.bind(SocketAddr::from(([127, 0, 0, 1], 0)), &config).unwrap();
         let client = tokio::net::TcpStream::connect(listener.address()).await.unwrap();

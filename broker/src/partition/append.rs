@@ -7,8 +7,8 @@ use goatq_protocol::record::{Batch, split};
 use goatq_protocol::wire::Records;
 use goatq_storage::log::{AppendOptions, Origin};
 
-use super::transactions::Admission;
-use super::validate::{Pace, single_batch, validate};
+use super::transactions::VerificationGuard;
+use super::validate::{ValidationMode, single_batch, validate};
 use super::{AppendError, CommitError, InternalAppendError, Partition};
 use crate::purgatory::{OffsetGate, Signal};
 use crate::replication::leader::Leader;
@@ -36,9 +36,9 @@ pub struct ClientAppend {
     /// Whether the request uses `acks=all`, which enforces `min.insync.replicas`.
     pub all_in_sync: bool,
     /// Permission to begin a transaction on this partition.
-    pub admission: Option<Admission>,
+    pub admission: Option<VerificationGuard>,
     /// How much time validation may take.
-    pub pace: Pace,
+    pub pace: ValidationMode,
 }
 
 impl Partition {
@@ -50,10 +50,10 @@ impl Partition {
     pub fn append_client(
         &self,
         records: Option<Records>,
-        how: ClientAppend,
+        options: ClientAppend,
         now_ms: i64,
     ) -> Result<Appended, AppendError> {
-        let ClientAppend { version, all_in_sync, admission, pace } = how;
+        let ClientAppend { version, all_in_sync, admission, pace } = options;
         let config = self.config();
         let batch = single_batch(records, version)?;
         if all_in_sync {
@@ -77,8 +77,8 @@ impl Partition {
     fn check_in_sync(&self) -> Result<(), AppendError> {
         let leader = self.leader.lock();
         let Some(leader) = leader.as_ref() else { return Err(AppendError::NotLeader) };
-        let (in_sync, wanted) = (leader.in_sync(), leader.needed_in_sync());
-        if in_sync < wanted { Err(AppendError::NotEnoughReplicas { in_sync, wanted }) } else { Ok(()) }
+        let (in_sync, required) = (leader.in_sync(), leader.needed_in_sync());
+        if in_sync < required { Err(AppendError::NotEnoughReplicas { in_sync, wanted: required }) } else { Ok(()) }
     }
 
     /// Appends a batch. `permit` runs under the leader lock, which excludes other appends.
@@ -92,7 +92,7 @@ impl Partition {
         let leader = self.leader.lock();
         let Some(state) = leader.as_ref() else { return Err(AppendError::NotLeader) };
         let (epoch, alone) = (state.epoch(), state.is_alone());
-        if origin == Origin::Client && self.hands_over(epoch) {
+        if origin == Origin::Client && self.is_handing_over(epoch) {
             return Err(AppendError::HandsOver { leader_epoch: epoch });
         }
         permit()?;
@@ -122,7 +122,7 @@ impl Partition {
     pub fn append_internal(
         &self,
         batch: Bytes,
-        admission: Option<Admission>,
+        admission: Option<VerificationGuard>,
         now_ms: i64,
     ) -> Result<Appended, InternalAppendError> {
         let mut batches = split(&batch);
@@ -146,7 +146,7 @@ impl Partition {
     /// # Errors
     /// See [`CommitError`].
     pub async fn wait_committed(&self, offset: i64, leader_epoch: i32) -> Result<(), CommitError> {
-        self.pass(&self.high_watermark, offset, leader_epoch).await
+        self.wait_at_gate(&self.high_watermark, offset, leader_epoch).await
     }
 
     /// Waits until the record at `offset`, which was appended in `leader_epoch`, is on this node's disk. Cancel-safe.
@@ -154,7 +154,7 @@ impl Partition {
     /// # Errors
     /// See [`CommitError`].
     pub async fn wait_durable(&self, offset: i64, leader_epoch: i32) -> Result<(), CommitError> {
-        self.pass(&self.durable, offset, leader_epoch).await
+        self.wait_at_gate(&self.durable, offset, leader_epoch).await
     }
 
     /// Returns whether the record appended at `offset` in `leader_epoch` is committed.
@@ -173,10 +173,10 @@ impl Partition {
         self.leader.lock().as_ref().is_some_and(Leader::has_too_few)
     }
 
-    async fn pass(&self, gate: &Arc<OffsetGate>, offset: i64, leader_epoch: i32) -> Result<(), CommitError> {
+    async fn wait_at_gate(&self, gate: &Arc<OffsetGate>, offset: i64, leader_epoch: i32) -> Result<(), CommitError> {
         let target = offset.saturating_add(1);
         let signal = Signal::default();
-        while let Some(_place) = gate.wait_for(target, &signal, &self.context.commits) {
+        while let Some(_watcher) = gate.wait_for(target, &signal, &self.context.commits) {
             // The waiter is registered, so an epoch change after this check wakes it.
             if !self.leads_in(leader_epoch) {
                 return Err(CommitError::NotLeader);

@@ -18,7 +18,7 @@ pub struct LastAppend {
 }
 
 impl Partition {
-    /// Rejects client appends until the epoch ends or [`Self::lead_on_after_all`] is called. Returns `None` and keeps
+    /// Rejects client appends until the epoch ends or [`Self::cancel_handover`] is called. Returns `None` and keeps
     /// accepting appends if no replica can take over.
     pub fn hand_over(&self) -> Option<LastAppend> {
         let leader = self.leader.lock();
@@ -28,13 +28,13 @@ impl Partition {
     }
 
     /// Resumes client appends because no other replica took over.
-    pub fn lead_on_after_all(&self) {
+    pub fn cancel_handover(&self) {
         self.handing_over.store(NONE, Ordering::Release);
     }
 
     /// Returns whether a handover is in progress in this epoch. Checked under the leader lock, so no client append
     /// follows the start of a handover.
-    pub(super) fn hands_over(&self, leader_epoch: i32) -> bool {
+    pub(super) fn is_handing_over(&self, leader_epoch: i32) -> bool {
         self.handing_over.load(Ordering::Acquire) == leader_epoch
     }
 
@@ -42,5 +42,13 @@ impl Partition {
     pub async fn until_handed_over(&self, leader_epoch: i32) {
         // This offset is never reached, so only the end of the epoch completes the wait.
         let _ = self.wait_committed(i64::MAX, leader_epoch).await;
+    }
+}
+
+// Names of the last release.
+#[doc(hidden)]
+impl Partition {
+    pub fn lead_on_after_all(&self) {
+        self.cancel_handover()
     }
 }

@@ -8,11 +8,11 @@ use goatq_protocol::Uuid;
 use parking_lot::MutexGuard;
 
 use super::{Assignment, Partition};
-use crate::purgatory::{Place, Signal};
+use crate::purgatory::{Signal, Watcher};
 use crate::replication::follower::Follower;
 use crate::replication::leader::{
-    Effects, FollowerFetch, FollowerRefusal, FollowerState, IsrAnswer, IsrProposal, Leader, LeaderStart, Replicas,
-    Standing,
+    BrokerStatus, Effects, FollowerFetch, FollowerRefusal, FollowerState, IsrProposal, IsrResponse, Leader,
+    LeaderStart, Replicas,
 };
 
 /// An ISR change that a leader proposes to the controller.
@@ -31,36 +31,36 @@ impl Partition {
     pub fn assign(&self, assignment: Assignment<'_>, now: Duration) {
         let mut follower = self.follower.lock();
         let mut leader = self.leader.lock();
-        let known = self.leader_epoch();
-        if assignment.leader_epoch < known {
+        let current_epoch = self.leader_epoch();
+        if assignment.leader_epoch < current_epoch {
             return;
         }
         let Assignment { partition_epoch, replicas, isr, adding, .. } = assignment;
-        self.moves.store(!adding.is_empty(), Ordering::Release);
-        self.arrives.store(adding.contains(&self.context.node_id), Ordering::Release);
+        self.reassigning.store(!adding.is_empty(), Ordering::Release);
+        self.adding_local_replica.store(adding.contains(&self.context.node_id), Ordering::Release);
         self.replicated.store(replicas.len() > 1, Ordering::Release);
         let replicas = Replicas { partition_epoch, replicas, isr };
-        let effects = if assignment.leader_epoch == known {
-            self.lead_on(&mut leader, |leader| leader.on_replicas(replicas, now))
+        let effects = if assignment.leader_epoch == current_epoch {
+            self.update_leader(&mut leader, |leader| leader.on_replicas(replicas, now))
         } else {
             let leads = assignment.leader == self.context.node_id;
             self.leader_id.store(assignment.leader, Ordering::Release);
             self.leader_epoch.store(assignment.leader_epoch, Ordering::Release);
             self.is_leader.store(leads, Ordering::Release);
             let high_watermark = self.high_watermark.reached();
-            let followed = !leads && assignment.leader >= 0;
-            if followed && self.context.planted.is_some_and(Planted::cuts_to_high_watermark) {
+            let follows = !leads && assignment.leader >= 0;
+            if follows && self.context.planted.is_some_and(Planted::truncates_to_high_watermark) {
                 let _ = self.log().truncate_to(high_watermark);
             }
-            let pause = self.context.fetch_backoff;
-            let new = Follower::new(assignment.leader_epoch, high_watermark, pause);
-            *follower = followed.then(|| new.after_unclean(assignment.unclean_epoch));
-            let begun = leads.then(|| Leader::new(self.leader_start(assignment.leader_epoch), replicas, now));
+            let backoff = self.context.fetch_backoff;
+            let new = Follower::new(assignment.leader_epoch, high_watermark, backoff);
+            *follower = follows.then(|| new.after_unclean(assignment.unclean_epoch));
+            let started = leads.then(|| Leader::new(self.leader_start(assignment.leader_epoch), replicas, now));
             if leads && assignment.unclean_epoch == assignment.leader_epoch {
                 let end = self.log().log_end_offset();
                 tracing::warn!(partition = ?self, end, "became leader in an unclean leader election; records beyond this log's end offset are lost");
             }
-            let (new, effects) = begun.unzip();
+            let (new, effects) = started.unzip();
             *leader = new;
             self.admissions.lock().end_all();
             // Release all waiters of the previous epoch.
@@ -71,8 +71,8 @@ impl Partition {
             self.high_watermark.nudge();
             effects
         };
-        self.take(leader, effects);
-        if assignment.leader_epoch > known {
+        self.apply_effects(leader, effects);
+        if assignment.leader_epoch > current_epoch {
             self.nudge_readers();
         }
     }
@@ -90,7 +90,7 @@ impl Partition {
     }
 
     /// Releases the leader lock, then applies the state machine's effects.
-    pub(super) fn take(&self, leader: MutexGuard<'_, Option<Leader>>, effects: Option<Effects>) {
+    pub(super) fn apply_effects(&self, leader: MutexGuard<'_, Option<Leader>>, effects: Option<Effects>) {
         drop(leader);
         let Some(Effects { high_watermark, proposal }) = effects else { return };
         self.publish(high_watermark);
@@ -102,7 +102,11 @@ impl Partition {
     }
 
     /// Applies an event to the leader state, and logs and counts any ISR change.
-    fn lead_on(&self, leader: &mut Option<Leader>, event: impl FnOnce(&mut Leader) -> Effects) -> Option<Effects> {
+    fn update_leader(
+        &self,
+        leader: &mut Option<Leader>,
+        event: impl FnOnce(&mut Leader) -> Effects,
+    ) -> Option<Effects> {
         let leader = leader.as_mut()?;
         let before = leader.isr().to_vec();
         let effects = event(leader);
@@ -130,12 +134,12 @@ impl Partition {
 
     /// Returns whether a reassignment is adding replicas.
     pub fn is_moving(&self) -> bool {
-        self.moves.load(Ordering::Acquire)
+        self.reassigning.load(Ordering::Acquire)
     }
 
     /// Returns whether the local replica is being added by a reassignment.
     pub fn is_arriving(&self) -> bool {
-        self.arrives.load(Ordering::Acquire)
+        self.adding_local_replica.load(Ordering::Acquire)
     }
 
     /// Returns the size of this leader's view of the ISR, or 0 if this node is not the leader.
@@ -157,14 +161,14 @@ impl Partition {
     pub fn on_follower_fetch(
         &self,
         fetch: FollowerFetch,
-        standing: Option<Standing>,
+        status: Option<BrokerStatus>,
         now: Duration,
     ) -> Result<(), FollowerRefusal> {
         let mut leader = self.leader.lock();
         let Some(state) = leader.as_mut() else { return Err(FollowerRefusal::NotAReplica) };
         let moved = state.log_start_of(fetch.node) != Some(fetch.log_start);
-        let effects = state.on_fetch(fetch, self.log().log_end_offset(), standing, now)?;
-        self.take(leader, Some(effects));
+        let effects = state.on_fetch(fetch, self.log().log_end_offset(), status, now)?;
+        self.apply_effects(leader, Some(effects));
         if moved {
             self.log_starts.nudge();
         }
@@ -173,32 +177,32 @@ impl Partition {
 
     /// Returns the lowest log start offset among replicas on live brokers (KIP-107), or `None` if this node is not the
     /// leader.
-    pub fn low_watermark(&self, lives: impl Fn(i32) -> bool) -> Option<i64> {
+    pub fn low_watermark(&self, is_alive: impl Fn(i32) -> bool) -> Option<i64> {
         let log_start = self.log_start_offset();
-        self.leader.lock().as_ref().map(|leader| leader.low_watermark(log_start, lives))
+        self.leader.lock().as_ref().map(|leader| leader.low_watermark(log_start, is_alive))
     }
 
     /// Registers `signal` to be woken when a follower reports a new log start offset.
-    pub fn watch_log_starts(&self, signal: &Signal) -> Option<Place> {
+    pub fn watch_log_starts(&self, signal: &Signal) -> Option<Watcher> {
         self.log_starts.wait_for(i64::MAX, signal, &self.context.commits)
     }
 
     /// Runs the periodic check that removes lagging followers from the ISR.
-    pub fn on_tick(&self, standing: impl Fn(i32) -> Option<Standing>, now: Duration) {
+    pub fn on_tick(&self, status: impl Fn(i32) -> Option<BrokerStatus>, now: Duration) {
         let mut leader = self.leader.lock();
         let log_end = self.log().log_end_offset();
-        let effects = leader.as_mut().map(|leader| leader.on_tick(log_end, standing, now));
-        self.take(leader, effects);
+        let effects = leader.as_mut().map(|leader| leader.on_tick(log_end, status, now));
+        self.apply_effects(leader, effects);
     }
 
     /// Handles the controller's response to an ISR proposal.
-    pub fn on_isr_answer(&self, asked: &IsrProposal, answer: IsrAnswer) {
+    pub fn on_isr_response(&self, proposal: &IsrProposal, response: IsrResponse) {
         let mut leader = self.leader.lock();
-        if answer != IsrAnswer::Unanswered && !matches!(answer, IsrAnswer::Altered { .. }) {
+        if response != IsrResponse::Unanswered && !matches!(response, IsrResponse::Altered { .. }) {
             self.context.counts.failed_isr_updates.add(1);
         }
-        let effects = self.lead_on(&mut leader, |leader| leader.on_isr_answer(asked, answer));
-        self.take(leader, effects);
+        let effects = self.update_leader(&mut leader, |leader| leader.on_isr_response(proposal, response));
+        self.apply_effects(leader, effects);
     }
 
     /// Handles a change of the durable end offset after a sync or a truncation.
@@ -213,5 +217,13 @@ impl Partition {
         }
         drop(leader);
         self.publish(moved);
+    }
+}
+
+// Names of the last release.
+#[doc(hidden)]
+impl Partition {
+    pub fn on_isr_answer(&self, proposal: &IsrProposal, response: IsrResponse) {
+        self.on_isr_response(proposal, response)
     }
 }

@@ -9,7 +9,9 @@ use goatq_storage::error::LogError;
 use goatq_storage::log::{AppendOptions, Log, Origin};
 
 use super::{Partition, ReplicaAppendError};
-use crate::replication::follower::{BatchSpan, FetchPosition, Follower, Halt, Objection, Progress, ReplicaLog, Step};
+use crate::replication::follower::{
+    BatchSpan, FetchPosition, FetchRejection, Follower, Halt, Progress, ReplicaLog, Step,
+};
 
 /// Adapts a log for the replication state machines.
 pub(crate) struct Replica<'a>(pub(crate) &'a Log);
@@ -83,16 +85,16 @@ impl Partition {
     /// See [`ReplicaAppendError`]. Corrupt data is never appended, and the fetch is retried after a backoff.
     pub fn on_leader_records(
         &self,
-        asked: &FetchPosition,
-        answer: LeaderRecords,
+        requested: &FetchPosition,
+        response: LeaderRecords,
         now: Duration,
         now_ms: i64,
     ) -> Result<(), ReplicaAppendError> {
-        self.leaders_high_watermark.store(answer.high_watermark, Ordering::Relaxed);
-        let batches = checked(answer.records);
+        self.leaders_high_watermark.store(response.high_watermark, Ordering::Relaxed);
+        let batches = verified_batches(response.records);
         let mut guard = self.follower.lock();
         let Some(follower) = guard.as_mut() else { return Ok(()) };
-        let appended = batches.and_then(|batches| self.append_replicated(follower, asked, batches, now_ms));
+        let appended = batches.and_then(|batches| self.append_replicated(follower, requested, batches, now_ms));
         match appended {
             Ok(false) => return Ok(()),
             Ok(true) => {}
@@ -102,7 +104,7 @@ impl Partition {
             }
         }
         let Progress { high_watermark, log_start } =
-            follower.on_appended(answer.high_watermark, answer.log_start, &Replica(&self.log()));
+            follower.on_appended(response.high_watermark, response.log_start, &Replica(&self.log()));
         if let Some(start) = log_start {
             self.log().advance_start_offset(start, follower.high_watermark())?;
         }
@@ -116,17 +118,19 @@ impl Partition {
     fn append_replicated(
         &self,
         follower: &mut Follower,
-        asked: &FetchPosition,
+        requested: &FetchPosition,
         mut batches: Vec<Batch>,
         now_ms: i64,
     ) -> Result<bool, ReplicaAppendError> {
         let spans: Vec<BatchSpan> = batches.iter().map(span).collect();
-        let Step::Append(taken) = follower.on_records(asked, &spans, &Replica(&self.log())) else { return Ok(false) };
-        batches.truncate(taken.end);
-        batches.drain(..taken.start.min(batches.len()));
-        self.begin_with(batches.first())?;
+        let Step::Append(range) = follower.on_records(requested, &spans, &Replica(&self.log())) else {
+            return Ok(false);
+        };
+        batches.truncate(range.end);
+        batches.drain(..range.start.min(batches.len()));
+        self.align_log_start(batches.first())?;
         if !batches.is_empty() {
-            let options = AppendOptions { leader_epoch: asked.leader_epoch, origin: Origin::Replication, now_ms };
+            let options = AppendOptions { leader_epoch: requested.leader_epoch, origin: Origin::Replication, now_ms };
             self.log().append(batches, options)?;
         }
         Ok(true)
@@ -135,7 +139,7 @@ impl Partition {
     /// Restarts an empty log at the base offset of the first batch. The leader's log start offset may fall inside a
     /// batch, which it can only send whole. The deleted records are dropped here too when the follower adopts that
     /// offset.
-    fn begin_with(&self, first: Option<&Batch>) -> Result<(), LogError> {
+    fn align_log_start(&self, first: Option<&Batch>) -> Result<(), LogError> {
         let (start, end) = (self.log().log_start_offset(), self.log().log_end_offset());
         let base = first.map(|batch| batch.header().base_offset).filter(|base| (0..end).contains(base));
         match base {
@@ -148,24 +152,24 @@ impl Partition {
     ///
     /// # Errors
     /// Fails if the truncation fails; the fetch is retried after a backoff.
-    pub fn on_leader_objection(
+    pub fn on_fetch_rejected(
         &self,
-        asked: &FetchPosition,
-        objection: Objection,
+        requested: &FetchPosition,
+        rejection: FetchRejection,
         now: Duration,
     ) -> Result<(), LogError> {
         let mut guard = self.follower.lock();
         let Some(follower) = guard.as_mut() else { return Ok(()) };
-        let step = follower.on_objection(asked, objection, &Replica(&self.log()), now);
+        let step = follower.on_rejection(requested, rejection, &Replica(&self.log()), now);
         if let Step::Truncate(offset) | Step::CutAfterUnclean { offset, .. } | Step::StartOver(offset) = step {
             self.save_before_truncation(offset);
         }
-        let cut = match step {
+        let truncated = match step {
             Step::Truncate(offset) => {
                 tracing::info!(partition = ?self, offset, end = self.log().log_end_offset(), "follower log diverged; truncating to match the leader");
                 self.log().truncate_to(offset)
             }
-            Step::CutAfterUnclean { offset, high_watermark } => self.cut_after_unclean(offset, high_watermark),
+            Step::CutAfterUnclean { offset, high_watermark } => self.truncate_after_unclean(offset, high_watermark),
             Step::StartOver(offset) => {
                 tracing::info!(partition = ?self, offset, "fully truncating the follower log and restarting from the leader's offset");
                 self.log().truncate_fully_and_start_at(offset)
@@ -176,7 +180,7 @@ impl Partition {
             }
             Step::Nothing | Step::Append(_) => return Ok(()),
         };
-        if let Err(error) = cut {
+        if let Err(error) = truncated {
             follower.on_failure(now);
             return Err(error);
         }
@@ -203,7 +207,7 @@ impl Partition {
 
     /// Truncates records that an uncleanly elected leader lacks. Logs the whole amount, because some may have been
     /// acknowledged and a replica that was killed does not always know which.
-    fn cut_after_unclean(&self, offset: i64, high_watermark: i64) -> Result<(), LogError> {
+    fn truncate_after_unclean(&self, offset: i64, high_watermark: i64) -> Result<(), LogError> {
         let (start, end) = (self.log().log_start_offset(), self.log().log_end_offset());
         let lost = end.saturating_sub(offset.max(start));
         let bytes = self.log().size();
@@ -255,7 +259,7 @@ fn span(batch: &Batch) -> BatchSpan {
 }
 
 /// Splits records into batches and verifies their CRCs.
-fn checked(records: Records) -> Result<Vec<Batch>, ReplicaAppendError> {
+fn verified_batches(records: Records) -> Result<Vec<Batch>, ReplicaAppendError> {
     let mut batches = Vec::new();
     for batch in split(&records.into_bytes()) {
         let batch = batch.map_err(|error| ReplicaAppendError::Corrupt(error.to_string()))?;
@@ -263,4 +267,17 @@ fn checked(records: Records) -> Result<Vec<Batch>, ReplicaAppendError> {
         batches.push(batch);
     }
     Ok(batches)
+}
+
+// Names of the last release.
+#[doc(hidden)]
+impl Partition {
+    pub fn on_leader_objection(
+        &self,
+        requested: &FetchPosition,
+        rejection: FetchRejection,
+        now: Duration,
+    ) -> Result<(), LogError> {
+        self.on_fetch_rejected(requested, rejection, now)
+    }
 }

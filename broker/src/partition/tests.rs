@@ -15,17 +15,17 @@ use goatq_storage::journal::JournalLimits;
 use goatq_storage::log_dir::health::Reserve;
 use goatq_storage::log_dir::{LogDir, LogDirConfig, LogRequest};
 
-use super::validate::Pace;
+use super::validate::ValidationMode;
 use super::*;
 use crate::config::throttled::ThrottledReplicas;
 use crate::config::topic::TopicCompression;
 use crate::fetch::planner::{Isolation, ReadBounds};
-use crate::replication::follower::Objection;
+use crate::replication::follower::FetchRejection;
 
 const NOW: i64 = 1_700_000_000_000;
 const NODE: i32 = 1;
 
-struct World {
+struct Fixture {
     disk: SimDisk,
     dir: Arc<LogDir>,
     partition: Arc<Partition>,
@@ -48,7 +48,7 @@ fn topic_config(durability: Durability) -> TopicConfig {
     }
 }
 
-fn world(durability: Durability) -> World {
+fn fixture(durability: Durability) -> Fixture {
     let disk = SimDisk::new(1);
     let config = LogDirConfig {
         cluster_id: "cluster".to_owned(),
@@ -82,17 +82,17 @@ fn world(durability: Durability) -> World {
         counts: Arc::default(),
     };
     let partition = Partition::new(name, context, log, Arc::new(config), Arc::default());
-    World { disk, dir, partition }
+    Fixture { disk, dir, partition }
 }
 
 /// Returns a fixture whose node leads in epoch 5.
-fn leading(durability: Durability) -> World {
-    let world = world(durability);
-    world.lead(5);
-    world
+fn leading(durability: Durability) -> Fixture {
+    let fixture = fixture(durability);
+    fixture.lead(5);
+    fixture
 }
 
-impl World {
+impl Fixture {
     fn lead(&self, leader_epoch: i32) {
         self.assign(NODE, leader_epoch);
     }
@@ -116,11 +116,11 @@ impl World {
 
     fn sync(&self) {
         // The simulated disk completes I/O immediately.
-        self.dir.commit().turn().now_or_never().expect("no waiting");
+        self.dir.commit().commit_round().now_or_never().expect("no waiting");
     }
 
     fn produce(&self, records: Bytes) -> Result<Appended, AppendError> {
-        self.partition.append_client(Some(records.into()), produced(true), NOW)
+        self.partition.append_client(Some(records.into()), append_options(true), NOW)
     }
 
     fn read(&self, offset: i64, isolation: Isolation) -> Result<usize, PartitionReadError> {
@@ -129,8 +129,8 @@ impl World {
     }
 }
 
-fn produced(all_in_sync: bool) -> ClientAppend {
-    ClientAppend { version: 9, all_in_sync, admission: None, pace: Pace::InPassing }
+fn append_options(all_in_sync: bool) -> ClientAppend {
+    ClientAppend { version: 9, all_in_sync, admission: None, pace: ValidationMode::InPassing }
 }
 
 fn batch(values: &[&str]) -> Bytes {
@@ -143,17 +143,17 @@ fn batch(values: &[&str]) -> Bytes {
 }
 
 #[test]
-fn what_is_appended_counts_once_it_is_durable() {
-    let world = leading(Durability::Fsync);
-    let partition = &world.partition;
-    let appended = world.produce(batch(&["a", "b"])).expect("appended");
+fn append_is_committed_once_durable() {
+    let fixture = leading(Durability::Fsync);
+    let partition = &fixture.partition;
+    let appended = fixture.produce(batch(&["a", "b"])).expect("appended");
     assert_eq!((appended.base_offset, appended.last_offset, appended.log_append_time_ms), (0, 1, -1));
     assert_eq!((partition.log_end_offset(), partition.high_watermark(), partition.last_stable_offset()), (2, 0, 0));
     let mut committed = Box::pin(partition.wait_committed(1, 5));
     let mut durable = Box::pin(partition.wait_durable(1, 5));
     assert_eq!((&mut committed).now_or_never(), None);
     assert_eq!((&mut durable).now_or_never(), None);
-    world.sync();
+    fixture.sync();
     assert_eq!(committed.now_or_never(), Some(Ok(())));
     assert_eq!(durable.now_or_never(), Some(Ok(())));
     assert_eq!((partition.high_watermark(), partition.last_stable_offset()), (2, 2));
@@ -162,30 +162,30 @@ fn what_is_appended_counts_once_it_is_durable() {
 
 #[test]
 fn page_cache_topics_do_not_wait_for_the_disk() {
-    let world = leading(Durability::PageCache);
-    world.produce(batch(&["a"])).expect("appended");
-    assert_eq!(world.partition.high_watermark(), 1);
-    assert_eq!(world.partition.wait_committed(0, 5).now_or_never(), Some(Ok(())));
+    let fixture = leading(Durability::PageCache);
+    fixture.produce(batch(&["a"])).expect("appended");
+    assert_eq!(fixture.partition.high_watermark(), 1);
+    assert_eq!(fixture.partition.wait_committed(0, 5).now_or_never(), Some(Ok(())));
 }
 
 #[test]
 fn readers_see_what_their_isolation_allows() {
-    let world = leading(Durability::Fsync);
+    let fixture = leading(Durability::Fsync);
     let records = batch(&["a"]);
-    world.produce(records.clone()).expect("appended");
-    assert_eq!(world.read(0, Isolation::HighWatermark).expect("in range"), 0);
-    assert_eq!(world.read(0, Isolation::LogEnd).expect("in range"), records.len());
+    fixture.produce(records.clone()).expect("appended");
+    assert_eq!(fixture.read(0, Isolation::HighWatermark).expect("in range"), 0);
+    assert_eq!(fixture.read(0, Isolation::LogEnd).expect("in range"), records.len());
     // Offsets between the high watermark and the log end return no records; offsets past the end are an error.
-    assert_eq!(world.read(1, Isolation::HighWatermark).expect("in range"), 0);
+    assert_eq!(fixture.read(1, Isolation::HighWatermark).expect("in range"), 0);
     assert!(matches!(
-        world.read(2, Isolation::HighWatermark),
+        fixture.read(2, Isolation::HighWatermark),
         Err(PartitionReadError::OutOfRange { start: 0, end: 1 })
     ));
-    assert!(matches!(world.read(-1, Isolation::LogEnd), Err(PartitionReadError::OutOfRange { .. })));
-    world.sync();
-    assert_eq!(world.read(0, Isolation::HighWatermark).expect("in range"), records.len());
-    assert_eq!(world.read(0, Isolation::LastStableOffset).expect("in range"), records.len());
-    let loaded = world.partition.read_committed_batches(0, 1).now_or_never().expect("in memory").expect("readable");
+    assert!(matches!(fixture.read(-1, Isolation::LogEnd), Err(PartitionReadError::OutOfRange { .. })));
+    fixture.sync();
+    assert_eq!(fixture.read(0, Isolation::HighWatermark).expect("in range"), records.len());
+    assert_eq!(fixture.read(0, Isolation::LastStableOffset).expect("in range"), records.len());
+    let loaded = fixture.partition.read_committed_batches(0, 1).now_or_never().expect("in memory").expect("readable");
     let loaded = loaded.concat();
     let read = goatq_protocol::record::Batch::parse(loaded.into()).expect("a batch");
     assert_eq!((read.header().base_offset, read.header().partition_leader_epoch), (0, 5));
@@ -193,47 +193,47 @@ fn readers_see_what_their_isolation_allows() {
 
 #[test]
 fn only_the_leader_appends_and_epochs_are_checked() {
-    let world = world(Durability::Fsync);
-    let partition = &world.partition;
-    assert!(matches!(world.produce(batch(&["a"])), Err(AppendError::NotLeader)));
+    let fixture = fixture(Durability::Fsync);
+    let partition = &fixture.partition;
+    assert!(matches!(fixture.produce(batch(&["a"])), Err(AppendError::NotLeader)));
     assert_eq!(partition.check_leader(-1), Err(LeaderError::NotLeader));
-    world.lead(5);
+    fixture.lead(5);
     assert_eq!(partition.check_leader(-1), Ok(()));
     assert_eq!(partition.check_leader(5), Ok(()));
     assert_eq!(partition.check_leader(4), Err(LeaderError::Fenced));
     assert_eq!(partition.check_leader(6), Err(LeaderError::UnknownEpoch));
     // A stale assignment is ignored.
-    world.assign(9, 4);
+    fixture.assign(9, 4);
     assert_eq!(partition.leader(), (NODE, 5));
-    world.assign(9, 6);
+    fixture.assign(9, 6);
     assert_eq!(partition.leader(), (9, 6));
-    assert!(matches!(world.produce(batch(&["a"])), Err(AppendError::NotLeader)));
+    assert!(matches!(fixture.produce(batch(&["a"])), Err(AppendError::NotLeader)));
     assert!(matches!(partition.append_internal(batch(&["a"]), None, NOW), Err(InternalAppendError::NotLeader)));
 }
 
 #[test]
 fn a_new_epoch_keeps_the_high_watermark() {
-    let world = leading(Durability::Fsync);
-    world.produce(batch(&["a"])).expect("appended");
-    world.sync();
-    world.produce(batch(&["b"])).expect("appended");
-    world.lead(6);
-    assert_eq!(world.partition.high_watermark(), 1);
-    world.sync();
-    assert_eq!(world.partition.high_watermark(), 2);
-    world.produce(batch(&["c"])).expect("appended");
-    assert_eq!(world.partition.end_of_epoch(5), Some((5, 2)));
-    assert_eq!(world.partition.end_of_epoch(6), Some((6, 3)));
-    assert_eq!(world.partition.end_of_epoch(7), None);
+    let fixture = leading(Durability::Fsync);
+    fixture.produce(batch(&["a"])).expect("appended");
+    fixture.sync();
+    fixture.produce(batch(&["b"])).expect("appended");
+    fixture.lead(6);
+    assert_eq!(fixture.partition.high_watermark(), 1);
+    fixture.sync();
+    assert_eq!(fixture.partition.high_watermark(), 2);
+    fixture.produce(batch(&["c"])).expect("appended");
+    assert_eq!(fixture.partition.end_of_epoch(5), Some((5, 2)));
+    assert_eq!(fixture.partition.end_of_epoch(6), Some((6, 3)));
+    assert_eq!(fixture.partition.end_of_epoch(7), None);
 }
 
 #[test]
-fn replicas_in_sync_are_counted_against_what_there_can_be() {
-    let world = leading(Durability::Fsync);
+fn min_insync_is_capped_at_replication_factor() {
+    let fixture = leading(Durability::Fsync);
     let strict = TopicConfig { min_insync_replicas: 2, ..topic_config(Durability::Fsync) };
-    world.partition.set_config(Arc::new(strict));
+    fixture.partition.set_config(Arc::new(strict));
     // `min.insync.replicas` is capped at the replication factor.
-    assert!(world.produce(batch(&["a"])).is_ok());
+    assert!(fixture.produce(batch(&["a"])).is_ok());
     let replicas = &[NODE, 2];
     let assignment = Assignment {
         leader: NODE,
@@ -244,51 +244,51 @@ fn replicas_in_sync_are_counted_against_what_there_can_be() {
         adding: &[],
         unclean_epoch: -1,
     };
-    world.partition.assign(assignment, Duration::ZERO);
-    assert!(matches!(world.produce(batch(&["a"])), Err(AppendError::NotEnoughReplicas { in_sync: 1, wanted: 2 })));
-    let only_leader = world.partition.append_client(Some(batch(&["a"]).into()), produced(false), NOW);
+    fixture.partition.assign(assignment, Duration::ZERO);
+    assert!(matches!(fixture.produce(batch(&["a"])), Err(AppendError::NotEnoughReplicas { in_sync: 1, wanted: 2 })));
+    let only_leader = fixture.partition.append_client(Some(batch(&["a"]).into()), append_options(false), NOW);
     assert!(only_leader.is_ok());
-    assert_eq!(world.partition.in_sync_replicas(), 1);
+    assert_eq!(fixture.partition.in_sync_replicas(), 1);
 }
 
 #[test]
 fn a_failed_sync_acknowledges_nothing_ever_again() {
-    let world = leading(Durability::Fsync);
-    world.produce(batch(&["a"])).expect("appended");
-    let mut waiting = Box::pin(world.partition.wait_committed(0, 5));
+    let fixture = leading(Durability::Fsync);
+    fixture.produce(batch(&["a"])).expect("appended");
+    let mut waiting = Box::pin(fixture.partition.wait_committed(0, 5));
     assert_eq!((&mut waiting).now_or_never(), None);
-    world.disk.inject(Fault::FailSync("t-0".to_owned()));
-    world.sync();
+    fixture.disk.inject(Fault::FailSync("t-0".to_owned()));
+    fixture.sync();
     assert_eq!(waiting.now_or_never(), Some(Err(CommitError::Storage)));
-    assert_eq!(world.partition.high_watermark(), 0);
-    assert!(matches!(world.produce(batch(&["b"])), Err(AppendError::Log(_))));
-    assert_eq!(world.partition.check_leader(-1), Err(LeaderError::Storage));
-    world.sync();
-    assert_eq!(world.partition.high_watermark(), 0);
+    assert_eq!(fixture.partition.high_watermark(), 0);
+    assert!(matches!(fixture.produce(batch(&["b"])), Err(AppendError::Log(_))));
+    assert_eq!(fixture.partition.check_leader(-1), Err(LeaderError::Storage));
+    fixture.sync();
+    assert_eq!(fixture.partition.high_watermark(), 0);
 }
 
 #[test]
-fn closing_tells_those_who_wait() {
-    let world = leading(Durability::Fsync);
+fn closing_wakes_waiters() {
+    let fixture = leading(Durability::Fsync);
     let registry = PartitionRegistry::default();
-    registry.insert(Arc::clone(&world.partition));
-    world.produce(batch(&["a"])).expect("appended");
-    let mut waiting = Box::pin(world.partition.wait_committed(0, 5));
+    registry.insert(Arc::clone(&fixture.partition));
+    fixture.produce(batch(&["a"])).expect("appended");
+    let mut waiting = Box::pin(fixture.partition.wait_committed(0, 5));
     assert_eq!((&mut waiting).now_or_never(), None);
-    assert!(registry.remove(world.partition.topic_id(), 0).is_some());
+    assert!(registry.remove(fixture.partition.topic_id(), 0).is_some());
     assert_eq!(waiting.now_or_never(), Some(Err(CommitError::NotLeader)));
     assert!(registry.get("t", 0).is_none() && registry.all().is_empty());
 }
 
 #[test]
-fn a_topic_made_anew_is_found_by_its_name() {
+fn recreated_topic_is_found_by_name() {
     let (old, new) = (leading(Durability::Fsync), leading(Durability::Fsync));
     let registry = PartitionRegistry::default();
     let name = |id| PartitionName { topic: "t".into(), topic_id: Uuid::from_u128(id), index: 0 };
-    let again = |world: &World, id| {
-        let context = world.partition.context.clone();
-        let log = world.partition.log();
-        Partition::new(name(id), context, log, world.partition.config(), Arc::default())
+    let again = |fixture: &Fixture, id| {
+        let context = fixture.partition.context.clone();
+        let log = fixture.partition.log();
+        Partition::new(name(id), context, log, fixture.partition.config(), Arc::default())
     };
     registry.insert(again(&old, 7));
     registry.insert(again(&new, 8));
@@ -302,27 +302,27 @@ fn a_topic_made_anew_is_found_by_its_name() {
 
 #[test]
 fn coordinators_append_one_whole_batch() {
-    let world = leading(Durability::Fsync);
-    let partition = &world.partition;
+    let fixture = leading(Durability::Fsync);
+    let partition = &fixture.partition;
     assert_eq!(partition.append_internal(batch(&["a"]), None, NOW).expect("appended").base_offset, 0);
     let two = Bytes::from([batch(&["a"]), batch(&["b"])].concat());
     for bad in [Bytes::new(), batch(&["a"]).slice(..50), two, batch(&[&"x".repeat(2000)])] {
         assert!(matches!(partition.append_internal(bad, None, NOW), Err(InternalAppendError::Invalid(_))));
     }
     assert_eq!(partition.log_end_offset(), 1);
-    world.sync();
+    fixture.sync();
     assert_eq!(partition.wait_committed(0, 5).now_or_never(), Some(Ok(())));
 }
 
 /// The group commit wakes a waiter on another task.
 #[tokio::test]
 async fn waiters_are_woken() {
-    let world = leading(Durability::Fsync);
-    world.produce(batch(&["a"])).expect("appended");
-    let partition = Arc::clone(&world.partition);
+    let fixture = leading(Durability::Fsync);
+    fixture.produce(batch(&["a"])).expect("appended");
+    let partition = Arc::clone(&fixture.partition);
     let waiter = tokio::spawn(async move { partition.wait_committed(0, 5).await });
     tokio::task::yield_now().await;
-    world.sync();
+    fixture.sync();
     let waited = tokio::time::timeout(Duration::from_secs(60), waiter).await.expect("woken").expect("no panic");
     assert_eq!(waited, Ok(()));
 }
@@ -339,7 +339,7 @@ fn from_leader(offset: i64, epochs: &[i32]) -> LeaderRecords {
     LeaderRecords { records: Bytes::from(bytes).into(), high_watermark: 0, log_start: 0 }
 }
 
-fn follow(world: &World, leader_epoch: i32) {
+fn follow(fixture: &Fixture, leader_epoch: i32) {
     let assignment = Assignment {
         leader: 9,
         leader_epoch,
@@ -349,129 +349,129 @@ fn follow(world: &World, leader_epoch: i32) {
         adding: &[],
         unclean_epoch: -1,
     };
-    world.partition.assign(assignment, Duration::ZERO);
+    fixture.partition.assign(assignment, Duration::ZERO);
 }
 
 #[test]
-fn a_follower_asks_for_what_it_vouches_for() {
-    let world = world(Durability::Fsync);
-    follow(&world, 3);
-    let partition = &world.partition;
+fn follower_fetches_only_from_its_durable_end() {
+    let fixture = fixture(Durability::Fsync);
+    follow(&fixture, 3);
+    let partition = &fixture.partition;
     let first = partition.next_fetch(Duration::ZERO).expect("ready to fetch");
     assert_eq!((first.offset, first.last_epoch, first.leader_epoch), (0, -1, 3));
-    let answer = LeaderRecords { high_watermark: 1, ..from_leader(0, &[1, 3]) };
-    partition.on_leader_records(&first, answer, Duration::ZERO, NOW).expect("appended");
+    let response = LeaderRecords { high_watermark: 1, ..from_leader(0, &[1, 3]) };
+    partition.on_leader_records(&first, response, Duration::ZERO, NOW).expect("appended");
     assert_eq!((partition.log_end_offset(), partition.high_watermark()), (2, 1));
     assert_eq!(partition.next_fetch(Duration::ZERO), None, "not durable yet");
-    world.sync();
+    fixture.sync();
     let next = partition.next_fetch(Duration::ZERO).expect("durable");
     assert_eq!((next.offset, next.last_epoch), (2, 3));
     // Corrupt records are not appended, and the fetch is retried after a backoff.
-    let mut damaged = from_leader(2, &[3]).records.into_bytes().to_vec();
-    *damaged.last_mut().expect("not empty") ^= 1;
-    let damaged = LeaderRecords { records: Bytes::from(damaged).into(), high_watermark: 9, log_start: 0 };
-    assert!(partition.on_leader_records(&next, damaged, Duration::ZERO, NOW).is_err());
+    let mut corrupt = from_leader(2, &[3]).records.into_bytes().to_vec();
+    *corrupt.last_mut().expect("not empty") ^= 1;
+    let corrupt = LeaderRecords { records: Bytes::from(corrupt).into(), high_watermark: 9, log_start: 0 };
+    assert!(partition.on_leader_records(&next, corrupt, Duration::ZERO, NOW).is_err());
     assert_eq!((partition.log_end_offset(), partition.high_watermark()), (2, 1));
     assert_eq!(partition.next_fetch(Duration::ZERO), None);
     assert_eq!(partition.next_fetch(Duration::from_secs(1)), Some(next));
 }
 
 #[test]
-fn a_follower_gives_way_but_never_below_the_high_watermark() {
-    let world = world(Durability::Fsync);
-    follow(&world, 3);
-    let partition = &world.partition;
-    let asked = partition.next_fetch(Duration::ZERO).expect("ready to fetch");
-    let answer = LeaderRecords { high_watermark: 1, ..from_leader(0, &[1, 2, 3]) };
-    partition.on_leader_records(&asked, answer, Duration::ZERO, NOW).expect("appended");
-    world.sync();
-    follow(&world, 4);
-    let asked = partition.next_fetch(Duration::ZERO).expect("ready to fetch");
-    let parted = Objection::Diverging { epoch: 2, end_offset: 2 };
-    partition.on_leader_objection(&asked, parted, Duration::ZERO).expect("truncated");
+fn follower_truncates_but_never_below_the_high_watermark() {
+    let fixture = fixture(Durability::Fsync);
+    follow(&fixture, 3);
+    let partition = &fixture.partition;
+    let position = partition.next_fetch(Duration::ZERO).expect("ready to fetch");
+    let response = LeaderRecords { high_watermark: 1, ..from_leader(0, &[1, 2, 3]) };
+    partition.on_leader_records(&position, response, Duration::ZERO, NOW).expect("appended");
+    fixture.sync();
+    follow(&fixture, 4);
+    let position = partition.next_fetch(Duration::ZERO).expect("ready to fetch");
+    let diverged = FetchRejection::Diverging { epoch: 2, end_offset: 2 };
+    partition.on_fetch_rejected(&position, diverged, Duration::ZERO).expect("truncated");
     assert_eq!((partition.log_end_offset(), partition.log().durable_end()), (2, 2));
     // A new record is not durable just because a truncated record at the same offset was.
-    world.lead(5);
-    world.produce(batch(&["a"])).expect("appended");
+    fixture.lead(5);
+    fixture.produce(batch(&["a"])).expect("appended");
     assert!(!partition.is_durable(2, 5));
-    world.sync();
+    fixture.sync();
     assert!(partition.is_durable(2, 5) && !partition.is_durable(2, 4));
-    follow(&world, 6);
-    let asked = partition.next_fetch(Duration::ZERO).expect("ready to fetch");
-    let parted = Objection::Diverging { epoch: 1, end_offset: 0 };
-    partition.on_leader_objection(&asked, parted, Duration::ZERO).expect("nothing to do");
+    follow(&fixture, 6);
+    let position = partition.next_fetch(Duration::ZERO).expect("ready to fetch");
+    let diverged = FetchRejection::Diverging { epoch: 1, end_offset: 0 };
+    partition.on_fetch_rejected(&position, diverged, Duration::ZERO).expect("nothing to do");
     assert!(partition.is_failed());
     assert_eq!((partition.log_end_offset(), partition.next_fetch(Duration::from_secs(99))), (3, None));
 }
 
 #[test]
-fn who_waits_in_an_epoch_that_ends_is_told() {
-    let world = leading(Durability::Fsync);
-    world.produce(batch(&["a"])).expect("appended");
-    let mut waiting = Box::pin(world.partition.wait_committed(0, 5));
+fn waiters_fail_when_the_epoch_ends() {
+    let fixture = leading(Durability::Fsync);
+    fixture.produce(batch(&["a"])).expect("appended");
+    let mut waiting = Box::pin(fixture.partition.wait_committed(0, 5));
     assert_eq!((&mut waiting).now_or_never(), None);
-    follow(&world, 6);
+    follow(&fixture, 6);
     assert_eq!(waiting.now_or_never(), Some(Err(CommitError::NotLeader)));
     // An offset committed in a later epoch may hold a different record.
-    world.lead(7);
-    world.sync();
-    assert!(world.partition.is_committed(0, 7) && !world.partition.is_committed(0, 5));
+    fixture.lead(7);
+    fixture.sync();
+    assert!(fixture.partition.is_committed(0, 7) && !fixture.partition.is_committed(0, 5));
 }
 
 #[test]
 fn a_follower_starts_over_within_a_batch() {
-    let world = world(Durability::Fsync);
-    follow(&world, 3);
-    let partition = &world.partition;
-    let asked = partition.next_fetch(Duration::ZERO).expect("ready to fetch");
-    let gone = Objection::OutOfRange { log_start: 5 };
-    partition.on_leader_objection(&asked, gone, Duration::ZERO).expect("started over");
-    let asked = partition.next_fetch(Duration::ZERO).expect("ready to fetch");
-    assert_eq!(asked.offset, 5);
+    let fixture = fixture(Durability::Fsync);
+    follow(&fixture, 3);
+    let partition = &fixture.partition;
+    let position = partition.next_fetch(Duration::ZERO).expect("ready to fetch");
+    let out_of_range = FetchRejection::OutOfRange { log_start: 5 };
+    partition.on_fetch_rejected(&position, out_of_range, Duration::ZERO).expect("started over");
+    let position = partition.next_fetch(Duration::ZERO).expect("ready to fetch");
+    assert_eq!(position.offset, 5);
     let options = BatchOptions { base_offset: 3, partition_leader_epoch: 3, ..BatchOptions::default() };
     let mut builder = BatchBuilder::new(options);
     for _ in 3..7 {
         builder.push(NewRecord { timestamp: NOW, key: None, value: Some(b"v"), headers: &[] }).expect("fits");
     }
     let records = builder.build().expect("valid").into();
-    let answer = LeaderRecords { records, high_watermark: 7, log_start: 5 };
-    partition.on_leader_records(&asked, answer, Duration::ZERO, NOW).expect("appended");
+    let response = LeaderRecords { records, high_watermark: 7, log_start: 5 };
+    partition.on_leader_records(&position, response, Duration::ZERO, NOW).expect("appended");
     assert_eq!((partition.log_start_offset(), partition.log_end_offset(), partition.high_watermark()), (5, 7, 7));
-    world.sync();
+    fixture.sync();
     assert_eq!(partition.next_fetch(Duration::ZERO).map(|next| next.offset), Some(7));
 }
 
 #[test]
-fn a_leader_that_hands_over_takes_nothing_from_clients() {
-    let world = world(Durability::Fsync);
-    let partition = &world.partition;
-    world.lead(5);
+fn leader_rejects_client_appends_during_handover() {
+    let fixture = fixture(Durability::Fsync);
+    let partition = &fixture.partition;
+    fixture.lead(5);
     assert_eq!(partition.hand_over(), None, "no replica can take over");
-    world.produce(batch(&["a"])).expect("appended");
-    world.assign_to(NODE, 6, &[NODE, 2]);
-    world.produce(batch(&["b", "c"])).expect("appended");
+    fixture.produce(batch(&["a"])).expect("appended");
+    fixture.assign_to(NODE, 6, &[NODE, 2]);
+    fixture.produce(batch(&["b", "c"])).expect("appended");
     assert_eq!(partition.hand_over(), Some(LastAppend { offset: 2, leader_epoch: 6 }));
-    let refused = world.produce(batch(&["d"])).expect_err("handover in progress");
+    let refused = fixture.produce(batch(&["d"])).expect_err("handover in progress");
     assert!(matches!(refused, AppendError::HandsOver { leader_epoch: 6 }), "{refused}");
     // Coordinators keep appending until leadership has moved.
     assert_eq!(partition.append_internal(batch(&["offsets"]), None, NOW).expect("appended").base_offset, 3);
     let mut over = Box::pin(partition.until_handed_over(6));
     assert!((&mut over).now_or_never().is_none(), "still the leader");
-    world.assign_to(2, 7, &[NODE, 2]);
+    fixture.assign_to(2, 7, &[NODE, 2]);
     over.now_or_never().expect("leadership has moved");
     // Client appends resume in a later epoch, and after a cancelled handover.
-    world.assign_to(NODE, 8, &[NODE, 2]);
-    world.produce(batch(&["d"])).expect("appended");
+    fixture.assign_to(NODE, 8, &[NODE, 2]);
+    fixture.produce(batch(&["d"])).expect("appended");
     partition.hand_over().expect("a follower can take over");
-    partition.lead_on_after_all();
-    world.produce(batch(&["e"])).expect("appended");
+    partition.cancel_handover();
+    fixture.produce(batch(&["e"])).expect("appended");
 }
 
 /// When `min.insync.replicas` changes together with the assignment, commits use the higher value in between.
 #[test]
-fn fewer_replicas_are_enough_only_once_that_is_said() {
-    let world = leading(Durability::Fsync);
-    world.partition.raise_min_insync(2);
+fn min_insync_is_lowered_only_by_set_config() {
+    let fixture = leading(Durability::Fsync);
+    fixture.partition.raise_min_insync(2);
     let alone = Assignment {
         leader: NODE,
         leader_epoch: 5,
@@ -481,12 +481,12 @@ fn fewer_replicas_are_enough_only_once_that_is_said() {
         adding: &[],
         unclean_epoch: -1,
     };
-    world.partition.assign(alone, Duration::ZERO);
-    assert!(world.partition.append_internal(batch(&["a"]), None, NOW).is_err(), "too few in-sync replicas to commit");
-    world.partition.append_client(Some(batch(&["a"]).into()), produced(false), NOW).expect("appended");
-    world.sync();
-    world.partition.raise_min_insync(1);
-    assert_eq!(world.partition.high_watermark(), 0);
-    world.partition.set_config(Arc::new(topic_config(Durability::Fsync)));
-    assert_eq!(world.partition.high_watermark(), 1);
+    fixture.partition.assign(alone, Duration::ZERO);
+    assert!(fixture.partition.append_internal(batch(&["a"]), None, NOW).is_err(), "too few in-sync replicas to commit");
+    fixture.partition.append_client(Some(batch(&["a"]).into()), append_options(false), NOW).expect("appended");
+    fixture.sync();
+    fixture.partition.raise_min_insync(1);
+    assert_eq!(fixture.partition.high_watermark(), 0);
+    fixture.partition.set_config(Arc::new(topic_config(Durability::Fsync)));
+    assert_eq!(fixture.partition.high_watermark(), 1);
 }

@@ -12,7 +12,7 @@ use goatq_storage::log::Origin;
 use super::{AppendError, Appended, InternalAppendError, Partition};
 
 /// Maximum number of producers per partition with verification state.
-const MAX_ADMISSIONS: usize = 10_000;
+const MAX_GUARDS: usize = 10_000;
 
 /// A producer id and epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,7 +48,7 @@ impl TxnEnd {
 /// Lets a producer open its transaction in a partition once its coordinator has agreed (Kafka's verification guard).
 /// A marker that may have ended that transaction revokes it, and so does a new leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Admission(u64);
+pub struct VerificationGuard(u64);
 
 /// A producer writing within a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,44 +56,44 @@ pub struct TxnWriter {
     /// The producer id and epoch.
     pub producer: ProducerEpoch,
     /// The guard that allows the transaction to begin on this partition.
-    pub admission: Option<Admission>,
+    pub admission: Option<VerificationGuard>,
 }
 
 /// The verification state of one producer.
 #[derive(Debug)]
-struct Admitted {
-    admission: Admission,
+struct VerificationState {
+    admission: VerificationGuard,
     /// The lowest first sequence that the producer has attempted.
     sequence: i32,
 }
 
 /// The valid verification guards of a partition.
 #[derive(Debug, Default)]
-pub(super) struct Admissions {
-    given: u64,
+pub(super) struct VerificationGuards {
+    issued: u64,
     /// By producer id and epoch. Epochs are unverified here, so one must not displace another.
-    by_producer: BTreeMap<(i64, i16), Admitted>,
+    by_producer: BTreeMap<(i64, i16), VerificationState>,
 }
 
-impl Admissions {
-    fn admit(&mut self, producer: ProducerEpoch, sequence: i32) -> Admission {
+impl VerificationGuards {
+    fn admit(&mut self, producer: ProducerEpoch, sequence: i32) -> VerificationGuard {
         if let Some(known) = self.by_producer.get_mut(&(producer.id, producer.epoch)) {
             known.sequence = known.sequence.min(sequence);
             return known.admission;
         }
-        if self.by_producer.len() >= MAX_ADMISSIONS {
+        if self.by_producer.len() >= MAX_GUARDS {
             // Evict the oldest guard; its producer can retry.
             let oldest = self.by_producer.iter().min_by_key(|(_, known)| known.admission.0).map(|(id, _)| *id);
             oldest.map(|id| self.by_producer.remove(&id));
         }
-        self.given += 1;
-        let admission = Admission(self.given);
-        self.by_producer.insert((producer.id, producer.epoch), Admitted { admission, sequence });
+        self.issued += 1;
+        let admission = VerificationGuard(self.issued);
+        self.by_producer.insert((producer.id, producer.epoch), VerificationState { admission, sequence });
         admission
     }
 
     /// Returns the sequence that the producer must start with, or `None` if the guard is invalid.
-    fn first_sequence(&self, producer: ProducerEpoch, admission: Admission) -> Option<i32> {
+    fn first_sequence(&self, producer: ProducerEpoch, admission: VerificationGuard) -> Option<i32> {
         let known = self.by_producer.get(&(producer.id, producer.epoch))?;
         (known.admission == admission).then_some(known.sequence)
     }
@@ -118,7 +118,7 @@ impl Admissions {
 
 impl Partition {
     /// Returns a guard for beginning a transaction at `sequence`. Call this before verifying with the coordinator.
-    pub fn admit(&self, producer: ProducerEpoch, sequence: i32) -> Admission {
+    pub fn admit(&self, producer: ProducerEpoch, sequence: i32) -> VerificationGuard {
         self.admissions.lock().admit(producer, sequence)
     }
 
@@ -126,7 +126,7 @@ impl Partition {
     pub(super) fn check_transaction(
         &self,
         header: &BatchHeader,
-        admission: Option<Admission>,
+        admission: Option<VerificationGuard>,
     ) -> Result<(), AppendError> {
         if !header.is_transactional() {
             return Ok(());
@@ -198,46 +198,39 @@ mod tests {
     const SEVEN: ProducerEpoch = ProducerEpoch { id: 7, epoch: 3 };
 
     #[test]
-    fn an_admission_ends_with_a_transaction_of_its_producer() {
-        let mut admissions = Admissions::default();
-        let first = admissions.admit(SEVEN, 0);
-        assert_eq!(admissions.admit(SEVEN, 0), first);
-        assert_eq!(admissions.first_sequence(SEVEN, first), Some(0));
-        assert_eq!(admissions.first_sequence(ProducerEpoch { id: 8, epoch: 3 }, first), None);
-        admissions.end(&TxnEnd { producer: SEVEN, committed: true, coordinator_epoch: 0, has_later_epoch: false });
-        assert_eq!(admissions.first_sequence(SEVEN, first), None);
-        let second = admissions.admit(SEVEN, 0);
-        assert_eq!(
-            (admissions.first_sequence(SEVEN, first), admissions.first_sequence(SEVEN, second)),
-            (None, Some(0))
-        );
-        admissions.end_all();
-        assert_eq!(admissions.first_sequence(SEVEN, second), None);
-        assert_ne!(admissions.admit(SEVEN, 0), second);
+    fn guard_is_invalidated_when_the_transaction_ends() {
+        let mut guards = VerificationGuards::default();
+        let first = guards.admit(SEVEN, 0);
+        assert_eq!(guards.admit(SEVEN, 0), first);
+        assert_eq!(guards.first_sequence(SEVEN, first), Some(0));
+        assert_eq!(guards.first_sequence(ProducerEpoch { id: 8, epoch: 3 }, first), None);
+        guards.end(&TxnEnd { producer: SEVEN, committed: true, coordinator_epoch: 0, has_later_epoch: false });
+        assert_eq!(guards.first_sequence(SEVEN, first), None);
+        let second = guards.admit(SEVEN, 0);
+        assert_eq!((guards.first_sequence(SEVEN, first), guards.first_sequence(SEVEN, second)), (None, Some(0)));
+        guards.end_all();
+        assert_eq!(guards.first_sequence(SEVEN, second), None);
+        assert_ne!(guards.admit(SEVEN, 0), second);
     }
 
     #[test]
-    fn who_was_refused_first_comes_first() {
-        let mut admissions = Admissions::default();
-        let admission = admissions.admit(SEVEN, 10);
-        assert_eq!(admissions.admit(SEVEN, 20), admission);
-        assert_eq!(admissions.first_sequence(SEVEN, admission), Some(10));
+    fn lowest_attempted_sequence_must_come_first() {
+        let mut guards = VerificationGuards::default();
+        let admission = guards.admit(SEVEN, 10);
+        assert_eq!(guards.admit(SEVEN, 20), admission);
+        assert_eq!(guards.first_sequence(SEVEN, admission), Some(10));
         let next = ProducerEpoch { epoch: 4, ..SEVEN };
-        let later = admissions.admit(next, 20);
-        assert_eq!(
-            (admissions.first_sequence(SEVEN, admission), admissions.first_sequence(next, later)),
-            (Some(10), Some(20))
-        );
+        let later = guards.admit(next, 20);
+        assert_eq!((guards.first_sequence(SEVEN, admission), guards.first_sequence(next, later)), (Some(10), Some(20)));
     }
 
     #[test]
-    fn there_are_so_many_and_no_more() {
-        let mut admissions = Admissions::default();
-        let producers = (0..=MAX_ADMISSIONS as i64).map(|id| ProducerEpoch { id, epoch: 0 });
-        let all: Vec<_> = producers.map(|producer| (producer, admissions.admit(producer, 0))).collect();
-        let valid =
-            all.iter().filter(|(producer, admission)| admissions.first_sequence(*producer, *admission).is_some());
-        assert_eq!(valid.count(), MAX_ADMISSIONS);
-        assert_eq!(admissions.first_sequence(all[0].0, all[0].1), None);
+    fn guard_count_is_bounded() {
+        let mut guards = VerificationGuards::default();
+        let producers = (0..=MAX_GUARDS as i64).map(|id| ProducerEpoch { id, epoch: 0 });
+        let all: Vec<_> = producers.map(|producer| (producer, guards.admit(producer, 0))).collect();
+        let valid = all.iter().filter(|(producer, admission)| guards.first_sequence(*producer, *admission).is_some());
+        assert_eq!(valid.count(), MAX_GUARDS);
+        assert_eq!(guards.first_sequence(all[0].0, all[0].1), None);
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Order and answers are Kafka's: exactly one batch of format v2 (KIP-98, KIP-724), base offset 0, size, CRC, header rules, then
 //! the records themselves. Every compressed batch is decompressed as a stream, because its header may be wrong: the broker
-//! corrects the maximum timestamp and renumbers offset deltas. The decompressed size is not known in advance, so [`Pace`]
+//! corrects the maximum timestamp and renumbers offset deltas. The decompressed size is not known in advance, so [`ValidationMode`]
 //! limits it on a thread that serves other connections.
 
 mod records;
@@ -50,13 +50,13 @@ pub enum RefusalKind {
     TooLarge,
     /// A timestamp is out of range.
     Timestamp,
-    /// The batch is too large to decompress inline; retry with [`Pace::Thorough`].
+    /// The batch is too large to decompress inline; retry with [`ValidationMode::Thorough`].
     TakesLong,
 }
 
 /// How much decompression work validation may do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Pace {
+pub enum ValidationMode {
     /// A limited amount, because validation runs inline on a network thread.
     InPassing,
     /// Up to the topic's limit, because validation runs on a background thread.
@@ -133,7 +133,12 @@ pub fn single_batch(records: Option<Records>, version: i16) -> Result<Batch, Ref
 ///
 /// # Errors
 /// Returns [`Refusal`] if the batch is rejected.
-pub fn validate(mut batch: Batch, config: &TopicConfig, pace: Pace, now_ms: i64) -> Result<Accepted, Refusal> {
+pub fn validate(
+    mut batch: Batch,
+    config: &TopicConfig,
+    pace: ValidationMode,
+    now_ms: i64,
+) -> Result<Accepted, Refusal> {
     if batch.header().base_offset != 0 {
         let message =
             format!("The baseOffset of the record batch should be 0, but it is {}", batch.header().base_offset);
@@ -170,15 +175,20 @@ pub fn validate(mut batch: Batch, config: &TopicConfig, pace: Pace, now_ms: i64)
 }
 
 /// Runs the checks on every record.
-fn inspect(batch: &Batch, config: &TopicConfig, pace: Pace, mut checks: RecordChecks) -> Result<RecordChecks, Refusal> {
-    let most = config.max_decompressed_message_bytes as u64;
+fn inspect(
+    batch: &Batch,
+    config: &TopicConfig,
+    pace: ValidationMode,
+    mut checks: RecordChecks,
+) -> Result<RecordChecks, Refusal> {
+    let topic_limit = config.max_decompressed_message_bytes as u64;
     let max_decompressed_bytes = match pace {
-        Pace::InPassing => most.min(INLINE_BYTES).min(batch.size() as u64 * INLINE_RATIO),
-        Pace::Thorough => most,
+        ValidationMode::InPassing => topic_limit.min(INLINE_BYTES).min(batch.size() as u64 * INLINE_RATIO),
+        ValidationMode::Thorough => topic_limit,
     };
     match batch.scan_records(Limits { max_decompressed_bytes }, |record| checks.check(record)) {
         Ok(_) => checks.finish(),
-        Err(error @ BatchError::TooLarge { limit }) if limit < most => {
+        Err(error @ BatchError::TooLarge { limit }) if limit < topic_limit => {
             Err(Refusal::new(RefusalKind::TakesLong, error.to_string()))
         }
         Err(error) => Err(error.into()),
@@ -211,10 +221,14 @@ fn check_size(batch: &Batch, config: &TopicConfig) -> Result<(), Refusal> {
 
 /// Returns the codec and level to recompress with, if the topic requires a codec other than `codec`.
 fn target_codec(config: &TopicConfig, codec: Compression) -> Option<(Compression, i32)> {
-    let TopicCompression::Fixed { codec: wanted, level } = config.compression else { return None };
-    let wanted = u8::try_from(wanted).ok().and_then(|wanted| Compression::from_codec(wanted).ok())?;
-    (wanted != codec).then_some((wanted, level))
+    let TopicCompression::Fixed { codec: required, level } = config.compression else { return None };
+    let required = u8::try_from(required).ok().and_then(|required| Compression::from_codec(required).ok())?;
+    (required != codec).then_some((required, level))
 }
 
 #[cfg(test)]
 mod tests;
+
+// Names of the last release.
+#[doc(hidden)]
+pub use self::ValidationMode as Pace;

@@ -13,7 +13,7 @@ fn woken_when_the_target_is_reached_and_not_before() {
     gate.advance(8);
     assert_eq!((&mut waiting).now_or_never(), Some(true));
     drop(waiting);
-    assert_eq!(purgatory.places(), 0);
+    assert_eq!(purgatory.watchers(), 0);
     assert_eq!(gate.pass(8, &purgatory).now_or_never(), Some(true));
 }
 
@@ -35,35 +35,35 @@ fn closing_ends_every_wait() {
 }
 
 #[test]
-fn one_signal_at_many_gates_leaves_them_all() {
+fn one_signal_deregisters_from_all_gates() {
     let purgatory = Purgatory::new(10);
     let gates = [OffsetGate::new(0), OffsetGate::new(0), OffsetGate::new(0)];
     let signal = Signal::default();
-    let places: Vec<_> = gates.iter().filter_map(|gate| gate.wait_for(1, &signal, &purgatory)).collect();
-    assert_eq!(purgatory.places(), 3);
+    let watchers: Vec<_> = gates.iter().filter_map(|gate| gate.wait_for(1, &signal, &purgatory)).collect();
+    assert_eq!(purgatory.watchers(), 3);
     gates[1].advance(1);
     gates[2].advance(1);
     assert!(signal.woken().now_or_never().is_some());
     // Two offsets moved, the waiter wakes once.
     assert!(signal.woken().now_or_never().is_none());
-    drop(places);
-    assert_eq!(purgatory.places(), 0);
-    assert!(gates.iter().all(|gate| gate.waiters.lock().places.is_empty()));
+    drop(watchers);
+    assert_eq!(purgatory.watchers(), 0);
+    assert!(gates.iter().all(|gate| gate.waiters.lock().watchers.is_empty()));
 }
 
 #[test]
-fn waiters_of_two_purgatories_do_not_take_each_others_places() {
+fn waiters_of_two_purgatories_do_not_collide() {
     let gate = OffsetGate::new(0);
     let (fetches, produces) = (Purgatory::new(10), Purgatory::new(10));
     let (fetch, produce) = (Signal::default(), Signal::default());
-    let _places = (gate.wait_for(1, &fetch, &fetches), gate.wait_for(1, &produce, &produces));
+    let _watchers = (gate.wait_for(1, &fetch, &fetches), gate.wait_for(1, &produce, &produces));
     gate.advance(1);
     assert!(fetch.woken().now_or_never().is_some());
     assert!(produce.woken().now_or_never().is_some());
 }
 
 #[test]
-fn a_full_purgatory_takes_nobody() {
+fn full_purgatory_rejects_waiters() {
     let (gate, purgatory) = (OffsetGate::new(0), Purgatory::new(1));
     let signal = Signal::default();
     let first = gate.wait_for(1, &signal, &purgatory);
@@ -78,7 +78,7 @@ fn a_full_purgatory_takes_nobody() {
 fn a_nudge_wakes_without_moving() {
     let (gate, purgatory) = (OffsetGate::new(3), Purgatory::new(10));
     let signal = Signal::default();
-    let _place = gate.wait_for(9, &signal, &purgatory);
+    let _watcher = gate.wait_for(9, &signal, &purgatory);
     gate.nudge();
     assert!(signal.woken().now_or_never().is_some());
     assert!(gate.reached() == 3 && !gate.is_closed());
@@ -91,42 +91,42 @@ fn a_nudge_wakes_without_moving() {
 }
 
 #[test]
-fn a_watch_names_what_moved_and_keeps_its_other_places() {
+fn watch_reports_fired_tags_and_keeps_other_watchers() {
     let purgatory = Purgatory::new(1_000);
     let gates: Vec<_> = (0..1_000).map(|_| OffsetGate::new(0)).collect();
     let mut watch = Watch::default();
-    for (mark, gate) in (0..).zip(&gates) {
-        assert_eq!(watch.place(mark, gate, 1, &purgatory), Watched::Placed);
+    for (tag, gate) in (0..).zip(&gates) {
+        assert_eq!(watch.register(tag, gate, 1, &purgatory), Watched::Placed);
     }
-    assert_eq!(purgatory.taken(), 1_000);
+    assert_eq!(purgatory.total_registered(), 1_000);
     for round in 1..=10 {
         gates[7].advance(round);
         gates[700].advance(round);
         assert!(watch.signal().woken().now_or_never().is_some());
         assert_eq!(watch.take_woken(), [7, 700]);
-        assert_eq!(watch.place(7, &gates[7], round, &purgatory), Watched::Reached);
-        for mark in [7_u16, 700] {
-            let gate = &gates[usize::from(mark)];
-            assert_eq!(watch.place(mark.into(), gate, round + 1, &purgatory), Watched::Placed);
+        assert_eq!(watch.register(7, &gates[7], round, &purgatory), Watched::Reached);
+        for tag in [7_u16, 700] {
+            let gate = &gates[usize::from(tag)];
+            assert_eq!(watch.register(tag.into(), gate, round + 1, &purgatory), Watched::Placed);
             assert_eq!(
-                watch.place(mark.into(), gate, round + 1, &purgatory),
+                watch.register(tag.into(), gate, round + 1, &purgatory),
                 Watched::Placed,
                 "registering twice is a no-op"
             );
         }
     }
-    assert_eq!(purgatory.taken(), 1_020, "two registrations per round, regardless of the other watchers");
-    assert_eq!(watch.place(1_000, &OffsetGate::new(0), 1, &purgatory), Watched::Refused, "full");
+    assert_eq!(purgatory.total_registered(), 1_020, "two registrations per round, regardless of the other watchers");
+    assert_eq!(watch.register(1_000, &OffsetGate::new(0), 1, &purgatory), Watched::Refused, "full");
     watch.leave(3);
     gates[3].advance(1);
     assert!(watch.take_woken().is_empty());
     gates[4].close();
     assert_eq!(watch.take_woken(), [4]);
-    assert_eq!(watch.place(4, &gates[4], 1, &purgatory), Watched::Refused, "closed");
-    assert_eq!((watch.places(), purgatory.places()), (998, 998));
+    assert_eq!(watch.register(4, &gates[4], 1, &purgatory), Watched::Refused, "closed");
+    assert_eq!((watch.watchers(), purgatory.watchers()), (998, 998));
     drop(watch);
-    assert_eq!(purgatory.places(), 0);
-    assert!(gates.iter().all(|gate| gate.waiters.lock().places.is_empty()));
+    assert_eq!(purgatory.watchers(), 0);
+    assert!(gates.iter().all(|gate| gate.waiters.lock().watchers.is_empty()));
 }
 
 proptest! {
@@ -151,6 +151,6 @@ proptest! {
             }
         }
         drop(places);
-        prop_assert_eq!(purgatory.places(), 0);
+        prop_assert_eq!(purgatory.watchers(), 0);
     }
 }

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{OffsetGate, Place, Purgatory, Signal, Waiter};
+use super::{OffsetGate, Purgatory, Signal, Waiter, Watcher};
 
 /// A set of tagged watchers at many gates. A watcher that fires is reported once and removed; the others stay
 /// registered. The cost is proportional to the number that fired, not to the total.
 #[derive(Debug, Default)]
 pub struct Watch {
     signal: Signal,
-    places: BTreeMap<u64, Place>,
+    watchers: BTreeMap<u64, Watcher>,
 }
 
 /// The result of registering a watcher.
@@ -31,16 +31,16 @@ impl Watch {
     }
 
     /// Registers a watcher under `tag`, replacing any different watcher with that tag.
-    pub fn place(&mut self, mark: u64, gate: &Arc<OffsetGate>, target: i64, purgatory: &Arc<Purgatory>) -> Watched {
-        let same = |place: &Place| Arc::ptr_eq(&place.gate, gate) && place.key.0 == target;
-        if self.places.get(&mark).is_some_and(same) {
+    pub fn register(&mut self, tag: u64, gate: &Arc<OffsetGate>, target: i64, purgatory: &Arc<Purgatory>) -> Watched {
+        let same = |register: &Watcher| Arc::ptr_eq(&register.gate, gate) && register.key.0 == target;
+        if self.watchers.get(&tag).is_some_and(same) {
             return Watched::Placed;
         }
-        self.leave(mark);
-        let waiter = Waiter { signal: self.signal.clone(), mark: Some(mark) };
-        match gate.stand(target, waiter, purgatory) {
-            Some(place) => {
-                self.places.insert(mark, place);
+        self.leave(tag);
+        let waiter = Waiter { signal: self.signal.clone(), tag: Some(tag) };
+        match gate.register(target, waiter, purgatory) {
+            Some(register) => {
+                self.watchers.insert(tag, register);
                 Watched::Placed
             }
             None if gate.reached() >= target => Watched::Reached,
@@ -49,22 +49,34 @@ impl Watch {
     }
 
     /// Removes the watcher registered under `tag`.
-    pub fn leave(&mut self, mark: u64) {
-        self.places.remove(&mark);
+    pub fn leave(&mut self, tag: u64) {
+        self.watchers.remove(&tag);
     }
 
     /// Returns the number of watchers.
-    pub fn places(&self) -> usize {
-        self.places.len()
+    pub fn watchers(&self) -> usize {
+        self.watchers.len()
     }
 
     /// Removes the watchers that fired and returns their tags. May include tags that were removed or registered again
     /// after firing.
     pub fn take_woken(&mut self) -> Vec<u64> {
-        let marks = self.signal.take_marks();
-        for mark in &marks {
-            self.places.remove(mark);
+        let tags = self.signal.take_tags();
+        for tag in &tags {
+            self.watchers.remove(tag);
         }
-        marks
+        tags
+    }
+}
+
+// Names of the last release.
+#[doc(hidden)]
+impl Watch {
+    pub fn place(&mut self, tag: u64, gate: &Arc<OffsetGate>, target: i64, purgatory: &Arc<Purgatory>) -> Watched {
+        self.register(tag, gate, target, purgatory)
+    }
+
+    pub fn places(&self) -> usize {
+        self.watchers()
     }
 }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use crate::backoff::exponential_delay;
 
 /// The initial backoff.
-const FIRST: Duration = Duration::from_millis(50);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 /// The maximum backoff. Short, so that a restarted node rejoins the quorum quickly.
-const LONGEST: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Counts consecutive failures.
 #[derive(Debug, Default)]
@@ -17,10 +17,10 @@ pub(crate) struct Backoff {
 
 impl Backoff {
     /// Records a failure and returns the backoff. `jitter`, a random number, scales it to between 50% and 100%.
-    pub(crate) fn failed(&mut self, chance: u32) -> Duration {
-        let wait = exponential_delay(FIRST, LONGEST, self.failures);
+    pub(crate) fn failed(&mut self, jitter: u32) -> Duration {
+        let wait = exponential_delay(INITIAL_BACKOFF, MAX_BACKOFF, self.failures);
         self.failures = self.failures.saturating_add(1);
-        wait / 2 + (wait / 2).mul_f64(f64::from(chance) / f64::from(u32::MAX))
+        wait / 2 + (wait / 2).mul_f64(f64::from(jitter) / f64::from(u32::MAX))
     }
 
     /// Resets the backoff.

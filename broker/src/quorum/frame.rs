@@ -17,7 +17,7 @@ const VERSION: i16 = 0;
 const HEADER: usize = 10;
 
 /// Maximum response size in bytes.
-pub(crate) const MAX_ANSWER: usize = 64 << 20;
+pub(crate) const MAX_RESPONSE: usize = 64 << 20;
 /// Maximum request size in bytes. Fits the largest possible metadata log entry.
 pub(crate) const MAX_REQUEST: usize = goatq_controller::raft::entry::MAX_ENTRY + (1 << 20);
 
@@ -47,7 +47,7 @@ impl Key {
 }
 
 /// Returns whether a request frame (without its size prefix) uses a private API key.
-pub(crate) fn is_between_nodes(frame: &[u8]) -> bool {
+pub(crate) fn is_quorum_frame(frame: &[u8]) -> bool {
     frame.first_chunk().is_some_and(|key| i16::from_be_bytes(*key) >= FIRST_KEY)
 }
 
@@ -67,7 +67,7 @@ pub(crate) enum FrameFault {
     },
     /// The response does not match the oldest in-flight request.
     #[error("response has an unexpected correlation id")]
-    OutOfTurn,
+    OutOfOrder,
     /// The response size is out of range.
     #[error("invalid response size: {0} bytes")]
     TooLong(i64),
@@ -113,9 +113,9 @@ pub(crate) fn encode_request(key: Key, correlation_id: i32, body: &Bytes) -> Opt
 }
 
 /// Encodes a response as two chunks: the size prefix with the header, and the body.
-pub(crate) fn encode_response(correlation_id: i32, answer: Result<Bytes, &str>) -> [Bytes; 2] {
-    let (status, body) = match answer {
-        Ok(body) if body.len() <= MAX_ANSWER => (0, body),
+pub(crate) fn encode_response(correlation_id: i32, response: Result<Bytes, &str>) -> [Bytes; 2] {
+    let (status, body) = match response {
+        Ok(body) if body.len() <= MAX_RESPONSE => (0, body),
         Ok(_) => (1, Bytes::from_static(b"the response is too large")),
         Err(text) => (1, Bytes::copy_from_slice(text.as_bytes())),
     };
@@ -127,16 +127,16 @@ pub(crate) fn encode_response(correlation_id: i32, answer: Result<Bytes, &str>) 
 }
 
 /// A received response: its correlation id, and its body or error message.
-pub(crate) type Answer = (i32, Result<Bytes, String>);
+pub(crate) type Response = (i32, Result<Bytes, String>);
 
 /// Removes and returns the next complete response in the buffer, if any.
 ///
 /// # Errors
 /// Fails if the size prefix is invalid; the connection is then unusable.
-pub(crate) fn next_answer(received: &mut BytesMut) -> Result<Option<Answer>, FrameFault> {
+pub(crate) fn next_response(received: &mut BytesMut) -> Result<Option<Response>, FrameFault> {
     let Some(prefix) = received.first_chunk() else { return Ok(None) };
     let announced = i32::from_be_bytes(*prefix);
-    let size = usize::try_from(announced).ok().filter(|size| (5..=MAX_ANSWER + 5).contains(size));
+    let size = usize::try_from(announced).ok().filter(|size| (5..=MAX_RESPONSE + 5).contains(size));
     let size = size.ok_or(FrameFault::TooLong(announced.into()))?;
     if received.len() - 4 < size {
         return Ok(None);
@@ -144,11 +144,11 @@ pub(crate) fn next_answer(received: &mut BytesMut) -> Result<Option<Answer>, Fra
     received.advance(4);
     let mut frame = received.split_to(size).freeze();
     let (correlation_id, status) = (frame.get_i32(), frame.get_i8());
-    let answer = match status {
+    let response = match status {
         0 => Ok(frame),
         _ => Err(String::from_utf8_lossy(&frame).into_owned()),
     };
-    Ok(Some((correlation_id, answer)))
+    Ok(Some((correlation_id, response)))
 }
 
 /// The handshake request, which identifies the sender and the intended receiver.

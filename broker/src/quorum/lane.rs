@@ -28,18 +28,18 @@ use crate::net::transport::{ReadSide, Stream, Transport, WriteSide};
 /// Maximum queued requests, and maximum in-flight requests, per connection.
 pub(super) const QUEUE: usize = 64;
 /// Timeout for connecting plus the handshake.
-const CONNECT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval and number of liveness probes after a node drops its connections.
-const LOOK_AGAIN: Duration = Duration::from_millis(25);
-const LOOKS: usize = 8;
+const PROBE_INTERVAL: Duration = Duration::from_millis(25);
+const PROBE_COUNT: usize = 8;
 /// Timeout for one probe.
-const LOOK: Duration = Duration::from_millis(250);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(250);
 /// Minimum interval between identical warnings about a node.
-const REPEAT: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Why a request failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct NoAnswer {
+pub(super) struct RequestError {
     /// A human-readable description.
     pub(super) reason: String,
     /// Whether the node may have received the request.
@@ -53,13 +53,13 @@ pub(super) struct Outgoing {
     /// The node's endpoints and directory id, if known.
     pub(super) node: QuorumNode,
     pub(super) deadline: Duration,
-    pub(super) reply: oneshot::Sender<Result<Bytes, NoAnswer>>,
+    pub(super) reply: oneshot::Sender<Result<Bytes, RequestError>>,
 }
 
 impl Outgoing {
     fn fail(self, reason: impl Display, sent: bool) {
         // The caller may have stopped waiting.
-        self.reply.send(Err(NoAnswer { reason: reason.to_string(), sent })).ok();
+        self.reply.send(Err(RequestError { reason: reason.to_string(), sent })).ok();
     }
 }
 
@@ -69,38 +69,38 @@ pub(super) struct Shared {
     pub(super) transport: Transport,
     /// Minimum time to wait for a response before closing the connection.
     pub(super) overdue: Duration,
-    pub(super) chances: Mutex<StdRng>,
+    pub(super) jitter_rng: Mutex<StdRng>,
     /// Notified when a node drops or refuses connections.
     pub(super) losses: OnceLock<LossListener>,
     /// Nodes that are currently being probed.
-    missed: Mutex<BTreeSet<u64>>,
+    probing: Mutex<BTreeSet<u64>>,
 }
 
 impl Shared {
     pub(super) fn new(own: Identity, transport: Transport, overdue: Duration, seed: [u8; 32]) -> Self {
-        let chances = Mutex::new(StdRng::from_seed(seed));
-        Self { own, transport, overdue, chances, losses: OnceLock::new(), missed: Mutex::default() }
+        let jitter_rng = Mutex::new(StdRng::from_seed(seed));
+        Self { own, transport, overdue, jitter_rng, losses: OnceLock::new(), probing: Mutex::default() }
     }
 
-    fn tell(&self, target: u64, loss: Loss) {
+    fn report_loss(&self, target: u64, loss: Loss) {
         if let Some(listener) = self.losses.get() {
             listener(target, loss);
         }
     }
 
     /// Probes a node several times in quick succession, reporting each refused connection.
-    async fn look_for(self: Arc<Self>, target: u64, node: QuorumNode) {
-        if !self.missed.lock().insert(target) {
+    async fn probe(self: Arc<Self>, target: u64, node: QuorumNode) {
+        if !self.probing.lock().insert(target) {
             return;
         }
-        for _ in 0..LOOKS {
-            tokio::time::sleep(LOOK_AGAIN).await;
-            if !tokio::time::timeout(LOOK, self.is_refused(&node)).await.unwrap_or(false) {
+        for _ in 0..PROBE_COUNT {
+            tokio::time::sleep(PROBE_INTERVAL).await;
+            if !tokio::time::timeout(PROBE_TIMEOUT, self.is_refused(&node)).await.unwrap_or(false) {
                 break;
             }
-            self.tell(target, Loss::Refused);
+            self.report_loss(target, Loss::Refused);
         }
-        self.missed.lock().remove(&target);
+        self.probing.lock().remove(&target);
     }
 
     /// Returns whether all of a node's endpoints refuse connections.
@@ -120,26 +120,27 @@ pub(super) struct Lane {
     pub(super) target: u64,
     pub(super) shared: Arc<Shared>,
     pub(super) queue: mpsc::Receiver<Outgoing>,
-    pub(super) complaint: Complaint,
+    pub(super) failure_log: FailureLog,
 }
 
 /// Logs connection failures, suppressing repeats for a while.
 #[derive(Debug, Default)]
-pub(super) struct Complaint {
+pub(super) struct FailureLog {
     last: Option<(String, Instant)>,
 }
 
-impl Complaint {
-    fn about(&mut self, target: u64, reason: &str) {
+impl FailureLog {
+    fn on_failure(&mut self, target: u64, reason: &str) {
         let now = Instant::now();
-        let said = self.last.as_ref().is_some_and(|(last, at)| last == reason && now.duration_since(*at) < REPEAT);
-        if !said {
+        let already_logged =
+            self.last.as_ref().is_some_and(|(last, at)| last == reason && now.duration_since(*at) < WARNING_INTERVAL);
+        if !already_logged {
             tracing::warn!(node = target, reason, "quorum node is unreachable; retrying");
             self.last = Some((reason.to_owned(), now));
         }
     }
 
-    fn settled(&mut self, target: u64) {
+    fn on_connected(&mut self, target: u64) {
         if self.last.take().is_some() {
             tracing::info!(node = target, "reconnected to quorum node");
         }
@@ -160,31 +161,31 @@ impl Lane {
                 },
             };
             let node = first.node.clone();
-            let established = tokio::time::timeout(CONNECT, self.establish(&node)).await;
+            let established = tokio::time::timeout(CONNECT_TIMEOUT, self.establish(&node)).await;
             let reason = match established.unwrap_or_else(|_| Err("connection attempt timed out".to_owned())) {
                 Ok(stream) => {
                     backoff.succeeded();
-                    self.complaint.settled(self.target);
-                    let (rest, reason) = self.converse(stream, node, first).await;
-                    held = rest;
+                    self.failure_log.on_connected(self.target);
+                    let (leftover, reason) = self.exchange(stream, node, first).await;
+                    held = leftover;
                     match reason {
                         Some(reason) => reason,
                         None => continue,
                     }
                 }
                 Err(reason) => {
-                    self.complaint.about(self.target, &reason);
+                    self.failure_log.on_failure(self.target, &reason);
                     first.fail(&reason, false);
                     reason
                 }
             };
-            let chance = self.shared.chances.lock().next_u32();
-            self.rest(backoff.failed(chance), &reason).await;
+            let jitter = self.shared.jitter_rng.lock().next_u32();
+            self.back_off(backoff.failed(jitter), &reason).await;
         }
     }
 
     /// Fails incoming requests for the duration of the backoff.
-    async fn rest(&mut self, time: Duration, reason: &str) {
+    async fn back_off(&mut self, time: Duration, reason: &str) {
         let until = Instant::now() + time;
         while let Ok(Some(outgoing)) = tokio::time::timeout_at(until, self.queue.recv()).await {
             outgoing.fail(reason, false);
@@ -196,15 +197,15 @@ impl Lane {
         if self.target >= UNKNOWN_NODE {
             return;
         }
-        self.shared.tell(self.target, loss);
+        self.shared.report_loss(self.target, loss);
         if loss == Loss::Ended {
-            tokio::spawn(self.shared.clone().look_for(self.target, node.clone()));
+            tokio::spawn(self.shared.clone().probe(self.target, node.clone()));
         }
     }
 
     /// Connects and performs the handshake.
     async fn establish(&self, node: &QuorumNode) -> Result<Stream, String> {
-        let mut refusal = "the node has no known endpoint".to_owned();
+        let mut last_error = "the node has no known endpoint".to_owned();
         for endpoint in &node.endpoints {
             let mut stream = match self.shared.transport.connect(&endpoint.host, endpoint.port).await {
                 Ok(stream) => stream,
@@ -212,24 +213,24 @@ impl Lane {
                     if error.kind() == io::ErrorKind::ConnectionRefused {
                         self.lost(node, Loss::Refused);
                     }
-                    refusal = format!("{}:{}: {error}", endpoint.host, endpoint.port);
+                    last_error = format!("{}:{}: {error}", endpoint.host, endpoint.port);
                     continue;
                 }
             };
-            self.prove(&mut stream, node).await?;
+            self.handshake(&mut stream, node).await?;
             return Ok(stream);
         }
-        Err(refusal)
+        Err(last_error)
     }
 
-    async fn prove(&self, stream: &mut Stream, node: &QuorumNode) -> Result<(), String> {
+    async fn handshake(&self, stream: &mut Stream, node: &QuorumNode) -> Result<(), String> {
         let own = &self.shared.own;
-        let meant = (self.target < UNKNOWN_NODE).then(|| i32::try_from(self.target).unwrap_or(-1));
+        let expected_id = (self.target < UNKNOWN_NODE).then(|| i32::try_from(self.target).unwrap_or(-1));
         let hello = HelloRequest {
             cluster_id: own.cluster_id.as_str().into(),
             node_id: own.node_id,
             directory_id: own.directory_id,
-            target: meant.unwrap_or(-1),
+            target: expected_id.unwrap_or(-1),
             checks_history: true,
         };
         let body = hello.to_bytes(0).map_err(|error| error.to_string())?;
@@ -237,52 +238,52 @@ impl Lane {
         let broken = |error: io::Error| error.to_string();
         send(&mut write, Key::Hello, 0, &body).await.map_err(broken)?;
         let mut received = BytesMut::new();
-        let answer = loop {
-            if let Some((_, answer)) = frame::next_answer(&mut received).map_err(|fault| fault.to_string())? {
-                break answer?;
+        let response = loop {
+            if let Some((_, response)) = frame::next_response(&mut received).map_err(|fault| fault.to_string())? {
+                break response?;
             }
             received.reserve(512);
             if read.read(&mut received).await.map_err(broken)? == 0 {
                 return Err("the peer closed the connection during the handshake".to_owned());
             }
         };
-        let answer = HelloResponse::from_bytes(answer, 0).map_err(|error| error.to_string())?;
-        if let Some(refused) = answer.refused {
+        let response = HelloResponse::from_bytes(response, 0).map_err(|error| error.to_string())?;
+        if let Some(refused) = response.refused {
             return Err(format!("the peer rejected this node: {refused}"));
         }
         let other = Identity {
-            cluster_id: answer.cluster_id.to_string(),
-            node_id: answer.node_id,
-            directory_id: answer.directory_id,
+            cluster_id: response.cluster_id.to_string(),
+            node_id: response.node_id,
+            directory_id: response.directory_id,
         };
-        proof::check(own, &other, meant, node.directory_id).map_err(|error| error.to_string())
+        proof::check(own, &other, expected_id, node.directory_id).map_err(|error| error.to_string())
     }
 
     /// Sends and receives until an error occurs, the node's address changes, or all senders are dropped. Returns a
     /// request that needs a new connection, or the reason for the failure.
-    async fn converse(
+    async fn exchange(
         &mut self,
         mut stream: Stream,
         node: QuorumNode,
         first: Outgoing,
     ) -> (Option<Outgoing>, Option<String>) {
         let (read, write) = stream.split();
-        let mut talk = Conversation { read, write, out: VecDeque::new(), waiting: VecDeque::new(), next_id: 1 };
+        let mut pipeline = Pipeline { read, write, out: VecDeque::new(), in_flight: VecDeque::new(), next_id: 1 };
         let mut received = BytesMut::new();
         let mut next = Some(first);
         let reason = loop {
             if let Some(outgoing) = next.take() {
                 if outgoing.node != node {
-                    talk.fail("the node's address changed");
+                    pipeline.fail("the node's address changed");
                     return (Some(outgoing), None);
                 }
-                talk.push(outgoing, self.shared.overdue);
+                pipeline.push(outgoing, self.shared.overdue);
             }
             received.reserve(4096);
             tokio::select! {
-                read = talk.read.read(&mut received) => match read {
+                read = pipeline.read.read(&mut received) => match read {
                     Ok(0) => {
-                        let idle = talk.waiting.is_empty();
+                        let idle = pipeline.in_flight.is_empty();
                         self.lost(&node, Loss::Ended);
                         // Closing an idle connection is not a failure.
                         if idle {
@@ -290,44 +291,44 @@ impl Lane {
                         }
                         break "the peer closed the connection".to_owned();
                     }
-                    Ok(_) => if let Err(fault) = talk.take_answers(&mut received) { break fault.to_string() },
+                    Ok(_) => if let Err(fault) = pipeline.dispatch_responses(&mut received) { break fault.to_string() },
                     Err(error) => {
                         self.lost(&node, Loss::Ended);
                         break error.to_string();
                     }
                 },
-                written = write_some(&mut talk.write, &talk.out), if !talk.out.is_empty() => match written {
-                    Ok(count) => talk.written(count),
+                written = write_some(&mut pipeline.write, &pipeline.out), if !pipeline.out.is_empty() => match written {
+                    Ok(count) => pipeline.written(count),
                     Err(error) => break error.to_string(),
                 },
-                outgoing = self.queue.recv(), if talk.waiting.len() < QUEUE => match outgoing {
+                outgoing = self.queue.recv(), if pipeline.in_flight.len() < QUEUE => match outgoing {
                     Some(outgoing) => next = Some(outgoing),
                     None => return (None, None),
                 },
-                () = overdue(talk.waiting.front()) => break "timed out waiting for a response".to_owned(),
+                () = overdue(pipeline.in_flight.front()) => break "timed out waiting for a response".to_owned(),
             }
         };
-        self.complaint.about(self.target, &reason);
-        talk.fail(&reason);
+        self.failure_log.on_failure(self.target, &reason);
+        pipeline.fail(&reason);
         (None, Some(reason))
     }
 }
 
-struct Waiting {
+struct InFlight {
     id: i32,
     until: Instant,
-    reply: oneshot::Sender<Result<Bytes, NoAnswer>>,
+    reply: oneshot::Sender<Result<Bytes, RequestError>>,
 }
 
-struct Conversation<'a> {
+struct Pipeline<'a> {
     read: ReadSide<'a>,
     write: WriteSide<'a>,
     out: VecDeque<Bytes>,
-    waiting: VecDeque<Waiting>,
+    in_flight: VecDeque<InFlight>,
     next_id: i32,
 }
 
-impl Conversation<'_> {
+impl Pipeline<'_> {
     fn push(&mut self, outgoing: Outgoing, overdue: Duration) {
         let id = self.next_id;
         let Some(head) = frame::encode_request(outgoing.key, id, &outgoing.body) else {
@@ -337,15 +338,15 @@ impl Conversation<'_> {
         self.out.push_back(head);
         self.out.extend((!outgoing.body.is_empty()).then_some(outgoing.body));
         let until = Instant::now() + outgoing.deadline.max(overdue);
-        self.waiting.push_back(Waiting { id, until, reply: outgoing.reply });
+        self.in_flight.push_back(InFlight { id, until, reply: outgoing.reply });
     }
 
-    fn take_answers(&mut self, received: &mut BytesMut) -> Result<(), frame::FrameFault> {
-        while let Some((id, answer)) = frame::next_answer(received)? {
-            let waiting = self.waiting.pop_front().filter(|waiting| waiting.id == id);
-            let waiting = waiting.ok_or(frame::FrameFault::OutOfTurn)?;
-            let answer = answer.map_err(|reason| NoAnswer { reason, sent: true });
-            waiting.reply.send(answer).ok();
+    fn dispatch_responses(&mut self, received: &mut BytesMut) -> Result<(), frame::FrameFault> {
+        while let Some((id, response)) = frame::next_response(received)? {
+            let in_flight = self.in_flight.pop_front().filter(|in_flight| in_flight.id == id);
+            let in_flight = in_flight.ok_or(frame::FrameFault::OutOfOrder)?;
+            let response = response.map_err(|reason| RequestError { reason, sent: true });
+            in_flight.reply.send(response).ok();
         }
         Ok(())
     }
@@ -362,13 +363,13 @@ impl Conversation<'_> {
     }
 
     fn fail(&mut self, reason: &str) {
-        for waiting in self.waiting.drain(..) {
-            waiting.reply.send(Err(NoAnswer { reason: reason.to_owned(), sent: true })).ok();
+        for in_flight in self.in_flight.drain(..) {
+            in_flight.reply.send(Err(RequestError { reason: reason.to_owned(), sent: true })).ok();
         }
     }
 }
 
-async fn overdue(oldest: Option<&Waiting>) {
+async fn overdue(oldest: Option<&InFlight>) {
     match oldest {
         Some(oldest) => tokio::time::sleep_until(oldest.until).await,
         None => std::future::pending().await,

@@ -18,7 +18,7 @@ pub(crate) struct Identity {
 
 /// Why the identity check failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ProofError {
+pub(crate) enum IdentityError {
     /// The nodes belong to different clusters.
     #[error("INCONSISTENT_CLUSTER_ID: node {node} belongs to cluster {given}, but this is cluster {expected}")]
     Cluster {
@@ -59,23 +59,28 @@ pub(crate) enum ProofError {
 /// id (zero if none).
 ///
 /// # Errors
-/// See [`ProofError`].
-pub(crate) fn check(own: &Identity, other: &Identity, meant: Option<i32>, known: Uuid) -> Result<(), ProofError> {
+/// See [`IdentityError`].
+pub(crate) fn check(
+    own: &Identity,
+    other: &Identity,
+    expected_id: Option<i32>,
+    known: Uuid,
+) -> Result<(), IdentityError> {
     let node = other.node_id;
     if other.cluster_id != own.cluster_id {
         let (given, expected) = (other.cluster_id.clone(), own.cluster_id.clone());
-        return Err(ProofError::Cluster { node, given, expected });
+        return Err(IdentityError::Cluster { node, given, expected });
     }
-    if let Some(expected) = meant
+    if let Some(expected) = expected_id
         && expected != node
     {
-        return Err(ProofError::OtherNode { expected, given: node });
+        return Err(IdentityError::OtherNode { expected, given: node });
     }
     if node == own.node_id {
-        return Err(ProofError::SameId(node));
+        return Err(IdentityError::SameId(node));
     }
     if !known.is_zero() && known != other.directory_id {
-        return Err(ProofError::OtherDisk { node, expected: known, given: other.directory_id });
+        return Err(IdentityError::OtherDisk { node, expected: known, given: other.directory_id });
     }
     Ok(())
 }
@@ -85,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_very_nodes_of_a_cluster_talk() {
+    fn mismatched_identities_are_rejected() {
         let identity = |cluster: &str, node_id, directory| Identity {
             cluster_id: cluster.to_owned(),
             node_id,
@@ -93,16 +98,20 @@ mod tests {
         };
         let own = identity("goats", 1, 1_001);
         let known = Uuid::from_u128(1_002);
-        let said = |other, meant, known| check(&own, &other, meant, known).err().map(|error| error.to_string());
-        assert_eq!(said(identity("goats", 2, 1_002), Some(2), known), None);
-        assert_eq!(said(identity("goats", 2, 1_009), None, Uuid::ZERO), None);
-        for (other, meant, known, why) in [
+        let message =
+            |other, expected_id, known| check(&own, &other, expected_id, known).err().map(|error| error.to_string());
+        assert_eq!(message(identity("goats", 2, 1_002), Some(2), known), None);
+        assert_eq!(message(identity("goats", 2, 1_009), None, Uuid::ZERO), None);
+        for (other, expected_id, known, prefix) in [
             (identity("sheep", 2, 1_002), Some(2), known, "INCONSISTENT_CLUSTER_ID: node 2 belongs to cluster sheep"),
             (identity("goats", 3, 1_003), Some(2), known, "expected node 2 at this address, but found node 3"),
             (identity("goats", 1, 1_009), None, Uuid::ZERO, "another node has the id 1"),
             (identity("goats", 2, 1_009), Some(2), known, "INVALID_VOTER_KEY: node 2 is registered with log directory"),
         ] {
-            assert!(said(other.clone(), meant, known).is_some_and(|said| said.starts_with(why)), "{other:?}");
+            assert!(
+                message(other.clone(), expected_id, known).is_some_and(|message| message.starts_with(prefix)),
+                "{other:?}"
+            );
         }
     }
 }

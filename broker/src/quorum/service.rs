@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use goatq_controller::Controller;
 use goatq_controller::raft::network::QuorumRequest;
-use goatq_controller::raft::pieces::{Assembled, Assembly, Piece, PieceAnswer};
+use goatq_controller::raft::pieces::{Assembled, Assembly, Piece, PieceResponse};
 use goatq_controller::raft::snapshot::SnapshotData;
 use goatq_controller::raft::wire::{self, RequestKind, WireRequest, WireResponse};
 use goatq_protocol::Uuid;
@@ -53,21 +53,21 @@ impl PeerService {
     }
 
     /// Returns whether the frame is a quorum request on a listener that accepts those.
-    fn is_for_nodes(&self, frame: &[u8], listener: &str) -> bool {
-        frame::is_between_nodes(frame) && self.listeners.contains(listener)
+    fn is_quorum_request(&self, frame: &[u8], listener: &str) -> bool {
+        frame::is_quorum_frame(frame) && self.listeners.contains(listener)
     }
 }
 
 impl Service for PeerService {
     fn is_pipelined(&self, frame: &[u8]) -> bool {
-        if frame::is_between_nodes(frame) {
+        if frame::is_quorum_frame(frame) {
             return true;
         }
         self.clients.borrow().as_ref().is_some_and(|clients| clients.is_pipelined(frame))
     }
 
     fn call(&self, connection: &Arc<ConnectionInfo>, frame: Bytes) -> Started {
-        if self.is_for_nodes(&frame, &connection.listener) {
+        if self.is_quorum_request(&frame, &connection.listener) {
             return self.quorum.start(connection, frame);
         }
         let clients = self.clients.borrow().clone();
@@ -89,8 +89,8 @@ impl Service for PeerService {
     }
 }
 
-fn reply(correlation_id: i32, answer: Result<Bytes, &str>) -> Outcome {
-    let chunks = frame::encode_response(correlation_id, answer).into_iter().filter(|chunk| !chunk.is_empty());
+fn reply(correlation_id: i32, response: Result<Bytes, &str>) -> Outcome {
+    let chunks = frame::encode_response(correlation_id, response).into_iter().filter(|chunk| !chunk.is_empty());
     Outcome::Reply(Reply { chunks: chunks.map(Into::into).collect(), charge: None, cold: false })
 }
 
@@ -116,13 +116,13 @@ impl Quorum {
             Err(fault) => return invalid(fault),
         };
         let quorum = self.clone();
-        let answer = async move {
-            match quorum.answer(kind, request).await {
+        let response = async move {
+            match quorum.respond(kind, request).await {
                 Ok(body) => reply(correlation_id, Ok(body)),
                 Err(reason) => reply(correlation_id, Err(&reason)),
             }
         };
-        Started::Running(answer.boxed())
+        Started::Running(response.boxed())
     }
 
     fn hello(&self, connection: &ConnectionInfo, correlation_id: i32, body: Bytes) -> Started {
@@ -137,21 +137,21 @@ impl Quorum {
         };
         let checked = self.check(&other, hello.target, hello.checks_history);
         if let Err(refused) = &checked {
-            let held_back = self.refusals.lock().on_line("refused", self.started.elapsed());
-            if let Some(held_back) = held_back {
-                tracing::warn!(peer = %connection.peer, reason = refused, held_back, "quorum handshake rejected");
+            let suppressed = self.refusals.lock().on_line("refused", self.started.elapsed());
+            if let Some(suppressed) = suppressed {
+                tracing::warn!(peer = %connection.peer, reason = refused, suppressed, "quorum handshake rejected");
             }
         } else {
             connection.node.set(other.node_id).ok();
         }
         let own = &self.own;
-        let answer = HelloResponse {
+        let response = HelloResponse {
             refused: checked.err().map(Into::into),
             cluster_id: own.cluster_id.as_str().into(),
             node_id: own.node_id,
             directory_id: own.directory_id,
         };
-        match answer.to_bytes(0) {
+        match response.to_bytes(0) {
             Ok(body) => Started::Done(reply(correlation_id, Ok(body))),
             Err(error) => invalid(error),
         }
@@ -168,10 +168,10 @@ impl Quorum {
         proof::check(&self.own, other, None, known).map_err(|error| error.to_string())
     }
 
-    async fn answer(&self, kind: RequestKind, request: WireRequest) -> Result<Bytes, String> {
+    async fn respond(&self, kind: RequestKind, request: WireRequest) -> Result<Bytes, String> {
         let response = match request {
             WireRequest::Whole(request) => WireResponse::Whole(self.handle(request).await?),
-            WireRequest::Piece(piece) => self.take(piece).await?,
+            WireRequest::Piece(piece) => self.receive_snapshot_chunk(piece).await?,
         };
         wire::encode_response(&response).map_err(|fault| format!("failed to encode the {kind:?} response: {fault}"))
     }
@@ -180,10 +180,10 @@ impl Quorum {
         self.controller.handle(request).await.map_err(|error| error.to_string())
     }
 
-    async fn take(&self, piece: Piece) -> Result<WireResponse, String> {
-        let assembled = self.assembly.lock().take(&piece).map_err(|wrong| wrong.to_string())?;
+    async fn receive_snapshot_chunk(&self, piece: Piece) -> Result<WireResponse, String> {
+        let assembled = self.assembly.lock().take(&piece).map_err(|error| error.to_string())?;
         match assembled {
-            Assembled::Next(next) => Ok(WireResponse::Piece(PieceAnswer::Next(next))),
+            Assembled::Next(next) => Ok(WireResponse::Piece(PieceResponse::Next(next))),
             Assembled::Whole(bytes) => {
                 let data = SnapshotData::Memory(bytes);
                 let request = QuorumRequest::Snapshot { vote: piece.vote, meta: piece.meta, data };

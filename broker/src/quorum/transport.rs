@@ -11,7 +11,7 @@ use bytes::Bytes;
 use goatq_controller::raft::network::{
     LossListener, QuorumReply, QuorumRequest, QuorumResponse, QuorumTransport, TransportError,
 };
-use goatq_controller::raft::pieces::{PIECE, Piece, PieceAnswer};
+use goatq_controller::raft::pieces::{PIECE, Piece, PieceResponse};
 use goatq_controller::raft::snapshot::SnapshotData;
 use goatq_controller::raft::wire::{self, RequestKind, WireResponse};
 use goatq_controller::raft::{SnapshotMeta, Vote};
@@ -21,18 +21,18 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
 use super::frame::Key;
-use super::lane::{Complaint, Lane, NoAnswer, Outgoing, QUEUE, Shared};
+use super::lane::{FailureLog, Lane, Outgoing, QUEUE, RequestError, Shared};
 use super::proof::Identity;
 use crate::net::transport::Transport;
 
 /// Maximum number of peer nodes.
 const MAX_NODES: usize = 20_000;
 /// Timeout for one snapshot chunk.
-const ONE_PIECE: Duration = Duration::from_secs(30);
+const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The purpose of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-enum Use {
+enum LaneKind {
     Raft,
     Heartbeats,
     Calls(u8),
@@ -43,11 +43,11 @@ const CALLS: u8 = 3;
 /// Total connections per node.
 const LANES: usize = 2 + CALLS as usize;
 
-impl Use {
+impl LaneKind {
     /// Returns the lanes that may carry a request.
-    fn of(request: &QuorumRequest) -> Vec<Self> {
+    fn for_request(request: &QuorumRequest) -> Vec<Self> {
         match request {
-            QuorumRequest::Call(call) if call.is_of_life() => vec![Self::Heartbeats],
+            QuorumRequest::Call(call) if call.is_heartbeat() => vec![Self::Heartbeats],
             // On a slow link, log entries must not delay the leader's heartbeats.
             QuorumRequest::Append(append) if append.entries.is_empty() => vec![Self::Heartbeats],
             QuorumRequest::Call(_) => (0..CALLS).map(Self::Calls).collect(),
@@ -58,23 +58,23 @@ impl Use {
 
 /// A handle to a connection's task.
 #[derive(Clone)]
-struct Entrance {
+struct LaneHandle {
     sender: mpsc::Sender<Outgoing>,
     /// Number of in-flight requests.
-    under_way: Arc<AtomicUsize>,
+    in_flight: Arc<AtomicUsize>,
 }
 
 /// Counts a request as in flight until dropped.
-struct UnderWay(Arc<AtomicUsize>);
+struct InFlightGuard(Arc<AtomicUsize>);
 
-impl UnderWay {
-    fn on(entrance: &Entrance) -> Self {
-        entrance.under_way.fetch_add(1, Ordering::Relaxed);
-        Self(entrance.under_way.clone())
+impl InFlightGuard {
+    fn on(handle: &LaneHandle) -> Self {
+        handle.in_flight.fetch_add(1, Ordering::Relaxed);
+        Self(handle.in_flight.clone())
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for InFlightGuard {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -87,7 +87,7 @@ pub(crate) struct Peers {
 
 struct Inner {
     shared: Arc<Shared>,
-    lanes: Mutex<HashMap<(u64, Use), Entrance>>,
+    lanes: Mutex<HashMap<(u64, LaneKind), LaneHandle>>,
     /// The runtime for connection tasks.
     runtime: Handle,
 }
@@ -103,43 +103,43 @@ impl Peers {
 impl Inner {
     /// Picks the candidate lane with the fewest in-flight requests, creating it if needed. Returns its sender and a
     /// guard that counts the new request.
-    fn lane(&self, target: u64, uses: &[Use]) -> Option<(mpsc::Sender<Outgoing>, UnderWay)> {
+    fn lane(&self, target: u64, candidates: &[LaneKind]) -> Option<(mpsc::Sender<Outgoing>, InFlightGuard)> {
         let mut lanes = self.lanes.lock();
-        let under_way = |of: &Use| {
-            let entrance = lanes.get(&(target, *of));
-            entrance.map_or(0, |entrance| entrance.under_way.load(Ordering::Relaxed))
+        let in_flight = |kind: &LaneKind| {
+            let handle = lanes.get(&(target, *kind));
+            handle.map_or(0, |handle| handle.in_flight.load(Ordering::Relaxed))
         };
-        let of = *uses.iter().min_by_key(|of| under_way(of))?;
-        if let Some(entrance) = lanes.get(&(target, of)) {
-            return Some((entrance.sender.clone(), UnderWay::on(entrance)));
+        let kind = *candidates.iter().min_by_key(|kind| in_flight(kind))?;
+        if let Some(handle) = lanes.get(&(target, kind)) {
+            return Some((handle.sender.clone(), InFlightGuard::on(handle)));
         }
         if lanes.len() >= LANES * MAX_NODES {
             return None;
         }
         let (sender, queue) = mpsc::channel(QUEUE);
-        let lane = Lane { target, shared: self.shared.clone(), queue, complaint: Complaint::default() };
+        let lane = Lane { target, shared: self.shared.clone(), queue, failure_log: FailureLog::default() };
         self.runtime.spawn(lane.run());
-        let entrance = Entrance { sender, under_way: Arc::default() };
-        let way = (entrance.sender.clone(), UnderWay::on(&entrance));
-        lanes.insert((target, of), entrance);
-        Some(way)
+        let handle = LaneHandle { sender, in_flight: Arc::default() };
+        let selected = (handle.sender.clone(), InFlightGuard::on(&handle));
+        lanes.insert((target, kind), handle);
+        Some(selected)
     }
 
-    async fn ask(
+    async fn round_trip(
         &self,
         target: u64,
         node: &QuorumNode,
-        (kind, body, uses): (RequestKind, Bytes, &[Use]),
+        (kind, body, candidates): (RequestKind, Bytes, &[LaneKind]),
         deadline: Duration,
-    ) -> Result<WireResponse, NoAnswer> {
-        let not_sent = |reason: &str| NoAnswer { reason: reason.to_owned(), sent: false };
-        let (lane, _under_way) = self.lane(target, uses).ok_or_else(|| not_sent("too many peer nodes"))?;
-        let (reply, answer) = oneshot::channel();
+    ) -> Result<WireResponse, RequestError> {
+        let not_sent = |reason: &str| RequestError { reason: reason.to_owned(), sent: false };
+        let (lane, _in_flight) = self.lane(target, candidates).ok_or_else(|| not_sent("too many peer nodes"))?;
+        let (reply, response) = oneshot::channel();
         let outgoing = Outgoing { key: Key::Quorum(kind), body, node: node.clone(), deadline, reply };
         lane.try_send(outgoing).map_err(|_| not_sent("the request queue for the node is full"))?;
-        let lost = |reason: &str| NoAnswer { reason: reason.to_owned(), sent: true };
-        let answer = tokio::time::timeout(deadline, answer).await.map_err(|_| lost("request timed out"))?;
-        let body = answer.map_err(|_| lost("this node is shutting down"))??;
+        let lost = |reason: &str| RequestError { reason: reason.to_owned(), sent: true };
+        let response = tokio::time::timeout(deadline, response).await.map_err(|_| lost("request timed out"))?;
+        let body = response.map_err(|_| lost("this node is shutting down"))??;
         wire::decode_response(kind, body).map_err(|fault| lost(&fault.to_string()))
     }
 
@@ -149,16 +149,17 @@ impl Inner {
         node: &QuorumNode,
         request: QuorumRequest,
         deadline: Duration,
-    ) -> Result<QuorumResponse, NoAnswer> {
-        let strange = |sent| NoAnswer { reason: "the response type does not match the request".to_owned(), sent };
+    ) -> Result<QuorumResponse, RequestError> {
+        let unexpected =
+            |sent| RequestError { reason: "the response type does not match the request".to_owned(), sent };
         if let QuorumRequest::Snapshot { vote, meta, data } = request {
             return self.send_snapshot(target, node, (vote, meta, data), deadline).await;
         }
         let encoded = wire::encode_request(&request);
-        let (kind, body) = encoded.map_err(|fault| NoAnswer { reason: fault.to_string(), sent: false })?;
-        match self.ask(target, node, (kind, body, &Use::of(&request)), deadline).await? {
+        let (kind, body) = encoded.map_err(|fault| RequestError { reason: fault.to_string(), sent: false })?;
+        match self.round_trip(target, node, (kind, body, &LaneKind::for_request(&request)), deadline).await? {
             WireResponse::Whole(response) => Ok(response),
-            WireResponse::Piece(_) => Err(strange(true)),
+            WireResponse::Piece(_) => Err(unexpected(true)),
         }
     }
 
@@ -169,8 +170,8 @@ impl Inner {
         node: &QuorumNode,
         (vote, meta, data): (Vote, SnapshotMeta, SnapshotData),
         deadline: Duration,
-    ) -> Result<QuorumResponse, NoAnswer> {
-        let failed = |reason: String| NoAnswer { reason, sent: true };
+    ) -> Result<QuorumResponse, RequestError> {
+        let failed = |reason: String| RequestError { reason, sent: true };
         let total = data.len();
         let mut offset = 0;
         // The receiver may request a chunk again, but only a bounded number of times.
@@ -180,11 +181,11 @@ impl Inner {
             let bytes = data.read(offset, PIECE).await.map_err(|error| failed(error.to_string()))?;
             let piece = Piece { vote, meta: meta.clone(), offset, total, bytes };
             let body = wire::encode_piece(&piece).map_err(|fault| failed(fault.to_string()))?;
-            let time = deadline.max(ONE_PIECE);
-            match self.ask(target, node, (RequestKind::SnapshotPiece, body, &[Use::Raft]), time).await? {
+            let time = deadline.max(SNAPSHOT_CHUNK_TIMEOUT);
+            match self.round_trip(target, node, (RequestKind::SnapshotPiece, body, &[LaneKind::Raft]), time).await? {
                 WireResponse::Whole(response) => return Ok(response),
-                WireResponse::Piece(PieceAnswer::Next(next)) if next < total => offset = next,
-                WireResponse::Piece(PieceAnswer::Next(next)) => {
+                WireResponse::Piece(PieceResponse::Next(next)) if next < total => offset = next,
+                WireResponse::Piece(PieceResponse::Next(next)) => {
                     return Err(failed(format!("the peer requested offset {next} of a {total}-byte snapshot")));
                 }
             }
@@ -197,8 +198,8 @@ impl QuorumTransport for Peers {
     fn send(&self, target: u64, node: &QuorumNode, request: QuorumRequest, deadline: Duration) -> QuorumReply {
         let (inner, node) = (self.inner.clone(), node.clone());
         Box::pin(async move {
-            let answer = inner.send(target, &node, request, deadline).await;
-            answer.map_err(|NoAnswer { reason, sent }| TransportError { target, reason, sent })
+            let response = inner.send(target, &node, request, deadline).await;
+            response.map_err(|RequestError { reason, sent }| TransportError { target, reason, sent })
         })
     }
 

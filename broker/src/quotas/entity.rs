@@ -6,13 +6,13 @@ use goatq_controller::image::{ConfigKind, ConfigResource};
 /// A user, a client id, or both. Stored in the metadata as a config resource.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Entity {
-    pub(crate) user: Option<Who>,
-    pub(crate) client_id: Option<Who>,
+    pub(crate) user: Option<EntityName>,
+    pub(crate) client_id: Option<EntityName>,
 }
 
 /// A specific name, or the default for names without their own quota.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Who {
+pub(crate) enum EntityName {
     Default,
     Named(ByteString),
 }
@@ -23,13 +23,13 @@ pub(crate) const CLIENT_ID: &str = "client-id";
 
 impl Entity {
     /// Returns the entity's components with their entity type names.
-    pub(crate) fn parts(&self) -> impl Iterator<Item = (&'static str, &Who)> {
-        let (user, client_id) = (self.user.as_ref().map(|who| (USER, who)), self.client_id.as_ref());
-        user.into_iter().chain(client_id.map(|who| (CLIENT_ID, who)))
+    pub(crate) fn parts(&self) -> impl Iterator<Item = (&'static str, &EntityName)> {
+        let (user, client_id) = (self.user.as_ref().map(|entity_name| (USER, entity_name)), self.client_id.as_ref());
+        user.into_iter().chain(client_id.map(|entity_name| (CLIENT_ID, entity_name)))
     }
 
     /// Returns the component for an entity type name, or `None` if the type is unknown.
-    pub(crate) fn part(&mut self, name: &str) -> Option<&mut Option<Who>> {
+    pub(crate) fn part(&mut self, name: &str) -> Option<&mut Option<EntityName>> {
         match name {
             USER => Some(&mut self.user),
             CLIENT_ID => Some(&mut self.client_id),
@@ -39,26 +39,26 @@ impl Entity {
 
     /// Converts to a config resource. For example, `user=ada,client-id` is the default client id of user ada.
     pub(crate) fn resource(&self) -> ConfigResource {
-        let part = |(kind, who): (&str, &Who)| match who {
-            Who::Default => kind.to_owned(),
-            Who::Named(name) => format!("{kind}={}", name.replace('%', "%25").replace(',', "%2C")),
+        let part = |(kind, entity_name): (&str, &EntityName)| match entity_name {
+            EntityName::Default => kind.to_owned(),
+            EntityName::Named(name) => format!("{kind}={}", name.replace('%', "%25").replace(',', "%2C")),
         };
         let name = self.parts().map(part).collect::<Vec<_>>().join(",");
         ConfigResource { kind: ConfigKind::ClientQuota, name }
     }
 
     /// Parses a config resource. Returns `None` if it is not a quota entity that this version knows.
-    pub(crate) fn of(resource: &ConfigResource) -> Option<Self> {
+    pub(crate) fn from_resource(resource: &ConfigResource) -> Option<Self> {
         if resource.kind != ConfigKind::ClientQuota {
             return None;
         }
         let mut entity = Self::default();
         for part in resource.name.split(',') {
-            let (kind, who) = match part.split_once('=') {
-                Some((kind, name)) => (kind, Who::Named(name.replace("%2C", ",").replace("%25", "%").into())),
-                None => (part, Who::Default),
+            let (kind, entity_name) = match part.split_once('=') {
+                Some((kind, name)) => (kind, EntityName::Named(name.replace("%2C", ",").replace("%25", "%").into())),
+                None => (part, EntityName::Default),
             };
-            *entity.part(kind)? = Some(who);
+            *entity.part(kind)? = Some(entity_name);
         }
         Some(entity)
     }
@@ -70,17 +70,17 @@ mod tests {
 
     use super::*;
 
-    fn who() -> impl Strategy<Value = Option<Who>> {
-        let named = "[a%,=2C5é]{1,8}".prop_map(|name| Some(Who::Named(name.into())));
-        prop_oneof![Just(None), Just(Some(Who::Default)), named]
+    fn entity_name() -> impl Strategy<Value = Option<EntityName>> {
+        let named = "[a%,=2C5é]{1,8}".prop_map(|name| Some(EntityName::Named(name.into())));
+        prop_oneof![Just(None), Just(Some(EntityName::Default)), named]
     }
 
     proptest! {
         #[test]
-        fn entities_come_back_from_the_metadata(user in who(), client_id in who()) {
+        fn entities_come_back_from_the_metadata(user in entity_name(), client_id in entity_name()) {
             let entity = Entity { user, client_id };
             prop_assume!(entity != Entity::default());
-            prop_assert_eq!(Entity::of(&entity.resource()), Some(entity));
+            prop_assert_eq!(Entity::from_resource(&entity.resource()), Some(entity));
         }
     }
 }

@@ -23,7 +23,7 @@ use crate::backoff::exponential_delay;
 /// Initial backoff after an error; doubles with each error. Usually the new leader has just not learned of its election
 /// yet, and producers are waiting for the retry. With doubling, the extra wait is no longer than the leader's own
 /// delay.
-const FIRST_PAUSE: Duration = Duration::from_millis(5);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(5);
 
 /// The view of a log that the replication state machines need.
 pub trait ReplicaLog {
@@ -66,7 +66,7 @@ pub struct BatchSpan {
 
 /// A fetch response with an error or a diverging epoch instead of records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Objection {
+pub enum FetchRejection {
     /// The logs have diverged.
     Diverging {
         /// The leader's latest epoch that is not above the requested one.
@@ -135,7 +135,7 @@ pub struct Progress {
 enum Phase {
     Fetching,
     /// Backing off until the given time.
-    Pausing(Duration),
+    BackingOff(Duration),
     /// Waiting for the next assignment.
     Fenced,
     Stopped,
@@ -149,14 +149,14 @@ pub struct Follower {
     high_watermark: i64,
     phase: Phase,
     failures: u32,
-    max_pause: Duration,
+    max_backoff: Duration,
 }
 
 impl Follower {
     /// Creates a follower for a leader epoch. `high_watermark` is this node's last known value; `max_backoff` is
     /// `replica.fetch.backoff.ms`.
-    pub fn new(leader_epoch: i32, high_watermark: i64, max_pause: Duration) -> Self {
-        Self { leader_epoch, unclean_epoch: -1, high_watermark, phase: Phase::Fetching, failures: 0, max_pause }
+    pub fn new(leader_epoch: i32, high_watermark: i64, max_backoff: Duration) -> Self {
+        Self { leader_epoch, unclean_epoch: -1, high_watermark, phase: Phase::Fetching, failures: 0, max_backoff }
     }
 
     /// Sets the epoch of the latest unclean leader election, or -1 if there was none.
@@ -175,7 +175,7 @@ impl Follower {
     pub fn next_fetch(&self, log: &impl ReplicaLog, now: Duration) -> Option<FetchPosition> {
         let ready = match self.phase {
             Phase::Fetching => true,
-            Phase::Pausing(until) => now >= until,
+            Phase::BackingOff(until) => now >= until,
             Phase::Fenced | Phase::Stopped => false,
         };
         let end = log.end();
@@ -190,19 +190,19 @@ impl Follower {
     /// Returns the end of the current backoff, if any.
     pub fn paused_until(&self) -> Option<Duration> {
         match self.phase {
-            Phase::Pausing(until) => Some(until),
+            Phase::BackingOff(until) => Some(until),
             _ => None,
         }
     }
 
     /// Handles batches from the leader, which confirm that the logs agree up to the fetch offset.
-    pub fn on_records(&mut self, asked: &FetchPosition, batches: &[BatchSpan], log: &impl ReplicaLog) -> Step {
-        if !self.is_current(asked, log) {
+    pub fn on_records(&mut self, requested: &FetchPosition, batches: &[BatchSpan], log: &impl ReplicaLog) -> Step {
+        if !self.is_current(requested, log) {
             return Step::Nothing;
         }
         (self.phase, self.failures) = (Phase::Fetching, 0);
         // Skip leading batches that the log already has, and stop at batches from a newer leader epoch.
-        let first = batches.partition_point(|batch| batch.next_offset <= asked.offset);
+        let first = batches.partition_point(|batch| batch.next_offset <= requested.offset);
         let usable = batches[first..].iter().take_while(|batch| batch.epoch <= self.leader_epoch);
         let last = first + usable.count();
         Step::Append(first..last)
@@ -218,34 +218,34 @@ impl Follower {
     }
 
     /// Handles an error or a diverging epoch from the leader.
-    pub fn on_objection(
+    pub fn on_rejection(
         &mut self,
-        asked: &FetchPosition,
-        objection: Objection,
+        requested: &FetchPosition,
+        rejection: FetchRejection,
         log: &impl ReplicaLog,
         now: Duration,
     ) -> Step {
-        if !self.is_current(asked, log) {
+        if !self.is_current(requested, log) {
             return Step::Nothing;
         }
-        match objection {
-            Objection::Diverging { epoch, end_offset } => self.diverged(epoch, end_offset, log, now),
-            Objection::OutOfRange { log_start } if log_start > log.end() => {
+        match rejection {
+            FetchRejection::Diverging { epoch, end_offset } => self.diverged(epoch, end_offset, log, now),
+            FetchRejection::OutOfRange { log_start } if log_start > log.end() => {
                 (self.phase, self.failures) = (Phase::Fetching, 0);
                 self.high_watermark = log_start;
                 Step::StartOver(log_start)
             }
-            Objection::Fenced => {
+            FetchRejection::Fenced => {
                 self.phase = Phase::Fenced;
                 Step::Nothing
             }
-            Objection::OutOfRange { .. } | Objection::Failed => self.pause(now),
+            FetchRejection::OutOfRange { .. } | FetchRejection::Failed => self.backoff(now),
         }
     }
 
     /// Backs off after a local append or truncation failed.
     pub fn on_failure(&mut self, now: Duration) {
-        let _ = self.pause(now);
+        let _ = self.backoff(now);
     }
 
     fn diverged(&mut self, epoch: i32, end_offset: i64, log: &impl ReplicaLog, now: Duration) -> Step {
@@ -258,7 +258,7 @@ impl Follower {
         };
         let offset = agreed.min(log.end());
         if end_offset < 0 || offset >= log.end() {
-            return self.pause(now);
+            return self.backoff(now);
         }
         let high_watermark = self.high_watermark;
         // The exception does not apply to a log with records from the unclean epoch or later: its high watermark
@@ -277,19 +277,37 @@ impl Follower {
         if offset < log.start() { Step::StartOver(offset) } else { Step::Truncate(offset) }
     }
 
-    fn is_current(&self, asked: &FetchPosition, log: &impl ReplicaLog) -> bool {
+    fn is_current(&self, requested: &FetchPosition, log: &impl ReplicaLog) -> bool {
         let stopped = matches!(self.phase, Phase::Fenced | Phase::Stopped);
-        let place = (asked.offset, asked.last_epoch);
-        !stopped && asked.leader_epoch == self.leader_epoch && place == (log.end(), log.last_epoch().unwrap_or(-1))
+        let position = (requested.offset, requested.last_epoch);
+        !stopped
+            && requested.leader_epoch == self.leader_epoch
+            && position == (log.end(), log.last_epoch().unwrap_or(-1))
     }
 
-    fn pause(&mut self, now: Duration) -> Step {
-        let pause = exponential_delay(FIRST_PAUSE, self.max_pause, self.failures.min(10));
+    fn backoff(&mut self, now: Duration) -> Step {
+        let backoff = exponential_delay(INITIAL_BACKOFF, self.max_backoff, self.failures.min(10));
         self.failures = self.failures.saturating_add(1);
-        self.phase = Phase::Pausing(now.saturating_add(pause));
+        self.phase = Phase::BackingOff(now.saturating_add(backoff));
         Step::Nothing
     }
 }
 
 #[cfg(test)]
 mod tests;
+
+// Names of the last release.
+#[doc(hidden)]
+pub use self::FetchRejection as Objection;
+#[doc(hidden)]
+impl Follower {
+    pub fn on_objection(
+        &mut self,
+        requested: &FetchPosition,
+        rejection: FetchRejection,
+        log: &impl ReplicaLog,
+        now: Duration,
+    ) -> Step {
+        self.on_rejection(requested, rejection, log, now)
+    }
+}

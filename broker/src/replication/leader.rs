@@ -25,7 +25,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::follower::ReplicaLog;
-pub use isr::{IsrAnswer, IsrProposal};
+pub use isr::{IsrProposal, IsrResponse};
 use isr::{IsrState, Pending};
 
 /// Returns whether a fetcher at `offset`, whose last record has `last_epoch`, has diverged from the local log
@@ -39,7 +39,7 @@ pub(crate) const UNKNOWN_EPOCH: i64 = -1;
 
 /// A broker's state in the metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Standing {
+pub struct BrokerStatus {
     /// The broker epoch.
     pub epoch: i64,
     /// Whether the broker is neither fenced nor in controlled shutdown.
@@ -106,7 +106,7 @@ pub enum FollowerRefusal {
 pub struct Effects {
     /// The new high watermark, if it moved.
     pub high_watermark: Option<i64>,
-    /// A proposal to send to the controller. Pass the response to [`Leader::on_isr_answer`].
+    /// A proposal to send to the controller. Pass the response to [`Leader::on_isr_response`].
     pub proposal: Option<IsrProposal>,
 }
 
@@ -175,8 +175,8 @@ impl Follower {
     }
 
     /// Returns whether the follower has the registered broker epoch and may join the ISR.
-    fn is_eligible(&self, standing: Option<Standing>) -> bool {
-        standing.is_some_and(|standing| standing.may_join && standing.epoch == self.broker_epoch)
+    fn is_eligible(&self, status: Option<BrokerStatus>) -> bool {
+        status.is_some_and(|status| status.may_join && status.epoch == self.broker_epoch)
     }
 }
 
@@ -193,23 +193,23 @@ pub struct Leader {
     followers: BTreeMap<i32, Follower>,
     isr: IsrState,
     /// The replica that alone held back the high watermark at the last check.
-    behind: Option<Behind>,
+    straggler: Option<Straggler>,
 }
 
 /// An ISR member that has not synced the records that all other members have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-struct Behind {
+struct Straggler {
     node: i32,
     /// The offset that the other members had synced.
-    goal: i64,
+    target_offset: i64,
     since: Duration,
 }
 
 /// A straggler leaves the ISR after `replica.lag.time.max.ms` divided by this.
-const SLOW: u32 = 4;
+const STRAGGLER_LAG_DIVISOR: u32 = 4;
 /// The high watermark waits for a joining replica only if it catches up within `replica.lag.time.max.ms` divided by
 /// this.
-const JOINS: u32 = 15;
+const JOIN_LAG_DIVISOR: u32 = 15;
 
 impl Leader {
     /// Becomes the leader of `replicas`, whose end offsets are unknown until they fetch.
@@ -224,7 +224,7 @@ impl Leader {
             max_lag: start.max_lag,
             followers: BTreeMap::new(),
             isr: IsrState::new(replicas.partition_epoch, replicas.isr),
-            behind: None,
+            straggler: None,
         };
         leader.set_followers(replicas, now);
         let moved = leader.advance();
@@ -277,8 +277,8 @@ impl Leader {
 
     /// Returns the minimum of the leader's `log_start` and the log start offsets of followers on live brokers
     /// (KIP-107).
-    pub fn low_watermark(&self, log_start: i64, lives: impl Fn(i32) -> bool) -> i64 {
-        let others = self.followers.iter().filter(|(id, _)| lives(**id));
+    pub fn low_watermark(&self, log_start: i64, is_alive: impl Fn(i32) -> bool) -> i64 {
+        let others = self.followers.iter().filter(|(id, _)| is_alive(**id));
         others.map(|(_, follower)| follower.log_start).fold(log_start, i64::min)
     }
 
@@ -311,7 +311,7 @@ impl Leader {
 
     /// Applies a replica or ISR change within the same leader epoch. Ignores stale partition epochs.
     pub fn on_replicas(&mut self, replicas: Replicas<'_>, now: Duration) -> Effects {
-        if self.isr.decided(replicas.partition_epoch, replicas.isr) {
+        if self.isr.on_committed(replicas.partition_epoch, replicas.isr) {
             self.set_followers(replicas, now);
         }
         Effects::moved(self.advance())
@@ -348,17 +348,17 @@ impl Leader {
         &mut self,
         fetch: FollowerFetch,
         log_end: i64,
-        standing: Option<Standing>,
+        status: Option<BrokerStatus>,
         now: Duration,
     ) -> Result<Effects, FollowerRefusal> {
         let follower = self.followers.get_mut(&fetch.node).ok_or(FollowerRefusal::NotAReplica)?;
-        if fetch.broker_epoch != UNKNOWN_EPOCH && standing.is_some_and(|known| known.epoch > fetch.broker_epoch) {
+        if fetch.broker_epoch != UNKNOWN_EPOCH && status.is_some_and(|known| known.epoch > fetch.broker_epoch) {
             return Err(FollowerRefusal::StaleBroker);
         }
         follower.on_fetch(fetch, log_end, now);
         let outside = !self.isr.contains(fetch.node);
-        let eligible = follower.is_eligible(standing);
-        follower.joining = outside && eligible && follower.keeps_up(log_end, self.max_lag / JOINS, now);
+        let eligible = follower.is_eligible(status);
+        follower.joining = outside && eligible && follower.keeps_up(log_end, self.max_lag / JOIN_LAG_DIVISOR, now);
         let high_watermark = self.advance();
         let caught_up = fetch.offset >= self.high_watermark && fetch.offset >= self.epoch_start;
         let joins = outside && eligible && caught_up && !self.isr.is_pending();
@@ -371,39 +371,42 @@ impl Leader {
     }
 
     /// Proposes removing lagging replicas from the ISR. Call several times per `replica.lag.time.max.ms`.
-    pub fn on_tick(&mut self, log_end: i64, standing: impl Fn(i32) -> Option<Standing>, now: Duration) -> Effects {
+    pub fn on_tick(&mut self, log_end: i64, status: impl Fn(i32) -> Option<BrokerStatus>, now: Duration) -> Effects {
         for (id, follower) in &mut self.followers {
             let waited_for =
-                follower.is_eligible(standing(*id)) && follower.keeps_up(log_end, self.max_lag / JOINS, now);
+                follower.is_eligible(status(*id)) && follower.keeps_up(log_end, self.max_lag / JOIN_LAG_DIVISOR, now);
             follower.joining &= waited_for;
         }
         let lags = |id: &i32| {
             let follower = self.followers.get(id);
             follower.is_some_and(|follower| !follower.keeps_up(log_end, self.max_lag, now))
         };
-        let (mut out, mut left): (Vec<i32>, Vec<i32>) = self.isr.committed().iter().partition(|id| lags(id));
-        let slow = self.slow(&left, now);
-        let others_can = |slow: &i32| left.iter().all(|id| id == slow || self.may_lead(*id, standing(*id)));
-        if let Some(slow) = slow.filter(others_can) {
-            out.extend(left.extract_if(.., |id| *id == slow));
+        let (mut removed, mut remaining): (Vec<i32>, Vec<i32>) = self.isr.committed().iter().partition(|id| lags(id));
+        let straggler = self.find_straggler(&remaining, now);
+        let others_can_lead =
+            |straggler: &i32| remaining.iter().all(|id| id == straggler || self.may_lead(*id, status(*id)));
+        if let Some(straggler) = straggler.filter(others_can_lead) {
+            removed.extend(remaining.extract_if(.., |id| *id == straggler));
         }
-        let proposal = (!out.is_empty() && !self.isr.is_pending()).then(|| self.propose(&left, None));
+        let proposal = (!removed.is_empty() && !self.isr.is_pending()).then(|| self.propose(&remaining, None));
         Effects { high_watermark: self.advance(), proposal }
     }
 
     /// Returns the ISR member that has trailed all others for too long, if enough others would remain.
-    fn slow(&mut self, in_sync: &[i32], now: Duration) -> Option<i32> {
+    fn find_straggler(&mut self, in_sync: &[i32], now: Duration) -> Option<i32> {
         let mut ends: Vec<(i64, i32)> = in_sync.iter().map(|id| (self.synced(*id), *id)).collect();
         ends.sort_unstable();
-        let [(end, node), (goal, _), ..] = ends[..] else {
-            self.behind = None;
+        let [(end, node), (target_offset, _), ..] = ends[..] else {
+            self.straggler = None;
             return None;
         };
-        let alone = end < goal && ends.len() > self.needed_in_sync();
-        match self.behind.filter(|behind| alone && behind.node == node && behind.goal > end) {
-            Some(behind) => (now.saturating_sub(behind.since) >= self.max_lag / SLOW).then_some(node),
+        let alone = end < target_offset && ends.len() > self.needed_in_sync();
+        match self.straggler.filter(|straggler| alone && straggler.node == node && straggler.target_offset > end) {
+            Some(straggler) => {
+                (now.saturating_sub(straggler.since) >= self.max_lag / STRAGGLER_LAG_DIVISOR).then_some(node)
+            }
             None => {
-                self.behind = alone.then_some(Behind { node, goal, since: now });
+                self.straggler = alone.then_some(Straggler { node, target_offset, since: now });
                 None
             }
         }
@@ -418,8 +421,8 @@ impl Leader {
     }
 
     /// Returns whether a replica is eligible to lead, as far as this node knows.
-    fn may_lead(&self, id: i32, standing: Option<Standing>) -> bool {
-        id == self.node || self.followers.get(&id).is_some_and(|follower| follower.is_eligible(standing))
+    fn may_lead(&self, id: i32, status: Option<BrokerStatus>) -> bool {
+        id == self.node || self.followers.get(&id).is_some_and(|follower| follower.is_eligible(status))
     }
 
     fn propose(&mut self, isr: &[i32], added: Option<i32>) -> IsrProposal {
@@ -429,11 +432,11 @@ impl Leader {
     }
 
     /// Handles the controller's response to a proposal, or its timeout.
-    pub fn on_isr_answer(&mut self, asked: &IsrProposal, answer: IsrAnswer) -> Effects {
-        if asked.leader_epoch != self.epoch {
+    pub fn on_isr_response(&mut self, sent: &IsrProposal, response: IsrResponse) -> Effects {
+        if sent.leader_epoch != self.epoch {
             return Effects::default();
         }
-        let proposal = self.isr.answered(self.epoch, asked, answer);
+        let proposal = self.isr.on_response(self.epoch, sent, response);
         for (id, follower) in &mut self.followers {
             follower.joining &= !self.isr.contains(*id);
         }
@@ -456,3 +459,15 @@ impl Leader {
 
 #[cfg(test)]
 mod tests;
+
+// Names of the last release.
+#[doc(hidden)]
+pub use self::BrokerStatus as Standing;
+#[doc(hidden)]
+pub use self::IsrResponse as IsrAnswer;
+#[doc(hidden)]
+impl Leader {
+    pub fn on_isr_answer(&mut self, sent: &IsrProposal, response: IsrResponse) -> Effects {
+        self.on_isr_response(sent, response)
+    }
+}

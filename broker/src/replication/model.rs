@@ -15,8 +15,8 @@ mod search;
 mod world;
 
 pub(super) use log::{ModelLog, Record, spans};
-use search::{Found, search, walk};
-use world::{Budget, Disks, Fault, Fetches, Scope, World};
+use search::{SearchResult, search, walk};
+use world::{Budget, Disks, Fault, Fetches, Scope, Simulation};
 
 /// Maximum states per exhaustive search, to bound the test time.
 const MAX_STATES: usize = 100_000;
@@ -26,23 +26,23 @@ const ONCE: Budget = Budget { appends: 1, crashes: 0, fences: 0, ticks: 0, retri
 /// Checks every reachable state. Requires `at_least` states, to catch a scope that is smaller than intended.
 fn exhaustive(min_insync: usize, nodes: i32, fetches: Fetches, budget: Budget, at_least: usize) {
     // High watermark checkpoints only matter with crashes.
-    let remembering: &[bool] = if budget.crashes > 0 { &[false, true] } else { &[false] };
-    for &remembers in remembering {
+    let checkpoint_modes: &[bool] = if budget.crashes > 0 { &[false, true] } else { &[false] };
+    for &checkpoints in checkpoint_modes {
         search_all(
-            Scope { min_insync, disks: Disks::Synced, nodes, fetches, budget, remembers, fault: None },
+            Scope { min_insync, disks: Disks::Synced, nodes, fetches, budget, checkpoints, fault: None },
             at_least,
         );
     }
 }
 
 fn search_all(scope: Scope, at_least: usize) {
-    match search(World::new(scope), MAX_STATES) {
-        Found::Nothing { states } => {
+    match search(Simulation::new(scope), MAX_STATES) {
+        SearchResult::NoViolation { states } => {
             println!("{states} states: {scope:?}");
             assert!(states >= at_least, "only {states} states");
         }
-        Found::Violation { what, trace } => panic!("{what}\n{trace}"),
-        Found::TooMany => panic!("more than {MAX_STATES} states: {scope:?}"),
+        SearchResult::Violation { what, trace } => panic!("{what}\n{trace}"),
+        SearchResult::TooMany => panic!("more than {MAX_STATES} states: {scope:?}"),
     }
 }
 
@@ -54,14 +54,14 @@ fn crashes_with_late_requests() {
 
 #[test]
 fn crashes_and_fencing() {
-    exhaustive(1, 2, Fetches::AtOnce, Budget { crashes: 1, fences: 1, ..ONCE }, 1_000);
-    exhaustive(2, 2, Fetches::AtOnce, Budget { crashes: 2, ..ONCE }, 1_000);
+    exhaustive(1, 2, Fetches::Immediate, Budget { crashes: 1, fences: 1, ..ONCE }, 1_000);
+    exhaustive(2, 2, Fetches::Immediate, Budget { crashes: 2, ..ONCE }, 1_000);
 }
 
 /// Leaders are deposed and re-elected; their truncated records must not reappear.
 #[test]
 fn leader_changes() {
-    exhaustive(1, 2, Fetches::LateAnswers, Budget { fences: 2, ..ONCE }, 1_000);
+    exhaustive(1, 2, Fetches::LateResponses, Budget { fences: 2, ..ONCE }, 1_000);
 }
 
 #[test]
@@ -73,18 +73,18 @@ fn leader_changes_with_late_requests() {
 /// Replicas leave and join the ISR through delayed, resent and stale proposals.
 #[test]
 fn proposals() {
-    exhaustive(1, 2, Fetches::AtOnce, Budget { appends: 2, ticks: 1, retries: 1, ..ONCE }, 1_000);
-    exhaustive(1, 2, Fetches::AtOnce, Budget { appends: 1, ticks: 2, retries: 1, ..ONCE }, 1_000);
+    exhaustive(1, 2, Fetches::Immediate, Budget { appends: 2, ticks: 1, retries: 1, ..ONCE }, 1_000);
+    exhaustive(1, 2, Fetches::Immediate, Budget { appends: 1, ticks: 2, retries: 1, ..ONCE }, 1_000);
 }
 
 #[test]
 fn proposals_and_fencing() {
-    exhaustive(2, 2, Fetches::AtOnce, Budget { ticks: 1, fences: 1, retries: 1, ..ONCE }, 1_000);
+    exhaustive(2, 2, Fetches::Immediate, Budget { ticks: 1, fences: 1, retries: 1, ..ONCE }, 1_000);
 }
 
 #[test]
 fn three_replicas() {
-    exhaustive(2, 3, Fetches::AtOnce, Budget { fences: 1, ..ONCE }, 1_000);
+    exhaustive(2, 3, Fetches::Immediate, Budget { fences: 1, ..ONCE }, 1_000);
 }
 
 /// Up to `min.insync.replicas` - 1 replicas may restart without records that they acknowledged.
@@ -96,8 +96,8 @@ fn lossy_crashes() {
             (2, Budget { appends: 2, crashes: 1, ..ONCE }),
             (3, Budget { crashes: 1, ..ONCE }),
         ] {
-            let fetches = Fetches::AtOnce;
-            search_all(Scope { min_insync: 2, disks, nodes, fetches, budget, remembers: false, fault: None }, 500);
+            let fetches = Fetches::Immediate;
+            search_all(Scope { min_insync: 2, disks, nodes, fetches, budget, checkpoints: false, fault: None }, 500);
         }
     }
 }
@@ -107,11 +107,12 @@ fn lossy_crashes() {
 fn long_histories() {
     let budget = Budget { appends: 6, crashes: 5, fences: 5, ticks: 8, retries: 5, repeats: 6 };
     for (min_insync, nodes) in [(1, 2), (1, 3), (2, 3)] {
-        for fetches in [Fetches::AtOnce, Fetches::Late] {
+        for fetches in [Fetches::Immediate, Fetches::Late] {
             for seed in 0..150 {
-                let remembers = seed % 2 == 0;
-                let scope = Scope { min_insync, disks: Disks::Synced, nodes, fetches, budget, remembers, fault: None };
-                if let Some((what, trace)) = walk(World::new(scope), seed, 120) {
+                let checkpoints = seed % 2 == 0;
+                let scope =
+                    Scope { min_insync, disks: Disks::Synced, nodes, fetches, budget, checkpoints, fault: None };
+                if let Some((what, trace)) = walk(Simulation::new(scope), seed, 120) {
                     panic!("seed {seed}: {what}\n{trace}");
                 }
             }
@@ -121,13 +122,13 @@ fn long_histories() {
 
 /// The model detects every injected fault.
 #[test]
-fn planted_faults_are_found() {
+fn injected_faults_are_detected() {
     let mut missed = Vec::new();
     for fault in Fault::ALL {
-        match search(World::new(fault.scope()), MAX_STATES) {
-            Found::Violation { .. } => {}
-            Found::Nothing { states } => missed.push(format!("{fault:?}: not detected in {states} states")),
-            Found::TooMany => missed.push(format!("{fault:?}: not detected in {MAX_STATES} states")),
+        match search(Simulation::new(fault.scope()), MAX_STATES) {
+            SearchResult::Violation { .. } => {}
+            SearchResult::NoViolation { states } => missed.push(format!("{fault:?}: not detected in {states} states")),
+            SearchResult::TooMany => missed.push(format!("{fault:?}: not detected in {MAX_STATES} states")),
         }
     }
     assert!(missed.is_empty(), "{missed:#?}");

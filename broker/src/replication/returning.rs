@@ -24,7 +24,7 @@ pub struct Opened {
 
 /// The records missing from a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Lack {
+pub enum MissingRecords {
     /// Acknowledged records may be missing.
     Suspected,
     /// The records from the log end up to this offset are certainly missing.
@@ -32,15 +32,21 @@ pub enum Lack {
 }
 
 /// Returns the loss that the replica must report, or `None` if nothing acknowledged is missing or the loss is expected.
-pub fn lack(log: &Opened) -> Option<Lack> {
+pub fn missing_records(log: &Opened) -> Option<MissingRecords> {
     let may_lose = log.after_crash && log.page_cache;
     let committed = log.committed.filter(|_| !may_lose);
-    let proven = log.loss.and_then(|loss| loss.until);
-    match committed.max(proven) {
-        Some(until) if until > log.end => Some(Lack::Until(until)),
-        _ => (log.loss.is_some() && !may_lose).then_some(Lack::Suspected),
+    let checkpointed = log.loss.and_then(|loss| loss.until);
+    match committed.max(checkpointed) {
+        Some(until) if until > log.end => Some(MissingRecords::Until(until)),
+        _ => (log.loss.is_some() && !may_lose).then_some(MissingRecords::Suspected),
     }
 }
+
+// Names of the last release.
+#[doc(hidden)]
+pub use self::MissingRecords as Lack;
+#[doc(hidden)]
+pub use self::missing_records as lack;
 
 #[cfg(test)]
 mod tests {
@@ -50,37 +56,49 @@ mod tests {
     const SUSPECTED: Option<Loss> = Some(Loss { until: None });
 
     #[test]
-    fn a_log_that_reaches_what_is_known_lacks_nothing() {
-        assert_eq!(lack(&AFTER_CRASH), None);
-        assert_eq!(lack(&Opened { committed: Some(10), ..AFTER_CRASH }), None);
-        assert_eq!(lack(&Opened { committed: Some(10), after_crash: false, ..AFTER_CRASH }), None);
+    fn log_that_reaches_its_checkpoints_has_no_loss() {
+        assert_eq!(missing_records(&AFTER_CRASH), None);
+        assert_eq!(missing_records(&Opened { committed: Some(10), ..AFTER_CRASH }), None);
+        assert_eq!(missing_records(&Opened { committed: Some(10), after_crash: false, ..AFTER_CRASH }), None);
     }
 
     #[test]
-    fn what_was_committed_or_proven_is_lacked_for_certain() {
-        let proven = |until| Some(Loss { until: Some(until) });
-        assert_eq!(lack(&Opened { committed: Some(11), ..AFTER_CRASH }), Some(Lack::Until(11)));
-        assert_eq!(lack(&Opened { loss: proven(12), ..AFTER_CRASH }), Some(Lack::Until(12)));
-        assert_eq!(lack(&Opened { committed: Some(14), loss: proven(12), ..AFTER_CRASH }), Some(Lack::Until(14)));
-        assert_eq!(lack(&Opened { committed: Some(11), loss: SUSPECTED, ..AFTER_CRASH }), Some(Lack::Until(11)));
+    fn loss_below_a_checkpoint_is_certain() {
+        let checkpointed = |until| Some(Loss { until: Some(until) });
+        assert_eq!(missing_records(&Opened { committed: Some(11), ..AFTER_CRASH }), Some(MissingRecords::Until(11)));
+        assert_eq!(missing_records(&Opened { loss: checkpointed(12), ..AFTER_CRASH }), Some(MissingRecords::Until(12)));
+        assert_eq!(
+            missing_records(&Opened { committed: Some(14), loss: checkpointed(12), ..AFTER_CRASH }),
+            Some(MissingRecords::Until(14))
+        );
+        assert_eq!(
+            missing_records(&Opened { committed: Some(11), loss: SUSPECTED, ..AFTER_CRASH }),
+            Some(MissingRecords::Until(11))
+        );
         // This also applies after a clean shutdown: a file was truncated or lost.
-        let in_order = Opened { committed: Some(11), after_crash: false, page_cache: true, ..AFTER_CRASH };
-        assert_eq!(lack(&in_order), Some(Lack::Until(11)));
+        let clean_shutdown = Opened { committed: Some(11), after_crash: false, page_cache: true, ..AFTER_CRASH };
+        assert_eq!(missing_records(&clean_shutdown), Some(MissingRecords::Until(11)));
     }
 
     #[test]
-    fn whole_batches_behind_the_end_are_a_suspicion() {
-        assert_eq!(lack(&Opened { loss: SUSPECTED, ..AFTER_CRASH }), Some(Lack::Suspected));
-        assert_eq!(lack(&Opened { loss: SUSPECTED, committed: Some(9), ..AFTER_CRASH }), Some(Lack::Suspected));
+    fn intact_batches_after_the_end_mean_suspected_loss() {
+        assert_eq!(missing_records(&Opened { loss: SUSPECTED, ..AFTER_CRASH }), Some(MissingRecords::Suspected));
+        assert_eq!(
+            missing_records(&Opened { loss: SUSPECTED, committed: Some(9), ..AFTER_CRASH }),
+            Some(MissingRecords::Suspected)
+        );
         // An earlier startup recorded the loss and the log has grown since, but the loss was never reported.
         let noted = Some(Loss { until: Some(9) });
-        assert_eq!(lack(&Opened { loss: noted, ..AFTER_CRASH }), Some(Lack::Suspected));
+        assert_eq!(missing_records(&Opened { loss: noted, ..AFTER_CRASH }), Some(MissingRecords::Suspected));
     }
 
     #[test]
-    fn what_the_page_cache_had_may_be_gone_but_not_what_was_synced() {
+    fn page_cache_topics_report_only_loss_of_synced_data() {
         let cached = Opened { page_cache: true, ..AFTER_CRASH };
-        assert_eq!(lack(&Opened { committed: Some(11), loss: SUSPECTED, ..cached }), None);
-        assert_eq!(lack(&Opened { loss: Some(Loss { until: Some(12) }), ..cached }), Some(Lack::Until(12)));
+        assert_eq!(missing_records(&Opened { committed: Some(11), loss: SUSPECTED, ..cached }), None);
+        assert_eq!(
+            missing_records(&Opened { loss: Some(Loss { until: Some(12) }), ..cached }),
+            Some(MissingRecords::Until(12))
+        );
     }
 }

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use super::follower::{FetchPosition, Follower, Objection, ReplicaLog, Step};
+use super::follower::{FetchPosition, FetchRejection, Follower, ReplicaLog, Step};
 use super::leader::{
-    Effects, FollowerFetch, IsrAnswer, IsrProposal, Leader, LeaderStart, Replicas, Standing, has_diverged,
+    BrokerStatus, Effects, FollowerFetch, IsrProposal, IsrResponse, Leader, LeaderStart, Replicas, has_diverged,
 };
 use super::model::{ModelLog, Record, spans};
 use crate::script_args::Args;
@@ -29,7 +29,7 @@ struct Script {
     proposal: Option<IsrProposal>,
     follower: Option<Follower>,
     log: ModelLog,
-    asked: Option<FetchPosition>,
+    sent: Option<FetchPosition>,
     now: Duration,
 }
 
@@ -41,56 +41,57 @@ fn log(args: &Args) -> ModelLog {
 
 impl Script {
     fn line(&mut self, line: &str) -> String {
-        let (what, args) = Args::parse(line);
+        let (event, args) = Args::parse(line);
         self.now = args.get("at").map_or(self.now, Duration::from_secs);
-        match what.as_str() {
+        match event.as_str() {
             "lead" | "fetch" | "durable" | "tick" | "replicas" | "min-insync" | "altered" | "answer" => {
-                self.lead(&what, &args)
+                self.lead(&event, &args)
             }
             "leader-log" => {
                 self.leader_log = log(&args);
                 "ok".to_owned()
             }
             "end-of-epoch" => self.end_of_epoch(&args),
-            _ => self.follow(&what, &args),
+            _ => self.follow(&event, &args),
         }
     }
 
-    fn lead(&mut self, what: &str, args: &Args) -> String {
+    fn lead(&mut self, event: &str, args: &Args) -> String {
         let (replicas, isr) = (args.list("replicas"), args.list("isr"));
         let replicas = Replicas { partition_epoch: args.or("partition-epoch", 0), replicas: &replicas, isr: &isr };
-        if what == "lead" {
+        if event == "lead" {
             return self.begin(args, replicas);
         }
-        let (now, asked) = (self.now, self.proposal.clone());
+        let (now, sent) = (self.now, self.proposal.clone());
         let leader = self.leader.as_mut().expect("a leader");
         let end = args.or("end", 0);
-        let standing = Standing { epoch: args.or("registered", 1), may_join: !args.has("fenced") };
-        let effects = match what {
+        let status = BrokerStatus { epoch: args.or("registered", 1), may_join: !args.has("fenced") };
+        let effects = match event {
             "fetch" => {
                 let (node, broker_epoch) = (args.or("node", 2), args.or("broker-epoch", 1));
                 let fetch =
                     FollowerFetch { node, broker_epoch, offset: args.or("offset", 0), log_start: args.or("start", 0) };
-                match leader.on_fetch(fetch, end, Some(standing), now) {
+                match leader.on_fetch(fetch, end, Some(status), now) {
                     Ok(effects) => effects,
                     Err(refusal) => return format!("refused: {refusal}"),
                 }
             }
             "durable" => Effects { high_watermark: leader.on_durable(end), proposal: None },
-            "tick" => leader.on_tick(end, |_| Some(standing), now),
+            "tick" => leader.on_tick(end, |_| Some(status), now),
             "replicas" => leader.on_replicas(replicas, now),
             "min-insync" => leader.on_min_insync(args.or("of", 1)),
             "altered" => {
-                let answer = IsrAnswer::Altered { partition_epoch: args.or("partition-epoch", 0), isr: isr.clone() };
-                leader.on_isr_answer(&asked.expect("a proposal"), answer)
+                let response =
+                    IsrResponse::Altered { partition_epoch: args.or("partition-epoch", 0), isr: isr.clone() };
+                leader.on_isr_response(&sent.expect("a proposal"), response)
             }
             _ => {
-                let answer = match args {
-                    args if args.has("ineligible") => IsrAnswer::Ineligible,
-                    args if args.has("superseded") => IsrAnswer::Superseded,
-                    _ => IsrAnswer::Unanswered,
+                let response = match args {
+                    args if args.has("ineligible") => IsrResponse::Ineligible,
+                    args if args.has("superseded") => IsrResponse::Superseded,
+                    _ => IsrResponse::Unanswered,
                 };
-                leader.on_isr_answer(&asked.expect("a proposal"), answer)
+                leader.on_isr_response(&sent.expect("a proposal"), response)
             }
         };
         self.effects(effects)
@@ -141,24 +142,24 @@ impl Script {
         }
     }
 
-    fn follow(&mut self, what: &str, args: &Args) -> String {
-        match what {
+    fn follow(&mut self, event: &str, args: &Args) -> String {
+        match event {
             "log" => self.log = log(args),
             "follow" => {
                 let follower = Follower::new(args.or("epoch", 1), args.or("high-watermark", 0), Duration::from_secs(1));
                 self.follower = Some(follower.after_unclean(args.or("unclean", -1)));
             }
             "sync" => self.log.durable = self.log.records.len(),
-            "ask" => return self.ask(),
-            _ => return self.answer(what, args),
+            "ask" => return self.next_fetch(),
+            _ => return self.respond(event, args),
         }
         "ok".to_owned()
     }
 
-    fn ask(&mut self) -> String {
+    fn next_fetch(&mut self) -> String {
         let follower = self.follower.as_ref().expect("a follower");
-        self.asked = follower.next_fetch(&self.log, self.now);
-        match (&self.asked, follower.paused_until()) {
+        self.sent = follower.next_fetch(&self.log, self.now);
+        match (&self.sent, follower.paused_until()) {
             (Some(FetchPosition { leader_epoch, offset, last_epoch, log_start }), _) => {
                 format!("epoch {leader_epoch}: from {offset} behind epoch {last_epoch}, log start {log_start}")
             }
@@ -167,24 +168,24 @@ impl Script {
         }
     }
 
-    fn answer(&mut self, what: &str, args: &Args) -> String {
-        let asked = self.asked.expect("a fetch was sent");
+    fn respond(&mut self, event: &str, args: &Args) -> String {
+        let sent = self.sent.expect("a fetch was sent");
         let follower = self.follower.as_mut().expect("a follower");
-        let objection = match what {
-            "records" => return self.records(&asked, args),
-            "diverging" => Objection::Diverging { epoch: args.or("epoch", 0), end_offset: args.or("end", 0) },
-            "out-of-range" => Objection::OutOfRange { log_start: args.or("start", 0) },
-            "fenced" => Objection::Fenced,
-            "failed" => Objection::Failed,
+        let rejection = match event {
+            "records" => return self.records(&sent, args),
+            "diverging" => FetchRejection::Diverging { epoch: args.or("epoch", 0), end_offset: args.or("end", 0) },
+            "out-of-range" => FetchRejection::OutOfRange { log_start: args.or("start", 0) },
+            "fenced" => FetchRejection::Fenced,
+            "failed" => FetchRejection::Failed,
             other => panic!("no such event: {other}"),
         };
-        match follower.on_objection(&asked, objection, &self.log, self.now) {
+        match follower.on_rejection(&sent, rejection, &self.log, self.now) {
             Step::Truncate(end) => {
-                self.log.cut(end);
+                self.log.truncate(end);
                 format!("truncates to {end}")
             }
             Step::CutAfterUnclean { offset, high_watermark } => {
-                self.log.cut(offset);
+                self.log.truncate(offset);
                 format!("cuts to {offset} after an unclean election; {high_watermark} was committed")
             }
             Step::StartOver(start) => {
@@ -197,15 +198,15 @@ impl Script {
         }
     }
 
-    fn records(&mut self, asked: &FetchPosition, args: &Args) -> String {
+    fn records(&mut self, sent: &FetchPosition, args: &Args) -> String {
         let follower = self.follower.as_mut().expect("a follower");
         let records = log(args).records;
-        let base = args.or("base", asked.offset);
-        let Step::Append(taken) = follower.on_records(asked, &spans(base, &records), &self.log) else {
+        let base = args.or("base", sent.offset);
+        let Step::Append(range) = follower.on_records(sent, &spans(base, &records), &self.log) else {
             return "does nothing".to_owned();
         };
-        let count = taken.len();
-        self.log.records.extend_from_slice(&records[taken]);
+        let count = range.len();
+        self.log.records.extend_from_slice(&records[range]);
         let progress = follower.on_appended(args.or("high-watermark", 0), args.or("log-start", 0), &self.log);
         let moved = progress.high_watermark.map_or(String::new(), |to| format!(", high watermark {to}"));
         let start = progress.log_start.map_or(String::new(), |to| format!(", log start {to}"));

@@ -44,9 +44,9 @@ impl Throttle {
 
     /// Records bytes sent or received.
     pub fn record(&mut self, bytes: u64, now: Duration) {
-        self.forget(now);
+        self.expire(now);
         match self.samples.back_mut() {
-            Some((begun, sum)) if now < begun.saturating_add(self.config.window) => *sum = sum.saturating_add(bytes),
+            Some((start, sum)) if now < start.saturating_add(self.config.window) => *sum = sum.saturating_add(bytes),
             _ => self.samples.push_back((now, bytes)),
         }
         while self.samples.len() > self.config.windows.max(1) {
@@ -64,7 +64,7 @@ impl Throttle {
 
     /// A client's throttle time: how long until its average is back at the limit. As in Kafka, it can be longer than all
     /// windows together; it is at most what `throttle_time_ms` can hold.
-    pub fn rest(&self, now: Duration) -> Duration {
+    pub fn throttle_time(&self, now: Duration) -> Duration {
         let (bytes, period_ms) = self.client_usage(now);
         let needed_ms = bytes * 1_000 / u128::from(self.config.rate.max(1));
         let throttle_ms = i32::try_from(needed_ms.saturating_sub(period_ms)).unwrap_or(i32::MAX);
@@ -73,7 +73,7 @@ impl Throttle {
 
     /// Bytes that a client can transfer now without being throttled. It is 0 only while the client is throttled.
     pub(crate) fn allowance(&self, now: Duration) -> u64 {
-        if !self.rest(now).is_zero() {
+        if !self.throttle_time(now).is_zero() {
             return 0;
         }
         let (bytes, period_ms) = self.client_usage(now);
@@ -98,7 +98,7 @@ impl Throttle {
     /// Returns the start of the oldest unexpired window and the total bytes since then.
     fn counted(&self, now: Duration) -> Option<(Duration, u64)> {
         let oldest = self.oldest(now);
-        let mut counted = self.samples.iter().filter(|(begun, _)| *begun >= oldest);
+        let mut counted = self.samples.iter().filter(|(start, _)| *start >= oldest);
         let (first, bytes) = *counted.next()?;
         Some((first, counted.map(|(_, bytes)| *bytes).fold(bytes, u64::saturating_add)))
     }
@@ -112,9 +112,9 @@ impl Throttle {
         now.saturating_sub(self.span())
     }
 
-    fn forget(&mut self, now: Duration) {
+    fn expire(&mut self, now: Duration) {
         let oldest = self.oldest(now);
-        while self.samples.front().is_some_and(|(begun, _)| *begun < oldest) {
+        while self.samples.front().is_some_and(|(start, _)| *start < oldest) {
             self.samples.pop_front();
         }
     }
@@ -148,6 +148,14 @@ impl Throttles {
     /// Locks the throttle for bytes fetched as a follower.
     pub fn follower(&self) -> MutexGuard<'_, Throttle> {
         self.follower.lock()
+    }
+}
+
+// Names of the last release.
+#[doc(hidden)]
+impl Throttle {
+    pub fn rest(&self, now: Duration) -> Duration {
+        self.throttle_time(now)
     }
 }
 

@@ -27,7 +27,7 @@ struct Watermarks<'a> {
 }
 
 /// How far a committed offset is behind the high watermark.
-struct Behind {
+struct LagAmount {
     records: i64,
     /// The lag in seconds, if known.
     seconds: Option<f64>,
@@ -39,7 +39,7 @@ struct Lag<'a> {
     topic: &'a str,
     partition: String,
     offset: i64,
-    behind: Option<Behind>,
+    behind: Option<LagAmount>,
 }
 
 /// Lag of a group over all of its partitions.
@@ -72,26 +72,26 @@ impl View {
         let name = "kafka_server_group_coordinator_metrics_classic_group_count";
         let mut metric = Metric::gauge(encoder, name, "Classic groups by state.")?;
         for (state, number) in states {
-            metric.whole(&[("state", state)], count(number))?;
+            metric.integer(&[("state", state)], count(number))?;
         }
         let mut metric = Metric::gauge(encoder, "kafka_consumergroup_members", "Members of the group.")?;
         for group in groups {
-            metric.whole(&[("consumergroup", &group.group)], count(group.members))?;
+            metric.integer(&[("consumergroup", &group.group)], count(group.members))?;
         }
         let now = self.node.clock.monotonic();
-        self.note(history, now);
+        self.sample_watermarks(history, now);
         self.lag_gauges(encoder, &Watermarks { history, now })
     }
 
     /// Samples the high watermarks used for lag, within the series limit.
-    fn note(&self, history: &mut LagHistory, now: Duration) {
+    fn sample_watermarks(&self, history: &mut LagHistory, now: Duration) {
         let mut partitions = BTreeMap::new();
         for (topic, index, _) in self.groups.iter().flat_map(|group| &group.offsets) {
             if partitions.len() < MAX_OFFSETS {
                 partitions.extend(self.high_watermark(topic, *index));
             }
         }
-        history.note(now, partitions);
+        history.sample(now, partitions);
     }
 
     fn lag_gauges(&self, encoder: &mut DescriptorEncoder<'_>, watermarks: &Watermarks<'_>) -> fmt::Result {
@@ -100,7 +100,7 @@ impl View {
         let name = "kafka_consumergroup_current_offset";
         let mut metric = Metric::gauge(encoder, name, "Offset the group has committed.")?;
         for lag in &lags {
-            metric.whole(
+            metric.integer(
                 &[("consumergroup", lag.group), ("topic", lag.topic), ("partition", &lag.partition)],
                 lag.offset,
             )?;
@@ -111,7 +111,7 @@ impl View {
             for lag in &lags {
                 let Some(behind) = &lag.behind else { continue };
                 let labels = [(group, lag.group), ("topic", lag.topic), ("partition", &lag.partition)];
-                metric.whole(&labels, behind.records)?;
+                metric.integer(&labels, behind.records)?;
             }
         }
         let name = "kafka_consumergroup_group_lag_seconds";
@@ -129,7 +129,7 @@ impl View {
         let name = "goatq_consumergroup_lag_unknown_partitions";
         let mut metric = Metric::gauge(encoder, name, "Partitions of the group whose high watermark is unavailable.")?;
         for (group, sums) in &sums {
-            metric.whole(&[("consumergroup", group)], count(sums.unknown))?;
+            metric.integer(&[("consumergroup", group)], count(sums.unknown))?;
         }
         let help = "Lag over all partitions of a topic.";
         let mut metric = Metric::gauge(encoder, "kafka_consumergroup_lag_sum", help)?;
@@ -137,7 +137,7 @@ impl View {
             sums.by_topic.iter().filter_map(move |(topic, sum)| Some((*group, *topic, (*sum)?)))
         });
         for (group, topic, sum) in by_topic.take(MAX_OFFSETS) {
-            metric.whole(&[("consumergroup", group), ("topic", topic)], sum)?;
+            metric.integer(&[("consumergroup", group), ("topic", topic)], sum)?;
         }
         sums.retain(|(_, sums)| sums.unknown == 0);
         let name = "kafka_consumergroup_group_max_lag_seconds";
@@ -154,7 +154,7 @@ impl View {
         ] {
             let mut metric = Metric::gauge(encoder, name, "Lag over all partitions of the group.")?;
             for (group, sums) in &sums {
-                metric.whole(&[(label, group)], if of_max { sums.max } else { sums.sum })?;
+                metric.integer(&[(label, group)], if of_max { sums.max } else { sums.sum })?;
             }
         }
         Ok(())
@@ -186,7 +186,7 @@ impl View {
                 continue;
             }
             let of_topic = sums.by_topic.entry(topic.as_str()).or_insert(Some(0));
-            let Some(Behind { records, seconds }) = self.behind(topic, *index, *offset, watermarks) else {
+            let Some(LagAmount { records, seconds }) = self.behind(topic, *index, *offset, watermarks) else {
                 *of_topic = None;
                 sums.unknown += 1;
                 continue;
@@ -201,10 +201,10 @@ impl View {
 
     /// How far a committed offset is behind. `None` if the high watermark is unknown, or for a negative offset, which
     /// means that the group has no position.
-    fn behind(&self, topic: &str, index: i32, committed: i64, watermarks: &Watermarks<'_>) -> Option<Behind> {
+    fn behind(&self, topic: &str, index: i32, committed: i64, watermarks: &Watermarks<'_>) -> Option<LagAmount> {
         let (key, high_watermark) = self.high_watermark(topic, index).filter(|_| committed >= 0)?;
         let records = high_watermark.saturating_sub(committed).max(0);
-        Some(Behind { records, seconds: watermarks.history.seconds_behind(key, committed, watermarks.now) })
+        Some(LagAmount { records, seconds: watermarks.history.seconds_behind(key, committed, watermarks.now) })
     }
 
     /// The leader's high watermark or, if the leader did not report it, that of an in-sync replica on this node.

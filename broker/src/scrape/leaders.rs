@@ -68,7 +68,7 @@ async fn list_offsets(
         partitions: indexes.into_iter().map(latest).collect(),
     });
     let request = ListOffsetsRequest { replica_id: -1, topics: topics.collect(), ..Default::default() };
-    let response = tokio::time::timeout(TIMEOUT, node.colleagues.ask(leader, &request, LIST_OFFSETS_VERSION)).await;
+    let response = tokio::time::timeout(TIMEOUT, node.inter_broker.send(leader, &request, LIST_OFFSETS_VERSION)).await;
     let mut watermarks = HighWatermarks::new();
     for topic in response.ok()?.ok()?.topics {
         let Some(known) = image.topics.by_name(&topic.name) else { continue };

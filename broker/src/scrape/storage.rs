@@ -34,7 +34,7 @@ impl View {
         let dirs = self.node.directories.open();
         let failed =
             dirs.iter().filter(|dir| dir.health().is_poisoned()).count() + self.node.directories.failed().len();
-        let full = dirs.iter().filter(|dir| !dir.health().has_room()).count();
+        let full = dirs.iter().filter(|dir| !dir.health().has_space()).count();
         gauges(
             encoder,
             &[
@@ -55,7 +55,7 @@ impl View {
         let help = "Quarantined logs (folders named *-stray), which are neither served nor deleted.";
         let mut metric = Metric::gauge(encoder, "goatq_log_dir_quarantined_logs", help)?;
         for dir in dirs {
-            metric.whole(&[("dir", &dir.path().display().to_string())], count(dir.quarantined().len()))?;
+            metric.integer(&[("dir", &dir.path().display().to_string())], count(dir.quarantined().len()))?;
         }
         let uncleanable = |dir: &Path| {
             let here = self.partitions.iter().filter(|p| p.log().dir().parent() == Some(dir));
@@ -68,7 +68,7 @@ impl View {
         )?;
         for dir in dirs {
             let path = dir.path().display().to_string();
-            metric.whole(&[("logDirectory", &path)], count(uncleanable(dir.path())))?;
+            metric.integer(&[("logDirectory", &path)], count(uncleanable(dir.path())))?;
         }
         let spaces: Vec<_> = dirs
             .iter()
@@ -76,12 +76,12 @@ impl View {
             .collect();
         let mut metric = Metric::gauge(encoder, "goatq_log_dir_total_bytes", "Size of the directory's disk.")?;
         for (dir, space) in &spaces {
-            metric.whole(&[("dir", dir)], i64::try_from(space.total).unwrap_or(i64::MAX))?;
+            metric.integer(&[("dir", dir)], i64::try_from(space.total).unwrap_or(i64::MAX))?;
         }
         let mut metric =
             Metric::gauge(encoder, "goatq_log_dir_available_bytes", "Free space on the directory's disk.")?;
         for (dir, space) in &spaces {
-            metric.whole(&[("dir", dir)], i64::try_from(space.available).unwrap_or(i64::MAX))?;
+            metric.integer(&[("dir", dir)], i64::try_from(space.available).unwrap_or(i64::MAX))?;
         }
         Ok(())
     }

@@ -13,12 +13,12 @@ impl View {
         let mut size = Metric::gauge(encoder, name, "Delayed operations in the purgatory.")?;
         let rebalancing = self.groups.iter().filter(|group| group.state == "PreparingRebalance").count();
         let kinds = [
-            ("Produce", count(self.node.waiting.places())),
-            ("Fetch", count(self.node.fetch.places())),
+            ("Produce", count(self.node.commit_purgatory.watchers())),
+            ("Fetch", count(self.node.fetch.watcher_count())),
             ("Rebalance", count(rebalancing)),
         ];
         for (kind, waiting) in kinds {
-            size.whole(&[("delayedOperation", kind)], waiting)?;
+            size.integer(&[("delayedOperation", kind)], waiting)?;
         }
         let sessions = self.node.fetch.sessions();
         let cache = "kafka_server_fetchsessioncache";
@@ -33,9 +33,9 @@ impl View {
         )?;
         let evicted = format!("{cache}_incrementalfetchsessionevictions");
         Metric::counter(encoder, &evicted, "Fetch sessions evicted.")?.count(&[], sessions.evictions)?;
-        let looks = self.node.fetch.looks();
+        let polls = self.node.fetch.partition_polls();
         Metric::counter(encoder, "goatq_fetch_partition_looks", "Times that a fetch checked a partition for data.")?
-            .count(&[], looks)?;
+            .count(&[], polls)?;
         let unclean = "kafka_controller_controllerstats_uncleanleaderelections";
         Metric::counter(encoder, unclean, "Automatic unclean leader elections; always 0.")?.count(&[], 0)?;
         self.followers(encoder)
@@ -45,26 +45,27 @@ impl View {
     fn followers(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let name = "kafka_server_fetcherlagmetrics_consumerlag";
         let mut lags = Metric::gauge(encoder, name, "Committed records that the local follower has yet to fetch.")?;
-        let mut most = 0;
+        let mut max_lag = 0;
         for (at, partition) in self.partitions.iter().enumerate() {
             let Some(lag) = partition.lag() else { continue };
-            most = most.max(lag);
+            max_lag = max_lag.max(lag);
             if at < MAX_PARTITIONS {
                 let (leader, index) = (partition.leader().0, partition.index().to_string());
                 let client = format!("ReplicaFetcherThread-0-{leader}");
-                lags.whole(&[("clientId", &client), ("topic", partition.topic()), ("partition", &index)], lag)?;
+                lags.integer(&[("clientId", &client), ("topic", partition.topic()), ("partition", &index)], lag)?;
             }
         }
         let name = "kafka_server_replicafetchermanager_maxlag";
         Metric::gauge(encoder, name, "Maximum lag of any local follower, in records.")?
-            .whole(&[("clientId", "Replica")], most)?;
+            .integer(&[("clientId", "Replica")], max_lag)?;
         let (throttles, now) = (&self.node.throttles, self.node.clock.monotonic());
-        let (sent, asked) = (throttles.leader().rate(now), throttles.follower().rate(now));
+        let (sent, fetched) = (throttles.leader().rate(now), throttles.follower().rate(now));
         let help = "Throttled replication traffic, in bytes per second.";
-        for (name, rate) in
-            [("kafka_server_leaderreplication_byte_rate", sent), ("kafka_server_followerreplication_byte_rate", asked)]
-        {
-            Metric::gauge(encoder, name, help)?.whole(&[], i64::try_from(rate).unwrap_or(i64::MAX))?;
+        for (name, rate) in [
+            ("kafka_server_leaderreplication_byte_rate", sent),
+            ("kafka_server_followerreplication_byte_rate", fetched),
+        ] {
+            Metric::gauge(encoder, name, help)?.integer(&[], i64::try_from(rate).unwrap_or(i64::MAX))?;
         }
         Ok(())
     }

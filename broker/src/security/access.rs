@@ -13,11 +13,11 @@ use goatq_controller::image::{Acl, AclOperation, AclsImage, PatternType, Resourc
 use parking_lot::RwLock;
 
 /// Matches every principal.
-const ANYBODY: &str = "User:*";
+const WILDCARD_PRINCIPAL: &str = "User:*";
 /// Matches every resource of a type, or every host.
-const ANY: &str = "*";
+const WILDCARD: &str = "*";
 /// A name that no resource has.
-const NOBODYS: &str = "\u{10ffff}";
+const UNUSED_NAME: &str = "\u{10ffff}";
 
 /// Authorizer settings, present if `authorizer.class.name` is set.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub struct AccessConfig {
 
 /// The principal and address of a client.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Asker<'a> {
+pub(crate) struct PrincipalContext<'a> {
     /// In the form `Type:name`.
     pub(crate) principal: &'a str,
     pub(crate) address: IpAddr,
@@ -38,7 +38,7 @@ pub(crate) struct Asker<'a> {
 
 /// Authorizes operations against the ACLs.
 #[derive(Debug, Default)]
-pub(crate) struct Access {
+pub(crate) struct Authorizer {
     config: AccessConfig,
     rules: RwLock<Arc<Rules>>,
 }
@@ -61,9 +61,9 @@ struct Rule {
 
 impl Rule {
     /// Returns whether the rule applies to this client and operation.
-    fn is_about(&self, asker: Asker<'_>, operation: AclOperation) -> bool {
-        let is_for = &*self.principal == asker.principal || &*self.principal == ANYBODY;
-        is_for && self.address.is_none_or(|address| address == asker.address) && self.covers(operation)
+    fn applies_to(&self, client: PrincipalContext<'_>, operation: AclOperation) -> bool {
+        let principal_matches = &*self.principal == client.principal || &*self.principal == WILDCARD_PRINCIPAL;
+        principal_matches && self.address.is_none_or(|address| address == client.address) && self.covers(operation)
     }
 
     fn covers(&self, operation: AclOperation) -> bool {
@@ -82,8 +82,8 @@ impl Rules {
         let mut rules = Self::default();
         for acl in acls.iter() {
             // A host that is not a valid IP address matches no client.
-            let address = if &*acl.host == ANY { None } else { acl.host.parse().ok() };
-            if address.is_none() && &*acl.host != ANY {
+            let address = if &*acl.host == WILDCARD { None } else { acl.host.parse().ok() };
+            if address.is_none() && &*acl.host != WILDCARD {
                 continue;
             }
             rules.names(acl).entry(acl.resource_name.clone()).or_default().push(Rule {
@@ -105,9 +105,9 @@ impl Rules {
     }
 
     /// Calls `visit` for each rule that matches the resource, until it returns true.
-    fn about(&self, kind: ResourceType, name: &str, mut visit: impl FnMut(&Rule) -> bool) {
+    fn visit_matching(&self, kind: ResourceType, name: &str, mut visit: impl FnMut(&Rule) -> bool) {
         let literal = self.literal.get(&kind);
-        let named = [name, ANY].into_iter().filter_map(|name| literal?.get(name));
+        let named = [name, WILDCARD].into_iter().filter_map(|name| literal?.get(name));
         if named.flatten().any(&mut visit) {
             return;
         }
@@ -130,27 +130,33 @@ impl Rules {
     }
 }
 
-impl Access {
+impl Authorizer {
     /// Creates an authorizer with no ACLs.
     pub(crate) fn new(config: AccessConfig) -> Self {
         Self { config, rules: RwLock::default() }
     }
 
     /// Replaces the ACLs with those in the metadata.
-    pub(crate) fn learn(&self, acls: &AclsImage) {
+    pub(crate) fn update(&self, acls: &AclsImage) {
         *self.rules.write() = Arc::new(Rules::new(acls));
     }
 
     /// Returns whether the client may perform the operation on the resource.
-    pub(crate) fn allows(&self, asker: Asker<'_>, operation: AclOperation, kind: ResourceType, name: &str) -> bool {
-        if self.config.super_users.contains(asker.principal) {
+    pub(crate) fn allows(
+        &self,
+        client: PrincipalContext<'_>,
+        operation: AclOperation,
+        kind: ResourceType,
+        name: &str,
+    ) -> bool {
+        if self.config.super_users.contains(client.principal) {
             return true;
         }
         let rules = Arc::clone(&self.rules.read());
         let (mut allowed, mut denied, mut has_rules) = (false, false, false);
-        rules.about(kind, name, |rule| {
+        rules.visit_matching(kind, name, |rule| {
             has_rules = true;
-            if rule.is_about(asker, operation) {
+            if rule.applies_to(client, operation) {
                 allowed |= rule.allows;
                 denied |= !rule.allows;
             }
@@ -160,13 +166,13 @@ impl Access {
     }
 
     /// Returns whether the client may perform the operation on any resource of this type, existing or not.
-    pub(crate) fn allows_any(&self, asker: Asker<'_>, operation: AclOperation, kind: ResourceType) -> bool {
+    pub(crate) fn allows_any(&self, client: PrincipalContext<'_>, operation: AclOperation, kind: ResourceType) -> bool {
         let rules = Arc::clone(&self.rules.read());
         let literal = rules.literal.get(&kind).into_iter().flatten().map(|(name, _)| name.to_string());
         // Test each prefix with a suffix that no rule names.
-        let prefixed = rules.prefixed.get(&kind).into_iter().flatten().map(|(name, _)| format!("{name}{NOBODYS}"));
-        let mut names = literal.chain(prefixed).chain([NOBODYS.to_owned()]);
-        names.any(|name| self.allows(asker, operation, kind, &name))
+        let prefixed = rules.prefixed.get(&kind).into_iter().flatten().map(|(name, _)| format!("{name}{UNUSED_NAME}"));
+        let mut names = literal.chain(prefixed).chain([UNUSED_NAME.to_owned()]);
+        names.any(|name| self.allows(client, operation, kind, &name))
     }
 }
 
@@ -185,9 +191,9 @@ mod tests {
     const HOSTS: [&str; 3] = ["*", "10.0.0.1", "10.0.0.2"];
     const USERS: [&str; 3] = ["User:*", "User:ada", "User:bob"];
 
-    fn access(acls: &[Acl], open_without_rules: bool) -> Access {
-        let access =
-            Access::new(AccessConfig { super_users: BTreeSet::from(["User:root".to_owned()]), open_without_rules });
+    fn authorizer(acls: &[Acl], open_without_rules: bool) -> Authorizer {
+        let authorizer =
+            Authorizer::new(AccessConfig { super_users: BTreeSet::from(["User:root".to_owned()]), open_without_rules });
         let mut rules = Rules::default();
         for acl in acls {
             let address = acl.host.parse().ok();
@@ -198,18 +204,18 @@ mod tests {
                 allows: acl.allows,
             });
         }
-        *access.rules.write() = Arc::new(rules);
-        access
+        *authorizer.rules.write() = Arc::new(rules);
+        authorizer
     }
 
     /// A straightforward reference implementation that scans all ACLs.
-    fn oracle(acls: &[Acl], open: bool, who: &str, from: &str, operation: AclOperation, name: &str) -> bool {
-        let about = |acl: &&Acl| match acl.pattern_type {
+    fn oracle(acls: &[Acl], open: bool, user: &str, from: &str, operation: AclOperation, name: &str) -> bool {
+        let matches_resource = |acl: &&Acl| match acl.pattern_type {
             PatternType::Literal => &*acl.resource_name == name || &*acl.resource_name == "*",
             PatternType::Prefixed => name.starts_with(&*acl.resource_name),
         };
-        let acls: Vec<_> = acls.iter().filter(about).collect();
-        let says = |allows: bool| {
+        let acls: Vec<_> = acls.iter().filter(matches_resource).collect();
+        let has_match = |allows: bool| {
             acls.iter().any(|acl| {
                 let implied: &[AclOperation] = match operation {
                     Describe if allows => &[Describe, Read, Write, Delete, Alter],
@@ -217,12 +223,12 @@ mod tests {
                     _ => std::slice::from_ref(&operation),
                 };
                 acl.allows == allows
-                    && ["User:*", who].contains(&&*acl.principal)
+                    && ["User:*", user].contains(&&*acl.principal)
                     && ["*", from].contains(&&*acl.host)
                     && (acl.operation == All || implied.contains(&acl.operation))
             })
         };
-        !says(false) && (says(true) || acls.is_empty() && open)
+        !has_match(false) && (has_match(true) || acls.is_empty() && open)
     }
 
     fn acl() -> impl Strategy<Value = Acl> {
@@ -243,9 +249,9 @@ mod tests {
     proptest! {
         #[test]
         fn the_rules_are_kafkas(acls in proptest::collection::vec(acl(), 0..8), open: bool) {
-            let access = access(&acls, open);
+            let access = authorizer(&acls, open);
             for (who, from) in [("User:ada", "10.0.0.1"), ("User:eve", "10.0.0.2")] {
-                let asker = Asker { principal: who, address: from.parse().unwrap() };
+                let asker = PrincipalContext { principal: who, address: from.parse().unwrap() };
                 for operation in OPERATIONS.into_iter().skip(1) {
                     let wanted = |name: &str| oracle(&acls, open, who, from, operation, name);
                     for name in ["a", "ab", "abcd", "b", "é", "éa", "z"] {
@@ -271,10 +277,10 @@ mod tests {
             operation: All,
             allows: false,
         };
-        let access = access(&[denied], true);
+        let authorizer = authorizer(&[denied], true);
         let may = |principal| {
-            let asker = Asker { principal, address: IpAddr::from([127, 0, 0, 1]) };
-            access.allows(asker, Read, ResourceType::Topic, "a")
+            let client = PrincipalContext { principal, address: IpAddr::from([127, 0, 0, 1]) };
+            authorizer.allows(client, Read, ResourceType::Topic, "a")
         };
         assert!(may("User:root") && !may("User:ada"));
     }

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use super::users::Exchange;
 
 /// Maximum request size in bytes before authentication: Kafka's `sasl.server.max.receive.size`.
-const LONGEST: usize = 512 << 10;
+const MAX_UNAUTHENTICATED_REQUEST: usize = 512 << 10;
 
 /// The authentication state of one connection.
 #[derive(Debug)]
@@ -30,7 +30,7 @@ enum Step {
     /// The SASL exchange is in progress.
     Exchange(Exchange),
     /// Authentication has succeeded or failed.
-    Over,
+    Finished,
 }
 
 impl Login {
@@ -41,7 +41,7 @@ impl Login {
     pub fn new(is_required: bool) -> Self {
         let (principal, step) = match is_required {
             true => (OnceLock::new(), Step::Handshake),
-            false => (Self::ANONYMOUS.to_owned().into(), Step::Over),
+            false => (Self::ANONYMOUS.to_owned().into(), Step::Finished),
         };
         Self { principal, step: Mutex::new(step), raw_tokens: AtomicBool::new(false) }
     }
@@ -58,7 +58,7 @@ impl Login {
 
     /// Whether authentication ended without a principal. Call it between requests: a handler takes the exchange out.
     pub(crate) fn has_failed(&self) -> bool {
-        !self.is_done() && matches!(*self.step.lock(), Step::Over)
+        !self.is_done() && matches!(*self.step.lock(), Step::Finished)
     }
 
     /// Treats every frame as a SASL token until authentication ends.
@@ -72,8 +72,8 @@ impl Login {
     }
 
     /// Returns this connection's maximum request size, given the `limit` for authenticated clients.
-    pub(crate) fn longest_request(&self, most: usize) -> usize {
-        if self.is_done() { most } else { most.min(LONGEST) }
+    pub(crate) fn max_request_size(&self, limit: usize) -> usize {
+        if self.is_done() { limit } else { limit.min(MAX_UNAUTHENTICATED_REQUEST) }
     }
 
     /// Returns whether this API is allowed in the current state.
@@ -82,27 +82,27 @@ impl Login {
             || match *self.step.lock() {
                 Step::Handshake => matches!(key, ApiKey::ApiVersions | ApiKey::SaslHandshake),
                 Step::Exchange(_) => matches!(key, ApiKey::SaslAuthenticate | ApiKey::SaslHandshake),
-                Step::Over => false,
+                Step::Finished => false,
             }
     }
 
     /// Starts or continues a SASL exchange. `None`, as for an unsupported mechanism, ends authentication with no second
     /// attempt.
     pub(crate) fn begin(&self, exchange: Option<Exchange>) {
-        *self.step.lock() = exchange.map_or(Step::Over, Step::Exchange);
+        *self.step.lock() = exchange.map_or(Step::Finished, Step::Exchange);
     }
 
     /// Takes the SASL exchange in progress, if any. Pass it back to [`Self::begin`] to continue; otherwise
     /// authentication ends.
     pub(crate) fn take(&self) -> Option<Exchange> {
-        match std::mem::replace(&mut *self.step.lock(), Step::Over) {
+        match std::mem::replace(&mut *self.step.lock(), Step::Finished) {
             Step::Exchange(exchange) => Some(exchange),
-            Step::Handshake | Step::Over => None,
+            Step::Handshake | Step::Finished => None,
         }
     }
 
     /// Marks the peer as authenticated as `user`.
-    pub(crate) fn prove(&self, user: &str) {
+    pub(crate) fn set_authenticated(&self, user: &str) {
         self.principal.get_or_init(|| format!("User:{user}"));
     }
 }

@@ -86,20 +86,20 @@ pub(crate) struct Credential {
 
 impl Credential {
     /// Derives a credential from a password that the client has already salted.
-    pub(crate) fn of_salted(hash: Hash, salted_password: &[u8], salt: Vec<u8>, iterations: i32) -> Self {
+    pub(crate) fn from_salted(hash: Hash, salted_password: &[u8], salt: Vec<u8>, iterations: i32) -> Self {
         let stored_key = hash.digest(&hash.sign(salted_password, b"Client Key"));
         Self { salt, iterations, stored_key, server_key: hash.sign(salted_password, b"Server Key") }
     }
 
     /// Derives a credential from a plaintext password, with Kafka's default (minimum) iteration count.
-    pub(crate) fn of_password(hash: Hash, password: &str, salt: Vec<u8>) -> Self {
+    pub(crate) fn from_password(hash: Hash, password: &str, salt: Vec<u8>) -> Self {
         let iterations = NonZeroU32::new(ITERATIONS.start().unsigned_abs()).unwrap_or(NonZeroU32::MIN);
         let salted = hash.salted(password, &salt, iterations);
-        Self::of_salted(hash, &salted, salt, *ITERATIONS.start())
+        Self::from_salted(hash, &salted, salt, *ITERATIONS.start())
     }
 
     /// Creates a credential that matches no password.
-    pub(crate) fn of_nobody(salt: Vec<u8>) -> Self {
+    pub(crate) fn dummy(salt: Vec<u8>) -> Self {
         Self { salt, iterations: *ITERATIONS.start(), stored_key: Vec::new(), server_key: Vec::new() }
     }
 
@@ -133,23 +133,23 @@ pub(crate) enum ScramError {
     Authorization,
     /// The user is unknown or the password is wrong.
     #[error("unknown user or wrong password")]
-    Wrong,
+    InvalidCredentials,
 }
 
 /// The exchange state after the server-first message, while awaiting the client's proof.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Offer {
+pub(crate) struct Challenge {
     hash: Hash,
     user: String,
     /// The GS2 header of the client-first message, which the client-final message must repeat.
     header: String,
     nonce: String,
     /// The start of the AuthMessage: client-first-message-bare and server-first-message.
-    said: String,
+    auth_message: String,
     credential: Credential,
 }
 
-impl Offer {
+impl Challenge {
     /// Processes the client-first message. `find` looks up the user's credential; `nonce` must be random. Returns the
     /// exchange state and the server-first message.
     ///
@@ -163,32 +163,36 @@ impl Offer {
     ) -> Result<(Self, String), ScramError> {
         let first = str::from_utf8(first).map_err(|_| ScramError::Malformed)?;
         let mut parts = first.splitn(3, ',');
-        let (Some("n" | "y"), Some(act_for), Some(bare)) = (parts.next(), parts.next(), parts.next()) else {
+        let (Some("n" | "y"), Some(authzid), Some(bare)) = (parts.next(), parts.next(), parts.next()) else {
             return Err(ScramError::Malformed);
         };
         let mut attributes = bare.split(',');
         let user = attributes.next().and_then(|name| name.strip_prefix("n=")).and_then(unescape);
-        let theirs = attributes.next().and_then(|nonce| nonce.strip_prefix("r=")).filter(|nonce| !nonce.is_empty());
-        let (Some(user), Some(theirs)) = (user.filter(|user| !user.is_empty()), theirs) else {
+        let client_nonce =
+            attributes.next().and_then(|nonce| nonce.strip_prefix("r=")).filter(|nonce| !nonce.is_empty());
+        let (Some(user), Some(client_nonce)) = (user.filter(|user| !user.is_empty()), client_nonce) else {
             return Err(ScramError::Malformed);
         };
-        match act_for.strip_prefix("a=").map(unescape) {
-            None if act_for.is_empty() => {}
+        match authzid.strip_prefix("a=").map(unescape) {
+            None if authzid.is_empty() => {}
             Some(Some(other)) if other == user => {}
             _ => return Err(ScramError::Authorization),
         }
         let credential = find(&user);
-        let nonce = format!("{theirs}{nonce}");
-        let answer = format!("r={nonce},s={},i={}", BASE64.encode(&credential.salt), credential.iterations);
+        let nonce = format!("{client_nonce}{nonce}");
+        let server_first = format!("r={nonce},s={},i={}", BASE64.encode(&credential.salt), credential.iterations);
         let header = first[..first.len() - bare.len()].to_owned();
-        Ok((Self { hash, user, header, nonce, said: format!("{bare},{answer}"), credential }, answer))
+        Ok((
+            Self { hash, user, header, nonce, auth_message: format!("{bare},{server_first}"), credential },
+            server_first,
+        ))
     }
 
     /// Verifies the client-final message. Returns the authenticated user and the server-final message.
     ///
     /// # Errors
     /// See [`ScramError`].
-    pub(crate) fn close(self, last: &[u8]) -> Result<(String, String), ScramError> {
+    pub(crate) fn finish(self, last: &[u8]) -> Result<(String, String), ScramError> {
         let last = str::from_utf8(last).map_err(|_| ScramError::Malformed)?;
         let (without_proof, proof) = last.rsplit_once(",p=").ok_or(ScramError::Malformed)?;
         let mut attributes = without_proof.split(',');
@@ -198,26 +202,28 @@ impl Offer {
         let proof = BASE64.decode(proof).map_err(|_| ScramError::Malformed)?;
         // A different nonce indicates a replay (CVE-2024-56128). librdkafka before 2.6.1 prepends the client nonce a
         // second time.
-        let again = nonce.and_then(|nonce| nonce.strip_suffix(self.nonce.as_str()));
-        if header != self.header.as_bytes() || !again.is_some_and(|again| self.nonce.starts_with(again)) {
-            return Err(ScramError::Wrong);
+        let repeated_prefix = nonce.and_then(|nonce| nonce.strip_suffix(self.nonce.as_str()));
+        if header != self.header.as_bytes()
+            || !repeated_prefix.is_some_and(|repeated_prefix| self.nonce.starts_with(repeated_prefix))
+        {
+            return Err(ScramError::InvalidCredentials);
         }
-        let said = format!("{},{without_proof}", self.said);
-        let signature = self.hash.sign(&self.credential.stored_key, said.as_bytes());
+        let auth_message = format!("{},{without_proof}", self.auth_message);
+        let signature = self.hash.sign(&self.credential.stored_key, auth_message.as_bytes());
         if proof.len() != signature.len() {
             return Err(ScramError::Malformed);
         }
         let client_key: Vec<u8> = proof.iter().zip(&signature).map(|(proof, signature)| proof ^ signature).collect();
-        if !is_same(&self.hash.digest(&client_key), &self.credential.stored_key) {
-            return Err(ScramError::Wrong);
+        if !constant_time_eq(&self.hash.digest(&client_key), &self.credential.stored_key) {
+            return Err(ScramError::InvalidCredentials);
         }
-        let ours = self.hash.sign(&self.credential.server_key, said.as_bytes());
-        Ok((self.user, format!("v={}", BASE64.encode(ours))))
+        let server_signature = self.hash.sign(&self.credential.server_key, auth_message.as_bytes());
+        Ok((self.user, format!("v={}", BASE64.encode(server_signature))))
     }
 }
 
 /// Compares two values without leaking, through timing, where they differ.
-fn is_same(a: &[u8], b: &[u8]) -> bool {
+fn constant_time_eq(a: &[u8], b: &[u8]) -> bool {
     let key = hmac::Key::new(hmac::HMAC_SHA256, b"compare");
     hmac::verify(&key, a, hmac::sign(&key, b).as_ref()).is_ok()
 }
@@ -243,56 +249,58 @@ mod tests {
     use super::*;
 
     /// The example of RFC 7677.
-    const FIRST: &str = "n,,n=user,r=rOprNGfwEbeRWgbNEkqO";
+    const CLIENT_FIRST: &str = "n,,n=user,r=rOprNGfwEbeRWgbNEkqO";
     const NONCE: &str = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
-    const OFFERED: &str = "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";
-    const LAST: &str = "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,\
+    const SERVER_FIRST: &str = "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";
+    const CLIENT_FINAL: &str = "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,\
                         p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=";
-    const CLOSED: &str = "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=";
+    const SERVER_FINAL: &str = "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=";
 
     fn pencil(_: &str) -> Credential {
-        Credential::of_password(Hash::Sha256, "pencil", BASE64.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap())
+        Credential::from_password(Hash::Sha256, "pencil", BASE64.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap())
     }
 
     #[test]
-    fn the_example_of_the_standard() {
-        let (offer, answer) = Offer::new(Hash::Sha256, FIRST.as_bytes(), NONCE, pencil).unwrap();
-        assert_eq!(answer, OFFERED);
-        assert_eq!(offer.clone().close(LAST.as_bytes()), Ok(("user".to_owned(), CLOSED.to_owned())));
-        let other = Offer { credential: Credential::of_password(Hash::Sha256, "pen", vec![1]), ..offer };
-        assert_eq!(other.close(LAST.as_bytes()), Err(ScramError::Wrong));
+    fn rfc_7677_example() {
+        let (challenge, server_first) = Challenge::new(Hash::Sha256, CLIENT_FIRST.as_bytes(), NONCE, pencil).unwrap();
+        assert_eq!(server_first, SERVER_FIRST);
+        assert_eq!(challenge.clone().finish(CLIENT_FINAL.as_bytes()), Ok(("user".to_owned(), SERVER_FINAL.to_owned())));
+        let other = Challenge { credential: Credential::from_password(Hash::Sha256, "pen", vec![1]), ..challenge };
+        assert_eq!(other.finish(CLIENT_FINAL.as_bytes()), Err(ScramError::InvalidCredentials));
     }
 
     #[test]
     fn clients_that_repeat_their_nonce_are_let_in() {
-        let (offer, answer) = Offer::new(Hash::Sha256, FIRST.as_bytes(), NONCE, pencil).unwrap();
-        let salted = Hash::Sha256.salted("pencil", &offer.credential.salt, NonZeroU32::new(4096).unwrap());
-        let close = |nonce: &str| {
+        let (challenge, server_first) = Challenge::new(Hash::Sha256, CLIENT_FIRST.as_bytes(), NONCE, pencil).unwrap();
+        let salted = Hash::Sha256.salted("pencil", &challenge.credential.salt, NonZeroU32::new(4096).unwrap());
+        let finish = |nonce: &str| {
             let last = format!("c=biws,r={nonce}");
             let client_key = Hash::Sha256.sign(&salted, b"Client Key");
-            let said = format!("n=user,r=rOprNGfwEbeRWgbNEkqO,{answer},{last}");
-            let signature = Hash::Sha256.sign(&Hash::Sha256.digest(&client_key), said.as_bytes());
+            let auth_message = format!("n=user,r=rOprNGfwEbeRWgbNEkqO,{server_first},{last}");
+            let signature = Hash::Sha256.sign(&Hash::Sha256.digest(&client_key), auth_message.as_bytes());
             let proof: Vec<u8> = client_key.iter().zip(signature).map(|(key, signature)| key ^ signature).collect();
-            offer.clone().close(format!("{last},p={}", BASE64.encode(proof)).as_bytes()).map(|(user, _)| user)
+            challenge.clone().finish(format!("{last},p={}", BASE64.encode(proof)).as_bytes()).map(|(user, _)| user)
         };
-        assert_eq!(close(&offer.nonce), Ok("user".to_owned()));
-        assert_eq!(close(&format!("rOprNGfwEbeRWgbNEkqO{}", offer.nonce)), Ok("user".to_owned()));
-        assert_eq!(close(&format!("x{}", offer.nonce)), Err(ScramError::Wrong));
-        assert_eq!(close("rOprNGfwEbeRWgbNEkqO"), Err(ScramError::Wrong));
+        assert_eq!(finish(&challenge.nonce), Ok("user".to_owned()));
+        assert_eq!(finish(&format!("rOprNGfwEbeRWgbNEkqO{}", challenge.nonce)), Ok("user".to_owned()));
+        assert_eq!(finish(&format!("x{}", challenge.nonce)), Err(ScramError::InvalidCredentials));
+        assert_eq!(finish("rOprNGfwEbeRWgbNEkqO"), Err(ScramError::InvalidCredentials));
     }
 
     #[test]
-    fn what_is_kept_is_read_again() {
+    fn credentials_round_trip() {
         for hash in Hash::ALL {
-            let kept = Credential::of_password(hash, "geheim", vec![0, 255, 3]);
-            assert_eq!(Credential::from_text(&kept.to_text()), Some(kept));
+            let stored = Credential::from_password(hash, "geheim", vec![0, 255, 3]);
+            assert_eq!(Credential::from_text(&stored.to_text()), Some(stored));
         }
         assert_eq!(Credential::from_text("salt=AA==,stored_key=AA=="), None);
     }
 
     #[test]
     fn first_messages() {
-        let begin = |first: &str| Offer::new(Hash::Sha256, first.as_bytes(), "b", pencil).map(|(offer, _)| offer.user);
+        let begin = |first: &str| {
+            Challenge::new(Hash::Sha256, first.as_bytes(), "b", pencil).map(|(challenge, _)| challenge.user)
+        };
         assert_eq!(begin("y,,n=a=2Cb=3Dc,r=a,x=ext"), Ok("a,b=c".to_owned()));
         assert_eq!(begin("n,a=ada,n=ada,r=a"), Ok("ada".to_owned()));
         assert_eq!(begin("n,a=bob,n=ada,r=a"), Err(ScramError::Authorization));
@@ -304,18 +312,18 @@ mod tests {
     }
 
     #[test]
-    fn last_messages_of_other_exchanges_prove_nothing() {
-        let close = |nonce: &str, last: &str| {
-            Offer::new(Hash::Sha256, FIRST.as_bytes(), nonce, pencil).unwrap().0.close(last.as_bytes())
+    fn replayed_or_altered_final_messages_are_rejected() {
+        let finish = |nonce: &str, last: &str| {
+            Challenge::new(Hash::Sha256, CLIENT_FIRST.as_bytes(), nonce, pencil).unwrap().0.finish(last.as_bytes())
         };
-        assert_eq!(close("another", LAST), Err(ScramError::Wrong));
-        assert_eq!(close(NONCE, &LAST.replace("biws", "eSws")), Err(ScramError::Wrong));
-        assert_eq!(close(NONCE, &LAST.replace("p=dH", "p=dG")), Err(ScramError::Wrong));
+        assert_eq!(finish("another", CLIENT_FINAL), Err(ScramError::InvalidCredentials));
+        assert_eq!(finish(NONCE, &CLIENT_FINAL.replace("biws", "eSws")), Err(ScramError::InvalidCredentials));
+        assert_eq!(finish(NONCE, &CLIENT_FINAL.replace("p=dH", "p=dG")), Err(ScramError::InvalidCredentials));
         for bad in ["", "c=biws", "c=biws,r=x,p=", "c=?,r=x,p=AAAA", "c=biws,r=x"] {
-            assert!(close(NONCE, bad).is_err(), "{bad}");
+            assert!(finish(NONCE, bad).is_err(), "{bad}");
         }
-        let nobody =
-            Offer::new(Hash::Sha256, FIRST.as_bytes(), NONCE, |_| Credential::of_nobody(vec![1; 16])).unwrap().0;
-        assert_eq!(nobody.close(LAST.as_bytes()), Err(ScramError::Wrong));
+        let unknown_user =
+            Challenge::new(Hash::Sha256, CLIENT_FIRST.as_bytes(), NONCE, |_| Credential::dummy(vec![1; 16])).unwrap().0;
+        assert_eq!(unknown_user.finish(CLIENT_FINAL.as_bytes()), Err(ScramError::InvalidCredentials));
     }
 }

@@ -22,7 +22,7 @@ use super::Secret;
 use crate::threads::offload::Offload;
 
 /// How often the file is checked for changes.
-const PERIOD: Duration = Duration::from_secs(10);
+const RELOAD_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The source of the PEM key and certificates.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,19 +57,19 @@ pub enum TlsError {
 
 /// The current server certificate and its source.
 #[derive(Debug)]
-pub(crate) struct Shown {
+pub(crate) struct CertResolver {
     store: KeyStore,
     provider: Arc<CryptoProvider>,
     state: Mutex<(Arc<CertifiedKey>, Option<SystemTime>)>,
 }
 
-impl ResolvesServerCert for Shown {
+impl ResolvesServerCert for CertResolver {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         Some(Arc::clone(&self.state.lock().0))
     }
 }
 
-impl Shown {
+impl CertResolver {
     /// Loads the key and certificates. Blocks.
     ///
     /// # Errors
@@ -91,14 +91,14 @@ impl Shown {
     }
 
     /// Reloads the file whenever it changes. On failure, logs the error and keeps the previous certificates.
-    pub(crate) async fn follow(self: Arc<Self>, offload: Offload, cancel: CancellationToken) {
-        while cancel.run_until_cancelled(tokio::time::sleep(PERIOD)).await.is_some() {
-            let shown = Arc::clone(&self);
-            offload.run(move || shown.look()).await;
+    pub(crate) async fn watch_keystore(self: Arc<Self>, offload: Offload, cancel: CancellationToken) {
+        while cancel.run_until_cancelled(tokio::time::sleep(RELOAD_CHECK_INTERVAL)).await.is_some() {
+            let resolver = Arc::clone(&self);
+            offload.run(move || resolver.reload_if_changed()).await;
         }
     }
 
-    fn look(&self) {
+    fn reload_if_changed(&self) {
         let changed = changed_at(&self.store);
         if changed.is_none() || changed == self.state.lock().1 {
             return;

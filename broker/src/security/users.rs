@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use rand::Rng;
 use rand::rngs::StdRng;
 
-use super::scram::{Credential, Hash, Offer, ScramError};
+use super::scram::{Challenge, Credential, Hash, ScramError};
 use super::{Mechanism, Secret, SecurityConfig};
 use crate::log_limiter::LogLimiter;
 
@@ -29,23 +29,23 @@ const SALT: usize = 16;
 #[derive(Debug)]
 pub(crate) enum Exchange {
     /// Waiting for the client's first message.
-    Begun(Mechanism),
+    Started(Mechanism),
     /// Waiting for the client's SCRAM proof.
-    Offered(Offer),
+    Challenged(Challenge),
 }
 
 /// The result of one SASL step.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Heard {
+pub(crate) struct SaslStep {
     /// The bytes to send to the client.
-    pub(crate) answer: Bytes,
+    pub(crate) response: Bytes,
     /// The user, once authenticated.
     pub(crate) user: Option<String>,
 }
 
 /// Why authentication failed. The details are logged but not sent to the client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Unproven {
+pub(crate) enum AuthenticationError {
     /// The SCRAM exchange failed.
     #[error(transparent)]
     Scram(#[from] ScramError),
@@ -54,7 +54,7 @@ pub(crate) enum Unproven {
     Malformed,
     /// The user is unknown or the password is wrong.
     #[error("unknown user or wrong password")]
-    Wrong,
+    InvalidCredentials,
 }
 
 /// Authenticates clients against the known users.
@@ -67,14 +67,14 @@ pub(crate) struct Users {
     plain: BTreeMap<String, hmac::Tag>,
     /// The HMAC key for those hashes, generated per process.
     key: hmac::Key,
-    chances: Mutex<StdRng>,
-    refusals: Mutex<LogLimiter>,
+    rng: Mutex<StdRng>,
+    failure_log: Mutex<LogLimiter>,
 }
 
 impl Users {
-    pub(crate) fn new(config: &SecurityConfig, mut chances: StdRng) -> Self {
+    pub(crate) fn new(config: &SecurityConfig, mut rng: StdRng) -> Self {
         let mut secret = [0; 32];
-        chances.fill_bytes(&mut secret);
+        rng.fill_bytes(&mut secret);
         let key = hmac::Key::new(hmac::HMAC_SHA256, &secret);
         let hashed =
             |(user, Secret(password)): (&String, &Secret)| (user.clone(), hmac::sign(&key, password.as_bytes()));
@@ -83,8 +83,8 @@ impl Users {
             failure_delay: config.failure_delay,
             plain: config.plain_users.iter().map(hashed).collect(),
             key,
-            chances: Mutex::new(chances),
-            refusals: Mutex::default(),
+            rng: Mutex::new(rng),
+            failure_log: Mutex::default(),
         }
     }
 
@@ -92,29 +92,29 @@ impl Users {
     /// completion.
     ///
     /// # Errors
-    /// See [`Unproven`].
-    pub(crate) fn hear(
+    /// See [`AuthenticationError`].
+    pub(crate) fn authenticate(
         &self,
         exchange: Exchange,
         token: &[u8],
         image: &MetadataImage,
-    ) -> Result<(Heard, Option<Exchange>), Unproven> {
-        let (user, answer) = match exchange {
-            Exchange::Begun(Mechanism::Plain) => (self.plain_user(token)?, String::new()),
-            Exchange::Begun(Mechanism::Scram(hash)) => {
+    ) -> Result<(SaslStep, Option<Exchange>), AuthenticationError> {
+        let (user, response) = match exchange {
+            Exchange::Started(Mechanism::Plain) => (self.plain_user(token)?, String::new()),
+            Exchange::Started(Mechanism::Scram(hash)) => {
                 let nonce = BASE64.encode(self.random::<NONCE>());
-                let find = |user: &str| credential(image, hash, user).unwrap_or_else(|| self.nobody(user));
-                let (offer, answer) = Offer::new(hash, token, &nonce, find)?;
-                return Ok((Heard { answer: answer.into(), user: None }, Some(Exchange::Offered(offer))));
+                let find = |user: &str| credential(image, hash, user).unwrap_or_else(|| self.dummy_credential(user));
+                let (challenge, response) = Challenge::new(hash, token, &nonce, find)?;
+                return Ok((SaslStep { response: response.into(), user: None }, Some(Exchange::Challenged(challenge))));
             }
-            Exchange::Offered(offer) => offer.close(token)?,
+            Exchange::Challenged(challenge) => challenge.finish(token)?,
         };
-        Ok((Heard { answer: answer.into(), user: Some(user) }, None))
+        Ok((SaslStep { response: response.into(), user: Some(user) }, None))
     }
 
     /// Rate-limits the logging of failures. Returns the number of suppressed lines if this one should be logged.
-    pub(crate) fn on_refusal(&self, now: Duration) -> Option<u64> {
-        self.refusals.lock().on_line("login", now)
+    pub(crate) fn on_failure(&self, now: Duration) -> Option<u64> {
+        self.failure_log.lock().on_line("login", now)
     }
 
     /// Generates a salt for a new password.
@@ -124,25 +124,29 @@ impl Users {
 
     fn random<const N: usize>(&self) -> [u8; N] {
         let mut bytes = [0; N];
-        self.chances.lock().fill_bytes(&mut bytes);
+        self.rng.lock().fill_bytes(&mut bytes);
         bytes
     }
 
-    fn nobody(&self, user: &str) -> Credential {
+    fn dummy_credential(&self, user: &str) -> Credential {
         let salt = hmac::sign(&self.key, user.as_bytes());
-        Credential::of_nobody(salt.as_ref().iter().copied().take(SALT).collect())
+        Credential::dummy(salt.as_ref().iter().copied().take(SALT).collect())
     }
 
-    fn plain_user(&self, token: &[u8]) -> Result<String, Unproven> {
-        let token = std::str::from_utf8(token).map_err(|_| Unproven::Malformed)?;
+    fn plain_user(&self, token: &[u8]) -> Result<String, AuthenticationError> {
+        let token = std::str::from_utf8(token).map_err(|_| AuthenticationError::Malformed)?;
         let parts: Vec<&str> = token.split('\0').collect();
-        let [act_for, user, password] = parts[..] else { return Err(Unproven::Malformed) };
+        let [authzid, user, password] = parts[..] else { return Err(AuthenticationError::Malformed) };
         // Do the same work for an unknown user, so that timing reveals nothing.
         let unknown = hmac::sign(&self.key, &[]);
         let known = self.plain.get(user).filter(|_| !password.is_empty());
-        let is_right = hmac::verify(&self.key, password.as_bytes(), known.unwrap_or(&unknown).as_ref()).is_ok();
-        let is_own = act_for.is_empty() || act_for == user;
-        if is_right && is_own && known.is_some() { Ok(user.to_owned()) } else { Err(Unproven::Wrong) }
+        let password_matches = hmac::verify(&self.key, password.as_bytes(), known.unwrap_or(&unknown).as_ref()).is_ok();
+        let authzid_matches = authzid.is_empty() || authzid == user;
+        if password_matches && authzid_matches && known.is_some() {
+            Ok(user.to_owned())
+        } else {
+            Err(AuthenticationError::InvalidCredentials)
+        }
     }
 }
 
@@ -152,7 +156,7 @@ pub(crate) fn resource(user: &str) -> ConfigResource {
 }
 
 /// Builds the config change that stores a credential.
-pub(crate) fn keep(hash: Hash, credential: &Credential) -> ConfigChange {
+pub(crate) fn store_credential(hash: Hash, credential: &Credential) -> ConfigChange {
     let value = Some(credential.to_text().into());
     ConfigChange { key: hash.mechanism().into(), operation: ConfigOperation::Set, value }
 }
@@ -179,29 +183,29 @@ mod tests {
     #[test]
     fn plain_passwords() {
         let (users, image) = (users(), MetadataImage::default());
-        let hear = |token: &str| {
-            let heard = users.hear(Exchange::Begun(Mechanism::Plain), token.as_bytes(), &image);
-            heard.map(|(heard, _)| heard.user.unwrap_or_default())
+        let authenticate = |token: &str| {
+            let step = users.authenticate(Exchange::Started(Mechanism::Plain), token.as_bytes(), &image);
+            step.map(|(step, _)| step.user.unwrap_or_default())
         };
-        assert_eq!(hear("\0ada\0secret"), Ok("ada".to_owned()));
-        assert_eq!(hear("ada\0ada\0secret"), Ok("ada".to_owned()));
+        assert_eq!(authenticate("\0ada\0secret"), Ok("ada".to_owned()));
+        assert_eq!(authenticate("ada\0ada\0secret"), Ok("ada".to_owned()));
         for wrong in ["bob\0ada\0secret", "\0ada\0Secret", "\0ada\0", "\0bob\0secret", "\0\0", "\0bob\0"] {
-            assert_eq!(hear(wrong), Err(Unproven::Wrong), "{wrong:?}");
+            assert_eq!(authenticate(wrong), Err(AuthenticationError::InvalidCredentials), "{wrong:?}");
         }
         for bad in ["", "ada", "\0ada", "\0ada\0secret\0"] {
-            assert_eq!(hear(bad), Err(Unproven::Malformed), "{bad:?}");
+            assert_eq!(authenticate(bad), Err(AuthenticationError::Malformed), "{bad:?}");
         }
     }
 
     #[test]
-    fn who_is_not_known_is_offered_the_same_salt_each_time() {
+    fn unknown_user_gets_a_stable_salt() {
         let (users, image) = (users(), MetadataImage::default());
-        let hear = |first: &str| {
-            let heard = users.hear(Exchange::Begun(Mechanism::Scram(Hash::Sha512)), first.as_bytes(), &image);
-            let answer = heard.unwrap().0.answer;
-            String::from_utf8(answer.to_vec()).unwrap().split_once(",s=").unwrap().1.to_owned()
+        let authenticate = |first: &str| {
+            let step = users.authenticate(Exchange::Started(Mechanism::Scram(Hash::Sha512)), first.as_bytes(), &image);
+            let response = step.unwrap().0.response;
+            String::from_utf8(response.to_vec()).unwrap().split_once(",s=").unwrap().1.to_owned()
         };
-        assert_eq!(hear("n,,n=eve,r=a"), hear("n,,n=eve,r=b"));
-        assert_ne!(hear("n,,n=eve,r=a"), hear("n,,n=eva,r=a"));
+        assert_eq!(authenticate("n,,n=eve,r=a"), authenticate("n,,n=eve,r=b"));
+        assert_ne!(authenticate("n,,n=eve,r=a"), authenticate("n,,n=eva,r=a"));
     }
 }

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::Shares;
-use super::partition::{Got, SharePartition, Verdict, VerdictError, Wish};
+use super::partition::{AcknowledgeType, AcquireRequest, AcquiredRange, InvalidAcknowledgement, SharePartition};
 use super::runs::Run;
 use crate::config::group::{ShareRules, ShareStart};
 use crate::coordinator::share::error::ShareStateError;
@@ -19,54 +19,54 @@ use crate::partition::Partition;
 use crate::purgatory::OffsetGate;
 
 /// The result of persisting share state.
-type Remembered = Result<(), ShareStateError>;
+type SaveResult = Result<(), ShareStateError>;
 
 /// One group's state for a partition that this node leads.
-pub(crate) struct Led {
+pub(crate) struct LoadedSharePartition {
     key: ShareKey,
     partition: Arc<Partition>,
     state: Mutex<State>,
     /// Advances whenever records may have become available.
-    news: Arc<OffsetGate>,
+    availability: Arc<OffsetGate>,
     /// Whether a fetch is reading for the group. Concurrent reads would find the same records, which only one could
     /// acquire.
-    is_read: AtomicBool,
+    fetch_locked: AtomicBool,
     /// Whether another fetch tried to read in the meantime.
-    passed_by: AtomicBool,
+    contended: AtomicBool,
     /// Set when a newer leader or state epoch has invalidated this state.
     is_fenced: AtomicBool,
 }
 
 struct State {
-    rules: SharePartition,
+    machine: SharePartition,
     /// The group's configuration at the latest request. It applies when a connection closes.
     config: ShareRules,
     /// Acknowledgements waiting for a save, by save number. Bounded by the number of requests in flight.
-    waiting: BTreeMap<u64, Vec<oneshot::Sender<Remembered>>>,
+    waiting: BTreeMap<u64, Vec<oneshot::Sender<SaveResult>>>,
 }
 
 /// Excludes other fetches of the group from reading until dropped.
-pub(crate) struct Reading<'a>(&'a Led);
+pub(crate) struct FetchGuard<'a>(&'a LoadedSharePartition);
 
-impl Drop for Reading<'_> {
+impl Drop for FetchGuard<'_> {
     fn drop(&mut self) {
-        self.0.is_read.store(false, Ordering::SeqCst);
-        if self.0.passed_by.swap(false, Ordering::SeqCst) {
-            self.0.tell();
+        self.0.fetch_locked.store(false, Ordering::SeqCst);
+        if self.0.contended.swap(false, Ordering::SeqCst) {
+            self.0.notify();
         }
     }
 }
 
 /// Why an acknowledgement failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SettleError {
+pub(crate) enum AcknowledgeError {
     /// The acknowledgement is invalid.
-    Refused(VerdictError),
+    Refused(InvalidAcknowledgement),
     /// The state could not be persisted, so the member still holds the records.
-    Forgotten(ShareStateError),
+    NotPersisted(ShareStateError),
 }
 
-impl Led {
+impl LoadedSharePartition {
     /// Loads the state of a partition that this node leads from the share coordinator.
     pub(super) async fn load(
         shares: &Arc<Shares>,
@@ -75,45 +75,49 @@ impl Led {
         rules: &ShareRules,
     ) -> Result<Arc<Self>, ShareStateError> {
         let epoch = partition.leader_epoch();
-        let known = shares.coordinator.lead(key.clone(), epoch).await?;
-        let begin = if known.start_offset < 0 { begin(shares, partition, rules).await } else { known.start_offset };
-        let state =
-            State { rules: SharePartition::new(&known, begin, epoch), config: *rules, waiting: BTreeMap::new() };
-        let led = Arc::new(Self {
+        let stored = shares.coordinator.read_state(key.clone(), epoch).await?;
+        let initial_offset =
+            if stored.start_offset < 0 { initial_offset(shares, partition, rules).await } else { stored.start_offset };
+        let state = State {
+            machine: SharePartition::new(&stored, initial_offset, epoch),
+            config: *rules,
+            waiting: BTreeMap::new(),
+        };
+        let loaded = Arc::new(Self {
             key,
             partition: partition.clone(),
             state: Mutex::new(state),
-            news: OffsetGate::new(0),
-            is_read: AtomicBool::new(false),
-            passed_by: AtomicBool::new(false),
+            availability: OffsetGate::new(0),
+            fetch_locked: AtomicBool::new(false),
+            contended: AtomicBool::new(false),
             is_fenced: AtomicBool::new(false),
         });
-        led.save(shares, *rules);
-        Ok(led)
+        loaded.save(shares, *rules);
+        Ok(loaded)
     }
 
     /// Returns whether this state is unfenced and belongs to `partition` in its current leader epoch.
     pub(super) fn is_current(&self, partition: &Arc<Partition>) -> bool {
         let same = Arc::ptr_eq(&self.partition, partition);
         same && !self.is_fenced.load(Ordering::Acquire)
-            && self.state.lock().rules.leader_epoch() == partition.leader_epoch()
+            && self.state.lock().machine.leader_epoch() == partition.leader_epoch()
     }
 
     /// Takes the fetch lock. Returns `None` if another fetch holds it; waiters are then notified on release.
-    pub(crate) fn begin_reading(&self) -> Option<Reading<'_>> {
-        if self.is_read.swap(true, Ordering::SeqCst) {
-            self.passed_by.store(true, Ordering::SeqCst);
+    pub(crate) fn try_lock_fetch(&self) -> Option<FetchGuard<'_>> {
+        if self.fetch_locked.swap(true, Ordering::SeqCst) {
+            self.contended.store(true, Ordering::SeqCst);
             // Try again: the holder may have released the lock before the flag was set.
-            if self.is_read.swap(true, Ordering::SeqCst) {
+            if self.fetch_locked.swap(true, Ordering::SeqCst) {
                 return None;
             }
         }
-        Some(Reading(self))
+        Some(FetchGuard(self))
     }
 
     /// Returns the gate that advances when more records may be available.
-    pub(crate) fn news(&self) -> &Arc<OffsetGate> {
-        &self.news
+    pub(crate) fn availability(&self) -> &Arc<OffsetGate> {
+        &self.availability
     }
 
     /// Returns the next offset to read, if records may be available.
@@ -121,8 +125,8 @@ impl Led {
         let now = shares.clock.monotonic();
         let (locks_expired, offset) = {
             let mut state = self.state.lock();
-            state.rules.fit(self.partition.log_start_offset(), self.partition.log_end_offset());
-            (state.rules.next_expiry().is_some_and(|expiry| expiry <= now), state.rules.next_offset(rules, now))
+            state.machine.clamp_to_log(self.partition.log_start_offset(), self.partition.log_end_offset());
+            (state.machine.next_expiry().is_some_and(|expiry| expiry <= now), state.machine.next_offset(rules, now))
         };
         // Records that reached the delivery limit are archived even if there is nothing else to fetch.
         if locks_expired {
@@ -133,38 +137,43 @@ impl Led {
 
     /// Returns when the next acquisition lock expires.
     pub(crate) fn next_expiry(&self) -> Option<Duration> {
-        self.state.lock().rules.next_expiry()
+        self.state.lock().machine.next_expiry()
     }
 
     /// Acquires records for a member from the batches that were read.
-    pub(crate) fn take(self: &Arc<Self>, shares: &Arc<Shares>, wish: &Wish<'_>, rules: &ShareRules) -> Vec<Got> {
-        let got = self.state.lock().rules.take(wish, rules, shares.clock.monotonic());
+    pub(crate) fn acquire(
+        self: &Arc<Self>,
+        shares: &Arc<Shares>,
+        request: &AcquireRequest<'_>,
+        rules: &ShareRules,
+    ) -> Vec<AcquiredRange> {
+        let acquired = self.state.lock().machine.acquire(request, rules, shares.clock.monotonic());
         self.save(shares, *rules);
-        got
+        acquired
     }
 
     /// Applies a member's acknowledgements and waits until they are persisted.
-    pub(crate) async fn settle(
+    pub(crate) async fn acknowledge(
         self: &Arc<Self>,
         shares: &Arc<Shares>,
         member: &ByteString,
-        verdicts: &[Run<Verdict>],
+        acks: &[Run<AcknowledgeType>],
         rules: &ShareRules,
-    ) -> Result<(), SettleError> {
-        let remembered = {
+    ) -> Result<(), AcknowledgeError> {
+        let persisted = {
             let mut state = self.state.lock();
-            let settled = state.rules.settle(member, verdicts, rules, shares.clock.monotonic());
-            settled.map_err(SettleError::Refused)?.map(|save| {
-                let (tell, remembered) = oneshot::channel();
-                state.waiting.entry(save).or_default().push(tell);
-                remembered
+            let acknowledged = state.machine.acknowledge(member, acks, rules, shares.clock.monotonic());
+            acknowledged.map_err(AcknowledgeError::Refused)?.map(|save| {
+                let (sender, persisted) = oneshot::channel();
+                state.waiting.entry(save).or_default().push(sender);
+                persisted
             })
         };
         self.save(shares, *rules);
-        match remembered {
-            Some(remembered) => {
-                let outcome = remembered.await.unwrap_or(Err(ShareStateError::NotAvailable));
-                outcome.map_err(SettleError::Forgotten)
+        match persisted {
+            Some(persisted) => {
+                let outcome = persisted.await.unwrap_or(Err(ShareStateError::NotAvailable));
+                outcome.map_err(AcknowledgeError::NotPersisted)
             }
             None => Ok(()),
         }
@@ -173,8 +182,8 @@ impl Led {
     /// Releases the records that a member has acquired and persists their delivery counts.
     pub(super) fn release(self: &Arc<Self>, shares: &Arc<Shares>, member: &ByteString) {
         let config = self.state.lock().config;
-        if self.state.lock().rules.release(member, &config) {
-            self.tell();
+        if self.state.lock().machine.release(member, &config) {
+            self.notify();
         }
         // A connection that is dropped together with its runtime cannot start a task.
         if tokio::runtime::Handle::try_current().is_ok() {
@@ -184,12 +193,12 @@ impl Led {
 
     /// Whether a write to the share coordinator is in flight.
     pub(super) fn is_saving(&self) -> bool {
-        self.state.lock().rules.is_saving()
+        self.state.lock().machine.is_saving()
     }
 
     /// Wakes delayed share fetches.
-    pub(crate) fn tell(&self) {
-        self.news.advance(self.news.reached() + 1);
+    pub(crate) fn notify(&self) {
+        self.availability.advance(self.availability.reached() + 1);
     }
 
     /// Writes changes to the share coordinator in the background until none are left.
@@ -197,20 +206,20 @@ impl Led {
         let next = {
             let mut state = self.state.lock();
             state.config = rules;
-            state.rules.next_save()
+            state.machine.next_save()
         };
         let Some(mut next) = next else { return };
-        let (led, shares) = (self.clone(), node.clone());
+        let (loaded, shares) = (self.clone(), node.clone());
         let saving = async move {
             loop {
                 let (save, change) = next;
-                let saved = shares.coordinator.write(led.key.clone(), change).await;
-                match led.on_saved(&shares, (save, saved), &rules) {
+                let saved = shares.coordinator.write(loaded.key.clone(), change).await;
+                match loaded.on_saved(&shares, (save, saved), &rules) {
                     Some(more) => next = more,
                     None => break,
                 }
             }
-            shares.evict_if_unused(&led.key);
+            shares.evict_if_unused(&loaded.key);
         };
         let cancel = node.cancel.clone();
         node.tasks.spawn(async move { cancel.run_until_cancelled(saving).await });
@@ -220,42 +229,42 @@ impl Led {
     fn on_saved(
         &self,
         shares: &Shares,
-        (save, saved): (u64, Remembered),
+        (save, saved): (u64, SaveResult),
         rules: &ShareRules,
     ) -> Option<(u64, crate::coordinator::share::state::StateChange)> {
         if let Err(error) = saved {
             tracing::debug!(partition = %self.key.text(), %error, "failed to persist share partition state; pending acknowledgements are rolled back");
         }
-        let is_over = matches!(
+        let is_fatal = matches!(
             saved,
             Err(ShareStateError::FencedLeader
                 | ShareStateError::FencedState
-                | ShareStateError::NotBegun
+                | ShareStateError::NotInitialized
                 | ShareStateError::UnknownPartition)
         );
-        let (told, next) = {
+        let (waiters, next) = {
             let mut state = self.state.lock();
-            state.rules.on_saved(save, saved.is_ok(), rules, shares.clock.monotonic());
-            let told = state.waiting.remove(&save).unwrap_or_default();
+            state.machine.on_saved(save, saved.is_ok(), rules, shares.clock.monotonic());
+            let waiters = state.waiting.remove(&save).unwrap_or_default();
             // After a failure, retry at once only if acknowledgements are waiting; otherwise on the next event.
-            let goes_on = !is_over && (saved.is_ok() || !state.waiting.is_empty());
-            (told, if goes_on { state.rules.next_save() } else { None })
+            let save_again = !is_fatal && (saved.is_ok() || !state.waiting.is_empty());
+            (waiters, if save_again { state.machine.next_save() } else { None })
         };
         // The waiter may have been cancelled.
-        for waiting in told {
+        for waiting in waiters {
             let _ = waiting.send(saved);
         }
-        if is_over {
+        if is_fatal {
             self.is_fenced.store(true, Ordering::Release);
             std::mem::take(&mut self.state.lock().waiting);
         }
-        self.tell();
+        self.notify();
         next
     }
 }
 
 /// Returns the initial start offset of a group on a partition.
-async fn begin(shares: &Shares, partition: &Partition, rules: &ShareRules) -> i64 {
+async fn initial_offset(shares: &Shares, partition: &Partition, rules: &ShareRules) -> i64 {
     let latest = partition.high_watermark();
     match rules.start {
         ShareStart::Latest => latest,

@@ -65,14 +65,14 @@ impl<T: Clone + PartialEq> Runs<T> {
     }
 
     /// Removes all offsets below `start`.
-    pub(crate) fn forget_below(&mut self, start: i64) {
+    pub(crate) fn remove_below(&mut self, start: i64) {
         if let Some(last) = start.checked_sub(1) {
             self.runs.remove(i64::MIN..=last);
         }
     }
 
     /// Removes all offsets at or above `end`.
-    pub(crate) fn forget_from(&mut self, end: i64) {
+    pub(crate) fn remove_from(&mut self, end: i64) {
         self.runs.remove(end..=i64::MAX);
     }
 }
@@ -101,7 +101,7 @@ mod tests {
             for (what, first, last, value) in steps {
                 match what {
                     0 => {
-                        runs.forget_below(first / 2);
+                        runs.remove_below(first / 2);
                         single.retain(|offset, _| *offset >= first / 2);
                     }
                     1 => {
@@ -112,7 +112,7 @@ mod tests {
                         });
                     }
                     2 => {
-                        runs.forget_from(SIZE - first / 2);
+                        runs.remove_from(SIZE - first / 2);
                         single.retain(|offset, _| *offset < SIZE - first / 2);
                     }
                     _ => {

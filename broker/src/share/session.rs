@@ -30,19 +30,19 @@ pub(crate) enum SessionError {
 /// A group id and a member id.
 type Member = (ByteString, ByteString);
 /// Topic ids with partition indexes.
-type Places = Vec<(Uuid, i32)>;
+type PartitionList = Vec<(Uuid, i32)>;
 
 /// The session-related fields of a request.
 #[derive(Debug)]
-pub(crate) struct Opened<'a> {
+pub(crate) struct ShareSessionRequest<'a> {
     pub(crate) group: &'a ByteString,
     pub(crate) member: &'a ByteString,
     pub(crate) epoch: i32,
     pub(crate) connection: u64,
     /// Partitions to add.
-    pub(crate) partitions: Places,
+    pub(crate) partitions: PartitionList,
     /// Partitions to remove.
-    pub(crate) forgotten: Places,
+    pub(crate) forgotten: PartitionList,
 }
 
 #[derive(Debug)]
@@ -51,9 +51,9 @@ struct Session {
     epoch: i32,
     connection: u64,
     /// In the order in which they came. At most [`MAX_PARTITIONS`].
-    partitions: Places,
+    partitions: PartitionList,
     /// Rotates the read order, so that each partition is sometimes read first.
-    turn: usize,
+    rotation: usize,
 }
 
 /// All sessions of a node.
@@ -63,15 +63,19 @@ pub(crate) struct Sessions {
     all: BTreeMap<Member, Session>,
 }
 
-fn after(epoch: i32) -> i32 {
+fn next_epoch(epoch: i32) -> i32 {
     if epoch == i32::MAX { FIRST + 1 } else { epoch + 1 }
 }
 
 /// Returns a session's partitions after a request, each once.
-fn updated(current: &[(Uuid, i32)], added: Places, forgotten: Places) -> Result<Places, SessionError> {
+fn updated(
+    current: &[(Uuid, i32)],
+    added: PartitionList,
+    forgotten: PartitionList,
+) -> Result<PartitionList, SessionError> {
     let mut excluded = BTreeSet::from_iter(forgotten);
     let distinct = current.iter().copied().chain(added).filter(|partition| excluded.insert(*partition));
-    let partitions: Places = distinct.take(MAX_PARTITIONS + 1).collect();
+    let partitions: PartitionList = distinct.take(MAX_PARTITIONS + 1).collect();
     if partitions.len() > MAX_PARTITIONS { Err(SessionError::TooManyPartitions) } else { Ok(partitions) }
 }
 
@@ -81,15 +85,15 @@ impl Sessions {
     }
 
     /// Opens or updates a session and returns its partitions. A member that replaces its session keeps its acquired records.
-    pub(crate) fn open(&mut self, opened: Opened<'_>) -> Result<Places, SessionError> {
-        let Opened { group, member, epoch, connection, partitions, forgotten } = opened;
+    pub(crate) fn open(&mut self, request: ShareSessionRequest<'_>) -> Result<PartitionList, SessionError> {
+        let ShareSessionRequest { group, member, epoch, connection, partitions, forgotten } = request;
         let key = (own(group), own(member));
         if epoch == FIRST {
             if self.all.len() >= self.max && !self.all.contains_key(&key) {
                 return Err(SessionError::TooMany);
             }
             let partitions = updated(&[], partitions, Vec::new())?;
-            let session = Session { epoch: after(FIRST), connection, partitions: partitions.clone(), turn: 0 };
+            let session = Session { epoch: next_epoch(FIRST), connection, partitions: partitions.clone(), rotation: 0 };
             self.all.insert(key, session);
             return Ok(partitions);
         }
@@ -101,14 +105,14 @@ impl Sessions {
             return Err(SessionError::InvalidEpoch);
         }
         session.partitions = updated(&session.partitions, partitions, forgotten)?;
-        session.epoch = after(epoch);
-        session.turn = session.turn.wrapping_add(1);
-        let mut wanted = session.partitions.clone();
-        if !wanted.is_empty() {
-            let middle = session.turn % wanted.len();
-            wanted.rotate_left(middle);
+        session.epoch = next_epoch(epoch);
+        session.rotation = session.rotation.wrapping_add(1);
+        let mut rotated = session.partitions.clone();
+        if !rotated.is_empty() {
+            let middle = session.rotation % rotated.len();
+            rotated.rotate_left(middle);
         }
-        Ok(wanted)
+        Ok(rotated)
     }
 
     pub(crate) fn touch(&mut self, group: &ByteString, member: &ByteString, epoch: i32) -> Result<(), SessionError> {
@@ -122,7 +126,7 @@ impl Sessions {
         if epoch != session.epoch {
             return Err(SessionError::InvalidEpoch);
         }
-        session.epoch = after(epoch);
+        session.epoch = next_epoch(epoch);
         Ok(())
     }
 
@@ -132,7 +136,7 @@ impl Sessions {
     }
 
     /// Closes the sessions of a connection and returns their members.
-    pub(crate) fn hang_up(&mut self, connection: u64) -> Vec<Member> {
+    pub(crate) fn on_disconnect(&mut self, connection: u64) -> Vec<Member> {
         self.all.extract_if(.., |_, session| session.connection == connection).map(|(member, _)| member).collect()
     }
 
@@ -156,7 +160,7 @@ mod tests {
         let partitions = indexes.into_iter().map(|index| (Uuid::ZERO, index)).collect();
         let (group, member) = (&"g".into(), &member.into());
         sessions
-            .open(Opened { group, member, epoch, connection: 1, partitions, forgotten: Vec::new() })
+            .open(ShareSessionRequest { group, member, epoch, connection: 1, partitions, forgotten: Vec::new() })
             .map(|all| all.len())
     }
 

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use bytestring::ByteString;
 
-use super::partition::{Batch, Got, SharePartition, Verdict, VerdictError, Wish};
+use super::partition::{AcknowledgeType, AcquireRequest, AcquiredRange, Batch, InvalidAcknowledgement, SharePartition};
 use super::runs::{Run, Runs};
 use crate::config::group::{ShareRules, ShareStart};
-use crate::coordinator::share::state::{NOT_BEGUN, Standing, StateChange};
+use crate::coordinator::share::state::{ShareProgress, StateChange, UNINITIALIZED_START_OFFSET};
 
 const RULES: ShareRules = ShareRules {
     start: ShareStart::Earliest,
@@ -23,38 +23,47 @@ const RULES: ShareRules = ShareRules {
 };
 
 /// A share partition with its log and the share coordinator's stored state.
-struct World {
+struct Simulation {
     rules: ShareRules,
     log: Vec<Batch>,
     log_start: i64,
     now: Duration,
     partition: SharePartition,
-    known: Standing,
+    stored: ShareProgress,
     saving: Option<(u64, StateChange)>,
 }
 
-impl World {
+impl Simulation {
     fn new(rules: ShareRules) -> Self {
-        let known =
-            Standing { state_epoch: 1, leader_epoch: 0, start_offset: NOT_BEGUN, done: -1, records: Runs::default() };
-        let partition = SharePartition::new(&known, 0, 0);
-        Self { rules, log: Vec::new(), log_start: 0, now: Duration::ZERO, partition, known, saving: None }
+        let stored = ShareProgress {
+            state_epoch: 1,
+            leader_epoch: 0,
+            start_offset: UNINITIALIZED_START_OFFSET,
+            delivery_complete_count: -1,
+            records: Runs::default(),
+        };
+        let partition = SharePartition::new(&stored, 0, 0);
+        Self { rules, log: Vec::new(), log_start: 0, now: Duration::ZERO, partition, stored, saving: None }
     }
 
     fn log_end(&self) -> i64 {
         self.log.last().map_or(0, |batch| batch.last + 1)
     }
 
-    fn fetch(&mut self, member: &ByteString, records: i64, exact: bool) -> Vec<Got> {
-        self.partition.fit(self.log_start, self.log_end());
+    fn fetch(&mut self, member: &ByteString, records: i64, exact: bool) -> Vec<AcquiredRange> {
+        self.partition.clamp_to_log(self.log_start, self.log_end());
         let Some(from) = self.partition.next_offset(&self.rules, self.now) else { return Vec::new() };
         let found: Vec<Batch> = self.log.iter().filter(|batch| batch.last >= from).copied().collect();
-        let wish = Wish { member, records, exact, batch_size: 500, from, found: &found };
-        self.partition.take(&wish, &self.rules, self.now)
+        let request = AcquireRequest { member, records, exact, batch_size: 500, from, found: &found };
+        self.partition.acquire(&request, &self.rules, self.now)
     }
 
-    fn settle(&mut self, member: &ByteString, verdicts: &[Run<Verdict>]) -> Result<Option<u64>, VerdictError> {
-        self.partition.settle(member, verdicts, &self.rules, self.now)
+    fn acknowledge(
+        &mut self,
+        member: &ByteString,
+        acks: &[Run<AcknowledgeType>],
+    ) -> Result<Option<u64>, InvalidAcknowledgement> {
+        self.partition.acknowledge(member, acks, &self.rules, self.now)
     }
 
     /// Starts a save unless one is in flight.
@@ -67,23 +76,23 @@ impl World {
 
     /// Completes the save. `persisted` is whether the coordinator applied it; `confirmed` is whether the partition sees
     /// success.
-    fn saved(&mut self, reached: bool, told: bool) {
+    fn saved(&mut self, persisted: bool, confirmed: bool) {
         let Some((save, change)) = self.saving.take() else { return };
-        if reached {
-            self.known.apply(&change);
+        if persisted {
+            self.stored.apply(&change);
         }
-        self.partition.on_saved(save, told, &self.rules, self.now);
+        self.partition.on_saved(save, confirmed, &self.rules, self.now);
     }
 
     /// Simulates a leader change.
     fn elect(&mut self) {
-        self.known.leader_epoch += 1;
+        self.stored.leader_epoch += 1;
         self.saving = None;
-        self.partition = SharePartition::new(&self.known, self.log_start, self.known.leader_epoch);
+        self.partition = SharePartition::new(&self.stored, self.log_start, self.stored.leader_epoch);
     }
 }
 
 /// Returns the delivery count of each acquired record.
-fn counts(got: &[Got]) -> BTreeMap<i64, i16> {
-    got.iter().flat_map(|run| (run.first..=run.last).map(|offset| (offset, run.value))).collect()
+fn counts(acquired: &[AcquiredRange]) -> BTreeMap<i64, i16> {
+    acquired.iter().flat_map(|run| (run.first..=run.last).map(|offset| (offset, run.value))).collect()
 }

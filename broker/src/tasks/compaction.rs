@@ -91,7 +91,7 @@ fn compact(
 ) -> Result<Compacted, LogError> {
     let share = cleaner.dedupe_buffer_bytes as f64 / cleaner.threads.max(1) as f64;
     let map_bytes = (share * cleaner.load_factor) as usize;
-    let mut rate = Rate::new(cleaner.max_bytes_per_second, parts.clock.monotonic());
+    let mut rate = RateLimiter::new(cleaner.max_bytes_per_second, parts.clock.monotonic());
     let mut throttle = |bytes: u64| {
         let pause = rate.on_bytes(bytes, parts.clock.monotonic());
         if !pause.is_zero() && !parts.stopping() {
@@ -108,24 +108,24 @@ fn compact(
     });
     if let Err(LogError::Damaged(ReadError::Corrupt { segment, .. })) = &compacted {
         // Repair promptly: the longer other replicas keep compacting, the less of this segment they retain.
-        partition.report_damage(*segment);
+        partition.report_corruption(*segment);
     }
     compacted
 }
 
 /// Limits the cleaner's bytes per second.
-struct Rate {
+struct RateLimiter {
     limit: f64,
     start: Duration,
     bytes: f64,
 }
 
 /// Shorter pauses are deferred until they add up.
-const SHORTEST_PAUSE: Duration = Duration::from_millis(10);
+const MIN_PAUSE: Duration = Duration::from_millis(10);
 /// Caps each pause so that it cannot delay shutdown for longer.
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const MAX_PAUSE: Duration = Duration::from_secs(1);
 
-impl Rate {
+impl RateLimiter {
     fn new(limit: f64, now: Duration) -> Self {
         Self { limit, start: now, bytes: 0.0 }
     }
@@ -133,9 +133,9 @@ impl Rate {
     /// Records I/O and returns how long to pause before doing more.
     fn on_bytes(&mut self, bytes: u64, now: Duration) -> Duration {
         self.bytes += bytes as f64;
-        let due = Duration::try_from_secs_f64(self.bytes / self.limit.max(1.0)).unwrap_or(LONGEST_PAUSE);
+        let due = Duration::try_from_secs_f64(self.bytes / self.limit.max(1.0)).unwrap_or(MAX_PAUSE);
         let ahead = due.saturating_sub(now.saturating_sub(self.start));
-        if ahead < SHORTEST_PAUSE { Duration::ZERO } else { ahead.min(LONGEST_PAUSE) }
+        if ahead < MIN_PAUSE { Duration::ZERO } else { ahead.min(MAX_PAUSE) }
     }
 }
 
@@ -144,18 +144,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_a_second_stay_below_the_limit() {
+    fn rate_stays_below_the_limit() {
         let mut now = Duration::from_secs(5);
-        let mut rate = Rate::new(1_000_000.0, now);
+        let mut rate = RateLimiter::new(1_000_000.0, now);
         let begin = now;
         for _ in 0..50 {
             now += rate.on_bytes(100_000, now);
         }
         let elapsed = (now - begin).as_secs_f64();
         assert!((4.9..=5.1).contains(&elapsed), "{elapsed}");
-        let mut unlimited = Rate::new(f64::MAX, now);
+        let mut unlimited = RateLimiter::new(f64::MAX, now);
         assert_eq!(unlimited.on_bytes(u64::MAX, now), Duration::ZERO);
-        let mut slow = Rate::new(1.0, now);
-        assert_eq!(slow.on_bytes(1 << 40, now), LONGEST_PAUSE);
+        let mut slow = RateLimiter::new(1.0, now);
+        assert_eq!(slow.on_bytes(1 << 40, now), MAX_PAUSE);
     }
 }

@@ -8,16 +8,16 @@ use super::TaskParts;
 use crate::partition::PartitionRegistry;
 
 /// Minimum interval between checks.
-const SHORTEST: Duration = Duration::from_millis(100);
+const MIN_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) async fn run(parts: TaskParts) {
-    let interval = parts.config.current().replication.checkpoint_interval.max(SHORTEST);
+    let interval = parts.config.current().replication.checkpoint_interval.max(MIN_INTERVAL);
     let mut last = None;
     parts
         .every(interval, interval, || {
-            let now = Some(state(&parts.partitions));
-            if std::mem::replace(&mut last, now) != now {
-                note(&parts.partitions, parts.dirs.iter().map(|dir| &**dir));
+            let current = Some(fingerprint(&parts.partitions));
+            if std::mem::replace(&mut last, current) != current {
+                checkpoint(&parts.partitions, parts.dirs.iter().map(|dir| &**dir));
             }
             std::future::ready(())
         })
@@ -25,7 +25,7 @@ pub(super) async fn run(parts: TaskParts) {
 }
 
 /// Returns the count and the sum of the high watermarks. They only increase, so any change alters the result.
-fn state(partitions: &PartitionRegistry) -> (usize, i64) {
+fn fingerprint(partitions: &PartitionRegistry) -> (usize, i64) {
     let all = partitions.all();
     let replicated = all.iter().filter(|partition| partition.is_replicated());
     replicated.fold((0, 0), |(count, sum), partition| (count + 1, sum.wrapping_add(partition.high_watermark())))
@@ -33,7 +33,7 @@ fn state(partitions: &PartitionRegistry) -> (usize, i64) {
 
 /// Records the high watermarks of replicated partitions. Unreplicated ones need no checkpoint, because all their
 /// durable records are committed.
-pub(crate) fn note<'a>(partitions: &PartitionRegistry, dirs: impl Iterator<Item = &'a LogDir>) {
+pub(crate) fn checkpoint<'a>(partitions: &PartitionRegistry, dirs: impl Iterator<Item = &'a LogDir>) {
     let all = partitions.all();
     let replicated = all.iter().filter(|partition| partition.is_replicated());
     let known: Vec<_> = replicated.map(|partition| (partition.log(), partition.high_watermark())).collect();

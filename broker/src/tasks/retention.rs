@@ -5,10 +5,10 @@ use super::TaskParts;
 pub(super) async fn run(parts: TaskParts) {
     let config = parts.config.current();
     let (delay, interval) = (config.log.initial_task_delay, config.log.retention_check_interval);
-    parts.every(delay, interval, || turn(&parts)).await;
+    parts.every(delay, interval, || run_once(&parts)).await;
 }
 
-async fn turn(parts: &TaskParts) {
+async fn run_once(parts: &TaskParts) {
     let work = parts.clone();
     let (segments, bytes) = parts.offload.run(move || retain(&work)).await;
     if segments > 0 {

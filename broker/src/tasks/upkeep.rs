@@ -15,17 +15,17 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(parts: TaskParts) {
     let interval = parts.config.current().log.flush_scheduler_interval.min(INTERVAL);
-    let told = AtomicUsize::new(0);
-    parts.every(interval, interval, || turn(&parts, &told)).await;
+    let reported = AtomicUsize::new(0);
+    parts.every(interval, interval, || run_once(&parts, &reported)).await;
 }
 
 /// Runs one maintenance pass. `reported` is the number of failed directories already reported.
-async fn turn(parts: &TaskParts, told: &AtomicUsize) {
+async fn run_once(parts: &TaskParts, reported: &AtomicUsize) {
     let work = parts.clone();
-    parts.offload.run(move || upkeep(&work)).await;
+    parts.offload.run(move || maintain_all(&work)).await;
     let failed: Vec<_> = parts.dirs.iter().filter(|dir| dir.health().is_poisoned()).collect();
     let Some(first) = failed.first() else { return };
-    let why = |dir: &LogDir| {
+    let describe_failure = |dir: &LogDir| {
         format!("log directory {}: {}", dir.path().display(), dir.health().poison_reason().unwrap_or("unknown"))
     };
     let data = parts.dirs.iter().filter(|dir| !Arc::ptr_eq(dir, &parts.metadata_dir));
@@ -34,18 +34,18 @@ async fn turn(parts: &TaskParts, told: &AtomicUsize) {
     // directory fails.
     if parts.metadata_dir.health().is_poisoned() || is_last {
         let cause = if parts.metadata_dir.health().is_poisoned() { &parts.metadata_dir } else { *first };
-        parts.health.enter(Phase::Failed(why(cause)));
+        parts.health.enter(Phase::Failed(describe_failure(cause)));
         return;
     }
-    if told.swap(failed.len(), Ordering::Relaxed) < failed.len() {
+    if reported.swap(failed.len(), Ordering::Relaxed) < failed.len() {
         for dir in failed {
-            tracing::error!(failure = %why(dir), "log directory failed and is offline; continuing with the remaining directories");
+            tracing::error!(failure = %describe_failure(dir), "log directory failed and is offline; continuing with the remaining directories");
         }
         parts.controller.want_heartbeat();
     }
 }
 
-fn upkeep(parts: &TaskParts) {
+fn maintain_all(parts: &TaskParts) {
     let now_ms = parts.clock.wall_ms();
     for dir in parts.dirs.iter().filter(|dir| !dir.health().is_poisoned()) {
         maintain(dir, now_ms);

@@ -14,15 +14,15 @@ const SPREAD_ABOVE: f64 = 0.85;
 /// Consecutive samples required to add a thread.
 const SPREAD_AFTER: u32 = 3;
 /// Minimum idle cores for another thread to help.
-const SPARE: f64 = 0.2;
+const MIN_IDLE_CORES: f64 = 0.2;
 /// A thread is removed if the utilization of the remaining ones would be below this.
 const GATHER_BELOW: f64 = 0.60;
 /// Consecutive samples required to remove a thread.
 const GATHER_AFTER: u32 = 10;
 /// Utilization difference between threads above which connections move.
-const UNEVEN: f64 = 0.20;
+const MAX_IMBALANCE: f64 = 0.20;
 /// Minimum reduction in peak utilization that a move between active threads must achieve.
-const GAIN: f64 = 0.05;
+const MIN_GAIN: f64 = 0.05;
 
 /// A connection's load since the last sample.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,10 +72,10 @@ impl Balance {
     pub fn on_tick(&mut self, busy: &[f64], idle_cores: f64, loads: &[Load]) -> Vec<Move> {
         let threads = busy.len().max(1);
         self.used = self.used.min(threads);
-        let apart = apart(self.used, threads, loads);
+        let cold_thread = cold_thread(self.used, threads, loads);
         let total: f64 =
-            busy.iter().enumerate().filter(|(thread, _)| Some(*thread) != apart).map(|(_, busy)| busy).sum();
-        let full = self.used < threads && total > SPREAD_ABOVE * self.used as f64 && idle_cores > SPARE;
+            busy.iter().enumerate().filter(|(thread, _)| Some(*thread) != cold_thread).map(|(_, busy)| busy).sum();
+        let full = self.used < threads && total > SPREAD_ABOVE * self.used as f64 && idle_cores > MIN_IDLE_CORES;
         let slack = self.used > 1 && total < GATHER_BELOW * (self.used - 1) as f64;
         self.full = if full { self.full + 1 } else { 0 };
         self.slack = if slack { self.slack + 1 } else { 0 };
@@ -99,9 +99,9 @@ impl Balance {
         // Few large moves rather than many small ones.
         active.sort_by_key(|load| (std::cmp::Reverse(load.work), load.connection));
         let mut moves = Vec::new();
-        let apart = apart(self.used, busy.len(), loads);
+        let cold_thread = cold_thread(self.used, busy.len(), loads);
         for load in active {
-            if let Some(to) = apart.filter(|_| load.cold) {
+            if let Some(to) = cold_thread.filter(|_| load.cold) {
                 if load.worker != to {
                     moves.push(Move { connection: load.connection, to });
                 }
@@ -112,8 +112,8 @@ impl Balance {
             let from = load.worker;
             let unused = from >= self.used;
             // Move only if it clearly narrows the gap; a move that merely reverses it would oscillate forever.
-            let uneven = level[from] - level[to] > UNEVEN && level[to] + share < level[from] - GAIN;
-            if from != to && (unused || uneven) {
+            let imbalanced = level[from] - level[to] > MAX_IMBALANCE && level[to] + share < level[from] - MIN_GAIN;
+            if from != to && (unused || imbalanced) {
                 level[from] -= share;
                 level[to] += share;
                 moves.push(Move { connection: load.connection, to });
@@ -124,7 +124,7 @@ impl Balance {
 }
 
 /// Returns the thread for catch-up consumers, if there are any and a thread is unused.
-fn apart(used: usize, threads: usize, loads: &[Load]) -> Option<usize> {
+fn cold_thread(used: usize, threads: usize, loads: &[Load]) -> Option<usize> {
     (used < threads && loads.iter().any(|load| load.cold)).then(|| threads - 1)
 }
 
@@ -149,7 +149,7 @@ mod tests {
     }
 
     /// Repeats a sample until it causes moves. Returns the sample count and the moves.
-    fn looks(balance: &mut Balance, busy: &[f64], idle: f64, loads: &[Load]) -> (usize, Vec<Move>) {
+    fn sample_until_moves(balance: &mut Balance, busy: &[f64], idle: f64, loads: &[Load]) -> (usize, Vec<Move>) {
         let tick = |count| (count, balance.on_tick(busy, idle, loads));
         (1..50).map(tick).find(|(_, moves)| !moves.is_empty()).unwrap_or_default()
     }
@@ -157,14 +157,14 @@ mod tests {
     #[test]
     fn light_load_stays_on_one_thread() {
         let mut balance = Balance::default();
-        assert_eq!(looks(&mut balance, &[0.8, 0.0], 1.0, &loads(&[&[5, 5, 5], &[]])), (0, vec![]));
+        assert_eq!(sample_until_moves(&mut balance, &[0.8, 0.0], 1.0, &loads(&[&[5, 5, 5], &[]])), (0, vec![]));
         assert_eq!(balance.used(), 1);
     }
 
     #[test]
     fn a_full_thread_gives_half_of_its_work_away() {
         let mut balance = Balance::default();
-        let (ticks, moves) = looks(&mut balance, &[0.98, 0.0], 1.0, &loads(&[&[10, 10, 10, 10, 0], &[]]));
+        let (ticks, moves) = sample_until_moves(&mut balance, &[0.98, 0.0], 1.0, &loads(&[&[10, 10, 10, 10, 0], &[]]));
         assert_eq!((ticks, balance.used()), (3, 2));
         assert_eq!(moves.iter().map(|step| step.to).collect::<Vec<_>>(), [1, 1]);
     }
@@ -172,56 +172,58 @@ mod tests {
     #[test]
     fn without_a_core_to_spare_another_thread_is_no_help() {
         let mut balance = Balance::default();
-        assert_eq!(looks(&mut balance, &[0.98, 0.0], 0.1, &loads(&[&[10, 10], &[]])), (0, vec![]));
+        assert_eq!(sample_until_moves(&mut balance, &[0.98, 0.0], 0.1, &loads(&[&[10, 10], &[]])), (0, vec![]));
     }
 
     #[test]
     fn one_connection_that_fills_a_thread_has_nowhere_better_to_go() {
         let mut balance = Balance::default();
-        assert_eq!(looks(&mut balance, &[1.0, 0.0], 1.0, &loads(&[&[10], &[]])), (0, vec![]));
+        assert_eq!(sample_until_moves(&mut balance, &[1.0, 0.0], 1.0, &loads(&[&[10], &[]])), (0, vec![]));
         // If it shares the thread with other connections, it gets its own.
         let moves = balance.on_tick(&[1.0, 0.0], 1.0, &loads(&[&[90, 5, 5], &[]]));
         assert_eq!(moves, [Move { connection: 0, to: 1 }]);
     }
 
     #[test]
-    fn what_could_be_done_by_one_less_gathers() {
+    fn low_load_consolidates_onto_fewer_threads() {
         let mut balance = Balance { used: 2, ..Balance::default() };
-        assert_eq!(looks(&mut balance, &[0.4, 0.3], 1.0, &loads(&[&[3], &[2]])), (0, vec![]), "not yet");
-        let (ticks, moves) = looks(&mut balance, &[0.3, 0.2], 1.0, &loads(&[&[3, 0], &[2, 0]]));
+        assert_eq!(sample_until_moves(&mut balance, &[0.4, 0.3], 1.0, &loads(&[&[3], &[2]])), (0, vec![]), "not yet");
+        let (ticks, moves) = sample_until_moves(&mut balance, &[0.3, 0.2], 1.0, &loads(&[&[3, 0], &[2, 0]]));
         assert_eq!(moves, [Move { connection: 2, to: 0 }], "idle connections stay");
         assert_eq!((ticks, balance.used()), (10, 1));
     }
 
     /// Asserts that migrations stop under a steady load.
-    fn comes_to_rest_with(works: &[u64], cold: usize, threads: usize, scale: f64) {
+    fn assert_converges(works: &[u64], cold: usize, threads: usize, scale: f64) {
         let mut balance = Balance::default();
         let total: u64 = works.iter().sum::<u64>().max(1);
         let load = |(id, work): (usize, &u64)| Load { connection: id as u64, worker: 0, work: *work, cold: id < cold };
-        let mut seats: Vec<Load> = works.iter().enumerate().map(load).collect();
+        let mut connections: Vec<Load> = works.iter().enumerate().map(load).collect();
         let mut last = Vec::new();
         for _ in 0..60 {
             let mut busy = vec![0.0; threads];
-            for seat in &seats {
-                busy[seat.worker] += scale * seat.work as f64 / total as f64;
+            for entry in &connections {
+                busy[entry.worker] += scale * entry.work as f64 / total as f64;
             }
-            last = balance.on_tick(&busy, 1.0, &seats);
+            last = balance.on_tick(&busy, 1.0, &connections);
             for step in &last {
-                assert!(step.to < balance.used() || (seats[step.connection as usize].cold && step.to == threads - 1));
-                seats[step.connection as usize].worker = step.to;
+                assert!(
+                    step.to < balance.used() || (connections[step.connection as usize].cold && step.to == threads - 1)
+                );
+                connections[step.connection as usize].worker = step.to;
             }
         }
         assert_eq!(last, []);
     }
 
     #[test]
-    fn who_reads_from_a_disk_has_a_thread_that_nobody_uses() {
+    fn catch_up_consumer_moves_to_an_unused_thread() {
         let (mut balance, mut loads) = (Balance::default(), loads(&[&[5, 5], &[], &[]]));
         loads[1].cold = true;
         assert_eq!(balance.on_tick(&[0.6, 0.0, 0.0], 1.0, &loads), [Move { connection: 1, to: 2 }]);
         loads[1].worker = 2;
         assert_eq!(
-            looks(&mut balance, &[0.6, 0.0, 0.6], 1.0, &loads),
+            sample_until_moves(&mut balance, &[0.6, 0.0, 0.6], 1.0, &loads),
             (0, vec![]),
             "the catch-up thread's load is not counted"
         );
@@ -234,8 +236,8 @@ mod tests {
     }
 
     #[test]
-    fn two_connections_that_each_fill_a_thread_come_to_rest() {
-        comes_to_rest_with(&[35, 73], 0, 3, 2.9691673462759725);
+    fn two_saturating_connections_converge() {
+        assert_converges(&[35, 73], 0, 3, 2.9691673462759725);
     }
 
     proptest! {
@@ -249,7 +251,7 @@ mod tests {
             threads in 1_usize..6,
             scale in 0.0..4.0_f64,
         ) {
-            comes_to_rest_with(&works, cold, threads, scale);
+            assert_converges(&works, cold, threads, scale);
         }
     }
 }

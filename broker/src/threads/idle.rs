@@ -14,8 +14,8 @@ fn parse(stat: &str) -> Option<Duration> {
     let mut fields = stat.lines().next()?.strip_prefix("cpu ")?.split_ascii_whitespace();
     let idle: u64 = fields.nth(3)?.parse().ok()?;
     // Time in iowait also counts as idle.
-    let waiting: u64 = fields.next()?.parse().ok()?;
-    TICK_MS.checked_mul(idle.checked_add(waiting)?).map(Duration::from_millis)
+    let iowait: u64 = fields.next()?.parse().ok()?;
+    TICK_MS.checked_mul(idle.checked_add(iowait)?).map(Duration::from_millis)
 }
 
 #[cfg(test)]
@@ -23,7 +23,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_kernels_first_line_is_of_all_cores() {
+    fn parses_the_aggregate_cpu_line() {
         let stat = "cpu  2160855 573166 474767 1599779 448554 0 36398 58958 0 0\ncpu0 1 2 3 4 5\n";
         assert_eq!(parse(stat), Some(Duration::from_millis(20_483_330)));
         assert_eq!(parse("cpu  1 2 3\n"), None);

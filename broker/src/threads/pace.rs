@@ -17,10 +17,10 @@ use std::time::Duration;
 
 /// The candidate delays. The first is preferred unless it reduces throughput.
 #[derive(Debug, Clone, Copy)]
-pub struct Rests(pub [Duration; 2]);
+pub struct BatchingDelays(pub [Duration; 2]);
 
 /// The delays for a network thread.
-impl Default for Rests {
+impl Default for BatchingDelays {
     fn default() -> Self {
         Self([Duration::from_micros(500), Duration::from_micros(300)])
     }
@@ -29,32 +29,32 @@ impl Default for Rests {
 /// The measurement window.
 const WINDOW: Duration = Duration::from_millis(100);
 /// The first window for an unvalidated delay. Short, because any backlog takes time to clear.
-const TRIAL: Duration = Duration::from_millis(20);
+const TRIAL_WINDOW: Duration = Duration::from_millis(20);
 /// Maximum consecutive windows with delays, after which one window runs without.
-const RUN: u32 = 50;
+const MAX_RUN_WINDOWS: u32 = 50;
 /// The same limit for an unvalidated delay.
-const FIRST_RUN: u32 = 5;
+const FIRST_RUN_WINDOWS: u32 = 5;
 /// Requests per second below which no delay is used.
-const REQUESTS: f64 = 3_000.0;
+const MIN_REQUEST_RATE: f64 = 3_000.0;
 /// Wake-ups per second below which most requests are already batched.
-const WAKES: f64 = 1_500.0;
+const MIN_WAKE_RATE: f64 = 1_500.0;
 /// Requests per wake-up at which batching is already sufficient.
-const COMPANY: f64 = 8.0;
+const MAX_REQUESTS_PER_WAKE: f64 = 8.0;
 /// Average bytes per request, including its response, above which a request justifies its own wake-up.
-const BYTES: f64 = 8_192.0;
+const SMALL_REQUEST_BYTES: f64 = 8_192.0;
 /// A single write of this size or more counts as bulk traffic.
-const BULK: u64 = 64 << 10;
+const BULK_WRITE_BYTES: u64 = 64 << 10;
 /// A thread that receives this many small requests without parking is saturated.
-const CROWD: u64 = 32;
+const SATURATION_REQUESTS: u64 = 32;
 /// The fraction of baseline throughput that must be sustained with delays.
-const KEPT: f64 = 0.95;
+const MIN_THROUGHPUT_RATIO: f64 = 0.95;
 /// A window below this fraction of baseline throughput ends the run immediately.
-const LOST: f64 = 0.75;
+const ABORT_THROUGHPUT_RATIO: f64 = 0.75;
 /// How long a delay is disabled after it reduced throughput; doubles each time. Starts short, because a brief machine
 /// stall looks the same.
-const PATIENCE: Duration = Duration::from_millis(250);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(250);
 /// The upper bound for that backoff.
-const MOST_PATIENCE: Duration = Duration::from_secs(60);
+const MAX_BACKOFF: Duration = Duration::from_secs(60);
 
 /// Cumulative traffic counters of one thread. Only that thread increments them, but a wait may end on another thread.
 #[derive(Debug, Default)]
@@ -75,7 +75,7 @@ pub struct Wait(Arc<Flow>);
 
 /// A snapshot of a [`Flow`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Done {
+pub struct FlowSnapshot {
     /// Requests of all kinds.
     pub requests: u64,
     /// Pipelined requests, which are not triggered by a response. Long polls are excluded: each follows the previous
@@ -90,35 +90,35 @@ pub struct Done {
 /// Chooses the batching delay for one thread or one disk.
 #[derive(Debug, Default)]
 pub struct Pace {
-    rests: Rests,
-    begun: Duration,
-    at_begin: Done,
+    delays: BatchingDelays,
+    started_at: Duration,
+    at_start: FlowSnapshot,
     wakes: u32,
     /// The current run of windows with delays, if any.
     run: Option<Run>,
     /// The throughput of the last window without delays.
-    freely: Rates,
+    baseline: Rates,
     /// The delay index and throughput of the last run, until it is evaluated.
-    rested: Option<(usize, Rates)>,
+    delayed: Option<(usize, Rates)>,
     /// The history of each candidate delay.
-    known: [Known; 2],
+    history: [DelayHistory; 2],
 }
 
 /// The history of one candidate delay.
 #[derive(Debug, Default)]
-struct Known {
+struct DelayHistory {
     /// Whether the last run sustained throughput.
-    proven: bool,
+    validated: bool,
     not_before: Duration,
-    patience: Option<Duration>,
+    backoff: Option<Duration>,
 }
 
 #[derive(Debug)]
 struct Run {
     /// Index of the delay in use.
-    rests: usize,
-    begun: Duration,
-    at_begin: Done,
+    delay_index: usize,
+    started_at: Duration,
+    at_start: FlowSnapshot,
     windows: u32,
 }
 
@@ -133,11 +133,11 @@ struct Rates {
 
 impl Flow {
     /// Records a request of the given size.
-    pub fn took(&self, bytes: usize, pipelined: bool) {
+    pub fn record_request(&self, bytes: usize, pipelined: bool) {
         Self::add(&self.requests, 1);
         Self::add(&self.pipelined, u64::from(pipelined));
         Self::add(&self.bytes, bytes as u64);
-        Self::add(&self.run, u64::from(bytes as f64 <= BYTES));
+        Self::add(&self.run, u64::from(bytes as f64 <= SMALL_REQUEST_BYTES));
     }
 
     /// Records that the thread ran out of work.
@@ -147,21 +147,21 @@ impl Flow {
 
     /// Returns whether small requests are arriving faster than the thread serves them. A connection may then yield
     /// before writing, to coalesce more responses.
-    pub fn is_crowded(&self) -> bool {
-        self.run.load(Ordering::Relaxed) >= CROWD
+    pub fn is_saturated(&self) -> bool {
+        self.run.load(Ordering::Relaxed) >= SATURATION_REQUESTS
     }
 
     /// Records response bytes sent.
     pub fn sent(&self, bytes: u64) {
         Self::add(&self.bytes, bytes);
-        if bytes >= BULK {
+        if bytes >= BULK_WRITE_BYTES {
             Self::add(&self.bulk, bytes);
         }
     }
 
     /// Sums the counters of several threads.
-    pub fn done_by(flows: &[Arc<Self>]) -> Done {
-        flows.iter().map(|flow| flow.done()).fold(Done::default(), |all, one| Done {
+    pub fn done_by(flows: &[Arc<Self>]) -> FlowSnapshot {
+        flows.iter().map(|flow| flow.done()).fold(FlowSnapshot::default(), |all, one| FlowSnapshot {
             requests: all.requests.wrapping_add(one.requests),
             pipelined: all.pipelined.wrapping_add(one.pipelined),
             bytes: all.bytes.wrapping_add(one.bytes),
@@ -170,9 +170,9 @@ impl Flow {
     }
 
     /// Returns a snapshot of the counters.
-    pub fn done(&self) -> Done {
+    pub fn done(&self) -> FlowSnapshot {
         let load = |count: &AtomicU64| count.load(Ordering::Relaxed);
-        Done {
+        FlowSnapshot {
             requests: load(&self.requests),
             pipelined: load(&self.pipelined),
             bytes: load(&self.bytes),
@@ -204,7 +204,7 @@ impl Drop for Wait {
 }
 
 impl Rates {
-    fn between(from: Done, to: Done, time: Duration) -> Self {
+    fn between(from: FlowSnapshot, to: FlowSnapshot, time: Duration) -> Self {
         let seconds = time.as_secs_f64().max(1e-6);
         let rate = |from: u64, to: u64| to.wrapping_sub(from) as f64 / seconds;
         Self {
@@ -222,66 +222,85 @@ impl Rates {
     /// Returns whether requests are frequent and, with their responses, small on average. Bulk writes are excluded,
     /// since they are no reason to wake for each small request.
     fn are_many_and_small(&self) -> bool {
-        self.requests >= REQUESTS && self.bytes - self.bulk <= BYTES * self.requests
+        self.requests >= MIN_REQUEST_RATE && self.bytes - self.bulk <= SMALL_REQUEST_BYTES * self.requests
     }
 }
 
 impl Pace {
     /// Creates a policy with these candidate delays.
-    pub fn with(rests: Rests) -> Self {
-        Self { rests, ..Self::default() }
+    pub fn with(delays: BatchingDelays) -> Self {
+        Self { delays, ..Self::default() }
     }
 
     /// Called when the thread runs out of work at `now` (monotonic), with its cumulative counters. Returns how long to
     /// sleep before waiting for work.
-    pub fn on_park(&mut self, now: Duration, done: Done) -> Option<Duration> {
+    pub fn on_park(&mut self, now: Duration, done: FlowSnapshot) -> Option<Duration> {
         self.wakes = self.wakes.saturating_add(1);
-        let elapsed = now.saturating_sub(self.begun);
-        let in_trial = self.run.as_ref().is_some_and(|run| run.windows == 0 && !self.known[run.rests].proven);
-        if elapsed >= if in_trial { TRIAL } else { WINDOW } {
-            let rates = Rates::between(self.at_begin, done, elapsed);
+        let elapsed = now.saturating_sub(self.started_at);
+        let in_trial =
+            self.run.as_ref().is_some_and(|run| run.windows == 0 && !self.history[run.delay_index].validated);
+        if elapsed >= if in_trial { TRIAL_WINDOW } else { WINDOW } {
+            let rates = Rates::between(self.at_start, done, elapsed);
             let wakes = f64::from(self.wakes) / elapsed.as_secs_f64();
-            (self.begun, self.at_begin, self.wakes) = (now, done, 0);
-            self.judge(now, done, rates, wakes);
+            (self.started_at, self.at_start, self.wakes) = (now, done, 0);
+            self.evaluate(now, done, rates, wakes);
         }
-        self.run.as_ref().map(|run| self.rests.0[run.rests])
+        self.run.as_ref().map(|run| self.delays.0[run.delay_index])
     }
 
-    fn judge(&mut self, now: Duration, done: Done, rates: Rates, wakes: f64) {
+    fn evaluate(&mut self, now: Duration, done: FlowSnapshot, rates: Rates, wakes: f64) {
         if let Some(run) = &mut self.run {
             run.windows += 1;
-            let longer = self.known[..run.rests].iter().any(|known| now >= known.not_before);
-            let most = if self.known[run.rests].proven && !longer { RUN } else { FIRST_RUN };
-            if run.windows >= most || !rates.reach(LOST, &self.freely) {
-                let rested = Rates::between(run.at_begin, done, now.saturating_sub(run.begun));
-                self.rested = Some((run.rests, rested));
+            let longer = self.history[..run.delay_index].iter().any(|history| now >= history.not_before);
+            let max_windows =
+                if self.history[run.delay_index].validated && !longer { MAX_RUN_WINDOWS } else { FIRST_RUN_WINDOWS };
+            if run.windows >= max_windows || !rates.reach(ABORT_THROUGHPUT_RATIO, &self.baseline) {
+                let delayed = Rates::between(run.at_start, done, now.saturating_sub(run.started_at));
+                self.delayed = Some((run.delay_index, delayed));
                 self.run = None;
             }
             return;
         }
-        if let Some((rests, rested)) = self.rested.take() {
+        if let Some((delay_index, delayed)) = self.delayed.take() {
             // Load fluctuates, so blame the delay only if throughput was higher both before and after the run.
-            let harmless = rested.reach(KEPT, &rates) || rested.reach(KEPT, &self.freely);
-            self.known[rests].learn(harmless, now);
+            let harmless =
+                delayed.reach(MIN_THROUGHPUT_RATIO, &rates) || delayed.reach(MIN_THROUGHPUT_RATIO, &self.baseline);
+            self.history[delay_index].record_outcome(harmless, now);
         }
-        self.freely = rates;
-        if wakes >= WAKES && rates.requests < COMPANY * wakes && rates.are_many_and_small() {
-            let rests = self.known.iter().position(|known| now >= known.not_before);
-            self.run = rests.map(|rests| Run { rests, begun: now, at_begin: done, windows: 0 });
+        self.baseline = rates;
+        if wakes >= MIN_WAKE_RATE && rates.requests < MAX_REQUESTS_PER_WAKE * wakes && rates.are_many_and_small() {
+            let delay_index = self.history.iter().position(|history| now >= history.not_before);
+            self.run = delay_index.map(|delay_index| Run { delay_index, started_at: now, at_start: done, windows: 0 });
         }
     }
 }
 
-impl Known {
-    fn learn(&mut self, harmless: bool, now: Duration) {
-        self.proven = harmless;
+impl DelayHistory {
+    fn record_outcome(&mut self, harmless: bool, now: Duration) {
+        self.validated = harmless;
         if harmless {
-            self.patience = None;
+            self.backoff = None;
         } else {
-            let patience = self.patience.map_or(PATIENCE, |before| (before * 2).min(MOST_PATIENCE));
-            self.patience = Some(patience);
-            self.not_before = now + patience;
+            let backoff = self.backoff.map_or(INITIAL_BACKOFF, |before| (before * 2).min(MAX_BACKOFF));
+            self.backoff = Some(backoff);
+            self.not_before = now + backoff;
         }
+    }
+}
+
+// Names of the last release.
+#[doc(hidden)]
+pub use self::BatchingDelays as Rests;
+#[doc(hidden)]
+pub use self::FlowSnapshot as Done;
+#[doc(hidden)]
+impl Flow {
+    pub fn took(&self, bytes: usize, pipelined: bool) {
+        self.record_request(bytes, pipelined)
+    }
+
+    pub fn is_crowded(&self) -> bool {
+        self.is_saturated()
     }
 }
 
@@ -307,8 +326,8 @@ mod tests {
     /// Simulates a thread with a fixed cost per request. Returns the fraction of time spent in delays and the requests
     /// served per second.
     fn serve(senders: &Senders, for_each: Duration, time: Duration) -> (f64, f64) {
-        let (mut pace, mut now, mut done) = (Pace::default(), Duration::ZERO, Done::default());
-        let (mut rests, mut arrived) = (Duration::ZERO, 0_u64);
+        let (mut pace, mut now, mut done) = (Pace::default(), Duration::ZERO, FlowSnapshot::default());
+        let (mut delays, mut arrived) = (Duration::ZERO, 0_u64);
         let mut ready: Vec<Duration> = vec![Duration::ZERO; usize::try_from(senders.closed).unwrap()];
         while now < time {
             let due = (now.as_secs_f64() * senders.open) as u64;
@@ -321,9 +340,9 @@ mod tests {
             done.requests += work;
             done.pipelined += work;
             done.bytes += work * senders.bytes;
-            if let Some(rest) = pace.on_park(now, done) {
-                now += rest;
-                rests += rest;
+            if let Some(delay) = pace.on_park(now, done) {
+                now += delay;
+                delays += delay;
             }
             // Asleep until the next request.
             let next = if senders.open > 0.0 { (arrived + 1) as f64 / senders.open } else { f64::MAX };
@@ -331,38 +350,38 @@ mod tests {
             let next = ready.iter().map(Duration::as_secs_f64).fold(next, f64::min);
             now = now.max(Duration::from_secs_f64(next.min(now.as_secs_f64() + 1.0)));
         }
-        (rests.as_secs_f64() / now.as_secs_f64(), done.requests as f64 / now.as_secs_f64())
+        (delays.as_secs_f64() / now.as_secs_f64(), done.requests as f64 / now.as_secs_f64())
     }
 
     #[test]
-    fn a_stream_of_small_requests_is_served_with_rests() {
+    fn stream_of_small_requests_is_batched() {
         for open in [5_000.0, 20_000.0] {
             let senders = Senders { open, in_flight: u64::MAX, closed: 0, think: Duration::ZERO, bytes: 1_200 };
-            let (rested, served) = serve(&senders, 20 * MICRO, 30 * SECOND);
-            assert!(rested > 0.4, "{rested}");
+            let (delayed, served) = serve(&senders, 20 * MICRO, 30 * SECOND);
+            assert!(delayed > 0.4, "{delayed}");
             assert!(served > 0.99 * open, "{served}");
         }
     }
 
     #[test]
-    fn who_waits_for_each_answer_is_hardly_ever_kept_waiting() {
+    fn closed_loop_clients_are_rarely_delayed() {
         for closed in [1, 8] {
             let senders = Senders { open: 0.0, in_flight: u64::MAX, closed, think: 60 * MICRO, bytes: 1_200 };
-            let (rested, _) = serve(&senders, 20 * MICRO, 60 * SECOND);
-            assert!(rested < 0.02, "{rested}");
+            let (delayed, _) = serve(&senders, 20 * MICRO, 60 * SECOND);
+            assert!(delayed < 0.02, "{delayed}");
             // The same holds alongside an open-loop stream.
             let beside = Senders { open: 3_000.0, ..senders };
-            let (rested, _) = serve(&beside, 20 * MICRO, 60 * SECOND);
-            assert!(rested < 0.02, "{rested}");
+            let (delayed, _) = serve(&beside, 20 * MICRO, 60 * SECOND);
+            assert!(delayed < 0.02, "{delayed}");
         }
     }
 
     #[test]
-    fn rests_are_as_long_as_requests_under_way_allow() {
+    fn delay_adapts_to_the_in_flight_limit() {
         let senders = Senders { open: 5_000.0, in_flight: 5, closed: 0, think: 60 * MICRO, bytes: 1_200 };
-        let (rested, served) = serve(&senders, 20 * MICRO, 60 * SECOND);
+        let (delayed, served) = serve(&senders, 20 * MICRO, 60 * SECOND);
         assert!(served > 0.99 * senders.open, "{served}");
-        assert!((0.5..0.8).contains(&rested), "{rested}");
+        assert!((0.5..0.8).contains(&delayed), "{delayed}");
     }
 
     #[test]
@@ -374,9 +393,9 @@ mod tests {
     }
 
     #[test]
-    fn who_finds_many_requests_at_a_time_has_no_need_of_rests() {
-        let crowd = |found: u64| {
-            let (mut pace, mut done) = (Pace::default(), Done::default());
+    fn already_batched_requests_are_not_delayed() {
+        let uses_delays = |found: u64| {
+            let (mut pace, mut done) = (Pace::default(), FlowSnapshot::default());
             for at in 0..5_000_u32 {
                 done.requests += found;
                 done.pipelined += found;
@@ -384,43 +403,43 @@ mod tests {
             }
             pace.run.is_some()
         };
-        assert!(crowd(4));
-        assert!(!crowd(10));
+        assert!(uses_delays(4));
+        assert!(!uses_delays(10));
     }
 
     #[test]
-    fn shorter_rests_soon_give_way_to_longer_ones() {
-        let (mut pace, mut done, mut rests) = (Pace::default(), Done::default(), Vec::new());
+    fn long_delay_is_retried_after_a_stall() {
+        let (mut pace, mut done, mut delays) = (Pace::default(), FlowSnapshot::default(), Vec::new());
         for at in 0..20_000_u32 {
             // The machine stalls during the first trial of the long delay.
             let stalls = (550..700).contains(&at);
             done.requests += u64::from(!stalls);
             done.pipelined += u64::from(!stalls);
-            rests.extend(pace.on_park(200 * MICRO * at, done));
-            rests.dedup();
+            delays.extend(pace.on_park(200 * MICRO * at, done));
+            delays.dedup();
         }
-        let [long, short] = Rests::default().0;
-        assert_eq!(rests, [long, short, long]);
+        let [long, short] = BatchingDelays::default().0;
+        assert_eq!(delays, [long, short, long]);
     }
 
     #[test]
-    fn many_small_requests_without_a_pause_are_a_crowd() {
+    fn many_small_requests_without_parking_mean_saturation() {
         let flow = Flow::default();
-        (1..CROWD).for_each(|_| flow.took(1_200, true));
-        flow.took(65_536, true);
-        assert!(!flow.is_crowded());
-        flow.took(100, false);
-        assert!(flow.is_crowded());
+        (1..SATURATION_REQUESTS).for_each(|_| flow.record_request(1_200, true));
+        flow.record_request(65_536, true);
+        assert!(!flow.is_saturated());
+        flow.record_request(100, false);
+        assert!(flow.is_saturated());
         flow.parked();
-        assert!(!flow.is_crowded());
+        assert!(!flow.is_saturated());
     }
 
     #[test]
-    fn bulk_beside_many_small_requests_changes_nothing_for_them() {
+    fn bulk_writes_do_not_disable_batching() {
         let flow = Flow::default();
         let mut pace = Pace::default();
         for at in 0..2_000_u32 {
-            flow.took(1_200, true);
+            flow.record_request(1_200, true);
             flow.sent(60);
             if at.is_multiple_of(10) {
                 flow.sent(1 << 20);
@@ -437,11 +456,15 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_that_ends_leaves_no_rest_behind() {
-        let (mut pace, mut done) = (Pace::default(), Done::default());
+    fn delays_stop_when_the_stream_ends() {
+        let (mut pace, mut done) = (Pace::default(), FlowSnapshot::default());
         for at in 0..1_000_u32 {
-            done =
-                Done { requests: done.requests + 1, pipelined: done.pipelined + 1, bytes: done.bytes + 100, bulk: 0 };
+            done = FlowSnapshot {
+                requests: done.requests + 1,
+                pipelined: done.pipelined + 1,
+                bytes: done.bytes + 100,
+                bulk: 0,
+            };
             pace.on_park(200 * MICRO * at, done);
         }
         assert!(pace.run.is_some());

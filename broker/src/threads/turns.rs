@@ -17,17 +17,17 @@ use rustix::time::{
 use tokio::net::unix::pipe::Receiver;
 use tokio::time::Instant;
 
-use super::pace::{Flow, Pace, Rests};
+use super::pace::{BatchingDelays, Flow, Pace};
 
 /// The candidate intervals between the starts of two rounds.
-const RESTS: Rests = Rests([Duration::from_micros(700), Duration::from_micros(400)]);
+const ROUND_INTERVALS: BatchingDelays = BatchingDelays([Duration::from_micros(700), Duration::from_micros(400)]);
 
 /// Paces the group commit of one log directory.
 #[derive(Debug)]
-pub(crate) struct TurnPace {
+pub(crate) struct CommitPacer {
     flows: Vec<Arc<Flow>>,
     pace: Pace,
-    made: Instant,
+    created_at: Instant,
     /// The start of the last round, relative to `created_at`.
     last: Duration,
     /// A timerfd, which yields eight bytes on expiry. tokio's timers only have millisecond resolution.
@@ -35,7 +35,7 @@ pub(crate) struct TurnPace {
     timer: Receiver,
 }
 
-impl TurnPace {
+impl CommitPacer {
     /// Creates a pacer for a directory that these threads write to. Must be called within a runtime.
     ///
     /// # Errors
@@ -43,11 +43,11 @@ impl TurnPace {
     pub(crate) fn new(flows: Vec<Arc<Flow>>) -> io::Result<Self> {
         #[cfg(target_os = "linux")]
         let timer = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
-        let (pace, made, last) = (Pace::with(RESTS), Instant::now(), Duration::ZERO);
+        let (pace, created_at, last) = (Pace::with(ROUND_INTERVALS), Instant::now(), Duration::ZERO);
         Ok(Self {
             flows,
             pace,
-            made,
+            created_at,
             last,
             #[cfg(target_os = "linux")]
             timer: Receiver::from_owned_fd_unchecked(timer)?,
@@ -77,16 +77,16 @@ impl TurnPace {
     }
 }
 
-impl Pacing for TurnPace {
+impl Pacing for CommitPacer {
     async fn rest(&mut self) {
-        let now = self.made.elapsed();
+        let now = self.created_at.elapsed();
         let rest = self.pace.on_park(now, Flow::done_by(&self.flows)).unwrap_or_default();
         let early = (self.last + rest).saturating_sub(now);
         if !early.is_zero() {
             // If the timer fails, start the round immediately.
             let _ = self.sleep(early).await;
         }
-        self.last = self.made.elapsed();
+        self.last = self.created_at.elapsed();
     }
 }
 
@@ -95,15 +95,15 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_timer_rings_after_its_time_and_again() {
-        let mut turns = TurnPace::new(Vec::new()).unwrap();
+    async fn timer_fires_on_time_repeatedly() {
+        let mut pacer = CommitPacer::new(Vec::new()).unwrap();
         for _ in 0..3 {
-            let begun = Instant::now();
-            turns.sleep(Duration::from_micros(300)).await.unwrap();
-            assert!(begun.elapsed() >= Duration::from_micros(300));
+            let start = Instant::now();
+            pacer.sleep(Duration::from_micros(300)).await.unwrap();
+            assert!(start.elapsed() >= Duration::from_micros(300));
         }
         // There is no traffic, so there is no delay.
-        turns.rest().await;
-        assert!(turns.last >= Duration::from_micros(900));
+        pacer.rest().await;
+        assert!(pacer.last >= Duration::from_micros(900));
     }
 }

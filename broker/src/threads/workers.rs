@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::pace::{Flow, Pace};
-use super::turns::TurnPace;
+use super::turns::CommitPacer;
 
 /// The runtimes that serve connections.
 ///
@@ -50,7 +50,8 @@ impl Workers {
         let (mut handles, mut flows, mut threads) = (Vec::new(), Vec::new(), Vec::new());
         for number in 0..count.max(1) {
             let flow = Arc::default();
-            let runtime = Builder::new_current_thread().enable_all().on_thread_park(rest(Arc::clone(&flow))).build()?;
+            let runtime =
+                Builder::new_current_thread().enable_all().on_thread_park(batching_delay(Arc::clone(&flow))).build()?;
             flows.push(flow);
             handles.push(runtime.handle().clone());
             let stop = stop.clone();
@@ -82,8 +83,8 @@ impl Workers {
 
     /// Creates a pacer for a disk that these threads write to. Returns `None` on a test runtime, whose clock may be
     /// simulated, or if no timer is available. Must be called within a runtime.
-    pub(crate) fn turn_pace(&self) -> Option<TurnPace> {
-        self.threaded.then(|| TurnPace::new(self.flows.clone()).ok()).flatten()
+    pub(crate) fn commit_pacer(&self) -> Option<CommitPacer> {
+        self.threaded.then(|| CommitPacer::new(self.flows.clone()).ok()).flatten()
     }
 
     /// Spawns a future on runtime `worker`, modulo the runtime count. The future must create its own runtime-bound
@@ -94,17 +95,17 @@ impl Workers {
 }
 
 /// Builds the hook that applies the batching delay before a thread parks.
-fn rest(flow: Arc<Flow>) -> impl Fn() + Send + Sync + 'static {
-    let (begun, pace) = (Instant::now(), Mutex::new(Pace::default()));
+fn batching_delay(flow: Arc<Flow>) -> impl Fn() + Send + Sync + 'static {
+    let (started_at, pace) = (Instant::now(), Mutex::new(Pace::default()));
     move || {
-        let rest = pace.lock().on_park(begun.elapsed(), flow.done());
+        let batching_delay = pace.lock().on_park(started_at.elapsed(), flow.done());
         flow.parked();
-        if let Some(rest) = rest.filter(|_| !flow.is_awaited()) {
+        if let Some(batching_delay) = batching_delay.filter(|_| !flow.is_awaited()) {
             #[expect(
                 clippy::disallowed_methods,
                 reason = "no task is ready, and the delay batches the requests that arrive meanwhile"
             )]
-            std::thread::sleep(rest);
+            std::thread::sleep(batching_delay);
         }
     }
 }
@@ -121,11 +122,11 @@ impl Busy {
 
     /// Returns the busy time of each runtime.
     pub(crate) fn each(&self) -> Vec<Duration> {
-        let of = |handle: &Handle| {
+        let busy_time = |handle: &Handle| {
             let metrics = handle.metrics();
             (0..metrics.num_workers()).map(|worker| metrics.worker_total_busy_duration(worker)).sum()
         };
-        self.0.iter().map(of).collect()
+        self.0.iter().map(busy_time).collect()
     }
 
     /// Returns the number of runtimes.

@@ -12,7 +12,7 @@ use goatq_protocol::Uuid;
 use parking_lot::Mutex;
 
 use crate::config::{BrokerConfig, LiveConfig};
-use crate::metadata::applied::Applied;
+use crate::metadata::applied::AppliedMetadata;
 
 /// A topic that stores the broker's own state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,7 +49,9 @@ impl InternalTopic {
                 let offsets = &config.offsets;
                 NewTopic {
                     partitions: offsets.partitions,
-                    replication_factor: offsets.replication_factor.unwrap_or_else(|| usual_replicas(config, image)),
+                    replication_factor: offsets
+                        .replication_factor
+                        .unwrap_or_else(|| auto_replication_factor(config, image)),
                     configs: vec![
                         ("cleanup.policy".into(), text("compact")),
                         ("compression.type".into(), text(codec(offsets.compression_codec))),
@@ -59,22 +61,32 @@ impl InternalTopic {
                 }
             }
             Self::TransactionState => {
-                let wanted = &config.transactions;
-                let replicas = wanted.replication_factor.unwrap_or_else(|| usual_replicas(config, image));
-                self.of_states(wanted.partitions, (replicas, wanted.min_in_sync), "uncompressed", wanted.segment_bytes)
+                let settings = &config.transactions;
+                let replicas = settings.replication_factor.unwrap_or_else(|| auto_replication_factor(config, image));
+                self.state_topic(
+                    settings.partitions,
+                    (replicas, settings.min_in_sync),
+                    "uncompressed",
+                    settings.segment_bytes,
+                )
             }
             Self::ShareGroupState => {
-                let wanted = &config.share_states;
-                let replicas = wanted.replication_factor.unwrap_or_else(|| usual_replicas(config, image));
-                let compression = codec(wanted.compression_codec);
-                self.of_states(wanted.partitions, (replicas, wanted.min_in_sync), compression, wanted.segment_bytes)
+                let settings = &config.share_states;
+                let replicas = settings.replication_factor.unwrap_or_else(|| auto_replication_factor(config, image));
+                let compression = codec(settings.compression_codec);
+                self.state_topic(
+                    settings.partitions,
+                    (replicas, settings.min_in_sync),
+                    compression,
+                    settings.segment_bytes,
+                )
             }
         }
     }
 
     /// Builds a state topic that must survive the loss of a replica. Kafka requires three replicas with two in sync;
     /// here the minimum ISR is capped at the replication factor.
-    fn of_states(
+    fn state_topic(
         self,
         partitions: i32,
         (replication_factor, min_in_sync): (i16, i32),
@@ -114,18 +126,18 @@ fn codec(id: i8) -> &'static str {
 
 /// Returns the broker count, capped at three. Includes brokers that are down and those that this node's config expects
 /// to join; otherwise a topic created during cluster startup would permanently have too few replicas.
-fn usual_replicas(config: &BrokerConfig, image: &MetadataImage) -> i16 {
-    usual(image.brokers.iter().count(), config.quorum.peers())
+fn auto_replication_factor(config: &BrokerConfig, image: &MetadataImage) -> i16 {
+    capped_broker_count(image.brokers.iter().count(), config.quorum.peers())
 }
 
-fn usual(registered: usize, expected: usize) -> i16 {
-    const MOST: usize = 3;
-    i16::try_from(registered.max(expected).clamp(1, MOST)).unwrap_or(1)
+fn capped_broker_count(registered: usize, expected: usize) -> i16 {
+    const MAX_REPLICAS: usize = 3;
+    i16::try_from(registered.max(expected).clamp(1, MAX_REPLICAS)).unwrap_or(1)
 }
 
 /// Returns the configured default replication factor, or else the broker count capped at three.
 pub(crate) fn default_replication_factor(config: &BrokerConfig, image: &MetadataImage) -> i16 {
-    config.topics.default_replication_factor.unwrap_or_else(|| usual_replicas(config, image))
+    config.topics.default_replication_factor.unwrap_or_else(|| auto_replication_factor(config, image))
 }
 
 /// Why a topic was not created.
@@ -146,16 +158,16 @@ pub(crate) enum AutoCreateError {
 pub(crate) struct AutoCreate {
     controller: Controller,
     config: Arc<LiveConfig>,
-    applied: Applied,
+    applied: AppliedMetadata,
     /// The last error from creating an internal topic, kept so that it is logged once rather than on every client
     /// retry.
-    refused: Mutex<Option<String>>,
+    last_error: Mutex<Option<String>>,
 }
 
 impl AutoCreate {
     /// Creates the helper. `applied` tracks how much of the controller's metadata this node has applied.
-    pub(crate) fn new(controller: Controller, config: Arc<LiveConfig>, applied: Applied) -> Self {
-        Self { controller, config, applied, refused: Mutex::default() }
+    pub(crate) fn new(controller: Controller, config: Arc<LiveConfig>, applied: AppliedMetadata) -> Self {
+        Self { controller, config, applied, last_error: Mutex::default() }
     }
 
     /// Creates a client's topic with the broker defaults, unless it exists. Waits until its partitions are open, so
@@ -182,15 +194,15 @@ impl AutoCreate {
         let (config, image) = (self.config.current(), self.controller.image());
         let created = self.create(&image, topic.new_topic(&config, &image)).await;
         let reason = created.as_ref().err().map(ToString::to_string);
-        let mut refused = self.refused.lock();
-        if let Some(reason) = reason.as_ref().filter(|_| *refused != reason) {
+        let mut last_error = self.last_error.lock();
+        if let Some(reason) = reason.as_ref().filter(|_| *last_error != reason) {
             tracing::warn!(
                 topic = topic.name(),
                 reason,
                 "failed to create internal topic; retrying on the next request that needs it"
             );
         }
-        *refused = reason;
+        *last_error = reason;
         created
     }
 
@@ -219,20 +231,36 @@ impl AutoCreate {
     }
 
     async fn until_open(&self, index: i64) -> Result<(), AutoCreateError> {
-        if self.applied.until(index).await { Ok(()) } else { Err(AutoCreateError::NotOpen) }
+        if self.applied.wait_for(index).await { Ok(()) } else { Err(AutoCreateError::NotOpen) }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::usual;
+    use super::capped_broker_count;
 
     #[test]
-    fn a_cluster_that_starts_does_not_pass_for_a_small_one() {
-        assert_eq!([usual(0, 1), usual(1, 1), usual(2, 1), usual(5, 1)], [1, 1, 2, 3]);
+    fn starting_cluster_counts_expected_brokers() {
+        assert_eq!(
+            [
+                capped_broker_count(0, 1),
+                capped_broker_count(1, 1),
+                capped_broker_count(2, 1),
+                capped_broker_count(5, 1)
+            ],
+            [1, 1, 2, 3]
+        );
         // One broker of three creates a topic before the others have registered.
-        assert_eq!([usual(1, 3), usual(2, 3), usual(3, 3), usual(1, 5)], [3, 3, 3, 3]);
+        assert_eq!(
+            [
+                capped_broker_count(1, 3),
+                capped_broker_count(2, 3),
+                capped_broker_count(3, 3),
+                capped_broker_count(1, 5)
+            ],
+            [3, 3, 3, 3]
+        );
         // Dedicated controllers give no indication of the broker count.
-        assert_eq!(usual(2, 0), 2);
+        assert_eq!(capped_broker_count(2, 0), 2);
     }
 }

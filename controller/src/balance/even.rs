@@ -13,7 +13,7 @@ type Pair = ((i32, usize), (i32, usize));
 type Step = (usize, i32, i32);
 
 /// Returns the broker pairs whose difference exceeds the tolerance, largest difference first.
-fn uneven(state: &State<'_>, members: &[i32], count: impl Fn(&State<'_>, i32) -> usize) -> Vec<Pair> {
+fn imbalanced_pairs(state: &State<'_>, members: &[i32], count: impl Fn(&State<'_>, i32) -> usize) -> Vec<Pair> {
     let counts: Vec<(i32, usize)> = members.iter().map(|broker| (*broker, count(state, *broker))).collect();
     let total: usize = counts.iter().map(|(_, count)| count).sum();
     let mean = total.checked_div(counts.len()).unwrap_or(0);
@@ -29,31 +29,31 @@ fn uneven(state: &State<'_>, members: &[i32], count: impl Fn(&State<'_>, i32) ->
 
 /// Finds the shortest chain of transfers from one broker to another. `step` returns a partition that one broker can
 /// transfer to another. If there is no chain, returns the set of reachable brokers.
-fn way(
+fn shortest_path(
     members: &[i32],
     from: i32,
     to: i32,
     mut step: impl FnMut(i32, i32) -> Option<usize>,
 ) -> Result<Vec<Step>, BTreeSet<i32>> {
-    let mut came: BTreeMap<i32, (i32, usize)> = BTreeMap::new();
+    let mut predecessors: BTreeMap<i32, (i32, usize)> = BTreeMap::new();
     let mut seen = BTreeSet::from([from]);
     let mut queue = VecDeque::from([from]);
-    while let Some(here) = queue.pop_front() {
+    while let Some(current) = queue.pop_front() {
         // Try the destination first: most paths have one step.
         let others = std::iter::once(to).chain(members.iter().copied());
         for next in others {
             if seen.contains(&next) {
                 continue;
             }
-            let Some(what) = step(here, next) else { continue };
-            came.insert(next, (here, what));
+            let Some(partition) = step(current, next) else { continue };
+            predecessors.insert(next, (current, partition));
             seen.insert(next);
             queue.push_back(next);
             if next == to {
                 let mut steps = Vec::new();
                 let mut at = to;
-                while let Some((before, what)) = came.get(&at) {
-                    steps.push((*what, *before, at));
+                while let Some((before, partition)) = predecessors.get(&at) {
+                    steps.push((*partition, *before, at));
                     at = *before;
                 }
                 steps.reverse();
@@ -76,13 +76,13 @@ fn best(
 ) -> Option<(Vec<Step>, Pair)> {
     let mut steps: BTreeMap<(i32, i32), Option<usize>> = BTreeMap::new();
     let mut reached: BTreeMap<i32, BTreeSet<i32>> = BTreeMap::new();
-    for (most, least) in uneven(state, members, count) {
+    for (most, least) in imbalanced_pairs(state, members, count) {
         if reached.get(&most.0).is_some_and(|reached| !reached.contains(&least.0)) {
             continue;
         }
         let step = |from, to| *steps.entry((from, to)).or_insert_with(|| step(state, from, to));
-        match way(members, most.0, least.0, step) {
-            Ok(way) => return Some((way, (most, least))),
+        match shortest_path(members, most.0, least.0, step) {
+            Ok(path) => return Some((path, (most, least))),
             Err(others) => drop(reached.insert(most.0, others)),
         }
     }
@@ -91,16 +91,16 @@ fn best(
 
 /// Transfers between brokers until `count` is roughly equal on all of them. `step` returns a possible transfer; `apply`
 /// applies all steps of a path, or none.
-fn level(
+fn equalize(
     state: &mut State<'_>,
     count: impl Fn(&State<'_>, i32) -> usize,
     step: impl Fn(&State<'_>, i32, i32) -> Option<usize>,
-    take: impl Fn(&mut State<'_>, &[Step], Pair) -> bool,
+    apply: impl Fn(&mut State<'_>, &[Step], Pair) -> bool,
 ) {
     let members = state.members();
-    while state.has_room(1) {
+    while state.can_add_changes(1) {
         let Some((steps, pair)) = best(state, &members, &count, &step) else { return };
-        if !state.has_room(steps.len()) || !take(state, &steps, pair) {
+        if !state.can_add_changes(steps.len()) || !apply(state, &steps, pair) {
             return;
         }
     }
@@ -108,7 +108,7 @@ fn level(
 
 /// Balances replica counts.
 pub(super) fn replicas(state: &mut State<'_>) {
-    level(
+    equalize(
         state,
         |state, broker| state.held[&broker].len(),
         replica_to_move,
@@ -118,7 +118,7 @@ pub(super) fn replicas(state: &mut State<'_>) {
                 return false;
             }
             for (at, from, to) in steps {
-                state.exchange(*at, *from, *to, Reason::Replicas { most, least });
+                state.replace_replica(*at, *from, *to, Reason::Replicas { most, least });
             }
             true
         },
@@ -137,8 +137,8 @@ fn replica_to_move(state: &State<'_>, from: i32, to: i32) -> Option<usize> {
     movable.max_by_key(|at| {
         let topic = signed(state.held_of(from, *at)) - signed(state.held_of(to, *at));
         let follows = state.partition(*at).leader != from;
-        let left = (gap - 2 * i128::from(state.partition(*at).bytes)).abs();
-        (topic, follows, Reverse(left), Reverse(*at))
+        let remaining_gap = (gap - 2 * i128::from(state.partition(*at).bytes)).abs();
+        (topic, follows, Reverse(remaining_gap), Reverse(*at))
     })
 }
 
@@ -149,7 +149,7 @@ fn signed(count: usize) -> i64 {
 /// Balances bytes without changing replica counts.
 pub(super) fn bytes(state: &mut State<'_>) {
     let members = state.members();
-    while state.has_room(1) {
+    while state.can_add_changes(1) {
         let sizes: Vec<(i32, u64)> = members.iter().map(|broker| (*broker, state.bytes_of(*broker))).collect();
         let total: u128 = sizes.iter().map(|(_, bytes)| u128::from(*bytes)).sum();
         let mean = total / u128::try_from(sizes.len().max(1)).unwrap_or(1);
@@ -163,13 +163,13 @@ pub(super) fn bytes(state: &mut State<'_>) {
         if u128::from(gap) <= slack {
             return;
         }
-        if !state.has_room(2) {
+        if !state.can_add_changes(2) {
             return;
         }
-        let Some((large, small)) = exchange_of_sizes(state, most.0, least.0, gap) else { return };
+        let Some((large, small)) = best_swap(state, most.0, least.0, gap) else { return };
         let reason = Reason::Bytes { most: *most, least: *least };
-        state.exchange(large, most.0, least.0, reason.clone());
-        state.exchange(small, least.0, most.0, reason);
+        state.replace_replica(large, most.0, least.0, reason.clone());
+        state.replace_replica(small, least.0, most.0, reason);
     }
 }
 
@@ -177,7 +177,7 @@ pub(super) fn bytes(state: &mut State<'_>) {
 const NEIGHBOURS: usize = 8;
 
 /// Finds the swap of a larger and a smaller partition that best narrows the gap between two brokers.
-fn exchange_of_sizes(state: &State<'_>, from: i32, to: i32, gap: u64) -> Option<(usize, usize)> {
+fn best_swap(state: &State<'_>, from: i32, to: i32, gap: u64) -> Option<(usize, usize)> {
     let by_size = |broker: i32, other: i32| {
         let held = state.held.get(&broker)?;
         let mut sizes: Vec<(u64, usize)> = held
@@ -200,9 +200,9 @@ fn exchange_of_sizes(state: &State<'_>, from: i32, to: i32, gap: u64) -> Option<
             if difference < gap / 20 + 1 || difference > gap - gap / 20 {
                 continue;
             }
-            let left = gap.abs_diff(difference.saturating_mul(2));
-            if best.is_none_or(|(known, _, _)| left < known) {
-                best = Some((left, *at, *other));
+            let remaining_gap = gap.abs_diff(difference.saturating_mul(2));
+            if best.is_none_or(|(known, _, _)| remaining_gap < known) {
+                best = Some((remaining_gap, *at, *other));
             }
         }
     }
@@ -211,13 +211,13 @@ fn exchange_of_sizes(state: &State<'_>, from: i32, to: i32, gap: u64) -> Option<
 
 /// Balances preferred leader counts.
 pub(super) fn leaders(state: &mut State<'_>) {
-    level(
+    equalize(
         state,
         |state, broker| state.preferred[&broker].len(),
         leader_to_move,
         |state, steps, (most, least)| {
             for (at, _, to) in steps {
-                state.lead(*at, *to, Reason::Leaders { most, least });
+                state.set_preferred_leader(*at, *to, Reason::Leaders { most, least });
             }
             true
         },
@@ -227,10 +227,10 @@ pub(super) fn leaders(state: &mut State<'_>) {
 /// Picks a partition whose preferred leadership can move to `to`, which must be an in-sync replica.
 fn leader_to_move(state: &State<'_>, from: i32, to: i32) -> Option<usize> {
     let preferred = state.preferred.get(&from)?;
-    let able = |at: &usize| {
+    let eligible = |at: &usize| {
         state.may_change(*at) && state.replicas[*at].contains(&to) && state.partition(*at).in_sync.contains(&to)
     };
-    preferred.iter().copied().filter(able).max_by_key(|at| {
+    preferred.iter().copied().filter(eligible).max_by_key(|at| {
         let topic = signed(state.preferred_of(from, *at)) - signed(state.preferred_of(to, *at));
         (topic, Reverse(*at))
     })

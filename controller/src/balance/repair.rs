@@ -2,37 +2,37 @@
 
 use std::collections::BTreeSet;
 
-use super::{Reason, Standing, state::State};
+use super::{PlacementStatus, Reason, state::State};
 
 /// Moves replicas from lost and drained brokers to the brokers with the fewest replicas, preferring a rack that the
 /// partition does not use yet. The new replica takes the old one's position in the preference order.
-pub(super) fn leave_brokers(state: &mut State<'_>) {
-    for at in 0..state.replicas.len() {
-        for replica in state.replicas[at].clone() {
+pub(super) fn evacuate_brokers(state: &mut State<'_>) {
+    for index in 0..state.replicas.len() {
+        for replica in state.replicas[index].clone() {
             let reason = match state.standing(replica) {
-                Standing::Lost => Reason::Lost(replica),
-                Standing::Drained => Reason::Drained(replica),
-                Standing::Serving | Standing::Cordoned | Standing::Away => continue,
+                PlacementStatus::Lost => Reason::Lost(replica),
+                PlacementStatus::Drained => Reason::Drained(replica),
+                PlacementStatus::Serving | PlacementStatus::Cordoned | PlacementStatus::Away => continue,
             };
-            if !state.has_room(1) {
+            if !state.can_add_changes(1) {
                 return;
             }
             // Without a leader, a new replica cannot catch up.
-            if state.partition(at).leader < 0 {
-                state.stuck(at, reason);
+            if state.partition(index).leader < 0 {
+                state.stuck(index, reason);
                 continue;
             }
-            let able = state.members().into_iter().filter(|broker| state.can_have(*broker, at));
-            let racks: Vec<(usize, i32)> = able.map(|to| (state.racks_after(at, replica, to), to)).collect();
+            let eligible = state.members().into_iter().filter(|broker| state.can_host(*broker, index));
+            let racks: Vec<(usize, i32)> = eligible.map(|to| (state.racks_after(index, replica, to), to)).collect();
             // Wait for a busy broker rather than accept a worse rack.
             let most_racks = racks.iter().map(|(racks, _)| *racks).max();
             let ready = racks.iter().filter(|(racks, to)| Some(*racks) == most_racks && state.may_receive(*to));
             let best = ready
                 .map(|(_, to)| *to)
-                .min_by_key(|to| (state.held[to].len(), state.held_of(*to, at), state.bytes_of(*to), *to));
+                .min_by_key(|to| (state.held[to].len(), state.held_of(*to, index), state.bytes_of(*to), *to));
             match best {
-                Some(target) => state.exchange(at, replica, target, reason),
-                None if racks.is_empty() => state.stuck(at, reason),
+                Some(target) => state.replace_replica(index, replica, target, reason),
+                None if racks.is_empty() => state.stuck(index, reason),
                 // A later plan moves it, once other moves have completed.
                 None => {}
             }
@@ -47,27 +47,28 @@ pub(super) fn spread_over_racks(state: &mut State<'_>) {
     if racks.len() < 2 {
         return;
     }
-    for at in 0..state.replicas.len() {
-        if !state.has_room(1) {
+    for index in 0..state.replicas.len() {
+        if !state.can_add_changes(1) {
             return;
         }
-        let now = state.racks_now(at);
-        if now >= racks.len().min(state.replicas[at].len()) || !state.may_change(at) {
+        let current_racks = state.racks_now(index);
+        if current_racks >= racks.len().min(state.replicas[index].len()) || !state.may_change(index) {
             continue;
         }
         // Move the least preferred replica first.
-        let found = state.replicas[at].iter().rev().find_map(|replica| {
+        let found = state.replicas[index].iter().rev().find_map(|replica| {
             let better = |broker: &i32| {
-                state.can_have(*broker, at)
+                state.can_host(*broker, index)
                     && state.may_receive(*broker)
-                    && state.racks_after(at, *replica, *broker) > now
+                    && state.racks_after(index, *replica, *broker) > current_racks
             };
             let free = members.iter().copied().filter(better);
-            let target = free.min_by_key(|broker| (state.held[broker].len(), state.held_of(*broker, at), *broker))?;
+            let target =
+                free.min_by_key(|broker| (state.held[broker].len(), state.held_of(*broker, index), *broker))?;
             Some((*replica, target))
         });
         if let Some((from, to)) = found {
-            state.exchange(at, from, to, Reason::Racks);
+            state.replace_replica(index, from, to, Reason::Racks);
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytestring::ByteString;
 
-use super::{Limits, Load, PartitionLoad, Plan, Reason, ReplicaChange, Standing};
+use super::{Limits, Load, PartitionLoad, PlacementStatus, Plan, Reason, ReplicaChange};
 
 /// The cluster as it will be after the plan is executed.
 pub(super) struct State<'a> {
@@ -47,9 +47,9 @@ impl<'a> State<'a> {
             changed: BTreeMap::new(),
             stuck: Vec::new(),
         };
-        for (at, partition) in load.partitions.iter().enumerate() {
-            partition.replicas.iter().for_each(|replica| state.hold(at, *replica));
-            state.prefer(at);
+        for (index, partition) in load.partitions.iter().enumerate() {
+            partition.replicas.iter().for_each(|replica| state.hold(index, *replica));
+            state.add_preferred(index);
             for adding in &partition.adding {
                 *state.receiving.entry(*adding).or_default() += 1;
             }
@@ -57,47 +57,47 @@ impl<'a> State<'a> {
         state
     }
 
-    fn hold(&mut self, at: usize, broker: i32) {
-        if self.held.entry(broker).or_default().insert(at) {
-            *self.bytes.entry(broker).or_default() += self.load.partitions[at].bytes;
-            *self.held_of.entry((broker, self.topics[at])).or_default() += 1;
+    fn hold(&mut self, index: usize, broker: i32) {
+        if self.held.entry(broker).or_default().insert(index) {
+            *self.bytes.entry(broker).or_default() += self.load.partitions[index].bytes;
+            *self.held_of.entry((broker, self.topics[index])).or_default() += 1;
         }
     }
 
-    fn release(&mut self, at: usize, broker: i32) {
-        if self.held.get_mut(&broker).is_some_and(|held| held.remove(&at)) {
+    fn release(&mut self, index: usize, broker: i32) {
+        if self.held.get_mut(&broker).is_some_and(|held| held.remove(&index)) {
             let bytes = self.bytes.entry(broker).or_default();
-            *bytes = bytes.saturating_sub(self.load.partitions[at].bytes);
-            let of = self.held_of.entry((broker, self.topics[at])).or_default();
-            *of = of.saturating_sub(1);
+            *bytes = bytes.saturating_sub(self.load.partitions[index].bytes);
+            let count = self.held_of.entry((broker, self.topics[index])).or_default();
+            *count = count.saturating_sub(1);
         }
     }
 
-    fn prefer(&mut self, at: usize) {
-        let Some(first) = self.replicas[at].first().copied() else { return };
-        self.preferred.entry(first).or_default().insert(at);
-        *self.preferred_of.entry((first, self.topics[at])).or_default() += 1;
+    fn add_preferred(&mut self, index: usize) {
+        let Some(first) = self.replicas[index].first().copied() else { return };
+        self.preferred.entry(first).or_default().insert(index);
+        *self.preferred_of.entry((first, self.topics[index])).or_default() += 1;
     }
 
-    fn prefer_no_more(&mut self, at: usize) {
-        let Some(first) = self.replicas[at].first().copied() else { return };
-        self.preferred.entry(first).or_default().remove(&at);
-        let of = self.preferred_of.entry((first, self.topics[at])).or_default();
-        *of = of.saturating_sub(1);
+    fn remove_preferred(&mut self, index: usize) {
+        let Some(first) = self.replicas[index].first().copied() else { return };
+        self.preferred.entry(first).or_default().remove(&index);
+        let count = self.preferred_of.entry((first, self.topics[index])).or_default();
+        *count = count.saturating_sub(1);
     }
 
-    pub(super) fn partition(&self, at: usize) -> &'a PartitionLoad {
-        &self.load.partitions[at]
+    pub(super) fn partition(&self, index: usize) -> &'a PartitionLoad {
+        &self.load.partitions[index]
     }
 
     /// Returns the brokers that take part in balancing.
     pub(super) fn members(&self) -> Vec<i32> {
-        let serving = self.load.brokers.iter().filter(|(_, broker)| broker.standing == Standing::Serving);
+        let serving = self.load.brokers.iter().filter(|(_, broker)| broker.standing == PlacementStatus::Serving);
         serving.map(|(id, _)| *id).collect()
     }
 
-    pub(super) fn standing(&self, broker: i32) -> Standing {
-        self.load.brokers.get(&broker).map_or(Standing::Lost, |broker| broker.standing)
+    pub(super) fn standing(&self, broker: i32) -> PlacementStatus {
+        self.load.brokers.get(&broker).map_or(PlacementStatus::Lost, |broker| broker.standing)
     }
 
     pub(super) fn rack(&self, broker: i32) -> Option<&'a ByteString> {
@@ -109,25 +109,25 @@ impl<'a> State<'a> {
     }
 
     /// Returns how many replicas of this partition's topic the broker hosts.
-    pub(super) fn held_of(&self, broker: i32, at: usize) -> usize {
-        self.held_of.get(&(broker, self.topics[at])).copied().unwrap_or(0)
+    pub(super) fn held_of(&self, broker: i32, index: usize) -> usize {
+        self.held_of.get(&(broker, self.topics[index])).copied().unwrap_or(0)
     }
 
     /// Returns how many preferred leaderships of this partition's topic the broker has.
-    pub(super) fn preferred_of(&self, broker: i32, at: usize) -> usize {
-        self.preferred_of.get(&(broker, self.topics[at])).copied().unwrap_or(0)
+    pub(super) fn preferred_of(&self, broker: i32, index: usize) -> usize {
+        self.preferred_of.get(&(broker, self.topics[index])).copied().unwrap_or(0)
     }
 
     /// Returns whether the plan can take `more` further changes.
-    pub(super) fn has_room(&self, more: usize) -> bool {
+    pub(super) fn can_add_changes(&self, more: usize) -> bool {
         self.changed.len().saturating_add(more) <= self.limits.changes
     }
 
     /// Returns whether a partition may be changed for balance: it has a leader and is neither being reassigned nor
     /// already in the plan.
-    pub(super) fn may_change(&self, at: usize) -> bool {
-        let partition = self.partition(at);
-        !partition.moving && partition.leader >= 0 && !self.changed.contains_key(&at)
+    pub(super) fn may_change(&self, index: usize) -> bool {
+        let partition = self.partition(index);
+        !partition.moving && partition.leader >= 0 && !self.changed.contains_key(&index)
     }
 
     /// Returns whether a broker is below its limit of incoming replicas.
@@ -136,65 +136,65 @@ impl<'a> State<'a> {
     }
 
     /// Returns whether a broker is eligible to host a new replica of the partition.
-    pub(super) fn can_have(&self, broker: i32, at: usize) -> bool {
+    pub(super) fn can_host(&self, broker: i32, index: usize) -> bool {
         let Some(load) = self.load.brokers.get(&broker) else { return false };
-        let room = load.free_bytes.is_none_or(|free| free > self.partition(at).bytes);
-        load.standing == Standing::Serving && room && !self.replicas[at].contains(&broker)
+        let has_space = load.free_bytes.is_none_or(|free| free > self.partition(index).bytes);
+        load.standing == PlacementStatus::Serving && has_space && !self.replicas[index].contains(&broker)
     }
 
     /// Returns the partition's rack count if `to` replaces `from`.
-    pub(super) fn racks_after(&self, at: usize, from: i32, to: i32) -> usize {
-        let after = self.replicas[at].iter().map(|replica| if *replica == from { to } else { *replica });
+    pub(super) fn racks_after(&self, index: usize, from: i32, to: i32) -> usize {
+        let after = self.replicas[index].iter().map(|replica| if *replica == from { to } else { *replica });
         after.map(|replica| self.rack(replica)).collect::<BTreeSet<_>>().len()
     }
 
     /// Returns the partition's current rack count.
-    pub(super) fn racks_now(&self, at: usize) -> usize {
-        self.replicas[at].iter().map(|replica| self.rack(*replica)).collect::<BTreeSet<_>>().len()
+    pub(super) fn racks_now(&self, index: usize) -> usize {
+        self.replicas[index].iter().map(|replica| self.rack(*replica)).collect::<BTreeSet<_>>().len()
     }
 
     /// Returns whether a replica may move between the two brokers for balance.
-    pub(super) fn may_move(&self, at: usize, from: i32, to: i32) -> bool {
-        self.may_change(at)
-            && self.can_have(to, at)
+    pub(super) fn may_move(&self, index: usize, from: i32, to: i32) -> bool {
+        self.may_change(index)
+            && self.can_host(to, index)
             && self.may_receive(to)
-            && self.racks_after(at, from, to) >= self.racks_now(at)
+            && self.racks_after(index, from, to) >= self.racks_now(index)
     }
 
     /// Replaces replica `from` with `to`.
-    pub(super) fn exchange(&mut self, at: usize, from: i32, to: i32, reason: Reason) {
-        let Some(place) = self.replicas[at].iter().position(|replica| *replica == from) else { return };
-        self.prefer_no_more(at);
-        self.replicas[at][place] = to;
-        self.prefer(at);
-        self.release(at, from);
-        self.hold(at, to);
+    pub(super) fn replace_replica(&mut self, index: usize, from: i32, to: i32, reason: Reason) {
+        let Some(position) = self.replicas[index].iter().position(|replica| *replica == from) else { return };
+        self.remove_preferred(index);
+        self.replicas[index][position] = to;
+        self.add_preferred(index);
+        self.release(index, from);
+        self.hold(index, to);
         *self.receiving.entry(to).or_default() += 1;
-        self.changed.entry(at).or_insert(reason);
+        self.changed.entry(index).or_insert(reason);
     }
 
     /// Makes replica `to` the preferred leader.
-    pub(super) fn lead(&mut self, at: usize, to: i32, reason: Reason) {
-        let Some(place) = self.replicas[at].iter().position(|replica| *replica == to) else { return };
-        self.prefer_no_more(at);
-        self.replicas[at].swap(0, place);
-        self.prefer(at);
-        self.changed.entry(at).or_insert(reason);
+    pub(super) fn set_preferred_leader(&mut self, index: usize, to: i32, reason: Reason) {
+        let Some(position) = self.replicas[index].iter().position(|replica| *replica == to) else { return };
+        self.remove_preferred(index);
+        self.replicas[index].swap(0, position);
+        self.add_preferred(index);
+        self.changed.entry(index).or_insert(reason);
     }
 
-    pub(super) fn stuck(&mut self, at: usize, reason: Reason) {
-        let partition = self.partition(at);
+    pub(super) fn stuck(&mut self, index: usize, reason: Reason) {
+        let partition = self.partition(index);
         self.stuck.push((partition.topic.clone(), partition.partition, reason));
     }
 
     pub(super) fn into_plan(self) -> Plan {
-        let changes = self.changed.iter().map(|(at, reason)| {
-            let partition = &self.load.partitions[*at];
+        let changes = self.changed.iter().map(|(index, reason)| {
+            let partition = &self.load.partitions[*index];
             ReplicaChange {
                 topic: partition.topic.clone(),
                 partition: partition.partition,
                 from: partition.replicas.clone(),
-                to: self.replicas[*at].clone(),
+                to: self.replicas[*index].clone(),
                 reason: reason.clone(),
                 bytes: partition.bytes,
             }

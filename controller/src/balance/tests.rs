@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 
-fn broker(rack: Option<u8>, standing: Standing) -> BrokerLoad {
+fn broker(rack: Option<u8>, standing: PlacementStatus) -> BrokerLoad {
     BrokerLoad { rack: rack.map(|rack| format!("rack-{rack}").into()), standing, free_bytes: None }
 }
 
@@ -22,7 +22,7 @@ fn partition(topic: &str, number: i32, replicas: &[i32], bytes: u64) -> Partitio
 }
 
 fn load(racks: &[Option<u8>], partitions: Vec<PartitionLoad>) -> Load {
-    let brokers = (1..).zip(racks).map(|(id, rack)| (id, broker(*rack, Standing::Serving)));
+    let brokers = (1..).zip(racks).map(|(id, rack)| (id, broker(*rack, PlacementStatus::Serving)));
     Load { brokers: brokers.collect(), partitions }
 }
 
@@ -50,7 +50,7 @@ fn end(partition: &mut PartitionLoad) {
 }
 
 /// Plans and executes until no changes remain. Returns the number of replicas moved.
-fn settle(load: &mut Load, limits: &Limits) -> usize {
+fn converge(load: &mut Load, limits: &Limits) -> usize {
     let mut moved = 0;
     for _ in 0..10_000 {
         let plan = plan(load, Goals::Even, limits);
@@ -73,7 +73,7 @@ fn racks_of(load: &Load, replicas: &[i32]) -> usize {
 }
 
 /// Returns the minimum and maximum per-broker total.
-fn ends(load: &Load, members: &[i32], count: impl Fn(&PartitionLoad, i32) -> u64) -> (u64, u64) {
+fn min_max(load: &Load, members: &[i32], count: impl Fn(&PartitionLoad, i32) -> u64) -> (u64, u64) {
     let of = |id: &i32| load.partitions.iter().map(|partition| count(partition, *id)).sum::<u64>();
     let counts: Vec<u64> = members.iter().map(of).collect();
     (counts.iter().copied().min().unwrap_or(0), counts.iter().copied().max().unwrap_or(0))
@@ -92,11 +92,11 @@ const EXACT: Limits = Limits { changes: 7, per_broker: 3, spread_percent: 0, byt
 /// Generates brokers with random racks and statuses, and randomly placed partitions.
 fn clusters() -> impl Strategy<Value = Load> {
     let standing = prop_oneof![
-        8 => Just(Standing::Serving),
-        1 => Just(Standing::Cordoned),
-        1 => Just(Standing::Away),
-        1 => Just(Standing::Lost),
-        1 => Just(Standing::Drained),
+        8 => Just(PlacementStatus::Serving),
+        1 => Just(PlacementStatus::Cordoned),
+        1 => Just(PlacementStatus::Away),
+        1 => Just(PlacementStatus::Lost),
+        1 => Just(PlacementStatus::Drained),
     ];
     let brokers = prop::collection::vec((prop::option::of(0..3u8), standing), 1..9);
     let partitions = prop::collection::vec((0..3usize, 1..4usize, any::<u64>(), 0..100_000u64), 0..40);
@@ -118,10 +118,10 @@ proptest! {
     #[test]
     fn a_cluster_settles_and_loses_nothing(mut load in clusters()) {
         let before = load.clone();
-        let moved = settle(&mut load, &EXACT);
+        let moved = converge(&mut load, &EXACT);
         prop_assert!(moved <= 4 * before.partitions.iter().map(|one| one.replicas.len()).sum::<usize>() + 40);
         let serving: Vec<i32> = (1..).zip(load.brokers.values())
-            .filter(|(_, broker)| broker.standing == Standing::Serving).map(|(id, _)| id).collect();
+            .filter(|(_, broker)| broker.standing == PlacementStatus::Serving).map(|(id, _)| id).collect();
         let stuck = plan(&load, Goals::Even, &EXACT).stuck;
         for (old, new) in before.partitions.iter().zip(&load.partitions) {
             prop_assert_eq!(old.replicas.len(), new.replicas.len());
@@ -131,14 +131,14 @@ proptest! {
             };
             // Only serving brokers gain replicas. Lost and drained brokers end up empty, unless no other broker can
             // take a replica.
-            for standing in [Standing::Cordoned, Standing::Away, Standing::Lost, Standing::Drained] {
+            for standing in [PlacementStatus::Cordoned, PlacementStatus::Away, PlacementStatus::Lost, PlacementStatus::Drained] {
                 prop_assert!(of(new, standing).is_subset(&of(old, standing)), "{:?} -> {:?}", old, new);
             }
-            let left = of(new, Standing::Lost).len() + of(new, Standing::Drained).len();
+            let left = of(new, PlacementStatus::Lost).len() + of(new, PlacementStatus::Drained).len();
             let told = stuck.iter().any(|(topic, number, _)| *topic == new.topic && *number == new.partition);
             prop_assert_eq!(left > 0, told);
             prop_assert!(left == 0 || serving.iter().all(|id| new.replicas.contains(id)));
-            if left == 0 && of(old, Standing::Lost).is_empty() && of(old, Standing::Drained).is_empty() {
+            if left == 0 && of(old, PlacementStatus::Lost).is_empty() && of(old, PlacementStatus::Drained).is_empty() {
                 prop_assert!(racks_of(&load, &new.replicas) >= racks_of(&load, &old.replicas));
             }
         }
@@ -157,11 +157,11 @@ proptest! {
             partition("t", number, &ids, 0)
         });
         let mut load = load(&vec![None; brokers], partitions.collect());
-        settle(&mut load, &EXACT);
+        converge(&mut load, &EXACT);
         let members: Vec<i32> = load.brokers.keys().copied().collect();
-        let (least, most) = ends(&load, &members, holds);
+        let (least, most) = min_max(&load, &members, holds);
         prop_assert!(most - least <= 1, "{} to {} replicas", least, most);
-        let (least, most) = ends(&load, &members, prefers);
+        let (least, most) = min_max(&load, &members, prefers);
         prop_assert!(most - least <= 1, "{} to {} leaders", least, most);
     }
 
@@ -177,10 +177,10 @@ proptest! {
             partition("t", number, &ids, 0)
         });
         let mut load = load(&of, partitions.collect());
-        settle(&mut load, &EXACT);
+        converge(&mut load, &EXACT);
         prop_assert!(load.partitions.iter().all(|partition| racks_of(&load, &partition.replicas) == factor));
         let members: Vec<i32> = load.brokers.keys().copied().collect();
-        let (least, most) = ends(&load, &members, holds);
+        let (least, most) = min_max(&load, &members, holds);
         prop_assert!(most - least <= 1, "{} to {} replicas", least, most);
     }
 
@@ -201,9 +201,9 @@ proptest! {
                 1 => {
                     let broker = load.brokers.get_mut(&id).unwrap();
                     broker.standing = match broker.standing {
-                        Standing::Serving => Standing::Away,
-                        Standing::Away => Standing::Lost,
-                        _ => Standing::Serving,
+                        PlacementStatus::Serving => PlacementStatus::Away,
+                        PlacementStatus::Away => PlacementStatus::Lost,
+                        _ => PlacementStatus::Serving,
                     };
                 }
                 _ => {
@@ -216,7 +216,7 @@ proptest! {
             prop_assert!(load.brokers.keys().all(|id| busy(*id) <= EXACT.per_broker));
         }
         load.partitions.iter_mut().for_each(end);
-        settle(&mut load, &EXACT);
+        converge(&mut load, &EXACT);
     }
 }
 
@@ -226,51 +226,51 @@ fn an_empty_broker_gets_its_share_of_each_topic() {
         (0..count).map(|number| partition(topic, number, &[number % 3 + 1, (number + 1) % 3 + 1], 10)).collect()
     };
     let mut load = load(&[None; 4], [of("a", 24), of("b", 12)].concat());
-    let moved = settle(&mut load, &Limits { changes: 5, ..EXACT });
+    let moved = converge(&mut load, &Limits { changes: 5, ..EXACT });
     assert_eq!(moved, 18, "only the empty broker's share of replicas moves");
     for (topic, share) in [("a", 12), ("b", 6)] {
         let of_topic = load.partitions.iter().filter(|partition| *partition.topic == *topic);
         assert_eq!(of_topic.filter(|partition| partition.replicas.contains(&4)).count(), share);
     }
-    assert_eq!(ends(&load, &[1, 2, 3, 4], prefers), (9, 9));
+    assert_eq!(min_max(&load, &[1, 2, 3, 4], prefers), (9, 9));
 }
 
 #[test]
 fn a_drained_broker_is_empty_in_the_end_and_a_lost_one_too() {
     let partitions = (0..30).map(|number| partition("t", number, &[number % 4 + 1, (number + 1) % 4 + 1], 0));
     let mut load = load(&[None; 4], partitions.collect());
-    for standing in [Standing::Drained, Standing::Lost] {
+    for standing in [PlacementStatus::Drained, PlacementStatus::Lost] {
         load.brokers.get_mut(&2).unwrap().standing = standing;
-        settle(&mut load, &EXACT);
-        assert_eq!(ends(&load, &[2], holds), (0, 0));
-        assert_eq!(ends(&load, &[1, 3, 4], holds), (20, 20));
-        load.brokers.get_mut(&2).unwrap().standing = Standing::Serving;
-        settle(&mut load, &EXACT);
-        assert_eq!(ends(&load, &[1, 2, 3, 4], holds), (15, 15));
+        converge(&mut load, &EXACT);
+        assert_eq!(min_max(&load, &[2], holds), (0, 0));
+        assert_eq!(min_max(&load, &[1, 3, 4], holds), (20, 20));
+        load.brokers.get_mut(&2).unwrap().standing = PlacementStatus::Serving;
+        converge(&mut load, &EXACT);
+        assert_eq!(min_max(&load, &[1, 2, 3, 4], holds), (15, 15));
     }
     // An unregistered broker counts as lost immediately.
     load.brokers.remove(&3);
-    settle(&mut load, &EXACT);
-    assert_eq!(ends(&load, &[1, 2, 4], holds), (20, 20));
+    converge(&mut load, &EXACT);
+    assert_eq!(min_max(&load, &[1, 2, 4], holds), (20, 20));
 }
 
 #[test]
-fn a_large_partition_changes_places_with_a_small_one() {
+fn large_partition_is_swapped_with_a_small_one() {
     let sizes = [9_000, 8_000, 100, 200];
     let partitions = (0..).zip(sizes).map(|(number, bytes)| partition("t", number, &[number / 2 + 1], bytes));
     let mut load = load(&[None; 2], partitions.collect());
     let plan = plan(&load, Goals::Even, &EXACT);
     assert!(plan.changes.iter().all(|change| matches!(change.reason, Reason::Bytes { most: (1, 17_000), .. })));
-    settle(&mut load, &EXACT);
+    converge(&mut load, &EXACT);
     let bytes = |partition: &PartitionLoad, id| holds(partition, id) * partition.bytes;
-    assert_eq!(ends(&load, &[1, 2], bytes), (8_200, 9_100));
-    assert_eq!(ends(&load, &[1, 2], holds), (2, 2));
+    assert_eq!(min_max(&load, &[1, 2], bytes), (8_200, 9_100));
+    assert_eq!(min_max(&load, &[1, 2], holds), (2, 2));
 }
 
 #[test]
-fn what_does_not_fit_or_nobody_leads_stays_and_is_told() {
+fn oversized_or_leaderless_partitions_are_reported_as_stuck() {
     let mut load = load(&[None; 2], vec![partition("t", 0, &[1], 500), partition("t", 1, &[1], 10)]);
-    load.brokers.get_mut(&1).unwrap().standing = Standing::Drained;
+    load.brokers.get_mut(&1).unwrap().standing = PlacementStatus::Drained;
     load.brokers.get_mut(&2).unwrap().free_bytes = Some(400);
     let planned = plan(&load, Goals::Repair, &EXACT);
     assert_eq!(
@@ -284,7 +284,7 @@ fn what_does_not_fit_or_nobody_leads_stays_and_is_told() {
 }
 
 #[test]
-fn repair_alone_makes_nothing_even() {
+fn repair_mode_does_not_rebalance() {
     let load = load(&[None; 2], (0..10).map(|number| partition("t", number, &[1], 0)).collect());
     assert_eq!(plan(&load, Goals::Repair, &EXACT), Plan::default());
     let all = plan(&load, Goals::Even, &Limits::UNBOUNDED);
@@ -319,71 +319,71 @@ mod turns {
     }
 
     #[test]
-    fn who_is_away_for_too_long_is_lost() {
+    fn broker_is_lost_after_the_repair_delay() {
         let settings = BalanceSettings { repair_delay: s(60), ..BalanceSettings::default() };
-        let (mut turns, mut image) = (Turns::default(), image(&[(1, false), (2, false)]));
-        let first = turns.look(&image, &settings, s(1));
+        let (mut schedule, mut image) = (BalanceSchedule::default(), image(&[(1, false), (2, false)]));
+        let first = schedule.poll(&image, &settings, s(1));
         assert_eq!(
             (first.goals, first.leaders),
             (Some(Goals::Repair), false),
             "a new controller checks for unfinished repairs"
         );
-        turns.planned(&image, &settings, 0, false, s(1));
+        schedule.planned(&image, &settings, 0, false, s(1));
         fence(&mut image, 2, 1);
-        assert_eq!(turns.look(&image, &settings, s(10)), Look::default());
-        assert_eq!(turns.wake(&settings, s(10)), s(70));
-        assert_eq!(turns.look(&image, &settings, s(69)), Look::default());
-        let lost = turns.look(&image, &settings, s(70));
+        assert_eq!(schedule.poll(&image, &settings, s(10)), DueWork::default());
+        assert_eq!(schedule.next_wakeup(&settings, s(10)), s(70));
+        assert_eq!(schedule.poll(&image, &settings, s(69)), DueWork::default());
+        let lost = schedule.poll(&image, &settings, s(70));
         assert_eq!((lost.lost.clone(), lost.goals), (BTreeSet::from([2]), Some(Goals::Repair)));
         // The balancer keeps planning while there is work, then idles until the metadata changes.
-        turns.planned(&image, &settings, 3, false, s(70));
-        assert_eq!(turns.wake(&settings, s(70)), s(70) + Turns::PACE);
-        assert_eq!(turns.look(&image, &settings, s(71)), lost);
-        turns.planned(&image, &settings, 0, true, s(71));
-        assert_eq!(turns.look(&image, &settings, s(72)), lost);
-        turns.planned(&image, &settings, 0, false, s(72));
-        assert_eq!(turns.look(&image, &settings, s(100)).goals, None);
+        schedule.planned(&image, &settings, 3, false, s(70));
+        assert_eq!(schedule.next_wakeup(&settings, s(70)), s(70) + BalanceSchedule::ACTIVE_INTERVAL);
+        assert_eq!(schedule.poll(&image, &settings, s(71)), lost);
+        schedule.planned(&image, &settings, 0, true, s(71));
+        assert_eq!(schedule.poll(&image, &settings, s(72)), lost);
+        schedule.planned(&image, &settings, 0, false, s(72));
+        assert_eq!(schedule.poll(&image, &settings, s(100)).goals, None);
         image.changed_index += 1;
-        assert_eq!(turns.look(&image, &settings, s(101)), lost);
+        assert_eq!(schedule.poll(&image, &settings, s(101)), lost);
         // A returning broker is no longer lost, and its repair delay resets.
         fence(&mut image, 2, -1);
-        assert_eq!(turns.look(&image, &settings, s(110)), Look::default());
+        assert_eq!(schedule.poll(&image, &settings, s(110)), DueWork::default());
         fence(&mut image, 2, 1);
-        assert_eq!(turns.look(&image, &settings, s(130)), Look::default());
+        assert_eq!(schedule.poll(&image, &settings, s(130)), DueWork::default());
     }
 
     #[test]
-    fn evenness_is_looked_at_now_and_then_until_it_is_reached() {
+    fn balance_is_checked_periodically_and_pursued_until_reached() {
         let settings = BalanceSettings { interval: s(300), leader_interval: s(200), ..BalanceSettings::default() };
-        let (mut turns, image) = (Turns::default(), image(&[(1, false)]));
-        turns.look(&image, &settings, s(0));
-        turns.planned(&image, &settings, 0, false, s(0));
-        assert_eq!(turns.wake(&settings, s(0)), s(200));
-        assert!(turns.look(&image, &settings, s(200)).leaders);
-        assert_eq!(turns.look(&image, &settings, s(201)), Look::default());
-        assert_eq!(turns.look(&image, &settings, s(300)).goals, Some(Goals::Even));
-        turns.planned(&image, &settings, 5, false, s(300));
-        assert_eq!(turns.look(&image, &settings, s(310)).goals, Some(Goals::Even));
-        turns.planned(&image, &settings, 0, false, s(310));
-        assert_eq!(turns.look(&image, &settings, s(609)).goals, None);
-        assert_eq!(turns.look(&image, &settings, s(610)).goals, Some(Goals::Even));
+        let (mut schedule, image) = (BalanceSchedule::default(), image(&[(1, false)]));
+        schedule.poll(&image, &settings, s(0));
+        schedule.planned(&image, &settings, 0, false, s(0));
+        assert_eq!(schedule.next_wakeup(&settings, s(0)), s(200));
+        assert!(schedule.poll(&image, &settings, s(200)).leaders);
+        assert_eq!(schedule.poll(&image, &settings, s(201)), DueWork::default());
+        assert_eq!(schedule.poll(&image, &settings, s(300)).goals, Some(Goals::Even));
+        schedule.planned(&image, &settings, 5, false, s(300));
+        assert_eq!(schedule.poll(&image, &settings, s(310)).goals, Some(Goals::Even));
+        schedule.planned(&image, &settings, 0, false, s(310));
+        assert_eq!(schedule.poll(&image, &settings, s(609)).goals, None);
+        assert_eq!(schedule.poll(&image, &settings, s(610)).goals, Some(Goals::Even));
         let off = BalanceSettings { mode: BalanceMode::Off, restore_leaders: false, ..settings };
-        assert_eq!(turns.look(&image, &off, s(10_000)), Look::default());
+        assert_eq!(schedule.poll(&image, &off, s(10_000)), DueWork::default());
     }
 
     #[test]
-    fn who_is_drained_or_unregistered_is_left_at_once() {
+    fn drained_or_unregistered_broker_is_evacuated_immediately() {
         let mut settings = BalanceSettings::default();
-        let (mut turns, mut image) = (Turns::default(), image(&[(1, false), (2, false)]));
-        turns.look(&image, &settings, s(0));
-        turns.planned(&image, &settings, 0, false, s(0));
+        let (mut schedule, mut image) = (BalanceSchedule::default(), image(&[(1, false), (2, false)]));
+        schedule.poll(&image, &settings, s(0));
+        schedule.planned(&image, &settings, 0, false, s(0));
         settings.drain.insert(2);
         image.changed_index += 1;
-        assert_eq!(turns.look(&image, &settings, s(10)).goals, Some(Goals::Repair));
-        turns.planned(&image, &settings, 0, false, s(10));
+        assert_eq!(schedule.poll(&image, &settings, s(10)).goals, Some(Goals::Repair));
+        schedule.planned(&image, &settings, 0, false, s(10));
         settings.drain.clear();
         image.brokers.remove(2);
         image.changed_index += 1;
-        assert_eq!(turns.look(&image, &settings, s(20)).goals, Some(Goals::Repair));
+        assert_eq!(schedule.poll(&image, &settings, s(20)).goals, Some(Goals::Repair));
     }
 }

@@ -67,24 +67,24 @@ pub enum NamePattern {
 impl AclFilter {
     /// Whether the filter matches `acl`.
     pub fn matches(&self, acl: &Acl) -> bool {
-        fn is<T: PartialEq>(wanted: &Option<T>, given: &T) -> bool {
-            wanted.as_ref().is_none_or(|wanted| wanted == given)
+        fn field_matches<T: PartialEq>(expected: &Option<T>, actual: &T) -> bool {
+            expected.as_ref().is_none_or(|expected| expected == actual)
         }
         let name = match (self.pattern, &self.resource_name) {
-            (NamePattern::Match, Some(name)) => holds_for(acl, name),
+            (NamePattern::Match, Some(name)) => applies_to(acl, name),
             (NamePattern::Only(pattern), _) if pattern != acl.pattern_type => false,
-            (_, name) => is(name, &acl.resource_name),
+            (_, name) => field_matches(name, &acl.resource_name),
         };
-        name && is(&self.resource_type, &acl.resource_type)
-            && is(&self.principal, &acl.principal)
-            && is(&self.host, &acl.host)
-            && is(&self.operation, &acl.operation)
-            && is(&self.allows, &acl.allows)
+        name && field_matches(&self.resource_type, &acl.resource_type)
+            && field_matches(&self.principal, &acl.principal)
+            && field_matches(&self.host, &acl.host)
+            && field_matches(&self.operation, &acl.operation)
+            && field_matches(&self.allows, &acl.allows)
     }
 }
 
 /// Whether `acl` applies to a resource with this name.
-fn holds_for(acl: &Acl, name: &str) -> bool {
+fn applies_to(acl: &Acl, name: &str) -> bool {
     match acl.pattern_type {
         PatternType::Literal => *acl.resource_name == *name || &*acl.resource_name == "*",
         PatternType::Prefixed => name.starts_with(&*acl.resource_name),
@@ -117,11 +117,11 @@ impl Command for DeleteAcls {
             }
             found.push(matched);
         }
-        let gone: BTreeSet<&Acl> = found.iter().flatten().collect();
-        if gone.len() > MAX_CONFIGS_PER_REQUEST {
+        let deleted: BTreeSet<&Acl> = found.iter().flatten().collect();
+        if deleted.len() > MAX_CONFIGS_PER_REQUEST {
             return Decision::unchanged(Err(TooManyAcls));
         }
-        Decision { records: gone.into_iter().map(|acl| acl_record(acl, true)).collect(), response: Ok(found) }
+        Decision { records: deleted.into_iter().map(|acl| acl_record(acl, true)).collect(), response: Ok(found) }
     }
 }
 
@@ -146,7 +146,7 @@ mod tests {
     use crate::replay::replay;
 
     #[test]
-    fn filters_mean_what_kafkas_do() {
+    fn filters_match_as_in_kafka() {
         let acl = |name: &str, pattern_type| Acl {
             resource_type: ResourceType::Topic,
             resource_name: name.into(),
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_is_there_until_it_is_removed_also_in_snapshots() {
+    fn acl_survives_snapshots_until_removed() {
         let acl = Acl {
             resource_type: ResourceType::Cluster,
             resource_name: "kafka-cluster".into(),

@@ -97,26 +97,26 @@ impl Command for AlterPartition {
         }
         let mut records: Vec<MetadataRecord> = Vec::new();
         let mut seen = std::collections::BTreeSet::new();
-        let mut answers = Vec::with_capacity(self.partitions.len().min(1_000));
+        let mut results = Vec::with_capacity(self.partitions.len().min(1_000));
         for new in self.partitions {
             let checked = match seen.insert((new.topic_id, new.partition)) {
                 true => check(cx.image, self.broker_id, &new),
                 false => Err(AlterPartitionError::Invalid("The request names the partition more than once.".into())),
             };
-            let answer = checked.and_then(|(topic, partition)| {
+            let result = checked.and_then(|(topic, partition)| {
                 let isr: Vec<i32> = new.isr.iter().map(|(replica, _)| *replica).collect();
                 let may_lead = |replica| cx.image.brokers.may_lead(replica);
                 let change = Change::of(partition, cx.min_insync(&topic.name)).in_sync(isr, may_lead);
                 let change = change.completed(may_lead);
-                let (isr, leads_anew) = (change.isr().to_vec(), change.leads_anew());
+                let (isr, bumps_leader_epoch) = (change.isr().to_vec(), change.bumps_leader_epoch());
                 // Always bump the partition epoch, which invalidates earlier proposals.
-                let same = PartitionChangeRecord {
+                let epoch_bump = PartitionChangeRecord {
                     topic_id: new.topic_id,
                     partition_id: new.partition,
                     ..PartitionChangeRecord::default()
                 };
-                records.push(change.record(new.topic_id, new.partition).unwrap_or(same).into());
-                if leads_anew {
+                records.push(change.record(new.topic_id, new.partition).unwrap_or(epoch_bump).into());
+                if bumps_leader_epoch {
                     return Err(AlterPartitionError::NewLeaderElected);
                 }
                 Ok(AlteredPartition {
@@ -126,9 +126,9 @@ impl Command for AlterPartition {
                     partition_epoch: partition.partition_epoch.saturating_add(1),
                 })
             });
-            answers.push((new.topic_id, new.partition, answer));
+            results.push((new.topic_id, new.partition, result));
         }
-        Decision { records, response: Ok(answers) }
+        Decision { records, response: Ok(results) }
     }
 }
 
@@ -170,8 +170,8 @@ pub fn check_isr(
     if new.partition_epoch < partition.partition_epoch {
         return Err(AlterPartitionError::InvalidUpdateVersion(partition.partition_epoch));
     }
-    let gives_up = !new.isr.iter().any(|(replica, _)| *replica == partition.leader);
-    if gives_up && (new.isr.is_empty() || new.isr.iter().any(|(replica, _)| !partition.isr.contains(replica))) {
+    let resigns = !new.isr.iter().any(|(replica, _)| *replica == partition.leader);
+    if resigns && (new.isr.is_empty() || new.isr.iter().any(|(replica, _)| !partition.isr.contains(replica))) {
         return Err(AlterPartitionError::Invalid(
             "The ISR must contain the leader or be a non-empty subset of the current ISR.".into(),
         ));

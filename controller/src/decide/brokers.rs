@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Command, Context, Decision, losses::ShortReplica};
 use crate::{
-    election::{Change, Returning},
+    election::{Change, RestartState},
     feature::KRAFT_VERSION,
     image::{BrokerImage, Endpoint, LOST_DIRECTORY, MetadataImage},
     record::{
@@ -65,7 +65,7 @@ pub struct RegisterBroker {
     /// Ids of the online log directories.
     pub log_dirs: Vec<Uuid>,
     /// The incarnation history of each previously used log directory.
-    pub before: Vec<EarlierLives>,
+    pub before: Vec<IncarnationHistory>,
     /// Replicas known to have lost acknowledged records. A broker that opens its logs after registering reports them
     /// later ([`super::losses::ReportLosses`]), before it may lead.
     pub losses: Vec<ShortReplica>,
@@ -78,7 +78,7 @@ pub struct RegisterBroker {
 /// clean shutdown. Incarnation ids are persisted before registration, so they identify the previous process after a
 /// crash as well.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EarlierLives {
+pub struct IncarnationHistory {
     /// The directory.
     pub directory: Uuid,
     /// Incarnation ids recorded in the directory.
@@ -139,11 +139,11 @@ impl Command for RegisterBroker {
         if let Err(error) = self.check(cx.image) {
             return Decision::unchanged(Err(error));
         }
-        if let Some(present) = cx.image.brokers.get(self.id)
-            && (present.incarnation == self.incarnation || self.replaces.is_some_and(|known| known != present.epoch))
+        if let Some(existing) = cx.image.brokers.get(self.id)
+            && (existing.incarnation == self.incarnation || self.replaces.is_some_and(|known| known != existing.epoch))
         {
-            let (id, current) = (self.id, present.epoch);
-            let same = present.incarnation == self.incarnation;
+            let (id, current) = (self.id, existing.epoch);
+            let same = existing.incarnation == self.incarnation;
             return Decision::unchanged(same.then_some(current).ok_or(RegisterBrokerError::Duplicate { id, current }));
         }
         let epoch = cx.image.next_broker_epoch;
@@ -152,12 +152,12 @@ impl Command for RegisterBroker {
         let mut records: Vec<MetadataRecord> = vec![self.clone().into_record(epoch).into()];
         let others = |replica: i32| replica != id && cx.image.brokers.may_lead(replica);
         let alive = |replica: i32| if replica == id { !fenced } else { cx.image.brokers.may_lead(replica) };
-        records.extend(changes(cx, id, |change, topic, place| {
-            let lost = self.lost(place);
-            let change = match self.returning(cx.image, change.directory(id)) {
-                Some(Returning::Torn) if cx.is_synced(topic) => change.restarted(id, lost, others),
-                Some(returning) => change.restarted(id, returning.max(lost), others),
-                None => change.in_directory(id, LOST_DIRECTORY).gone(id, others),
+        records.extend(partition_changes(cx, id, |change, topic, partition_key| {
+            let reported_state = self.reported_state(partition_key);
+            let change = match self.restart_state(cx.image, change.directory(id)) {
+                Some(RestartState::Torn) if cx.is_synced(topic) => change.restarted(id, reported_state, others),
+                Some(restart_state) => change.restarted(id, restart_state.max(reported_state), others),
+                None => change.in_directory(id, LOST_DIRECTORY).offline(id, others),
             };
             change.ready(alive).completed(alive)
         }));
@@ -205,41 +205,42 @@ impl RegisterBroker {
 
     /// Returns how much of the previous incarnation's data a replica in `directory` still has, or `None` if the broker
     /// no longer has that directory.
-    fn returning(&self, image: &MetadataImage, directory: Uuid) -> Option<Returning> {
+    fn restart_state(&self, image: &MetadataImage, directory: Uuid) -> Option<RestartState> {
         let last = image.brokers.get(self.id);
         let registered: &[Uuid] = last.map_or(&[], |last| &last.log_dirs);
-        let back = |directory: &&Uuid| !registered.contains(directory) && self.lives(**directory).is_some();
-        let concerned: Vec<Uuid> = match directory {
+        let is_back_online = |directory: &&Uuid| !registered.contains(directory) && self.history(**directory).is_some();
+        let affected: Vec<Uuid> = match directory {
             // Unassigned: the replica may be in any directory of the previous incarnation.
             Uuid::ZERO => registered.to_vec(),
             // Its directory had failed, so it may be in any directory that is back online.
-            LOST_DIRECTORY => self.log_dirs.iter().filter(back).copied().collect(),
+            LOST_DIRECTORY => self.log_dirs.iter().filter(is_back_online).copied().collect(),
             known => self.log_dirs.iter().filter(|has| **has == known).copied().collect(),
         };
-        if concerned.is_empty() && !directory.is_zero() {
+        if affected.is_empty() && !directory.is_zero() {
             return None;
         }
         // An unregistered broker may have an old copy of its disk: its last incarnation is no longer known.
-        let Some(last) = last else { return Some(Returning::Unknown) };
-        let known =
-            |directory: &Uuid| self.lives(*directory).filter(|lives| lives.incarnations.contains(&last.incarnation));
-        let lives: Option<Vec<&EarlierLives>> = concerned.iter().map(known).collect();
-        Some(match lives {
-            None => Returning::Unknown,
-            Some(lives) if lives.iter().all(|lives| lives.ended_in_order) => Returning::Complete,
-            Some(_) => Returning::Torn,
+        let Some(last) = last else { return Some(RestartState::Unknown) };
+        let known = |directory: &Uuid| {
+            self.history(*directory).filter(|histories| histories.incarnations.contains(&last.incarnation))
+        };
+        let histories: Option<Vec<&IncarnationHistory>> = affected.iter().map(known).collect();
+        Some(match histories {
+            None => RestartState::Unknown,
+            Some(histories) if histories.iter().all(|histories| histories.ended_in_order) => RestartState::Complete,
+            Some(_) => RestartState::Torn,
         })
     }
 
     /// Returns the state of a replica according to the reported log losses.
-    fn lost(&self, place: (Uuid, i32)) -> Returning {
-        let short = self.losses.iter().find(|short| (short.topic_id, short.partition) == place);
-        short.map_or(Returning::Complete, ShortReplica::returning)
+    fn reported_state(&self, partition_key: (Uuid, i32)) -> RestartState {
+        let short = self.losses.iter().find(|short| (short.topic_id, short.partition) == partition_key);
+        short.map_or(RestartState::Complete, ShortReplica::restart_state)
     }
 
-    fn lives(&self, directory: Uuid) -> Option<&EarlierLives> {
+    fn history(&self, directory: Uuid) -> Option<&IncarnationHistory> {
         let is_here = self.log_dirs.contains(&directory);
-        self.before.iter().find(|lives| is_here && lives.directory == directory)
+        self.before.iter().find(|history| is_here && history.directory == directory)
     }
 
     fn into_record(self, broker_epoch: i64) -> RegisterBrokerRecord {
@@ -309,9 +310,9 @@ impl Command for ChangeBroker {
             let alive = |replica: i32| {
                 if replica == id { !broker.in_controlled_shutdown } else { cx.image.brokers.may_lead(replica) }
             };
-            records.extend(changes(cx, id, |change, _, _| change.ready(alive).completed(alive)));
+            records.extend(partition_changes(cx, id, |change, _, _| change.ready(alive).completed(alive)));
         } else {
-            records.extend(changes(cx, id, |change, _, _| change.gone(id, others).completed(others)));
+            records.extend(partition_changes(cx, id, |change, _, _| change.offline(id, others).completed(others)));
         }
         Decision { records, response: Ok(()) }
     }
@@ -335,28 +336,32 @@ impl Command for UnregisterBroker {
         let mut records: Vec<MetadataRecord> =
             vec![UnregisterBrokerRecord { broker_id: id, broker_epoch: broker.epoch }.into()];
         let others = |replica: i32| replica != id && cx.image.brokers.may_lead(replica);
-        records.extend(changes(cx, id, |change, _, _| change.gone(id, others).completed(others)));
+        records.extend(partition_changes(cx, id, |change, _, _| change.offline(id, others).completed(others)));
         Decision { records, response: Ok(()) }
     }
 }
 
 /// Applies `change` to every partition with a replica on `broker` and returns the resulting records. `change` receives
 /// the topic name, topic id and partition index.
-pub(super) fn changes(
+pub(super) fn partition_changes(
     cx: &Context<'_>,
     broker: i32,
     change: impl for<'a> Fn(Change<'a>, &str, (Uuid, i32)) -> Change<'a>,
 ) -> Vec<MetadataRecord> {
     let mut records = Vec::new();
     for topic in cx.image.topics.iter() {
-        let concerned = (0..).zip(&topic.partitions).filter(|(_, partition)| partition.replicas.contains(&broker));
+        let affected = (0..).zip(&topic.partitions).filter(|(_, partition)| partition.replicas.contains(&broker));
         let mut min_insync = None;
-        for (number, partition) in concerned {
+        for (index, partition) in affected {
             let min_insync = *min_insync.get_or_insert_with(|| cx.min_insync(&topic.name));
-            let change = change(Change::of(partition, min_insync), &topic.name, (topic.id, number));
-            let record = change.record(topic.id, number);
+            let change = change(Change::of(partition, min_insync), &topic.name, (topic.id, index));
+            let record = change.record(topic.id, index);
             records.extend(record.map(MetadataRecord::from));
         }
     }
     records
 }
+
+// Names of the last release.
+#[doc(hidden)]
+pub use self::IncarnationHistory as EarlierLives;

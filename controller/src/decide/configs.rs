@@ -131,7 +131,7 @@ impl Command for AlterConfigs {
             check_unique(keys)?;
             let mut after = BTreeMap::new();
             for (key, value) in values {
-                after.insert(key.to_string(), present(key, value.as_ref())?.to_owned());
+                after.insert(key.to_string(), require_value(key, value.as_ref())?.to_owned());
             }
             let changed: Vec<&str> = after.keys().map(String::as_str).collect();
             cx.validator.validate(resource, &after, &changed)?;
@@ -168,14 +168,14 @@ fn decide_each<C>(
     cx: &Context<'_>,
     after: impl Fn(&Context<'_>, &ConfigResource, &[C]) -> Result<BTreeMap<String, String>, AlterConfigError>,
 ) -> Decision<AlterConfigsResponse> {
-    let mut times: BTreeMap<ConfigResource, usize> = BTreeMap::new();
+    let mut occurrences: BTreeMap<ConfigResource, usize> = BTreeMap::new();
     for (resource, _) in &resources {
-        *times.entry(resource.clone()).or_default() += 1;
+        *occurrences.entry(resource.clone()).or_default() += 1;
     }
     let mut records: Vec<MetadataRecord> = Vec::new();
-    let mut answers = Vec::with_capacity(resources.len().min(1_000));
+    let mut results = Vec::with_capacity(resources.len().min(1_000));
     for (resource, changes) in resources {
-        let decided = match times.remove(&resource) {
+        let decided = match occurrences.remove(&resource) {
             None => continue,
             Some(1) => check_resource(cx, &resource).and_then(|()| after(cx, &resource, &changes)),
             Some(_) => Err(AlterConfigError::DuplicateResource),
@@ -187,31 +187,31 @@ fn decide_each<C>(
                 false => Ok(new),
             }
         });
-        answers.push((resource, decided.map(|new| records.extend(new))));
+        results.push((resource, decided.map(|new| records.extend(new))));
     }
-    records.extend(outdated_elrs(cx, &records));
+    records.extend(clear_stale_elrs(cx, &records));
     if validate_only {
         records.clear();
     }
-    Decision { records, response: AlterConfigsResponse { resources: answers } }
+    Decision { records, response: AlterConfigsResponse { resources: results } }
 }
 
 /// Clears the ELRs affected by a change of `min.insync.replicas`. ELR membership holds only under the old value, so it
 /// must end in the same image in which leaders see the new one (KIP-966).
-fn outdated_elrs(cx: &Context<'_>, changes: &[MetadataRecord]) -> Vec<MetadataRecord> {
+fn clear_stale_elrs(cx: &Context<'_>, changes: &[MetadataRecord]) -> Vec<MetadataRecord> {
     let changed = |record: &MetadataRecord| match record {
         MetadataRecord::Config(record) if *record.key == *MIN_INSYNC_REPLICAS => Some(record.resource_name.clone()),
         _ => None,
     };
     let names: BTreeSet<ByteString> = changes.iter().filter_map(changed).collect();
-    let everywhere = names.iter().any(|name| name.is_empty());
-    let topics = cx.image.topics.iter().filter(|topic| everywhere || names.contains(&topic.name));
+    let cluster_wide = names.iter().any(|name| name.is_empty());
+    let topics = cx.image.topics.iter().filter(|topic| cluster_wide || names.contains(&topic.name));
     let mut records = Vec::new();
     for topic in topics.filter(|_| !names.is_empty()) {
-        for (number, _) in (0..).zip(&topic.partitions).filter(|(_, partition)| !partition.elr.is_empty()) {
+        for (index, _) in (0..).zip(&topic.partitions).filter(|(_, partition)| !partition.elr.is_empty()) {
             let record = PartitionChangeRecord {
                 topic_id: topic.id,
-                partition_id: number,
+                partition_id: index,
                 elr: Some(Vec::new()),
                 ..PartitionChangeRecord::default()
             };
@@ -252,7 +252,7 @@ fn check_unique<'a>(keys: impl Iterator<Item = &'a ByteString>) -> Result<(), Al
     Ok(())
 }
 
-fn present<'a>(key: &ByteString, value: Option<&'a ByteString>) -> Result<&'a str, AlterConfigError> {
+fn require_value<'a>(key: &ByteString, value: Option<&'a ByteString>) -> Result<&'a str, AlterConfigError> {
     let value = value.ok_or_else(|| AlterConfigError::NullValue(key.clone()))?;
     checked_length(key, value)?;
     Ok(value)
@@ -278,13 +278,13 @@ fn apply(
             return Ok(());
         }
         ConfigOperation::Set => {
-            after.insert(key.to_string(), present(key, change.value.as_ref())?.to_owned());
+            after.insert(key.to_string(), require_value(key, change.value.as_ref())?.to_owned());
             return Ok(());
         }
         ConfigOperation::Append => "APPEND",
         ConfigOperation::Subtract => "SUBTRACT",
     };
-    let value = present(key, change.value.as_ref())?;
+    let value = require_value(key, change.value.as_ref())?;
     let base = cx
         .validator
         .list_base(resource, key)

@@ -11,10 +11,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     Command, Context, Decision, MAX_PARTITIONS_PER_REQUEST,
-    brokers::{UnknownBroker, changes, registered},
+    brokers::{UnknownBroker, partition_changes, registered},
 };
 use crate::{
-    election::{Change, Returning},
+    election::{Change, RestartState},
     image::{BrokerImage, LOST_DIRECTORY},
     record::{BrokerChangeRecord, MetadataRecord},
 };
@@ -35,7 +35,7 @@ pub struct ReportDirectories {
 
 impl ReportDirectories {
     /// Whether the report changes the broker's registration.
-    pub fn is_news(&self, broker: &BrokerImage) -> bool {
+    pub fn differs_from(&self, broker: &BrokerImage) -> bool {
         broker.log_dirs.iter().any(|known| !self.online.contains(known)) || broker.cordoned_dirs != self.cordoned
     }
 }
@@ -48,15 +48,15 @@ impl Command for ReportDirectories {
             Ok(broker) => broker,
             Err(unknown) => return Decision::unchanged(Err(unknown)),
         };
-        if !self.is_news(broker) {
+        if !self.differs_from(broker) {
             return Decision::unchanged(Ok(()));
         }
-        let (left, lost): (Vec<Uuid>, Vec<Uuid>) =
+        let (remaining, lost): (Vec<Uuid>, Vec<Uuid>) =
             broker.log_dirs.iter().partition(|known| self.online.contains(known));
         let record = BrokerChangeRecord {
             broker_id: self.id,
             broker_epoch: self.epoch,
-            log_dirs: (!lost.is_empty()).then_some(left),
+            log_dirs: (!lost.is_empty()).then_some(remaining),
             cordoned_dirs: (broker.cordoned_dirs != self.cordoned).then_some(self.cordoned),
             ..BrokerChangeRecord::default()
         };
@@ -64,7 +64,9 @@ impl Command for ReportDirectories {
         if !lost.is_empty() {
             let id = self.id;
             let alive = |replica: i32| cx.image.brokers.may_lead(replica);
-            records.extend(changes(cx, id, |change, _, _| change.directories_lost(id, &lost, alive).completed(alive)));
+            records.extend(partition_changes(cx, id, |change, _, _| {
+                change.directories_lost(id, &lost, alive).completed(alive)
+            }));
         }
         Decision { records, response: Ok(()) }
     }
@@ -109,23 +111,31 @@ impl Command for AssignDirectories {
         let mut seen = BTreeSet::new();
         let mut records: Vec<MetadataRecord> = Vec::new();
         for placed in self.replicas.into_iter().take(MAX_PARTITIONS_PER_REQUEST) {
-            let PlacedReplica { topic_id, partition: number, directory, anew } = placed;
+            let PlacedReplica { topic_id, partition: index, directory, anew } = placed;
             let Some(topic) = cx.image.topics.by_id(&topic_id) else { continue };
-            let Some(partition) = topic.partition(number) else { continue };
-            if !seen.insert((topic_id, number)) || !partition.replicas.contains(&self.id) {
+            let Some(partition) = topic.partition(index) else { continue };
+            if !seen.insert((topic_id, index)) || !partition.replicas.contains(&self.id) {
                 continue;
             }
             let change = Change::of(partition, cx.min_insync(&topic.name));
             let change = if !broker.log_dirs.contains(&directory) {
-                change.in_directory(self.id, LOST_DIRECTORY).gone(self.id, alive)
+                change.in_directory(self.id, LOST_DIRECTORY).offline(self.id, alive)
             } else if anew && partition.is_lost(self.id) {
-                change.in_directory(self.id, directory).restarted(self.id, Returning::Unknown, others).ready(alive)
+                change.in_directory(self.id, directory).restarted(self.id, RestartState::Unknown, others).ready(alive)
             } else {
                 change.in_directory(self.id, directory).ready(alive)
             };
             let change = change.completed(alive);
-            records.extend(change.record(topic_id, number).map(MetadataRecord::from));
+            records.extend(change.record(topic_id, index).map(MetadataRecord::from));
         }
         Decision { records, response: Ok(()) }
+    }
+}
+
+// Names of the last release.
+#[doc(hidden)]
+impl ReportDirectories {
+    pub fn is_news(&self, broker: &BrokerImage) -> bool {
+        self.differs_from(broker)
     }
 }

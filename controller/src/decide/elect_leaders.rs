@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Command, Context, Decision, MAX_PARTITIONS_PER_REQUEST};
 use crate::{
-    election::{Change, Wanted},
+    election::{Change, ElectionType},
     image::{PartitionImage, TopicImage},
     record::MetadataRecord,
 };
@@ -77,80 +77,80 @@ impl Command for ElectLeaders {
     type Response = ElectedLeaders;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<ElectedLeaders> {
-        let mut deciding = Deciding { cx, election: self.election, records: Vec::new(), answers: Vec::new() };
+        let mut batch = ElectionBatch { cx, election: self.election, records: Vec::new(), results: Vec::new() };
         match self.partitions {
             Some(topics) => {
-                for (name, numbers) in topics {
+                for (name, indexes) in topics {
                     let topic = cx.image.topics.by_name(&name);
-                    for number in numbers {
-                        deciding.one(&name, topic.map(|topic| &**topic), number);
+                    for index in indexes {
+                        batch.add_partition(&name, topic.map(|topic| &**topic), index);
                     }
                 }
             }
             None => {
                 for topic in cx.image.topics.iter() {
-                    for number in 0..topic.partition_count() {
-                        deciding.one(&topic.name, Some(topic), number);
+                    for index in 0..topic.partition_count() {
+                        batch.add_partition(&topic.name, Some(topic), index);
                     }
                 }
-                deciding.answers.retain(|(_, _, result)| !matches!(result, Err(ElectLeadersError::NotNeeded)));
+                batch.results.retain(|(_, _, result)| !matches!(result, Err(ElectLeadersError::NotNeeded)));
             }
         }
-        Decision { records: deciding.records, response: deciding.answers }
+        Decision { records: batch.records, response: batch.results }
     }
 }
 
-struct Deciding<'a, 'b> {
+struct ElectionBatch<'a, 'b> {
     cx: &'a Context<'b>,
     election: Election,
     records: Vec<MetadataRecord>,
-    answers: ElectedLeaders,
+    results: ElectedLeaders,
 }
 
-impl Deciding<'_, '_> {
-    fn one(&mut self, name: &ByteString, topic: Option<&TopicImage>, number: i32) {
-        let found = topic.and_then(|topic| Some((topic, topic.partition(number)?)));
+impl ElectionBatch<'_, '_> {
+    fn add_partition(&mut self, name: &ByteString, topic: Option<&TopicImage>, index: i32) {
+        let found = topic.and_then(|topic| Some((topic, topic.partition(index)?)));
         let elected = match found {
-            Some((topic, partition)) => self.elect(topic, partition, number),
+            Some((topic, partition)) => self.elect(topic, partition, index),
             None => Err(ElectLeadersError::Unknown),
         };
-        self.answers.push((name.clone(), number, elected));
+        self.results.push((name.clone(), index, elected));
     }
 
     fn elect(
         &mut self,
         topic: &TopicImage,
         partition: &PartitionImage,
-        number: i32,
+        index: i32,
     ) -> Result<ElectedLeader, ElectLeadersError> {
-        let wanted = match self.election {
+        let election_type = match self.election {
             Election::Preferred if partition.leader == partition.preferred_leader() => None,
-            Election::Preferred => Some((Wanted::Preferred, ElectLeadersError::PreferredNotAvailable)),
+            Election::Preferred => Some((ElectionType::Preferred, ElectLeadersError::PreferredNotAvailable)),
             Election::Unclean if partition.has_leader() => None,
-            Election::Unclean => Some((Wanted::Unclean, ElectLeadersError::NoneAvailable)),
+            Election::Unclean => Some((ElectionType::Unclean, ElectLeadersError::NoneAvailable)),
         };
-        let (wanted, missed) = wanted.ok_or(ElectLeadersError::NotNeeded)?;
+        let (election_type, failure) = election_type.ok_or(ElectLeadersError::NotNeeded)?;
         if self.records.len() >= MAX_PARTITIONS_PER_REQUEST {
             return Err(ElectLeadersError::TooMany);
         }
         let brokers = &self.cx.image.brokers;
         let mut change = Change::of(partition, self.cx.min_insync(&topic.name));
-        change.elect(|replica| brokers.may_lead(replica), wanted);
+        change.elect(|replica| brokers.may_lead(replica), election_type);
         let leader = change.leader();
         let is_unclean = change.is_unclean();
         let complete = partition.isr.iter().chain(&partition.elr).chain(&partition.last_known_elr).copied();
         let at_risk = complete.filter(|replica| is_unclean && *replica != leader).collect();
         let change = change.completed(|replica| brokers.may_lead(replica));
-        let is_wanted = match self.election {
+        let succeeded = match self.election {
             Election::Preferred => leader == partition.preferred_leader(),
             Election::Unclean => leader != partition.leader,
         };
-        match change.record(topic.id, number) {
-            Some(record) if is_wanted => {
+        match change.record(topic.id, index) {
+            Some(record) if succeeded => {
                 self.records.push(record.into());
                 Ok(ElectedLeader { leader, is_unclean, at_risk })
             }
-            _ => Err(missed),
+            _ => Err(failure),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Reports from a restarted broker about replicas that lost acknowledged records.
 //!
-//! At registration, a broker sends each directory's incarnation history ([`super::brokers::EarlierLives`]), which
+//! At registration, a broker sends each directory's incarnation history ([`super::brokers::IncarnationHistory`]), which
 //! applies to all replicas in that directory. Opening the logs can reveal more: a log may end before its acknowledged
 //! offset, for example after a bit flip followed by a crash. The broker reports such replicas while it is still fenced,
 //! before it may lead.
@@ -15,7 +15,7 @@ use super::{
     brokers::{UnknownBroker, registered},
 };
 use crate::{
-    election::{Change, Returning},
+    election::{Change, RestartState},
     record::MetadataRecord,
 };
 
@@ -32,8 +32,8 @@ pub struct ShortReplica {
 
 impl ShortReplica {
     /// Returns the replica's state after the restart.
-    pub fn returning(&self) -> Returning {
-        if self.certain { Returning::Unknown } else { Returning::Torn }
+    pub fn restart_state(&self) -> RestartState {
+        if self.certain { RestartState::Unknown } else { RestartState::Torn }
     }
 }
 
@@ -67,9 +67,17 @@ impl Command for ReportLosses {
                 continue;
             }
             let change = Change::of(partition, cx.min_insync(&topic.name));
-            let change = change.restarted(self.id, short.returning(), others).ready(alive).completed(alive);
+            let change = change.restarted(self.id, short.restart_state(), others).ready(alive).completed(alive);
             records.extend(change.record(short.topic_id, short.partition).map(MetadataRecord::from));
         }
         Decision { records, response: Ok(()) }
+    }
+}
+
+// Names of the last release.
+#[doc(hidden)]
+impl ShortReplica {
+    pub fn returning(&self) -> RestartState {
+        self.restart_state()
     }
 }

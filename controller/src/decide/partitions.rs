@@ -78,21 +78,21 @@ impl Command for CreatePartitions {
     type Response = CreatePartitionsResponse;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<CreatePartitionsResponse> {
-        let mut times: BTreeMap<ByteString, usize> = BTreeMap::new();
+        let mut occurrences: BTreeMap<ByteString, usize> = BTreeMap::new();
         for topic in &self.topics {
-            *times.entry(topic.name.clone()).or_default() += 1;
+            *occurrences.entry(topic.name.clone()).or_default() += 1;
         }
-        let mut room = MAX_PARTITIONS_PER_REQUEST;
+        let mut remaining = MAX_PARTITIONS_PER_REQUEST;
         let mut records: Vec<MetadataRecord> = Vec::new();
         let mut topics = Vec::with_capacity(self.topics.len().min(1_000));
         for topic in self.topics {
-            let added = match times.remove(&topic.name) {
+            let added = match occurrences.remove(&topic.name) {
                 None => continue,
-                Some(1) => add(&topic, cx, room),
+                Some(1) => add(&topic, cx, remaining),
                 Some(_) => Err(CreatePartitionsError::Duplicate),
             };
             let result = added.map(|added| {
-                room = room.saturating_sub(added.len());
+                remaining = remaining.saturating_sub(added.len());
                 records.extend(added.into_iter().map(MetadataRecord::from));
             });
             topics.push((topic.name, result));
@@ -107,10 +107,10 @@ impl Command for CreatePartitions {
 fn add(
     topic: &MorePartitions,
     cx: &mut Context<'_>,
-    room: usize,
+    remaining: usize,
 ) -> Result<Vec<PartitionRecord>, CreatePartitionsError> {
-    let present = cx.image.topics.by_name(&topic.name).ok_or(CreatePartitionsError::UnknownTopic)?;
-    let current = present.partition_count();
+    let existing = cx.image.topics.by_name(&topic.name).ok_or(CreatePartitionsError::UnknownTopic)?;
+    let current = existing.partition_count();
     if topic.count == current {
         return Err(CreatePartitionsError::SameCount(current));
     }
@@ -119,13 +119,13 @@ fn add(
             CreatePartitionsError::NoIncrease { name: topic.name.clone(), current, wanted: topic.count }
         })?;
     let added = usize::try_from(added).unwrap_or(usize::MAX);
-    let factor = present.partitions.first().map_or(1, |partition| partition.target_replicas().len());
+    let factor = existing.partitions.first().map_or(1, |partition| partition.target_replicas().len());
     if let Some(assignments) = &topic.assignments
         && assignments.len() != added
     {
         return Err(AssignmentError::WrongCount { added, given: assignments.len() }.into());
     }
-    if added > room {
+    if added > remaining {
         return Err(CreatePartitionsError::TooManyPartitions);
     }
     let replicas = match &topic.assignments {
@@ -140,7 +140,7 @@ fn add(
     let min_insync = cx.min_insync(&topic.name);
     (current..)
         .zip(replicas)
-        .map(|(partition, replicas)| Ok(new_partition(cx.image, (present.id, partition), replicas, min_insync)?))
+        .map(|(partition, replicas)| Ok(new_partition(cx.image, (existing.id, partition), replicas, min_insync)?))
         .collect()
 }
 
@@ -155,8 +155,8 @@ pub(super) fn new_partition(
 ) -> Result<PartitionRecord, AssignmentError> {
     let isr: Vec<i32> = replicas.iter().copied().filter(|replica| image.brokers.may_lead(*replica)).collect();
     let leader = *isr.first().ok_or(AssignmentError::NoneAlive(partition_id))?;
-    let is_short = isr.len() < min_insync.min(replicas.len());
-    let elr = replicas.iter().copied().filter(|replica| is_short && !isr.contains(replica)).collect();
+    let under_min_isr = isr.len() < min_insync.min(replicas.len());
+    let elr = replicas.iter().copied().filter(|replica| under_min_isr && !isr.contains(replica)).collect();
     let directories = replicas
         .iter()
         .map(|replica| placement::directory_of(image.brokers.get(*replica).map(|broker| &**broker)))

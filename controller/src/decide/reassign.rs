@@ -77,22 +77,22 @@ impl Command for AlterPartitionReassignments {
         let mut response = Vec::with_capacity(self.topics.len().min(1_000));
         for (name, partitions) in self.topics {
             let topic = cx.image.topics.by_name(&name);
-            let mut answers = Vec::with_capacity(partitions.len().min(1_000));
-            for (number, target) in partitions {
-                let found = topic.and_then(|topic| Some((&**topic, topic.partition(number)?)));
+            let mut results = Vec::with_capacity(partitions.len().min(1_000));
+            for (index, target) in partitions {
+                let found = topic.and_then(|topic| Some((&**topic, topic.partition(index)?)));
                 let decided = match found {
                     _ if records.len() >= MAX_PARTITIONS_PER_REQUEST => Err(ReassignError::TooMany),
                     None => Err(ReassignError::Unknown),
-                    Some((topic, _)) if !seen.insert((topic.id, number)) => Err(ReassignError::Duplicate),
+                    Some((topic, _)) if !seen.insert((topic.id, index)) => Err(ReassignError::Duplicate),
                     Some((topic, partition)) => {
                         let target = target.as_deref();
                         reassign(cx, topic, partition, target, self.allow_factor_change)
-                            .map(|change| change.record(topic.id, number))
+                            .map(|change| change.record(topic.id, index))
                     }
                 };
-                answers.push((number, decided.map(|record| records.extend(record))));
+                results.push((index, decided.map(|record| records.extend(record))));
             }
-            response.push((name, answers));
+            response.push((name, results));
         }
         Decision { records: records.into_iter().map(Into::into).collect(), response }
     }
@@ -108,7 +108,7 @@ fn reassign<'a>(
     let brokers = &cx.image.brokers;
     let to = match target {
         None if !partition.is_reassigning() => return Err(ReassignError::NotInProgress),
-        None => Reassigned::back(partition),
+        None => Reassigned::cancelled(partition),
         Some(target) => {
             placement::check_assignment(brokers, &partition.replicas, target, None)?;
             let from = partition.target_replicas().len();

@@ -134,14 +134,14 @@ impl Command for CreateTopics {
             topics.extend(self.topics.into_iter().map(|topic| (topic.name, Err(CreateTopicError::TooManyPartitions))));
             return Decision::unchanged(CreateTopicsResponse { topics });
         }
-        let mut times: BTreeMap<ByteString, usize> = BTreeMap::new();
+        let mut occurrences: BTreeMap<ByteString, usize> = BTreeMap::new();
         for topic in &self.topics {
-            *times.entry(topic.name.clone()).or_default() += 1;
+            *occurrences.entry(topic.name.clone()).or_default() += 1;
         }
         // Names as normalized for metrics, to detect collisions within this request too.
         let mut folded = BTreeMap::new();
         for topic in self.topics {
-            let result = match times.remove(&topic.name) {
+            let result = match occurrences.remove(&topic.name) {
                 None => continue,
                 Some(1) => create(&topic, cx, &mut folded),
                 Some(_) => Err(CreateTopicError::Duplicate),
@@ -195,8 +195,8 @@ fn create(
     records.push(TopicRecord { name: topic.name.clone(), topic_id: id }.into());
     let resource = ConfigResource::topic(&*topic.name);
     records.extend(created.configs.iter().map(|(key, value)| config_record(&resource, key, Some(value))));
-    let own = created.configs.get(MIN_INSYNC_REPLICAS).and_then(|value| value.trim().parse().ok());
-    let min_insync = own.unwrap_or_else(|| cx.min_insync(&topic.name));
+    let topic_override = created.configs.get(MIN_INSYNC_REPLICAS).and_then(|value| value.trim().parse().ok());
+    let min_insync = topic_override.unwrap_or_else(|| cx.min_insync(&topic.name));
     for (partition, replicas) in (0..).zip(replicas) {
         records.push(new_partition(cx.image, (id, partition), replicas, min_insync)?.into());
     }
@@ -255,7 +255,7 @@ fn checked_configs(topic: &NewTopic, cx: &Context<'_>) -> Result<BTreeMap<String
 /// Returns the replicas of every partition of a new topic.
 fn replicas(topic: &NewTopic, cx: &mut Context<'_>) -> Result<Vec<Vec<i32>>, CreateTopicError> {
     if !topic.assignments.is_empty() {
-        return assigned(topic, cx);
+        return manual_assignment(topic, cx);
     }
     let factor = match topic.replication_factor {
         -1 => cx.defaults.replication_factor,
@@ -270,26 +270,26 @@ fn replicas(topic: &NewTopic, cx: &mut Context<'_>) -> Result<Vec<Vec<i32>>, Cre
     Ok(placement::place(&cx.image.brokers, &drained(&cx.image.configs), partitions, factor, cx.entropy)?)
 }
 
-fn assigned(topic: &NewTopic, cx: &Context<'_>) -> Result<Vec<Vec<i32>>, CreateTopicError> {
+fn manual_assignment(topic: &NewTopic, cx: &Context<'_>) -> Result<Vec<Vec<i32>>, CreateTopicError> {
     if topic.replication_factor != -1 {
         return Err(CreateTopicError::CountAndAssignment("replication factor".into()));
     }
     if topic.partitions != -1 {
         return Err(CreateTopicError::CountAndAssignment("number of partitions".into()));
     }
-    let mut by_number: BTreeMap<i32, &Vec<i32>> = BTreeMap::new();
+    let mut by_index: BTreeMap<i32, &Vec<i32>> = BTreeMap::new();
     let mut factor = None;
     for assignment in &topic.assignments {
         placement::check_assignment(&cx.image.brokers, &[], &assignment.brokers, factor)?;
         factor = Some(assignment.brokers.len());
-        if by_number.insert(assignment.partition, &assignment.brokers).is_some() {
+        if by_index.insert(assignment.partition, &assignment.brokers).is_some() {
             return Err(AssignmentError::NotConsecutive.into());
         }
     }
-    if !by_number.keys().copied().eq((0..).take(by_number.len())) {
+    if !by_index.keys().copied().eq((0..).take(by_index.len())) {
         return Err(AssignmentError::NotConsecutive.into());
     }
-    Ok(by_number.into_values().cloned().collect())
+    Ok(by_index.into_values().cloned().collect())
 }
 
 fn unused_id(cx: &mut Context<'_>) -> Uuid {
@@ -360,20 +360,20 @@ impl Command for DeleteTopics {
     type Response = DeleteTopicsResponse;
 
     fn decide(self, cx: &mut Context<'_>) -> Decision<DeleteTopicsResponse> {
-        let mut times: BTreeMap<TopicReference, usize> = BTreeMap::new();
+        let mut occurrences: BTreeMap<TopicReference, usize> = BTreeMap::new();
         for reference in &self.topics {
-            *times.entry(reference.clone()).or_default() += 1;
+            *occurrences.entry(reference.clone()).or_default() += 1;
         }
         let mut deleted = BTreeSet::new();
         let mut records: Vec<MetadataRecord> = Vec::new();
         let mut topics = Vec::with_capacity(self.topics.len().min(1_000));
         for reference in self.topics {
-            let found = match (times.remove(&reference), &reference.name) {
+            let found = match (occurrences.remove(&reference), &reference.name) {
                 (None, _) => continue,
                 (Some(_), Some(_)) if !reference.id.is_zero() => Err(DeleteTopicError::Both),
                 (Some(_), None) if reference.id.is_zero() => Err(DeleteTopicError::Neither),
-                (Some(times), Some(_)) if times > 1 => Err(DeleteTopicError::Duplicate("name".into())),
-                (Some(times), None) if times > 1 => Err(DeleteTopicError::Duplicate("id".into())),
+                (Some(occurrences), Some(_)) if occurrences > 1 => Err(DeleteTopicError::Duplicate("name".into())),
+                (Some(occurrences), None) if occurrences > 1 => Err(DeleteTopicError::Duplicate("id".into())),
                 _ => find(cx, &reference),
             };
             // A topic given once by name and once by id is also a duplicate.

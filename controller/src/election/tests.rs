@@ -23,90 +23,91 @@ fn all(_: i32) -> bool {
 }
 
 #[test]
-fn the_present_leader_stays_if_it_can() {
-    let of = partition(2, &[1, 2, 3], &[1, 2], &[]);
-    assert_eq!(elect(&of, all, Wanted::Any).leader, 2);
-    assert_eq!(elect(&of, all, Wanted::Unclean).leader, 2);
-    assert_eq!(elect(&of, all, Wanted::Preferred).leader, 1);
-    assert_eq!(elect(&of, |id| id != 1, Wanted::Preferred).leader, 2);
-    assert_eq!(elect(&of, |id| id != 2, Wanted::Any).leader, 1);
+fn current_leader_is_kept_if_eligible() {
+    let state = partition(2, &[1, 2, 3], &[1, 2], &[]);
+    assert_eq!(elect(&state, all, ElectionType::Any).leader, 2);
+    assert_eq!(elect(&state, all, ElectionType::Unclean).leader, 2);
+    assert_eq!(elect(&state, all, ElectionType::Preferred).leader, 1);
+    assert_eq!(elect(&state, |id| id != 1, ElectionType::Preferred).leader, 2);
+    assert_eq!(elect(&state, |id| id != 2, ElectionType::Any).leader, 1);
 }
 
 #[test]
 fn only_replicas_in_sync_lead_without_loss() {
-    let of = partition(NO_LEADER, &[1, 2, 3], &[2], &[3]);
-    assert_eq!(elect(&of, all, Wanted::Any).leader, 2);
-    assert_eq!(elect(&of, all, Wanted::Preferred).leader, 2);
-    assert_eq!(elect(&of, |id| id != 2, Wanted::Any).leader, 3);
-    assert_eq!(elect(&of, |id| id == 1, Wanted::Any).leader, NO_LEADER);
-    assert_eq!(elect(&of, |id| id == 1, Wanted::Unclean), Elected { leader: 1, unclean: true });
+    let state = partition(NO_LEADER, &[1, 2, 3], &[2], &[3]);
+    assert_eq!(elect(&state, all, ElectionType::Any).leader, 2);
+    assert_eq!(elect(&state, all, ElectionType::Preferred).leader, 2);
+    assert_eq!(elect(&state, |id| id != 2, ElectionType::Any).leader, 3);
+    assert_eq!(elect(&state, |id| id == 1, ElectionType::Any).leader, NO_LEADER);
+    assert_eq!(elect(&state, |id| id == 1, ElectionType::Unclean), Elected { leader: 1, unclean: true });
     // A last ISR member that lost its disk is elected only as a last resort.
     let lost = PartitionImage { last_known_elr: vec![1], ..partition(NO_LEADER, &[1, 2, 3], &[], &[]) };
-    assert_eq!(elect(&lost, all, Wanted::Unclean), Elected { leader: 2, unclean: true });
-    assert_eq!(elect(&lost, |id| id == 1, Wanted::Unclean), Elected { leader: 1, unclean: true });
+    assert_eq!(elect(&lost, all, ElectionType::Unclean), Elected { leader: 2, unclean: true });
+    assert_eq!(elect(&lost, |id| id == 1, ElectionType::Unclean), Elected { leader: 1, unclean: true });
 }
 
 #[test]
-fn an_unclean_leader_starts_the_isr_anew() {
-    let of = partition(NO_LEADER, &[1, 2, 3], &[2], &[3]);
-    let mut change = Change::of(&of, 1);
-    change.elect(|id| id == 1, Wanted::Unclean);
+fn unclean_election_resets_the_isr() {
+    let state = partition(NO_LEADER, &[1, 2, 3], &[2], &[3]);
+    let mut change = Change::of(&state, 1);
+    change.elect(|id| id == 1, ElectionType::Unclean);
     let record = change.record(Uuid::ZERO, 0).unwrap();
     assert_eq!((record.leader, record.isr, record.elr), (1, Some(vec![1]), Some(vec![])));
 }
 
 #[test]
-fn a_leader_from_the_elr_is_alone_in_sync() {
-    let of = partition(NO_LEADER, &[1, 2, 3], &[2], &[3]);
-    let record = Change::of(&of, 2).ready(|id| id == 3).record(Uuid::ZERO, 0).unwrap();
+fn leader_from_the_elr_is_the_only_isr_member() {
+    let state = partition(NO_LEADER, &[1, 2, 3], &[2], &[3]);
+    let record = Change::of(&state, 2).ready(|id| id == 3).record(Uuid::ZERO, 0).unwrap();
     assert_eq!((record.leader, record.isr, record.elr), (3, Some(vec![3]), Some(vec![2])));
 }
 
 #[test]
-fn who_was_in_sync_last_stays_eligible() {
-    let of = partition(1, &[1, 2, 3], &[1, 2], &[]);
-    let record = Change::of(&of, 2).gone(2, |id| id != 2).record(Uuid::ZERO, 0).unwrap();
+fn replica_joins_the_elr_when_isr_drops_below_minimum() {
+    let state = partition(1, &[1, 2, 3], &[1, 2], &[]);
+    let record = Change::of(&state, 2).offline(2, |id| id != 2).record(Uuid::ZERO, 0).unwrap();
     assert_eq!((record.leader, record.isr, record.elr), (NO_LEADER_CHANGE, Some(vec![1]), Some(vec![2])));
-    let restarted = |returning| Change::of(&of, 2).restarted(2, returning, |id| id != 2).record(Uuid::ZERO, 0).unwrap();
-    let complete = restarted(Returning::Complete);
+    let restarted =
+        |returning| Change::of(&state, 2).restarted(2, returning, |id| id != 2).record(Uuid::ZERO, 0).unwrap();
+    let complete = restarted(RestartState::Complete);
     assert_eq!((complete.isr, complete.elr), (Some(vec![1]), Some(vec![2])));
-    for lossy in [Returning::Torn, Returning::Unknown] {
+    for lossy in [RestartState::Torn, RestartState::Unknown] {
         assert_eq!((restarted(lossy).isr, restarted(lossy).elr), (Some(vec![1]), None));
     }
     // With min.insync.replicas=1 the ELR stays empty.
-    let enough = Change::of(&of, 1).gone(2, |id| id != 2).record(Uuid::ZERO, 0).unwrap();
+    let enough = Change::of(&state, 1).offline(2, |id| id != 2).record(Uuid::ZERO, 0).unwrap();
     assert_eq!((enough.isr, enough.elr), (Some(vec![1]), None));
 }
 
 #[test]
-fn enough_in_sync_means_nobody_else_is_eligible() {
-    let of = partition(1, &[1, 2, 3], &[1], &[2]);
-    let record = Change::of(&of, 2).in_sync(vec![1, 3], all).record(Uuid::ZERO, 0).unwrap();
+fn elr_is_cleared_when_isr_reaches_minimum() {
+    let state = partition(1, &[1, 2, 3], &[1], &[2]);
+    let record = Change::of(&state, 2).in_sync(vec![1, 3], all).record(Uuid::ZERO, 0).unwrap();
     assert_eq!((record.isr, record.elr), (Some(vec![1, 3]), Some(vec![])));
-    let dead = Change::of(&of, 2).gone(1, |id| id == 2).record(Uuid::ZERO, 0).unwrap();
+    let dead = Change::of(&state, 2).offline(1, |id| id == 2).record(Uuid::ZERO, 0).unwrap();
     assert_eq!((dead.leader, dead.isr, dead.elr), (2, Some(vec![2]), Some(vec![1])));
 }
 
 #[test]
-fn a_leader_that_leaves_the_isr_is_followed_by_another() {
-    let of = partition(1, &[1, 2, 3], &[1, 2, 3], &[]);
-    let record = Change::of(&of, 2).in_sync(vec![2, 3], |id| id != 2).record(Uuid::ZERO, 0).unwrap();
+fn leader_that_leaves_the_isr_is_replaced() {
+    let state = partition(1, &[1, 2, 3], &[1, 2, 3], &[]);
+    let record = Change::of(&state, 2).in_sync(vec![2, 3], |id| id != 2).record(Uuid::ZERO, 0).unwrap();
     assert_eq!((record.leader, record.isr, record.unclean), (3, Some(vec![2, 3]), false));
 }
 
 #[test]
-fn a_restart_of_the_only_replica_is_a_new_leadership() {
-    let of = partition(1, &[1], &[1], &[]);
-    let record = Change::of(&of, 1).gone(1, |_| false).ready(all).record(Uuid::ZERO, 7).unwrap();
+fn restart_of_the_only_replica_bumps_the_leader_epoch() {
+    let state = partition(1, &[1], &[1], &[]);
+    let record = Change::of(&state, 1).offline(1, |_| false).ready(all).record(Uuid::ZERO, 7).unwrap();
     assert_eq!((record.partition_id, record.leader, record.isr), (7, 1, None));
-    let fenced = Change::of(&of, 1).gone(1, |_| false).record(Uuid::ZERO, 7).unwrap();
+    let fenced = Change::of(&state, 1).offline(1, |_| false).record(Uuid::ZERO, 7).unwrap();
     assert_eq!((fenced.leader, fenced.isr), (NO_LEADER, None));
 }
 
 #[test]
-fn nothing_changes_for_a_follower_that_was_out_already() {
-    let of = partition(1, &[1, 2], &[1], &[]);
-    assert_eq!(Change::of(&of, 1).gone(2, |id| id == 1).ready(all).record(Uuid::ZERO, 0), None);
+fn fencing_an_out_of_sync_follower_changes_nothing() {
+    let state = partition(1, &[1, 2], &[1], &[]);
+    assert_eq!(Change::of(&state, 1).offline(2, |id| id == 1).ready(all).record(Uuid::ZERO, 0), None);
 }
 
 proptest! {
@@ -124,7 +125,7 @@ proptest! {
         let of = partition(leader, &[1, 2, 3, 4], &isr, &[]);
         let others = |id: i32| id != gone && alive[id as usize];
         let now = |id: i32| if id == gone { back } else { alive[id as usize] };
-        let mut change = Change::of(&of, 1).gone(gone, others);
+        let mut change = Change::of(&of, 1).offline(gone, others);
         if back {
             change = change.ready(now);
         }
@@ -141,23 +142,23 @@ proptest! {
 }
 
 #[test]
-fn the_last_one_in_sync_comes_back() {
-    let restart = |of: &PartitionImage, returning| {
-        let change = Change::of(of, 2).restarted(1, returning, |id| id == 3).ready(|id| id != 2);
+fn last_isr_member_restarts() {
+    let restart = |state: &PartitionImage, returning| {
+        let change = Change::of(state, 2).restarted(1, returning, |id| id == 3).ready(|id| id != 2);
         let record = change.record(Uuid::ZERO, 0).unwrap();
         (record.leader, record.isr, record.elr, record.last_known_elr)
     };
     // It is re-elected if its log is complete or no replica is known to have more.
     let eligible = partition(NO_LEADER, &[1, 2, 3], &[1], &[2]);
     let alone = partition(NO_LEADER, &[1, 2, 3], &[1], &[]);
-    assert_eq!(restart(&eligible, Returning::Complete), (1, None, None, None));
-    assert_eq!(restart(&alone, Returning::Complete), (1, None, None, None));
-    assert_eq!(restart(&alone, Returning::Torn), (1, None, None, None));
-    assert_eq!(restart(&partition(NO_LEADER, &[1], &[1], &[]), Returning::Unknown), (1, None, None, None));
+    assert_eq!(restart(&eligible, RestartState::Complete), (1, None, None, None));
+    assert_eq!(restart(&alone, RestartState::Complete), (1, None, None, None));
+    assert_eq!(restart(&alone, RestartState::Torn), (1, None, None, None));
+    assert_eq!(restart(&partition(NO_LEADER, &[1], &[1], &[]), RestartState::Unknown), (1, None, None, None));
     // An ELR member replaces it, and the partition has no leader until that member returns.
-    for lossy in [Returning::Torn, Returning::Unknown] {
+    for lossy in [RestartState::Torn, RestartState::Unknown] {
         assert_eq!(restart(&eligible, lossy), (NO_LEADER_CHANGE, Some(vec![2]), Some(vec![]), None));
     }
     // An empty disk must not make the other replicas truncate their logs.
-    assert_eq!(restart(&alone, Returning::Unknown), (NO_LEADER_CHANGE, Some(vec![]), None, Some(vec![1])));
+    assert_eq!(restart(&alone, RestartState::Unknown), (NO_LEADER_CHANGE, Some(vec![]), None, Some(vec![1])));
 }

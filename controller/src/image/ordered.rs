@@ -143,8 +143,8 @@ impl<K: Ord + Clone, V: Clone> OrderedMap<K, V> {
                 self.len += 1;
                 if entries.len() > CHUNK {
                     // Keys often arrive in order; keeping the left chunk full then wastes the least space.
-                    let cut = if position + 1 == entries.len() { CHUNK } else { CHUNK / 2 };
-                    let right = entries.split_off(cut);
+                    let split_at = if position + 1 == entries.len() { CHUNK } else { CHUNK / 2 };
+                    let right = entries.split_off(split_at);
                     chunks.insert(at + 1, Arc::new(right));
                 }
                 None

@@ -142,15 +142,15 @@ fn a_replica_goes_to_the_directory_that_is_not_cordoned() {
     broker.log_dirs = vec![Uuid::from_u128(500), Uuid::from_u128(501)];
     broker.cordoned_dirs = vec![Uuid::from_u128(500)];
     assert_eq!(directory_of(brokers.get(1).map(|broker| &**broker)), Uuid::from_u128(501));
-    let by_hand = |present: &[i32]| check_assignment(&brokers, present, &[1], None);
-    assert_eq!(by_hand(&[]), Ok(()));
+    let check_manual = |present: &[i32]| check_assignment(&brokers, present, &[1], None);
+    assert_eq!(check_manual(&[]), Ok(()));
     brokers.get_mut(1).unwrap().cordoned_dirs.push(Uuid::from_u128(501));
-    let by_hand = |present: &[i32]| check_assignment(&brokers, present, &[1], None);
-    assert_eq!((by_hand(&[]), by_hand(&[1])), (Err(AssignmentError::Cordoned(1)), Ok(())));
+    let check_manual = |present: &[i32]| check_assignment(&brokers, present, &[1], None);
+    assert_eq!((check_manual(&[]), check_manual(&[1])), (Err(AssignmentError::Cordoned(1)), Ok(())));
 }
 
 #[test]
-fn the_followers_of_a_leader_change() {
+fn followers_of_a_leader_are_spread_over_all_brokers() {
     let placed = place(&brokers(&[(None, false); 5]), &BTreeSet::new(), 40, 2, &mut Entropy::from_number(1)).unwrap();
     for leader in 1..=5 {
         let followers = count(placed.iter().filter(|replicas| replicas[0] == leader).map(|replicas| replicas[1]));
@@ -159,11 +159,11 @@ fn the_followers_of_a_leader_change() {
 }
 
 #[test]
-fn nothing_is_placed_without_replicas() {
+fn placement_needs_replicas_and_brokers() {
     let placed = place(&brokers(&[(None, false)]), &BTreeSet::new(), 1, 0, &mut Entropy::from_number(1));
     assert_eq!(placed, Err(PlacementError::NotPositive));
-    let nobody = place(&brokers(&[]), &BTreeSet::new(), 1, 1, &mut Entropy::from_number(1));
-    assert_eq!(nobody, Err(PlacementError::TooFewBrokers { wanted: 1, registered: 0 }));
+    let no_brokers = place(&brokers(&[]), &BTreeSet::new(), 1, 1, &mut Entropy::from_number(1));
+    assert_eq!(no_brokers, Err(PlacementError::TooFewBrokers { wanted: 1, registered: 0 }));
 }
 
 #[test]

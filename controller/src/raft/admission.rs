@@ -56,7 +56,7 @@ pub enum Refusal {
     TooMany,
 }
 
-fn number(id: u64) -> i32 {
+fn to_node_id(id: u64) -> i32 {
     i32::try_from(id).unwrap_or(i32::MAX)
 }
 
@@ -65,23 +65,23 @@ fn number(id: u64) -> i32 {
 /// # Errors
 /// See [`Refusal`].
 pub fn admit(membership: &Membership, id: i32, node: &QuorumNode) -> Result<Admission, Refusal> {
-    let own = u64::try_from(id).map_err(|_| Refusal::Id(id))?;
+    let raft_id = u64::try_from(id).map_err(|_| Refusal::Id(id))?;
     let directory = node.directory_id;
     if directory.is_reserved() {
         return Err(Refusal::SwappedDisk { node: id, expected: Uuid::ZERO, given: directory });
     }
     if let Some((other, _)) =
-        membership.nodes().find(|(other, known)| **other != own && known.directory_id == directory)
+        membership.nodes().find(|(other, known)| **other != raft_id && known.directory_id == directory)
     {
-        return Err(Refusal::ForeignDisk { node: id, directory, other: number(*other) });
+        return Err(Refusal::ForeignDisk { node: id, directory, other: to_node_id(*other) });
     }
-    let Some(known) = membership.get_node(&own) else {
-        let room = membership.learner_ids().count() < MAX_LEARNERS;
-        return if room { Ok(Admission::Add) } else { Err(Refusal::TooMany) };
+    let Some(known) = membership.get_node(&raft_id) else {
+        let has_capacity = membership.learner_ids().count() < MAX_LEARNERS;
+        return if has_capacity { Ok(Admission::Add) } else { Err(Refusal::TooMany) };
     };
-    let votes = membership.voter_ids().any(|voter| voter == own);
-    let anew = !known.directory_id.is_zero() && known.directory_id != directory;
-    if anew && votes {
+    let is_voter = membership.voter_ids().any(|voter| voter == raft_id);
+    let directory_changed = !known.directory_id.is_zero() && known.directory_id != directory;
+    if directory_changed && is_voter {
         return Err(Refusal::SwappedDisk { node: id, expected: known.directory_id, given: directory });
     }
     Ok(if known == node { Admission::Known } else { Admission::Update })
@@ -108,11 +108,11 @@ pub(crate) enum RejoinStep {
 
 /// Returns the next step for controller `id`, or `None` if it has no vote to regain.
 pub(crate) fn rejoin_step(membership: &Membership, id: i32, node: &QuorumNode) -> Option<RejoinStep> {
-    let own = u64::try_from(id).ok()?;
+    let raft_id = u64::try_from(id).ok()?;
     match admit(membership, id, node) {
         Err(Refusal::SwappedDisk { expected, .. }) if !expected.is_zero() => Some(RejoinStep::Demote),
-        Ok(_) if is_pending_voter(membership, own) => {
-            let moved = membership.get_node(&own)?.endpoints != node.endpoints;
+        Ok(_) if is_pending_voter(membership, raft_id) => {
+            let moved = membership.get_node(&raft_id)?.endpoints != node.endpoints;
             Some(if moved { RejoinStep::UpdateEndpoints } else { RejoinStep::Promote })
         }
         _ => None,
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_are_told_by_their_disks() {
+    fn nodes_are_identified_by_directory_id() {
         let swapped = |expected, given| {
             Err(Refusal::SwappedDisk { node: 1, expected: Uuid::from_u128(expected), given: Uuid::from_u128(given) })
         };

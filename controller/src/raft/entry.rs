@@ -21,7 +21,7 @@ use super::{Entry, EntryData, log_id, membership};
 /// Version of a data value.
 const DATA_VERSION: i16 = 0;
 /// Bytes of a data value before its records.
-const DATA_HEAD: usize = 10;
+const DATA_HEADER_BYTES: usize = 10;
 
 /// Maximum size of an entry's encoded records. Far above what decisions produce, and far below the batch size limit.
 pub const MAX_ENTRY: usize = 256 << 20;
@@ -89,7 +89,7 @@ pub fn encode(entry: &Entry) -> Result<Batch, EntryError> {
 }
 
 fn encode_data(data: &EntryData) -> Bytes {
-    let mut value = BytesMut::with_capacity(DATA_HEAD + data.records.len());
+    let mut value = BytesMut::with_capacity(DATA_HEADER_BYTES + data.records.len());
     value.put_i16(DATA_VERSION);
     value.put_i64(data.based_on);
     value.put_slice(&data.records);
@@ -128,7 +128,7 @@ pub fn decode(batch: &Batch) -> Result<Entry, EntryError> {
 }
 
 fn decode_data(mut value: Bytes) -> Option<EntryData> {
-    if value.len() < DATA_HEAD || value.get_i16() != DATA_VERSION {
+    if value.len() < DATA_HEADER_BYTES || value.get_i16() != DATA_VERSION {
         return None;
     }
     let based_on = value.get_i64();

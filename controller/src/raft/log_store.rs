@@ -18,7 +18,7 @@ use goatq_storage::{
     config::{CleanupPolicy, Durability, LogConfig},
     error::{AppendError, LogError},
     group_commit::DurableListener,
-    io::{is_refusal, replace_file},
+    io::{is_resource_exhausted, replace_file},
     log::{AppendOptions, Checkpoints, Log, OpenOptions, Origin},
 };
 use openraft::{
@@ -38,10 +38,10 @@ use crate::service::MetadataStorage;
 /// Directory of the metadata log within its log directory.
 pub const DIRECTORY: &str = "__cluster_metadata-0";
 /// Marker file next to that directory, recording that a metadata log was created.
-const MARK: &str = ".goatq-metadata";
+const MARKER_FILE: &str = ".goatq-metadata";
 
 /// Bytes of entries per read.
-const READ: usize = 1 << 20;
+const READ_BYTES: usize = 1 << 20;
 
 /// Returns the metadata log config. Segments are small so that purged ones are deleted soon, and retention is off.
 fn log_config() -> LogConfig {
@@ -75,7 +75,7 @@ impl Checkpoints for NoCheckpoints {
 }
 
 /// The durable end offset and the appends waiting for it.
-struct Flushing {
+struct FlushTracker {
     waiting: Mutex<VecDeque<(i64, IOFlushed<MetadataRaft>)>>,
     durable: watch::Sender<Durable>,
 }
@@ -86,13 +86,13 @@ struct Durable {
     failure: Option<String>,
 }
 
-impl fmt::Debug for Flushing {
+impl fmt::Debug for FlushTracker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Flushing").field("waiting", &self.waiting.lock().len()).finish_non_exhaustive()
     }
 }
 
-impl DurableListener for Flushing {
+impl DurableListener for FlushTracker {
     fn on_durable(&self, durable_end: i64) {
         loop {
             let next = {
@@ -121,7 +121,7 @@ impl DurableListener for Flushing {
 #[derive(Debug)]
 struct Shared {
     log: Arc<Log>,
-    flushing: Arc<Flushing>,
+    flushing: Arc<FlushTracker>,
     vote: Mutex<Option<VoteOf<MetadataRaft>>>,
 }
 
@@ -144,7 +144,7 @@ pub fn directory(storage: &MetadataStorage) -> PathBuf {
     storage.log_dir.join(DIRECTORY)
 }
 
-fn other(error: impl fmt::Display) -> io::Error {
+fn io_error(error: impl fmt::Display) -> io::Error {
     io::Error::other(error.to_string())
 }
 
@@ -153,7 +153,7 @@ fn append_error(error: AppendError) -> io::Error {
     match error {
         AppendError::OutOfSpace => io::Error::new(io::ErrorKind::StorageFull, error.to_string()),
         AppendError::Io(error) => error,
-        error => other(error),
+        error => io_error(error),
     }
 }
 
@@ -161,7 +161,7 @@ fn append_error(error: AppendError) -> io::Error {
 fn log_error(error: LogError) -> io::Error {
     match error {
         LogError::Io(error) => error,
-        error => other(error),
+        error => io_error(error),
     }
 }
 
@@ -169,18 +169,18 @@ impl LogStore {
     /// Opens the log and quorum state, creating them if absent. Blocks.
     pub fn open(storage: &MetadataStorage, node_id: u32, directory_id: Uuid) -> io::Result<LogStore> {
         let dir = directory(storage);
-        let mark = storage.log_dir.join(MARK);
-        let is_marked = storage.disk.exists(&mark)?;
+        let marker = storage.log_dir.join(MARKER_FILE);
+        let is_marked = storage.disk.exists(&marker)?;
         if is_marked && !storage.disk.exists(&dir.join(quorum_state::FILE_NAME))? {
-            return Err(io::Error::new(io::ErrorKind::NotFound, lost(&dir, &mark)));
+            return Err(io::Error::new(io::ErrorKind::NotFound, missing_log_message(&dir, &marker)));
         }
         create(storage, &dir)?;
         let state = QuorumStateFile::open(&*storage.disk, &dir, node_id, directory_id)?;
         if !is_marked {
-            replace_file(&*storage.disk, &mark, b"")?;
+            replace_file(&*storage.disk, &marker, b"")?;
         }
         let start = state.state().purged.map_or(0, |purged| offset(purged.index + 1));
-        let flushing = Arc::new(Flushing { waiting: Mutex::default(), durable: watch::Sender::default() });
+        let flushing = Arc::new(FlushTracker { waiting: Mutex::default(), durable: watch::Sender::default() });
         let options = OpenOptions {
             dir,
             topic_id: None,
@@ -191,19 +191,19 @@ impl LogStore {
             first_dirty_offset: 0,
         };
         let log = Log::open(&storage.resources, &storage.commit, Arc::new(NoCheckpoints), flushing.clone(), options, 0)
-            .map_err(other)?;
+            .map_err(io_error)?;
         if log.log_end_offset() < start || (log.log_end_offset() == start && log.log_start_offset() != start) {
             // A purge of the whole log was interrupted.
-            log.truncate_fully_and_start_at(start).map_err(other)?;
+            log.truncate_fully_and_start_at(start).map_err(io_error)?;
         }
         if log.log_end_offset() < offset(state.state().proven) {
-            let (end, proven) = (log.log_end_offset(), state.state().proven);
-            return Err(other(format!(
-                "the metadata log ends at {end}, but was durable up to {proven}: entries are lost"
+            let (end, durable_index) = (log.log_end_offset(), state.state().proven);
+            return Err(io_error(format!(
+                "the metadata log ends at {end}, but was durable up to {durable_index}: entries are lost"
             )));
         }
         // Everything the quorum relies on is present, so there is no loss to report.
-        log.forget_loss().map_err(other)?;
+        log.forget_loss().map_err(io_error)?;
         flushing.durable.send_modify(|durable| durable.end = log.durable_end());
         let vote = Mutex::new(state.state().vote);
         Ok(LogStore { shared: Arc::new(Shared { log, flushing, vote }), storage: storage.clone(), state })
@@ -228,32 +228,32 @@ impl LogStore {
     }
 
     /// Waits until everything appended is durable.
-    async fn settled(&self) -> io::Result<()> {
+    async fn wait_durable(&self) -> io::Result<()> {
         let end = self.shared.log.log_end_offset();
         let mut durable = self.shared.flushing.durable.subscribe();
-        let settled =
-            durable.wait_for(|durable| durable.end >= end || durable.failure.is_some()).await.map_err(other)?;
-        match &settled.failure {
+        let wait_durable =
+            durable.wait_for(|durable| durable.end >= end || durable.failure.is_some()).await.map_err(io_error)?;
+        match &wait_durable.failure {
             Some(reason) => Err(io::Error::other(reason.clone())),
             None => Ok(()),
         }
     }
 
     /// Returns the first index that is not durable.
-    fn proven(&self) -> u64 {
+    fn durable_index(&self) -> u64 {
         u64::try_from(self.shared.flushing.durable.borrow().end).unwrap_or(0)
     }
 
     async fn save(&mut self, state: QuorumState) -> io::Result<()> {
         let saved = self.state.save(state).await;
-        self.poisoned(saved)
+        self.fail_dir_on_error(saved)
     }
 
     /// Fails the log directory if `result` is an error. After a failed write the directory cannot be trusted, and with
     /// a full disk the node cannot keep its Raft guarantees.
-    fn poisoned<T>(&self, result: io::Result<T>) -> io::Result<T> {
+    fn fail_dir_on_error<T>(&self, result: io::Result<T>) -> io::Result<T> {
         if let Err(error) = &result {
-            self.storage.commit.health().fail(&format!("metadata log: {error}"), is_refusal(error));
+            self.storage.commit.health().fail(&format!("metadata log: {error}"), is_resource_exhausted(error));
         }
         result
     }
@@ -267,7 +267,7 @@ impl LogStore {
         if !self.storage.offload {
             return call(&log);
         }
-        tokio::task::spawn_blocking(move || call(&log)).await.map_err(other)?
+        tokio::task::spawn_blocking(move || call(&log)).await.map_err(io_error)?
     }
 
     fn write(&self, entries: Vec<Entry>, callback: IOFlushed<MetadataRaft>) -> io::Result<()> {
@@ -280,14 +280,14 @@ impl LogStore {
         if first != log.log_end_offset() {
             // After installing a snapshot from the leader, the log restarts at the next index.
             if log.log_start_offset() != log.log_end_offset() {
-                return Err(other(format!(
+                return Err(io_error(format!(
                     "entry {first} would leave a gap after log end offset {}",
                     log.log_end_offset()
                 )));
             }
             log.truncate_fully_and_start_at(first).map_err(log_error)?;
         }
-        let batches = entries.iter().map(entry::encode).collect::<Result<Vec<_>, _>>().map_err(other)?;
+        let batches = entries.iter().map(entry::encode).collect::<Result<Vec<_>, _>>().map_err(io_error)?;
         // Register first: the sync may finish before the append returns.
         self.shared.flushing.waiting.lock().push_back((end, callback));
         let options = AppendOptions { leader_epoch: 0, origin: Origin::Replication, now_ms: 0 };
@@ -296,13 +296,13 @@ impl LogStore {
 }
 
 /// Explains why the node refuses to start with an empty metadata log.
-fn lost(dir: &Path, mark: &Path) -> String {
+fn missing_log_message(dir: &Path, marker: &Path) -> String {
     format!(
         "{} is missing, including this node's votes and acknowledged entries: a voter must not restart with an \
          empty metadata log. Restore the directory, or remove the node from the voters and format its log \
          directory. If the node is not a voter, delete {} so that it fetches the metadata again",
         dir.display(),
-        mark.display()
+        marker.display()
     )
 }
 
@@ -332,16 +332,16 @@ impl RaftLogStorage<MetadataRaft> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &VoteOf<MetadataRaft>) -> io::Result<()> {
-        self.settled().await?;
-        let state = QuorumState { vote: Some(*vote), proven: self.proven(), ..*self.state.state() };
+        self.wait_durable().await?;
+        let state = QuorumState { vote: Some(*vote), proven: self.durable_index(), ..*self.state.state() };
         self.save(state).await?;
         *self.shared.vote.lock() = Some(*vote);
         Ok(())
     }
 
     async fn save_committed(&mut self, committed: Option<LogIdOf<MetadataRaft>>) -> io::Result<()> {
-        let noted = self.state.note(committed, self.proven());
-        self.poisoned(noted)
+        let noted = self.state.note(committed, self.durable_index());
+        self.fail_dir_on_error(noted)
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogIdOf<MetadataRaft>>> {
@@ -355,35 +355,35 @@ impl RaftLogStorage<MetadataRaft> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let written = self.write(entries.into_iter().collect(), callback);
-        self.poisoned(written)
+        self.fail_dir_on_error(written)
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<LogIdOf<MetadataRaft>>) -> io::Result<()> {
-        self.settled().await?;
+        self.wait_durable().await?;
         let end = last_log_id.map_or(0, |last| offset(last.index + 1));
-        let proven = self.proven().min(u64::try_from(end).unwrap_or(0));
-        self.save(QuorumState { proven, ..*self.state.state() }).await?;
-        let cut = self
+        let durable_index = self.durable_index().min(u64::try_from(end).unwrap_or(0));
+        self.save(QuorumState { proven: durable_index, ..*self.state.state() }).await?;
+        let truncated = self
             .blocking(move |log| match end <= log.log_start_offset() {
                 true => log.truncate_fully_and_start_at(log.log_start_offset()).map_err(log_error),
                 false if end < log.log_end_offset() => log.truncate_to(end).map_err(log_error),
                 false => Ok(()),
             })
             .await;
-        self.poisoned(cut)?;
+        self.fail_dir_on_error(truncated)?;
         self.shared.flushing.durable.send_modify(|durable| durable.end = durable.end.min(end));
         Ok(())
     }
 
     async fn purge(&mut self, log_id: LogIdOf<MetadataRaft>) -> io::Result<()> {
-        self.settled().await?;
+        self.wait_durable().await?;
         if self.purged().is_some_and(|purged| purged.index >= log_id.index) {
             return Ok(());
         }
         // Save the purge point before deleting entries: leftover entries below it are ignored, but a lost purge point
         // cannot be reconstructed.
-        let proven = self.proven();
-        self.save(QuorumState { purged: Some(log_id), proven, ..*self.state.state() }).await?;
+        let durable_index = self.durable_index();
+        self.save(QuorumState { purged: Some(log_id), proven: durable_index, ..*self.state.state() }).await?;
         let start = offset(log_id.index + 1);
         let purged = self
             .blocking(move |log| {
@@ -395,7 +395,7 @@ impl RaftLogStorage<MetadataRaft> for LogStore {
                 log.purge(0).map(|_| ()).map_err(log_error)
             })
             .await;
-        self.poisoned(purged)?;
+        self.fail_dir_on_error(purged)?;
         let log_end = self.shared.log.log_end_offset();
         self.shared.flushing.durable.send_modify(|durable| durable.end = log_end);
         Ok(())
@@ -416,21 +416,21 @@ impl LogReader {
 
     /// Reads the available entries in an index range: at least one, and up to about `max_bytes`.
     async fn read(&self, from: i64, upper: i64, max_bytes: usize) -> io::Result<Vec<Entry>> {
-        let slice = self.shared.log.read(from, max_bytes, upper, true).map_err(other)?;
-        let chunks = slice.load().await.map_err(other)?;
+        let slice = self.shared.log.read(from, max_bytes, upper, true).map_err(io_error)?;
+        let chunks = slice.load().await.map_err(io_error)?;
         let bytes = join(chunks);
         let mut entries = Vec::new();
         for batch in record::split(&bytes) {
-            let batch = batch.map_err(other)?;
+            let batch = batch.map_err(io_error)?;
             if batch.header().base_offset >= from {
-                entries.push(entry::decode(&batch).map_err(other)?);
+                entries.push(entry::decode(&batch).map_err(io_error)?);
             }
         }
         Ok(entries)
     }
 
     /// Clamps an index range to the offsets in the log.
-    fn present(&self, range: &impl RangeBounds<u64>) -> (i64, i64) {
+    fn clamp_range(&self, range: &impl RangeBounds<u64>) -> (i64, i64) {
         let from = match range.start_bound() {
             Bound::Included(from) => offset(*from),
             Bound::Excluded(before) => offset(before.saturating_add(1)),
@@ -461,12 +461,12 @@ impl RaftLogReader<MetadataRaft> for LogReader {
     where
         RB: RangeBounds<u64> + Clone + fmt::Debug + OptionalSend,
     {
-        let (mut from, upper) = self.present(&range);
+        let (mut from, upper) = self.clamp_range(&range);
         let mut entries = Vec::new();
         while from < upper {
-            let read = self.read(from, upper, READ).await?;
+            let read = self.read(from, upper, READ_BYTES).await?;
             let Some(last) = read.last() else {
-                return Err(other(format!("the metadata log has no entry {from} though it ends at {upper}")));
+                return Err(io_error(format!("the metadata log has no entry {from} though it ends at {upper}")));
             };
             from = offset(last.log_id.index).saturating_add(1);
             entries.extend(read);
@@ -475,11 +475,11 @@ impl RaftLogReader<MetadataRaft> for LogReader {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<EntryOf<MetadataRaft>>> {
-        let (from, upper) = self.present(&(start..end));
+        let (from, upper) = self.clamp_range(&(start..end));
         if from >= upper {
             return Ok(Vec::new());
         }
-        self.read(from, upper, READ).await
+        self.read(from, upper, READ_BYTES).await
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<VoteOf<MetadataRaft>>> {

@@ -26,14 +26,14 @@ use super::{
     guard::{HistoryGuard, NodeClient},
     snapshot::SnapshotData,
 };
-use crate::{image::Endpoint, service::SubmitError, service::calls::is_of_life};
+use crate::{image::Endpoint, service::SubmitError, service::calls::is_heartbeat};
 
 /// Soft limit on the record bytes in one append request.
 const APPEND_BYTES: usize = 1 << 20;
 /// Time allowed for a node to append entries, excluding transfer time.
-const APPEND_TIME: Duration = Duration::from_secs(1);
+const APPEND_BASE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Throughput of the slowest supported link.
-const BYTES_PER_MS: u64 = 100;
+const MIN_BYTES_PER_MS: u64 = 100;
 
 /// A request between quorum nodes.
 #[derive(Debug)]
@@ -74,14 +74,14 @@ pub struct LeaderCall {
 
 impl LeaderCall {
     /// Whether this is a heartbeat or heartbeat probe. These are fast and must not queue behind slow calls.
-    pub fn is_of_life(&self) -> bool {
-        is_of_life(&self.name)
+    pub fn is_heartbeat(&self) -> bool {
+        is_heartbeat(&self.name)
     }
 }
 
 /// The response to a [`LeaderCall`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CallAnswer {
+pub struct CallResponse {
     /// The JSON response or the error.
     pub result: Result<Bytes, SubmitError>,
     /// The responder's applied index. A node that has applied this index sees the effect of the call.
@@ -100,7 +100,7 @@ pub enum QuorumResponse {
     /// Response to [`QuorumRequest::TransferLeader`].
     TransferLeader(TransferLeaderResponse<MetadataRaft>),
     /// Response to [`QuorumRequest::Call`].
-    Call(CallAnswer),
+    Call(CallResponse),
 }
 
 /// A request that got no response.
@@ -222,7 +222,7 @@ fn unreachable(error: &TransportError) -> Unreachable<MetadataRaft> {
 }
 
 /// Treats a peer that sends the wrong response type as unreachable.
-fn confused() -> Unreachable<MetadataRaft> {
+fn unexpected_response() -> Unreachable<MetadataRaft> {
     Unreachable::new(&AnyError::error("the response type does not match the request"))
 }
 
@@ -243,7 +243,7 @@ impl Peer {
     async fn verify(&mut self, vote: Vote, committed: Option<LogId>) -> Result<(), Unreachable<MetadataRaft>> {
         if !self.verified {
             let (transport, node) = (&*self.network.transport, &self.current_node());
-            let follower = NodeClient { transport, target: self.target, node, timeout: APPEND_TIME };
+            let follower = NodeClient { transport, target: self.target, node, timeout: APPEND_BASE_TIMEOUT };
             self.network.guard.verify(&follower, vote, committed).await.map_err(|error| unreachable(&error))?;
             self.verified = true;
         }
@@ -275,9 +275,9 @@ fn entries_within(entries: &[Entry], limit: usize) -> usize {
 
 /// Returns the timeout of an append. Openraft allows only one heartbeat interval, so on a slow link large appends would
 /// time out and be resent forever.
-fn append_time(entries: &[Entry], heartbeat: Duration) -> Duration {
+fn append_timeout(entries: &[Entry], heartbeat: Duration) -> Duration {
     let bytes: u64 = entries.iter().map(|entry| size(entry) as u64).sum();
-    if entries.is_empty() { heartbeat } else { APPEND_TIME + Duration::from_millis(bytes / BYTES_PER_MS) }
+    if entries.is_empty() { heartbeat } else { APPEND_BASE_TIMEOUT + Duration::from_millis(bytes / MIN_BYTES_PER_MS) }
 }
 
 impl RaftNetworkV2<MetadataRaft> for Peer {
@@ -290,16 +290,16 @@ impl RaftNetworkV2<MetadataRaft> for Peer {
     ) -> Rpc<AppendEntriesResponse<MetadataRaft>> {
         self.verify(rpc.vote, rpc.leader_commit).await?;
         let kept = entries_within(&rpc.entries, APPEND_BYTES);
-        let cut = kept < rpc.entries.len();
+        let partial = kept < rpc.entries.len();
         rpc.entries.truncate(kept);
         let last = rpc.entries.last().map(|entry| entry.log_id);
-        let deadline = append_time(&rpc.entries, option.soft_ttl());
+        let deadline = append_timeout(&rpc.entries, option.soft_ttl());
         match self.call(QuorumRequest::Append(rpc), deadline).await {
-            Ok(QuorumResponse::Append(AppendEntriesResponse::Success)) if cut => {
+            Ok(QuorumResponse::Append(AppendEntriesResponse::Success)) if partial => {
                 Ok(AppendEntriesResponse::PartialSuccess(last))
             }
             Ok(QuorumResponse::Append(response)) => Ok(response),
-            Ok(_) => Err(confused().into()),
+            Ok(_) => Err(unexpected_response().into()),
             Err(error) => Err(unreachable(&error).into()),
         }
     }
@@ -308,7 +308,7 @@ impl RaftNetworkV2<MetadataRaft> for Peer {
         self.check_campaign(&rpc)?;
         match self.call(QuorumRequest::Vote(rpc), option.soft_ttl()).await {
             Ok(QuorumResponse::Vote(response)) => Ok(response),
-            Ok(_) => Err(confused().into()),
+            Ok(_) => Err(unexpected_response().into()),
             Err(error) => Err(unreachable(&error).into()),
         }
     }
@@ -317,7 +317,7 @@ impl RaftNetworkV2<MetadataRaft> for Peer {
         self.check_campaign(&rpc)?;
         match self.call(QuorumRequest::PreVote(rpc), option.soft_ttl()).await {
             Ok(QuorumResponse::Vote(response)) => Ok(response),
-            Ok(_) => Err(confused().into()),
+            Ok(_) => Err(unexpected_response().into()),
             Err(error) => Err(unreachable(&error).into()),
         }
     }
@@ -335,7 +335,7 @@ impl RaftNetworkV2<MetadataRaft> for Peer {
             closed = cancel => Err(StreamingError::Closed(closed)),
             answer = self.call(request, option.soft_ttl()) => match answer {
                 Ok(QuorumResponse::Snapshot(response)) => Ok(response),
-                Ok(_) => Err(confused().into()),
+                Ok(_) => Err(unexpected_response().into()),
                 Err(error) => Err(unreachable(&error).into()),
             },
         }
@@ -348,8 +348,18 @@ impl RaftNetworkV2<MetadataRaft> for Peer {
     ) -> Rpc<TransferLeaderResponse<MetadataRaft>> {
         match self.call(QuorumRequest::TransferLeader(request), option.soft_ttl()).await {
             Ok(QuorumResponse::TransferLeader(response)) => Ok(response),
-            Ok(_) => Err(confused().into()),
+            Ok(_) => Err(unexpected_response().into()),
             Err(error) => Err(unreachable(&error).into()),
         }
+    }
+}
+
+// Names of the last release.
+#[doc(hidden)]
+pub use self::CallResponse as CallAnswer;
+#[doc(hidden)]
+impl LeaderCall {
+    pub fn is_of_life(&self) -> bool {
+        self.is_heartbeat()
     }
 }

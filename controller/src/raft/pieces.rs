@@ -24,7 +24,7 @@ pub struct Piece {
 
 /// The response to every chunk except the last, which gets the snapshot response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PieceAnswer {
+pub enum PieceResponse {
     /// The offset of the next expected chunk.
     Next(u64),
 }
@@ -33,7 +33,7 @@ pub enum PieceAnswer {
 /// received part of one snapshot.
 #[derive(Debug, Default)]
 pub struct Assembly {
-    begun: Option<(Vote, SnapshotMeta, u64)>,
+    in_progress: Option<(Vote, SnapshotMeta, u64)>,
     bytes: BytesMut,
 }
 
@@ -71,12 +71,12 @@ impl Assembly {
             return Err(wrong);
         }
         let same = self
-            .begun
+            .in_progress
             .as_ref()
             .is_some_and(|(vote, meta, total)| *vote == piece.vote && *meta == piece.meta && *total == piece.total);
         if !same || piece.offset == 0 {
             self.bytes.clear();
-            self.begun = Some((piece.vote, piece.meta.clone(), piece.total));
+            self.in_progress = Some((piece.vote, piece.meta.clone(), piece.total));
         }
         if piece.offset != self.bytes.len() as u64 {
             // A duplicate, or earlier chunks were lost with a previous connection.
@@ -86,10 +86,14 @@ impl Assembly {
         if end < piece.total {
             return Ok(Assembled::Next(end));
         }
-        self.begun = None;
+        self.in_progress = None;
         Ok(Assembled::Whole(std::mem::take(&mut self.bytes).freeze()))
     }
 }
+
+// Names of the last release.
+#[doc(hidden)]
+pub use self::PieceResponse as PieceAnswer;
 
 #[cfg(test)]
 mod tests {
@@ -109,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_make_a_whole_whatever_comes_twice_or_anew() {
+    fn assembly_handles_duplicates_gaps_and_restarts() {
         let mut assembly = Assembly::default();
         assert_eq!(next(assembly.take(&piece(0, 6, b"ab"))), 2);
         assert_eq!(next(assembly.take(&piece(0, 6, b"ab"))), 2);
@@ -127,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn impossible_pieces_are_refused() {
+    fn invalid_pieces_are_rejected() {
         let mut assembly = Assembly::default();
         for wrong in
             [piece(u64::MAX, 6, b"ab"), piece(5, 6, b"ab"), piece(0, MAX_SNAPSHOT + 1, b"ab"), piece(0, 9, b"")]

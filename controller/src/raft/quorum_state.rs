@@ -22,11 +22,11 @@ use super::{LogId, Vote, log_id};
 /// Name of the file in the directory of the metadata log.
 pub const FILE_NAME: &str = "quorum-state.bin";
 
-const SLOT: usize = 512;
+const SLOT_BYTES: usize = 512;
 const MAGIC: u32 = 0x6751_5354;
 const VERSION: u16 = 1;
 /// Bytes used in a slot, including the trailing CRC.
-const USED: usize = 4 + 2 + 8 + 4 + 16 + 18 + 17 + 17 + 8 + 4;
+const USED_BYTES: usize = 4 + 2 + 8 + 4 + 16 + 18 + 17 + 17 + 8 + 4;
 
 /// The contents of the file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -67,10 +67,10 @@ impl QuorumStateFile {
             replace_file(disk, &path, &content)?;
         }
         let file = disk.open(&path, OpenMode::Write)?;
-        let mut slots = [0u8; 2 * SLOT];
+        let mut slots = [0u8; 2 * SLOT_BYTES];
         file.read_at(&mut slots, 0)?;
         let newest = (0..2)
-            .filter_map(|slot| Some((slot, decode(slots.get(slot * SLOT..(slot + 1) * SLOT)?)?)))
+            .filter_map(|slot| Some((slot, decode(slots.get(slot * SLOT_BYTES..(slot + 1) * SLOT_BYTES)?)?)))
             .max_by_key(|(_, (sequence, _))| *sequence);
         let Some((slot, (sequence, state))) = newest else {
             let reason = format!("{} holds no valid state: both copies are corrupt", path.display());
@@ -111,7 +111,7 @@ impl QuorumStateFile {
         let slot = 1 - self.synced_slot;
         self.sequence += 1;
         let content = encode(self.sequence, &self.state);
-        self.file.write_at(&[IoSlice::new(&content)], (slot * SLOT) as u64)?;
+        self.file.write_at(&[IoSlice::new(&content)], (slot * SLOT_BYTES) as u64)?;
         Ok(slot)
     }
 }
@@ -128,8 +128,8 @@ fn check_identity(state: &QuorumState, node_id: u32, directory_id: Uuid) -> io::
     Err(io::Error::new(io::ErrorKind::InvalidData, reason))
 }
 
-fn encode(sequence: u64, state: &QuorumState) -> [u8; SLOT] {
-    let mut bytes = Vec::with_capacity(SLOT);
+fn encode(sequence: u64, state: &QuorumState) -> [u8; SLOT_BYTES] {
+    let mut bytes = Vec::with_capacity(SLOT_BYTES);
     bytes.put_u32(MAGIC);
     bytes.put_u16(VERSION);
     bytes.put_u64(sequence);
@@ -148,14 +148,14 @@ fn encode(sequence: u64, state: &QuorumState) -> [u8; SLOT] {
     }
     bytes.put_u64(state.proven);
     bytes.put_u32(crc32c::crc32c(&bytes));
-    let mut slot = [0; SLOT];
+    let mut slot = [0; SLOT_BYTES];
     slot.iter_mut().zip(bytes).for_each(|(to, from)| *to = from);
     slot
 }
 
 /// Decodes a slot's sequence number and state, or returns `None` if it is invalid.
 fn decode(slot: &[u8]) -> Option<(u64, QuorumState)> {
-    let (mut bytes, mut crc) = slot.get(..USED)?.split_at_checked(USED - 4)?;
+    let (mut bytes, mut crc) = slot.get(..USED_BYTES)?.split_at_checked(USED_BYTES - 4)?;
     if crc.get_u32() != crc32c::crc32c(bytes) || bytes.get_u32() != MAGIC || bytes.get_u16() != VERSION {
         return None;
     }
@@ -163,9 +163,9 @@ fn decode(slot: &[u8]) -> Option<(u64, QuorumState)> {
     let node_id = bytes.get_u32();
     let mut directory_id = [0; 16];
     bytes.copy_to_slice(&mut directory_id);
-    let (has_vote, term, voted_for, established) =
+    let (has_vote, term, voted_for, vote_committed) =
         (bytes.get_u8() != 0, bytes.get_u64(), bytes.get_u64(), bytes.get_u8() != 0);
-    let vote = if established { Vote::new_committed(term, voted_for) } else { Vote::new(term, voted_for) };
+    let vote = if vote_committed { Vote::new_committed(term, voted_for) } else { Vote::new(term, voted_for) };
     let mut position = || {
         let (present, term, index) = (bytes.get_u8() != 0, bytes.get_u64(), bytes.get_u64());
         present.then(|| log_id(term, index))

@@ -30,11 +30,11 @@ const HEADER_MAGIC: u32 = 0x6751_5331;
 const FOOTER_MAGIC: u32 = 0x6751_5346;
 const VERSION: u16 = 1;
 /// A block of records is closed once it has this many bytes.
-const BLOCK: usize = 64 << 10;
+const BLOCK_BYTES: usize = 64 << 10;
 /// Maximum block size, far above that of any record.
 const MAX_BLOCK: usize = 16 << 20;
 /// Number of snapshots to retain.
-const KEPT: usize = 2;
+const RETAINED_SNAPSHOTS: usize = 2;
 const SUFFIX: &str = ".checkpoint";
 
 /// Maximum size in bytes of a snapshot that is read or received.
@@ -122,7 +122,7 @@ impl Writer {
 
     fn push(&mut self, record: &MetadataRecord) -> io::Result<()> {
         record.encode(&mut self.block).map_err(|error| invalid(format!("cannot encode a record: {error}")))?;
-        if self.block.len() >= BLOCK {
+        if self.block.len() >= BLOCK_BYTES {
             self.seal();
         }
         Ok(())
@@ -171,17 +171,17 @@ fn put_log_id(block: &mut BytesMut, id: Option<LogId>) {
 
 /// Reads blocks from a snapshot.
 struct Reader {
-    rest: Bytes,
+    remaining: Bytes,
 }
 
 impl Reader {
     fn block(&mut self) -> io::Result<Bytes> {
-        if self.rest.len() < 8 {
+        if self.remaining.len() < 8 {
             return Err(invalid("the snapshot is truncated inside a block"));
         }
-        let (length, crc) = (self.rest.get_u32(), self.rest.get_u32());
-        let length = usize::try_from(length).ok().filter(|length| *length <= MAX_BLOCK.min(self.rest.len()));
-        let block = self.rest.split_to(length.ok_or_else(|| invalid("a block is longer than the snapshot"))?);
+        let (length, crc) = (self.remaining.get_u32(), self.remaining.get_u32());
+        let length = usize::try_from(length).ok().filter(|length| *length <= MAX_BLOCK.min(self.remaining.len()));
+        let block = self.remaining.split_to(length.ok_or_else(|| invalid("a block is longer than the snapshot"))?);
         if crc32c::crc32c(&block) != crc {
             return Err(invalid("corrupt snapshot block: CRC mismatch"));
         }
@@ -191,13 +191,13 @@ impl Reader {
 
 /// Decodes the output of [`encode`].
 pub fn decode(bytes: Bytes) -> io::Result<SnapshotContent> {
-    let mut reader = Reader { rest: bytes };
+    let mut reader = Reader { remaining: bytes };
     let mut content = decode_header(reader.block()?)?;
     let (applied_index, changed_index) = (content.image.applied_index, content.image.changed_index);
     let mut count: u64 = 0;
     loop {
         let mut block = reader.block()?;
-        if reader.rest.is_empty() {
+        if reader.remaining.is_empty() {
             if block.len() != 12 || block.get_u32() != FOOTER_MAGIC || block.get_u64() != count {
                 return Err(invalid("the snapshot footer is missing or does not match"));
             }
@@ -324,7 +324,7 @@ impl SnapshotStore {
     fn remove_old(&self) -> io::Result<()> {
         let names = self.names(SUFFIX)?;
         let current = self.current.as_ref().and_then(|(_, path)| path.file_name()?.to_str());
-        let old = names.len().saturating_sub(KEPT);
+        let old = names.len().saturating_sub(RETAINED_SNAPSHOTS);
         for (name, _) in names.iter().take(old).filter(|(name, _)| Some(name.as_str()) != current) {
             self.disk.remove_file(&self.dir.join(name))?;
         }

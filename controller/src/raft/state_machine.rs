@@ -93,7 +93,7 @@ impl RaftStateMachine<MetadataRaft> for StateMachine {
         Strm: Stream<Item = Result<EntryResponder<MetadataRaft>, io::Error>> + Unpin + OptionalSend,
     {
         // Respond only after publishing the image, so that callers see their own changes.
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         while let Some(item) = entries.next().await {
             let (entry, responder) = item?;
             let index = i64::try_from(entry.log_id.index).map_err(io::Error::other)?;
@@ -108,10 +108,10 @@ impl RaftStateMachine<MetadataRaft> for StateMachine {
             };
             self.image.applied_index = index;
             self.applied = Some(entry.log_id);
-            answers.extend(responder.map(|responder| (responder, applied)));
+            responses.extend(responder.map(|responder| (responder, applied)));
         }
         self.publish();
-        for (responder, applied) in answers {
+        for (responder, applied) in responses {
             responder.send(applied);
         }
         Ok(())

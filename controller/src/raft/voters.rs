@@ -65,15 +65,15 @@ pub enum VoterError {
     InUse(i32),
 }
 
-fn number(id: i32) -> Result<u64, VoterError> {
+fn to_raft_id(id: i32) -> Result<u64, VoterError> {
     u64::try_from(id).map_err(|_| VoterError::Invalid)
 }
 
-fn valid(id: i32, directory: Uuid) -> Result<u64, VoterError> {
-    if directory.is_reserved() { Err(VoterError::Invalid) } else { number(id) }
+fn validate(id: i32, directory: Uuid) -> Result<u64, VoterError> {
+    if directory.is_reserved() { Err(VoterError::Invalid) } else { to_raft_id(id) }
 }
 
-fn votes(membership: &Membership, id: u64) -> bool {
+fn is_voter(membership: &Membership, id: u64) -> bool {
     membership.voter_ids().any(|voter| voter == id)
 }
 
@@ -81,13 +81,13 @@ fn votes(membership: &Membership, id: u64) -> bool {
 ///
 /// # Errors
 /// Only [`VoterError::Lagging`] is retriable.
-pub fn add(membership: &Membership, id: i32, directory: Uuid, has_all: bool) -> Result<u64, VoterError> {
-    let own = valid(id, directory)?;
-    if votes(membership, own) {
+pub fn add(membership: &Membership, id: i32, directory: Uuid, caught_up: bool) -> Result<u64, VoterError> {
+    let raft_id = validate(id, directory)?;
+    if is_voter(membership, raft_id) {
         return Err(VoterError::Duplicate(id));
     }
-    let follows = membership.get_node(&own).is_some_and(|node| node.directory_id == directory);
-    if follows && has_all { Ok(own) } else { Err(VoterError::Lagging { id, directory }) }
+    let is_observer = membership.get_node(&raft_id).is_some_and(|node| node.directory_id == directory);
+    if is_observer && caught_up { Ok(raft_id) } else { Err(VoterError::Lagging { id, directory }) }
 }
 
 /// Checks that voter `id` may be removed.
@@ -95,24 +95,24 @@ pub fn add(membership: &Membership, id: i32, directory: Uuid, has_all: bool) -> 
 /// # Errors
 /// See [`VoterError`].
 pub fn remove(membership: &Membership, id: i32, directory: Uuid) -> Result<u64, VoterError> {
-    let own = valid(id, directory)?;
-    let known = membership.get_node(&own).is_some_and(|node| node.directory_id == directory);
-    if !known || !votes(membership, own) {
+    let raft_id = validate(id, directory)?;
+    let known = membership.get_node(&raft_id).is_some_and(|node| node.directory_id == directory);
+    if !known || !is_voter(membership, raft_id) {
         return Err(VoterError::NotFound { id, directory });
     }
-    if membership.voter_ids().count() > 1 { Ok(own) } else { Err(VoterError::Last(id)) }
+    if membership.voter_ids().count() > 1 { Ok(raft_id) } else { Err(VoterError::Last(id)) }
 }
 
 /// Checks that observer `id` may be removed. A `recently_active` node still needs the metadata and cannot be.
 ///
 /// # Errors
 /// See [`VoterError`].
-pub fn forget(membership: &Membership, id: i32, heard: bool) -> Result<u64, VoterError> {
-    let own = number(id)?;
-    if membership.get_node(&own).is_none() {
+pub fn forget(membership: &Membership, id: i32, recently_active: bool) -> Result<u64, VoterError> {
+    let raft_id = to_raft_id(id)?;
+    if membership.get_node(&raft_id).is_none() {
         return Err(VoterError::Unknown(id));
     }
-    if heard || votes(membership, own) { Err(VoterError::InUse(id)) } else { Ok(own) }
+    if recently_active || is_voter(membership, raft_id) { Err(VoterError::InUse(id)) } else { Ok(raft_id) }
 }
 
 /// Whether the configured voters that are not actual voters form a majority of the config, and so could bootstrap a
@@ -140,9 +140,9 @@ mod tests {
     }
 
     #[test]
-    fn who_follows_gets_a_vote() {
+    fn caught_up_observer_can_become_a_voter() {
         let three = membership(&[1, 2, 3]);
-        let lagging = |id, of| Err(VoterError::Lagging { id, directory: directory(of) });
+        let lagging = |id, dir| Err(VoterError::Lagging { id, directory: directory(dir) });
         let cases = [
             (8, 8, true, Ok(8)),
             (8, 8, false, lagging(8, 8)),
@@ -152,16 +152,16 @@ mod tests {
             (1, 77, true, Err(VoterError::Duplicate(1))),
             (-1, 8, true, Err(VoterError::Invalid)),
         ];
-        for (id, of, has_all, expected) in cases {
-            assert_eq!(add(&three, id, directory(of), has_all), expected, "node {id} with {of}");
+        for (id, dir, caught_up, expected) in cases {
+            assert_eq!(add(&three, id, directory(dir), caught_up), expected, "node {id} with {dir}");
         }
         assert_eq!(add(&three, 8, Uuid::ZERO, true), Err(VoterError::Invalid));
     }
 
     #[test]
-    fn a_vote_is_taken_from_a_disk() {
+    fn removing_a_voter_requires_its_directory_id() {
         let (three, one) = (membership(&[1, 2, 3]), membership(&[1]));
-        let missing = |id, of| Err(VoterError::NotFound { id, directory: directory(of) });
+        let missing = |id, dir| Err(VoterError::NotFound { id, directory: directory(dir) });
         assert_eq!(remove(&three, 2, directory(2)), Ok(2));
         assert_eq!(remove(&three, 2, directory(3)), missing(2, 3));
         assert_eq!(remove(&three, 8, directory(8)), missing(8, 8));
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_gone_can_be_forgotten() {
+    fn only_inactive_observers_can_be_forgotten() {
         let three = membership(&[1, 2, 3]);
         assert_eq!(forget(&three, 8, false), Ok(8));
         assert_eq!(forget(&three, 8, true), Err(VoterError::InUse(8)));
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_of_strangers_would_be_a_second_cluster() {
+    fn configured_majority_of_non_voters_could_split_the_cluster() {
         let cases: [(&[u64], &[u64], bool); 8] = [
             (&[1], &[1, 2, 3], true),
             (&[1, 2, 3], &[4, 5, 6], true),

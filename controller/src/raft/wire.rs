@@ -18,15 +18,15 @@ use super::{
     entry::{self, EntryError},
     log_id,
     membership::{self, MembershipFault},
-    network::{CallAnswer, LeaderCall, QuorumRequest, QuorumResponse},
-    pieces::{Piece, PieceAnswer},
+    network::{CallResponse, LeaderCall, QuorumRequest, QuorumResponse},
+    pieces::{Piece, PieceResponse},
 };
 
 mod schema;
 
 use schema::{
-    AppendAnswer, AppendValue, CallAnswerValue, CallValue, EntryPart, LogIdPart, PieceAnswerValue, PieceValue,
-    TransferAnswer, TransferValue, VoteAnswer, VotePart, VoteValue,
+    AppendResponseValue, AppendValue, CallResponseValue, CallValue, EntryPart, LogIdPart, PieceResponseValue,
+    PieceValue, TransferResponseValue, TransferValue, VotePart, VoteResponseValue, VoteValue,
 };
 
 /// The request type on the wire.
@@ -88,7 +88,7 @@ pub enum WireResponse {
     /// Response to [`WireRequest::Whole`].
     Whole(QuorumResponse),
     /// Response to [`WireRequest::Piece`].
-    Piece(PieceAnswer),
+    Piece(PieceResponse),
 }
 
 /// An encoding or decoding error.
@@ -292,54 +292,56 @@ fn decode_piece(bytes: Bytes) -> Result<Piece, WireFault> {
 /// Fails if a number exceeds the limits of the wire format.
 pub fn encode_response(response: &WireResponse) -> Result<Bytes, WireFault> {
     Ok(match response {
-        WireResponse::Whole(QuorumResponse::Append(response)) => append_answer(response)?.to_bytes(0)?,
+        WireResponse::Whole(QuorumResponse::Append(response)) => append_response(response)?.to_bytes(0)?,
         WireResponse::Whole(QuorumResponse::Vote(response)) => {
             let (vote, last) = (vote_part(&response.vote)?, log_part(response.last_log_id.as_ref())?);
-            VoteAnswer { vote, granted: response.vote_granted, last }.to_bytes(0)?
+            VoteResponseValue { vote, granted: response.vote_granted, last }.to_bytes(0)?
         }
         WireResponse::Whole(QuorumResponse::Snapshot(response)) => {
-            PieceAnswerValue { next: 0, vote: Some(vote_part(&response.vote)?) }.to_bytes(0)?
+            PieceResponseValue { next: 0, vote: Some(vote_part(&response.vote)?) }.to_bytes(0)?
         }
         WireResponse::Whole(QuorumResponse::TransferLeader(response)) => {
             let value = match response {
-                Ok(()) => TransferAnswer::default(),
-                Err(TransferLeaderError::VoteChanged { expected, actual }) => TransferAnswer {
+                Ok(()) => TransferResponseValue::default(),
+                Err(TransferLeaderError::VoteChanged { expected, actual }) => TransferResponseValue {
                     outcome: 1,
                     expected_vote: Some(vote_part(expected)?),
                     actual_vote: Some(vote_part(actual)?),
-                    ..TransferAnswer::default()
+                    ..TransferResponseValue::default()
                 },
-                Err(TransferLeaderError::LogNotFlushed { expected, actual }) => TransferAnswer {
+                Err(TransferLeaderError::LogNotFlushed { expected, actual }) => TransferResponseValue {
                     outcome: 2,
                     expected_log: log_part(expected.as_ref())?,
                     actual_log: log_part(actual.as_ref())?,
-                    ..TransferAnswer::default()
+                    ..TransferResponseValue::default()
                 },
             };
             value.to_bytes(0)?
         }
-        WireResponse::Whole(QuorumResponse::Call(answer)) => call_answer(answer)?.to_bytes(0)?,
-        WireResponse::Piece(PieceAnswer::Next(next)) => {
-            PieceAnswerValue { next: signed(*next)?, vote: None }.to_bytes(0)?
+        WireResponse::Whole(QuorumResponse::Call(reply)) => call_response(reply)?.to_bytes(0)?,
+        WireResponse::Piece(PieceResponse::Next(next)) => {
+            PieceResponseValue { next: signed(*next)?, vote: None }.to_bytes(0)?
         }
     })
 }
 
-fn call_answer(answer: &CallAnswer) -> Result<CallAnswerValue, WireFault> {
-    let (body, error) = match &answer.result {
+fn call_response(reply: &CallResponse) -> Result<CallResponseValue, WireFault> {
+    let (body, error) = match &reply.result {
         Ok(body) => (body.clone(), None),
         Err(error) => (Bytes::new(), Some(serde_json::to_string(error)?.into())),
     };
-    Ok(CallAnswerValue { body, error, applied: answer.applied })
+    Ok(CallResponseValue { body, error, applied: reply.applied })
 }
 
-fn append_answer(response: &AppendEntriesResponse<MetadataRaft>) -> Result<AppendAnswer, WireFault> {
-    let plain = |outcome| AppendAnswer { outcome, ..AppendAnswer::default() };
+fn append_response(response: &AppendEntriesResponse<MetadataRaft>) -> Result<AppendResponseValue, WireFault> {
+    let plain = |outcome| AppendResponseValue { outcome, ..AppendResponseValue::default() };
     Ok(match response {
         AppendEntriesResponse::Success => plain(0),
-        AppendEntriesResponse::PartialSuccess(last) => AppendAnswer { last: log_part(last.as_ref())?, ..plain(1) },
+        AppendEntriesResponse::PartialSuccess(last) => {
+            AppendResponseValue { last: log_part(last.as_ref())?, ..plain(1) }
+        }
         AppendEntriesResponse::Conflict => plain(2),
-        AppendEntriesResponse::HigherVote(vote) => AppendAnswer { vote: Some(vote_part(vote)?), ..plain(3) },
+        AppendEntriesResponse::HigherVote(vote) => AppendResponseValue { vote: Some(vote_part(vote)?), ..plain(3) },
     })
 }
 
@@ -350,7 +352,7 @@ fn append_answer(response: &AppendEntriesResponse<MetadataRaft>) -> Result<Appen
 pub fn decode_response(kind: RequestKind, bytes: Bytes) -> Result<WireResponse, WireFault> {
     Ok(WireResponse::Whole(match kind {
         RequestKind::Append => {
-            let value = AppendAnswer::from_bytes(bytes, 0)?;
+            let value = AppendResponseValue::from_bytes(bytes, 0)?;
             QuorumResponse::Append(match (value.outcome, &value.vote) {
                 (0, _) => AppendEntriesResponse::Success,
                 (1, _) => AppendEntriesResponse::PartialSuccess(log(value.last.as_ref())?),
@@ -360,30 +362,30 @@ pub fn decode_response(kind: RequestKind, bytes: Bytes) -> Result<WireResponse, 
             })
         }
         RequestKind::Vote | RequestKind::PreVote => {
-            let value = VoteAnswer::from_bytes(bytes, 0)?;
+            let value = VoteResponseValue::from_bytes(bytes, 0)?;
             let last = log(value.last.as_ref())?;
             QuorumResponse::Vote(VoteResponse::new(vote(&value.vote)?, last, value.granted))
         }
         RequestKind::SnapshotPiece => {
-            let value = PieceAnswerValue::from_bytes(bytes, 0)?;
+            let value = PieceResponseValue::from_bytes(bytes, 0)?;
             match &value.vote {
                 Some(part) => QuorumResponse::Snapshot(SnapshotResponse::new(vote(part)?)),
-                None => return Ok(WireResponse::Piece(PieceAnswer::Next(unsigned(value.next)?))),
+                None => return Ok(WireResponse::Piece(PieceResponse::Next(unsigned(value.next)?))),
             }
         }
-        RequestKind::TransferLeader => decode_transfer(TransferAnswer::from_bytes(bytes, 0)?)?,
+        RequestKind::TransferLeader => decode_transfer(TransferResponseValue::from_bytes(bytes, 0)?)?,
         RequestKind::Call => {
-            let value = CallAnswerValue::from_bytes(bytes, 0)?;
+            let value = CallResponseValue::from_bytes(bytes, 0)?;
             let result = match value.error {
                 None => Ok(value.body),
                 Some(error) => Err(serde_json::from_str(&error)?),
             };
-            QuorumResponse::Call(CallAnswer { result, applied: value.applied })
+            QuorumResponse::Call(CallResponse { result, applied: value.applied })
         }
     }))
 }
 
-fn decode_transfer(value: TransferAnswer) -> Result<QuorumResponse, WireFault> {
+fn decode_transfer(value: TransferResponseValue) -> Result<QuorumResponse, WireFault> {
     Ok(QuorumResponse::TransferLeader(match (value.outcome, &value.expected_vote, &value.actual_vote) {
         (0, _, _) => Ok(()),
         (1, Some(expected), Some(actual)) => {

@@ -90,7 +90,7 @@ fn records_of_every_kind_round_trip() {
 
 /// Pins the version 0 encoding of every record. It is stored on disk, so any change needs a new version.
 #[test]
-fn records_keep_their_bytes() {
+fn record_encoding_is_stable() {
     let mut out = String::new();
     for record in every_kind() {
         out += &format!("{}:", record.kind());
@@ -101,7 +101,7 @@ fn records_keep_their_bytes() {
 }
 
 #[test]
-fn a_cut_list_is_noticed() {
+fn truncated_list_is_detected() {
     let bytes = encoded(&every_kind());
     let mut whole = 0;
     for len in 0..bytes.len() {
@@ -112,7 +112,7 @@ fn a_cut_list_is_noticed() {
 }
 
 #[test]
-fn what_is_not_known_is_an_error() {
+fn unknown_type_or_version_is_an_error() {
     let mut unknown = encoded(&every_kind()[..1]).to_vec();
     unknown[1] = 200;
     assert_eq!(MetadataRecord::decode_all(unknown.into()), Err(RecordError::UnknownType(200)));

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::{Controller, SubmitError};
 use crate::{
-    balance::{BalanceSettings, Goals, Limits, Load, Look, Plan, ReplicaChange, Turns, plan},
+    balance::{BalanceSchedule, BalanceSettings, DueWork, Goals, Limits, Load, Plan, ReplicaChange, plan},
     decide::{
         elect_leaders::{ElectLeaders, Election},
         reassign::{AlterPartitionReassignments, Target},
@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// Maximum changes logged individually per plan. The remainder is logged as a count.
-const TOLD: usize = 20;
+const MAX_LOGGED_CHANGES: usize = 20;
 
 /// A broker's periodic report of its free space and the sizes of the partitions it leads.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,11 +42,12 @@ pub(super) struct Reports {
 }
 
 impl Reports {
-    fn take(&mut self, report: BrokerReport) {
+    fn record(&mut self, report: BrokerReport) {
         self.free_bytes.insert(report.id, report.free_bytes);
-        let sizes = report.partitions.into_iter().flat_map(|(topic, partitions)| {
-            partitions.into_iter().map(move |(number, bytes)| ((topic, number), bytes))
-        });
+        let sizes = report
+            .partitions
+            .into_iter()
+            .flat_map(|(topic, partitions)| partitions.into_iter().map(move |(index, bytes)| ((topic, index), bytes)));
         self.sizes.insert(report.id, sizes.collect());
     }
 }
@@ -61,28 +62,28 @@ impl Controller {
     }
 
     /// Stores a report if this node is the leader.
-    pub(super) fn take_report(&self, report: BrokerReport) -> Result<(), SubmitError> {
-        if !self.running.leads() {
+    pub(super) fn handle_report(&self, report: BrokerReport) -> Result<(), SubmitError> {
+        if !self.running.is_leader() {
             return Err(self.not_leader());
         }
-        self.running.reports.lock().take(report);
+        self.running.reports.lock().record(report);
         Ok(())
     }
 
     /// Runs the balancer whenever this node is the leader.
-    pub(super) async fn keep_even(self, settings: BalanceSettings) {
+    pub(super) async fn run_balancer(self, settings: BalanceSettings) {
         let mut stop = self.running.stop.subscribe();
         let (mut images, mut metrics) = (self.watch(), self.running.raft.server_metrics());
-        let mut turns = None;
+        let mut schedule = None;
         loop {
             let image = images.borrow_and_update().clone();
             let mut wake = Duration::MAX;
-            if self.running.leads() && !image.cluster_id.is_empty() {
-                let turns = turns.get_or_insert_with(Turns::default);
+            if self.running.is_leader() && !image.cluster_id.is_empty() {
+                let schedule = schedule.get_or_insert_with(BalanceSchedule::default);
                 let settings = settings.at_run_time(&image.configs);
-                self.take_turn(turns, &image, &settings).await;
-                wake = turns.wake(&settings, self.running.started.elapsed());
-            } else if turns.take().is_some() {
+                self.balance_once(schedule, &image, &settings).await;
+                wake = schedule.next_wakeup(&settings, self.running.started.elapsed());
+            } else if schedule.take().is_some() {
                 *self.running.reports.lock() = Reports::default();
             }
             let until = self.running.started.checked_add(wake);
@@ -93,24 +94,24 @@ impl Controller {
                 () = sleep_until(until) => {}
             }
             // Debounce bursts of changes.
-            if turns.is_some() {
+            if schedule.is_some() {
                 tokio::select! {
                     _ = stop.wait_for(|stop| *stop) => return,
-                    () = tokio::time::sleep(Turns::PACE) => {}
+                    () = tokio::time::sleep(BalanceSchedule::ACTIVE_INTERVAL) => {}
                 }
             }
         }
     }
 
-    async fn take_turn(&self, turns: &mut Turns, image: &SharedImage, settings: &BalanceSettings) {
-        let look = turns.look(image, settings, self.running.started.elapsed());
-        if look.leaders {
-            self.restore_leaders(None).await;
+    async fn balance_once(&self, schedule: &mut BalanceSchedule, image: &SharedImage, settings: &BalanceSettings) {
+        let due = schedule.poll(image, settings, self.running.started.elapsed());
+        if due.leaders {
+            self.elect_preferred_leaders(None).await;
         }
-        let Some(goals) = look.goals else { return };
-        let (planned, moving) = self.make_plan(image, settings, look, goals).await;
-        let carried_out = self.carry_out(&planned).await;
-        turns.planned(image, settings, carried_out, moving, self.running.started.elapsed());
+        let Some(goals) = due.goals else { return };
+        let (planned, moving) = self.make_plan(image, settings, due, goals).await;
+        let submitted = self.execute_plan(&planned).await;
+        schedule.planned(image, settings, submitted, moving, self.running.started.elapsed());
     }
 
     /// Returns a plan and whether reassignments are already in progress. Planning is slow for large clusters, so it
@@ -119,18 +120,18 @@ impl Controller {
         &self,
         image: &SharedImage,
         settings: &BalanceSettings,
-        look: Look,
+        due: DueWork,
         goals: Goals,
     ) -> (Plan, bool) {
         let (running, image, settings) = (self.running.clone(), image.clone(), settings.clone());
         let work = move || {
             let load = {
                 let reports = running.reports.lock();
-                let size = |topic: &Uuid, number| {
-                    let of = reports.sizes.values().filter_map(|sizes| sizes.get(&(*topic, number)));
-                    of.copied().max().unwrap_or(0)
+                let size = |topic: &Uuid, index| {
+                    let reported = reports.sizes.values().filter_map(|sizes| sizes.get(&(*topic, index)));
+                    reported.copied().max().unwrap_or(0)
                 };
-                Load::of(&image, &settings, &look.lost, size, |id| reports.free_bytes.get(&id).copied())
+                Load::of(&image, &settings, &due.lost, size, |id| reports.free_bytes.get(&id).copied())
             };
             let limits = Limits { per_broker: settings.moves_per_broker, ..Limits::default() };
             (plan(&load, goals, &limits), load.is_moving())
@@ -142,17 +143,17 @@ impl Controller {
     }
 
     /// Submits a plan and returns the number of accepted changes.
-    async fn carry_out(&self, plan: &Plan) -> usize {
+    async fn execute_plan(&self, plan: &Plan) -> usize {
         if plan.changes.is_empty() {
             return 0;
         }
-        for change in plan.changes.iter().take(TOLD) {
+        for change in plan.changes.iter().take(MAX_LOGGED_CHANGES) {
             let ReplicaChange { topic, partition, from, to, reason, .. } = change;
             tracing::info!(%topic, partition, ?from, ?to, %reason, "balancer is reassigning partition");
         }
-        if plan.changes.len() > TOLD {
+        if plan.changes.len() > MAX_LOGGED_CHANGES {
             tracing::info!(
-                more = plan.changes.len() - TOLD,
+                more = plan.changes.len() - MAX_LOGGED_CHANGES,
                 "balancer is reassigning more partitions than are logged individually"
             );
         }
@@ -161,17 +162,17 @@ impl Controller {
             topics.entry(change.topic.clone()).or_default().push((change.partition, Some(change.to.clone())));
         }
         let command = AlterPartitionReassignments { topics: topics.into_iter().collect(), allow_factor_change: false };
-        let answers = match self.submit_here(command).await {
-            Ok(answers) => answers,
+        let results = match self.submit_here(command).await {
+            Ok(results) => results,
             Err(error) => {
                 tracing::debug!(%error, "balancer failed to submit reassignments");
                 return 0;
             }
         };
         let mut done = 0;
-        for (topic, partitions) in answers {
-            for (partition, answer) in partitions {
-                match answer {
+        for (topic, partitions) in results {
+            for (partition, result) in partitions {
+                match result {
                     Ok(()) => done += 1,
                     Err(error) => {
                         tracing::warn!(%topic, partition, %error, "balancer reassignment rejected; the partition keeps its replicas")
@@ -179,18 +180,18 @@ impl Controller {
                 }
             }
         }
-        self.restore_leaders(Some(reordered(plan))).await;
+        self.elect_preferred_leaders(Some(reordered(plan))).await;
         done
     }
 
     /// Runs preferred leader elections for these partitions, or for all if `None`.
-    async fn restore_leaders(&self, partitions: Option<Vec<(ByteString, Vec<i32>)>>) {
+    async fn elect_preferred_leaders(&self, partitions: Option<Vec<(ByteString, Vec<i32>)>>) {
         if partitions.as_ref().is_some_and(Vec::is_empty) {
             return;
         }
         match self.submit_here(ElectLeaders { election: Election::Preferred, partitions }).await {
-            Ok(answers) => {
-                let elected = answers.iter().filter(|(_, _, answer)| answer.is_ok()).count();
+            Ok(results) => {
+                let elected = results.iter().filter(|(_, _, result)| result.is_ok()).count();
                 if elected > 0 {
                     tracing::info!(partitions = elected, "elected preferred leaders");
                 }

@@ -32,19 +32,19 @@ use crate::{
         reassign::AlterPartitionReassignments,
         topics::{CreateTopics, DeleteTopics},
     },
-    liveness::{BrokerHeartbeat, HeartbeatAnswer},
+    liveness::{BrokerHeartbeat, HeartbeatOutcome},
     raft::{
         QuorumNode,
         admission::Refusal,
         guard::{LogDiverged, ProbeLog},
-        network::{CallAnswer, LeaderCall, QuorumRequest, QuorumResponse},
+        network::{CallResponse, LeaderCall, QuorumRequest, QuorumResponse},
     },
 };
 
 /// Backoff between attempts to find the leader.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// Timeout of a request to one node.
-const ONE_NODE: Duration = Duration::from_secs(10);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Registers a node's endpoints with the leader, which then replicates metadata to it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -87,7 +87,7 @@ impl LeaderRequest for Announce {
 
 impl LeaderRequest for BrokerHeartbeat {
     const NAME: &'static str = "BrokerHeartbeat";
-    type Answer = Result<HeartbeatAnswer, UnknownBroker>;
+    type Answer = Result<HeartbeatOutcome, UnknownBroker>;
 
     async fn answer(self, controller: &Controller) -> Result<Self::Answer, SubmitError> {
         controller.handle_heartbeat(self).await
@@ -99,7 +99,7 @@ impl LeaderRequest for BrokerReport {
     type Answer = ();
 
     async fn answer(self, controller: &Controller) -> Result<(), SubmitError> {
-        controller.take_report(self)
+        controller.handle_report(self)
     }
 }
 
@@ -124,7 +124,7 @@ impl LeaderRequest for Describe {
 }
 
 /// Whether the named call is a heartbeat or heartbeat probe.
-pub(crate) fn is_of_life(name: &str) -> bool {
+pub(crate) fn is_heartbeat(name: &str) -> bool {
     [BrokerHeartbeat::NAME, WantHeartbeat::NAME, ProbeLog::NAME].contains(&name)
 }
 
@@ -146,11 +146,11 @@ macro_rules! calls {
         /// Dispatches another node's call by name.
         async fn answer_named(controller: &Controller, call: &LeaderCall) -> Result<Bytes, SubmitError> {
             match &*call.name {
-                $(<$command as LeaderRequest>::NAME => answer_one::<$command>(controller, &call.body).await,)*
-                $(<$other as LeaderRequest>::NAME => answer_one::<$other>(controller, &call.body).await,)*
+                $(<$command as LeaderRequest>::NAME => handle_json::<$command>(controller, &call.body).await,)*
+                $(<$other as LeaderRequest>::NAME => handle_json::<$other>(controller, &call.body).await,)*
                 #[cfg(feature = "planted")]
                 <super::deposed::Decree as LeaderRequest>::NAME => {
-                    answer_one::<super::deposed::Decree>(controller, &call.body).await
+                    handle_json::<super::deposed::Decree>(controller, &call.body).await
                 }
                 other => Err(SubmitError::Defect(format!("unknown controller request {other:?}"))),
             }
@@ -165,20 +165,20 @@ calls! {
     RemoveVoter, UpdateFeatures, WantHeartbeat
 }
 
-async fn answer_one<C: LeaderRequest>(controller: &Controller, body: &[u8]) -> Result<Bytes, SubmitError> {
-    let call: C = serde_json::from_slice(body).map_err(strange)?;
-    let answer = call.answer(controller).await?;
-    serde_json::to_vec(&answer).map(Bytes::from).map_err(strange)
+async fn handle_json<C: LeaderRequest>(controller: &Controller, body: &[u8]) -> Result<Bytes, SubmitError> {
+    let call: C = serde_json::from_slice(body).map_err(json_error)?;
+    let response = call.answer(controller).await?;
+    serde_json::to_vec(&response).map(Bytes::from).map_err(json_error)
 }
 
-fn strange(error: serde_json::Error) -> SubmitError {
+fn json_error(error: serde_json::Error) -> SubmitError {
     SubmitError::Defect(format!("malformed controller message: {error}"))
 }
 
 /// The outcome of sending a request to another node.
-enum Asked {
+enum SendOutcome {
     /// A response arrived.
-    Answer(CallAnswer),
+    Response(CallResponse),
     /// The request was not delivered.
     NotSent,
     /// The request may have been delivered.
@@ -189,83 +189,86 @@ impl Controller {
     /// Handles a call locally or forwards it to the leader.
     pub(crate) async fn call<C: LeaderRequest>(&self, call: C) -> Result<C::Answer, SubmitError> {
         let mut body = None;
-        let deadline = Instant::now() + self.running.patience;
+        let deadline = Instant::now() + self.running.request_timeout;
         loop {
             let not_leader = match call.clone().answer(self).await {
                 Err(SubmitError::NotLeader { leader }) => SubmitError::NotLeader { leader },
                 other => return other,
             };
-            if !self.running.in_quorum() {
+            if !self.running.has_peers() {
                 return Err(not_leader);
             }
             let body = match &body {
                 Some(body) => Bytes::clone(body),
-                None => body.insert(serde_json::to_vec(&call).map(Bytes::from).map_err(strange)?).clone(),
+                None => body.insert(serde_json::to_vec(&call).map(Bytes::from).map_err(json_error)?).clone(),
             };
-            let time = deadline.saturating_duration_since(Instant::now()).min(ONE_NODE);
-            let call = LeaderCall { name: C::NAME.into(), body, deadline: time, relayed: false };
-            match self.ask(call).await {
-                Asked::Answer(CallAnswer { result: Ok(body), applied }) => {
-                    let answer = serde_json::from_slice(&body).map_err(strange)?;
-                    self.until_applied(applied, deadline).await;
-                    return Ok(answer);
+            let timeout = deadline.saturating_duration_since(Instant::now()).min(ATTEMPT_TIMEOUT);
+            let call = LeaderCall { name: C::NAME.into(), body, deadline: timeout, relayed: false };
+            match self.forward(call).await {
+                SendOutcome::Response(CallResponse { result: Ok(body), applied }) => {
+                    let response = serde_json::from_slice(&body).map_err(json_error)?;
+                    self.wait_applied(applied, deadline).await;
+                    return Ok(response);
                 }
-                Asked::Answer(CallAnswer { result: Err(SubmitError::NotLeader { .. }), .. }) | Asked::NotSent => {}
+                SendOutcome::Response(CallResponse { result: Err(SubmitError::NotLeader { .. }), .. })
+                | SendOutcome::NotSent => {}
                 // A leader that stopped may or may not have written the change.
-                Asked::Answer(CallAnswer { result: Err(SubmitError::Stopped), .. }) | Asked::Lost => {
+                SendOutcome::Response(CallResponse { result: Err(SubmitError::Stopped), .. }) | SendOutcome::Lost => {
                     return Err(SubmitError::Unknown);
                 }
-                Asked::Answer(CallAnswer { result: Err(error), .. }) => return Err(error),
+                SendOutcome::Response(CallResponse { result: Err(error), .. }) => return Err(error),
             }
-            if Instant::now() + PAUSE >= deadline {
+            if Instant::now() + RETRY_BACKOFF >= deadline {
                 return Err(not_leader);
             }
-            self.pause().await?;
+            self.back_off().await?;
         }
     }
 
     /// Handles another node's call, or forwards it to the leader at most once.
-    pub(super) async fn answer_call(&self, call: LeaderCall) -> CallAnswer {
-        let here = tokio::time::timeout(call.deadline, answer_named(self, &call)).await;
-        let result = here.unwrap_or(Err(SubmitError::Unknown));
-        let own = *self.running.raft.node_id();
+    pub(super) async fn handle_call(&self, call: LeaderCall) -> CallResponse {
+        let local = tokio::time::timeout(call.deadline, answer_named(self, &call)).await;
+        let result = local.unwrap_or(Err(SubmitError::Unknown));
+        let local_id = *self.running.raft.node_id();
         // A leader that has not bootstrapped the cluster also returns NotLeader. Forwarding then would send the call
         // back here, and the two nodes would wait for each other.
         if let Err(SubmitError::NotLeader { leader: Some(leader) }) = result
             && !call.relayed
-            && u64::try_from(leader) != Ok(own)
+            && u64::try_from(leader) != Ok(local_id)
         {
-            match self.ask(LeaderCall { relayed: true, ..call }).await {
-                Asked::Answer(answer) => return answer,
-                Asked::Lost => return CallAnswer { result: Err(SubmitError::Unknown), applied: -1 },
-                Asked::NotSent => {}
+            match self.forward(LeaderCall { relayed: true, ..call }).await {
+                SendOutcome::Response(response) => return response,
+                SendOutcome::Lost => return CallResponse { result: Err(SubmitError::Unknown), applied: -1 },
+                SendOutcome::NotSent => {}
             }
         }
-        CallAnswer { result, applied: self.image().applied_index }
+        CallResponse { result, applied: self.image().applied_index }
     }
 
     /// Sends a call to the leader or, if none is known, to the next bootstrap node in round-robin order.
-    async fn ask(&self, call: LeaderCall) -> Asked {
-        let (own, leader) = (*self.running.raft.node_id(), self.running.leader());
-        let known = leader.filter(|leader| *leader != own);
+    async fn forward(&self, call: LeaderCall) -> SendOutcome {
+        let (local_id, leader) = (*self.running.raft.node_id(), self.running.leader());
+        let known = leader.filter(|leader| *leader != local_id);
         let node = known.and_then(|id| Some((id, self.running.members.get(id)?)));
         // A leader with no announced endpoints may still be one of the bootstrap nodes.
         let reachable = node.filter(|(_, node)| !node.endpoints.is_empty() || self.running.servers.is_empty());
-        let Some((target, node)) = reachable.or_else(|| self.running.next_server()) else { return Asked::NotSent };
+        let Some((target, node)) = reachable.or_else(|| self.running.next_server()) else {
+            return SendOutcome::NotSent;
+        };
         let deadline = call.deadline;
         match self.running.transport.send(target, &node, QuorumRequest::Call(call), deadline).await {
-            Ok(QuorumResponse::Call(answer)) => Asked::Answer(answer),
-            Ok(_) => Asked::Lost,
-            Err(error) if error.sent => Asked::Lost,
+            Ok(QuorumResponse::Call(response)) => SendOutcome::Response(response),
+            Ok(_) => SendOutcome::Lost,
+            Err(error) if error.sent => SendOutcome::Lost,
             Err(error) => {
                 tracing::debug!(%error, "failed to forward request to the active controller");
-                Asked::NotSent
+                SendOutcome::NotSent
             }
         }
     }
 
     /// Waits until the image reaches `index` or the deadline passes.
-    async fn until_applied(&self, index: i64, deadline: Instant) {
+    async fn wait_applied(&self, index: i64, deadline: Instant) {
         let mut images = self.watch();
         let reached = images.wait_for(|image| image.applied_index >= index);
         tokio::time::timeout_at(deadline, reached).await.ok();
@@ -273,7 +276,7 @@ impl Controller {
 
     /// Waits for the backoff or a leader change. Fails if Raft has stopped, for example after a disk failure, since no
     /// leader will ever be found.
-    async fn pause(&self) -> Result<(), SubmitError> {
+    async fn back_off(&self) -> Result<(), SubmitError> {
         let mut stop = self.running.stop.subscribe();
         let mut metrics = self.running.raft.server_metrics();
         let before = metrics.borrow_watched().current_leader;
@@ -287,7 +290,7 @@ impl Controller {
         };
         tokio::select! {
             ended = other_leader => ended,
-            () = tokio::time::sleep(PAUSE) => Ok(()),
+            () = tokio::time::sleep(RETRY_BACKOFF) => Ok(()),
             _ = stop.wait_for(|stop| *stop) => Err(SubmitError::Stopped),
         }
     }

@@ -33,7 +33,7 @@ impl LeaderRequest for Decree {
 }
 
 /// Spawns a task that submits the received records to the current controller.
-pub(super) fn insist(controller: Controller, mut decided: mpsc::UnboundedReceiver<Bytes>) {
+pub(super) fn resubmit_stale_records(controller: Controller, mut decided: mpsc::UnboundedReceiver<Bytes>) {
     tokio::spawn(async move {
         while let Some(records) = decided.recv().await {
             let sent = controller.submit(Decree(records.to_vec())).await;

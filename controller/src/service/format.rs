@@ -67,7 +67,7 @@ impl LeaderRequest for UpdateFeatures {
             return Ok(Err(invalid));
         }
         // No node joins between the reports and the record.
-        let _membership = controller.running.admitting.lock().await;
+        let _membership = controller.running.membership_lock.lock().await;
         let ranges = controller.format_ranges().await;
         match ranges.into_iter().find(|(_, range)| !(range.min..=range.max).contains(&level)) {
             Some((node, _)) => {
@@ -114,7 +114,7 @@ impl Controller {
 
     /// The ranges of the other voters and of the learners, by node id.
     async fn format_ranges(&self) -> Vec<(u64, FormatRange)> {
-        let server = self.running.server();
+        let server = self.running.server_metrics();
         let others = server.membership_config.nodes().filter(|(id, _)| **id != server.id);
         let requests: Vec<_> = others.map(|(id, node)| self.format_range(*id, node.clone())).collect();
         join_all(requests).await

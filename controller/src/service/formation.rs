@@ -80,7 +80,7 @@ impl Controller {
             match state {
                 JoinState::Diverged(reason) => return Err(StartError::Storage(reason)),
                 JoinState::Joined => return Ok(()),
-                _ if self.running.leads() => return Ok(()),
+                _ if self.running.is_leader() => return Ok(()),
                 JoinState::Waiting | JoinState::Blocked(_) => {}
             }
             tokio::select! {
@@ -100,7 +100,7 @@ impl Controller {
         }
         let limit = self.running.election_timeout * QUORUM_LOST_AFTER;
         let mut contact = self.running.quorum_contact.lock();
-        if self.running.leads() {
+        if self.running.is_leader() {
             let status = self.status();
             let responds = |id: &&i32| {
                 **id == status.node_id
@@ -166,7 +166,7 @@ impl Controller {
     async fn probe_round(&self, configured: &BTreeMap<u64, QuorumNode>) -> Option<()> {
         let running = &self.running;
         let own = *running.raft.node_id();
-        let membership = running.server().membership_config;
+        let membership = running.server_metrics().membership_config;
         let known =
             |id| Some((id, running.members.get(id).or_else(|| membership.membership().get_node(&id).cloned())?));
         let voters: BTreeMap<u64, QuorumNode> = membership.voter_ids().filter_map(known).collect();

@@ -14,23 +14,23 @@ use super::{Controller, calls::LeaderRequest, calls::WantHeartbeat};
 use crate::raft::network::{LeaderCall, QuorumRequest};
 
 /// Interval between probes of a disconnected broker, and the stagger between voters starting an election.
-pub(super) const ASK_AGAIN: Duration = Duration::from_millis(100);
+pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout of a heartbeat probe.
-const ASKED: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Controller {
     /// Subscribes to a counter that increments whenever the local broker should send a heartbeat immediately.
     pub fn heartbeats_wanted(&self) -> watch::Receiver<u64> {
-        self.running.beats_wanted.subscribe()
+        self.running.heartbeat_requests.subscribe()
     }
 
     /// Triggers an immediate heartbeat from the local broker.
     pub fn want_heartbeat(&self) {
-        self.running.beats_wanted.send_modify(|count| *count = count.wrapping_add(1));
+        self.running.heartbeat_requests.send_modify(|count| *count = count.wrapping_add(1));
     }
 
     /// Subscribes to the transport's disconnect events.
-    pub(super) fn hear_losses(&self) {
+    pub(super) fn watch_disconnects(&self) {
         let running = Arc::downgrade(&self.running);
         self.running.transport.tell_losses(Box::new(move |node, loss| {
             let (Some(running), Ok(node)) = (running.upgrade(), i32::try_from(node)) else { return };
@@ -42,27 +42,27 @@ impl Controller {
     }
 
     /// Records contact from the quorum leader.
-    pub(super) fn heard_leader(&self, leader: Option<u64>) {
+    pub(super) fn record_leader_contact(&self, leader: Option<u64>) {
         if let Some(leader) = leader.and_then(|leader| i32::try_from(leader).ok()) {
-            self.running.lost.lock().heard(leader);
-            *self.running.heard.lock() = Instant::now();
+            self.running.lost.lock().record_contact(leader);
+            *self.running.last_leader_contact.lock() = Instant::now();
         }
     }
 
     /// Requests heartbeats from brokers. Each probe runs in its own task, with a one-second timeout.
-    pub(super) fn ask_for_heartbeats(&self, brokers: impl Iterator<Item = i32>) {
-        let own = *self.running.raft.node_id();
+    pub(super) fn request_heartbeats(&self, brokers: impl Iterator<Item = i32>) {
+        let local_id = *self.running.raft.node_id();
         for target in brokers.filter_map(|broker| u64::try_from(broker).ok()) {
-            if target == own {
+            if target == local_id {
                 self.want_heartbeat();
                 continue;
             }
             let Some(node) = self.running.members.get(target) else { continue };
             let name = WantHeartbeat::NAME.into();
-            let call = LeaderCall { name, body: Bytes::from_static(b"null"), deadline: ASKED, relayed: true };
-            let asked = self.running.transport.send(target, &node, QuorumRequest::Call(call), ASKED);
+            let call = LeaderCall { name, body: Bytes::from_static(b"null"), deadline: PROBE_TIMEOUT, relayed: true };
+            let probe = self.running.transport.send(target, &node, QuorumRequest::Call(call), PROBE_TIMEOUT);
             tokio::spawn(async move {
-                if let Err(error) = asked.await {
+                if let Err(error) = probe.await {
                     tracing::debug!(%error, "failed to send heartbeat probe to broker");
                 }
             });
@@ -71,29 +71,32 @@ impl Controller {
 
     /// On a following voter, starts an election after this voter's stagger delay if the leader is dead. Returns when to
     /// check again.
-    pub(super) async fn succeed_leader(&self) -> Option<Duration> {
+    pub(super) async fn elect_if_leader_dead(&self) -> Option<Duration> {
         let running = &self.running;
         let leader = running.leader().and_then(|leader| i32::try_from(leader).ok());
         if leader.is_some() {
             *running.last_leader.lock() = leader;
         }
         let leader = leader?;
-        let (vote, turn) = {
-            let now = running.server();
-            let own = *running.raft.node_id();
+        let (vote, stagger) = {
+            let now = running.server_metrics();
+            let local_id = *running.raft.node_id();
             let others = now.membership_config.voter_ids().filter(|id| i32::try_from(*id) != Ok(leader));
-            (now.vote, u32::try_from(others.collect::<Vec<_>>().iter().position(|id| *id == own)?).unwrap_or(u32::MAX))
+            (
+                now.vote,
+                u32::try_from(others.collect::<Vec<_>>().iter().position(|id| *id == local_id)?).unwrap_or(u32::MAX),
+            )
         };
-        let turn = ASK_AGAIN.saturating_mul(turn);
+        let stagger = PROBE_INTERVAL.saturating_mul(stagger);
         let now = running.started.elapsed();
-        let end = running.lost.lock().end(leader)?.saturating_add(turn);
-        if now < end {
-            return Some(end);
+        let deadline = running.lost.lock().end(leader)?.saturating_add(stagger);
+        if now < deadline {
+            return Some(deadline);
         }
         tracing::warn!(leader, "quorum leader disconnected; starting an election");
         // Act as if the leader had transferred leadership, so that voters need not wait for its lease to expire.
-        let handed_over = TransferLeaderRequest::new(vote, *running.raft.node_id(), None);
-        if let Err(error) = running.raft.handle_transfer_leader(handed_over).await {
+        let transfer = TransferLeaderRequest::new(vote, *running.raft.node_id(), None);
+        if let Err(error) = running.raft.handle_transfer_leader(transfer).await {
             tracing::debug!(%error, "failed to start a quorum election");
         }
         Some(now.saturating_add(running.election_timeout))

@@ -18,7 +18,7 @@ impl Controller {
     pub(super) async fn advance_rejoin(&self, announce: &Announce) -> Result<(), SubmitError> {
         let Announce { node_id, node, is_controller: true } = announce else { return Ok(()) };
         let next_step = || {
-            let membership = self.settled_membership()?.ok_or_else(|| self.not_leader())?;
+            let membership = self.stable_membership()?.ok_or_else(|| self.not_leader())?;
             Ok(rejoin_step(&membership, *node_id, node))
         };
         let (Ok(id), Some(step)) = (u64::try_from(*node_id), next_step()?) else { return Ok(()) };
@@ -27,9 +27,9 @@ impl Controller {
                 return Ok(());
             }
             // Without a majority the change would stay in the log, uncommitted.
-            self.be_certain().await?;
+            self.confirm_leadership().await?;
         }
-        let Ok(_changing) = self.running.admitting.try_lock() else { return Err(self.not_leader()) };
+        let Ok(_changing) = self.running.membership_lock.try_lock() else { return Err(self.not_leader()) };
         if next_step()? != Some(step) {
             return Err(self.not_leader());
         }
@@ -69,7 +69,10 @@ impl Controller {
         let mut metrics = self.running.raft.server_metrics();
         // The entry that restored the vote may still be in flight.
         tokio::time::sleep(self.running.election_timeout).await;
-        while !is_pending_voter(self.running.server().membership_config.membership(), *self.running.raft.node_id()) {
+        while !is_pending_voter(
+            self.running.server_metrics().membership_config.membership(),
+            *self.running.raft.node_id(),
+        ) {
             if metrics.changed().await.is_err() {
                 return false;
             }
@@ -79,7 +82,7 @@ impl Controller {
 
     /// Whether the membership lists this node with another disk, as old entries do while a new disk catches up.
     pub(super) fn is_disk_replaced(&self) -> bool {
-        let server = self.running.server();
+        let server = self.running.server_metrics();
         let listed = server.membership_config.membership().get_node(&server.id).map(|node| node.directory_id);
         listed.is_some_and(|listed| !listed.is_zero() && listed != self.running.directory_id)
     }

@@ -22,7 +22,7 @@ use super::{
     ClusterConfig, Controller, LocalNode, MetadataQuorum, MetadataStorage, QuorumNode, QuorumTiming, Running,
     StartError, SubmitError, UNKNOWN_NODE,
     formation::JoinState,
-    writer::{QUEUE, Rules, Writer},
+    writer::{QUEUE_CAPACITY, Rules, Writer},
 };
 use crate::{
     decide::{ConfigValidator, cluster::FormCluster},
@@ -55,14 +55,14 @@ pub(super) async fn start(
     let guard = Arc::new(HistoryGuard::new(log_store.reader()));
     let log = log_store.log().clone();
     let (published, images) = watch::channel(SharedImage::default());
-    let told = voters.iter().filter(|(_, node)| !node.endpoints.is_empty());
-    let members = Members::new(told.map(|(id, node)| (*id, node.endpoints.clone())).collect());
+    let configured = voters.iter().filter(|(_, node)| !node.endpoints.is_empty());
+    let members = Members::new(configured.map(|(id, node)| (*id, node.endpoints.clone())).collect());
     let machine = StateMachine::new(snapshots, content, published, members.clone());
     let raft_config = Arc::new(raft_config(&config)?);
     let network = Network::new(transport.clone(), members.clone(), guard.clone());
     let raft =
         MetadataQuorum::new(u64::from(node_id), raft_config, network, log_store, machine).await.map_err(raft_error)?;
-    let (queue, jobs) = mpsc::channel(QUEUE);
+    let (queue, jobs) = mpsc::channel(QUEUE_CAPACITY);
     let (stop, stopped) = watch::channel(false);
     let rules = Rules {
         validator,
@@ -70,8 +70,8 @@ pub(super) async fn start(
         supported: config.features.clone(),
         entropy: Entropy::from_seed(config.seed),
     };
-    let (overtaken, insisted) = ways_of_the_deposed(&config);
-    let writer = Writer { raft: raft.clone(), queue: jobs, images: images.clone(), stop: stopped, rules, overtaken };
+    let (stale_sender, stale_receiver) = stale_record_channel(&config);
+    let writer = Writer { raft: raft.clone(), queue: jobs, images: images.clone(), stop: stopped, rules, stale_sender };
     let writer = tokio::sync::Mutex::new(Some(tokio::spawn(writer.run())));
     let running = Running {
         raft,
@@ -85,19 +85,19 @@ pub(super) async fn start(
         members,
         servers: servers(&config),
         next_server: AtomicUsize::new(0),
-        patience: config.patience,
+        request_timeout: config.patience,
         started: Instant::now(),
         sessions: Mutex::new(BrokerSessions::new(config.session_timeout, config.node_id)),
         lost: Mutex::new(LostNodes::new(config.timing.lost_after)),
         losses: watch::Sender::new(0),
         last_leader: Mutex::default(),
-        beats_wanted: watch::Sender::new(0),
-        heard: Mutex::new(Instant::now()),
-        own_applied: AtomicI64::new(-1),
+        heartbeat_requests: watch::Sender::new(0),
+        last_leader_contact: Mutex::new(Instant::now()),
+        local_applied: AtomicI64::new(-1),
         election_timeout: config.timing.election_timeout,
         refused: watch::Sender::new(None),
         reports: Mutex::default(),
-        admitting: tokio::sync::Mutex::default(),
+        membership_lock: tokio::sync::Mutex::default(),
         local,
         directory_id: config.directory_id,
         configured_voters: voters.keys().copied().collect(),
@@ -106,30 +106,30 @@ pub(super) async fn start(
         quorum_contact: Mutex::new(Instant::now()),
     };
     let controller = Controller { running: Arc::new(running) };
-    obey_the_deposed(&controller, insisted);
+    spawn_stale_resubmitter(&controller, stale_receiver);
     if let Err(error) = form(&controller, &config, voters).await {
         controller.shutdown().await;
         return Err(error);
     }
-    attend(&controller, &config);
+    spawn_quorum_tasks(&controller, &config);
     Ok(controller)
 }
 
-type Overtaken = (Option<mpsc::UnboundedSender<Bytes>>, Option<mpsc::UnboundedReceiver<Bytes>>);
+type StaleRecordChannel = (Option<mpsc::UnboundedSender<Bytes>>, Option<mpsc::UnboundedReceiver<Bytes>>);
 
 /// Creates the channel that forwards a stale controller's decisions. It exists only with the planted defect.
-fn ways_of_the_deposed(config: &ClusterConfig) -> Overtaken {
-    config.planted.is_some_and(Planted::obeys_the_deposed).then(mpsc::unbounded_channel).unzip()
+fn stale_record_channel(config: &ClusterConfig) -> StaleRecordChannel {
+    config.planted.is_some_and(Planted::accepts_stale_controller).then(mpsc::unbounded_channel).unzip()
 }
 
-/// See [`ways_of_the_deposed`].
-fn obey_the_deposed(controller: &Controller, insisted: Option<mpsc::UnboundedReceiver<Bytes>>) {
+/// See [`stale_record_channel`].
+fn spawn_stale_resubmitter(controller: &Controller, stale_receiver: Option<mpsc::UnboundedReceiver<Bytes>>) {
     #[cfg(feature = "planted")]
-    if let Some(insisted) = insisted {
-        super::deposed::insist(controller.clone(), insisted);
+    if let Some(stale_receiver) = stale_receiver {
+        super::deposed::resubmit_stale_records(controller.clone(), stale_receiver);
     }
     #[cfg(not(feature = "planted"))]
-    let _ = (controller, insisted);
+    let _ = (controller, stale_receiver);
 }
 
 fn raft_error(error: impl std::fmt::Display) -> StartError {
@@ -137,29 +137,29 @@ fn raft_error(error: impl std::fmt::Display) -> StartError {
 }
 
 /// Spawns the tasks of a multi-node quorum: announcing this node and, while it leads, monitoring and balancing brokers.
-fn attend(controller: &Controller, config: &ClusterConfig) {
-    if controller.running.in_quorum() || !config.endpoints.is_empty() {
+fn spawn_quorum_tasks(controller: &Controller, config: &ClusterConfig) {
+    if controller.running.has_peers() || !config.endpoints.is_empty() {
         let node = QuorumNode { directory_id: config.directory_id, endpoints: config.endpoints.clone() };
-        tokio::spawn(attend_quorum(controller.clone(), node, config.auto_join));
+        tokio::spawn(maintain_membership(controller.clone(), node, config.auto_join));
     }
     if config.timing != QuorumTiming::ALONE {
-        controller.hear_losses();
+        controller.watch_disconnects();
         tokio::spawn(controller.clone().suppress_elections_of_replaced_disk());
-        tokio::spawn(controller.clone().end_changes());
-        tokio::spawn(controller.clone().keep_sessions());
-        tokio::spawn(controller.clone().keep_even(config.balance.clone()));
+        tokio::spawn(controller.clone().complete_interrupted_changes());
+        tokio::spawn(controller.clone().monitor_sessions());
+        tokio::spawn(controller.clone().run_balancer(config.balance.clone()));
     }
 }
 
 /// Announces this node and, with `auto_join`, adds it as a voter. Announces it again whenever it may have been removed.
-async fn attend_quorum(controller: Controller, node: QuorumNode, auto_join: bool) {
+async fn maintain_membership(controller: Controller, node: QuorumNode, auto_join: bool) {
     let directory_id = node.directory_id;
     if controller.announce(node.clone()).await && auto_join {
         controller.clone().join_voters(directory_id).await;
     }
     loop {
         let running = tokio::select! {
-            running = controller.until_silence() => running,
+            running = controller.wait_for_leader_timeout() => running,
             running = controller.until_pending_voter() => running,
         };
         if !running || !controller.announce(node.clone()).await {
@@ -220,9 +220,9 @@ pub(crate) fn open_storage(
 ) -> io::Result<Opened> {
     let log_store = LogStore::open(storage, node_id, directory_id)?;
     let (snapshots, content) = SnapshotStore::open(storage.disk.clone(), &log_store::directory(storage))?;
-    let reached = content.as_ref().and_then(|content| content.last).map(|last| last.index);
+    let snapshot_index = content.as_ref().and_then(|content| content.last).map(|last| last.index);
     if let Some(purged) = log_store.purged()
-        && reached.is_none_or(|reached| reached < purged.index)
+        && snapshot_index.is_none_or(|snapshot_index| snapshot_index < purged.index)
     {
         let reason = format!(
             "the metadata log was purged up to index {}, but no readable snapshot covers that index",
@@ -292,7 +292,7 @@ async fn form(
         if !new {
             raft.trigger().elect(false).await.map_err(raft_error)?;
         }
-        lead(raft).await?;
+        wait_until_leader(raft).await?;
         let formed = controller.form_cluster(form).await;
         formed.map_err(|error| StartError::Raft(error.to_string()))??;
     } else if config.voters.contains_key(&config.node_id) {
@@ -328,13 +328,13 @@ async fn check_voters(raft: &MetadataQuorum, configured: &BTreeMap<u64, QuorumNo
 }
 
 /// Waits until this node leads.
-async fn lead(raft: &MetadataQuorum) -> Result<(), StartError> {
+async fn wait_until_leader(raft: &MetadataQuorum) -> Result<(), StartError> {
     let mut metrics = raft.metrics();
     loop {
         {
-            let now = metrics.borrow_watched().clone();
-            now.running_state.as_ref().map_err(raft_error)?;
-            if now.state.is_leader() {
+            let current = metrics.borrow_watched().clone();
+            current.running_state.as_ref().map_err(raft_error)?;
+            if current.state.is_leader() {
                 return Ok(());
             }
         }
@@ -351,8 +351,8 @@ async fn form_when_leading(controller: Controller, form: FormCluster) {
         if !images.borrow_and_update().cluster_id.is_empty() {
             return;
         }
-        let leads = metrics.borrow_watched().state.is_leader();
-        if leads {
+        let is_leader = metrics.borrow_watched().state.is_leader();
+        if is_leader {
             match controller.form_cluster(form.clone()).await {
                 Ok(Err(wrong)) => {
                     return tracing::error!(error = %wrong, "cluster id mismatch; check this node's cluster.id");

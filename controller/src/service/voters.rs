@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::MutexGuard;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::{Controller, QuorumNode, SubmitError, calls::LeaderRequest, lead::HEARD_LATELY, writer::submit_error};
+use super::{Controller, QuorumNode, SubmitError, calls::LeaderRequest, lead::RECENT_CONTACT_MS, writer::submit_error};
 use crate::{
     feature::KRAFT_VERSION,
     raft::{
@@ -20,12 +20,12 @@ use crate::{
 };
 
 /// How long a change waits for the node or the previous change. Shorter than the timeout of a forwarded request.
-const PATIENCE: Duration = Duration::from_secs(8);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(8);
 /// Timeout of the leadership transfer before the leader is removed as a voter.
-const HAND_OVER: Duration = Duration::from_secs(4);
-const LOOK_AGAIN: Duration = Duration::from_millis(50);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(4);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Backoff between auto-join attempts.
-const JOIN_AGAIN: Duration = Duration::from_secs(1);
+const JOIN_RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Promotes an observer to voter once it has caught up.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -65,15 +65,15 @@ impl LeaderRequest for AddVoter {
         if let Err(error) = controller.may_change_voters(cluster_id)? {
             return Ok(Err(error));
         }
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + CHANGE_TIMEOUT;
         loop {
-            let Ok(_turn) = timeout_at(deadline, controller.running.admitting.lock()).await else {
+            let Ok(_guard) = timeout_at(deadline, controller.running.membership_lock.lock()).await else {
                 return Ok(Err(VoterError::Busy));
             };
             let status = controller.status();
-            let has_all = status.replicated.get(&id).is_some_and(|index| *index >= status.committed_index);
-            let allowed = match controller.settled_membership()? {
-                Some(membership) => voters::add(&membership, id, directory_id, has_all),
+            let caught_up = status.replicated.get(&id).is_some_and(|index| *index >= status.committed_index);
+            let allowed = match controller.stable_membership()? {
+                Some(membership) => voters::add(&membership, id, directory_id, caught_up),
                 None => Err(VoterError::Busy),
             };
             match allowed {
@@ -81,12 +81,12 @@ impl LeaderRequest for AddVoter {
                     tracing::info!(node = id, directory = %directory_id, "adding voter to the quorum");
                     return controller.change_members(ChangeMembers::AddVoterIds(BTreeSet::from([node])), true).await;
                 }
-                Err(VoterError::Busy | VoterError::Lagging { .. }) if Instant::now() + LOOK_AGAIN < deadline => {}
+                Err(VoterError::Busy | VoterError::Lagging { .. }) if Instant::now() + POLL_INTERVAL < deadline => {}
                 Err(error) => return Ok(Err(error)),
             }
             // Release the lock: the node may need it to announce itself.
-            drop(_turn);
-            sleep(LOOK_AGAIN).await;
+            drop(_guard);
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -100,8 +100,8 @@ impl LeaderRequest for RemoveVoter {
         if let Err(error) = controller.may_change_voters(cluster_id)? {
             return Ok(Err(error));
         }
-        let runs = controller.runs(id).await;
-        let Some((_turn, membership)) = controller.turn_to_change().await? else {
+        let is_alive = controller.is_alive(id).await;
+        let Some((_guard, membership)) = controller.lock_membership().await? else {
             return Ok(Err(VoterError::Busy));
         };
         let node = match voters::remove(&membership, id, directory_id) {
@@ -110,13 +110,13 @@ impl LeaderRequest for RemoveVoter {
         };
         if node == *controller.running.raft.node_id() {
             // The caller retries on the new leader, which removes this voter.
-            controller.resign(HAND_OVER).await;
-            if !controller.running.leads() {
+            controller.resign(TRANSFER_TIMEOUT).await;
+            if !controller.running.is_leader() {
                 return Err(controller.not_leader());
             }
         }
         tracing::info!(node = id, directory = %directory_id, "removing voter from the quorum");
-        controller.change_members(ChangeMembers::RemoveVoters(BTreeSet::from([node])), runs).await
+        controller.change_members(ChangeMembers::RemoveVoters(BTreeSet::from([node])), is_alive).await
     }
 }
 
@@ -125,11 +125,11 @@ impl LeaderRequest for ForgetNode {
     type Answer = Result<(), VoterError>;
 
     async fn answer(self, controller: &Controller) -> Result<Self::Answer, SubmitError> {
-        let runs = controller.runs(self.id).await;
-        let Some((_turn, membership)) = controller.turn_to_change().await? else {
+        let is_alive = controller.is_alive(self.id).await;
+        let Some((_guard, membership)) = controller.lock_membership().await? else {
             return Ok(Err(VoterError::Busy));
         };
-        match voters::forget(&membership, self.id, runs) {
+        match voters::forget(&membership, self.id, is_alive) {
             Ok(node) => controller.change_members(ChangeMembers::RemoveNodes(BTreeSet::from([node])), true).await,
             Err(error) => Ok(Err(error)),
         }
@@ -141,14 +141,14 @@ type Changed = Result<Result<(), VoterError>, SubmitError>;
 impl Controller {
     /// Whether this node is the only voter, and so commits alone and has the whole log.
     pub fn votes_alone(&self) -> bool {
-        let now = self.running.server();
-        now.membership_config.voter_ids().eq([now.id]) && !self.is_disk_replaced()
+        let metrics = self.running.server_metrics();
+        metrics.membership_config.voter_ids().eq([metrics.id]) && !self.is_disk_replaced()
     }
 
     /// Checks that this node may change the voters of the given cluster.
     fn may_change_voters(&self, cluster_id: Option<ByteString>) -> Changed {
         let image = self.image();
-        if !self.running.leads() || image.cluster_id.is_empty() {
+        if !self.running.is_leader() || image.cluster_id.is_empty() {
             return Err(self.not_leader());
         }
         Ok(match cluster_id {
@@ -161,36 +161,36 @@ impl Controller {
     }
 
     /// Locks and returns the membership, or `None` if another change is still in progress.
-    async fn turn_to_change(&self) -> Result<Option<(MutexGuard<'_, ()>, Membership)>, SubmitError> {
-        let turn = timeout(PATIENCE, self.running.admitting.lock()).await.ok();
-        let membership = self.settled_membership()?;
-        Ok(turn.zip(membership))
+    async fn lock_membership(&self) -> Result<Option<(MutexGuard<'_, ()>, Membership)>, SubmitError> {
+        let guard = timeout(CHANGE_TIMEOUT, self.running.membership_lock.lock()).await.ok();
+        let membership = self.stable_membership()?;
+        Ok(guard.zip(membership))
     }
 
     /// Returns the membership if this node leads and no change is in progress.
-    pub(super) fn settled_membership(&self) -> Result<Option<Membership>, SubmitError> {
-        if !self.running.leads() {
+    pub(super) fn stable_membership(&self) -> Result<Option<Membership>, SubmitError> {
+        if !self.running.is_leader() {
             return Err(self.not_leader());
         }
-        let now = self.running.server();
-        let settled = now.membership_config == now.committed_membership_config
-            && now.membership_config.membership().get_joint_config().len() == 1;
-        Ok(settled.then(|| now.membership_config.membership().clone()))
+        let metrics = self.running.server_metrics();
+        let stable = metrics.membership_config == metrics.committed_membership_config
+            && metrics.membership_config.membership().get_joint_config().len() == 1;
+        Ok(stable.then(|| metrics.membership_config.membership().clone()))
     }
 
     /// Whether the leader had recent contact with a node.
-    fn was_heard(&self, id: i32) -> bool {
+    fn has_recent_contact(&self, id: i32) -> bool {
         let status = self.status();
-        status.node_id == id || status.heard_ms.get(&id).is_some_and(|ago| *ago < HEARD_LATELY)
+        status.node_id == id || status.heard_ms.get(&id).is_some_and(|ago| *ago < RECENT_CONTACT_MS)
     }
 
     /// Whether a node is running. A new leader has had no contact with any node yet, so this waits before concluding
     /// that it is down.
-    async fn runs(&self, id: i32) -> bool {
-        if !self.was_heard(id) {
-            sleep(Duration::from_millis(HEARD_LATELY)).await;
+    async fn is_alive(&self, id: i32) -> bool {
+        if !self.has_recent_contact(id) {
+            sleep(Duration::from_millis(RECENT_CONTACT_MS)).await;
         }
-        self.was_heard(id)
+        self.has_recent_contact(id)
     }
 
     pub(super) async fn change_members(&self, change: ChangeMembers<u64, QuorumNode>, retain: bool) -> Changed {
@@ -205,12 +205,12 @@ impl Controller {
 
     /// Whenever this node leads, completes any voter change that a previous leader left unfinished. Until then, commits
     /// need majorities of both old and new voters, and no other voter change is possible.
-    pub(super) async fn end_changes(self) {
+    pub(super) async fn complete_interrupted_changes(self) {
         let (mut stop, mut metrics) = (self.running.stop.subscribe(), self.running.raft.server_metrics());
         loop {
             tokio::select! {
                 _ = stop.wait_for(|stop| *stop) => return,
-                () = self.end_change() => {}
+                () = self.leave_joint_consensus() => {}
             }
             tokio::select! {
                 _ = stop.wait_for(|stop| *stop) => return,
@@ -219,29 +219,29 @@ impl Controller {
         }
     }
 
-    async fn end_change(&self) {
-        while self.is_half_done() {
-            let turn = self.running.admitting.lock().await;
+    async fn leave_joint_consensus(&self) {
+        while self.in_joint_consensus() {
+            let guard = self.running.membership_lock.lock().await;
             // The previous lock holder may have just completed the change.
-            if self.is_half_done() {
+            if self.in_joint_consensus() {
                 tracing::info!("completing a voter change started by a previous quorum leader");
-                let ended = self.change_members(ChangeMembers::AddVoterIds(BTreeSet::new()), true).await;
+                let result = self.change_members(ChangeMembers::AddVoterIds(BTreeSet::new()), true).await;
                 // A newly elected leader may not be allowed to change the membership yet.
-                if !matches!(ended, Ok(Ok(()))) {
-                    tracing::warn!(?ended, "failed to complete the voter change; retrying");
+                if !matches!(result, Ok(Ok(()))) {
+                    tracing::warn!(?result, "failed to complete the voter change; retrying");
                 }
             }
-            drop(turn);
-            sleep(LOOK_AGAIN).await;
+            drop(guard);
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Whether this node leads and a joint configuration is committed.
-    fn is_half_done(&self) -> bool {
-        let now = self.running.server();
-        now.state.is_leader()
-            && now.membership_config == now.committed_membership_config
-            && now.membership_config.membership().get_joint_config().len() > 1
+    fn in_joint_consensus(&self) -> bool {
+        let metrics = self.running.server_metrics();
+        metrics.state.is_leader()
+            && metrics.membership_config == metrics.committed_membership_config
+            && metrics.membership_config.membership().get_joint_config().len() > 1
     }
 
     /// Adds this node as a voter, retrying indefinitely (KIP-1186). The node must have announced itself.
@@ -250,11 +250,11 @@ impl Controller {
         let mut stop = self.running.stop.subscribe();
         loop {
             let add = self.call(AddVoter { cluster_id: None, id, directory_id });
-            let answer = tokio::select! {
+            let response = tokio::select! {
                 answer = add => answer,
                 _ = stop.wait_for(|stop| *stop) => return,
             };
-            match answer {
+            match response {
                 Ok(Ok(()) | Err(VoterError::Duplicate(_))) => return,
                 Ok(Err(error @ (VoterError::Unsupported | VoterError::Invalid))) => {
                     return tracing::error!(%error, "quorum auto-join failed; this node remains an observer");
@@ -264,7 +264,7 @@ impl Controller {
                 Err(error) => tracing::debug!(%error, "quorum auto-join request failed; retrying"),
             }
             tokio::select! {
-                () = sleep(JOIN_AGAIN) => {}
+                () = sleep(JOIN_RETRY_BACKOFF) => {}
                 _ = stop.wait_for(|stop| *stop) => return,
             }
         }

@@ -25,13 +25,13 @@ use crate::{
 };
 
 /// Maximum queued commands. Senders wait when the queue is full.
-pub(crate) const QUEUE: usize = 1_024;
+pub(crate) const QUEUE_CAPACITY: usize = 1_024;
 /// Maximum commands per entry.
-const BATCH: usize = 256;
+const MAX_BATCH_COMMANDS: usize = 256;
 /// An entry accepts no more commands once its records reach this size.
 const BATCH_BYTES: usize = 1 << 20;
 /// Maximum attempts to decide a command when the image changes underneath it. Each retry implies a leader change.
-const ATTEMPTS: usize = 16;
+const MAX_ATTEMPTS: usize = 16;
 
 /// A queued command and its reply channel.
 pub(crate) trait Job: Send {
@@ -64,9 +64,9 @@ impl<C: Command> Job for Submission<C> {
 
     fn complete(self: Box<Self>, outcome: Result<(), SubmitError>) {
         let Submission { response, reply, .. } = *self;
-        let answer = outcome.and_then(|()| response.ok_or(SubmitError::Stopped));
+        let result = outcome.and_then(|()| response.ok_or(SubmitError::Stopped));
         // The caller may have stopped waiting.
-        reply.send(answer).ok();
+        reply.send(result).ok();
     }
 }
 
@@ -86,11 +86,11 @@ pub(crate) struct Writer {
     pub(crate) stop: watch::Receiver<bool>,
     pub(crate) rules: Rules,
     /// Receives decisions that failed to commit. Set only with the planted stale-controller defect.
-    pub(crate) overtaken: Option<mpsc::UnboundedSender<Bytes>>,
+    pub(crate) stale_sender: Option<mpsc::UnboundedSender<Bytes>>,
 }
 
 /// A batch of decided commands, ready to propose.
-struct Decided {
+struct DecidedBatch {
     jobs: Vec<Box<dyn Job>>,
     based_on: i64,
     records: Bytes,
@@ -111,19 +111,19 @@ impl Writer {
                 let Some(job) = job else { return };
                 waiting.push_back(job);
             }
-            while waiting.len() < BATCH
+            while waiting.len() < MAX_BATCH_COMMANDS
                 && let Ok(job) = self.queue.try_recv()
             {
                 waiting.push_back(job);
             }
-            self.write_some(&mut waiting).await;
+            self.write_batch(&mut waiting).await;
         }
     }
 
     /// Executes at least one command from the front of the queue.
-    async fn write_some(&mut self, waiting: &mut VecDeque<Box<dyn Job>>) {
-        for _ in 0..ATTEMPTS {
-            if let Err(error) = self.lead().await {
+    async fn write_batch(&mut self, waiting: &mut VecDeque<Box<dyn Job>>) {
+        for _ in 0..MAX_ATTEMPTS {
+            if let Err(error) = self.wait_until_ready().await {
                 return complete_all(waiting.drain(..), Err(error));
             }
             let decided = self.decide(waiting);
@@ -137,8 +137,8 @@ impl Writer {
                 // Another leader changed the image after the decision: requeue at the front.
                 Ok(_) => decided.jobs.into_iter().rev().for_each(|job| waiting.push_front(job)),
                 Err(error) => {
-                    if let Some(overtaken) = &self.overtaken {
-                        overtaken.send(records).ok();
+                    if let Some(stale_sender) = &self.stale_sender {
+                        stale_sender.send(records).ok();
                     }
                     return complete_all(decided.jobs, Err(submit_error(error)));
                 }
@@ -149,21 +149,23 @@ impl Writer {
 
     /// Waits until this node leads and has applied all entries of earlier terms. Fails if another node may be the
     /// leader. A sole voter always becomes leader once its vote is on disk.
-    async fn lead(&self) -> Result<(), SubmitError> {
+    async fn wait_until_ready(&self) -> Result<(), SubmitError> {
         let mut metrics = self.raft.metrics();
         loop {
             {
-                let now = metrics.borrow_watched().clone();
-                if now.running_state.is_err() {
+                let current = metrics.borrow_watched().clone();
+                if current.running_state.is_err() {
                     return Err(SubmitError::Stopped);
                 }
                 // In term 0 openraft calls the only voter of a new quorum a leader for a moment, before it votes for itself.
-                let leads = now.state == ServerState::Leader && now.current_term > 0;
-                if !leads && !now.membership_config.voter_ids().eq([now.id]) {
-                    let leader = now.current_leader.and_then(|id| i32::try_from(id).ok());
+                let is_leader = current.state == ServerState::Leader && current.current_term > 0;
+                if !is_leader && !current.membership_config.voter_ids().eq([current.id]) {
+                    let leader = current.current_leader.and_then(|id| i32::try_from(id).ok());
                     return Err(SubmitError::NotLeader { leader });
                 }
-                if leads && now.last_applied.is_some_and(|applied| applied.leader_id.term == now.current_term) {
+                if is_leader
+                    && current.last_applied.is_some_and(|applied| applied.leader_id.term == current.current_term)
+                {
                     return Ok(());
                 }
             }
@@ -172,7 +174,7 @@ impl Writer {
     }
 
     /// Decides commands from the front of the queue until the entry is full.
-    fn decide(&mut self, waiting: &mut VecDeque<Box<dyn Job>>) -> Decided {
+    fn decide(&mut self, waiting: &mut VecDeque<Box<dyn Job>>) -> DecidedBatch {
         let image = self.images.borrow().clone();
         let based_on = image.changed_index;
         let mut newest = MetadataImage::clone(&image);
@@ -189,7 +191,7 @@ impl Writer {
                 Err(error) => job.complete(Err(error)),
             }
         }
-        Decided { jobs, based_on, records: out.freeze() }
+        DecidedBatch { jobs, based_on, records: out.freeze() }
     }
 
     /// Decides one command, appends its records to `out` and returns the resulting image.

@@ -21,7 +21,7 @@ use goatq_controller::{
 use goatq_protocol::Uuid;
 
 /// A response that prints one line per item.
-pub(crate) trait Answer {
+pub(crate) trait PrintResponse {
     fn print(&self) -> String;
 }
 
@@ -32,7 +32,7 @@ fn line<T, E: Display>(item: impl Display, result: &Result<T, E>, ok: impl Fn(&T
     }
 }
 
-impl Answer for CreateTopicsResponse {
+impl PrintResponse for CreateTopicsResponse {
     fn print(&self) -> String {
         let each = self.topics.iter().map(|(name, result)| {
             let name = if name.len() > 100 { format!("{} characters", name.len()) } else { format!("{name:?}") };
@@ -46,7 +46,7 @@ impl Answer for CreateTopicsResponse {
     }
 }
 
-impl Answer for DeleteTopicsResponse {
+impl PrintResponse for DeleteTopicsResponse {
     fn print(&self) -> String {
         let name =
             |name: &Option<bytestring::ByteString>| name.as_ref().map_or("-".to_owned(), |name| format!("{name:?}"));
@@ -54,19 +54,19 @@ impl Answer for DeleteTopicsResponse {
     }
 }
 
-impl Answer for CreatePartitionsResponse {
+impl PrintResponse for CreatePartitionsResponse {
     fn print(&self) -> String {
         self.topics.iter().map(|(name, result)| line(name, result, |()| "ok".into())).collect()
     }
 }
 
-impl Answer for AlterConfigsResponse {
+impl PrintResponse for AlterConfigsResponse {
     fn print(&self) -> String {
         self.resources.iter().map(|(resource, result)| line(resource, result, |()| "ok".into())).collect()
     }
 }
 
-impl Answer for ElectedLeaders {
+impl PrintResponse for ElectedLeaders {
     fn print(&self) -> String {
         let each = self.iter().map(|(name, number, result)| {
             line(format!("{name}-{number}"), result, |elected| match &elected.at_risk[..] {
@@ -78,7 +78,7 @@ impl Answer for ElectedLeaders {
     }
 }
 
-impl Answer for Reassignments {
+impl PrintResponse for Reassignments {
     fn print(&self) -> String {
         let each = |name: &bytestring::ByteString, partitions: &[(i32, Result<(), _>)]| -> String {
             let one = |(number, result)| line(format!("{name}-{number}"), result, |()| "ok".into());
@@ -88,31 +88,31 @@ impl Answer for Reassignments {
     }
 }
 
-impl<E: Display> Answer for Result<(), E> {
+impl<E: Display> PrintResponse for Result<(), E> {
     fn print(&self) -> String {
         line("answer", self, |()| "ok".into())
     }
 }
 
-impl<E: Display> Answer for Result<i64, E> {
+impl<E: Display> PrintResponse for Result<i64, E> {
     fn print(&self) -> String {
         line("answer", self, |epoch| format!("broker epoch {epoch}"))
     }
 }
 
-impl<E: Display> Answer for Result<bytestring::ByteString, E> {
+impl<E: Display> PrintResponse for Result<bytestring::ByteString, E> {
     fn print(&self) -> String {
         line("answer", self, |id| format!("cluster {id}"))
     }
 }
 
-impl<E: Display> Answer for Result<ProducerIdBlock, E> {
+impl<E: Display> PrintResponse for Result<ProducerIdBlock, E> {
     fn print(&self) -> String {
         line("answer", self, |block| format!("{} ids from {}", block.count, block.first))
     }
 }
 
-impl<E: Display> Answer for Result<AlteredPartitions, E> {
+impl<E: Display> PrintResponse for Result<AlteredPartitions, E> {
     fn print(&self) -> String {
         match self {
             Err(error) => format!("answer: error: {error}\n"),

@@ -6,7 +6,7 @@ use goatq_controller::{
     decide::{
         Command, ConfigValidator, Context, InvalidConfig, TopicDefaults,
         alter_partition::{AlterPartition, AlterPartitionError, NewIsr},
-        brokers::{BrokerChange, ChangeBroker, EarlierLives, RegisterBroker, UnregisterBroker},
+        brokers::{BrokerChange, ChangeBroker, IncarnationHistory, RegisterBroker, UnregisterBroker},
         configs::{ConfigChange, ConfigOperation, IncrementalAlterConfigs},
         elect_leaders::{ElectLeaders, Election},
         partitions::{CreatePartitions, MorePartitions},
@@ -60,9 +60,9 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 #[derive(Debug)]
-struct Anything;
+struct AcceptAll;
 
-impl ConfigValidator for Anything {
+impl ConfigValidator for AcceptAll {
     fn validate(&self, _: &ConfigResource, _: &BTreeMap<String, String>, _: &[&str]) -> Result<(), InvalidConfig> {
         Ok(())
     }
@@ -81,20 +81,20 @@ fn name(number: u8) -> bytestring::ByteString {
 }
 
 /// An image and its full record history.
-struct World {
+struct Harness {
     image: MetadataImage,
     history: Vec<MetadataRecord>,
     entropy: Entropy,
     incarnations: u128,
 }
 
-impl World {
+impl Harness {
     fn run<C: Command>(&mut self, command: C) -> C::Response {
         let before = self.image.clone();
         let supported = SupportedFeatures::current();
         let mut cx = Context {
             image: &before,
-            validator: &Anything,
+            validator: &AcceptAll,
             defaults: &TopicDefaults { num_partitions: 2, ..TopicDefaults::default() },
             supported: &supported,
             entropy: &mut self.entropy,
@@ -172,7 +172,7 @@ impl World {
         let last = self.image.brokers.get(id).map(|broker| broker.incarnation);
         let directory = Uuid::from_u128(1_000 + u128::from(id.unsigned_abs()));
         let incarnations = last.filter(|_| same_disk).into_iter().collect();
-        let before = vec![EarlierLives { directory, incarnations, ended_in_order: fenced }];
+        let before = vec![IncarnationHistory { directory, incarnations, ended_in_order: fenced }];
         let features = SupportedFeatures::current();
         let next = self.image.next_broker_epoch;
         let epoch = self.run(RegisterBroker {
@@ -222,9 +222,9 @@ impl World {
         };
         let before = find(&self.image);
         let topics = vec![(name(number), vec![(partition, to.clone())])];
-        let answer = self.run(AlterPartitionReassignments { topics, allow_factor_change: !same_factor });
+        let response = self.run(AlterPartitionReassignments { topics, allow_factor_change: !same_factor });
         let after = find(&self.image);
-        if answer[0].1[0].1.is_err() {
+        if response[0].1[0].1.is_err() {
             return assert_eq!(before, after);
         }
         let (before, after) = (before.unwrap(), after.unwrap());
@@ -258,18 +258,18 @@ impl World {
             isr: isr.into_iter().map(|replica| (replica, -1)).collect(),
         };
         let (broker_id, broker_epoch) = (leader.id, leader.epoch);
-        let gives_up = !new.isr.iter().any(|(replica, _)| *replica == broker_id);
-        let answers = self.run(AlterPartition { broker_id, broker_epoch, partitions: vec![new] }).unwrap();
+        let resigns = !new.isr.iter().any(|(replica, _)| *replica == broker_id);
+        let results = self.run(AlterPartition { broker_id, broker_epoch, partitions: vec![new] }).unwrap();
         let after = self.image.topics.by_id(&topic.id).unwrap().partition(partition).unwrap();
-        match &answers[0].2 {
+        match &results[0].2 {
             Ok(altered) => {
                 assert_eq!((&altered.isr, altered.partition_epoch), (&after.isr, after.partition_epoch));
                 assert_eq!((altered.leader, altered.leader_epoch), (after.leader, after.leader_epoch));
             }
             Err(AlterPartitionError::NewLeaderElected) => {
                 assert!(after.leader_epoch > found.leader_epoch);
-                assert!(found.is_reassigning() && !after.is_reassigning() || gives_up);
-                assert!(!gives_up || after.leader != broker_id, "a leader that left the ISR must be replaced");
+                assert!(found.is_reassigning() && !after.is_reassigning() || resigns);
+                assert!(!resigns || after.leader != broker_id, "a leader that left the ISR must be replaced");
             }
             Err(_) => assert_eq!(found, after),
         }
@@ -329,7 +329,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
     #[test]
     fn responses_match_the_effect_of_records(seed: u64, steps in proptest::collection::vec(step(), 1..60)) {
-        let mut harness = World {
+        let mut harness = Harness {
             image: MetadataImage::default(),
             history: Vec::new(),
             entropy: Entropy::from_number(seed),

@@ -7,7 +7,7 @@ use goatq_controller::{
     decide::{
         Command, ConfigValidator, Context, InvalidConfig, TopicDefaults,
         alter_partition::{AlterPartition, NewIsr},
-        brokers::{BrokerChange, ChangeBroker, EarlierLives, RegisterBroker, UnregisterBroker},
+        brokers::{BrokerChange, ChangeBroker, IncarnationHistory, RegisterBroker, UnregisterBroker},
         cluster::FormCluster,
         configs::{AlterConfigs, ConfigChange, ConfigOperation, IncrementalAlterConfigs},
         directories::{AssignDirectories, PlacedReplica, ReportDirectories},
@@ -30,9 +30,9 @@ use crate::print;
 
 /// A validator that knows a few config keys.
 #[derive(Debug)]
-pub(crate) struct Keys;
+pub(crate) struct TestValidator;
 
-impl ConfigValidator for Keys {
+impl ConfigValidator for TestValidator {
     fn validate(
         &self,
         _resource: &ConfigResource,
@@ -65,16 +65,16 @@ impl ConfigValidator for Keys {
     }
 }
 
-pub(crate) struct World {
+pub(crate) struct Harness {
     image: MetadataImage,
     entropy: Entropy,
     defaults: TopicDefaults,
     supported: SupportedFeatures,
 }
 
-impl Default for World {
+impl Default for Harness {
     fn default() -> Self {
-        World {
+        Harness {
             image: MetadataImage::default(),
             entropy: Entropy::from_number(7),
             defaults: TopicDefaults { num_partitions: 2, ..TopicDefaults::default() },
@@ -139,7 +139,7 @@ fn nullable(value: &str) -> Option<bytestring::ByteString> {
     (value != "null").then(|| value.into())
 }
 
-impl World {
+impl Harness {
     pub(crate) fn step(&mut self, case: &TestCase) -> String {
         let lines: Vec<Line> = case.input.lines().map(Line::parse).collect();
         let validate = case.args.contains_key("validate");
@@ -209,18 +209,18 @@ impl World {
     /// Decides, prints and replays.
     fn run<C: Command>(&mut self, command: C) -> String
     where
-        C::Response: print::Answer,
+        C::Response: print::PrintResponse,
     {
         let before = self.image.clone();
         let mut cx = Context {
             image: &before,
-            validator: &Keys,
+            validator: &TestValidator,
             defaults: &self.defaults,
             supported: &self.supported,
             entropy: &mut self.entropy,
         };
         let decision = command.decide(&mut cx);
-        let mut out = print::Answer::print(&decision.response);
+        let mut out = print::PrintResponse::print(&decision.response);
         for record in &decision.records {
             replay(&mut self.image, record).unwrap_or_else(|error| panic!("{record:?}: {error}"));
             out.push_str(&print::record(&self.image, &before, record));
@@ -301,13 +301,13 @@ impl World {
         let last = self.image.brokers.get(id).map(|broker| broker.incarnation);
         let older = line.get("older").map(uuids).unwrap_or_default();
         let fresh = line.get("new").map(uuids).unwrap_or_default();
-        let lives = |directory: &Uuid| EarlierLives {
+        let history = |directory: &Uuid| IncarnationHistory {
             directory: *directory,
             incarnations: last.filter(|_| !older.contains(directory)).into_iter().collect(),
             ended_in_order: line.has("in-order"),
         };
         let known = log_dirs.iter().filter(|directory| !line.has("other-disk") && !fresh.contains(directory));
-        let before = known.map(lives).collect();
+        let before = known.map(history).collect();
         self.run(RegisterBroker {
             id,
             cluster_id: line.get("cluster").map(Into::into),
@@ -318,7 +318,7 @@ impl World {
             features,
             log_dirs,
             before,
-            losses: line.get("lost").map(|names| self.short(names, true)).unwrap_or_default(),
+            losses: line.get("lost").map(|names| self.short_replicas(names, true)).unwrap_or_default(),
             fenced: line.has("fenced"),
         })
     }
@@ -333,12 +333,12 @@ impl World {
     fn lost(&mut self, line: &Line) -> String {
         let id: i32 = line.first.parse().unwrap();
         let epoch = self.image.brokers.get(id).map_or(-1, |broker| broker.epoch);
-        let replicas = self.short(line.get("partitions").unwrap(), !line.has("suspected"));
+        let replicas = self.short_replicas(line.get("partitions").unwrap(), !line.has("suspected"));
         self.run(ReportLosses { id, epoch: line.number("epoch", epoch), replicas })
     }
 
     /// Parses a comma-separated list of partition names.
-    fn short(&self, names: &str, certain: bool) -> Vec<ShortReplica> {
+    fn short_replicas(&self, names: &str, certain: bool) -> Vec<ShortReplica> {
         let replica = |name: &str| {
             let (topic, number) = name.rsplit_once('-').unwrap();
             let topic_id = self.image.topics.id_of(topic).unwrap_or_default();

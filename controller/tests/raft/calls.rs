@@ -9,7 +9,7 @@ use goatq_controller::{
         topics::{CreateTopics, NewTopic},
     },
     image::PartitionImage,
-    liveness::{BrokerHeartbeat, HeartbeatAnswer},
+    liveness::{BrokerHeartbeat, HeartbeatOutcome},
     service::{ClusterConfig, QuorumNode, SubmitError},
 };
 use goatq_protocol::Uuid;
@@ -26,7 +26,7 @@ async fn follower(quorum: &Quorum) -> Controller {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_command_goes_to_the_leader_and_is_seen_where_it_was_given() {
+async fn forwarded_command_is_visible_on_the_submitting_node() {
     let quorum = Quorum::start().await;
     let follower = follower(&quorum).await;
     let topics = vec![NewTopic::named("t")];
@@ -44,7 +44,7 @@ async fn a_command_waits_for_the_next_leader() {
     let quorum = Quorum::start().await;
     quorum.set(1).await;
     let old = quorum.leader().await;
-    quorum.wires.cut_off.lock().insert(old);
+    quorum.network.isolated.lock().insert(old);
     let other = quorum.node(NODES.into_iter().find(|node| *node != old).unwrap());
     let mut lost = 0;
     loop {
@@ -55,12 +55,12 @@ async fn a_command_waits_for_the_next_leader() {
             Err(error) => panic!("{error}"),
         }
     }
-    quorum.wires.cut_off.lock().clear();
+    quorum.network.isolated.lock().clear();
     quorum.agree_on(2).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_without_a_vote_gets_the_metadata_and_is_shown() {
+async fn observer_replicates_metadata_and_is_described() {
     let mut quorum = Quorum::start().await;
     quorum.set(1).await;
     quorum.start_node(4).await;
@@ -92,16 +92,16 @@ async fn a_node_without_a_vote_gets_the_metadata_and_is_shown() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_without_a_vote_may_come_back_with_an_older_copy_of_its_disk() {
+async fn observer_may_restart_from_an_older_disk_copy() {
     let mut quorum = Quorum::start().await;
     quorum.start_node(4).await;
     quorum.set(1).await;
     quorum.agree_on(1).await;
-    let copy = quorum.copy(4);
+    let copy = quorum.copy_disk(4);
     quorum.set(2).await;
     quorum.agree_on(2).await;
     quorum.crash(4).await;
-    quorum.put(4, copy);
+    quorum.set_disk(4, copy);
     quorum.start_node(4).await;
     quorum.agree_on(2).await;
     quorum.set(3).await;
@@ -138,7 +138,7 @@ fn register(id: i32) -> RegisterBroker {
     }
 }
 
-async fn beat(controller: &Controller, id: i32, want_shut_down: bool) -> HeartbeatAnswer {
+async fn beat(controller: &Controller, id: i32, want_shut_down: bool) -> HeartbeatOutcome {
     let epoch = controller.image().brokers.get(id).unwrap().epoch;
     let beat = BrokerHeartbeat { id, epoch, ready: true, want_shut_down, applied: i64::MAX, ..Default::default() };
     controller.heartbeat(beat).await.unwrap().unwrap()
@@ -150,7 +150,7 @@ fn partitions(controller: &Controller) -> Vec<PartitionImage> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn brokers_serve_as_long_as_they_are_heard() {
+async fn brokers_stay_unfenced_while_they_send_heartbeats() {
     let quorum = Quorum::start().await;
     let follower = follower(&quorum).await;
     for broker in [7, 8] {
@@ -190,7 +190,7 @@ async fn brokers_serve_as_long_as_they_are_heard() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_stops_hands_over() {
+async fn resigning_leader_transfers_leadership() {
     let quorum = Quorum::start().await;
     quorum.set(1).await;
     let old = quorum.leader().await;

@@ -59,7 +59,7 @@ async fn two_empty_voters_form_no_cluster_whether_or_not_the_third_runs() {
 /// Stops all nodes at value 5, and restores the disks of nodes 2 and 3 as they were at value 1.
 async fn quorum_with_two_restored_disks() -> Quorum {
     let mut quorum = quorum_with_a_value().await;
-    let copies = [2, 3].map(|node| (node, quorum.copy(node)));
+    let copies = [2, 3].map(|node| (node, quorum.copy_disk(node)));
     for value in 2..=5 {
         quorum.set(value).await;
     }
@@ -72,7 +72,7 @@ async fn quorum_with_two_restored_disks() -> Quorum {
     for node in NODES {
         quorum.crash(node).await;
     }
-    copies.into_iter().for_each(|(node, copy)| quorum.put(node, copy));
+    copies.into_iter().for_each(|(node, copy)| quorum.set_disk(node, copy));
     quorum
 }
 

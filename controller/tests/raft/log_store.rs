@@ -59,7 +59,7 @@ async fn suite_on_a_real_disk() {
 
 /// A voter would lose its votes and acknowledged entries along with the log.
 #[tokio::test]
-async fn a_node_whose_metadata_log_is_gone_does_not_begin_anew() {
+async fn missing_metadata_log_is_not_recreated() {
     let disk = SimDisk::new(1);
     let storage = support::sim_storage(&disk);
     drop(LogStore::open(&storage, 1, support::directory_id(1)).unwrap());

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::quorum::{NODES, Quorum, number};
 
 /// Shorter than both the election timeout and the session timeout.
-const SOON: Duration = Duration::from_millis(700);
+const DETECTION_LIMIT: Duration = Duration::from_millis(700);
 
 fn others(node: u64) -> [u64; 2] {
     let others: Vec<_> = NODES.into_iter().filter(|other| *other != node).collect();
@@ -30,7 +30,7 @@ async fn beat(controller: &Controller, broker: u64) {
 }
 
 /// Registers and unfences a node's broker.
-async fn serve(quorum: &Quorum, node: u64) {
+async fn register_and_unfence(quorum: &Quorum, node: u64) {
     let controller = quorum.node(node);
     let command = RegisterBroker {
         id: number(node),
@@ -53,43 +53,43 @@ async fn serve(quorum: &Quorum, node: u64) {
     assert!(!is_fenced(&controller, node));
 }
 
-/// Asserts that a node sees the broker fenced within [`SOON`].
-async fn fenced_soon(sees: &Controller, broker: u64) {
-    let ended = Instant::now();
-    while !is_fenced(sees, broker) {
+/// Asserts that a node sees the broker fenced within [`DETECTION_LIMIT`].
+async fn assert_fenced_quickly(observer: &Controller, broker: u64) {
+    let start = Instant::now();
+    while !is_fenced(observer, broker) {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    assert!(ended.elapsed() < SOON, "{:?}", ended.elapsed());
+    assert!(start.elapsed() < DETECTION_LIMIT, "{:?}", start.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broker_whose_process_ends_is_fenced_at_once() {
+async fn crashed_broker_is_fenced_quickly() {
     let mut quorum = Quorum::start().await;
     let leader = quorum.leader().await;
     let [victim, other] = others(leader);
-    serve(&quorum, victim).await;
-    serve(&quorum, other).await;
+    register_and_unfence(&quorum, victim).await;
+    register_and_unfence(&quorum, other).await;
     quorum.crash(victim).await;
-    quorum.wires.hang_up(victim);
-    fenced_soon(&quorum.node(other), victim).await;
+    quorum.network.disconnect(victim);
+    assert_fenced_quickly(&quorum.node(other), victim).await;
     assert!(!is_fenced(&quorum.node(other), other));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broker_that_lives_is_asked_and_stays() {
+async fn live_broker_is_probed_and_stays_unfenced() {
     let quorum = Quorum::start().await;
     let leader = quorum.leader().await;
     let [node, other] = others(leader);
-    serve(&quorum, node).await;
+    register_and_unfence(&quorum, node).await;
     let controller = quorum.node(node);
-    let mut wanted = controller.heartbeats_wanted();
+    let mut requests = controller.heartbeats_wanted();
     let beats = tokio::spawn(async move {
-        while wanted.changed().await.is_ok() {
+        while requests.changed().await.is_ok() {
             beat(&controller, node).await;
         }
     });
     for _ in 0..5 {
-        quorum.wires.hang_up(node);
+        quorum.network.disconnect(node);
         tokio::time::sleep(Duration::from_millis(500)).await;
         assert!(!is_fenced(&quorum.node(other), node));
     }
@@ -98,27 +98,27 @@ async fn a_broker_that_lives_is_asked_and_stays() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_whose_process_ends_is_succeeded_at_once_and_its_broker_fenced() {
+async fn crashed_leader_is_replaced_and_fenced_quickly() {
     let mut quorum = Quorum::start().await;
     let old = quorum.leader().await;
     let [node, _] = others(old);
-    serve(&quorum, old).await;
-    serve(&quorum, node).await;
+    register_and_unfence(&quorum, old).await;
+    register_and_unfence(&quorum, node).await;
     quorum.crash(old).await;
-    quorum.wires.hang_up(old);
+    quorum.network.disconnect(old);
     let survivor = quorum.node(node);
-    fenced_soon(&survivor, old).await;
+    assert_fenced_quickly(&survivor, old).await;
     assert!(!is_fenced(&survivor, node));
     assert_ne!(quorum.leader().await, old);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_lives_stays_the_leader() {
+async fn live_leader_survives_disconnects() {
     let quorum = Quorum::start().await;
     let leader = quorum.leader().await;
     let term = quorum.node(leader).status().term;
     for _ in 0..5 {
-        quorum.wires.hang_up(leader);
+        quorum.network.disconnect(leader);
         tokio::time::sleep(Duration::from_millis(700)).await;
     }
     assert_eq!(quorum.node(others(leader)[0]).status().term, term);

@@ -26,86 +26,87 @@ use parking_lot::Mutex;
 
 /// A fully connected network in which nodes can be isolated.
 #[derive(Clone, Default)]
-pub(crate) struct Wires {
+pub(crate) struct TestNetwork {
     pub(crate) nodes: Arc<Mutex<BTreeMap<u64, Controller>>>,
-    pub(crate) cut_off: Arc<Mutex<BTreeSet<u64>>>,
+    pub(crate) isolated: Arc<Mutex<BTreeSet<u64>>>,
     /// Each node's directory id. As in the real transport, Raft requests to a node with an unexpected directory fail.
     disks: Arc<Mutex<BTreeMap<u64, Uuid>>>,
     /// Each node's disconnect listener.
     listeners: Arc<Mutex<BTreeMap<u64, LossListener>>>,
     /// Optional bandwidth limit for entries.
-    pub(crate) pace: Arc<Mutex<Option<usize>>>,
+    pub(crate) bytes_per_ms: Arc<Mutex<Option<usize>>>,
 }
 
-impl Wires {
+impl TestNetwork {
     /// Returns the transfer time of a request.
-    fn way(&self, request: &QuorumRequest) -> Duration {
-        let (Some(pace), QuorumRequest::Append(append)) = (*self.pace.lock(), request) else {
+    fn latency(&self, request: &QuorumRequest) -> Duration {
+        let (Some(bytes_per_ms), QuorumRequest::Append(append)) = (*self.bytes_per_ms.lock(), request) else {
             return Duration::from_millis(1);
         };
         let size = |entry: &Entry| if let EntryPayload::Normal(data) = &entry.payload { data.records.len() } else { 0 };
         let bytes: usize = append.entries.iter().map(size).sum();
-        Duration::from_millis(1 + (bytes / pace) as u64)
+        Duration::from_millis(1 + (bytes / bytes_per_ms) as u64)
     }
 
     /// Notifies all other nodes that this node's connections closed.
-    pub(crate) fn hang_up(&self, node: u64) {
+    pub(crate) fn disconnect(&self, node: u64) {
         let listeners = self.listeners.lock();
         listeners.iter().filter(|(other, _)| **other != node).for_each(|(_, listener)| listener(node, Loss::Ended));
     }
 }
 
 /// One node's handle to the network.
-struct Plug {
+struct TestTransport {
     from: u64,
-    wires: Wires,
+    network: TestNetwork,
 }
 
-impl QuorumTransport for Plug {
+impl QuorumTransport for TestTransport {
     fn tell_losses(&self, listener: LossListener) {
-        self.wires.listeners.lock().insert(self.from, listener);
+        self.network.listeners.lock().insert(self.from, listener);
     }
 
     fn send(&self, target: u64, node: &QuorumNode, request: QuorumRequest, deadline: Duration) -> QuorumReply {
-        let (from, wires) = (self.from, self.wires.clone());
+        let (from, network) = (self.from, self.network.clone());
         let known = node.directory_id;
-        let other_disk = wires.disks.lock().get(&target).is_some_and(|disk| *disk != known) && !known.is_zero();
+        let other_disk = network.disks.lock().get(&target).is_some_and(|disk| *disk != known) && !known.is_zero();
         if other_disk && !matches!(request, QuorumRequest::Call(_)) {
             let reason = "directory id mismatch".to_owned();
             return Box::pin(async move { Err(TransportError { target, reason, sent: false }) });
         }
-        let open = move |wires: &Wires| wires.cut_off.lock().is_disjoint(&BTreeSet::from([from, target]));
+        let open = move |network: &TestNetwork| network.isolated.lock().is_disjoint(&BTreeSet::from([from, target]));
         Box::pin(async move {
             let lost = |reason: &str| TransportError { target, reason: reason.to_owned(), sent: true };
-            let way = wires.way(&request);
-            tokio::time::sleep(way.min(deadline)).await;
-            let node = wires.nodes.lock().get(&target).cloned();
-            if way > deadline {
+            let latency = network.latency(&request);
+            tokio::time::sleep(latency.min(deadline)).await;
+            let node = network.nodes.lock().get(&target).cloned();
+            if latency > deadline {
                 // The request still arrives after the timeout.
                 tokio::spawn(async move {
-                    tokio::time::sleep(way - deadline).await;
+                    tokio::time::sleep(latency - deadline).await;
                     if let Some(node) = node {
                         drop(node.handle(request).await);
                     }
                 });
                 return Err(lost("request timed out"));
             }
-            let Some(node) = node.filter(|_| open(&wires)) else {
+            let Some(node) = node.filter(|_| open(&network)) else {
                 tokio::time::sleep(deadline).await;
                 return Err(lost("no response"));
             };
-            let answer = tokio::time::timeout(deadline, node.handle(request)).await;
-            let answer = answer.map_err(|_| lost("request timed out"))?.map_err(|error| lost(&error.to_string()))?;
+            let response = tokio::time::timeout(deadline, node.handle(request)).await;
+            let response =
+                response.map_err(|_| lost("request timed out"))?.map_err(|error| lost(&error.to_string()))?;
             tokio::time::sleep(Duration::from_millis(1)).await;
-            if open(&wires) { Ok(answer) } else { Err(lost("the response was lost")) }
+            if open(&network) { Ok(response) } else { Err(lost("the response was lost")) }
         })
     }
 }
 
 pub(crate) struct Quorum {
-    pub(crate) wires: Wires,
+    pub(crate) network: TestNetwork,
     disks: BTreeMap<u64, SimDisk>,
-    lives: u8,
+    incarnations: u8,
 }
 
 pub(crate) const NODES: [u64; 3] = [1, 2, 3];
@@ -117,7 +118,7 @@ pub(crate) fn number(node: u64) -> i32 {
 impl Quorum {
     pub(crate) async fn start() -> Quorum {
         let disks = NODES.into_iter().map(|node| (node, SimDisk::new(node))).collect();
-        let mut quorum = Quorum { wires: Wires::default(), disks, lives: 0 };
+        let mut quorum = Quorum { network: TestNetwork::default(), disks, incarnations: 0 };
         for node in NODES {
             quorum.start_node(node).await;
         }
@@ -130,7 +131,7 @@ impl Quorum {
 
     /// Starts a node with the given directory id. Nodes outside [`NODES`] are observers.
     pub(crate) async fn start_with(&mut self, node: u64, directory: Uuid) {
-        self.lives += 1;
+        self.incarnations += 1;
         let voter = |node| QuorumNode { directory_id: directory_id(number(node)), endpoints: Vec::new() };
         let config = ClusterConfig {
             cluster_id: Some("three-three-three-thre".into()),
@@ -138,30 +139,30 @@ impl Quorum {
             // Voter endpoints are already known to the other nodes.
             endpoints: if NODES.contains(&node) { Vec::new() } else { vec![Endpoint::default()] },
             timing: QuorumTiming { snapshot_every: 20, ..QuorumTiming::default() },
-            ..ClusterConfig::single(number(node), directory, [self.lives; 32])
+            ..ClusterConfig::single(number(node), directory, [self.incarnations; 32])
         };
-        self.wires.disks.lock().insert(node, directory);
-        let plug = Arc::new(Plug { from: node, wires: self.wires.clone() });
+        self.network.disks.lock().insert(node, directory);
+        let transport = Arc::new(TestTransport { from: node, network: self.network.clone() });
         let storage = sim_storage(self.disks.entry(node).or_insert_with(|| SimDisk::new(node)));
-        let controller = Controller::start_in_quorum(config, storage, Arc::new(AnyConfig), plug).await.unwrap();
-        self.wires.nodes.lock().insert(node, controller);
+        let controller = Controller::start_in_quorum(config, storage, Arc::new(AnyConfig), transport).await.unwrap();
+        self.network.nodes.lock().insert(node, controller);
     }
 
     /// Simulates a power loss on a node.
     pub(crate) async fn crash(&mut self, node: u64) {
-        let controller = self.wires.nodes.lock().remove(&node).unwrap();
+        let controller = self.network.nodes.lock().remove(&node).unwrap();
         let disk = self.disks[&node].crash();
         controller.shutdown().await;
         self.disks.insert(node, disk);
     }
 
     /// Returns the disk state that a power loss would leave now.
-    pub(crate) fn copy(&self, node: u64) -> SimDisk {
+    pub(crate) fn copy_disk(&self, node: u64) -> SimDisk {
         self.disks[&node].crash_image()
     }
 
     /// Replaces the disk of a stopped node.
-    pub(crate) fn put(&mut self, node: u64, disk: SimDisk) {
+    pub(crate) fn set_disk(&mut self, node: u64, disk: SimDisk) {
         self.disks.insert(node, disk);
     }
 
@@ -171,15 +172,15 @@ impl Quorum {
     }
 
     pub(crate) fn node(&self, node: u64) -> Controller {
-        self.wires.nodes.lock()[&node].clone()
+        self.network.nodes.lock()[&node].clone()
     }
 
     /// Waits until a connected node leads and the cluster has an id.
     pub(crate) async fn leader(&self) -> u64 {
         loop {
             tokio::time::sleep(Duration::from_millis(20)).await;
-            for (node, controller) in self.wires.nodes.lock().iter() {
-                let connected = !self.wires.cut_off.lock().contains(node);
+            for (node, controller) in self.network.nodes.lock().iter() {
+                let connected = !self.network.isolated.lock().contains(node);
                 let leads = controller.status().leader == Some(number(*node));
                 if connected && leads && !controller.image().cluster_id.is_empty() {
                     return *node;
@@ -203,7 +204,7 @@ impl Quorum {
     /// Waits until all nodes have the same image with that value in it.
     pub(crate) async fn agree_on(&self, value: u32) {
         loop {
-            let images: Vec<_> = self.wires.nodes.lock().values().map(Controller::image).collect();
+            let images: Vec<_> = self.network.nodes.lock().values().map(Controller::image).collect();
             let has = images.iter().all(|image| image.configs.value(&resource(), "k") == Some(&value.to_string()));
             if has && images.iter().all(|image| image.same_content(&images[0])) {
                 return;
@@ -243,7 +244,7 @@ async fn every_node_gets_every_change() {
 async fn long_entries_pass_a_slow_link() {
     let quorum = Quorum::start().await;
     quorum.set(1).await;
-    *quorum.wires.pace.lock() = Some(4_000);
+    *quorum.network.bytes_per_ms.lock() = Some(4_000);
     let leader = quorum.node(quorum.leader().await);
     let long = || Some("v".repeat(30_000).into());
     let values = (0..40).map(|number| (format!("long.{number}").into(), long()));
@@ -253,32 +254,32 @@ async fn long_entries_pass_a_slow_link() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_voter_goes_on_with_an_older_copy_of_its_log() {
+async fn voter_catches_up_from_an_older_log_copy() {
     let mut quorum = Quorum::start().await;
     quorum.set(1).await;
     quorum.agree_on(1).await;
     let leader = quorum.leader().await;
     let voter = NODES.into_iter().find(|node| *node != leader).unwrap();
-    let older = quorum.copy(voter);
+    let older = quorum.copy_disk(voter);
     for value in 2..8 {
         quorum.set(value).await;
     }
     quorum.agree_on(7).await;
     quorum.crash(voter).await;
-    quorum.put(voter, older);
+    quorum.set_disk(voter, older);
     quorum.start_node(voter).await;
     let agreed = tokio::time::timeout(Duration::from_secs(20), quorum.agree_on(7)).await;
     assert!(agreed.is_ok(), "the voter never caught up");
 }
 
 #[tokio::test(start_paused = true)]
-async fn another_leads_when_the_leader_is_cut_off() {
+async fn isolated_leader_is_replaced() {
     let quorum = Quorum::start().await;
     quorum.set(1).await;
     let old = quorum.leader().await;
-    quorum.wires.cut_off.lock().insert(old);
+    quorum.network.isolated.lock().insert(old);
     // The old leader has not noticed yet. Commands sent to it must not take effect.
-    let asked = tokio::spawn({
+    let pending = tokio::spawn({
         let old = quorum.node(old);
         async move { old.submit_here(set(99)).await }
     });
@@ -286,30 +287,30 @@ async fn another_leads_when_the_leader_is_cut_off() {
     let new = quorum.leader().await;
     assert_ne!(new, old);
     assert!(quorum.node(new).status().term > 1);
-    quorum.wires.cut_off.lock().clear();
+    quorum.network.isolated.lock().clear();
     quorum.agree_on(2).await;
-    assert!(asked.await.unwrap().is_err(), "a change was acknowledged that did not happen");
+    assert!(pending.await.unwrap().is_err(), "a change was acknowledged that did not happen");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_was_away_for_long_gets_a_snapshot() {
+async fn lagging_node_receives_a_snapshot() {
     let mut quorum = Quorum::start().await;
     quorum.set(0).await;
     let leader = quorum.leader().await;
-    let away = NODES.into_iter().find(|node| *node != leader).unwrap();
-    quorum.crash(away).await;
+    let offline = NODES.into_iter().find(|node| *node != leader).unwrap();
+    quorum.crash(offline).await;
     for value in 1..=150 {
         quorum.set(value).await;
     }
-    quorum.start_node(away).await;
+    quorum.start_node(offline).await;
     quorum.agree_on(150).await;
-    assert!(quorum.node(away).status().snapshot_index > 50);
+    assert!(quorum.node(offline).status().snapshot_index > 50);
     quorum.set(151).await;
     quorum.agree_on(151).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn power_cuts_of_all_nodes_lose_nothing_that_was_answered() {
+async fn power_loss_on_all_nodes_loses_no_acknowledged_change() {
     let mut quorum = Quorum::start().await;
     for value in 1..=12 {
         quorum.set(value).await;
@@ -334,13 +335,13 @@ async fn a_leader_without_a_quorum_can_be_stopped() {
     let quorum = Quorum::start().await;
     quorum.set(1).await;
     let leader = quorum.leader().await;
-    quorum.wires.cut_off.lock().insert(leader);
+    quorum.network.isolated.lock().insert(leader);
     let controller = quorum.node(leader);
-    let asked = tokio::spawn({
+    let pending = tokio::spawn({
         let controller = controller.clone();
         async move { controller.submit(set(2)).await }
     });
     tokio::task::yield_now().await;
     controller.shutdown().await;
-    assert!(asked.await.unwrap().is_err());
+    assert!(pending.await.unwrap().is_err());
 }

@@ -69,7 +69,7 @@ async fn with_three_topics(disk: &SimDisk) -> Controller {
 }
 
 #[tokio::test]
-async fn a_new_cluster_is_led_at_once() {
+async fn new_cluster_has_a_leader_immediately() {
     let disk = SimDisk::new(1);
     let controller = start(&disk, single(1)).await.unwrap();
     let image = controller.image();
@@ -87,7 +87,7 @@ async fn a_new_cluster_is_led_at_once() {
 }
 
 #[tokio::test]
-async fn what_was_asked_is_in_the_image_when_it_is_answered() {
+async fn change_is_in_the_image_when_submit_returns() {
     let disk = SimDisk::new(1);
     let controller = with_three_topics(&disk).await;
     let mut watch = controller.watch();
@@ -104,7 +104,7 @@ async fn what_was_asked_is_in_the_image_when_it_is_answered() {
 }
 
 #[tokio::test]
-async fn commands_at_the_same_time_see_each_other() {
+async fn concurrent_commands_see_each_other() {
     let disk = SimDisk::new(1);
     let controller = with_three_topics(&disk).await;
     let before = controller.status().last_index;
@@ -124,7 +124,7 @@ async fn commands_at_the_same_time_see_each_other() {
 }
 
 #[tokio::test]
-async fn a_restart_finds_everything() {
+async fn restart_restores_all_metadata() {
     let disk = SimDisk::new(1);
     let controller = with_three_topics(&disk).await;
     let alter = AlterConfigs {
@@ -137,11 +137,11 @@ async fn a_restart_finds_everything() {
     assert_eq!(deleted.topics[0].1, Ok(()));
     let before = controller.image();
     controller.shutdown().await;
-    for life in 2..5 {
+    for incarnation in 2..5 {
         let disk = disk.restart();
-        let controller = start(&disk, single(life)).await.unwrap();
-        assert!(controller.image().same_content(&before), "incarnation {life}");
-        assert_eq!(controller.status().term, i32::from(life));
+        let controller = start(&disk, single(incarnation)).await.unwrap();
+        assert!(controller.image().same_content(&before), "incarnation {incarnation}");
+        assert_eq!(controller.status().term, i32::from(incarnation));
         controller.shutdown().await;
     }
 }
@@ -160,21 +160,21 @@ async fn a_restarted_broker_leads_under_a_new_epoch() {
 
 /// After a power loss at any stage, acknowledged changes are intact and unacknowledged ones are all or nothing.
 #[tokio::test]
-async fn a_power_cut_loses_nothing_that_was_answered() {
+async fn power_loss_loses_no_acknowledged_change() {
     for seed in 0..60 {
         let disk = SimDisk::new(seed);
         let controller = start(&disk, single(1)).await.unwrap();
         controller.submit(broker(1)).await.unwrap().unwrap();
         let (mut disk, mut controller) = (disk, controller);
-        let mut answered: BTreeMap<String, Uuid> = BTreeMap::new();
+        let mut acknowledged: BTreeMap<String, Uuid> = BTreeMap::new();
         for round in 0..4u8 {
             for number in 0..=seed % 5 {
                 let name = format!("t{round}.{number}");
                 assert!(create(&controller, &name).await.unwrap());
-                answered.insert(name.clone(), controller.image().topics.id_of(&name).unwrap());
+                acknowledged.insert(name.clone(), controller.image().topics.id_of(&name).unwrap());
             }
             // One more request is in flight when the power fails.
-            let asked = {
+            let pending = {
                 let controller = controller.clone();
                 tokio::spawn(async move { create(&controller, "last").await })
             };
@@ -182,19 +182,19 @@ async fn a_power_cut_loses_nothing_that_was_answered() {
                 tokio::task::yield_now().await;
             }
             let image = disk.crash();
-            asked.abort();
+            pending.abort();
             controller.shutdown().await;
             disk = image;
             controller = start(&disk, single(round + 2)).await.unwrap();
             let found = controller.image();
-            for (name, id) in &answered {
+            for (name, id) in &acknowledged {
                 assert_eq!(found.topics.id_of(name), Some(*id), "seed {seed}, round {round}: {name} is lost");
             }
             if let Some(last) = found.topics.by_name("last") {
                 assert_eq!(last.partitions.len(), 3, "seed {seed}, round {round}");
-                answered.insert("last".to_owned(), last.id);
+                acknowledged.insert("last".to_owned(), last.id);
             }
-            assert_eq!(found.topics.len(), answered.len(), "seed {seed}, round {round}");
+            assert_eq!(found.topics.len(), acknowledged.len(), "seed {seed}, round {round}");
         }
     }
 }
@@ -248,7 +248,7 @@ async fn snapshots_shorten_the_log() {
 }
 
 #[tokio::test]
-async fn a_damaged_entry_stops_the_start() {
+async fn corrupt_entry_fails_startup() {
     let disk = SimDisk::new(1);
     with_three_topics(&disk).await.shutdown().await;
     let log = std::path::Path::new("/data/__cluster_metadata-0/00000000000000000000.log");
@@ -290,14 +290,14 @@ async fn a_failed_sync_stops_the_controller() {
 }
 
 #[tokio::test]
-async fn a_full_disk_stops_the_controller_until_there_is_room() {
+async fn full_disk_stops_the_controller_until_space_is_freed() {
     let disk = SimDisk::new(1);
     let controller = with_three_topics(&disk).await;
     disk.set_capacity(disk.used());
-    let mut made = 0;
-    while create(&controller, &format!("d{made}")).await.is_ok() {
-        made += 1;
-        assert!(made < 10_000, "the disk never filled up");
+    let mut created = 0;
+    while create(&controller, &format!("d{created}")).await.is_ok() {
+        created += 1;
+        assert!(created < 10_000, "the disk never filled up");
     }
     assert!(controller.status().failure.is_some());
     // A full disk is not a failed disk. Once space is freed, even before this process exits, the next start needs no
@@ -306,7 +306,7 @@ async fn a_full_disk_stops_the_controller_until_there_is_room() {
     controller.shutdown().await;
     assert!(!disk.exists(&Path::new("/data").join(POISON_MARKER)).unwrap());
     let controller = start(&disk.restart(), single(2)).await.unwrap();
-    assert!(controller.image().topics.len() >= 3 + made);
+    assert!(controller.image().topics.len() >= 3 + created);
     assert!(create(&controller, "e").await.unwrap());
 }
 

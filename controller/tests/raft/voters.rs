@@ -27,39 +27,39 @@ async fn members(quorum: &Quorum) -> (Vec<i32>, Vec<i32>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_gets_a_vote_and_another_loses_it() {
+async fn voters_can_be_added_and_removed() {
     let mut quorum = Quorum::start().await;
     quorum.set(1).await;
-    let asked = quorum.node(2);
+    let controller = quorum.node(2);
     // A node that is not running cannot become a voter.
     let lagging = VoterError::Lagging { id: 4, directory: directory_id(4) };
-    assert_eq!(asked.submit(add(4)).await, Ok(Err(lagging)));
+    assert_eq!(controller.submit(add(4)).await, Ok(Err(lagging)));
     quorum.start_node(4).await;
-    assert_eq!(asked.submit(add(4)).await, Ok(Ok(())));
+    assert_eq!(controller.submit(add(4)).await, Ok(Ok(())));
     assert_eq!(members(&quorum).await, (vec![1, 2, 3, 4], vec![]));
-    assert_eq!(asked.submit(add(4)).await, Ok(Err(VoterError::Duplicate(4))));
+    assert_eq!(controller.submit(add(4)).await, Ok(Err(VoterError::Duplicate(4))));
     let other = AddVoter { cluster_id: Some("another".into()), ..add(4) };
-    assert!(matches!(asked.submit(other).await, Ok(Err(VoterError::Cluster { .. }))));
+    assert!(matches!(controller.submit(other).await, Ok(Err(VoterError::Cluster { .. }))));
 
     // A removed leader transfers leadership and becomes an observer.
     let old = quorum.leader().await;
-    assert_eq!(asked.submit(remove(old)).await, Ok(Ok(())));
+    assert_eq!(controller.submit(remove(old)).await, Ok(Ok(())));
     assert_ne!(quorum.leader().await, old);
     let (voters, learners) = members(&quorum).await;
     assert_eq!((voters.len(), learners), (3, vec![number(old)]));
     quorum.set(2).await;
     quorum.agree_on(2).await;
     let gone = VoterError::NotFound { id: number(old), directory: directory_id(number(old)) };
-    assert_eq!(asked.submit(remove(old)).await, Ok(Err(gone)));
-    assert_eq!(asked.submit(ForgetNode { id: number(old) }).await, Ok(Err(VoterError::InUse(number(old)))));
+    assert_eq!(controller.submit(remove(old)).await, Ok(Err(gone)));
+    assert_eq!(controller.submit(ForgetNode { id: number(old) }).await, Ok(Err(VoterError::InUse(number(old)))));
 
     // The observer must not become leader, even with two voters isolated.
     let leader = quorum.leader().await;
     let others: Vec<u64> = [1, 2, 3, 4].into_iter().filter(|node| ![old, leader].contains(node)).collect();
-    quorum.wires.cut_off.lock().extend(&others);
+    quorum.network.isolated.lock().extend(&others);
     tokio::time::sleep(Duration::from_secs(10)).await;
     assert!(quorum.node(old).status().leader.is_none_or(|id| id != number(old)), "an observer became leader");
-    quorum.wires.cut_off.lock().clear();
+    quorum.network.isolated.lock().clear();
     quorum.set(3).await;
     quorum.agree_on(3).await;
 }
@@ -72,17 +72,20 @@ async fn a_dead_voter_is_replaced_by_one_with_an_empty_disk() {
     let victim = NODES.into_iter().find(|node| *node != leader).unwrap();
     quorum.crash(victim).await;
     tokio::time::sleep(Duration::from_secs(5)).await;
-    let asked = quorum.node(leader);
-    assert_eq!(asked.submit(ForgetNode { id: number(victim) }).await, Ok(Err(VoterError::InUse(number(victim)))));
-    assert_eq!(asked.submit(remove(victim)).await, Ok(Ok(())));
+    let controller = quorum.node(leader);
+    assert_eq!(controller.submit(ForgetNode { id: number(victim) }).await, Ok(Err(VoterError::InUse(number(victim)))));
+    assert_eq!(controller.submit(remove(victim)).await, Ok(Ok(())));
     let alive = NODES.into_iter().filter(|node| *node != victim).map(number).collect();
     assert_eq!(members(&quorum).await, (alive, vec![]));
-    assert_eq!(asked.submit(ForgetNode { id: number(victim) }).await, Ok(Err(VoterError::Unknown(number(victim)))));
+    assert_eq!(
+        controller.submit(ForgetNode { id: number(victim) }).await,
+        Ok(Err(VoterError::Unknown(number(victim))))
+    );
 
     quorum.wipe(victim);
     quorum.start_with(victim, directory_id(99)).await;
     let again = AddVoter { directory_id: directory_id(99), ..add(victim) };
-    assert_eq!(asked.submit(again).await, Ok(Ok(())));
+    assert_eq!(controller.submit(again).await, Ok(Ok(())));
     assert_eq!(members(&quorum).await.0.into_iter().collect::<BTreeSet<_>>(), NODES.map(number).into());
     quorum.set(2).await;
     quorum.agree_on(2).await;
@@ -100,14 +103,14 @@ async fn a_dead_voter_is_replaced_by_one_with_an_empty_disk() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_voter_that_lost_its_vote_while_it_was_cut_off_follows_again() {
+async fn voter_removed_while_isolated_rejoins_as_observer() {
     let mut quorum = Quorum::start().await;
     quorum.start_node(4).await;
     let leader = quorum.leader().await;
-    let asked = quorum.node(leader);
-    assert_eq!(asked.submit(add(4)).await, Ok(Ok(())));
+    let controller = quorum.node(leader);
+    assert_eq!(controller.submit(add(4)).await, Ok(Ok(())));
     let victim = NODES.into_iter().find(|node| *node != leader).unwrap();
-    quorum.wires.cut_off.lock().insert(victim);
+    quorum.network.isolated.lock().insert(victim);
     tokio::time::sleep(Duration::from_secs(5)).await;
     let leader = quorum.leader().await;
     assert_eq!(quorum.node(leader).submit(remove(victim)).await, Ok(Ok(())));
@@ -116,25 +119,25 @@ async fn a_voter_that_lost_its_vote_while_it_was_cut_off_follows_again() {
     quorum.set(1).await;
 
     // The node still considers itself a voter, and the leader sends it nothing.
-    quorum.wires.cut_off.lock().clear();
+    quorum.network.isolated.lock().clear();
     quorum.agree_on(1).await;
     assert_eq!(members(&quorum).await.1, vec![number(victim)]);
     assert_eq!(quorum.node(leader).submit(add(victim)).await, Ok(Ok(())));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_of_voters_is_ended_whenever_its_leader_goes() {
-    for after in 0..10 {
+async fn voter_change_completes_after_leader_failure_at_any_point() {
+    for delay_ms in 0..10 {
         let mut quorum = Quorum::start().await;
         quorum.start_node(4).await;
         quorum.set(1).await;
         quorum.agree_on(1).await;
         let leader = quorum.leader().await;
-        let asked = quorum.node(leader);
-        let begun = tokio::spawn(async move { asked.submit(add(4)).await });
-        tokio::time::sleep(Duration::from_millis(after)).await;
-        quorum.wires.cut_off.lock().insert(leader);
-        let settled = async {
+        let controller = quorum.node(leader);
+        let pending = tokio::spawn(async move { controller.submit(add(4)).await });
+        tokio::time::sleep(Duration::from_millis(delay_ms)).await;
+        quorum.network.isolated.lock().insert(leader);
+        let completed = async {
             loop {
                 match quorum.node(quorum.leader().await).submit(add(4)).await {
                     Ok(Ok(()) | Err(VoterError::Duplicate(4))) => return,
@@ -142,9 +145,9 @@ async fn a_change_of_voters_is_ended_whenever_its_leader_goes() {
                 }
             }
         };
-        let settled = tokio::time::timeout(Duration::from_secs(60), settled).await;
-        assert!(settled.is_ok(), "the change did not complete when the leader was isolated after {after} ms");
+        let completed = tokio::time::timeout(Duration::from_secs(60), completed).await;
+        assert!(completed.is_ok(), "the change did not complete when the leader was isolated after {delay_ms} ms");
         assert_eq!(members(&quorum).await, (vec![1, 2, 3, 4], vec![]));
-        begun.abort();
+        pending.abort();
     }
 }

@@ -11,10 +11,10 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use clap::{Args, Parser, Subcommand};
 use goatq_integration::faults::campaign::{self, Outcome, Plan};
-use goatq_integration::faults::gaps::{End, Gaps, percentile};
+use goatq_integration::faults::gaps::{Gaps, StopKind, percentile};
 use goatq_integration::faults::ground;
-use goatq_integration::faults::rows::{ROWS, numbered};
-use goatq_integration::faults::site::Site;
+use goatq_integration::faults::rows::{ROWS, find_row};
+use goatq_integration::faults::site::TestNode;
 use goatq_integration::node;
 
 /// Inject faults into real broker processes.
@@ -30,19 +30,19 @@ enum Task {
     /// List the rows of the fault matrix.
     List,
     /// Run rows and print a table of results.
-    Run(Many),
+    Run(RunArgs),
     /// Stop or kill leaders repeatedly and measure the outage seen by librdkafka clients.
-    Gaps(Ends),
+    Gaps(GapArgs),
     /// Run one row in this process, which must already be in its own namespaces.
     #[command(hide = true)]
-    Inside(One),
+    Inside(RowArgs),
     /// Run `gaps` in this process.
     #[command(hide = true)]
-    GapsInside(Ends),
+    GapsInside(GapArgs),
 }
 
 #[derive(Args)]
-struct Many {
+struct RunArgs {
     /// Row numbers to run (default: all).
     #[arg(long, value_delimiter = ',')]
     rows: Vec<u8>,
@@ -53,20 +53,20 @@ struct Many {
     #[arg(long, default_value_t = 1)]
     jobs: usize,
     #[command(flatten)]
-    how: How,
+    how: RowOptions,
 }
 
 #[derive(Args)]
-struct One {
+struct RowArgs {
     row: u8,
     #[arg(value_parser = durability)]
     durability: &'static str,
     #[command(flatten)]
-    how: How,
+    how: RowOptions,
 }
 
 #[derive(Args, Clone)]
-struct Ends {
+struct GapArgs {
     /// Number of leaders to kill.
     #[arg(long, default_value_t = 50)]
     kills: usize,
@@ -88,7 +88,7 @@ struct Ends {
 }
 
 #[derive(Args, Clone)]
-struct How {
+struct RowOptions {
     /// Duration of fault injection per row.
     #[arg(long, default_value_t = 120)]
     seconds: u64,
@@ -112,7 +112,7 @@ fn durability(name: &str) -> Result<&'static str, String> {
 }
 
 fn main() -> anyhow::Result<ExitCode> {
-    let good = match Cli::parse().command {
+    let passed = match Cli::parse().command {
         Task::List => {
             for row in ROWS {
                 println!("{:>3} {} {}", row.number, row.name, row.expects);
@@ -120,36 +120,36 @@ fn main() -> anyhow::Result<ExitCode> {
             true
         }
         Task::Run(many) => run(&many)?,
-        Task::Gaps(ends) => {
-            let status = alone()?.arg("gaps-inside").args(std::env::args_os().skip(2)).status()?;
-            status.success() && sum_up(&ends.book)?
+        Task::Gaps(args) => {
+            let status = isolated_command()?.arg("gaps-inside").args(std::env::args_os().skip(2)).status()?;
+            status.success() && print_summary(&args.book)?
         }
-        Task::Inside(one) => inside(&one)?,
-        Task::GapsInside(ends) => gaps(&ends)?,
+        Task::Inside(one) => run_row(&one)?,
+        Task::GapsInside(args) => gaps(&args)?,
     };
-    Ok(if good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Runs one row, and prints its line of the table.
-fn inside(one: &One) -> anyhow::Result<bool> {
-    let row = numbered(one.row).with_context(|| format!("there is no row {}", one.row))?;
-    if let Err(error) = (row.needs)() {
-        println!("| {} | {} | {} | | | | | skipped: {error:#} |", row.number, row.name, one.durability);
+fn run_row(args: &RowArgs) -> anyhow::Result<bool> {
+    let row = find_row(args.row).with_context(|| format!("there is no row {}", args.row))?;
+    if let Err(error) = (row.prerequisites)() {
+        println!("| {} | {} | {} | | | | | skipped: {error:#} |", row.number, row.name, args.durability);
         return Ok(true);
     }
-    let How { seconds, seed, kafka, folder, loud } = one.how.clone();
-    let plan = Plan { durability: one.durability, lasts: Duration::from_secs(seconds), seed, kafka, loud };
+    let RowOptions { seconds, seed, kafka, folder, loud } = args.how.clone();
+    let plan = Plan { durability: args.durability, duration: Duration::from_secs(seconds), seed, kafka, loud };
     let folder = folder.unwrap_or_else(std::env::temp_dir);
     let folder = tempfile::Builder::new().prefix("goatq-faults-").tempdir_in(folder)?;
     let outcome = campaign::run(row, &plan, folder.path())?;
-    outcome.violations.iter().for_each(|what| println!("VIOLATION {what}"));
-    let Outcome { strikes, acked, gap, resumed, violations } = &outcome;
+    outcome.violations.iter().for_each(|violation| println!("VIOLATION {violation}"));
+    let Outcome { injections: strikes, acked, gap, resumed, violations } = &outcome;
     let verdict = if violations.is_empty() { "ok" } else { "FAILED" };
     println!(
         "| {} | {} | {} | {strikes} | {} + {} | {:.1} | {:.1} | {verdict} |",
         row.number,
         row.name,
-        one.durability,
+        args.durability,
         acked.0,
         acked.1,
         gap.as_secs_f64(),
@@ -159,27 +159,27 @@ fn inside(one: &One) -> anyhow::Result<bool> {
 }
 
 /// Runs rows, each in a process of its own.
-fn run(many: &Many) -> anyhow::Result<bool> {
-    if let Err(error) = ground::needs() {
+fn run(args: &RunArgs) -> anyhow::Result<bool> {
+    if let Err(error) = ground::check_prerequisites() {
         println!("skipped: needs root, network namespaces, iptables ({error:#})");
         return Ok(true);
     }
     let rows: Vec<_> =
-        if many.rows.is_empty() { ROWS.iter().map(|row| row.number).collect() } else { many.rows.clone() };
-    let mut left: Vec<_> = rows.iter().flat_map(|row| many.durability.iter().map(|kind| (*row, *kind))).collect();
-    left.reverse();
+        if args.rows.is_empty() { ROWS.iter().map(|row| row.number).collect() } else { args.rows.clone() };
+    let mut pending: Vec<_> = rows.iter().flat_map(|row| args.durability.iter().map(|kind| (*row, *kind))).collect();
+    pending.reverse();
     // Build the binary now instead of in the first worker.
     node::binary()?;
-    let (left, lines) = (Mutex::new(left), Mutex::new(Vec::new()));
+    let (pending, lines) = (Mutex::new(pending), Mutex::new(Vec::new()));
     std::thread::scope(|scope| {
         let worker = || -> anyhow::Result<()> {
             loop {
-                let next = left.lock().map_err(|_| anyhow::anyhow!("another worker panicked"))?.pop();
+                let next = pending.lock().map_err(|_| anyhow::anyhow!("another worker panicked"))?.pop();
                 let Some((row, durability)) = next else { return Ok(()) };
-                let output = enter(row, durability, &many.how)?;
+                let output = spawn_row(row, durability, &args.how)?;
                 let text = String::from_utf8_lossy(&output.stdout).into_owned();
                 let line = text.lines().rev().find(|line| line.starts_with("| ")).map(str::to_owned);
-                if many.how.loud || !output.status.success() {
+                if args.how.loud || !output.status.success() {
                     println!("row {row}, {durability}:\n{text}{}", String::from_utf8_lossy(&output.stderr));
                 }
                 let line = line.unwrap_or_else(|| format!("| {row} | ended early | {durability} | | | | | FAILED |"));
@@ -191,7 +191,7 @@ fn run(many: &Many) -> anyhow::Result<bool> {
                 ));
             }
         };
-        let workers: Vec<_> = (0..many.jobs).map(|_| scope.spawn(worker)).collect();
+        let workers: Vec<_> = (0..args.jobs).map(|_| scope.spawn(worker)).collect();
         workers.into_iter().try_for_each(|worker| worker.join().map_err(|_| anyhow::anyhow!("a worker panicked"))?)
     })?;
     let mut lines = lines.into_inner()?;
@@ -203,27 +203,27 @@ fn run(many: &Many) -> anyhow::Result<bool> {
     println!("|---|---|---|---|---|---|---|---|");
     lines.iter().for_each(|(_, line, _)| println!("{line}"));
     ensure!(!lines.is_empty(), "no rows");
-    Ok(lines.iter().all(|(.., good)| *good))
+    Ok(lines.iter().all(|(.., passed)| *passed))
 }
 
 /// Stops or kills leaders and appends the outages seen by clients to the results file.
-fn gaps(ends: &Ends) -> anyhow::Result<bool> {
-    let lasts = Duration::ZERO;
-    let plan = Plan { durability: ends.durability, lasts, seed: 1, kafka: ends.kafka.clone(), loud: true };
+fn gaps(args: &GapArgs) -> anyhow::Result<bool> {
+    let duration = Duration::ZERO;
+    let plan = Plan { durability: args.durability, duration, seed: 1, kafka: args.kafka.clone(), loud: true };
     let folder = tempfile::Builder::new().prefix("goatq-gaps-").tempdir()?;
-    let (_ground, mut sites) = campaign::lay_out(ground::Kind::Loopback, false, &plan, folder.path())?;
-    sites.iter_mut().try_for_each(Site::spawn)?;
-    sites.iter_mut().try_for_each(|site| site.until_open(Duration::from_secs(60)))?;
-    let mut gaps = Gaps::start(&sites, ends.loud)?;
-    let mut book = OpenOptions::new().create(true).append(true).open(&ends.book)?;
-    let name = if ends.kafka.is_some() { "kafka".to_owned() } else { format!("goatq,{}", ends.durability) };
-    for (how, word, count) in [(End::Stop, "stop", ends.stops), (End::Kill, "kill", ends.kills)] {
+    let (_network, mut sites) = campaign::build_cluster(ground::Kind::Loopback, false, &plan, folder.path())?;
+    sites.iter_mut().try_for_each(TestNode::spawn)?;
+    sites.iter_mut().try_for_each(|site| site.wait_listening(Duration::from_secs(60)))?;
+    let mut gaps = Gaps::start(&sites, args.loud)?;
+    let mut results = OpenOptions::new().create(true).append(true).open(&args.book)?;
+    let name = if args.kafka.is_some() { "kafka".to_owned() } else { format!("goatq,{}", args.durability) };
+    for (how, word, count) in [(StopKind::Stop, "stop", args.stops), (StopKind::Kill, "kill", args.kills)] {
         for _ in 0..count {
-            let gap = gaps.end(&mut sites, how)?;
+            let gap = gaps.fail_over(&mut sites, how)?;
             let line = format!("{name} {word} {:.1} {:.1}", millis(gap.producer), millis(gap.consumer));
-            let whom = if gap.controller { "; the old one was the active controller" } else { "" };
-            println!("{line} (new leader after {:.1} ms{whom})", millis(gap.elected));
-            writeln!(book, "{line}")?;
+            let role = if gap.controller { "; the old one was the active controller" } else { "" };
+            println!("{line} (new leader after {:.1} ms{role})", millis(gap.elected));
+            writeln!(results, "{line}")?;
         }
     }
     Ok(true)
@@ -234,9 +234,9 @@ fn millis(time: Duration) -> f64 {
 }
 
 /// Prints a summary table of a results file.
-fn sum_up(book: &Path) -> anyhow::Result<bool> {
+fn print_summary(results: &Path) -> anyhow::Result<bool> {
     let mut found: BTreeMap<(String, String), [Vec<Duration>; 2]> = BTreeMap::new();
-    for line in std::fs::read_to_string(book)?.lines() {
+    for line in std::fs::read_to_string(results)?.lines() {
         let [name, how, producer, consumer] = line.split(' ').collect::<Vec<_>>()[..] else { continue };
         let times = found.entry((how.to_owned(), name.to_owned())).or_default();
         for (times, text) in times.iter_mut().zip([producer, consumer]) {
@@ -258,15 +258,15 @@ fn sum_up(book: &Path) -> anyhow::Result<bool> {
 
 /// Builds a command that reruns this program in new namespaces, so that everything it creates is cleaned up however it
 /// exits.
-fn alone() -> anyhow::Result<Command> {
+fn isolated_command() -> anyhow::Result<Command> {
     let mut command = Command::new("unshare");
     command.args(["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "--"]);
     command.arg(std::env::current_exe()?).env("GOATQ", node::binary()?);
     Ok(command)
 }
 
-fn enter(row: u8, durability: &str, how: &How) -> anyhow::Result<Output> {
-    let mut command = alone()?;
+fn spawn_row(row: u8, durability: &str, how: &RowOptions) -> anyhow::Result<Output> {
+    let mut command = isolated_command()?;
     command.args(["inside", &row.to_string(), durability]);
     command.args(["--seconds", &how.seconds.to_string(), "--seed", &how.seed.to_string()]);
     command.args(how.loud.then_some("--loud"));

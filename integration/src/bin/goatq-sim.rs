@@ -14,7 +14,7 @@ use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
 /// CPU time limit per simulation. Most take a second or two, or ten times that in a debug build. A livelocked run is
 /// killed and counts as a failure.
-const WORLD_SECONDS: u64 = 300;
+const CPU_LIMIT_SECONDS: u64 = 300;
 
 /// Run whole nodes in a deterministic simulation.
 #[derive(Parser)]
@@ -30,7 +30,7 @@ struct Cli {
 #[derive(Subcommand)]
 enum Task {
     /// Run many seeds and print how to replay each failure.
-    Run(Many),
+    Run(SeedArgs),
     /// Run one seed in this process.
     Replay {
         /// The seed.
@@ -64,11 +64,11 @@ enum Task {
         jobs: usize,
     },
     /// Check determinism: run each seed twice and require identical events.
-    Meta(Many),
+    Meta(SeedArgs),
 }
 
 #[derive(Args)]
-struct Many {
+struct SeedArgs {
     /// Number of seeds.
     #[arg(long, default_value_t = 100)]
     seeds: u64,
@@ -82,15 +82,15 @@ struct Many {
 
 fn main() -> anyhow::Result<ExitCode> {
     let Cli { command, operator } = Cli::parse();
-    let (once, twice) = (|seed| once(seed, operator), |seed| twice(seed, operator));
-    let good = match command {
+    let (run_once, run_twice) = (|seed| run_once(seed, operator), |seed| run_twice(seed, operator));
+    let passed = match command {
         Task::Replay { seed, loud, defect } => return Ok(replay(seed, operator, Options { loud, defect })),
         Task::Hunt { defect, within, first } => hunt(defect, first, within)?,
-        Task::Run(Many { seeds, first, jobs }) => many(first, seeds, jobs, Patience::ToTheEnd, once)?,
-        Task::Soak { first, jobs } => many(first, u64::MAX - first, jobs, Patience::None, once)?,
-        Task::Meta(Many { seeds, first, jobs }) => many(first, seeds, jobs, Patience::ToTheEnd, twice)?,
+        Task::Run(SeedArgs { seeds, first, jobs }) => run_seeds(first, seeds, jobs, OnFailure::Continue, run_once)?,
+        Task::Soak { first, jobs } => run_seeds(first, u64::MAX - first, jobs, OnFailure::Stop, run_once)?,
+        Task::Meta(SeedArgs { seeds, first, jobs }) => run_seeds(first, seeds, jobs, OnFailure::Continue, run_twice)?,
     };
-    Ok(if good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Runs one simulation in this process. All randomness derives from the seed.
@@ -102,7 +102,7 @@ fn replay(seed: u64, operator: bool, options: Options) -> ExitCode {
         .without_time()
         .init();
     let report = if operator { goatq_integration::sim::operator::run(seed, options) } else { run(seed, options) };
-    let Report { trace, lasted, faults, acked, violations, lines, .. } = report;
+    let Report { trace, elapsed: lasted, faults, acked, violations, lines, .. } = report;
     let verdict = if violations.is_empty() { "good" } else { "BAD" };
     println!("seed {seed}: {verdict}, trace {trace:016x}, {lasted:?}, {faults} faults, {acked} records acknowledged");
     if violations.is_empty() {
@@ -112,12 +112,12 @@ fn replay(seed: u64, operator: bool, options: Options) -> ExitCode {
         println!("Last events:");
         lines.iter().for_each(|line| println!("{line}"));
     }
-    violations.iter().for_each(|what| println!("VIOLATION {what}"));
+    violations.iter().for_each(|violation| println!("VIOLATION {violation}"));
     ExitCode::FAILURE
 }
 
 /// Runs one simulation in a child process.
-fn once(seed: u64, operator: bool) -> anyhow::Result<bool> {
+fn run_once(seed: u64, operator: bool) -> anyhow::Result<bool> {
     let output = child(seed, operator, None)?;
     let text = String::from_utf8_lossy(&output.stdout);
     if output.status.success() {
@@ -130,7 +130,7 @@ fn once(seed: u64, operator: bool) -> anyhow::Result<bool> {
     Ok(false)
 }
 
-fn twice(seed: u64, operator: bool) -> anyhow::Result<bool> {
+fn run_twice(seed: u64, operator: bool) -> anyhow::Result<bool> {
     let (first, second) = (child(seed, operator, None)?, child(seed, operator, None)?);
     let same = first == second;
     let line = String::from_utf8_lossy(&first.stdout);
@@ -168,47 +168,47 @@ fn child(seed: u64, operator: bool, defect: Option<Defect>) -> anyhow::Result<Ou
         command.args(["--defect", defect.name()]);
     }
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let world = command.spawn().context("failed to spawn the simulation process")?;
-    let limit = Rlimit { current: Some(WORLD_SECONDS), maximum: Some(WORLD_SECONDS) };
+    let process = command.spawn().context("failed to spawn the simulation process")?;
+    let limit = Rlimit { current: Some(CPU_LIMIT_SECONDS), maximum: Some(CPU_LIMIT_SECONDS) };
     // Ignore errors: the process may have exited already.
-    let _ = prlimit(Pid::from_raw(i32::try_from(world.id())?), Resource::Cpu, limit);
-    world.wait_with_output().context("failed to wait for the simulation process")
+    let _ = prlimit(Pid::from_raw(i32::try_from(process.id())?), Resource::Cpu, limit);
+    process.wait_with_output().context("failed to wait for the simulation process")
 }
 
 /// Whether to start more simulations after one fails.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Patience {
-    None,
-    ToTheEnd,
+enum OnFailure {
+    Stop,
+    Continue,
 }
 
 /// Runs seeds in parallel and returns whether all passed.
-fn many(
+fn run_seeds(
     first: u64,
     seeds: u64,
     jobs: usize,
-    patience: Patience,
+    on_failure: OnFailure,
     work: impl Fn(u64) -> anyhow::Result<bool> + Sync,
 ) -> anyhow::Result<bool> {
-    let (next, bad) = (AtomicU64::new(first), AtomicU64::new(0));
-    let each = || -> anyhow::Result<()> {
-        while bad.load(Ordering::Relaxed) == 0 || patience == Patience::ToTheEnd {
+    let (next, failures) = (AtomicU64::new(first), AtomicU64::new(0));
+    let worker = || -> anyhow::Result<()> {
+        while failures.load(Ordering::Relaxed) == 0 || on_failure == OnFailure::Continue {
             let seed = next.fetch_add(1, Ordering::Relaxed);
             if seed - first >= seeds {
                 break;
             }
             if !work(seed)? {
-                bad.fetch_add(1, Ordering::Relaxed);
+                failures.fetch_add(1, Ordering::Relaxed);
             }
         }
         Ok(())
     };
     std::thread::scope(|scope| {
-        let others: Vec<_> = (1..jobs).map(|_| scope.spawn(each)).collect();
-        each()?;
+        let others: Vec<_> = (1..jobs).map(|_| scope.spawn(worker)).collect();
+        worker()?;
         others.into_iter().try_for_each(|other| other.join().map_err(|_| anyhow::anyhow!("a worker panicked"))?)
     })?;
-    let bad = bad.into_inner();
-    println!("{bad} failed");
-    Ok(bad == 0)
+    let failures = failures.into_inner();
+    println!("{failures} failed");
+    Ok(failures == 0)
 }

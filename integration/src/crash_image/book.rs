@@ -7,21 +7,21 @@ use bytes::Bytes;
 use goatq_protocol::Uuid;
 
 /// A partition: topic id and index.
-pub type Place = (Uuid, i32);
+pub type PartitionKey = (Uuid, i32);
 
 /// A position in the order of requests and acknowledgements.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Moment(u64);
+pub struct LogicalTime(u64);
 
 /// The mechanism that removes records from a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Trims {
+pub enum Cleanup {
     /// Records are never removed.
     Never,
     /// DeleteRecords.
-    Cut,
+    DeleteRecords,
     /// Size-based retention, at unpredictable times.
-    Aged,
+    Retention,
     /// Compaction.
     Compacted,
 }
@@ -34,13 +34,13 @@ pub struct Topic {
     /// Its name.
     pub name: String,
     /// How its records are removed.
-    pub trims: Trims,
+    pub cleanup: Cleanup,
     /// When its creation was acknowledged.
-    pub created: Moment,
+    pub created: LogicalTime,
     /// When its deletion was requested.
-    pub deletion_asked: Option<Moment>,
+    pub deletion_requested: Option<LogicalTime>,
     /// When its deletion was acknowledged.
-    pub deleted: Option<Moment>,
+    pub deleted: Option<LogicalTime>,
 }
 
 /// A batch that the node acknowledged.
@@ -53,24 +53,24 @@ pub struct Acked {
     /// The record count.
     pub records: u32,
     /// When the acknowledgement came.
-    pub at: Moment,
+    pub at: LogicalTime,
 }
 
 /// The history of one partition.
 #[derive(Debug, Default)]
-pub struct Promises {
+pub struct PartitionHistory {
     /// Batches by their first offset.
     pub acked: BTreeMap<i64, Acked>,
     /// The last batch of each producer that was acknowledged, and its first offset.
     pub last: BTreeMap<u32, (Bytes, i64)>,
     /// The time and offset of each DeleteRecords request.
-    pub cuts: Vec<(Moment, i64)>,
+    pub record_deletions: Vec<(LogicalTime, i64)>,
     /// The highest log start offset seen in any image. Images are checked in chronological order.
-    pub start_found: i64,
+    pub max_start_seen: i64,
     bases: HashMap<(u32, u32), i64>,
 }
 
-impl Promises {
+impl PartitionHistory {
     /// Returns the base offset at which a batch was acknowledged.
     pub fn base_of(&self, producer: u32, batch: u32) -> Option<i64> {
         self.bases.get(&(producer, batch)).copied()
@@ -84,41 +84,41 @@ impl Promises {
 
 /// Everything that one node acknowledged.
 #[derive(Debug, Default)]
-pub struct Book {
+pub struct AckHistory {
     events: u64,
     /// Topics by id.
     pub topics: BTreeMap<Uuid, Topic>,
     /// Partitions that were written to.
-    pub logs: BTreeMap<Place, Promises>,
+    pub logs: BTreeMap<PartitionKey, PartitionHistory>,
     /// The send time and offset of each commit by the test group.
-    pub commits_asked: Vec<(Moment, i64)>,
+    pub commits_sent: Vec<(LogicalTime, i64)>,
     /// The acknowledged commits.
-    pub commits: Vec<(Moment, i64)>,
+    pub commits: Vec<(LogicalTime, i64)>,
     /// Bytes of the batches that were acknowledged.
     pub bytes: u64,
     /// The number of acknowledged batches.
     pub batches: u64,
 }
 
-impl Book {
+impl AckHistory {
     /// Advances and returns the logical time, which is unique per event.
-    pub fn now(&mut self) -> Moment {
+    pub fn now(&mut self) -> LogicalTime {
         self.events += 1;
-        Moment(self.events)
+        LogicalTime(self.events)
     }
 
     /// Records a topic creation.
-    pub fn created(&mut self, id: Uuid, serial: u32, name: &str, trims: Trims) {
+    pub fn created(&mut self, id: Uuid, serial: u32, name: &str, cleanup: Cleanup) {
         let created = self.now();
-        let topic = Topic { serial, name: name.to_owned(), trims, created, deletion_asked: None, deleted: None };
+        let topic = Topic { serial, name: name.to_owned(), cleanup, created, deletion_requested: None, deleted: None };
         self.topics.insert(id, topic);
     }
 
     /// Records that a topic deletion is about to be requested.
-    pub fn asks_deletion(&mut self, id: Uuid) {
+    pub fn record_topic_deletion_request(&mut self, id: Uuid) {
         let now = self.now();
         if let Some(topic) = self.topics.get_mut(&id) {
-            topic.deletion_asked = Some(now);
+            topic.deletion_requested = Some(now);
         }
     }
 
@@ -134,24 +134,24 @@ impl Book {
     ///
     /// # Errors
     /// Fails if this contradicts an earlier acknowledgement.
-    pub fn acked(&mut self, place: Place, base: i64, batch: Acked, bytes: &Bytes) -> anyhow::Result<()> {
-        let promises = self.logs.entry(place).or_default();
-        if let Some(before) = promises.bases.insert((batch.producer, batch.batch), base) {
-            ensure!(before == base, "{place:?}: {batch:?} was acknowledged at {before}, but its retry at {base}");
+    pub fn acked(&mut self, partition: PartitionKey, base: i64, batch: Acked, bytes: &Bytes) -> anyhow::Result<()> {
+        let history = self.logs.entry(partition).or_default();
+        if let Some(before) = history.bases.insert((batch.producer, batch.batch), base) {
+            ensure!(before == base, "{partition:?}: {batch:?} was acknowledged at {before}, but its retry at {base}");
             return Ok(());
         }
-        if let Some(before) = promises.acked.insert(base, batch) {
-            anyhow::bail!("{place:?}: {before:?} and {batch:?} were both acknowledged at {base}");
+        if let Some(before) = history.acked.insert(base, batch) {
+            anyhow::bail!("{partition:?}: {before:?} and {batch:?} were both acknowledged at {base}");
         }
-        promises.last.insert(batch.producer, (bytes.clone(), base));
+        history.last.insert(batch.producer, (bytes.clone(), base));
         self.bytes += bytes.len() as u64;
         self.batches += 1;
         Ok(())
     }
 
     /// Records that DeleteRecords up to `offset` is about to be requested.
-    pub fn asks_cut(&mut self, place: Place, offset: i64) {
+    pub fn record_delete_records_request(&mut self, partition: PartitionKey, offset: i64) {
         let now = self.now();
-        self.logs.entry(place).or_default().cuts.push((now, offset));
+        self.logs.entry(partition).or_default().record_deletions.push((now, offset));
     }
 }

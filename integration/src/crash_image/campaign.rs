@@ -7,16 +7,16 @@ use anyhow::{Context, ensure};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::book::Trims;
-use super::check::{self, Taken, Verdict};
-use super::disk::{Image, Kind, Mounted, Shelf};
+use super::book::Cleanup;
+use super::check::{self, CheckReport, CopyWindow};
+use super::disk::{Image, ImageStore, Kind, Mounted};
 use super::load::Load;
-use super::reading::{self, Reading};
+use super::reading::{self, NodeContents};
 use crate::node::Node;
 use crate::peer::Peer;
 
 /// Settings of the node under load: background tasks run as often as possible.
-const BUSY: &[&str] = &[
+const LOAD_SETTINGS: &[&str] = &[
     "auto.create.topics.enable=false",
     "log.cleaner.backoff.ms=100",
     "log.dir.reserve.bytes=0",
@@ -25,7 +25,7 @@ const BUSY: &[&str] = &[
     "offsets.topic.num.partitions=4",
 ];
 /// Settings of a node on a crash image: background tasks must not change the recovered data.
-const STILL: &[&str] = &[
+const RECOVERY_SETTINGS: &[&str] = &[
     "auto.create.topics.enable=false",
     "log.cleaner.enable=false",
     "log.dir.reserve.bytes=0",
@@ -33,9 +33,9 @@ const STILL: &[&str] = &[
     "offsets.topic.num.partitions=4",
 ];
 /// Maximum batches between two images.
-const BATCHES: u64 = 1_000;
+const MAX_BATCHES: u64 = 1_000;
 /// Timeout for producing those batches.
-const PATIENCE: Duration = Duration::from_secs(60);
+const LOAD_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The parameters of a campaign.
 #[derive(Debug, Clone)]
@@ -45,7 +45,7 @@ pub struct Plan {
     /// How many images to take.
     pub images: usize,
     /// Partition count of the wide topic.
-    pub many: i32,
+    pub wide_partitions: i32,
     /// `log.durability` of the node.
     pub durability: &'static str,
     /// Seeds the workload and, as far as sleeps allow, the timing of the images.
@@ -60,19 +60,19 @@ pub struct Outcome {
     /// Number of images checked.
     pub images: usize,
     /// Number of images crashed a second time during recovery.
-    pub twice: usize,
+    pub double_crashes: usize,
     /// Number of times the node under load was killed or stopped.
     pub restarts: usize,
     /// Batches acknowledged.
     pub batches: u64,
     /// Records required to be present, summed over all images.
-    pub demanded: u64,
+    pub required: u64,
     /// Required records that were missing.
     pub lost: u64,
     /// A description of each image with lost records or other violations.
-    pub broken: Vec<String>,
+    pub failures: Vec<String>,
     /// Time spent copying, recovering and verifying.
-    pub spent: [Duration; 3],
+    pub phase_times: [Duration; 3],
 }
 
 /// Runs `plan` in `folder`.
@@ -81,25 +81,25 @@ pub struct Outcome {
 /// Fails if a prerequisite is missing or the node under load misbehaves. Problems with images are reported in the
 /// outcome.
 pub fn run(folder: &Path, plan: &Plan) -> anyhow::Result<Outcome> {
-    let shelf = Shelf::make(folder)?;
-    let image = shelf.format("live", plan.kind)?;
+    let store = ImageStore::create(folder)?;
+    let image = store.format("live", plan.kind)?;
     let mounted = image.mount()?;
     let durability = format!("log.durability={}", plan.durability);
-    let settings: Vec<&str> = BUSY.iter().copied().chain([durability.as_str()]).collect();
-    let node = Node::start_on(&mounted.place().join("data"), &settings)?;
-    let load = Load::new(node.address(), plan.many)?;
+    let settings: Vec<&str> = LOAD_SETTINGS.iter().copied().chain([durability.as_str()]).collect();
+    let node = Node::start_on(&mounted.mount_point().join("data"), &settings)?;
+    let load = Load::new(node.address(), plan.wide_partitions)?;
     let rng = StdRng::seed_from_u64(plan.seed);
     std::thread::scope(|scope| {
         load.spawn(scope, plan.seed);
         // Stop the threads on every exit path.
-        let _stop = StopAtEnd(&load);
+        let _stop = StopOnDrop(&load);
         let outcome = Outcome::default();
         let mut campaign =
-            Campaign { plan, shelf: &shelf, image: &image, mounted: &mounted, load: &load, node, rng, outcome };
+            Campaign { plan, store: &store, image: &image, mounted: &mounted, load: &load, node, rng, outcome };
         for number in 0..plan.images {
             campaign.step(number).with_context(|| format!("image {number}, {plan:?}"))?;
         }
-        campaign.outcome.batches = load.book().batches;
+        campaign.outcome.batches = load.history().batches;
         // Stop the node before unmounting.
         let Campaign { outcome, node, .. } = campaign;
         drop(node);
@@ -107,9 +107,9 @@ pub fn run(folder: &Path, plan: &Plan) -> anyhow::Result<Outcome> {
     })
 }
 
-struct StopAtEnd<'a>(&'a Load);
+struct StopOnDrop<'a>(&'a Load);
 
-impl Drop for StopAtEnd<'_> {
+impl Drop for StopOnDrop<'_> {
     fn drop(&mut self) {
         self.0.stop();
     }
@@ -117,7 +117,7 @@ impl Drop for StopAtEnd<'_> {
 
 struct Campaign<'a> {
     plan: &'a Plan,
-    shelf: &'a Shelf,
+    store: &'a ImageStore,
     image: &'a Image,
     mounted: &'a Mounted,
     load: &'a Load,
@@ -129,52 +129,52 @@ struct Campaign<'a> {
 impl Campaign<'_> {
     /// Applies some load, takes an image and verifies it.
     fn step(&mut self, number: usize) -> anyhow::Result<()> {
-        self.load.go();
-        self.work()?;
+        self.load.resume();
+        self.wait_for_batches()?;
         match self.rng.random_range(0..20) {
             0..2 => self.restart(Node::kill)?,
             2 => self.restart(|node| node.terminate().map(drop))?,
             _ => {}
         }
-        let begun = Instant::now();
-        let (copy, taken) = self.copy(&format!("copy-{number}"))?;
-        self.outcome.spent[0] += begun.elapsed();
-        self.load.rest()?;
+        let start = Instant::now();
+        let (copy, window) = self.copy(&format!("copy-{number}"))?;
+        self.outcome.phase_times[0] += start.elapsed();
+        self.load.pause()?;
         let live = self.live_starts()?;
         let copy = if self.rng.random_bool(0.2) { self.crash_again(copy, number)? } else { copy };
         self.outcome.images += 1;
-        let verdict = match self.judge(&copy, taken, &live) {
-            Ok(verdict) => verdict,
+        let report = match self.verify(&copy, window, &live) {
+            Ok(report) => report,
             // The image does not mount, or the node does not start or respond.
-            Err(error) => Verdict { broken: 1, told: vec![format!("{error:#}")], ..Verdict::default() },
+            Err(error) => CheckReport { violations: 1, messages: vec![format!("{error:#}")], ..CheckReport::default() },
         };
-        self.outcome.demanded += verdict.demanded;
-        self.outcome.lost += verdict.lost;
-        if !verdict.is_clean() {
+        self.outcome.required += report.required;
+        self.outcome.lost += report.lost;
+        if !report.is_clean() {
             let name = format!("{}-{}-{number}", self.plan.kind.name().replace(' ', "-"), self.plan.seed);
             if let Some(folder) = &self.plan.keep {
                 copy.keep(folder, &name)?;
             }
-            self.outcome.broken.push(format!(
+            self.outcome.failures.push(format!(
                 "{name}: {} of {} records lost, {} other violations:\n  {}",
-                verdict.lost,
-                verdict.demanded,
-                verdict.broken,
-                verdict.told.join("\n  ")
+                report.lost,
+                report.required,
+                report.violations,
+                report.messages.join("\n  ")
             ));
         }
         Ok(())
     }
 
     /// Waits until some more batches are acknowledged, and a little longer.
-    fn work(&mut self) -> anyhow::Result<()> {
-        let wanted = self.load.book().batches + self.rng.random_range(1..BATCHES);
-        let begun = Instant::now();
-        while self.load.book().batches < wanted && !self.load.gave_up() {
+    fn wait_for_batches(&mut self) -> anyhow::Result<()> {
+        let target = self.load.history().batches + self.rng.random_range(1..MAX_BATCHES);
+        let start = Instant::now();
+        while self.load.history().batches < target && !self.load.is_stopped() {
             ensure!(
-                begun.elapsed() < PATIENCE,
-                "timed out waiting for {wanted} batches; got {}",
-                self.load.book().batches
+                start.elapsed() < LOAD_TIMEOUT,
+                "timed out waiting for {target} batches; got {}",
+                self.load.history().batches
             );
             std::thread::sleep(Duration::from_millis(1));
         }
@@ -186,78 +186,78 @@ impl Campaign<'_> {
         self.outcome.restarts += 1;
         end(&mut self.node)?;
         self.node.restart()?;
-        self.work()
+        self.wait_for_batches()
     }
 
     /// Copies the image now, sometimes during writeback of unsynced data.
-    fn copy(&mut self, name: &str) -> anyhow::Result<(Image, Taken)> {
-        let (writes_back, lead) = (self.rng.random_bool(0.3), self.rng.random_range(0..4_000));
+    fn copy(&mut self, name: &str) -> anyhow::Result<(Image, CopyWindow)> {
+        let (writes_back, delay_us) = (self.rng.random_bool(0.3), self.rng.random_range(0..4_000));
         std::thread::scope(|scope| {
             let writing = writes_back.then(|| scope.spawn(|| self.mounted.write_back()));
             if writes_back {
-                std::thread::sleep(Duration::from_micros(lead));
+                std::thread::sleep(Duration::from_micros(delay_us));
             }
-            let before = self.load.book().now();
-            let copy = self.shelf.copy(self.image, name)?;
-            let after = self.load.book().now();
+            let before = self.load.history().now();
+            let copy = self.store.copy(self.image, name)?;
+            let after = self.load.history().now();
             if let Some(writing) = writing {
                 writing.join().map_err(|_| anyhow::anyhow!("the writeback thread panicked"))??;
             }
-            Ok((copy, Taken { before, after }))
+            Ok((copy, CopyWindow { before, after }))
         })
     }
 
     /// Starts a node on the copy and simulates another power loss during recovery.
     fn crash_again(&mut self, copy: Image, number: usize) -> anyhow::Result<Image> {
-        self.outcome.twice += 1;
+        self.outcome.double_crashes += 1;
         let mounted = copy.mount()?;
         let rng = &mut self.rng;
-        let moment = Duration::from_millis(rng.random_range(0..200));
-        let data = mounted.place().join("data");
+        let delay = Duration::from_millis(rng.random_range(0..200));
+        let data = mounted.mount_point().join("data");
         std::thread::scope(|scope| {
-            let node = scope.spawn(move || Node::start_on(&data, STILL));
-            std::thread::sleep(moment);
-            let again = self.shelf.copy(&copy, &format!("copy-{number}-again"));
+            let node = scope.spawn(move || Node::start_on(&data, RECOVERY_SETTINGS));
+            std::thread::sleep(delay);
+            let again = self.store.copy(&copy, &format!("copy-{number}-again"));
             drop(node.join());
             again
         })
     }
 
     /// Reads the live node's current log start offsets.
-    fn live_starts(&self) -> anyhow::Result<Reading> {
+    fn live_starts(&self) -> anyhow::Result<NodeContents> {
         let topics = reading::topics(&mut Peer::connect(self.node.address())?)?;
-        Ok(Reading { topics, committed: -1 })
+        Ok(NodeContents { topics, committed: -1 })
     }
 
-    fn judge(&mut self, copy: &Image, taken: Taken, live: &Reading) -> anyhow::Result<Verdict> {
-        let begun = Instant::now();
+    fn verify(&mut self, copy: &Image, window: CopyWindow, live: &NodeContents) -> anyhow::Result<CheckReport> {
+        let start = Instant::now();
         let mounted = copy.mount()?;
-        let node = Node::start_on(&mounted.place().join("data"), STILL)?;
-        self.outcome.spent[1] += begun.elapsed();
-        let begun = Instant::now();
+        let node = Node::start_on(&mounted.mount_point().join("data"), RECOVERY_SETTINGS)?;
+        self.outcome.phase_times[1] += start.elapsed();
+        let start = Instant::now();
         let mut peer = Peer::connect(node.address())?;
-        let reading = Reading::of(&mut peer).with_context(|| node.log())?;
-        let mut book = self.load.book();
-        let mut verdict = check::compare(&reading, &mut book, taken);
-        for (id, topic) in &reading.topics {
-            let aged = book.topics.get(id).is_some_and(|topic| topic.trims == Trims::Aged);
-            for (index, log) in topic.logs.iter().filter(|_| aged) {
+        let contents = NodeContents::of(&mut peer).with_context(|| node.log())?;
+        let mut history = self.load.history();
+        let mut report = check::compare(&contents, &mut history, window);
+        for (id, topic) in &contents.topics {
+            let has_retention = history.topics.get(id).is_some_and(|topic| topic.cleanup == Cleanup::Retention);
+            for (index, log) in topic.logs.iter().filter(|_| has_retention) {
                 let now = live.topics.get(id).and_then(|topic| topic.logs.get(index)).map(|log| log.start);
                 if now.is_none_or(|now| now < log.start) {
-                    verdict.broken += 1;
-                    verdict.told.push(format!(
+                    report.violations += 1;
+                    report.messages.push(format!(
                         "{}-{index} starts at {} in the image, but at {now:?} on the live node",
                         topic.name, log.start
                     ));
                 }
             }
         }
-        if verdict.is_clean() {
-            check::go_on(&mut peer, &reading, &book, &mut verdict).with_context(|| node.log())?;
+        if report.is_clean() {
+            check::check_produce(&mut peer, &contents, &history, &mut report).with_context(|| node.log())?;
         } else {
-            verdict.told.push(node.log());
+            report.messages.push(node.log());
         }
-        self.outcome.spent[2] += begun.elapsed();
-        Ok(verdict)
+        self.outcome.phase_times[2] += start.elapsed();
+        Ok(report)
     }
 }

@@ -6,156 +6,159 @@ use std::fmt;
 use anyhow::Context;
 use goatq_protocol::Uuid;
 
-use super::book::{Acked, Book, Moment, Place, Promises, Topic, Trims};
+use super::book::{AckHistory, Acked, Cleanup, LogicalTime, PartitionHistory, PartitionKey, Topic};
 use super::producer::send_once;
-use super::reading::{self, Log, Reading};
-use super::record::{self, Id, Stamp};
+use super::reading::{self, Log, NodeContents};
+use super::record::{self, BatchMeta, Id};
 use crate::peer::Peer;
 
 /// Maximum violations reported in detail.
-const TOLD: usize = 20;
+const MAX_MESSAGES: usize = 20;
 /// Maximum number of producers' last batches resent to a recovered node.
-const SENT_AGAIN: usize = 40;
+const MAX_RESENT_BATCHES: usize = 40;
 
 /// The interval during which an image was copied.
 #[derive(Debug, Clone, Copy)]
-pub struct Taken {
+pub struct CopyWindow {
     /// Before the copy began.
-    pub before: Moment,
+    pub before: LogicalTime,
     /// After it was complete.
-    pub after: Moment,
+    pub after: LogicalTime,
 }
 
 /// The result of checking an image.
 #[derive(Debug, Default)]
-pub struct Verdict {
+pub struct CheckReport {
     /// Records acknowledged before the copy began and not eligible for removal.
-    pub demanded: u64,
+    pub required: u64,
     /// Required records that are missing.
     pub lost: u64,
     /// Records read.
     pub read: u64,
     /// Violations other than lost records.
-    pub broken: u64,
+    pub violations: u64,
     /// Descriptions of the first violations.
-    pub told: Vec<String>,
+    pub messages: Vec<String>,
 }
 
-impl Verdict {
+impl CheckReport {
     /// Whether there are no lost records or other violations.
     pub fn is_clean(&self) -> bool {
-        self.lost + self.broken == 0
+        self.lost + self.violations == 0
     }
 
-    fn add_violation(&mut self, what: impl fmt::Display) {
-        self.broken += 1;
-        self.tell(what);
+    fn add_violation(&mut self, message: impl fmt::Display) {
+        self.violations += 1;
+        self.add_message(message);
     }
 
-    fn lost(&mut self, what: impl fmt::Display) {
+    fn lost(&mut self, message: impl fmt::Display) {
         self.lost += 1;
-        self.tell(what);
+        self.add_message(message);
     }
 
-    fn tell(&mut self, what: impl fmt::Display) {
-        if self.told.len() < TOLD {
-            self.told.push(what.to_string());
+    fn add_message(&mut self, message: impl fmt::Display) {
+        if self.messages.len() < MAX_MESSAGES {
+            self.messages.push(message.to_string());
         }
     }
 }
 
 /// Compares a node's contents with the acknowledgement history.
-pub fn compare(reading: &Reading, book: &mut Book, taken: Taken) -> Verdict {
-    let mut verdict = Verdict::default();
-    for (id, topic) in &reading.topics {
-        match book.topics.get(id) {
-            None => verdict.add_violation(format_args!("{} ({id}) was never created", topic.name)),
-            Some(known) if known.deleted.is_some_and(|at| at < taken.before) => {
-                verdict.add_violation(format_args!("{} ({id}) reappeared after deletion", topic.name));
+pub fn compare(contents: &NodeContents, history: &mut AckHistory, window: CopyWindow) -> CheckReport {
+    let mut report = CheckReport::default();
+    for (id, topic) in &contents.topics {
+        match history.topics.get(id) {
+            None => report.add_violation(format_args!("{} ({id}) was never created", topic.name)),
+            Some(known) if known.deleted.is_some_and(|at| at < window.before) => {
+                report.add_violation(format_args!("{} ({id}) reappeared after deletion", topic.name));
             }
             Some(_) => {}
         }
     }
-    for (id, topic) in &book.topics {
-        let Some(found) = reading.topics.get(id) else {
-            let may_be_gone = topic.deletion_asked.is_some_and(|at| at < taken.after);
-            if topic.created < taken.before && !may_be_gone {
-                verdict.add_violation(format_args!("{} ({id}) is missing", topic.name));
+    for (id, topic) in &history.topics {
+        let Some(found) = contents.topics.get(id) else {
+            let may_be_gone = topic.deletion_requested.is_some_and(|at| at < window.after);
+            if topic.created < window.before && !may_be_gone {
+                report.add_violation(format_args!("{} ({id}) is missing", topic.name));
             }
             continue;
         };
         for (&index, log) in &found.logs {
-            let promises = book.logs.entry((*id, index)).or_default();
-            let mut one = Partition { name: format!("{}-{index}", topic.name), topic, index, taken, verdict };
-            one.check(log, promises);
-            verdict = one.verdict;
+            let acks = history.logs.entry((*id, index)).or_default();
+            let mut checker = PartitionCheck { name: format!("{}-{index}", topic.name), topic, index, window, report };
+            checker.check(log, acks);
+            report = checker.report;
         }
     }
-    let committed = book.commits.iter().filter(|(at, _)| *at < taken.before).map(|(_, n)| *n).max().unwrap_or(-1);
-    let asked = book.commits_asked.iter().filter(|(at, _)| *at < taken.after).map(|(_, n)| *n).max().unwrap_or(-1);
-    if !(committed..=asked).contains(&reading.committed) {
-        verdict.add_violation(format_args!(
-            "the committed offset is {}, expected {committed} to {asked}",
-            reading.committed
+    let committed = history.commits.iter().filter(|(at, _)| *at < window.before).map(|(_, n)| *n).max().unwrap_or(-1);
+    let requested =
+        history.commits_sent.iter().filter(|(at, _)| *at < window.after).map(|(_, n)| *n).max().unwrap_or(-1);
+    if !(committed..=requested).contains(&contents.committed) {
+        report.add_violation(format_args!(
+            "the committed offset is {}, expected {committed} to {requested}",
+            contents.committed
         ));
     }
-    verdict
+    report
 }
 
 /// The check of one partition.
-struct Partition<'a> {
+struct PartitionCheck<'a> {
     name: String,
     topic: &'a Topic,
     index: i32,
-    taken: Taken,
-    verdict: Verdict,
+    window: CopyWindow,
+    report: CheckReport,
 }
 
-impl Partition<'_> {
-    fn check(&mut self, log: &Log, promises: &mut Promises) {
-        self.verdict.read += log.records.len() as u64;
+impl PartitionCheck<'_> {
+    fn check(&mut self, log: &Log, acks: &mut PartitionHistory) {
+        self.report.read += log.records.len() as u64;
         if let Some(why) = &log.unreadable {
-            self.verdict.add_violation(format_args!("{}: {why}", self.name));
+            self.report.add_violation(format_args!("{}: {why}", self.name));
         }
-        self.check_start(log, promises);
+        self.check_start(log, acks);
         let found = self.identify(log);
         for (offset, id) in &found {
-            let base = promises.base_of(id.producer, id.batch);
+            let base = acks.base_of(id.producer, id.batch);
             if let Some(base) = base.filter(|base| base + i64::from(id.index) != *offset) {
                 let name = &self.name;
-                self.verdict
+                self.report
                     .add_violation(format_args!("{name}: {id:?} was acknowledged at base {base} but is at {offset}"));
             }
         }
-        if self.topic.trims == Trims::Compacted {
-            self.check_keys(&found, promises);
+        if self.topic.cleanup == Cleanup::Compacted {
+            self.check_keys(&found, acks);
         } else {
             self.check_dense(log, &found);
             self.check_streams(&found);
-            self.check_offsets(log, &found, promises);
+            self.check_offsets(log, &found, acks);
         }
     }
 
     /// Checks that the log start offset is not past any requested deletion, nor lower than in the previous image.
-    fn check_start(&mut self, log: &Log, promises: &mut Promises) {
-        let asked = promises.cuts.iter().filter(|(at, _)| *at < self.taken.after).map(|(_, cut)| *cut).max();
-        let most = match self.topic.trims {
-            Trims::Never | Trims::Compacted => 0,
-            Trims::Cut => asked.unwrap_or(0),
+    fn check_start(&mut self, log: &Log, acks: &mut PartitionHistory) {
+        let requested =
+            acks.record_deletions.iter().filter(|(at, _)| *at < self.window.after).map(|(_, offset)| *offset).max();
+        let max_start = match self.topic.cleanup {
+            Cleanup::Never | Cleanup::Compacted => 0,
+            Cleanup::DeleteRecords => requested.unwrap_or(0),
             // The campaign compares this with the live node's log start offset.
-            Trims::Aged => i64::MAX,
+            Cleanup::Retention => i64::MAX,
         };
         let (name, start) = (&self.name, log.start);
-        if start > most {
-            self.verdict
-                .add_violation(format_args!("{name}: starts at {start}, but deletion was requested only up to {most}"));
+        if start > max_start {
+            self.report.add_violation(format_args!(
+                "{name}: starts at {start}, but deletion was requested only up to {max_start}"
+            ));
         }
-        if start < promises.start_found {
-            let before = promises.start_found;
-            self.verdict
+        if start < acks.max_start_seen {
+            let before = acks.max_start_seen;
+            self.report
                 .add_violation(format_args!("{name}: starts at {start}, but started at {before} in an earlier image"));
         }
-        promises.start_found = promises.start_found.max(start);
+        acks.max_start_seen = acks.max_start_seen.max(start);
     }
 
     /// Indexes the records by offset, reporting corrupt and misplaced ones.
@@ -163,17 +166,17 @@ impl Partition<'_> {
         let mut found = BTreeMap::new();
         for record in &log.records {
             let offset = record.offset;
-            match Id::of(record, self.topic.trims == Trims::Compacted) {
-                Err(what) => self.verdict.add_violation(format_args!("{}: offset {offset}: {what}", self.name)),
+            match Id::of(record, self.topic.cleanup == Cleanup::Compacted) {
+                Err(message) => self.report.add_violation(format_args!("{}: offset {offset}: {message}", self.name)),
                 Ok(id) if (id.topic, id.partition) != (self.topic.serial, self.index) => {
-                    self.verdict.add_violation(format_args!(
+                    self.report.add_violation(format_args!(
                         "{}: offset {offset}: {id:?} belongs to another partition",
                         self.name
                     ));
                 }
                 Ok(id) => {
                     if found.insert(offset, id).is_some() {
-                        self.verdict.add_violation(format_args!("{}: offset {offset} appears twice", self.name));
+                        self.report.add_violation(format_args!("{}: offset {offset} appears twice", self.name));
                     }
                 }
             }
@@ -186,8 +189,7 @@ impl Partition<'_> {
         let missing = (log.start..log.end).find(|offset| !found.contains_key(offset));
         if let Some(offset) = missing {
             let name = &self.name;
-            self.verdict
-                .add_violation(format_args!("{name}: offset {offset} of {}..{} is missing", log.start, log.end));
+            self.report.add_violation(format_args!("{name}: offset {offset} of {}..{} is missing", log.start, log.end));
         }
     }
 
@@ -199,54 +201,54 @@ impl Partition<'_> {
                 let same_batch = (id.batch, id.index) == (before.batch, before.index + 1);
                 let next_batch = (id.batch, id.index) == (before.batch + 1, 0);
                 if !same_batch && !next_batch {
-                    self.verdict.add_violation(format_args!("{}: offset {offset}: {before:?}, then {id:?}", self.name));
+                    self.report.add_violation(format_args!("{}: offset {offset}: {before:?}, then {id:?}", self.name));
                 }
             }
         }
     }
 
     /// Checks that every acknowledged record is at its offset.
-    fn check_offsets(&mut self, log: &Log, found: &BTreeMap<i64, Id>, promises: &Promises) {
-        for (base, acked) in promises.acked.iter().filter(|(_, acked)| acked.at < self.taken.before) {
+    fn check_offsets(&mut self, log: &Log, found: &BTreeMap<i64, Id>, acks: &PartitionHistory) {
+        for (base, acked) in acks.acked.iter().filter(|(_, acked)| acked.at < self.window.before) {
             for (index, offset) in (0..acked.records).zip(*base..) {
                 if offset < log.start {
                     continue;
                 }
-                self.verdict.demanded += 1;
-                let there = found.get(&offset);
-                if !there.is_some_and(|id| is(id, acked, index)) {
-                    self.verdict
-                        .lost(format_args!("{}: offset {offset}: expected {acked:?}, found {there:?}", self.name));
+                self.report.required += 1;
+                let actual = found.get(&offset);
+                if !actual.is_some_and(|id| is_same_record(id, acked, index)) {
+                    self.report
+                        .lost(format_args!("{}: offset {offset}: expected {acked:?}, found {actual:?}", self.name));
                 }
             }
         }
     }
 
     /// Checks that each key has its last acknowledged record or a later one.
-    fn check_keys(&mut self, found: &BTreeMap<i64, Id>, promises: &Promises) {
+    fn check_keys(&mut self, found: &BTreeMap<i64, Id>, acks: &PartitionHistory) {
         let last: HashMap<u64, i64> = found.iter().map(|(offset, id)| (id.key(), *offset)).collect();
-        let mut demanded: HashMap<u64, (i64, Acked)> = HashMap::new();
-        for (base, acked) in promises.acked.iter().filter(|(_, acked)| acked.at < self.taken.before) {
+        let mut required: HashMap<u64, (i64, Acked)> = HashMap::new();
+        for (base, acked) in acks.acked.iter().filter(|(_, acked)| acked.at < self.window.before) {
             for (index, offset) in (0..acked.records).zip(*base..) {
                 let (producer, batch) = (acked.producer, acked.batch);
                 let id = Id { topic: self.topic.serial, partition: self.index, producer, batch, index, size: 0 };
-                demanded.insert(id.key(), (offset, *acked));
+                required.insert(id.key(), (offset, *acked));
             }
         }
-        for (key, (offset, acked)) in demanded {
-            self.verdict.demanded += 1;
-            let there = last.get(&key);
-            if there.is_none_or(|there| *there < offset) {
+        for (key, (offset, acked)) in required {
+            self.report.required += 1;
+            let actual = last.get(&key);
+            if actual.is_none_or(|actual| *actual < offset) {
                 let name = &self.name;
-                self.verdict.lost(format_args!(
-                    "{name}: key {key:x}: expected {acked:?} at offset {offset} or later, last seen at {there:?}"
+                self.report.lost(format_args!(
+                    "{name}: key {key:x}: expected {acked:?} at offset {offset} or later, last seen at {actual:?}"
                 ));
             }
         }
     }
 }
 
-fn is(id: &Id, acked: &Acked, index: u32) -> bool {
+fn is_same_record(id: &Id, acked: &Acked, index: u32) -> bool {
     (id.producer, id.batch, id.index) == (acked.producer, acked.batch, index)
 }
 
@@ -254,31 +256,36 @@ fn is(id: &Id, acked: &Acked, index: u32) -> bool {
 ///
 /// # Errors
 /// Fails if the node does not respond.
-pub fn go_on(peer: &mut Peer, reading: &Reading, book: &Book, verdict: &mut Verdict) -> anyhow::Result<()> {
-    let present = |place: &Place, base: i64| {
-        let log = reading.topics.get(&place.0).and_then(|topic| topic.logs.get(&place.1));
+pub fn check_produce(
+    peer: &mut Peer,
+    contents: &NodeContents,
+    history: &AckHistory,
+    report: &mut CheckReport,
+) -> anyhow::Result<()> {
+    let present = |partition: &PartitionKey, base: i64| {
+        let log = contents.topics.get(&partition.0).and_then(|topic| topic.logs.get(&partition.1));
         log.is_some_and(|log| base < log.end)
     };
-    let known = book.logs.iter().flat_map(|(place, log)| log.last.values().map(move |last| (*place, last)));
-    let known: Vec<_> = known.filter(|(place, (_, base))| present(place, *base)).collect();
-    for (place, (bytes, base)) in known.iter().step_by(known.len() / SENT_AGAIN + 1) {
-        let answer = send_once(peer, *place, bytes.clone())?;
-        if answer != (0, *base) {
-            verdict.add_violation(format_args!("{place:?}: resending the batch at {base} returned {answer:?}"));
+    let known = history.logs.iter().flat_map(|(partition, log)| log.last.values().map(move |last| (*partition, last)));
+    let known: Vec<_> = known.filter(|(partition, (_, base))| present(partition, *base)).collect();
+    for (partition, (bytes, base)) in known.iter().step_by(known.len() / MAX_RESENT_BATCHES + 1) {
+        let response = send_once(peer, *partition, bytes.clone())?;
+        if response != (0, *base) {
+            report.add_violation(format_args!("{partition:?}: resending the batch at {base} returned {response:?}"));
         }
     }
     let ends = reading::topics(peer)?;
-    for (&id, topic) in &reading.topics {
+    for (&id, topic) in &contents.topics {
         let now = ends.get(&id).context("a topic disappeared")?;
         for (index, log) in topic.logs.iter().step_by(16) {
             let end = now.logs.get(index).map(|log| log.end);
             if end != Some(log.end) {
-                verdict.add_violation(format_args!("{}-{index}: ended at {}, now at {end:?}", topic.name, log.end));
+                report.add_violation(format_args!("{}-{index}: ended at {}, now at {end:?}", topic.name, log.end));
             }
-            let answer = send_once(peer, (id, *index), fresh(book, id, *index)?)?;
-            if answer != (0, log.end) {
-                verdict.add_violation(format_args!(
-                    "{}-{index}: producing at offset {} returned {answer:?}",
+            let response = send_once(peer, (id, *index), plain_batch(history, id, *index)?)?;
+            if response != (0, log.end) {
+                report.add_violation(format_args!(
+                    "{}-{index}: producing at offset {} returned {response:?}",
                     topic.name, log.end
                 ));
             }
@@ -288,11 +295,12 @@ pub fn go_on(peer: &mut Peer, reading: &Reading, book: &Book, verdict: &mut Verd
 }
 
 /// Builds a one-record batch without a producer id.
-fn fresh(book: &Book, topic: Uuid, partition: i32) -> anyhow::Result<bytes::Bytes> {
-    let keyed = book.topics.get(&topic).is_some_and(|topic| topic.trims == Trims::Compacted);
-    let nobody = Stamp { id: -1, epoch: -1, sequence: -1, now_ms: 1, codec: goatq_protocol::record::Compression::None };
+fn plain_batch(history: &AckHistory, topic: Uuid, partition: i32) -> anyhow::Result<bytes::Bytes> {
+    let keyed = history.topics.get(&topic).is_some_and(|topic| topic.cleanup == Cleanup::Compacted);
+    let no_producer =
+        BatchMeta { id: -1, epoch: -1, sequence: -1, now_ms: 1, codec: goatq_protocol::record::Compression::None };
     let id = Id { topic: 0, partition, producer: u32::MAX, batch: 0, index: 0, size: 0 };
-    record::batch(id, &[10], keyed, nobody)
+    record::batch(id, &[10], keyed, no_producer)
 }
 
 #[cfg(test)]

@@ -10,11 +10,11 @@ use rustix::fs::ioctl_ficlone;
 
 /// mkfs.xfs needs at least 300 MiB. The files are sparse.
 const IMAGE_BYTES: u64 = 640 << 20;
-const SHELF_BYTES: u64 = 12 << 30;
+const STORE_BYTES: u64 = 12 << 30;
 /// Direct I/O on reflinked files must be block-aligned, so sectors are as large as file system blocks.
 const SECTORS: [&str; 2] = ["-s", "size=4096"];
 /// Unmounting is retried because a just-killed process may briefly hold the mount.
-const UNMOUNTS: usize = 100;
+const UNMOUNT_ATTEMPTS: usize = 100;
 
 /// A file system type for broker data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,7 +37,7 @@ impl Kind {
         }
     }
 
-    pub(crate) fn make(self, file: &Path) -> anyhow::Result<()> {
+    pub(crate) fn mkfs(self, file: &Path) -> anyhow::Result<()> {
         let (program, sectors) = if self == Self::Xfs { ("mkfs.xfs", SECTORS) } else { ("mkfs.ext4", ["-b", "4096"]) };
         run(Command::new(program).arg("-q").args(sectors).arg(file)).map(drop)
     }
@@ -55,7 +55,7 @@ impl Kind {
 /// A mounted file; unmounted and detached when dropped.
 #[derive(Debug)]
 pub struct Mounted {
-    place: PathBuf,
+    mount_point: PathBuf,
 }
 
 impl Mounted {
@@ -63,8 +63,8 @@ impl Mounted {
     ///
     /// # Errors
     /// Fails if `losetup` or `mount` fails.
-    pub fn new(file: &Path, place: &Path, options: &str) -> anyhow::Result<Self> {
-        std::fs::create_dir_all(place)?;
+    pub fn new(file: &Path, mount_point: &Path, options: &str) -> anyhow::Result<Self> {
+        std::fs::create_dir_all(mount_point)?;
         let attach = |direct: &str| {
             let direct = format!("--direct-io={direct}");
             run(Command::new("losetup").args(["--find", "--show", "--sector-size=4096", &direct]).arg(file))
@@ -72,18 +72,18 @@ impl Mounted {
         // The host file system may not support direct I/O.
         let device = attach("on").or_else(|_| attach("off"))?;
         let device = device.trim();
-        let mounted = run(Command::new("mount").args(["-o", options, device]).arg(place));
+        let mounted = run(Command::new("mount").args(["-o", options, device]).arg(mount_point));
         // The kernel now detaches the device after its last use, even if this process is killed.
         let detached = run(Command::new("losetup").args(["--detach", device]));
         mounted?;
-        let mounted = Self { place: place.to_owned() };
+        let mounted = Self { mount_point: mount_point.to_owned() };
         detached?;
         Ok(mounted)
     }
 
     /// Returns the mount point.
-    pub fn place(&self) -> &Path {
-        &self.place
+    pub fn mount_point(&self) -> &Path {
+        &self.mount_point
     }
 
     /// Flushes all dirty data to the device, like the kernel's periodic writeback.
@@ -91,40 +91,40 @@ impl Mounted {
     /// # Errors
     /// Fails on a device error.
     pub fn write_back(&self) -> anyhow::Result<()> {
-        Ok(rustix::fs::syncfs(File::open(&self.place)?)?)
+        Ok(rustix::fs::syncfs(File::open(&self.mount_point)?)?)
     }
 }
 
 impl Drop for Mounted {
     fn drop(&mut self) {
-        for _ in 0..UNMOUNTS {
-            if run(Command::new("umount").arg(&self.place)).is_ok() {
+        for _ in 0..UNMOUNT_ATTEMPTS {
+            if run(Command::new("umount").arg(&self.mount_point)).is_ok() {
                 return;
             }
             std::thread::sleep(Duration::from_millis(20));
         }
-        let last = run(Command::new("umount").arg("--lazy").arg(&self.place));
-        eprintln!("{} is still busy; unmounted lazily: {last:?}", self.place.display());
+        let last = run(Command::new("umount").arg("--lazy").arg(&self.mount_point));
+        eprintln!("{} is still busy; unmounted lazily: {last:?}", self.mount_point.display());
     }
 }
 
 /// The reflink-capable file system that holds the images.
 #[derive(Debug)]
-pub struct Shelf {
+pub struct ImageStore {
     mounted: Mounted,
     /// Holds the mount points and is dropped after the mount.
     folder: tempfile::TempDir,
 }
 
-impl Shelf {
+impl ImageStore {
     /// Creates an empty store in `folder`. Its backing file is unlinked once mounted.
     ///
     /// # Errors
     /// Fails without root, loop devices, free space or xfsprogs.
-    pub fn make(folder: &Path) -> anyhow::Result<Self> {
+    pub fn create(folder: &Path) -> anyhow::Result<Self> {
         let folder = tempfile::Builder::new().prefix("goatq-crash-").tempdir_in(folder)?;
         let file = folder.path().join("shelf");
-        File::create(&file)?.set_len(SHELF_BYTES)?;
+        File::create(&file)?.set_len(STORE_BYTES)?;
         run(Command::new("mkfs.xfs").args(["-q", "-m", "reflink=1"]).args(SECTORS).arg(&file))?;
         let mounted = Mounted::new(&file, &folder.path().join("images"), "noatime,discard")?;
         std::fs::remove_file(file)?;
@@ -136,10 +136,10 @@ impl Shelf {
     /// # Errors
     /// Fails if creating or formatting the file fails.
     pub fn format(&self, name: &str, kind: Kind) -> anyhow::Result<Image> {
-        let file = self.mounted.place().join(name);
+        let file = self.mounted.mount_point().join(name);
         File::create(&file)?.set_len(IMAGE_BYTES)?;
-        let image = Image { file, place: self.folder.path().join(format!("on-{name}")), kind };
-        kind.make(&image.file)?;
+        let image = Image { file, mount_point: self.folder.path().join(format!("on-{name}")), kind };
+        kind.mkfs(&image.file)?;
         Ok(image)
     }
 
@@ -148,9 +148,9 @@ impl Shelf {
     /// # Errors
     /// Fails if the store is full.
     pub fn copy(&self, image: &Image, name: &str) -> anyhow::Result<Image> {
-        let file = self.mounted.place().join(name);
+        let file = self.mounted.mount_point().join(name);
         let copy = File::create(&file)?;
-        let copied = Image { file, place: self.folder.path().join(format!("on-{name}")), kind: image.kind };
+        let copied = Image { file, mount_point: self.folder.path().join(format!("on-{name}")), kind: image.kind };
         ioctl_ficlone(&copy, File::open(&image.file)?).context("reflink copy failed")?;
         Ok(copied)
     }
@@ -160,7 +160,7 @@ impl Shelf {
 #[derive(Debug)]
 pub struct Image {
     file: PathBuf,
-    place: PathBuf,
+    mount_point: PathBuf,
     kind: Kind,
 }
 
@@ -170,7 +170,7 @@ impl Image {
     /// # Errors
     /// Fails if mounting fails, which for a crash image is a test failure.
     pub fn mount(&self) -> anyhow::Result<Mounted> {
-        Mounted::new(&self.file, &self.place, self.kind.options())
+        Mounted::new(&self.file, &self.mount_point, self.kind.options())
     }
 
     /// Saves a sparse copy in `folder`.
@@ -186,7 +186,7 @@ impl Image {
 impl Drop for Image {
     fn drop(&mut self) {
         let _ = std::fs::remove_file(&self.file);
-        let _ = std::fs::remove_dir(&self.place);
+        let _ = std::fs::remove_dir(&self.mount_point);
     }
 }
 

@@ -13,7 +13,7 @@ use goatq_protocol::message::metadata::MetadataRequest;
 use goatq_protocol::message::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use goatq_protocol::record::{Limits, Record, split};
 
-use super::load::{COMMITTED, GROUP};
+use super::load::{COMMIT_TOPIC, GROUP};
 use crate::peer::Peer;
 
 const METADATA: i16 = 12;
@@ -23,7 +23,7 @@ const OFFSET_FETCH: i16 = 8;
 const FETCH_BYTES: i32 = 16 << 20;
 const PARTITION_BYTES: i32 = 4 << 20;
 /// Consecutive empty responses before the reader gives up.
-const EMPTY_ANSWERS: usize = 50;
+const MAX_EMPTY_RESPONSES: usize = 50;
 
 /// A partition.
 #[derive(Debug, Default)]
@@ -49,24 +49,24 @@ pub struct Topic {
 
 /// All topics that are not internal, by id.
 #[derive(Debug, Default)]
-pub struct Reading {
+pub struct NodeContents {
     /// The topics.
     pub topics: BTreeMap<Uuid, Topic>,
     /// The group's committed offset, or -1.
     pub committed: i64,
 }
 
-impl Reading {
+impl NodeContents {
     /// Reads all topics and the committed offset.
     ///
     /// # Errors
     /// Fails if a response is missing or invalid. Partition read errors are recorded in the result instead.
     pub fn of(peer: &mut Peer) -> anyhow::Result<Self> {
-        let mut reading = Self { topics: topics(peer)?, committed: committed(peer)? };
-        for (id, topic) in &mut reading.topics {
+        let mut contents = Self { topics: topics(peer)?, committed: committed(peer)? };
+        for (id, topic) in &mut contents.topics {
             read(peer, *id, topic).with_context(|| format!("reading {}", topic.name))?;
         }
-        Ok(reading)
+        Ok(contents)
     }
 }
 
@@ -75,9 +75,9 @@ impl Reading {
 /// # Errors
 /// Fails if there is no response or a partition has no leader.
 pub fn topics(peer: &mut Peer) -> anyhow::Result<BTreeMap<Uuid, Topic>> {
-    let answer = peer.ask(&MetadataRequest { topics: None, ..MetadataRequest::default() }, METADATA)?;
+    let response = peer.request(&MetadataRequest { topics: None, ..MetadataRequest::default() }, METADATA)?;
     let mut topics = BTreeMap::new();
-    for topic in answer.context("closed")?.topics.into_iter().filter(|topic| !topic.is_internal) {
+    for topic in response.context("closed")?.topics.into_iter().filter(|topic| !topic.is_internal) {
         let name = topic.name.context("topic has no name")?.to_string();
         ensure!(topic.error_code == 0, "{name}: error {}", topic.error_code);
         let mut logs = BTreeMap::new();
@@ -95,10 +95,10 @@ pub fn topics(peer: &mut Peer) -> anyhow::Result<BTreeMap<Uuid, Topic>> {
                 ..ListOffsetsPartition::default()
             };
             let partitions = topic.logs.keys().map(partition).collect();
-            let wanted = vec![ListOffsetsTopic { name: topic.name.as_str().into(), partitions }];
-            let request = ListOffsetsRequest { replica_id: -1, topics: wanted, ..ListOffsetsRequest::default() };
-            let answer = peer.ask(&request, LIST_OFFSETS)?.context("closed")?;
-            for partition in answer.topics.into_iter().flat_map(|topic| topic.partitions) {
+            let requested = vec![ListOffsetsTopic { name: topic.name.as_str().into(), partitions }];
+            let request = ListOffsetsRequest { replica_id: -1, topics: requested, ..ListOffsetsRequest::default() };
+            let response = peer.request(&request, LIST_OFFSETS)?.context("closed")?;
+            for partition in response.topics.into_iter().flat_map(|topic| topic.partitions) {
                 ensure!(partition.error_code == 0, "{}: {partition:?}", topic.name);
                 let log = topic.logs.get_mut(&partition.partition_index).context("unexpected partition in response")?;
                 *(if is_start { &mut log.start } else { &mut log.end }) = partition.offset;
@@ -110,16 +110,16 @@ pub fn topics(peer: &mut Peer) -> anyhow::Result<BTreeMap<Uuid, Topic>> {
 
 fn committed(peer: &mut Peer) -> anyhow::Result<i64> {
     let topics = vec![OffsetFetchRequestTopics {
-        name: COMMITTED.into(),
+        name: COMMIT_TOPIC.into(),
         partition_indexes: vec![0],
         ..OffsetFetchRequestTopics::default()
     }];
     let group =
         OffsetFetchRequestGroup { group_id: GROUP.into(), topics: Some(topics), ..OffsetFetchRequestGroup::default() };
     let request = OffsetFetchRequest { groups: vec![group], ..OffsetFetchRequest::default() };
-    for _ in 0..EMPTY_ANSWERS {
-        let answer = peer.ask(&request, OFFSET_FETCH)?.context("closed")?;
-        let group = answer.groups.first().context("no group")?;
+    for _ in 0..MAX_EMPTY_RESPONSES {
+        let response = peer.request(&request, OFFSET_FETCH)?.context("closed")?;
+        let group = response.groups.first().context("no group")?;
         let partition = group.topics.first().and_then(|topic| topic.partitions.first());
         match (group.error_code, partition) {
             (0, Some(partition)) if partition.error_code == 0 => return Ok(partition.committed_offset),
@@ -148,14 +148,14 @@ fn read(peer: &mut Peer, topic_id: Uuid, topic: &mut Topic) -> anyhow::Result<()
             topics: vec![FetchTopic { topic_id, partitions: partitions.collect(), ..FetchTopic::default() }],
             ..FetchRequest::default()
         };
-        let answer = peer.ask(&request, FETCH)?.context("closed")?;
-        ensure!(answer.error_code == 0, "error {}", answer.error_code);
+        let response = peer.request(&request, FETCH)?.context("closed")?;
+        ensure!(response.error_code == 0, "error {}", response.error_code);
         let mut progress = false;
-        for data in answer.responses.into_iter().flat_map(|topic| topic.partitions) {
+        for data in response.responses.into_iter().flat_map(|topic| topic.partitions) {
             let Some(offset) = next.get_mut(&data.partition_index) else { continue };
             let log = topic.logs.get_mut(&data.partition_index).context("unexpected partition in response")?;
             let before = *offset;
-            if let Err(error) = take(data, offset, log) {
+            if let Err(error) = append_records(data, offset, log) {
                 log.unreadable = Some(format!("at {offset}: {error:#}"));
             }
             progress |= *offset > before || log.unreadable.is_some();
@@ -164,7 +164,7 @@ fn read(peer: &mut Peer, topic_id: Uuid, topic: &mut Topic) -> anyhow::Result<()
             topic.logs.get(index).is_some_and(|log| log.unreadable.is_none() && *offset < log.end)
         });
         empty = if progress { 0 } else { empty + 1 };
-        if empty > EMPTY_ANSWERS {
+        if empty > MAX_EMPTY_RESPONSES {
             for (index, offset) in &next {
                 let log = topic.logs.get_mut(index).context("unknown partition")?;
                 log.unreadable = Some(format!("no records returned at offset {offset}, below end offset {}", log.end));
@@ -176,7 +176,7 @@ fn read(peer: &mut Peer, topic_id: Uuid, topic: &mut Topic) -> anyhow::Result<()
 }
 
 /// Appends the fetched records at or after `offset` and advances it past them.
-fn take(data: PartitionData, offset: &mut i64, log: &mut Log) -> anyhow::Result<()> {
+fn append_records(data: PartitionData, offset: &mut i64, log: &mut Log) -> anyhow::Result<()> {
     ensure!(data.error_code == 0, "error {}", data.error_code);
     let bytes: Bytes = data.records.unwrap_or_default().into_bytes();
     let mut batches = split(&bytes);

@@ -9,7 +9,7 @@ const ID_LEN: usize = 24;
 /// Distinct keys per partition of a compacted topic.
 const KEYS: u64 = 40;
 /// One in this many records of a compacted topic is a tombstone.
-const TOMBSTONES: u64 = 9;
+const TOMBSTONE_ONE_IN: u64 = 9;
 
 /// A record's identity, from which its key and value are derived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,8 +32,8 @@ impl Id {
     fn to_bytes(self) -> [u8; ID_LEN] {
         let mut bytes = [0; ID_LEN];
         let words = [self.topic, self.partition as u32, self.producer, self.batch, self.index, self.size];
-        for (place, word) in bytes.chunks_exact_mut(4).zip(words) {
-            place.copy_from_slice(&word.to_be_bytes());
+        for (chunk, word) in bytes.chunks_exact_mut(4).zip(words) {
+            chunk.copy_from_slice(&word.to_be_bytes());
         }
         bytes
     }
@@ -47,7 +47,7 @@ impl Id {
     fn hash(self) -> u64 {
         let [a, b, c] = [(self.topic, self.partition as u32), (self.producer, self.batch), (self.index, 0)]
             .map(|(high, low)| u64::from(high) << 32 | u64::from(low));
-        scatter(scatter(scatter(a) ^ b) ^ c)
+        split_mix(split_mix(split_mix(a) ^ b) ^ c)
     }
 
     /// Returns the record's key.
@@ -56,14 +56,14 @@ impl Id {
     }
 
     fn is_tombstone(self) -> bool {
-        (self.hash() / KEYS).is_multiple_of(TOMBSTONES)
+        (self.hash() / KEYS).is_multiple_of(TOMBSTONE_ONE_IN)
     }
 
     fn value(self) -> Vec<u8> {
         let mut state = self.hash();
         let mut value = Vec::with_capacity(self.size as usize + 8);
         while value.len() < self.size as usize {
-            state = scatter(state);
+            state = split_mix(state);
             value.extend_from_slice(&state.to_le_bytes());
         }
         value.truncate(self.size as usize);
@@ -88,7 +88,7 @@ impl Id {
 }
 
 /// One step of SplitMix64.
-fn scatter(state: u64) -> u64 {
+fn split_mix(state: u64) -> u64 {
     let mut z = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -97,7 +97,7 @@ fn scatter(state: u64) -> u64 {
 
 /// The batch header fields that the producer sets.
 #[derive(Debug, Clone, Copy)]
-pub struct Stamp {
+pub struct BatchMeta {
     /// Producer id.
     pub id: i64,
     /// Producer epoch.
@@ -114,12 +114,12 @@ pub struct Stamp {
 ///
 /// # Errors
 /// Fails if the batch is too large.
-pub fn batch(first: Id, sizes: &[u32], keyed: bool, stamp: Stamp) -> anyhow::Result<Bytes> {
+pub fn batch(first: Id, sizes: &[u32], keyed: bool, meta: BatchMeta) -> anyhow::Result<Bytes> {
     let mut builder = BatchBuilder::new(BatchOptions {
-        compression: stamp.codec,
-        producer_id: stamp.id,
-        producer_epoch: stamp.epoch,
-        base_sequence: stamp.sequence,
+        compression: meta.codec,
+        producer_id: meta.id,
+        producer_epoch: meta.epoch,
+        base_sequence: meta.sequence,
         ..BatchOptions::default()
     });
     for (index, &size) in (0..).zip(sizes) {
@@ -128,7 +128,7 @@ pub fn batch(first: Id, sizes: &[u32], keyed: bool, stamp: Stamp) -> anyhow::Res
         let value = (!keyed || !id.is_tombstone()).then(|| id.value());
         let bytes = Bytes::copy_from_slice(&id.to_bytes());
         builder.push(NewRecord {
-            timestamp: stamp.now_ms,
+            timestamp: meta.now_ms,
             key: key.as_ref().map(|key| &key[..]),
             value: value.as_deref(),
             headers: &[RecordHeader { key: Bytes::from_static(HEADER), value: Some(bytes) }],
@@ -146,13 +146,13 @@ mod tests {
     const FIRST: Id = Id { topic: 3, partition: 7, producer: 1, batch: 9, index: 0, size: 0 };
 
     fn records(keyed: bool) -> Vec<Record> {
-        let stamp = Stamp { id: 5, epoch: 0, sequence: 0, now_ms: 1, codec: Compression::Lz4 };
-        let bytes = batch(FIRST, &[10, 0, 300, 20, 20, 20, 20, 20, 20, 20, 20, 20], keyed, stamp).unwrap();
+        let meta = BatchMeta { id: 5, epoch: 0, sequence: 0, now_ms: 1, codec: Compression::Lz4 };
+        let bytes = batch(FIRST, &[10, 0, 300, 20, 20, 20, 20, 20, 20, 20, 20, 20], keyed, meta).unwrap();
         Batch::parse(bytes).unwrap().records(Limits::default()).map(Result::unwrap).collect()
     }
 
     #[test]
-    fn records_tell_who_they_are() {
+    fn record_ids_round_trip() {
         for keyed in [false, true] {
             for (index, record) in (0..).zip(records(keyed)) {
                 let id = Id::of(&record, keyed).unwrap();

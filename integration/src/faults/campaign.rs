@@ -6,23 +6,23 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 
-use super::field::{self, Field, GUEST, until};
-use super::ground::{Ground, Kind};
+use super::field::{self, GUEST, Testbed, wait_until};
+use super::ground::{Kind, TestNetwork};
 use super::replicas;
 use super::rows::Row;
-use super::second::{PARTITIONS, Second, TOPIC};
-use super::site::{CONTROLLER_PORT, PORT, Role, Site};
+use super::second::{PARTITIONS, RdkafkaClients, TOPIC};
+use super::site::{CONTROLLER_PORT, PORT, Role, TestNode};
 use super::system::System;
-use super::watch::Watch;
+use super::watch::TrafficDriver;
 use crate::diary;
 use crate::traffic::verdict;
 
 /// Writes must resume within this time after a fault is healed.
-pub const RESUME: Duration = Duration::from_secs(10);
+pub const RESUME_LIMIT: Duration = Duration::from_secs(10);
 /// Timeout for any operation on a fault-free cluster.
-const PATIENCE: Duration = Duration::from_secs(60);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Pause before each fault.
-const PEACE: Duration = Duration::from_secs(1);
+const QUIET_PERIOD: Duration = Duration::from_secs(1);
 /// Node id of the first dedicated controller.
 const FIRST_CONTROLLER: i32 = 11;
 
@@ -32,7 +32,7 @@ pub struct Plan {
     /// `log.durability`.
     pub durability: &'static str,
     /// How long to keep injecting faults.
-    pub lasts: Duration,
+    pub duration: Duration,
     /// The random seed.
     pub seed: u64,
     /// A script that starts Kafka, to test it instead of goatq.
@@ -45,7 +45,7 @@ pub struct Plan {
 #[derive(Debug, Default)]
 pub struct Outcome {
     /// Number of faults injected.
-    pub strikes: usize,
+    pub injections: usize,
     /// Records acknowledged to the built-in clients and to librdkafka.
     pub acked: (usize, usize),
     /// The longest time without an acknowledgement of a partition.
@@ -62,156 +62,167 @@ pub struct Outcome {
 /// Fails if setup fails. Later failures are reported in the outcome.
 pub fn run(row: &Row, plan: &Plan, folder: &Path) -> anyhow::Result<Outcome> {
     let mut fault = (row.fault)();
-    let (ground, mut sites) = lay_out(row.ground, row.split, plan, folder)?;
-    fault.prepare(&mut sites)?;
-    sites.iter_mut().try_for_each(Site::spawn)?;
-    sites.iter_mut().try_for_each(|site| site.until_open(PATIENCE))?;
+    let (network, mut nodes) = build_cluster(row.network, row.split, plan, folder)?;
+    fault.prepare(&mut nodes)?;
+    nodes.iter_mut().try_for_each(TestNode::spawn)?;
+    nodes.iter_mut().try_for_each(|node| node.wait_listening(RECOVERY_TIMEOUT))?;
     let mut addresses: BTreeMap<_, _> =
-        sites.iter().filter(|site| site.is_broker()).map(|site| (site.id, site.listener())).collect();
+        nodes.iter().filter(|node| node.is_broker()).map(|node| (node.id, node.listener())).collect();
     let bootstrap: Vec<_> = addresses.values().map(ToString::to_string).collect();
     let brokers = addresses.keys().copied().collect();
-    addresses.insert(GUEST, (ground.address(GUEST), PORT).into());
-    let watch = Watch::start(brokers, addresses, plan.seed);
-    let field = Field::new(sites, ground, watch, plan);
-    field.until_acked(Duration::ZERO, PATIENCE).context("the cluster failed to start")?;
-    until("topic creation", PATIENCE, || field::create_topic(&field.sites[0], TOPIC, PARTITIONS).ok())?;
-    field.until_whole(PATIENCE)?;
-    let second = Second::start(&bootstrap.join(","))?;
-    let mut campaign = Campaign { field, fault, plan, outcome: Outcome::default() };
-    if let Err(error) = campaign.strikes() {
+    addresses.insert(GUEST, (network.address(GUEST), PORT).into());
+    let traffic = TrafficDriver::start(brokers, addresses, plan.seed);
+    let testbed = Testbed::new(nodes, network, traffic, plan);
+    testbed.wait_acked(Duration::ZERO, RECOVERY_TIMEOUT).context("the cluster failed to start")?;
+    wait_until("topic creation", RECOVERY_TIMEOUT, || field::create_topic(&testbed.nodes[0], TOPIC, PARTITIONS).ok())?;
+    testbed.wait_fully_replicated(RECOVERY_TIMEOUT)?;
+    let rdkafka_clients = RdkafkaClients::start(&bootstrap.join(","))?;
+    let mut campaign = Campaign { testbed, fault, plan, outcome: Outcome::default() };
+    if let Err(error) = campaign.inject_faults() {
         campaign.violation(format!("{error:#}"));
     }
-    Ok(campaign.judge(second))
+    Ok(campaign.judge(rdkafka_clients))
 }
 
 /// Creates the network and the nodes, without starting them.
 ///
 /// # Errors
 /// Fails if the network cannot be created.
-pub fn lay_out(kind: Kind, split: bool, plan: &Plan, folder: &Path) -> anyhow::Result<(Ground, Vec<Site>)> {
+pub fn build_cluster(
+    kind: Kind,
+    split: bool,
+    plan: &Plan,
+    folder: &Path,
+) -> anyhow::Result<(TestNetwork, Vec<TestNode>)> {
     let ids: Vec<i32> =
         if split { (1..=3).chain(FIRST_CONTROLLER..FIRST_CONTROLLER + 3).collect() } else { (1..=3).collect() };
-    let ground = Ground::lay(kind, &ids)?;
-    let votes = |id: &&i32| !split || **id >= FIRST_CONTROLLER;
+    let network = TestNetwork::create(kind, &ids)?;
+    let is_voter = |id: &&i32| !split || **id >= FIRST_CONTROLLER;
     let voters: Vec<_> =
-        ids.iter().filter(votes).map(|id| format!("{id}@{}:{CONTROLLER_PORT}", ground.address(*id))).collect();
+        ids.iter().filter(is_voter).map(|id| format!("{id}@{}:{CONTROLLER_PORT}", network.address(*id))).collect();
     let voters = voters.join(",");
     let system = match &plan.kafka {
         Some(script) => System::Kafka { script: script.clone(), voters },
         None => System::Goatq { durability: plan.durability, voters },
     };
-    let place = |id: &i32| {
+    let new_node = |id: &i32| {
         let role = match (split, *id >= FIRST_CONTROLLER) {
             (false, _) => Role::Both,
             (true, false) => Role::Broker,
             (true, true) => Role::Controller,
         };
-        let mut site = Site::new(*id, role, ground.address(*id), folder.join(format!("n{id}")), system.clone());
-        site.entrance = ground.entrance(*id);
-        site
+        let mut node = TestNode::new(*id, role, network.address(*id), folder.join(format!("n{id}")), system.clone());
+        node.command_prefix = network.command_prefix(*id);
+        node
     };
-    let sites = ids.iter().map(place).collect();
-    Ok((ground, sites))
+    let nodes = ids.iter().map(new_node).collect();
+    Ok((network, nodes))
 }
 
 struct Campaign<'a> {
-    field: Field,
+    testbed: Testbed,
     fault: Box<dyn super::row::Fault>,
     plan: &'a Plan,
     outcome: Outcome,
 }
 
 impl Campaign<'_> {
-    fn say(&self, what: &str) {
+    fn log(&self, description: &str) {
         if self.plan.loud {
-            println!("{:>8.3} {what}", self.field.watch.now().as_secs_f64());
+            println!("{:>8.3} {description}", self.testbed.traffic.now().as_secs_f64());
         }
     }
 
-    fn violation(&mut self, what: String) {
-        self.say(&format!("VIOLATION {what}"));
-        self.outcome.violations.push(what);
+    fn violation(&mut self, description: String) {
+        self.log(&format!("VIOLATION {description}"));
+        self.outcome.violations.push(description);
     }
 
-    fn strikes(&mut self) -> anyhow::Result<()> {
-        let begun = Instant::now();
+    fn inject_faults(&mut self) -> anyhow::Result<()> {
+        let start = Instant::now();
         for round in 0.. {
-            if begun.elapsed() >= self.plan.lasts {
+            if start.elapsed() >= self.plan.duration {
                 break;
             }
-            std::thread::sleep(PEACE);
-            let what = self.fault.strike(&mut self.field, round)?;
-            self.outcome.strikes += 1;
-            self.field.is_healed_now();
-            self.fault.heal(&mut self.field).with_context(|| what.clone())?;
-            let resumed = self.field.until_acked(self.field.healed, PATIENCE).with_context(|| what.clone())?;
-            let gap = self.field.watch.progress().gap;
-            self.say(&format!("{what}; writes resumed {resumed:.3?} after healing, longest gap so far {gap:.3?}"));
+            std::thread::sleep(QUIET_PERIOD);
+            let description = self.fault.inject(&mut self.testbed, round)?;
+            self.outcome.injections += 1;
+            self.testbed.mark_healed();
+            self.fault.heal(&mut self.testbed).with_context(|| description.clone())?;
+            let resumed = self
+                .testbed
+                .wait_acked(self.testbed.healed_at, RECOVERY_TIMEOUT)
+                .with_context(|| description.clone())?;
+            let gap = self.testbed.traffic.progress().gap;
+            self.log(&format!(
+                "{description}; writes resumed {resumed:.3?} after healing, longest gap so far {gap:.3?}"
+            ));
             self.outcome.resumed = self.outcome.resumed.max(resumed);
-            if resumed > RESUME {
-                self.violation(format!("writes resumed too late, {resumed:.1?} after healing: {what}"));
+            if resumed > RESUME_LIMIT {
+                self.violation(format!("writes resumed too late, {resumed:.1?} after healing: {description}"));
             }
-            self.field.until_whole(PATIENCE).with_context(|| what.clone())?;
-            self.fault.look(&mut self.field).with_context(|| what.clone())?;
-            let wrong = self.field.watch.progress().violations;
-            anyhow::ensure!(wrong.is_empty(), "after: {what}: {wrong:?}");
+            self.testbed.wait_fully_replicated(RECOVERY_TIMEOUT).with_context(|| description.clone())?;
+            self.fault.verify(&mut self.testbed).with_context(|| description.clone())?;
+            let violations = self.testbed.traffic.progress().violations;
+            anyhow::ensure!(violations.is_empty(), "after: {description}: {violations:?}");
         }
         Ok(())
     }
 
     /// Stops the clients and nodes, and checks the history against the logs.
-    fn judge(mut self, second: Second) -> Outcome {
+    fn judge(mut self, rdkafka_clients: RdkafkaClients) -> Outcome {
         // After a violation something may still be broken.
-        let healed = self.fault.heal(&mut self.field).and_then(|()| self.field.ground.heal());
+        let healed = self.fault.heal(&mut self.testbed).and_then(|()| self.testbed.network.heal());
         if let Err(error) = healed {
             self.violation(format!("failed to heal the fault: {error:#}"));
         }
-        self.field.watch.drain();
-        let drained =
-            until("all clients to finish", PATIENCE, || (self.field.watch.progress().working == Some(0)).then_some(()));
-        let finished = second.finish();
+        self.testbed.traffic.drain();
+        let drained = wait_until("all clients to finish", RECOVERY_TIMEOUT, || {
+            (self.testbed.traffic.progress().working == Some(0)).then_some(())
+        });
+        let finished = rdkafka_clients.finish();
         match drained.and(finished) {
             Ok(acked) => self.outcome.acked.1 = acked,
             Err(error) => self.violation(format!("{error:#}")),
         }
-        if let Err(error) = self.field.until_whole(PATIENCE) {
+        if let Err(error) = self.testbed.wait_fully_replicated(RECOVERY_TIMEOUT) {
             self.violation(format!("{error:#}"));
         }
-        self.say("stops");
-        let progress = self.field.watch.progress();
+        self.log("stops");
+        let progress = self.testbed.traffic.progress();
         (self.outcome.acked.0, self.outcome.gap) = (progress.acked, progress.gap);
         if let Err(error) = self.stop() {
             self.violation(format!("{error:#}"));
         }
-        let Self { field, mut outcome, .. } = self;
-        match field.watch.finish() {
+        let Self { testbed, mut outcome, .. } = self;
+        match testbed.traffic.finish() {
             Ok(history) => {
                 outcome.violations.extend(history.violations.clone());
-                match replicas::read(&field.sites) {
+                match replicas::read(&testbed.nodes) {
                     Ok(found) => outcome.violations.extend(verdict::check(&history, &found)),
                     Err(error) => outcome.violations.push(format!("{error:#}")),
                 }
             }
             Err(error) => outcome.violations.push(format!("{error:#}")),
         }
-        match replicas::unequal(&field.sites) {
+        match replicas::find_divergent(&testbed.nodes) {
             Ok(unequal) => outcome.violations.extend(unequal),
             Err(error) => outcome.violations.push(format!("{error:#}")),
         }
-        if let Some(shelf) = diary::shelf() {
-            field.sites.iter().for_each(|site| {
+        if let Some(output_dir) = diary::output_dir() {
+            testbed.nodes.iter().for_each(|node| {
                 // Best effort: these logs are only for debugging.
-                let _ = std::fs::write(shelf.join(format!("node-{}", site.id)), site.whole_log());
+                let _ = std::fs::write(output_dir.join(format!("node-{}", node.id)), node.full_log());
             });
         }
         if !outcome.violations.is_empty() {
-            field.sites.iter().for_each(|site| println!("node {}:\n{}", site.id, site.log()));
+            testbed.nodes.iter().for_each(|node| println!("node {}:\n{}", node.id, node.log()));
         }
         outcome
     }
 
     /// Stops the nodes one by one, dedicated controllers last.
     fn stop(&mut self) -> anyhow::Result<()> {
-        self.field.sites.iter_mut().try_for_each(|site| if site.is_running() { site.terminate() } else { Ok(()) })
+        self.testbed.nodes.iter_mut().try_for_each(|node| if node.is_running() { node.terminate() } else { Ok(()) })
     }
 }

@@ -14,21 +14,21 @@ use parking_lot::Mutex;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 
-use super::field::{self, ask_who_leads, until};
-use super::site::Site;
+use super::field::{self, partition_leader, wait_until};
+use super::site::TestNode;
 use crate::client;
-use crate::diary::Diary;
+use crate::diary::ClientLog;
 use crate::workload::Writer;
 
 const TOPIC: &str = "gaps";
 /// Timeout for each step.
-const PATIENCE: Duration = Duration::from_secs(90);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long to keep measuring after the new leader acknowledges.
-const AFTER: Duration = Duration::from_secs(3);
+const OBSERVE_AFTER: Duration = Duration::from_secs(3);
 
 /// How a leader is stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum End {
+pub enum StopKind {
     /// kill -9.
     Kill,
     /// SIGTERM.
@@ -49,8 +49,8 @@ pub struct Gap {
 }
 
 /// Returns the client config. Backoffs are short and the same for every system, so the gap reflects the cluster.
-fn config(sites: &[Site]) -> ClientConfig {
-    let addresses: Vec<_> = sites.iter().map(|site| site.listener().to_string()).collect();
+fn config(nodes: &[TestNode]) -> ClientConfig {
+    let addresses: Vec<_> = nodes.iter().map(|node| node.listener().to_string()).collect();
     let mut config = client::config_at(&addresses.join(","));
     config.set("retry.backoff.ms", "10").set("retry.backoff.max.ms", "50");
     config.set("topic.metadata.refresh.fast.interval.ms", "10");
@@ -71,15 +71,15 @@ impl Gaps {
     ///
     /// # Errors
     /// Fails if the cluster is unavailable.
-    pub fn start(sites: &[Site], loud: bool) -> anyhow::Result<Self> {
-        let first = sites.first().context("no nodes")?;
-        until("topic creation", PATIENCE, || field::create_topic(first, TOPIC, 1).ok())?;
-        until_whole(sites)?;
-        let mut writing = config(sites);
-        let diary = loud.then(|| Diary::of("writer", &mut writing, "broker,metadata,topic,msg"));
-        let writer = Writer::start_with(writing, TOPIC, 1, diary)?;
-        let reader = Reader::start(&config(sites), loud)?;
-        writer.until_more(1_000)?;
+    pub fn start(nodes: &[TestNode], loud: bool) -> anyhow::Result<Self> {
+        let first = nodes.first().context("no nodes")?;
+        wait_until("topic creation", WAIT_TIMEOUT, || field::create_topic(first, TOPIC, 1).ok())?;
+        wait_fully_replicated(nodes)?;
+        let mut producer_config = config(nodes);
+        let client_log = loud.then(|| ClientLog::of("writer", &mut producer_config, "broker,metadata,topic,msg"));
+        let writer = Writer::start_with(producer_config, TOPIC, 1, client_log)?;
+        let reader = Reader::start(&config(nodes), loud)?;
+        writer.wait_for_acks(1_000)?;
         Ok(Self { writer, reader })
     }
 
@@ -87,42 +87,43 @@ impl Gaps {
     ///
     /// # Errors
     /// Fails if no new leader is elected.
-    pub fn end(&mut self, sites: &mut [Site], how: End) -> anyhow::Result<Gap> {
-        until_whole(sites)?;
-        let leader = until("a leader", PATIENCE, || sites.iter().find_map(|site| ask_who_leads(site, TOPIC, 0)))?;
-        self.writer.until_more(500)?;
+    pub fn fail_over(&mut self, nodes: &mut [TestNode], how: StopKind) -> anyhow::Result<Gap> {
+        wait_fully_replicated(nodes)?;
+        let leader =
+            wait_until("a leader", WAIT_TIMEOUT, || nodes.iter().find_map(|node| partition_leader(node, TOPIC, 0)))?;
+        self.writer.wait_for_acks(500)?;
         self.writer.longest_gap();
         self.reader.longest_gap();
-        let controller = sites.iter().find_map(|site| field::quorum(site).ok()).is_some_and(|(id, _)| id == leader);
-        let site = sites.iter_mut().find(|site| site.id == leader).context("the leader is an unknown node")?;
-        let note = |text: &str| self.reader.diary.iter().for_each(|diary| diary.note(text));
+        let controller = nodes.iter().find_map(|node| field::quorum(node).ok()).is_some_and(|(id, _)| id == leader);
+        let node = nodes.iter_mut().find(|node| node.id == leader).context("the leader is an unknown node")?;
+        let note = |text: &str| self.reader.client_log.iter().for_each(|client_log| client_log.note(text));
         note("stopping the leader");
-        let begun = Instant::now();
+        let start = Instant::now();
         match how {
-            End::Kill => site.kill()?,
-            End::Stop => site.terminate()?,
+            StopKind::Kill => node.kill()?,
+            StopKind::Stop => node.terminate()?,
         }
         let next = || {
-            let mut others = sites.iter().filter(|site| site.id != leader);
-            others.find_map(|site| ask_who_leads(site, TOPIC, 0)).filter(|next| *next != leader)
+            let mut others = nodes.iter().filter(|node| node.id != leader);
+            others.find_map(|node| partition_leader(node, TOPIC, 0)).filter(|next| *next != leader)
         };
-        until("a new leader", PATIENCE, next)?;
-        let elected = begun.elapsed();
-        self.writer.until_more(100)?;
+        wait_until("a new leader", WAIT_TIMEOUT, next)?;
+        let elected = start.elapsed();
+        self.writer.wait_for_acks(100)?;
         note("the new leader has acknowledged");
-        std::thread::sleep(AFTER);
+        std::thread::sleep(OBSERVE_AFTER);
         let (producer, consumer) = (self.writer.longest_gap(), self.reader.longest_gap());
         let gap = Gap { producer, consumer, elected, controller };
-        self.reader.diary.iter().for_each(Diary::print);
-        sites.iter_mut().find(|site| site.id == leader).context("the old leader is an unknown node")?.start()?;
+        self.reader.client_log.iter().for_each(ClientLog::print);
+        nodes.iter_mut().find(|node| node.id == leader).context("the old leader is an unknown node")?.start()?;
         Ok(gap)
     }
 }
 
 /// A consumer that tracks the longest interval between records.
 struct Reader {
-    told: Arc<Mutex<(Option<Instant>, Duration)>>,
-    diary: Option<Diary>,
+    timing: Arc<Mutex<(Option<Instant>, Duration)>>,
+    client_log: Option<ClientLog>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
@@ -130,30 +131,30 @@ struct Reader {
 impl Reader {
     fn start(config: &ClientConfig, loud: bool) -> anyhow::Result<Self> {
         let mut config = config.clone();
-        let diary = Diary::of("reader", &mut config, if loud { "broker,metadata,topic,fetch" } else { "" });
+        let client_log = ClientLog::of("reader", &mut config, if loud { "broker,metadata,topic,fetch" } else { "" });
         config.set("group.id", "gaps").set("enable.auto.commit", "false").set("fetch.error.backoff.ms", "10");
-        let consumer: BaseConsumer<Diary> = config.create_with_context(diary.clone())?;
+        let consumer: BaseConsumer<ClientLog> = config.create_with_context(client_log.clone())?;
         let mut list = TopicPartitionList::new();
         list.add_partition_offset(TOPIC, 0, Offset::Beginning)?;
         consumer.assign(&list)?;
-        let (told, stop) = (Arc::<Mutex<(Option<Instant>, Duration)>>::default(), Arc::<AtomicBool>::default());
+        let (timing, stop) = (Arc::<Mutex<(Option<Instant>, Duration)>>::default(), Arc::<AtomicBool>::default());
         let thread = std::thread::spawn({
-            let (told, stop) = (told.clone(), stop.clone());
+            let (timing, stop) = (timing.clone(), stop.clone());
             move || {
                 while !stop.load(Ordering::Relaxed) {
                     if let Some(Ok(_)) = consumer.poll(Duration::from_millis(100)) {
-                        let (now, mut told) = (Instant::now(), told.lock());
-                        let gap = told.0.replace(now).map_or(Duration::ZERO, |last| now - last);
-                        told.1 = told.1.max(gap);
+                        let (now, mut timing) = (Instant::now(), timing.lock());
+                        let gap = timing.0.replace(now).map_or(Duration::ZERO, |last| now - last);
+                        timing.1 = timing.1.max(gap);
                     }
                 }
             }
         });
-        Ok(Self { told, diary: loud.then_some(diary), stop, thread: Some(thread) })
+        Ok(Self { timing, client_log: loud.then_some(client_log), stop, thread: Some(thread) })
     }
 
     fn longest_gap(&self) -> Duration {
-        std::mem::take(&mut self.told.lock().1)
+        std::mem::take(&mut self.timing.lock().1)
     }
 }
 
@@ -166,8 +167,8 @@ impl Drop for Reader {
     }
 }
 
-fn until_whole(sites: &[Site]) -> anyhow::Result<()> {
-    until("a full ISR", PATIENCE, || sites.iter().all(field::is_whole).then_some(()))
+fn wait_fully_replicated(nodes: &[TestNode]) -> anyhow::Result<()> {
+    wait_until("a full ISR", WAIT_TIMEOUT, || nodes.iter().all(field::is_fully_replicated).then_some(()))
 }
 
 /// Returns the nearest-rank percentile.

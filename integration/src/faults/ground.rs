@@ -16,7 +16,7 @@ use std::process::Command;
 use crate::crash_image::disk::run;
 
 /// The directory of named network namespaces.
-const NAMES: &str = "/run/netns";
+const NETNS_DIR: &str = "/run/netns";
 
 /// How nodes are connected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,26 +29,26 @@ pub enum Kind {
 
 /// A network for nodes.
 #[derive(Debug)]
-pub struct Ground {
+pub struct TestNetwork {
     kind: Kind,
     nodes: Vec<i32>,
 }
 
-impl Ground {
+impl TestNetwork {
     /// Creates the network in this process's network namespace, which must be private.
     ///
     /// # Errors
     /// Fails if `ip` fails.
-    pub fn lay(kind: Kind, nodes: &[i32]) -> anyhow::Result<Self> {
+    pub fn create(kind: Kind, nodes: &[i32]) -> anyhow::Result<Self> {
         shell("ip link set lo up")?;
-        let ground = Self { kind, nodes: nodes.to_vec() };
+        let network = Self { kind, nodes: nodes.to_vec() };
         if kind == Kind::Loopback {
-            return Ok(ground);
+            return Ok(network);
         }
         shell("mount -t tmpfs none /run && mkdir -p /run/netns")?;
         shell("ip link add br0 type bridge && ip link set br0 up && ip addr add 10.77.0.1/24 dev br0")?;
-        nodes.iter().try_for_each(|node| ground.plug(*node))?;
-        Ok(ground)
+        nodes.iter().try_for_each(|node| network.attach(*node))?;
+        Ok(network)
     }
 
     /// Attaches a node unless it is already attached.
@@ -59,18 +59,18 @@ impl Ground {
         if !self.nodes.contains(&node) {
             self.nodes.push(node);
             if self.kind == Kind::Bridge {
-                self.plug(node)?;
+                self.attach(node)?;
             }
         }
         Ok(())
     }
 
-    fn plug(&self, node: i32) -> anyhow::Result<()> {
+    fn attach(&self, node: i32) -> anyhow::Result<()> {
         shell(&format!("ip netns add g{node} && ip link add v{node} type veth peer name eth0 netns g{node}"))?;
         shell(&format!("ip link set v{node} master br0 up"))?;
-        self.at(node, &["ip", "link", "set", "lo", "up"])?;
-        self.at(node, &["ip", "addr", "add", &format!("{}/24", self.address(node)), "dev", "eth0"])?;
-        self.at(node, &["ip", "link", "set", "eth0", "up"])
+        self.run_at(node, &["ip", "link", "set", "lo", "up"])?;
+        self.run_at(node, &["ip", "addr", "add", &format!("{}/24", self.address(node)), "dev", "eth0"])?;
+        self.run_at(node, &["ip", "link", "set", "eth0", "up"])
     }
 
     /// The address of a node.
@@ -84,49 +84,49 @@ impl Ground {
     }
 
     /// Returns the command prefix that enters a node's namespace.
-    pub fn entrance(&self, node: i32) -> Vec<String> {
+    pub fn command_prefix(&self, node: i32) -> Vec<String> {
         match self.kind {
-            Kind::Bridge => vec!["nsenter".to_owned(), format!("--net={NAMES}/g{node}"), "--".to_owned()],
+            Kind::Bridge => vec!["nsenter".to_owned(), format!("--net={NETNS_DIR}/g{node}"), "--".to_owned()],
             Kind::Loopback => Vec::new(),
         }
     }
 
-    fn at(&self, node: i32, command: &[&str]) -> anyhow::Result<()> {
-        let entrance = self.entrance(node);
-        let mut words = entrance.iter().map(String::as_str).chain(command.iter().copied());
-        let program = words.next().unwrap_or_default();
-        run(Command::new(program).args(words)).map(drop)
+    fn run_at(&self, node: i32, command: &[&str]) -> anyhow::Result<()> {
+        let command_prefix = self.command_prefix(node);
+        let mut args = command_prefix.iter().map(String::as_str).chain(command.iter().copied());
+        let program = args.next().unwrap_or_default();
+        run(Command::new(program).args(args)).map(drop)
     }
 
     /// Appends an iptables rule in a node's namespace.
     fn rule(&self, node: i32, rule: &str) -> anyhow::Result<()> {
-        let words: Vec<_> = ["iptables", "-w", "-A"].into_iter().chain(rule.split(' ')).collect();
-        self.at(node, &words)
+        let args: Vec<_> = ["iptables", "-w", "-A"].into_iter().chain(rule.split(' ')).collect();
+        self.run_at(node, &args)
     }
 
     /// Drops packets from `from` to `to`. The other direction still works.
     ///
     /// # Errors
     /// Fails if `iptables` fails.
-    pub fn deafen(&self, at: i32, from: i32) -> anyhow::Result<()> {
-        self.rule(at, &format!("INPUT -s {} -j DROP", self.address(from)))
+    pub fn drop_from(&self, to: i32, from: i32) -> anyhow::Result<()> {
+        self.rule(to, &format!("INPUT -s {} -j DROP", self.address(from)))
     }
 
     /// Drops all packets between two nodes.
     ///
     /// # Errors
     /// Fails if `iptables` fails.
-    pub fn cut(&self, one: i32, other: i32) -> anyhow::Result<()> {
-        self.deafen(one, other)?;
-        self.deafen(other, one)
+    pub fn partition(&self, one: i32, other: i32) -> anyhow::Result<()> {
+        self.drop_from(one, other)?;
+        self.drop_from(other, one)
     }
 
     /// Partitions a node from the other nodes. Clients can still reach it.
     ///
     /// # Errors
     /// Fails if `iptables` fails.
-    pub fn cut_off(&self, node: i32) -> anyhow::Result<()> {
-        self.others(node).try_for_each(|other| self.cut(node, other))
+    pub fn partition_from_peers(&self, node: i32) -> anyhow::Result<()> {
+        self.others(node).try_for_each(|other| self.partition(node, other))
     }
 
     /// Isolates a node from all nodes and clients.
@@ -160,14 +160,14 @@ impl Ground {
     /// Fails if `iptables` fails.
     pub fn heal(&self) -> anyhow::Result<()> {
         let nodes = if self.kind == Kind::Bridge { self.nodes.as_slice() } else { &self.nodes[..1] };
-        nodes.iter().try_for_each(|node| self.at(*node, &["iptables", "-w", "-F"]))
+        nodes.iter().try_for_each(|node| self.run_at(*node, &["iptables", "-w", "-F"]))
     }
 
     /// Sets a node's link up or down.
     ///
     /// # Errors
     /// Fails if `ip` fails.
-    pub fn wire(&self, node: i32, up: bool) -> anyhow::Result<()> {
+    pub fn set_link(&self, node: i32, up: bool) -> anyhow::Result<()> {
         let how = if up { "up" } else { "down" };
         shell(&format!("ip link set v{node} {how}"))
     }
@@ -182,7 +182,7 @@ impl Ground {
 ///
 /// # Errors
 /// Names the missing prerequisite.
-pub fn needs() -> anyhow::Result<()> {
+pub fn check_prerequisites() -> anyhow::Result<()> {
     anyhow::ensure!(rustix::process::geteuid().is_root(), "not running as root");
     shell("command -v ip iptables nsenter unshare >/dev/null")?;
     anyhow::ensure!(Path::new("/proc/self/ns/net").exists(), "the kernel has no network namespaces");

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 
-use super::site::Site;
+use super::site::TestNode;
 use crate::traffic::LOAD;
 use crate::traffic::verdict::{Replica, Replicas};
 
@@ -17,10 +17,10 @@ const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";
 ///
 /// # Errors
 /// Fails if a file is missing or corrupt.
-pub fn read(sites: &[Site]) -> anyhow::Result<Replicas> {
+pub fn read(nodes: &[TestNode]) -> anyhow::Result<Replicas> {
     let mut replicas = Replicas::new();
-    for site in sites.iter().filter(|site| site.is_broker()) {
-        let logs = site.system.logs(site);
+    for broker in nodes.iter().filter(|broker| broker.is_broker()) {
+        let logs = broker.system.logs(broker);
         let committed = high_watermarks(&logs)?;
         for (topic, index, folder) in folders(&logs)? {
             if topic != LOAD && !topic.starts_with("other-") {
@@ -28,11 +28,11 @@ pub fn read(sites: &[Site]) -> anyhow::Result<Replicas> {
             }
             let mut replica = Replica::default();
             replica
-                .take(&bytes_of(&folder)?)
+                .add_batches(&bytes_of(&folder)?)
                 .map_err(anyhow::Error::msg)
-                .with_context(|| format!("{topic}-{index} of node {}", site.id))?;
+                .with_context(|| format!("{topic}-{index} of node {}", broker.id))?;
             replica.high_watermark = committed.get(&(topic.clone(), index)).copied().unwrap_or(0);
-            replicas.entry((topic, index)).or_default().insert(site.id, replica);
+            replicas.entry((topic, index)).or_default().insert(broker.id, replica);
         }
     }
     Ok(replicas)
@@ -42,28 +42,28 @@ pub fn read(sites: &[Site]) -> anyhow::Result<Replicas> {
 ///
 /// # Errors
 /// Fails if a file cannot be read.
-pub fn unequal(sites: &[Site]) -> anyhow::Result<Vec<String>> {
+pub fn find_divergent(nodes: &[TestNode]) -> anyhow::Result<Vec<String>> {
     let mut first = BTreeMap::new();
-    let mut wrong = Vec::new();
-    for site in sites.iter().filter(|site| site.is_broker()) {
+    let mut violations = Vec::new();
+    for broker in nodes.iter().filter(|broker| broker.is_broker()) {
         // Skip internal topics, which each node compacts independently.
         for (topic, index, folder) in
-            folders(&site.system.logs(site))?.into_iter().filter(|(topic, ..)| !topic.starts_with("__"))
+            folders(&broker.system.logs(broker))?.into_iter().filter(|(topic, ..)| !topic.starts_with("__"))
         {
             let bytes = bytes_of(&folder)?;
-            let (node, expected) = first.entry((topic.clone(), index)).or_insert_with(|| (site.id, bytes.clone()));
+            let (node, expected) = first.entry((topic.clone(), index)).or_insert_with(|| (broker.id, bytes.clone()));
             if *expected != bytes {
                 let same = expected.iter().zip(&bytes).take_while(|(left, right)| left == right).count();
                 let lengths = (expected.len(), bytes.len());
-                wrong.push(format!(
+                violations.push(format!(
                     "replicas diverged: {topic}-{index}: nodes {node} and {} differ at byte {same} of \
                      {lengths:?}",
-                    site.id
+                    broker.id
                 ));
             }
         }
     }
-    Ok(wrong)
+    Ok(violations)
 }
 
 /// Lists the partition directories with their topic and index.

@@ -9,8 +9,8 @@ pub mod limits;
 pub mod members;
 pub mod power;
 
-use super::field::Field;
-use super::site::Site;
+use super::field::Testbed;
+use super::site::TestNode;
 
 /// A fault that is injected repeatedly.
 pub trait Fault {
@@ -18,8 +18,8 @@ pub trait Fault {
     ///
     /// # Errors
     /// Fails if a prerequisite is missing.
-    fn prepare(&mut self, sites: &mut [Site]) -> anyhow::Result<()> {
-        let _ = sites;
+    fn prepare(&mut self, nodes: &mut [TestNode]) -> anyhow::Result<()> {
+        let _ = nodes;
         Ok(())
     }
 
@@ -27,20 +27,20 @@ pub trait Fault {
     ///
     /// # Errors
     /// Fails if the fault cannot be injected or has a forbidden effect.
-    fn strike(&mut self, field: &mut Field, round: usize) -> anyhow::Result<String>;
+    fn inject(&mut self, testbed: &mut Testbed, round: usize) -> anyhow::Result<String>;
 
     /// Ends the fault. Writes must resume within ten seconds of this call, or of a later `mark_healed`.
     ///
     /// # Errors
     /// Fails if the fault cannot be removed or has a forbidden effect.
-    fn heal(&mut self, field: &mut Field) -> anyhow::Result<()>;
+    fn heal(&mut self, testbed: &mut Testbed) -> anyhow::Result<()>;
 
     /// Runs fault-specific checks once the cluster has recovered.
     ///
     /// # Errors
     /// Fails if a check does.
-    fn look(&mut self, field: &mut Field) -> anyhow::Result<()> {
-        let _ = field;
+    fn verify(&mut self, testbed: &mut Testbed) -> anyhow::Result<()> {
+        let _ = testbed;
         Ok(())
     }
 }

@@ -16,9 +16,9 @@ pub const PORT: u16 = 9092;
 /// The port for controllers.
 pub const CONTROLLER_PORT: u16 = 9093;
 /// Time allowed for a process to open its port or exit.
-const PATIENCE: Duration = Duration::from_secs(40);
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
-const CONNECT_WITHIN: Duration = Duration::from_millis(500);
+const PROCESS_TIMEOUT: Duration = Duration::from_secs(40);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A node's process roles.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub enum Role {
 
 /// A node that can be started, stopped and restarted.
 #[derive(Debug)]
-pub struct Site {
+pub struct TestNode {
     /// `node.id`.
     pub id: i32,
     /// The node's roles.
@@ -49,7 +49,7 @@ pub struct Site {
     /// Extra `key=value` settings.
     pub settings: Vec<String>,
     /// The command prefix that enters the node's network namespace.
-    pub entrance: Vec<String>,
+    pub command_prefix: Vec<String>,
     /// An optional wrapper command between the prefix and the program.
     pub wrapper: Vec<String>,
     /// Environment of the process.
@@ -66,7 +66,7 @@ struct Process {
     child: Option<Child>,
 }
 
-impl Site {
+impl TestNode {
     /// Creates a node without starting it.
     pub fn new(id: i32, role: Role, address: IpAddr, folder: PathBuf, system: System) -> Self {
         let data = folder.join("data");
@@ -78,7 +78,7 @@ impl Site {
             data,
             joins: false,
             settings: Vec::new(),
-            entrance: Vec::new(),
+            command_prefix: Vec::new(),
             wrapper: Vec::new(),
             environment: Vec::new(),
             system,
@@ -92,7 +92,7 @@ impl Site {
     }
 
     /// Returns the address to probe for readiness.
-    fn door(&self) -> SocketAddr {
+    fn probe_address(&self) -> SocketAddr {
         if self.role == Role::Controller { (self.address, CONTROLLER_PORT).into() } else { self.listener() }
     }
 
@@ -108,16 +108,16 @@ impl Site {
     pub fn spawn(&mut self) -> anyhow::Result<()> {
         std::fs::create_dir_all(&self.folder)?;
         let log = OpenOptions::new().create(true).append(true).open(self.log_path())?;
-        let words = self.system.command(self)?;
-        let words: Vec<_> = self.entrance.iter().chain(&self.wrapper).chain(&words).collect();
-        let mut command = Command::new(words.first().context("no program")?);
-        command.args(&words[1..]).current_dir(&self.folder).stdin(Stdio::null()).stderr(log.try_clone()?);
+        let args = self.system.command(self)?;
+        let args: Vec<_> = self.command_prefix.iter().chain(&self.wrapper).chain(&args).collect();
+        let mut command = Command::new(args.first().context("no program")?);
+        command.args(&args[1..]).current_dir(&self.folder).stdin(Stdio::null()).stderr(log.try_clone()?);
         // Do not let the test's GOATQ_ variables configure the node.
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("GOATQ_")) {
             command.env_remove(name);
         }
         command.envs(self.system.environment(self)?).envs(self.environment.iter().map(|(name, value)| (name, value)));
-        if self.system.leaves_a_process() {
+        if self.system.daemonizes() {
             let output = command.stdout(Stdio::piped()).output()?;
             let text = String::from_utf8_lossy(&output.stdout);
             let pid = text.split_whitespace().last().and_then(|word| word.parse().ok()).and_then(Pid::from_raw);
@@ -135,21 +135,21 @@ impl Site {
     /// Fails on timeout or if the process exits.
     pub fn start(&mut self) -> anyhow::Result<()> {
         self.spawn()?;
-        self.until_open(PATIENCE)
+        self.wait_listening(PROCESS_TIMEOUT)
     }
 
     /// Waits until the port accepts connections.
     ///
     /// # Errors
     /// Fails on timeout or if the process exits.
-    pub fn until_open(&mut self, within: Duration) -> anyhow::Result<()> {
-        let begun = Instant::now();
-        while TcpStream::connect_timeout(&self.door(), CONNECT_WITHIN).is_err() {
-            let ended = self.has_ended();
-            if ended || begun.elapsed() > within {
-                bail!("node {} is not listening (exited: {ended}):\n{}", self.id, self.log());
+    pub fn wait_listening(&mut self, timeout: Duration) -> anyhow::Result<()> {
+        let start = Instant::now();
+        while TcpStream::connect_timeout(&self.probe_address(), CONNECT_TIMEOUT).is_err() {
+            let exited = self.has_exited();
+            if exited || start.elapsed() > timeout {
+                bail!("node {} is not listening (exited: {exited}):\n{}", self.id, self.log());
             }
-            std::thread::sleep(LOOK_AGAIN);
+            std::thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     }
@@ -161,11 +161,11 @@ impl Site {
 
     /// Whether the process is running.
     pub fn is_running(&mut self) -> bool {
-        self.process.is_some() && !self.has_ended()
+        self.process.is_some() && !self.has_exited()
     }
 
     /// Whether the process has exited, for any reason.
-    pub fn has_ended(&mut self) -> bool {
+    pub fn has_exited(&mut self) -> bool {
         let Some(process) = &mut self.process else { return false };
         if let Some(child) = &mut process.child {
             return child.try_wait().is_ok_and(|status| status.is_some());
@@ -188,10 +188,10 @@ impl Site {
     /// # Errors
     /// Fails if there is no process or it does not exit.
     pub fn kill(&mut self) -> anyhow::Result<()> {
-        if !self.has_ended() {
+        if !self.has_exited() {
             self.signal(Signal::KILL)?;
         }
-        self.until_ended(PATIENCE)
+        self.wait_exited(PROCESS_TIMEOUT)
     }
 
     /// Sends SIGTERM and waits for the process to exit.
@@ -200,33 +200,33 @@ impl Site {
     /// Fails if there is no process or it does not exit.
     pub fn terminate(&mut self) -> anyhow::Result<()> {
         self.signal(Signal::TERM)?;
-        self.until_ended(PATIENCE)
+        self.wait_exited(PROCESS_TIMEOUT)
     }
 
     /// Waits for the process to exit.
     ///
     /// # Errors
     /// Fails on timeout.
-    pub fn until_ended(&mut self, within: Duration) -> anyhow::Result<()> {
-        let begun = Instant::now();
-        while !self.has_ended() {
-            if begun.elapsed() > within {
+    pub fn wait_exited(&mut self, timeout: Duration) -> anyhow::Result<()> {
+        let start = Instant::now();
+        while !self.has_exited() {
+            if start.elapsed() > timeout {
                 bail!("node {} did not exit:\n{}", self.id, self.log());
             }
-            std::thread::sleep(LOOK_AGAIN);
+            std::thread::sleep(POLL_INTERVAL);
         }
         self.process = None;
         Ok(())
     }
 
     /// Returns all of the node's standard output and error.
-    pub fn whole_log(&self) -> String {
+    pub fn full_log(&self) -> String {
         std::fs::read_to_string(self.log_path()).unwrap_or_default()
     }
 
     /// Returns the last 40 lines of output.
     pub fn log(&self) -> String {
-        let text = self.whole_log();
+        let text = self.full_log();
         let lines: Vec<_> = text.lines().collect();
         lines[lines.len().saturating_sub(40)..].join("\n")
     }
@@ -236,7 +236,7 @@ impl Site {
     }
 }
 
-impl Drop for Site {
+impl Drop for TestNode {
     fn drop(&mut self) {
         if self.process.is_some() {
             let _ = self.kill();

@@ -2,12 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use super::site::{CONTROLLER_PORT, PORT, Role, Site};
+use super::site::{CONTROLLER_PORT, PORT, Role, TestNode};
 use crate::cluster::CLUSTER_ID;
 use crate::node;
 
 /// Settings for every node of either system.
-const COMMON: &[&str] = &[
+const COMMON_SETTINGS: &[&str] = &[
     "auto.create.topics.enable=false",
     "default.replication.factor=3",
     "log.segment.bytes=4194304",
@@ -40,9 +40,9 @@ impl System {
     ///
     /// # Errors
     /// Fails if the binary is unavailable.
-    pub fn command(&self, site: &Site) -> anyhow::Result<Vec<String>> {
+    pub fn command(&self, test_node: &TestNode) -> anyhow::Result<Vec<String>> {
         match self {
-            Self::Goatq { durability, voters } => goatq(site, durability, voters),
+            Self::Goatq { durability, voters } => goatq(test_node, durability, voters),
             Self::Kafka { script, .. } => Ok(vec![script.display().to_string()]),
         }
     }
@@ -51,19 +51,21 @@ impl System {
     ///
     /// # Errors
     /// Fails if the file cannot be written.
-    pub fn environment(&self, site: &Site) -> anyhow::Result<Vec<(&'static str, String)>> {
+    pub fn environment(&self, test_node: &TestNode) -> anyhow::Result<Vec<(&'static str, String)>> {
         let Self::Kafka { voters, .. } = self else { return Ok(Vec::new()) };
-        let extra = site.folder.join("extra.properties");
-        let listeners = format!("PLAINTEXT://{0}:{PORT},CONTROLLER://{0}:{CONTROLLER_PORT}", site.address);
-        let mut lines =
-            vec![format!("listeners={listeners}"), format!("advertised.listeners=PLAINTEXT://{}:{PORT}", site.address)];
-        lines.extend(COMMON.iter().map(|line| (*line).to_owned()).chain(site.settings.iter().cloned()));
+        let extra = test_node.folder.join("extra.properties");
+        let listeners = format!("PLAINTEXT://{0}:{PORT},CONTROLLER://{0}:{CONTROLLER_PORT}", test_node.address);
+        let mut lines = vec![
+            format!("listeners={listeners}"),
+            format!("advertised.listeners=PLAINTEXT://{}:{PORT}", test_node.address),
+        ];
+        lines.extend(COMMON_SETTINGS.iter().map(|line| (*line).to_owned()).chain(test_node.settings.iter().cloned()));
         std::fs::write(&extra, lines.join("\n"))?;
         Ok(vec![
             ("PORT", PORT.to_string()),
             ("CTRL_PORT", CONTROLLER_PORT.to_string()),
-            ("DATA", site.folder.display().to_string()),
-            ("NODE_ID", site.id.to_string()),
+            ("DATA", test_node.folder.display().to_string()),
+            ("NODE_ID", test_node.id.to_string()),
             ("VOTERS", voters.clone()),
             ("EXTRA", extra.display().to_string()),
             ("HEAP", "512M".to_owned()),
@@ -72,50 +74,51 @@ impl System {
     }
 
     /// Whether the command exits and leaves the node running in the background.
-    pub fn leaves_a_process(&self) -> bool {
+    pub fn daemonizes(&self) -> bool {
         matches!(self, Self::Kafka { .. })
     }
 
     /// Returns a node's log directory.
-    pub fn logs(&self, site: &Site) -> PathBuf {
+    pub fn logs(&self, test_node: &TestNode) -> PathBuf {
         match self {
-            Self::Goatq { .. } => site.data.clone(),
-            Self::Kafka { .. } => Path::new(&site.folder).join("log"),
+            Self::Goatq { .. } => test_node.data.clone(),
+            Self::Kafka { .. } => Path::new(&test_node.folder).join("log"),
         }
     }
 }
 
-fn goatq(site: &Site, durability: &str, voters: &str) -> anyhow::Result<Vec<String>> {
-    let client = format!("PLAINTEXT://{}:{PORT}", site.address);
-    let controller = format!("CONTROLLER://{}:{CONTROLLER_PORT}", site.address);
-    let (roles, listeners) = match site.role {
+fn goatq(test_node: &TestNode, durability: &str, voters: &str) -> anyhow::Result<Vec<String>> {
+    let client = format!("PLAINTEXT://{}:{PORT}", test_node.address);
+    let controller = format!("CONTROLLER://{}:{CONTROLLER_PORT}", test_node.address);
+    let (roles, listeners) = match test_node.role {
         Role::Both => ("broker,controller", format!("{client},{controller}")),
         Role::Broker => ("broker", client),
         Role::Controller => ("controller", controller),
     };
     let servers: Vec<_> = voters.split(',').filter_map(|voter| voter.split_once('@')).collect();
-    let quorum = if site.role == Role::Broker || site.joins {
+    let quorum = if test_node.role == Role::Broker || test_node.joins {
         let servers: Vec<_> = servers.iter().map(|(_, address)| *address).collect();
         format!("controller.quorum.bootstrap.servers={}", servers.join(","))
     } else {
         format!("controller.quorum.voters={voters}")
     };
     let mut settings = vec![
-        format!("node.id={}", site.id),
+        format!("node.id={}", test_node.id),
         format!("cluster.id={CLUSTER_ID}"),
         format!("process.roles={roles}"),
         format!("listeners={listeners}"),
-        format!("log.dirs={}", site.data.display()),
+        format!("log.dirs={}", test_node.data.display()),
         format!("log.durability={durability}"),
         "allow.insecure.listeners=true".to_owned(),
         "http.listener=".to_owned(),
         quorum,
     ];
     settings.extend(
-        (site.joins && site.role != Role::Broker).then(|| "controller.quorum.auto.join.enable=true".to_owned()),
+        (test_node.joins && test_node.role != Role::Broker)
+            .then(|| "controller.quorum.auto.join.enable=true".to_owned()),
     );
-    settings.extend(COMMON.iter().map(|line| (*line).to_owned()).chain(site.settings.iter().cloned()));
-    let mut words = vec![node::binary()?.display().to_string(), "serve".to_owned()];
-    words.extend(settings.into_iter().flat_map(|setting| ["--set".to_owned(), setting]));
-    Ok(words)
+    settings.extend(COMMON_SETTINGS.iter().map(|line| (*line).to_owned()).chain(test_node.settings.iter().cloned()));
+    let mut args = vec![node::binary()?.display().to_string(), "serve".to_owned()];
+    args.extend(settings.into_iter().flat_map(|setting| ["--set".to_owned(), setting]));
+    Ok(args)
 }

@@ -8,16 +8,16 @@ use anyhow::Context;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::io::Errno;
 
-use super::site::Site;
+use super::site::TestNode;
 use crate::crash_image::disk::{Kind, Mounted, run};
 
 /// mkfs.xfs needs at least 300 MiB. The files are sparse.
-const BYTES: u64 = 640 << 20;
+const VOLUME_BYTES: u64 = 640 << 20;
 /// Allocation size when filling a volume.
-const PIECE: u64 = 16 << 20;
-const SMALLEST_PIECE: u64 = 64 << 10;
+const FILL_CHUNK: u64 = 16 << 20;
+const MIN_FILL_CHUNK: u64 = 64 << 10;
 /// Free space required to keep volumes in `/dev/shm`.
-const ROOM: u64 = 4 << 30;
+const MIN_SHM_FREE: u64 = 4 << 30;
 
 /// A file system in a file, for the data of one node.
 #[derive(Debug)]
@@ -25,7 +25,7 @@ pub struct Volume {
     /// The node.
     pub node: i32,
     file: PathBuf,
-    place: PathBuf,
+    mount_point: PathBuf,
     kind: Kind,
     mounted: Option<Mounted>,
 }
@@ -35,13 +35,13 @@ impl Volume {
     ///
     /// # Errors
     /// Fails if formatting or mounting fails.
-    pub fn make(site: &mut Site, folder: &Path, kind: Kind) -> anyhow::Result<Self> {
+    pub fn create(node: &mut TestNode, folder: &Path, kind: Kind) -> anyhow::Result<Self> {
         std::fs::create_dir_all(folder)?;
-        let file = folder.join(format!("volume-{}", site.id));
-        let mut volume = Self { node: site.id, file, place: site.folder.join("volume"), kind, mounted: None };
+        let file = folder.join(format!("volume-{}", node.id));
+        let mut volume = Self { node: node.id, file, mount_point: node.folder.join("volume"), kind, mounted: None };
         volume.format()?;
         volume.mount()?;
-        site.data = volume.place.join("data");
+        node.data = volume.mount_point.join("data");
         Ok(volume)
     }
 
@@ -49,10 +49,10 @@ impl Volume {
     ///
     /// # Errors
     /// Fails if formatting or mounting fails.
-    pub fn for_all(sites: &mut [Site], folder: &Path) -> anyhow::Result<Vec<Self>> {
+    pub fn for_all(nodes: &mut [TestNode], folder: &Path) -> anyhow::Result<Vec<Self>> {
         let kinds = [Kind::Ext4, Kind::Xfs, Kind::Ext4Strict];
-        let brokers = sites.iter_mut().filter(|site| site.is_broker());
-        brokers.zip(kinds.into_iter().cycle()).map(|(site, kind)| Self::make(site, folder, kind)).collect()
+        let brokers = nodes.iter_mut().filter(|node| node.is_broker());
+        brokers.zip(kinds.into_iter().cycle()).map(|(node, kind)| Self::create(node, folder, kind)).collect()
     }
 
     /// Recreates the volume empty.
@@ -63,8 +63,8 @@ impl Volume {
         self.unmount();
         // The old image may have been truncated.
         let _ = std::fs::remove_file(&self.file);
-        File::create(&self.file)?.set_len(BYTES)?;
-        self.kind.make(&self.file)
+        File::create(&self.file)?.set_len(VOLUME_BYTES)?;
+        self.kind.mkfs(&self.file)
     }
 
     /// Mounts the volume, replaying its journal.
@@ -72,7 +72,7 @@ impl Volume {
     /// # Errors
     /// Fails if mounting fails.
     pub fn mount(&mut self) -> anyhow::Result<()> {
-        self.mounted = Some(Mounted::new(&self.file, &self.place, self.kind.options())?);
+        self.mounted = Some(Mounted::new(&self.file, &self.mount_point, self.kind.options())?);
         Ok(())
     }
 
@@ -82,8 +82,8 @@ impl Volume {
     }
 
     /// Returns the mount point.
-    pub fn place(&self) -> &Path {
-        &self.place
+    pub fn mount_point(&self) -> &Path {
+        &self.mount_point
     }
 
     /// Returns the image file.
@@ -96,27 +96,27 @@ impl Volume {
     /// # Errors
     /// Fails if the file system does not support shutdown.
     pub fn cut_power(&self) -> anyhow::Result<()> {
-        run(Command::new("xfs_io").args(["-x", "-F", "-c", "shutdown"]).arg(&self.place)).map(drop)
+        run(Command::new("xfs_io").args(["-x", "-F", "-c", "shutdown"]).arg(&self.mount_point)).map(drop)
     }
 
     /// Fills the volume until only `keep_free` bytes are left.
     ///
     /// # Errors
     /// Fails if allocation fails.
-    pub fn fill(&self, but: u64) -> anyhow::Result<()> {
-        let file = OpenOptions::new().create(true).append(true).open(self.place.join("ballast"))?;
+    pub fn fill(&self, keep_free: u64) -> anyhow::Result<()> {
+        let file = OpenOptions::new().create(true).append(true).open(self.mount_point.join("ballast"))?;
         // The node and file system allocate concurrently, so fall back to smaller chunks.
-        let mut piece = PIECE;
-        while piece >= SMALLEST_PIECE {
-            let space = statvfs(&self.place)?;
-            let left = (space.f_bavail * space.f_frsize).saturating_sub(but);
-            if left < piece {
-                piece /= 2;
+        let mut chunk = FILL_CHUNK;
+        while chunk >= MIN_FILL_CHUNK {
+            let space = statvfs(&self.mount_point)?;
+            let left = (space.f_bavail * space.f_frsize).saturating_sub(keep_free);
+            if left < chunk {
+                chunk /= 2;
                 continue;
             }
-            match fallocate(&file, FallocateFlags::empty(), file.metadata()?.len(), piece) {
+            match fallocate(&file, FallocateFlags::empty(), file.metadata()?.len(), chunk) {
                 Ok(()) => {}
-                Err(Errno::NOSPC) => piece /= 2,
+                Err(Errno::NOSPC) => chunk /= 2,
                 Err(error) => return Err(error).context("ballast"),
             }
         }
@@ -128,7 +128,7 @@ impl Volume {
     /// # Errors
     /// Fails on a file system error.
     pub fn clear(&self) -> anyhow::Result<()> {
-        match std::fs::remove_file(self.place.join("ballast")) {
+        match std::fs::remove_file(self.mount_point.join("ballast")) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error.into()),
             _ => Ok(()),
         }
@@ -136,19 +136,19 @@ impl Volume {
 }
 
 /// Returns the directory for images, preferring `/dev/shm` if it has space. The physical device is not under test.
-pub fn folder(sites: &[Site]) -> anyhow::Result<PathBuf> {
-    let beside = sites.first().and_then(|site| site.folder.parent()).context("no nodes")?;
+pub fn folder(nodes: &[TestNode]) -> anyhow::Result<PathBuf> {
+    let parent = nodes.first().and_then(|node| node.folder.parent()).context("no nodes")?;
     let memory = PathBuf::from("/dev/shm");
-    let room = statvfs(&memory).map_or(0, |space| space.f_bavail * space.f_frsize);
-    let name = beside.file_name().context("the directory has no name")?;
-    Ok(if room >= ROOM { memory.join(name) } else { beside.to_owned() })
+    let free = statvfs(&memory).map_or(0, |space| space.f_bavail * space.f_frsize);
+    let name = parent.file_name().context("the directory has no name")?;
+    Ok(if free >= MIN_SHM_FREE { memory.join(name) } else { parent.to_owned() })
 }
 
 /// Checks for loop devices and the required tools.
 ///
 /// # Errors
 /// Fails if one is missing.
-pub fn needs() -> anyhow::Result<()> {
+pub fn check_prerequisites() -> anyhow::Result<()> {
     let script = "command -v losetup mkfs.ext4 mkfs.xfs xfs_io mount >/dev/null && losetup --find >/dev/null";
     run(Command::new("sh").args(["-ec", script])).map(drop)
 }

@@ -15,20 +15,20 @@ use futures_util::future::LocalBoxFuture;
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 
-use crate::traffic::history::{History, Place};
-use crate::traffic::reach::{Reach, Socket};
-use crate::traffic::{self, Manner, Shared, Stage};
+use crate::traffic::history::{History, PartitionKey};
+use crate::traffic::reach::{ClientEnv, Socket};
+use crate::traffic::{self, Shared, Stage, TrafficConfig};
 
 /// Interval between progress updates.
-const TELL: Duration = Duration::from_millis(10);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum pause between a producer's batches.
-const REST_MS: u64 = 30;
+const MAX_PAUSE_MS: u64 = 30;
 
 /// The clients' progress.
 #[derive(Debug, Clone, Default)]
 pub struct Progress {
     /// The time of each partition's last acknowledgement, relative to the start.
-    pub acked_at: BTreeMap<Place, Duration>,
+    pub acked_at: BTreeMap<PartitionKey, Duration>,
     /// Records acknowledged.
     pub acked: usize,
     /// The longest time between two acknowledgements of one partition.
@@ -40,24 +40,24 @@ pub struct Progress {
 }
 
 /// A handle to the running clients.
-pub struct Watch {
-    begun: Instant,
+pub struct TrafficDriver {
+    started: Instant,
     progress: Arc<Mutex<Progress>>,
     drain: Arc<AtomicBool>,
-    give_up: Arc<AtomicBool>,
+    abort: Arc<AtomicBool>,
     thread: Option<JoinHandle<anyhow::Result<History>>>,
 }
 
-impl Watch {
+impl TrafficDriver {
     /// Starts the clients. `addresses` may include nodes that join later.
     pub fn start(nodes: Vec<i32>, addresses: BTreeMap<i32, SocketAddr>, seed: u64) -> Self {
-        let begun = Instant::now();
-        let (progress, drain, give_up) = (Arc::<Mutex<Progress>>::default(), Arc::default(), Arc::default());
+        let started = Instant::now();
+        let (progress, drain, abort) = (Arc::<Mutex<Progress>>::default(), Arc::default(), Arc::default());
         let thread = std::thread::spawn({
-            let (progress, drain, give_up) = (progress.clone(), Arc::clone(&drain), Arc::clone(&give_up));
-            move || work((nodes, &Tcp { addresses, begun }), seed, &progress, &drain, &give_up)
+            let (progress, drain, abort) = (progress.clone(), Arc::clone(&drain), Arc::clone(&abort));
+            move || run_clients((nodes, &Tcp { addresses, started }), seed, &progress, &drain, &abort)
         });
-        Self { begun, progress, drain, give_up, thread: Some(thread) }
+        Self { started, progress, drain, abort, thread: Some(thread) }
     }
 
     /// Returns the current progress.
@@ -67,13 +67,15 @@ impl Watch {
 
     /// Returns the time since the start.
     pub fn now(&self) -> Duration {
-        self.begun.elapsed()
+        self.started.elapsed()
     }
 
     /// Whether every partition has acknowledged a write after `since`.
     pub fn all_acked_since(&self, since: Duration) -> bool {
         let progress = self.progress.lock();
-        traffic::places().iter().all(|place| progress.acked_at.get(place).is_some_and(|at| *at > since))
+        traffic::load_partitions()
+            .iter()
+            .all(|partition| progress.acked_at.get(partition).is_some_and(|at| *at > since))
     }
 
     /// Signals all clients to finish.
@@ -86,59 +88,59 @@ impl Watch {
     /// # Errors
     /// Fails if a client panicked.
     pub fn finish(mut self) -> anyhow::Result<History> {
-        self.give_up.store(true, Ordering::Relaxed);
+        self.abort.store(true, Ordering::Relaxed);
         let thread = self.thread.take().context("finished twice")?;
         thread.join().map_err(|_| anyhow::anyhow!("clients panicked"))?
     }
 }
 
-impl Drop for Watch {
+impl Drop for TrafficDriver {
     fn drop(&mut self) {
-        self.give_up.store(true, Ordering::Relaxed);
+        self.abort.store(true, Ordering::Relaxed);
     }
 }
 
-fn work(
-    (nodes, reach): (Vec<i32>, &Tcp),
+fn run_clients(
+    (nodes, transport): (Vec<i32>, &Tcp),
     seed: u64,
     progress: &Mutex<Progress>,
     drain: &AtomicBool,
-    give_up: &AtomicBool,
+    abort: &AtomicBool,
 ) -> anyhow::Result<History> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let shared = Shared::new(
-        Manner {
+        TrafficConfig {
             nodes,
             newcomer: None,
             replication: 3,
-            rest_ms: REST_MS,
+            max_pause_ms: MAX_PAUSE_MS,
             padding: 0,
-            pastimes: false,
-            load: Vec::new(),
+            extra_clients: false,
+            load_configs: Vec::new(),
         },
-        Rc::new(reach.clone()),
+        Rc::new(transport.clone()),
         seed,
     );
     let local = tokio::task::LocalSet::new();
     runtime.block_on(local.run_until(async {
-        for (_, life) in traffic::begin(&shared) {
-            tokio::task::spawn_local(life);
+        for (_, client) in traffic::create_clients(&shared) {
+            tokio::task::spawn_local(client);
         }
         loop {
-            tokio::time::sleep(TELL).await;
+            tokio::time::sleep(PROGRESS_INTERVAL).await;
             if drain.load(Ordering::Relaxed) {
                 shared.stage.set(Stage::Drain);
             }
             let working = shared.working.get();
             {
-                let (mut told, history) = (progress.lock(), shared.history.borrow());
-                told.acked_at.clone_from(&history.acked_at);
-                told.gap = history.gap;
-                told.acked = history.acked_count();
-                told.working = Some(working);
-                told.violations.clone_from(&history.violations);
+                let (mut published, history) = (progress.lock(), shared.history.borrow());
+                published.acked_at.clone_from(&history.acked_at);
+                published.gap = history.gap;
+                published.acked = history.acked_count();
+                published.working = Some(working);
+                published.violations.clone_from(&history.violations);
             }
-            if working == 0 || give_up.load(Ordering::Relaxed) {
+            if working == 0 || abort.load(Ordering::Relaxed) {
                 return;
             }
         }
@@ -152,10 +154,10 @@ fn work(
 #[derive(Debug, Clone)]
 struct Tcp {
     addresses: BTreeMap<i32, SocketAddr>,
-    begun: Instant,
+    started: Instant,
 }
 
-impl Reach for Tcp {
+impl ClientEnv for Tcp {
     fn connect(&self, node: i32) -> LocalBoxFuture<'_, io::Result<Box<dyn Socket>>> {
         async move {
             let address = self.addresses.get(&node).ok_or(io::ErrorKind::NotFound)?;
@@ -167,7 +169,7 @@ impl Reach for Tcp {
     }
 
     fn now(&self) -> Duration {
-        self.begun.elapsed()
+        self.started.elapsed()
     }
 
     fn wall_ms(&self) -> i64 {

@@ -8,11 +8,11 @@ use goatq_broker::clock::Clock;
 use tokio::time::Instant;
 
 /// Wall time at the start of a simulation: 2026-01-01.
-const BEGIN_MS: i64 = 1_767_225_600_000;
+const START_MS: i64 = 1_767_225_600_000;
 
 /// Converts simulation time to wall time in milliseconds.
-pub fn world_ms(at: Duration) -> i64 {
-    BEGIN_MS.saturating_add(i64::try_from(at.as_millis()).unwrap_or(i64::MAX))
+pub fn wall_ms_at(at: Duration) -> i64 {
+    START_MS.saturating_add(i64::try_from(at.as_millis()).unwrap_or(i64::MAX))
 }
 
 /// The clocks of one incarnation of a machine.
@@ -26,7 +26,7 @@ pub struct SimClock {
 impl SimClock {
     /// Creates the clocks of a machine that boots at simulation time `at`.
     pub fn boot(at: Duration, skew: Arc<AtomicI64>) -> Self {
-        Self { booted: Instant::now(), booted_ms: world_ms(at), skew }
+        Self { booted: Instant::now(), booted_ms: wall_ms_at(at), skew }
     }
 }
 
@@ -36,7 +36,7 @@ impl Clock for SimClock {
     }
 
     fn wall_ms(&self) -> i64 {
-        let up = i64::try_from(self.booted.elapsed().as_millis()).unwrap_or(i64::MAX);
-        self.booted_ms.saturating_add(up).saturating_add(self.skew.load(Ordering::Relaxed))
+        let uptime_ms = i64::try_from(self.booted.elapsed().as_millis()).unwrap_or(i64::MAX);
+        self.booted_ms.saturating_add(uptime_ms).saturating_add(self.skew.load(Ordering::Relaxed))
     }
 }

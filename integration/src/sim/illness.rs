@@ -9,21 +9,21 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::machine::{DATA, Machine, State};
-use super::nemesis::Illness;
+use super::nemesis::DiskFault;
 use crate::traffic::LOAD;
 
 /// Capacity of a disk that is not full.
-const ROOM: u64 = 1 << 40;
+const DEFAULT_CAPACITY: u64 = 1 << 40;
 /// The files that a slow disk stalls. All acknowledgements wait for the journal.
-const SLOW: &str = ".goatq-journal";
+const STALLED_FILES: &str = ".goatq-journal";
 /// Bits flipped per corruption.
 const FLIPS: u32 = 2;
 
 /// The health of a machine's disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Trouble {
+pub(super) enum DiskStatus {
     /// No fault, or one that the node must tolerate.
-    None,
+    Healthy,
     /// The disk is full.
     Full,
     /// A failure is armed but has not triggered yet.
@@ -32,97 +32,97 @@ pub(super) enum Trouble {
     Failed,
 }
 
-impl Trouble {
+impl DiskStatus {
     /// Whether the node is allowed to fail at startup.
-    pub(super) fn excuses_start(self) -> bool {
-        self != Self::None
+    pub(super) fn allows_start_failure(self) -> bool {
+        self != Self::Healthy
     }
 
     /// Whether the node is allowed to exit.
-    pub(super) fn excuses_end(self) -> bool {
+    pub(super) fn allows_exit(self) -> bool {
         matches!(self, Self::Failing | Self::Failed)
     }
 }
 
 impl State {
     /// Detects whether an armed failure has triggered. Call this before the disk's faults are cleared.
-    pub(super) fn look(&mut self) {
-        if self.trouble == Trouble::Failing {
-            self.trouble = if self.disk.planned() == 0 { Trouble::Failed } else { Trouble::Failing };
+    pub(super) fn update_disk_status(&mut self) {
+        if self.disk_status == DiskStatus::Failing {
+            self.disk_status = if self.disk.pending_faults() == 0 { DiskStatus::Failed } else { DiskStatus::Failing };
         }
     }
 }
 
 impl Machine {
     /// Returns the current disk status.
-    pub(super) fn trouble(&self) -> Trouble {
+    pub(super) fn disk_status(&self) -> DiskStatus {
         let mut state = self.state.lock();
-        state.look();
-        state.trouble
+        state.update_disk_status();
+        state.disk_status
     }
 
     /// Injects a disk fault and returns whether that was possible.
-    pub(super) fn fall_ill(&self, illness: Illness, rng: &mut StdRng) -> bool {
+    pub(super) fn inject_disk_fault(&self, fault: DiskFault, rng: &mut StdRng) -> bool {
         let mut state = self.state.lock();
-        state.look();
-        if state.trouble != Trouble::None {
+        state.update_disk_status();
+        if state.disk_status != DiskStatus::Healthy {
             return false;
         }
-        match illness {
-            Illness::Full(left) => {
+        match fault {
+            DiskFault::Full(left) => {
                 state.disk.set_capacity(state.disk.used() + left);
-                (state.trouble, state.has_been_full) = (Trouble::Full, true);
+                (state.disk_status, state.has_been_full) = (DiskStatus::Full, true);
             }
-            Illness::Slow(_) => state.disk.stall(SLOW),
-            Illness::FailSync | Illness::FailWrite => {
+            DiskFault::Slow(_) => state.disk.stall(STALLED_FILES),
+            DiskFault::FailSync | DiskFault::FailWrite => {
                 let part = DATA.to_owned();
-                let sync = illness == Illness::FailSync;
+                let sync = fault == DiskFault::FailSync;
                 state.disk.inject(if sync { Fault::FailSync(part) } else { Fault::FailWrite(part) });
-                state.trouble = Trouble::Failing;
+                state.disk_status = DiskStatus::Failing;
             }
-            Illness::Rot => return flip(&state, rng),
+            DiskFault::BitRot => return flip_bits(&state, rng),
         }
         true
     }
 
     /// Whether the node may exit for `reason`. A full disk qualifies only if even the reserve for the metadata log ran
     /// out.
-    pub(super) fn excuses(&self, reason: &str) -> bool {
+    pub(super) fn is_expected_failure(&self, reason: &str) -> bool {
         // The error comes from either the log or a write to the quorum state file.
-        let words = ["metadata log: disk full", "metadata log: No space left on device (os error 28)"];
-        let without_room = words.iter().any(|words| reason.ends_with(words));
-        self.trouble().excuses_end() || (without_room && self.state.lock().has_been_full)
+        let messages = ["metadata log: disk full", "metadata log: No space left on device (os error 28)"];
+        let disk_full = messages.iter().any(|messages| reason.ends_with(messages));
+        self.disk_status().allows_exit() || (disk_full && self.state.lock().has_been_full)
     }
 
     /// Completes the I/O stalled so far and stalls all later I/O.
-    pub(super) fn drag(&self) {
-        self.state.lock().disk.stall(SLOW);
+    pub(super) fn step_slow_disk(&self) {
+        self.state.lock().disk.stall(STALLED_FILES);
     }
 
     /// Clears the disk fault, unless the disk has failed.
-    pub(super) fn recover(&self) {
+    pub(super) fn clear_disk_fault(&self) {
         let mut state = self.state.lock();
-        state.look();
-        state.disk.go_on();
-        state.disk.set_capacity(ROOM);
-        if state.trouble != Trouble::Failed {
-            state.disk.heal();
-            state.trouble = Trouble::None;
+        state.update_disk_status();
+        state.disk.resume();
+        state.disk.set_capacity(DEFAULT_CAPACITY);
+        if state.disk_status != DiskStatus::Failed {
+            state.disk.clear_faults();
+            state.disk_status = DiskStatus::Healthy;
         }
     }
 
     /// Whether its disk has failed.
     pub(super) fn has_failed_disk(&self) -> bool {
-        self.trouble() == Trouble::Failed
+        self.disk_status() == DiskStatus::Failed
     }
 
     /// Marks the disk as healthy again.
-    pub(super) fn forgive(&self) {
-        self.state.lock().trouble = Trouble::None;
+    pub(super) fn mark_disk_healthy(&self) {
+        self.state.lock().disk_status = DiskStatus::Healthy;
     }
 
     /// Whether the data directory has a poison marker.
-    pub(super) fn is_marked(&self) -> bool {
+    pub(super) fn is_poisoned(&self) -> bool {
         self.state.lock().disk.exists(&Path::new(DATA).join(POISON_MARKER)).unwrap_or(false)
     }
 
@@ -133,12 +133,12 @@ impl Machine {
         state.disk = state.disk.restart();
         let replaced = state.disk.remove_dir_all(Path::new(DATA)).and_then(|()| state.disk.sync_dir(Path::new("/")));
         replaced.expect("the data directory must be removable after a restart");
-        state.trouble = Trouble::None;
+        state.disk_status = DiskStatus::Healthy;
     }
 }
 
 /// Flips bits in a sealed segment of the load topic. Returns `false` if there is none.
-fn flip(state: &State, rng: &mut StdRng) -> bool {
+fn flip_bits(state: &State, rng: &mut StdRng) -> bool {
     let data = Path::new(DATA);
     let list = |path: &Path| state.disk.list(path).unwrap_or_default();
     let mut sealed: Vec<(PathBuf, u64)> = Vec::new();

@@ -17,11 +17,11 @@ use goatq_broker::partition::Partition;
 use crate::traffic::verdict::{Replica, Replicas};
 
 /// A running node.
-pub struct Sight {
+pub struct NodeView {
     /// Its id.
     pub id: i32,
     /// The incarnation number.
-    pub life: u32,
+    pub incarnation: u32,
     /// The node.
     pub node: Arc<Node>,
 }
@@ -32,7 +32,7 @@ pub trait Invariant {
     ///
     /// # Errors
     /// Describes the violation.
-    fn look(&mut self, nodes: &[Sight]) -> Result<(), String>;
+    fn check(&mut self, nodes: &[NodeView]) -> Result<(), String>;
 }
 
 /// Returns the continuously checked invariants.
@@ -41,7 +41,7 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
         Box::new(one_leader::OneLeader::default()),
         Box::new(high_watermark::HighWatermark::default()),
         Box::new(metadata::SameMetadata::default()),
-        Box::new(in_sync::InSyncHoldAll::default()),
+        Box::new(in_sync::IsrHasCommitted::default()),
     ]
 }
 
@@ -49,16 +49,16 @@ pub fn all() -> Vec<Box<dyn Invariant>> {
 ///
 /// # Errors
 /// Fails if any other log cannot be read.
-pub async fn read_all(nodes: &[Sight], rotten: Option<i32>) -> Result<Replicas, String> {
+pub async fn read_all(nodes: &[NodeView], corrupt_node: Option<i32>) -> Result<Replicas, String> {
     let mut replicas = Replicas::new();
-    for sight in nodes {
-        for partition in sight.node.partitions().all() {
-            let place = (partition.topic().to_owned(), partition.index());
+    for view in nodes {
+        for partition in view.node.partitions().all() {
+            let key = (partition.topic().to_owned(), partition.index());
             let replica = match read(&partition).await {
-                Err(_) if rotten == Some(sight.id) => continue,
-                replica => replica.map_err(|error| format!("{place:?} of {}: {error}", sight.id))?,
+                Err(_) if corrupt_node == Some(view.id) => continue,
+                replica => replica.map_err(|error| format!("{key:?} of {}: {error}", view.id))?,
             };
-            replicas.entry(place).or_default().insert(sight.id, replica);
+            replicas.entry(key).or_default().insert(view.id, replica);
         }
     }
     Ok(replicas)
@@ -72,8 +72,9 @@ async fn read(partition: &Partition) -> Result<Replica, String> {
         let slice = log.read(offset, 1 << 20, end, true).map_err(|error| error.to_string())?;
         let chunks = slice.load().await.map_err(|error| error.to_string())?;
         let bytes = Bytes::from(chunks.concat());
-        offset =
-            replica.take(&bytes)?.ok_or_else(|| format!("no batch at offset {offset}, below log end offset {end}"))?;
+        offset = replica
+            .add_batches(&bytes)?
+            .ok_or_else(|| format!("no batch at offset {offset}, below log end offset {end}"))?;
     }
     Ok(replica)
 }

@@ -21,7 +21,7 @@ use tokio::sync::Notify;
 
 use super::clock::SimClock;
 use super::defect::Defect;
-use super::illness::Trouble;
+use super::illness::DiskStatus;
 use super::nemesis::RESERVE;
 use super::net::SimNetwork;
 
@@ -49,11 +49,11 @@ pub struct Machine {
 
 pub(super) struct State {
     pub(super) disk: SimDisk,
-    pub(super) trouble: Trouble,
+    pub(super) disk_status: DiskStatus,
     /// Whether the disk was full during this incarnation. The effects may surface later.
     pub(super) has_been_full: bool,
     seeds: StdRng,
-    pub(super) life: u32,
+    pub(super) incarnation: u32,
     running: Option<Running>,
     pub(super) operator: OperatorState,
 }
@@ -78,7 +78,7 @@ struct Running {
 
 /// How a node crashes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum End {
+pub enum CrashKind {
     /// The process is killed; its writes survive in the page cache.
     Kill,
     /// The machine loses power; unsynced writes may be lost or torn.
@@ -87,7 +87,7 @@ pub enum End {
 
 /// Settings shared by all machines in a simulation.
 #[derive(Debug, Clone)]
-pub struct Shape {
+pub struct ClusterSpec {
     /// The initial number of machines.
     pub machines: i32,
     /// `default.replication.factor`, and that of the offsets topic.
@@ -98,7 +98,7 @@ pub struct Shape {
     /// their page cache before the cluster has fully recovered.
     pub page_cache: bool,
     /// The disk faults that can occur.
-    pub disks: Disks,
+    pub disks: DiskMode,
     /// Whether segments roll and are compacted within seconds.
     pub rolls: bool,
     /// A deliberate defect.
@@ -107,40 +107,40 @@ pub struct Shape {
 
 /// The disk faults that can occur in addition to full and slow disks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Disks {
+pub enum DiskMode {
     /// None.
-    Sound,
+    Reliable,
     /// One disk at a time fails and is replaced by an empty one. The metadata log is on a separate disk.
-    Lost,
+    Failing,
     /// Bits flip on this node's disk.
-    Rotten(i32),
+    Corrupting(i32),
 }
 
 impl Machine {
     /// Creates a machine with an empty disk.
-    pub fn new(id: i32, shape: &Shape, seed: u64) -> Arc<Self> {
+    pub fn new(id: i32, spec: &ClusterSpec, seed: u64) -> Arc<Self> {
         let mut seeds = StdRng::seed_from_u64(seed);
         let disk = SimDisk::new(seeds.next_u64());
         disk.set_slowness(3);
         disk.set_uncached(10);
-        if shape.defect == Some(Defect::AckBeforeSync) {
+        if spec.defect == Some(Defect::AckBeforeSync) {
             // Acknowledged appends are in the journal.
-            disk.set_hasty("journal");
+            disk.set_early_ack("journal");
         }
         Arc::new(Self {
             id,
             host: host(id),
-            metadata_dir: metadata_dir(shape),
-            settings: settings(id, shape),
-            planted: shape.defect.and_then(Defect::planted),
+            metadata_dir: metadata_dir(spec),
+            settings: settings(id, spec),
+            planted: spec.defect.and_then(Defect::planted),
             skew: Arc::default(),
             stop: Notify::new(),
             state: Mutex::new(State {
                 disk,
-                trouble: Trouble::None,
+                disk_status: DiskStatus::Healthy,
                 has_been_full: false,
                 seeds,
-                life: 0,
+                incarnation: 0,
                 running: None,
                 operator: OperatorState::default(),
             }),
@@ -151,7 +151,7 @@ impl Machine {
     ///
     /// # Errors
     /// Fails if the node does not start or exits, unless an injected disk fault explains it.
-    pub async fn live(self: Arc<Self>) -> anyhow::Result<()> {
+    pub async fn run(self: Arc<Self>) -> anyhow::Result<()> {
         let ended = self.run_node().await;
         let mut state = self.state.lock();
         match ended {
@@ -171,12 +171,12 @@ impl Machine {
     async fn run_node(&self) -> anyhow::Result<()> {
         if std::mem::take(&mut self.state.lock().operator.recover) {
             recover_quorum(self.options()?, |_| true).await?;
-            self.end(End::PowerCut);
+            self.crash(CrashKind::PowerCut);
         }
-        let is_failed = self.is_marked();
+        let is_failed = self.is_poisoned();
         let node = match RunningNode::start(self.options()?).await {
             Ok(node) => node,
-            Err(error) if is_failed || self.trouble().excuses_start() => {
+            Err(error) if is_failed || self.disk_status().allows_start_failure() => {
                 tracing::info!(
                     host = self.host,
                     error = format!("{error:#}"),
@@ -192,7 +192,7 @@ impl Machine {
         tokio::select! {
             biased;
             failure = health.failure() => {
-                anyhow::ensure!(self.excuses(&failure), "{} failed: {failure}", self.host);
+                anyhow::ensure!(self.is_expected_failure(&failure), "{} failed: {failure}", self.host);
             }
             () = self.stop.notified() => {}
         }
@@ -209,7 +209,7 @@ impl Machine {
         };
         let mut state = self.state.lock();
         let settings = Settings::new(self.settings.iter().chain(&state.operator.settings).map(entry))?;
-        state.life += 1;
+        state.incarnation += 1;
         let mut seed = [0; 32];
         state.seeds.fill_bytes(&mut seed);
         let at = turmoil::sim_elapsed().unwrap_or_default();
@@ -233,33 +233,33 @@ impl Machine {
     }
 
     /// Applies a crash to the disk. The caller must drop the node's tasks.
-    pub fn end(&self, how: End) {
+    pub fn crash(&self, kind: CrashKind) {
         let mut state = self.state.lock();
         state.running = None;
-        state.look();
-        state.disk = match how {
-            End::Kill => state.disk.restart(),
-            End::PowerCut => state.disk.crash(),
+        state.update_disk_status();
+        state.disk = match kind {
+            CrashKind::Kill => state.disk.restart(),
+            CrashKind::PowerCut => state.disk.crash(),
         };
     }
 
     /// Reopens the disk, unchanged, for the next incarnation.
-    pub fn begin_again(&self) {
+    pub fn prepare_restart(&self) {
         let mut state = self.state.lock();
         state.disk = state.disk.restart();
         state.operator.refusal = None;
-        state.has_been_full = state.trouble == Trouble::Full;
+        state.has_been_full = state.disk_status == DiskStatus::Full;
     }
 
     /// Sets the wall clock forward or back.
-    pub fn jump(&self, by_ms: i64) {
+    pub fn jump_clock(&self, by_ms: i64) {
         self.skew.fetch_add(by_ms, Ordering::Relaxed);
     }
 
     /// Returns the incarnation number and node, if startup got far enough to create it.
     pub fn node(&self) -> Option<(u32, Arc<Node>)> {
         let state = self.state.lock();
-        state.running.as_ref().map(|running| (state.life, running.node.clone()))
+        state.running.as_ref().map(|running| (state.incarnation, running.node.clone()))
     }
 
     /// Whether the node is serving requests.
@@ -278,16 +278,16 @@ pub fn host(id: i32) -> String {
     format!("n{id}")
 }
 
-fn metadata_dir(shape: &Shape) -> &'static str {
-    if shape.disks == Disks::Lost { METADATA } else { DATA }
+fn metadata_dir(spec: &ClusterSpec) -> &'static str {
+    if spec.disks == DiskMode::Failing { METADATA } else { DATA }
 }
 
 /// Returns the node settings. Timeouts are shortened so that a short run contains many elections.
-fn settings(id: i32, shape: &Shape) -> Vec<(&'static str, String)> {
-    let voters: Vec<_> = (1..=shape.machines).map(|id| format!("{id}@{}:9093", host(id))).collect();
-    let servers: Vec<_> = (1..=shape.machines).map(|id| format!("{}:9093", host(id))).collect();
+fn settings(id: i32, spec: &ClusterSpec) -> Vec<(&'static str, String)> {
+    let voters: Vec<_> = (1..=spec.machines).map(|id| format!("{id}@{}:9093", host(id))).collect();
+    let servers: Vec<_> = (1..=spec.machines).map(|id| format!("{}:9093", host(id))).collect();
     // A node that joins later uses bootstrap servers and starts as an observer.
-    let quorum = if id <= shape.machines {
+    let quorum = if id <= spec.machines {
         ("controller.quorum.voters", voters.join(","))
     } else {
         ("controller.quorum.bootstrap.servers", servers.join(","))
@@ -297,7 +297,7 @@ fn settings(id: i32, shape: &Shape) -> Vec<(&'static str, String)> {
         ("node.id", id.to_string()),
         ("cluster.id", text(CLUSTER_ID)),
         ("log.dirs", text(DATA)),
-        ("metadata.log.dir", text(metadata_dir(shape))),
+        ("metadata.log.dir", text(metadata_dir(spec))),
         ("log.dir.reserve.bytes", RESERVE.to_string()),
         ("listeners", format!("PLAINTEXT://0.0.0.0:{PORT},CONTROLLER://0.0.0.0:9093")),
         ("advertised.listeners", format!("PLAINTEXT://{0}:{PORT},CONTROLLER://{0}:9093", host(id))),
@@ -313,13 +313,13 @@ fn settings(id: i32, shape: &Shape) -> Vec<(&'static str, String)> {
         ("replica.fetch.wait.max.ms", text("200")),
         ("replica.socket.timeout.ms", text("1000")),
         ("replica.fetch.backoff.ms", text("100")),
-        ("min.insync.replicas", shape.min_insync.to_string()),
-        ("default.replication.factor", shape.replication.to_string()),
-        ("offsets.topic.replication.factor", shape.replication.to_string()),
+        ("min.insync.replicas", spec.min_insync.to_string()),
+        ("default.replication.factor", spec.replication.to_string()),
+        ("offsets.topic.replication.factor", spec.replication.to_string()),
         ("offsets.topic.num.partitions", text("2")),
-        ("transaction.state.log.replication.factor", shape.replication.to_string()),
+        ("transaction.state.log.replication.factor", spec.replication.to_string()),
         ("transaction.state.log.num.partitions", text("2")),
-        ("share.coordinator.state.topic.replication.factor", shape.replication.to_string()),
+        ("share.coordinator.state.topic.replication.factor", spec.replication.to_string()),
         ("share.coordinator.state.topic.num.partitions", text("2")),
         ("group.consumer.min.session.timeout.ms", text("1000")),
         ("group.consumer.session.timeout.ms", text("1000")),
@@ -340,9 +340,9 @@ fn settings(id: i32, shape: &Shape) -> Vec<(&'static str, String)> {
         // Wall clocks are set hours forward and back.
         ("log.message.timestamp.after.max.ms", i64::MAX.to_string()),
     ];
-    if shape.rolls {
-        let often = ["log.roll.ms", "log.cleaner.backoff.ms", "log.retention.check.interval.ms"];
-        settings.extend(often.map(|name| (name, text("1000"))));
+    if spec.rolls {
+        let intervals = ["log.roll.ms", "log.cleaner.backoff.ms", "log.retention.check.interval.ms"];
+        settings.extend(intervals.map(|name| (name, text("1000"))));
     }
     settings
 }

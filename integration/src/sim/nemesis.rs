@@ -5,27 +5,27 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-use super::machine::{Disks, End};
+use super::machine::{CrashKind, DiskMode};
 
 /// Space reserved for the broker's internal writes (`log.dir.reserve.bytes`).
 pub const RESERVE: u64 = 256 << 10;
 
 /// Probability that a node crashes right after bit rot is injected.
-const ENDS_ROTTEN: f64 = 0.7;
+const CRASH_AFTER_CORRUPTION: f64 = 0.7;
 
 /// A fault to inject.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fault {
     /// A node crashes and restarts later.
-    End(i32, End),
+    Crash(i32, CrashKind),
     /// All nodes crash at once.
-    EndAll(End),
+    CrashAll(CrashKind),
     /// A node shuts down cleanly and restarts later.
     Stop(i32),
     /// Drops all traffic to and from a node, including client traffic.
     Isolate(i32),
     /// Drops the traffic between two nodes. Others can still reach both.
-    Cut(i32, i32),
+    Partition(i32, i32),
     /// Drops the traffic from one node to another.
     OneWay(i32, i32),
     /// Delays the traffic between two nodes.
@@ -35,14 +35,14 @@ pub enum Fault {
     /// The network is slow.
     Slow(Duration),
     /// Shifts a node's wall clock by this many milliseconds.
-    Jump(i32, i64),
+    ClockJump(i32, i64),
     /// Injects a disk fault on a node.
-    Disk(i32, Illness),
+    Disk(i32, DiskFault),
 }
 
 /// A disk fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Illness {
+pub enum DiskFault {
     /// Only this many bytes are free.
     Full(u64),
     /// Syncs take this many steps, or hang if it is 0.
@@ -52,16 +52,16 @@ pub enum Illness {
     /// The next write fails permanently.
     FailWrite,
     /// Bits flip in a sealed segment.
-    Rot,
+    BitRot,
 }
 
 /// A fault, and how long it lasts.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Strike {
+pub struct Injection {
     /// The fault.
     pub fault: Fault,
     /// Its duration.
-    pub lasts: Duration,
+    pub duration: Duration,
 }
 
 /// Nodes that faults target more often.
@@ -76,7 +76,7 @@ pub struct Roles {
 /// A family of faults. Each simulation enables only some: with all enabled, faults of one family would rarely overlap.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Family {
-    Ends,
+    Crashes,
     Network,
     Delays,
     Clocks,
@@ -86,7 +86,7 @@ enum Family {
 impl Family {
     /// The relative weight of each family.
     const WEIGHTED: [(Self, u32); 5] =
-        [(Self::Ends, 7), (Self::Network, 5), (Self::Delays, 4), (Self::Clocks, 1), (Self::Disks, 4)];
+        [(Self::Crashes, 7), (Self::Network, 5), (Self::Delays, 4), (Self::Clocks, 1), (Self::Disks, 4)];
     /// Probability that a family is enabled.
     const PRESENT: f64 = 0.7;
 
@@ -94,7 +94,7 @@ impl Family {
     fn draw(rng: &mut StdRng) -> Vec<(Self, u32)> {
         let mut drawn = Self::WEIGHTED.to_vec();
         drawn.retain(|_| rng.random_bool(Self::PRESENT));
-        if !drawn.iter().any(|(family, _)| matches!(family, Self::Ends | Self::Network | Self::Delays)) {
+        if !drawn.iter().any(|(family, _)| matches!(family, Self::Crashes | Self::Network | Self::Delays)) {
             drawn.push(Self::WEIGHTED[rng.random_range(0..3)]);
         }
         drawn
@@ -106,21 +106,21 @@ impl Family {
 pub struct Nemesis {
     rng: StdRng,
     machines: i32,
-    disks: Disks,
+    disks: DiskMode,
     families: Vec<(Family, u32)>,
     /// The node on which bit rot was just injected.
-    rotted: Option<i32>,
+    corrupted: Option<i32>,
 }
 
 impl Nemesis {
     /// Creates the generator for one simulation.
-    pub fn new(mut rng: StdRng, machines: i32, disks: Disks) -> Self {
+    pub fn new(mut rng: StdRng, machines: i32, disks: DiskMode) -> Self {
         let families = Family::draw(&mut rng);
-        Self { rng, machines, disks, families, rotted: None }
+        Self { rng, machines, disks, families, corrupted: None }
     }
 
     /// Adds a machine to the possible targets.
-    pub fn welcome(&mut self) {
+    pub fn add_machine(&mut self) {
         self.machines += 1;
     }
 
@@ -131,7 +131,7 @@ impl Nemesis {
     }
 
     /// Picks the next fault.
-    pub fn choose(&mut self, roles: Roles) -> Strike {
+    pub fn choose(&mut self, roles: Roles) -> Injection {
         let any = self.rng.random_range(1..=self.machines);
         let node = match self.rng.random_range(0..4) {
             0 => roles.controller.unwrap_or(any),
@@ -139,46 +139,48 @@ impl Nemesis {
             _ => any,
         };
         let other = (node + self.rng.random_range(1..self.machines) - 1) % self.machines + 1;
-        let rotted = self.rotted.take().filter(|_| self.rng.random_bool(ENDS_ROTTEN));
-        let fault = match (rotted, self.family()) {
+        let corrupted = self.corrupted.take().filter(|_| self.rng.random_bool(CRASH_AFTER_CORRUPTION));
+        let fault = match (corrupted, self.family()) {
             // Crash the node so that recovery runs into the corruption.
-            (Some(rotted), _) => Fault::End(rotted, if self.rng.random_bool(0.5) { End::Kill } else { End::PowerCut }),
-            (None, Family::Ends) => self.end(node),
-            (None, Family::Network) => self.cut(node, other),
+            (Some(corrupted), _) => {
+                Fault::Crash(corrupted, if self.rng.random_bool(0.5) { CrashKind::Kill } else { CrashKind::PowerCut })
+            }
+            (None, Family::Crashes) => self.crash(node),
+            (None, Family::Network) => self.partition(node, other),
             (None, Family::Delays) => self.delay(node, other),
-            (None, Family::Clocks) => Fault::Jump(node, self.rng.random_range(-10_000_000..10_000_000)),
-            (None, Family::Disks) => self.illness(node),
+            (None, Family::Clocks) => Fault::ClockJump(node, self.rng.random_range(-10_000_000..10_000_000)),
+            (None, Family::Disks) => self.disk_fault(node),
         };
-        if let Fault::Disk(rotten, Illness::Rot) = fault {
-            self.rotted = Some(rotten);
+        if let Fault::Disk(target, DiskFault::BitRot) = fault {
+            self.corrupted = Some(target);
         }
         let longest = if self.rng.random_bool(0.2) { 5_000 } else { 1_500 };
-        Strike { fault, lasts: Duration::from_millis(self.rng.random_range(20..longest)) }
+        Injection { fault, duration: Duration::from_millis(self.rng.random_range(20..longest)) }
     }
 
     fn family(&mut self) -> Family {
         let mut drawn = self.rng.random_range(0..self.families.iter().map(|(_, weight)| weight).sum());
         let found = self.families.iter().find(|(_, weight)| {
-            let is_it = drawn < *weight;
+            let selected = drawn < *weight;
             drawn = drawn.saturating_sub(*weight);
-            is_it
+            selected
         });
-        found.map_or(Family::Ends, |(family, _)| *family)
+        found.map_or(Family::Crashes, |(family, _)| *family)
     }
 
-    fn end(&mut self, node: i32) -> Fault {
+    fn crash(&mut self, node: i32) -> Fault {
         match self.rng.random_range(0..7) {
-            0..=1 => Fault::End(node, End::Kill),
-            2..=4 => Fault::End(node, End::PowerCut),
-            5 => Fault::EndAll(End::PowerCut),
+            0..=1 => Fault::Crash(node, CrashKind::Kill),
+            2..=4 => Fault::Crash(node, CrashKind::PowerCut),
+            5 => Fault::CrashAll(CrashKind::PowerCut),
             _ => Fault::Stop(node),
         }
     }
 
-    fn cut(&mut self, node: i32, other: i32) -> Fault {
+    fn partition(&mut self, node: i32, other: i32) -> Fault {
         match self.rng.random_range(0..5) {
             0..=1 => Fault::Isolate(node),
-            2 => Fault::Cut(node, other),
+            2 => Fault::Partition(node, other),
             _ => Fault::OneWay(node, other),
         }
     }
@@ -191,14 +193,14 @@ impl Nemesis {
         }
     }
 
-    fn illness(&mut self, node: i32) -> Fault {
+    fn disk_fault(&mut self, node: i32) -> Fault {
         match (self.disks, self.rng.random_range(0..4)) {
-            (Disks::Lost, 0) => Fault::Disk(node, Illness::FailSync),
-            (Disks::Lost, 1) => Fault::Disk(node, Illness::FailWrite),
-            (Disks::Rotten(rotten), 0..=1) => Fault::Disk(rotten, Illness::Rot),
-            (_, 0..=1) => Fault::Disk(node, Illness::Full(self.rng.random_range(0..2 * RESERVE))),
-            (_, 2) => Fault::Disk(node, Illness::Slow(0)),
-            _ => Fault::Disk(node, Illness::Slow(self.rng.random_range(2..40))),
+            (DiskMode::Failing, 0) => Fault::Disk(node, DiskFault::FailSync),
+            (DiskMode::Failing, 1) => Fault::Disk(node, DiskFault::FailWrite),
+            (DiskMode::Corrupting(target), 0..=1) => Fault::Disk(target, DiskFault::BitRot),
+            (_, 0..=1) => Fault::Disk(node, DiskFault::Full(self.rng.random_range(0..2 * RESERVE))),
+            (_, 2) => Fault::Disk(node, DiskFault::Slow(0)),
+            _ => Fault::Disk(node, DiskFault::Slow(self.rng.random_range(2..40))),
         }
     }
 }

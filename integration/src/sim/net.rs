@@ -7,23 +7,23 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
-use goatq_broker::net::transport::{Door, Network, Pipe};
+use goatq_broker::net::transport::{Network, NetworkListener, Pipe};
 use turmoil::net::{TcpListener, TcpStream};
 
-use super::clock::world_ms;
+use super::clock::wall_ms_at;
 use super::machine::{PORT, host};
-use crate::traffic::reach::{Reach, Socket};
+use crate::traffic::reach::{ClientEnv, Socket};
 
 /// The network of the current turmoil host.
 #[derive(Debug)]
 pub struct SimNetwork;
 
 impl Network for SimNetwork {
-    fn bind(&self, address: SocketAddr) -> io::Result<Box<dyn Door>> {
+    fn bind(&self, address: SocketAddr) -> io::Result<Box<dyn NetworkListener>> {
         // Turmoil never waits here.
         let listener = TcpListener::bind(address).now_or_never().ok_or(io::ErrorKind::WouldBlock)??;
         let address = listener.local_addr()?;
-        Ok(Box::new(SimDoor { listener, address }))
+        Ok(Box::new(SimListener { listener, address }))
     }
 
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Pipe>> {
@@ -31,18 +31,18 @@ impl Network for SimNetwork {
     }
 }
 
-struct SimDoor {
+struct SimListener {
     listener: TcpListener,
     address: SocketAddr,
 }
 
-impl fmt::Debug for SimDoor {
+impl fmt::Debug for SimListener {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("SimListener").field(&self.address).finish()
     }
 }
 
-impl Door for SimDoor {
+impl NetworkListener for SimListener {
     fn address(&self) -> SocketAddr {
         self.address
     }
@@ -60,9 +60,9 @@ fn pipe(stream: TcpStream) -> io::Result<Pipe> {
 
 /// The network and clock of the current turmoil host, for clients.
 #[derive(Debug)]
-pub struct SimReach;
+pub struct SimClientEnv;
 
-impl Reach for SimReach {
+impl ClientEnv for SimClientEnv {
     fn connect(&self, node: i32) -> LocalBoxFuture<'_, io::Result<Box<dyn Socket>>> {
         async move { Ok(Box::new(TcpStream::connect((host(node), PORT)).await?) as Box<dyn Socket>) }.boxed_local()
     }
@@ -72,6 +72,6 @@ impl Reach for SimReach {
     }
 
     fn wall_ms(&self) -> i64 {
-        world_ms(self.now())
+        wall_ms_at(self.now())
     }
 }

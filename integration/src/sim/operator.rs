@@ -27,8 +27,8 @@ use turmoil::Sim;
 
 use super::invariants::metadata::SameMetadata;
 use super::invariants::{self, Invariant};
-use super::machine::{Disks, End, Machine, Shape};
-use super::world::{Options, Report, is_whole, new_network, promptly, running_nodes, settle};
+use super::machine::{ClusterSpec, CrashKind, DiskMode, Machine};
+use super::world::{Options, Report, add_host, is_fully_replicated, new_network, poll_to_completion, running_nodes};
 use crate::traffic::history::Value;
 use crate::traffic::{LOAD, Shared, verdict};
 use copies::Copies;
@@ -61,15 +61,22 @@ impl Run {
     fn new(seed: u64, options: Options) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
         // `Lost` gives the metadata log a directory of its own.
-        let disks = if rng.random_bool(0.5) { Disks::Lost } else { Disks::Sound };
+        let disks = if rng.random_bool(0.5) { DiskMode::Failing } else { DiskMode::Reliable };
         let defect = options.defect;
-        let shape =
-            Shape { machines: NODES, replication: 3, min_insync: 2, page_cache: false, disks, rolls: false, defect };
+        let shape = ClusterSpec {
+            machines: NODES,
+            replication: 3,
+            min_insync: 2,
+            page_cache: false,
+            disks,
+            rolls: false,
+            defect,
+        };
         let mut sim = new_network(&mut rng);
         let machines: Vec<_> = (1..=NODES).map(|id| Machine::new(id, &shape, rng.random())).collect();
         for machine in &machines {
             machine.state.lock().operator.may_refuse = true;
-            settle(&mut sim, machine);
+            add_host(&mut sim, machine);
         }
         let shared = load::start(&mut sim, &shape, rng.random());
         shared.history.borrow_mut().trace.loud = options.loud;
@@ -221,7 +228,7 @@ impl Run {
     /// Checks that all replicas are equal and hold `expected`. What they hold is the history of the next round.
     fn check_replicas(&mut self, expected: &BTreeSet<Value>) -> Result<(), String> {
         let nodes = running_nodes(&self.machines);
-        let replicas = promptly(invariants::read_all(&nodes, None)).ok_or("reading a replica blocked")??;
+        let replicas = poll_to_completion(invariants::read_all(&nodes, None)).ok_or("reading a replica blocked")??;
         let mut history = self.shared.history.borrow_mut();
         if let Some(difference) = verdict::replicas::check(&history, &replicas).into_iter().next() {
             return Err(difference);
@@ -244,9 +251,9 @@ impl Run {
 
     fn stop(&mut self, machines: &[Arc<Machine>]) {
         for machine in machines {
-            let how = if self.rng.random_bool(0.5) { End::Kill } else { End::PowerCut };
+            let how = if self.rng.random_bool(0.5) { CrashKind::Kill } else { CrashKind::PowerCut };
             self.note(&format!("{} stops: {how:?}; refusal: {:?}", machine.host, machine.refusal()));
-            machine.end(how);
+            machine.crash(how);
             self.sim.crash(machine.host.as_str());
         }
     }
@@ -254,7 +261,7 @@ impl Run {
     fn start(&mut self, machines: &[Arc<Machine>]) {
         for machine in machines {
             self.note(&format!("{} starts", machine.host));
-            machine.begin_again();
+            machine.prepare_restart();
             self.sim.bounce(machine.host.as_str());
         }
     }
@@ -268,7 +275,7 @@ impl Run {
                 image
                     .topics
                     .by_name(LOAD)
-                    .is_some_and(|topic| topic.partitions.iter().all(|partition| is_whole(partition)))
+                    .is_some_and(|topic| topic.partitions.iter().all(|partition| is_fully_replicated(partition)))
                     && image.applied_index == nodes[0].node.controller().status().last_index
                     && status.voters.values().filter(|voter| !voter.directory_id.is_zero()).count() == nodes.len()
             })
@@ -313,7 +320,7 @@ impl Run {
             let conflicts = std::mem::take(&mut self.shared.history.borrow_mut().violations);
             if let Some(same_metadata) = &mut self.same_metadata {
                 let conflict =
-                    conflicts.into_iter().next().or(same_metadata.look(&running_nodes(&self.machines)).err());
+                    conflicts.into_iter().next().or(same_metadata.check(&running_nodes(&self.machines)).err());
                 conflict.map_or(Ok(()), |conflict| Err(format!("one history: {conflict}")))?;
             }
             if reached(self) {

@@ -20,31 +20,31 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use turmoil::{Builder, Sim};
 
-use super::ambush::Ambush;
+use super::ambush::IsrRace;
 use super::defect::Defect;
-use super::invariants::coordinators::LiveIsReplay;
-use super::invariants::{self, Invariant, Sight};
-use super::machine::{Disks, End, Machine, Shape};
-use super::nemesis::{Fault, Nemesis, Roles, Strike};
-use super::net::SimReach;
-use super::worn::Worn;
+use super::invariants::coordinators::StateMatchesLog;
+use super::invariants::{self, Invariant, NodeView};
+use super::machine::{ClusterSpec, CrashKind, DiskMode, Machine};
+use super::nemesis::{Fault, Injection, Nemesis, Roles};
+use super::net::SimClientEnv;
+use super::worn::CrashBudget;
 use crate::traffic::verdict::{self, Replicas};
-use crate::traffic::{self, LOAD, Manner, Shared, Stage};
+use crate::traffic::{self, LOAD, Shared, Stage, TrafficConfig};
 
 /// The initial number of nodes.
 const MACHINES: i32 = 3;
 /// The duration of one simulation step.
 const TICK: Duration = Duration::from_millis(4);
 /// Interval between invariant checks.
-const LOOK: Duration = Duration::from_millis(20);
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval at which the nodes' state is added to the trace.
-const NOTE: Duration = Duration::from_millis(250);
+const TRACE_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum pause between a producer's batches.
-const LONGEST_REST_MS: u64 = 120;
+const MAX_PAUSE_MS: u64 = 120;
 /// Maximum padding per value, used to fill segments quickly.
-const LONGEST_PADDING: usize = 60_000;
+const MAX_PADDING: usize = 60_000;
 /// Timeout for any operation on a fault-free cluster.
-const PATIENCE: Duration = Duration::from_secs(40);
+const LIVENESS_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The result of a simulation.
 #[derive(Debug, Clone)]
@@ -54,7 +54,7 @@ pub struct Report {
     /// Hash of the event trace.
     pub trace: u64,
     /// Elapsed simulated time.
-    pub lasted: Duration,
+    pub elapsed: Duration,
     /// Number of faults injected.
     pub faults: usize,
     /// Records that were acknowledged.
@@ -76,27 +76,27 @@ pub struct Options {
 
 /// Runs the simulation for a seed.
 pub fn run(seed: u64, options: Options) -> Report {
-    let mut world = World::new(seed, options);
-    let outcome = world.history_of_it();
-    Report::new(seed, &world.shared, world.sim.elapsed(), world.strikes, outcome)
+    let mut simulation = Simulation::new(seed, options);
+    let outcome = simulation.run_phases();
+    Report::new(seed, &simulation.shared, simulation.sim.elapsed(), simulation.injections, outcome)
 }
 
 impl Report {
     pub(super) fn new(
         seed: u64,
         shared: &Shared,
-        lasted: Duration,
+        elapsed: Duration,
         faults: usize,
         outcome: Result<(), String>,
     ) -> Self {
         let mut history = shared.history.borrow_mut();
-        if let Err(what) = outcome {
-            history.violation(lasted, what);
+        if let Err(message) = outcome {
+            history.violation(elapsed, message);
         }
         Report {
             seed,
             trace: history.trace.hash(),
-            lasted,
+            elapsed,
             faults,
             acked: history.acked_count(),
             violations: history.violations.clone(),
@@ -105,153 +105,155 @@ impl Report {
     }
 }
 
-struct World {
+struct Simulation {
     sim: Sim<'static>,
     machines: Vec<Arc<Machine>>,
     /// A machine that joins later, and its join time.
-    later: Option<(Arc<Machine>, Duration)>,
+    joining: Option<(Arc<Machine>, Duration)>,
     shared: Rc<Shared>,
     nemesis: Nemesis,
     rng: StdRng,
     invariants: Vec<Box<dyn Invariant>>,
-    coordinators: LiveIsReplay,
+    coordinators: StateMatchesLog,
     /// Machines that are down, and when they start again.
     down: Vec<(Arc<Machine>, Duration)>,
     /// Whether the load topic uses page-cache durability.
     page_cache: bool,
     /// The crashes since the cluster was last fully replicated.
-    worn: Worn,
-    ambush: Option<Ambush>,
-    disks: disks::Ward,
+    crash_budget: CrashBudget,
+    isr_race: Option<IsrRace>,
+    disks: disks::DiskFaultState,
     /// The active network fault and its end time.
-    broken: Option<(Fault, Duration)>,
-    strikes: usize,
-    looked: Duration,
-    noted: Duration,
+    network_fault: Option<(Fault, Duration)>,
+    injections: usize,
+    last_check: Duration,
+    last_trace: Duration,
 }
 
-impl World {
+impl Simulation {
     fn new(seed: u64, options: Options) -> Self {
         let mut rng = StdRng::seed_from_u64(seed);
         let page_cache = rng.random_bool(0.3);
-        let shape = Shape {
+        let spec = ClusterSpec {
             machines: MACHINES,
             replication: 3,
             min_insync: 2,
             page_cache,
             disks: match rng.random_range(0..5) {
-                0..=1 => Disks::Lost,
+                0..=1 => DiskMode::Failing,
                 // No bit rot with page-cache durability: if the last ISR member is killed and finds its copy corrupt,
                 // the data is lost, because other replicas are not consulted.
-                2 if !page_cache => Disks::Rotten(rng.random_range(1..=MACHINES)),
-                _ => Disks::Sound,
+                2 if !page_cache => DiskMode::Corrupting(rng.random_range(1..=MACHINES)),
+                _ => DiskMode::Reliable,
             },
             rolls: rng.random_bool(0.5),
             defect: options.defect,
         };
         // Bit rot needs sealed segments, so they must fill up.
-        let is_long = matches!(shape.disks, Disks::Rotten(_)) || rng.random_bool(0.1);
+        let padded = matches!(spec.disks, DiskMode::Corrupting(_)) || rng.random_bool(0.1);
         let mut sim = new_network(&mut rng);
         let newcomer = rng.random_bool(0.3).then_some(MACHINES + 1);
-        let manner = Manner {
+        let config = TrafficConfig {
             newcomer,
-            nodes: (1..=shape.machines).collect(),
-            replication: shape.replication,
-            rest_ms: LONGEST_REST_MS,
-            padding: if is_long { LONGEST_PADDING } else { 0 },
-            pastimes: rng.random_bool(0.5),
-            load: if shape.page_cache { vec![("durability", "page-cache".to_owned())] } else { Vec::new() },
+            nodes: (1..=spec.machines).collect(),
+            replication: spec.replication,
+            max_pause_ms: MAX_PAUSE_MS,
+            padding: if padded { MAX_PADDING } else { 0 },
+            extra_clients: rng.random_bool(0.5),
+            load_configs: if spec.page_cache { vec![("durability", "page-cache".to_owned())] } else { Vec::new() },
         };
-        let shared = Shared::new(manner, Rc::new(SimReach), rng.random());
+        let shared = Shared::new(config, Rc::new(SimClientEnv), rng.random());
         shared.history.borrow_mut().trace.loud = options.loud;
-        let machines: Vec<_> = (1..=shape.machines).map(|id| Machine::new(id, &shape, rng.random())).collect();
-        machines.iter().for_each(|machine| settle(&mut sim, machine));
-        let later = newcomer.map(|id| {
+        let machines: Vec<_> = (1..=spec.machines).map(|id| Machine::new(id, &spec, rng.random())).collect();
+        machines.iter().for_each(|machine| add_host(&mut sim, machine));
+        let joining = newcomer.map(|id| {
             let at = Duration::from_millis(rng.random_range(1_000..5_000));
-            (Machine::new(id, &shape, rng.random()), at)
+            (Machine::new(id, &spec, rng.random()), at)
         });
-        for (name, life) in traffic::begin(&shared) {
+        for (name, client) in traffic::create_clients(&shared) {
             sim.client(name, async move {
-                life.await;
+                client.await;
                 Ok(())
             });
         }
         Self {
             sim,
             machines,
-            later,
-            page_cache: shape.page_cache,
-            worn: Worn::Not,
-            ambush: None,
-            disks: disks::Ward::of(shape.disks),
+            joining,
+            page_cache: spec.page_cache,
+            crash_budget: CrashBudget::Unused,
+            isr_race: None,
+            disks: disks::DiskFaultState::of(spec.disks),
             shared,
-            nemesis: Nemesis::new(StdRng::seed_from_u64(rng.random()), shape.machines, shape.disks),
+            nemesis: Nemesis::new(StdRng::seed_from_u64(rng.random()), spec.machines, spec.disks),
             rng,
             invariants: invariants::all(),
-            coordinators: LiveIsReplay::default(),
+            coordinators: StateMatchesLog::default(),
             down: Vec::new(),
-            broken: None,
-            strikes: 0,
-            looked: Duration::ZERO,
-            noted: Duration::ZERO,
+            network_fault: None,
+            injections: 0,
+            last_check: Duration::ZERO,
+            last_trace: Duration::ZERO,
         }
     }
 
     /// Runs all phases. The error describes a violation.
-    fn history_of_it(&mut self) -> Result<(), String> {
-        self.run_until("the cluster has started", |world| world.shared.ready.get() && world.all_serve())?;
+    fn run_phases(&mut self) -> Result<(), String> {
+        self.run_until("the cluster has started", |simulation| {
+            simulation.shared.ready.get() && simulation.all_serving()
+        })?;
         let end = self.sim.elapsed() + Duration::from_millis(self.rng.random_range(4_000..12_000));
         while self.sim.elapsed() < end {
             let next = self.sim.elapsed() + self.nemesis.pause();
             while self.sim.elapsed() < next {
                 self.step()?;
             }
-            let strike = self.nemesis.choose(self.roles());
-            self.strike(strike);
+            let injection = self.nemesis.choose(self.roles());
+            self.inject(injection);
         }
         self.heal();
         self.shared.stage.set(Stage::Drain);
         self.note("fault injection has ended");
-        self.run_until("all nodes are serving", |world| world.all_serve())?;
-        self.run_until("all partitions are fully replicated", |world| world.whole())?;
-        self.run_until("all clients have finished", |world| world.shared.working.get() == 0)?;
-        self.run_until("all partitions are fully replicated", |world| world.whole())?;
-        self.judge()
+        self.run_until("all nodes are serving", |simulation| simulation.all_serving())?;
+        self.run_until("all partitions are fully replicated", |simulation| simulation.fully_replicated())?;
+        self.run_until("all clients have finished", |simulation| simulation.shared.working.get() == 0)?;
+        self.run_until("all partitions are fully replicated", |simulation| simulation.fully_replicated())?;
+        self.verify()
     }
 
     /// Steps the simulation until the condition holds, or fails on timeout.
-    fn run_until(&mut self, what: &str, reached: impl Fn(&Self) -> bool) -> Result<(), String> {
-        let begun = self.sim.elapsed();
+    fn run_until(&mut self, message: &str, reached: impl Fn(&Self) -> bool) -> Result<(), String> {
+        let start = self.sim.elapsed();
         while !reached(self) {
-            if self.sim.elapsed() > begun + PATIENCE {
+            if self.sim.elapsed() > start + LIVENESS_TIMEOUT {
                 return Err(format!(
-                    "liveness: timed out after {PATIENCE:?} waiting until {what}; {}",
+                    "liveness: timed out after {LIVENESS_TIMEOUT:?} waiting until {message}; {}",
                     self.describe()
                 ));
             }
             self.step()?;
         }
-        self.note(what);
+        self.note(message);
         Ok(())
     }
 
     fn step(&mut self) -> Result<(), String> {
         self.sim.step().map_err(|error| format!("a node or client failed: {error:#}"))?;
         let now = self.sim.elapsed();
-        self.mend(now);
-        if now >= self.looked + LOOK {
-            self.looked = now;
+        self.expire_faults(now);
+        if now >= self.last_check + CHECK_INTERVAL {
+            self.last_check = now;
             let nodes = self.nodes();
-            if (self.worn != Worn::Not || self.disks.has_lost()) && self.whole() {
-                self.worn = Worn::Not;
-                self.disks.whole();
+            if (self.crash_budget != CrashBudget::Unused || self.disks.has_lost()) && self.fully_replicated() {
+                self.crash_budget = CrashBudget::Unused;
+                self.disks.clear_lost();
             }
-            self.lie_in_wait(&nodes, now);
+            self.drive_isr_race(&nodes, now);
             for invariant in &mut self.invariants {
-                invariant.look(&nodes)?;
+                invariant.check(&nodes)?;
             }
             if !self.disks.is_any_slow() {
-                promptly(self.coordinators.look(&nodes, false)).unwrap_or(Ok(()))?;
+                poll_to_completion(self.coordinators.check(&nodes, false)).unwrap_or(Ok(()))?;
             }
             let violation = self.shared.history.borrow().violations.first().cloned();
             if violation.is_some() {
@@ -259,8 +261,8 @@ impl World {
                 return Err("see above".to_owned());
             }
         }
-        if now >= self.noted + NOTE {
-            self.noted = now;
+        if now >= self.last_trace + TRACE_INTERVAL {
+            self.last_trace = now;
             let state = self.describe();
             self.note(&state);
         }
@@ -268,18 +270,18 @@ impl World {
     }
 
     /// Ends expired faults and starts machines that are due.
-    fn mend(&mut self, now: Duration) {
-        if let Some((machine, _)) = self.later.take_if(|later| now >= later.1 && self.shared.ready.get()) {
+    fn expire_faults(&mut self, now: Duration) {
+        if let Some((machine, _)) = self.joining.take_if(|joining| now >= joining.1 && self.shared.ready.get()) {
             self.note(&format!("{} joins", machine.host));
-            settle(&mut self.sim, &machine);
+            add_host(&mut self.sim, &machine);
             self.machines.push(machine);
-            self.nemesis.welcome();
+            self.nemesis.add_machine();
             self.shared.joined.set(true);
         }
-        let (over, still): (Vec<_>, Vec<_>) =
+        let (due, waiting): (Vec<_>, Vec<_>) =
             std::mem::take(&mut self.down).into_iter().partition(|down| now >= down.1);
-        self.down = still;
-        for (machine, _) in over {
+        self.down = waiting;
+        for (machine, _) in due {
             self.start(&machine);
         }
         // Schedule a restart for nodes that have shut down.
@@ -289,68 +291,68 @@ impl World {
                 self.down.push((machine, now + Duration::from_millis(self.rng.random_range(10..1_000))));
             }
         }
-        if let Some((fault, _)) = self.broken.take_if(|broken| now >= broken.1) {
+        if let Some((fault, _)) = self.network_fault.take_if(|network_fault| now >= network_fault.1) {
             self.note(&format!("fault ended: {fault:?}"));
             self.repair_network(&fault);
         }
-        self.visit_disks(now);
+        self.step_disk_faults(now);
     }
 
     fn start(&mut self, machine: &Arc<Machine>) {
-        self.look_after_failed_disk(machine);
+        self.replace_failed_disk(machine);
         self.note(&format!("{} starts", machine.host));
-        machine.begin_again();
+        machine.prepare_restart();
         self.sim.bounce(machine.host.as_str());
     }
 
-    fn strike(&mut self, Strike { fault, lasts }: Strike) {
-        let until = self.sim.elapsed() + lasts;
+    fn inject(&mut self, Injection { fault, duration }: Injection) {
+        let until = self.sim.elapsed() + duration;
         match &fault {
-            Fault::End(id, how) => self.crash(*id, *how, until),
-            Fault::EndAll(how) => {
-                let how = if self.page_cache { End::Kill } else { *how };
+            Fault::Crash(id, how) => self.crash(*id, *how, until),
+            Fault::CrashAll(how) => {
+                let how = if self.page_cache { CrashKind::Kill } else { *how };
                 self.machines.clone().iter().for_each(|machine| self.crash(machine.id, how, until));
             }
             Fault::Stop(id) => self.stop(*id),
-            Fault::Jump(id, by_ms) => {
+            Fault::ClockJump(id, by_ms) => {
                 self.note(&format!("{fault:?}"));
-                self.machine(*id).jump(*by_ms);
+                self.machine(*id).jump_clock(*by_ms);
                 self.shared.history.borrow_mut().clock_jumped = true;
             }
             Fault::Disk(id, illness) => {
-                if !self.fall_ill(*id, *illness, until) {
+                if !self.inject_disk_fault(*id, *illness, until) {
                     return;
                 }
             }
-            _ if self.broken.is_some() || self.ambush.is_some() => return,
+            _ if self.network_fault.is_some() || self.isr_race.is_some() => return,
             _ => {
-                self.note(&format!("{fault:?} for {lasts:?}"));
+                self.note(&format!("{fault:?} for {duration:?}"));
                 self.break_network(&fault);
-                self.broken = Some((fault, until));
+                self.network_fault = Some((fault, until));
             }
         }
-        self.strikes += 1;
+        self.injections += 1;
     }
 
     /// Returns the roles according to the node with the newest metadata.
     fn roles(&self) -> Roles {
         let nodes = self.nodes();
-        let newest = nodes.iter().max_by_key(|sight| sight.node.image().applied_index);
+        let newest = nodes.iter().max_by_key(|view| view.node.image().applied_index);
         let Some(newest) = newest else { return Roles::default() };
         let image = newest.node.image();
         let load = image.topics.by_name(LOAD).and_then(|topic| topic.partition(0)).map(|partition| partition.leader);
         Roles { controller: newest.node.controller().status().leader, leader: load.filter(|leader| *leader > 0) }
     }
 
-    fn crash(&mut self, id: i32, how: End, until: Duration) {
+    fn crash(&mut self, id: i32, how: CrashKind, until: Duration) {
         let machine = self.machine(id);
         if self.is_down(id) {
             return;
         }
-        let Some(how) = (if self.page_cache { self.worn.bears(id, how) } else { Some(how) }) else { return };
+        let Some(how) = (if self.page_cache { self.crash_budget.allow(id, how) } else { Some(how) }) else { return };
         self.note(&format!("{} crashes: {how:?}", machine.host));
         // Crash the disk first, so that writes made while tasks are dropped are lost.
-        machine.end(how);
+        machine.crash(how);
         self.sim.crash(machine.host.as_str());
         self.down.push((machine, until));
     }
@@ -374,37 +376,40 @@ impl World {
 
     fn heal(&mut self) {
         let now = self.sim.elapsed();
-        if let Some(mut ambush) = self.ambush.take() {
-            ambush.give_up(now).into_iter().for_each(|next| self.make(next));
+        if let Some(mut isr_race) = self.isr_race.take() {
+            isr_race.finish(now).into_iter().for_each(|next| self.perform(next));
         }
-        if let Some((fault, _)) = self.broken.take() {
+        if let Some((fault, _)) = self.network_fault.take() {
             self.repair_network(&fault);
         }
-        self.cure();
+        self.clear_disk_fault();
         for down in &mut self.down {
             down.1 = Duration::ZERO;
         }
     }
 
-    fn all_serve(&self) -> bool {
-        let serves = |machine: &Arc<Machine>| machine.is_serving() && !machine.trouble().excuses_end();
+    fn all_serving(&self) -> bool {
+        let serves = |machine: &Arc<Machine>| machine.is_serving() && !machine.disk_status().allows_exit();
         self.down.is_empty() && self.machines.iter().all(serves)
     }
 
     /// Whether all nodes agree that every partition has a leader and a full ISR.
-    fn whole(&self) -> bool {
+    fn fully_replicated(&self) -> bool {
         let nodes = self.nodes();
-        let newest = nodes.iter().map(|sight| sight.node.image().applied_index).max();
-        self.all_serve()
-            && nodes.iter().all(|sight| {
-                let image = sight.node.image();
-                let whole =
-                    image.topics.iter().flat_map(|topic| &topic.partitions).all(|partition| is_whole(partition));
-                whole && Some(image.applied_index) == newest
+        let newest = nodes.iter().map(|view| view.node.image().applied_index).max();
+        self.all_serving()
+            && nodes.iter().all(|view| {
+                let image = view.node.image();
+                let fully_replicated = image
+                    .topics
+                    .iter()
+                    .flat_map(|topic| &topic.partitions)
+                    .all(|partition| is_fully_replicated(partition));
+                fully_replicated && Some(image.applied_index) == newest
             })
     }
 
-    fn nodes(&self) -> Vec<Sight> {
+    fn nodes(&self) -> Vec<NodeView> {
         running_nodes(&self.machines)
     }
 
@@ -414,12 +419,16 @@ impl World {
         for machine in &self.machines {
             let disk = machine.disk().counters();
             text += &format!("{} writes {} syncs {}", machine.host, disk.writes, disk.syncs);
-            let Some((life, node)) = machine.node() else {
+            let Some((incarnation, node)) = machine.node() else {
                 text += " down; ";
                 continue;
             };
             let image = node.image();
-            text += &format!(" incarnation {life} serving {} metadata {}", machine.is_serving(), image.applied_index);
+            text += &format!(
+                " incarnation {incarnation} serving {} metadata {}",
+                machine.is_serving(),
+                image.applied_index
+            );
             for partition in node.partitions().all() {
                 let (leader, epoch) = partition.leader();
                 let (end, committed) = (partition.log_end_offset(), partition.high_watermark());
@@ -430,47 +439,48 @@ impl World {
         text
     }
 
-    fn note(&self, what: &str) {
-        self.shared.history.borrow_mut().trace.note(self.sim.elapsed(), format_args!("{what}"));
+    fn note(&self, message: &str) {
+        self.shared.history.borrow_mut().trace.note(self.sim.elapsed(), format_args!("{message}"));
     }
 
-    fn judge(&mut self) -> Result<(), String> {
+    fn verify(&mut self) -> Result<(), String> {
         let nodes = self.nodes();
         let waits = || "the final checks blocked on a disk".to_owned();
-        promptly(self.coordinators.look(&nodes, true)).ok_or_else(waits)??;
-        let replicas: Replicas = promptly(invariants::read_all(&nodes, self.disks.rotten())).ok_or_else(waits)??;
+        poll_to_completion(self.coordinators.check(&nodes, true)).ok_or_else(waits)??;
+        let replicas: Replicas =
+            poll_to_completion(invariants::read_all(&nodes, self.disks.corrupt_node())).ok_or_else(waits)??;
         let mut history = self.shared.history.borrow_mut();
         let mut found = verdict::check(&history, &replicas);
         found.extend(invariants::topics::check(&history, &nodes));
-        for what in found {
-            history.violation(self.sim.elapsed(), what);
+        for message in found {
+            history.violation(self.sim.elapsed(), message);
         }
         Ok(())
     }
 }
 
 /// Whether the partition has a leader, a full ISR and no reassignment.
-pub(super) fn is_whole(partition: &PartitionImage) -> bool {
+pub(super) fn is_fully_replicated(partition: &PartitionImage) -> bool {
     let all = partition.isr.len() == partition.replicas.len();
     partition.has_leader() && all && !partition.is_reassigning()
 }
 
 /// Adds a machine to the network and starts its node.
-pub(super) fn settle(sim: &mut Sim<'_>, machine: &Arc<Machine>) {
-    let lives = machine.clone();
+pub(super) fn add_host(sim: &mut Sim<'_>, machine: &Arc<Machine>) {
+    let template = machine.clone();
     sim.host(machine.host.as_str(), move || {
-        let machine = lives.clone();
-        async move { Ok(machine.live().await?) }
+        let machine = template.clone();
+        async move { Ok(machine.run().await?) }
     });
 }
 
 /// Polls a future that inspects the nodes between steps. Returns `None` if it blocks on one of them.
-pub(super) fn promptly<T>(work: impl Future<Output = T>) -> Option<T> {
+pub(super) fn poll_to_completion<T>(work: impl Future<Output = T>) -> Option<T> {
     /// Enough for any log, since a simulated read completes within a few polls.
-    const MOST_POLLS: u32 = 1_000_000;
+    const MAX_POLLS: u32 = 1_000_000;
     let mut work = std::pin::pin!(work);
     let mut context = Context::from_waker(Waker::noop());
-    (0..MOST_POLLS).find_map(|_| match work.as_mut().poll(&mut context) {
+    (0..MAX_POLLS).find_map(|_| match work.as_mut().poll(&mut context) {
         Poll::Ready(done) => Some(done),
         Poll::Pending => None,
     })
@@ -490,10 +500,10 @@ pub(super) fn new_network(rng: &mut StdRng) -> Sim<'static> {
         .build()
 }
 
-pub(super) fn running_nodes(machines: &[Arc<Machine>]) -> Vec<Sight> {
+pub(super) fn running_nodes(machines: &[Arc<Machine>]) -> Vec<NodeView> {
     let running = machines.iter().filter_map(|machine| {
-        let (life, node) = machine.node()?;
-        Some(Sight { id: machine.id, life, node })
+        let (incarnation, node) = machine.node()?;
+        Some(NodeView { id: machine.id, incarnation, node })
     });
     running.collect()
 }

@@ -10,27 +10,27 @@ use rand::RngExt;
 
 use super::client::Client;
 use super::history::Value;
-use super::{Shared, Task, rest};
+use super::{Shared, Task, random_sleep};
 
 const PRODUCE: i16 = 9;
 /// Keeps its values distinct from those of idempotent producers.
-const FIRST_NAME: u32 = 1_000;
+const FIRST_PRODUCER: u32 = 1_000;
 
 pub(super) async fn run(shared: Rc<Shared>, task: Task) {
-    let place = task.place;
+    let target = task.partition;
     let mut client = Client::once_ready(&shared, task.rng).await;
     for number in 0.. {
         let last = shared.draining();
-        let value = Value { producer: FIRST_NAME + task.number, number };
-        shared.history.borrow_mut().careless.entry(place.clone()).or_default().insert(value);
+        let value = Value { producer: FIRST_PRODUCER + task.number, number };
+        shared.history.borrow_mut().best_effort.entry(target.clone()).or_default().insert(value);
         let mut builder = BatchBuilder::new(BatchOptions::default());
         let bytes = value.to_bytes();
-        let record = NewRecord { timestamp: shared.reach.wall_ms(), value: Some(&bytes), ..NewRecord::default() };
+        let record = NewRecord { timestamp: shared.env.wall_ms(), value: Some(&bytes), ..NewRecord::default() };
         builder.push(record).expect("a small record always fits");
         let records = builder.build().expect("a small batch always encodes");
-        let data = PartitionProduceData { index: place.1, records: Some(records.into()) };
+        let data = PartitionProduceData { index: target.1, records: Some(records.into()) };
         let topic = TopicProduceData {
-            name: place.0.as_str().into(),
+            name: target.0.as_str().into(),
             partition_data: vec![data],
             ..TopicProduceData::default()
         };
@@ -38,18 +38,18 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
         let acks = i16::from(last || client.rng.random_bool(0.5));
         let request = ProduceRequest { acks, timeout_ms: 1_000, topic_data: vec![topic], ..ProduceRequest::default() };
         loop {
-            let Some(leader) = client.leader(&place).await else {
-                rest(&mut client.rng, 200).await;
+            let Some(leader) = client.leader(&target).await else {
+                random_sleep(&mut client.rng, 200).await;
                 continue;
             };
             if acks == 0 {
-                if client.tell(leader.node, &request, PRODUCE).await.is_err() {
-                    client.forget(&place);
+                if client.send_one_way(leader.node, &request, PRODUCE).await.is_err() {
+                    client.invalidate_leader(&target);
                 }
                 break;
             }
-            let answer = client.ask(leader.node, &request, PRODUCE).await;
-            let topic = answer.ok().and_then(|answer| answer.responses.into_iter().next());
+            let response = client.request(leader.node, &request, PRODUCE).await;
+            let topic = response.ok().and_then(|response| response.responses.into_iter().next());
             let partition = topic.and_then(|topic| topic.partition_responses.into_iter().next());
             let code = partition.and_then(|partition| ErrorCode::from_code(partition.error_code));
             shared
@@ -60,12 +60,12 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
             if code == Some(ErrorCode::None) {
                 break;
             }
-            client.forget(&place);
-            rest(&mut client.rng, 200).await;
+            client.invalidate_leader(&target);
+            random_sleep(&mut client.rng, 200).await;
         }
         if last {
             return;
         }
-        rest(&mut client.rng, 300).await;
+        random_sleep(&mut client.rng, 300).await;
     }
 }

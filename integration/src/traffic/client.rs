@@ -15,24 +15,24 @@ use rand::rngs::StdRng;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
-use super::history::Place;
-use super::reach::{Reach, Socket};
-use super::{Shared, rest};
+use super::history::PartitionKey;
+use super::reach::{ClientEnv, Socket};
+use super::{Shared, random_sleep};
 
 /// Timeout for each request.
-const PATIENCE: Duration = Duration::from_millis(1_500);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Maximum response size.
-const MAX_ANSWER: usize = 16 << 20;
+const MAX_RESPONSE_BYTES: usize = 16 << 20;
 const METADATA: i16 = 12;
 
 /// A client.
 pub struct Client {
-    reach: Rc<dyn Reach>,
+    env: Rc<dyn ClientEnv>,
     nodes: Vec<i32>,
     connections: BTreeMap<i32, Connection>,
-    leaders: BTreeMap<Place, Leader>,
+    leaders: BTreeMap<PartitionKey, Leader>,
     /// The highest leader epochs seen. Metadata with older epochs is ignored (KIP-320).
-    epochs: BTreeMap<Place, i32>,
+    epochs: BTreeMap<PartitionKey, i32>,
     /// The client's random number generator.
     pub rng: StdRng,
 }
@@ -55,8 +55,8 @@ impl Client {
     /// Creates a client with no connections or metadata.
     pub fn new(shared: &Shared, rng: StdRng) -> Self {
         Self {
-            reach: shared.reach.clone(),
-            nodes: shared.manner.nodes.clone(),
+            env: shared.env.clone(),
+            nodes: shared.config.nodes.clone(),
             connections: BTreeMap::new(),
             leaders: BTreeMap::new(),
             epochs: BTreeMap::new(),
@@ -68,13 +68,13 @@ impl Client {
     pub async fn once_ready(shared: &Shared, rng: StdRng) -> Self {
         let mut client = Self::new(shared, rng);
         while !shared.ready.get() {
-            rest(&mut client.rng, 100).await;
+            random_sleep(&mut client.rng, 100).await;
         }
         client
     }
 
     /// Picks a random node.
-    pub fn any(&mut self) -> i32 {
+    pub fn random_node(&mut self) -> i32 {
         self.nodes[self.rng.random_range(0..self.nodes.len())]
     }
 
@@ -82,21 +82,21 @@ impl Client {
     ///
     /// # Errors
     /// Fails if there is no response. The request may still have been processed.
-    pub async fn ask<R: Request>(&mut self, node: i32, request: &R, version: i16) -> io::Result<R::Response> {
-        let answer = timeout(PATIENCE, self.exchange(node, request, version)).await;
-        let answer = answer.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-        if answer.is_err() {
+    pub async fn request<R: Request>(&mut self, node: i32, request: &R, version: i16) -> io::Result<R::Response> {
+        let response = timeout(REQUEST_TIMEOUT, self.exchange(node, request, version)).await;
+        let response = response.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+        if response.is_err() {
             self.connections.remove(&node);
         }
-        answer
+        response
     }
 
     /// Sends a request that has no response.
     ///
     /// # Errors
     /// Fails if the connection does.
-    pub async fn tell<R: Request>(&mut self, node: i32, request: &R, version: i16) -> io::Result<()> {
-        let sent = timeout(PATIENCE, self.send(node, request, version)).await;
+    pub async fn send_one_way<R: Request>(&mut self, node: i32, request: &R, version: i16) -> io::Result<()> {
+        let sent = timeout(REQUEST_TIMEOUT, self.send(node, request, version)).await;
         let sent = sent.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map(drop);
         if sent.is_err() {
             self.connections.remove(&node);
@@ -108,7 +108,7 @@ impl Client {
         let connection = match self.connections.entry(node) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
-                let stream = self.reach.connect(node).await?;
+                let stream = self.env.connect(node).await?;
                 new.insert(Connection { stream, codec: ClientCodec::new("sim") })
             }
         };
@@ -121,36 +121,36 @@ impl Client {
         let connection = self.send(node, request, version).await?;
         let mut size = [0; 4];
         connection.stream.read_exact(&mut size).await?;
-        let mut frame = vec![0; response_length(size, MAX_ANSWER).map_err(io::Error::other)?];
+        let mut frame = vec![0; response_length(size, MAX_RESPONSE_BYTES).map_err(io::Error::other)?];
         connection.stream.read_exact(&mut frame).await?;
         connection.codec.decode(Bytes::from(frame), version).map_err(io::Error::other)
     }
 
     /// Returns a partition's cached leader, or fetches it from a random node.
-    pub async fn leader(&mut self, place: &Place) -> Option<Leader> {
-        if let Some(leader) = self.leaders.get(place) {
+    pub async fn leader(&mut self, key: &PartitionKey) -> Option<Leader> {
+        if let Some(leader) = self.leaders.get(key) {
             return Some(*leader);
         }
-        let node = self.any();
-        let topic = MetadataRequestTopic { name: Some(place.0.as_str().into()), ..MetadataRequestTopic::default() };
+        let node = self.random_node();
+        let topic = MetadataRequestTopic { name: Some(key.0.as_str().into()), ..MetadataRequestTopic::default() };
         let request = MetadataRequest { topics: Some(vec![topic]), ..MetadataRequest::default() };
-        let answer = self.ask(node, &request, METADATA).await.ok()?;
-        for topic in answer.topics {
+        let response = self.request(node, &request, METADATA).await.ok()?;
+        for topic in response.topics {
             for partition in topic.partitions.iter().filter(|partition| partition.leader_id > 0) {
                 let leader = Leader { node: partition.leader_id, epoch: partition.leader_epoch };
-                let place = (place.0.clone(), partition.partition_index);
-                let newest = self.epochs.entry(place.clone()).or_insert(leader.epoch);
+                let key = (key.0.clone(), partition.partition_index);
+                let newest = self.epochs.entry(key.clone()).or_insert(leader.epoch);
                 if leader.epoch >= *newest {
                     *newest = leader.epoch;
-                    self.leaders.insert(place, leader);
+                    self.leaders.insert(key, leader);
                 }
             }
         }
-        self.leaders.get(place).copied()
+        self.leaders.get(key).copied()
     }
 
     /// Drops a partition's cached leader.
-    pub fn forget(&mut self, place: &Place) {
-        self.leaders.remove(place);
+    pub fn invalidate_leader(&mut self, key: &PartitionKey) {
+        self.leaders.remove(key);
     }
 }

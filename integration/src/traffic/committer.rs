@@ -12,11 +12,11 @@ use rand::RngExt;
 
 use super::client::Client;
 use super::group::{self, Committer, committed, coordinator};
-use super::{Shared, Task, rest};
+use super::{Shared, Task, random_sleep};
 
 const GROUP: &str = "group";
 /// Retries for the final offset to become visible.
-const LAST_CHECKS: u32 = 50;
+const FINAL_RETRIES: u32 = 50;
 
 pub(super) async fn run(shared: Rc<Shared>, task: Task) {
     let mut client = Client::once_ready(&shared, task.rng).await;
@@ -26,23 +26,23 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
         offset += 1;
         commit(&shared, &mut client, offset).await;
         if last {
-            check(&shared, &mut client, LAST_CHECKS).await;
+            check(&shared, &mut client, FINAL_RETRIES).await;
         } else if client.rng.random_bool(0.25) {
             check(&shared, &mut client, 0).await;
         }
         if last {
             return;
         }
-        rest(&mut client.rng, 500).await;
+        random_sleep(&mut client.rng, 500).await;
     }
 }
 
 /// Retries a commit until it is acknowledged.
 async fn commit(shared: &Shared, client: &mut Client, offset: i64) {
-    let who = Committer { group: GROUP, member: ByteString::new(), generation: -1 };
+    let committer = Committer { group: GROUP, member: ByteString::new(), generation: -1 };
     loop {
         let node = coordinator(client, GROUP).await;
-        let code = group::commit(client, node, &who, (0, offset)).await;
+        let code = group::commit(client, node, &committer, (0, offset)).await;
         {
             let mut history = shared.history.borrow_mut();
             history.trace.note(shared.now(), format_args!("commit {offset} at {node}: {code:?}"));
@@ -54,37 +54,37 @@ async fn commit(shared: &Shared, client: &mut Client, offset: i64) {
                 }
                 Some(_) => {}
                 None => {
-                    history.doubted.insert(offset);
+                    history.in_doubt_commits.insert(offset);
                 }
             }
         }
-        rest(&mut client.rng, 200).await;
+        random_sleep(&mut client.rng, 200).await;
     }
 }
 
 /// Checks that the group has the last acknowledged offset. A stale one is retried up to `retries` times. If `retries`
 /// is 0, it is accepted from a node that acknowledged no later commit.
-async fn check(shared: &Shared, client: &mut Client, mut patience: u32) {
-    let while_faults_strike = patience == 0;
+async fn check(shared: &Shared, client: &mut Client, mut retries: u32) {
+    let during_faults = retries == 0;
     loop {
         let node = coordinator(client, GROUP).await;
         if let Some(found) = committed(client, node, GROUP, 0).await {
             let mut history = shared.history.borrow_mut();
             let acked = history.committed;
             history.trace.note(shared.now(), format_args!("committed {found}"));
-            let least = history.committed_by.get(&node).copied().unwrap_or(-1);
-            let older = (least..acked).contains(&found);
-            if found == acked || history.doubted.contains(&found) || (older && while_faults_strike) {
+            let acked_by_node = history.committed_by.get(&node).copied().unwrap_or(-1);
+            let older = (acked_by_node..acked).contains(&found);
+            if found == acked || history.in_doubt_commits.contains(&found) || (older && during_faults) {
                 return;
             }
-            if !older || patience == 0 {
-                let what =
+            if !older || retries == 0 {
+                let message =
                     format!("wrong committed offset: {acked} was acknowledged, but node {node} returned {found}");
-                history.violation(shared.now(), what);
+                history.violation(shared.now(), message);
                 return;
             }
-            patience -= 1;
+            retries -= 1;
         }
-        rest(&mut client.rng, 200).await;
+        random_sleep(&mut client.rng, 200).await;
     }
 }

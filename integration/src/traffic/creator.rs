@@ -10,7 +10,7 @@ use goatq_protocol::wire::Request;
 use rand::RngExt;
 
 use super::client::Client;
-use super::{ATOMIC, CARELESS, LOAD, PARTITIONS, Shared, Task, rest};
+use super::{BEST_EFFORT_TOPIC, LOAD, PARTITIONS, Shared, TXN_TOPIC, Task, random_sleep};
 
 const CREATE_TOPICS: i16 = 7;
 const CREATE_PARTITIONS: i16 = 3;
@@ -18,10 +18,10 @@ const DELETE_TOPICS: i16 = 6;
 
 pub(super) async fn run(shared: Rc<Shared>, task: Task) {
     let mut client = Client::new(&shared, task.rng);
-    create(&shared, &mut client, (LOAD, &shared.manner.load), PARTITIONS).await;
-    if shared.manner.pastimes {
-        create(&shared, &mut client, (CARELESS, &[]), 1).await;
-        create(&shared, &mut client, (ATOMIC, &[]), PARTITIONS).await;
+    create(&shared, &mut client, (LOAD, &shared.config.load_configs), PARTITIONS).await;
+    if shared.config.extra_clients {
+        create(&shared, &mut client, (BEST_EFFORT_TOPIC, &[]), 1).await;
+        create(&shared, &mut client, (TXN_TOPIC, &[]), PARTITIONS).await;
     }
     shared.ready.set(true);
     let mut number = 0;
@@ -32,15 +32,15 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
         if last {
             return;
         }
-        if shared.manner.pastimes {
+        if shared.config.extra_clients {
             let earlier = format!("other-{}", client.rng.random_range(1..=number));
             match client.rng.random_range(0..4) {
                 0 => delete(&shared, &mut client, &earlier).await,
-                1 => grow(&shared, &mut client, &earlier).await,
+                1 => add_partition(&shared, &mut client, &earlier).await,
                 _ => {}
             }
         }
-        rest(&mut client.rng, 1_500).await;
+        random_sleep(&mut client.rng, 1_500).await;
     }
 }
 
@@ -58,13 +58,13 @@ async fn create(
     let topic = CreatableTopic {
         name: name.into(),
         num_partitions: partitions,
-        replication_factor: shared.manner.replication,
+        replication_factor: shared.config.replication,
         configs: configs.iter().map(config).collect(),
         ..CreatableTopic::default()
     };
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 1_000, ..CreateTopicsRequest::default() };
-    insist(client, &request, CREATE_TOPICS, |node, answer| {
-        let result = answer.and_then(|answer| answer.topics.into_iter().next());
+    retry_until(client, &request, CREATE_TOPICS, |node, response| {
+        let result = response.and_then(|response| response.topics.into_iter().next());
         let code = result.as_ref().and_then(|result| ErrorCode::from_code(result.error_code));
         let mut history = shared.history.borrow_mut();
         history.trace.note(shared.now(), format_args!("create {name} at {node}: {code:?}"));
@@ -77,7 +77,7 @@ async fn create(
             (Some(ErrorCode::TopicAlreadyExists), _) => true,
             // The outcome is unknown: as in Kafka, the topic may still be created.
             (None | Some(ErrorCode::RequestTimedOut), _) => {
-                history.doubted_topics.insert(name.to_owned());
+                history.in_doubt_topics.insert(name.to_owned());
                 false
             }
             (Some(_), _) => false,
@@ -87,19 +87,19 @@ async fn create(
 }
 
 /// Sends the request to random nodes until `is_done` accepts the result.
-async fn insist<R: Request>(
+async fn retry_until<R: Request>(
     client: &mut Client,
     request: &R,
     version: i16,
     is_done: impl Fn(i32, Option<R::Response>) -> bool,
 ) {
     loop {
-        let node = client.any();
-        let answer = client.ask(node, request, version).await.ok();
-        if is_done(node, answer) {
+        let node = client.random_node();
+        let response = client.request(node, request, version).await.ok();
+        if is_done(node, response) {
             return;
         }
-        rest(&mut client.rng, 200).await;
+        random_sleep(&mut client.rng, 200).await;
     }
 }
 
@@ -109,19 +109,19 @@ async fn delete(shared: &Shared, client: &mut Client, name: &str) {
         // From now on the topic may be missing.
         let mut history = shared.history.borrow_mut();
         history.topics.remove(name);
-        history.grown.remove(name);
+        history.partition_counts.remove(name);
     }
     let topic = DeleteTopicState { name: Some(name.into()), ..DeleteTopicState::default() };
     let request = DeleteTopicsRequest { topics: vec![topic], timeout_ms: 1_000, ..DeleteTopicsRequest::default() };
-    insist(client, &request, DELETE_TOPICS, |node, answer| {
-        let result = answer.and_then(|answer| answer.responses.into_iter().next());
+    retry_until(client, &request, DELETE_TOPICS, |node, response| {
+        let result = response.and_then(|response| response.responses.into_iter().next());
         let code = result.and_then(|result| ErrorCode::from_code(result.error_code));
         let mut history = shared.history.borrow_mut();
         history.trace.note(shared.now(), format_args!("delete {name} at {node}: {code:?}"));
         let is_gone = matches!(code, Some(ErrorCode::None | ErrorCode::UnknownTopicOrPartition));
         // A creation request that timed out may still take effect.
-        if is_gone && !history.doubted_topics.contains(name) {
-            history.gone.insert(name.to_owned());
+        if is_gone && !history.in_doubt_topics.contains(name) {
+            history.deleted_topics.insert(name.to_owned());
         }
         is_gone
     })
@@ -129,7 +129,7 @@ async fn delete(shared: &Shared, client: &mut Client, name: &str) {
 }
 
 /// Retries until the topic has a second partition, if the topic exists.
-async fn grow(shared: &Shared, client: &mut Client, name: &str) {
+async fn add_partition(shared: &Shared, client: &mut Client, name: &str) {
     const COUNT: u8 = 2;
     if !shared.history.borrow().topics.contains_key(name) {
         return;
@@ -137,15 +137,15 @@ async fn grow(shared: &Shared, client: &mut Client, name: &str) {
     let topic = CreatePartitionsTopic { name: name.into(), count: COUNT.into(), assignments: None };
     let request =
         CreatePartitionsRequest { topics: vec![topic], timeout_ms: 1_000, ..CreatePartitionsRequest::default() };
-    insist(client, &request, CREATE_PARTITIONS, |node, answer| {
-        let result = answer.and_then(|answer| answer.results.into_iter().next());
+    retry_until(client, &request, CREATE_PARTITIONS, |node, response| {
+        let result = response.and_then(|response| response.results.into_iter().next());
         let code = result.and_then(|result| ErrorCode::from_code(result.error_code));
         let mut history = shared.history.borrow_mut();
         history.trace.note(shared.now(), format_args!("grow {name} at {node}: {code:?}"));
         // INVALID_PARTITIONS means that an earlier attempt succeeded, but its response was lost.
         let has_grown = matches!(code, Some(ErrorCode::None | ErrorCode::InvalidPartitions));
         if has_grown {
-            history.grown.insert(name.to_owned(), COUNT.into());
+            history.partition_counts.insert(name.to_owned(), COUNT.into());
         }
         has_grown
     })

@@ -9,7 +9,7 @@ use goatq_protocol::message::offset_commit::{
 use goatq_protocol::message::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 
 use super::client::Client;
-use super::{LOAD, rest};
+use super::{LOAD, random_sleep};
 
 const FIND_COORDINATOR: i16 = 4;
 const OFFSET_COMMIT: i16 = 9;
@@ -29,13 +29,13 @@ pub(super) struct Committer {
 pub(super) async fn coordinator(client: &mut Client, group: &'static str) -> i32 {
     let request = FindCoordinatorRequest { coordinator_keys: vec![group.into()], ..FindCoordinatorRequest::default() };
     loop {
-        let node = client.any();
-        if let Ok(answer) = client.ask(node, &request, FIND_COORDINATOR).await
-            && let Some(found) = answer.coordinators.first().filter(|found| found.error_code == 0)
+        let node = client.random_node();
+        if let Ok(response) = client.request(node, &request, FIND_COORDINATOR).await
+            && let Some(found) = response.coordinators.first().filter(|found| found.error_code == 0)
         {
             return found.node_id;
         }
-        rest(&mut client.rng, 200).await;
+        random_sleep(&mut client.rng, 200).await;
     }
 }
 
@@ -43,7 +43,7 @@ pub(super) async fn coordinator(client: &mut Client, group: &'static str) -> i32
 pub(super) async fn commit(
     client: &mut Client,
     node: i32,
-    who: &Committer,
+    committer: &Committer,
     (partition_index, committed_offset): (i32, i64),
 ) -> Option<ErrorCode> {
     let partition =
@@ -54,14 +54,14 @@ pub(super) async fn commit(
         ..OffsetCommitRequestTopic::default()
     };
     let request = OffsetCommitRequest {
-        group_id: who.group.into(),
-        member_id: who.member.clone(),
-        generation_id_or_member_epoch: who.generation,
+        group_id: committer.group.into(),
+        member_id: committer.member.clone(),
+        generation_id_or_member_epoch: committer.generation,
         topics: vec![topic],
         ..OffsetCommitRequest::default()
     };
-    let answer = client.ask(node, &request, OFFSET_COMMIT).await.ok()?;
-    let partition = answer.topics.into_iter().next()?.partitions.into_iter().next()?;
+    let response = client.request(node, &request, OFFSET_COMMIT).await.ok()?;
+    let partition = response.topics.into_iter().next()?.partitions.into_iter().next()?;
     ErrorCode::from_code(partition.error_code)
 }
 
@@ -78,8 +78,8 @@ pub(super) async fn committed(client: &mut Client, node: i32, group: &'static st
         ..OffsetFetchRequestGroup::default()
     };
     let request = OffsetFetchRequest { groups: vec![group], ..OffsetFetchRequest::default() };
-    let answer = client.ask(node, &request, OFFSET_FETCH).await.ok()?;
-    let group = answer.groups.into_iter().next().filter(|group| group.error_code == 0)?;
+    let response = client.request(node, &request, OFFSET_FETCH).await.ok()?;
+    let group = response.groups.into_iter().next().filter(|group| group.error_code == 0)?;
     let partition = group.topics.into_iter().next()?.partitions.into_iter().next()?;
     (partition.error_code == 0).then_some(partition.committed_offset)
 }

@@ -8,7 +8,7 @@ use goatq_protocol::Uuid;
 use super::trace::Trace;
 
 /// A topic name and partition index.
-pub type Place = (String, i32);
+pub type PartitionKey = (String, i32);
 
 /// A record value that is unique within its partition: the producer and a counter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -38,22 +38,22 @@ impl Value {
 
 /// A transaction's outcome as known to its producer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fate {
+pub enum TxnOutcome {
     /// The commit was acknowledged.
     Committed,
     /// The abort was confirmed, or no commit was requested.
     Aborted,
     /// A commit was requested, but its outcome is unknown.
-    Doubtful,
+    InDoubt,
 }
 
 /// The share group's acknowledgements, by load partition.
 #[derive(Debug, Default)]
-pub struct Queue {
+pub struct ShareHistory {
     /// Whether the group's start offsets were set to 0.
-    pub begun: bool,
+    pub initialized: bool,
     /// Offsets for which an accept was sent, whatever the result.
-    pub said: BTreeMap<i32, BTreeSet<i64>>,
+    pub accepts_sent: BTreeMap<i32, BTreeSet<i64>>,
     /// Offsets whose accept was confirmed, and when.
     pub accepted: BTreeMap<i32, BTreeMap<i64, Duration>>,
 }
@@ -64,27 +64,27 @@ pub struct History {
     /// The event trace.
     pub trace: Trace,
     /// Values that were sent, whatever the result.
-    pub sent: BTreeMap<Place, BTreeSet<Value>>,
+    pub sent: BTreeMap<PartitionKey, BTreeSet<Value>>,
     /// Values from best-effort producers, which have no delivery guarantee.
-    pub careless: BTreeMap<Place, BTreeSet<Value>>,
+    pub best_effort: BTreeMap<PartitionKey, BTreeSet<Value>>,
     /// The highest DeleteRecords offset requested.
-    pub deleted: BTreeMap<Place, i64>,
+    pub deleted: BTreeMap<PartitionKey, i64>,
     /// Values that were acknowledged by all in-sync replicas, with their offsets.
-    pub acked: BTreeMap<Place, BTreeMap<Value, i64>>,
+    pub acked: BTreeMap<PartitionKey, BTreeMap<Value, i64>>,
     /// The value observed at each offset, through an acknowledgement or a fetch.
-    pub content: BTreeMap<Place, BTreeMap<i64, Value>>,
+    pub content: BTreeMap<PartitionKey, BTreeMap<i64, Value>>,
     /// The partitions and outcome of each transaction, keyed by the value it wrote.
-    pub transactions: BTreeMap<Value, (Vec<i32>, Fate)>,
+    pub transactions: BTreeMap<Value, (Vec<i32>, TxnOutcome)>,
     /// A node's wall clock has jumped, so transactions may time out early.
     pub clock_jumped: bool,
     /// Topics whose creation was acknowledged.
     pub topics: BTreeMap<String, Uuid>,
     /// Topics whose deletion was acknowledged. Names are not reused.
-    pub gone: BTreeSet<String>,
+    pub deleted_topics: BTreeSet<String>,
     /// Topics with a creation request whose outcome is unknown.
-    pub doubted_topics: BTreeSet<String>,
+    pub in_doubt_topics: BTreeSet<String>,
     /// Acknowledged partition counts of expanded topics.
-    pub grown: BTreeMap<String, usize>,
+    pub partition_counts: BTreeMap<String, usize>,
     /// The group's last acknowledged offset commit.
     pub committed: i64,
     /// The last commit acknowledged by each node.
@@ -92,55 +92,55 @@ pub struct History {
     /// The highest acknowledged member commit of each load partition.
     pub member_commits: BTreeMap<i32, i64>,
     /// Commits that got no response. They may still take effect, even after later commits.
-    pub doubted: BTreeSet<i64>,
+    pub in_doubt_commits: BTreeSet<i64>,
     /// The time of each partition's last acknowledgement.
-    pub acked_at: BTreeMap<Place, Duration>,
+    pub acked_at: BTreeMap<PartitionKey, Duration>,
     /// The longest time between two acknowledgements of one partition.
     pub gap: Duration,
     /// The share group's history.
-    pub queue: Queue,
+    pub share: ShareHistory,
     /// Invariant violations.
     pub violations: Vec<String>,
 }
 
 impl History {
     /// Records a violation.
-    pub fn violation(&mut self, at: Duration, what: String) {
-        self.trace.note(at, format_args!("VIOLATION {what}"));
-        self.violations.push(what);
+    pub fn violation(&mut self, at: Duration, message: String) {
+        self.trace.note(at, format_args!("VIOLATION {message}"));
+        self.violations.push(message);
     }
 
     /// Records that a value was observed at an offset.
-    pub fn seen(&mut self, at: Duration, place: &Place, offset: i64, value: Value) {
-        let before = self.content.entry(place.clone()).or_default().insert(offset, value);
+    pub fn seen(&mut self, at: Duration, partition: &PartitionKey, offset: i64, value: Value) {
+        let before = self.content.entry(partition.clone()).or_default().insert(offset, value);
         if let Some(before) = before.filter(|before| *before != value) {
             self.violation(
                 at,
-                format!("non-repeatable read: {place:?} at {offset} changed from {before:?} to {value:?}"),
+                format!("non-repeatable read: {partition:?} at {offset} changed from {before:?} to {value:?}"),
             );
         }
     }
 
     /// Records an `acks=all` acknowledgement of `values`, starting at `offset`.
-    pub fn acknowledged(&mut self, at: Duration, place: &Place, offset: i64, values: &[Value]) {
-        self.trace.note(at, format_args!("acked {place:?} {offset} {values:?}"));
-        if let Some(before) = self.acked_at.insert(place.clone(), at) {
+    pub fn acknowledged(&mut self, at: Duration, partition: &PartitionKey, offset: i64, values: &[Value]) {
+        self.trace.note(at, format_args!("acked {partition:?} {offset} {values:?}"));
+        if let Some(before) = self.acked_at.insert(partition.clone(), at) {
             self.gap = self.gap.max(at.saturating_sub(before));
         }
         for (value, offset) in values.iter().zip(offset..) {
-            self.acked.entry(place.clone()).or_default().insert(*value, offset);
-            self.seen(at, place, offset, *value);
+            self.acked.entry(partition.clone()).or_default().insert(*value, offset);
+            self.seen(at, partition, offset, *value);
         }
     }
 
     /// Returns the offset below which records may have been deleted.
-    pub fn deleted_to(&self, place: &Place) -> i64 {
-        self.deleted.get(place).copied().unwrap_or(0)
+    pub fn deleted_to(&self, partition: &PartitionKey) -> i64 {
+        self.deleted.get(partition).copied().unwrap_or(0)
     }
 
     /// Returns the offset after a partition's last acknowledged record.
-    pub fn acked_end(&self, place: &Place) -> i64 {
-        self.acked.get(place).and_then(|acked| acked.values().max()).map_or(0, |last| last + 1)
+    pub fn acked_end(&self, partition: &PartitionKey) -> i64 {
+        self.acked.get(partition).and_then(|acked| acked.values().max()).map_or(0, |last| last + 1)
     }
 
     /// Returns the total number of acknowledged records.

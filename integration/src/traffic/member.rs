@@ -17,11 +17,11 @@ use rand::RngExt;
 
 use super::client::Client;
 use super::group::{Committer, commit, committed, coordinator};
-use super::{PARTITIONS, Shared, Task, rest};
+use super::{PARTITIONS, Shared, Task, random_sleep};
 
 const GROUP: &str = "members";
 /// Retries for the final offsets to become visible.
-const LAST_CHECKS: u32 = 50;
+const FINAL_RETRIES: u32 = 50;
 
 pub(super) async fn run(shared: Rc<Shared>, task: Task) {
     let mut client = Client::once_ready(&shared, task.rng).await;
@@ -29,12 +29,12 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
     loop {
         let last = shared.draining();
         if member.enter(&shared, &mut client).await {
-            let stays = member.work(&shared, &mut client, last).await;
-            if stays && last {
+            let still_member = member.work(&shared, &mut client, last).await;
+            if still_member && last {
                 break;
             }
         }
-        rest(&mut client.rng, 100).await;
+        random_sleep(&mut client.rng, 100).await;
     }
     member.leave(&mut client).await;
     for partition in 0..PARTITIONS {
@@ -45,9 +45,9 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
 struct Member {
     number: u32,
     /// How often it has joined as a new member.
-    lives: u32,
+    incarnations: u32,
     /// It uses the protocol of KIP-848.
-    is_consumer: bool,
+    uses_consumer_protocol: bool,
     /// Empty before it joins.
     id: ByteString,
     /// The coordinator.
@@ -63,7 +63,16 @@ struct Member {
 impl Member {
     fn new(number: u32) -> Self {
         let (id, positions) = (ByteString::new(), BTreeMap::new());
-        Self { number, lives: 0, is_consumer: false, id, node: 0, generation: -1, positions, topic: Uuid::ZERO }
+        Self {
+            number,
+            incarnations: 0,
+            uses_consumer_protocol: false,
+            id,
+            node: 0,
+            generation: -1,
+            positions,
+            topic: Uuid::ZERO,
+        }
     }
 
     /// Joins the group and fetches the committed offsets of its assignment. Returns whether that succeeded.
@@ -71,28 +80,28 @@ impl Member {
         self.positions.clear();
         self.node = coordinator(client, GROUP).await;
         if self.id.is_empty() {
-            self.lives += 1;
-            self.is_consumer = client.rng.random_bool(0.5);
+            self.incarnations += 1;
+            self.uses_consumer_protocol = client.rng.random_bool(0.5);
         }
-        let mine = if self.is_consumer {
+        let assigned = if self.uses_consumer_protocol {
             self.first_heartbeat(client).await
         } else {
             self.join_and_sync(shared, client).await
         };
-        let Some(mine) = mine else { return false };
-        if !self.take(client, mine).await {
+        let Some(assigned) = assigned else { return false };
+        if !self.fetch_positions(client, assigned).await {
             return false;
         }
-        let what = format_args!(
+        let message = format_args!(
             "{} owns {:?} in generation {} at node {}",
             self.id, self.positions, self.generation, self.node
         );
-        shared.history.borrow_mut().trace.note(shared.now(), what);
+        shared.history.borrow_mut().trace.note(shared.now(), message);
         true
     }
 
     /// Fetches the committed offsets of newly assigned partitions. Returns whether that succeeded.
-    async fn take(&mut self, client: &mut Client, partitions: Vec<i32>) -> bool {
+    async fn fetch_positions(&mut self, client: &mut Client, partitions: Vec<i32>) -> bool {
         for partition in partitions {
             let Some(offset) = committed(client, self.node, GROUP, partition).await else { return false };
             self.positions.insert(partition, offset.max(0));
@@ -104,7 +113,7 @@ impl Member {
     /// a member.
     async fn work(&mut self, shared: &Shared, client: &mut Client, last: bool) -> bool {
         loop {
-            rest(&mut client.rng, 250).await;
+            random_sleep(&mut client.rng, 250).await;
             let partitions: Vec<_> = self.positions.keys().copied().collect();
             if !partitions.is_empty() {
                 let partition = partitions[client.rng.random_range(0..partitions.len())];
@@ -133,23 +142,23 @@ impl Member {
     }
 
     async fn commit_next(&mut self, shared: &Shared, client: &mut Client, partition: i32) -> bool {
-        let who = Committer { group: GROUP, member: self.id.clone(), generation: self.generation };
+        let committer = Committer { group: GROUP, member: self.id.clone(), generation: self.generation };
         let offset = self.positions.get(&partition).map_or(0, |position| position + 1);
         let acked = |shared: &Shared| shared.history.borrow().member_commits.get(&partition).copied().unwrap_or(-1);
         let before = acked(shared);
-        let code = commit(client, self.node, &who, (partition, offset)).await;
+        let code = commit(client, self.node, &committer, (partition, offset)).await;
         let mut history = shared.history.borrow_mut();
-        let what = format_args!("{} commits {partition}:{offset} in {}: {code:?}", self.id, self.generation);
-        history.trace.note(shared.now(), what);
+        let message = format_args!("{} commits {partition}:{offset} in {}: {code:?}", self.id, self.generation);
+        history.trace.note(shared.now(), message);
         match code {
             Some(ErrorCode::None) => {
                 if offset <= before {
-                    let what =
+                    let message =
                         format!("stale member was not fenced: commit {partition}:{offset} was accepted after {before}");
-                    history.violation(shared.now(), what);
+                    history.violation(shared.now(), message);
                 }
-                let most = history.member_commits.entry(partition).or_insert(-1);
-                *most = (*most).max(offset);
+                let highest = history.member_commits.entry(partition).or_insert(-1);
+                *highest = (*highest).max(offset);
                 self.positions.insert(partition, offset);
                 true
             }
@@ -164,12 +173,16 @@ impl Member {
     }
 
     async fn heartbeat(&mut self, client: &mut Client) -> bool {
-        if self.is_consumer { self.next_heartbeat(client).await } else { self.classic_heartbeat(client).await }
+        if self.uses_consumer_protocol {
+            self.next_heartbeat(client).await
+        } else {
+            self.classic_heartbeat(client).await
+        }
     }
 
     /// Leaves the group. If the request is lost, the session soon expires.
     async fn leave(&mut self, client: &mut Client) {
-        if self.is_consumer {
+        if self.uses_consumer_protocol {
             self.last_heartbeat(client).await
         } else {
             self.leave_group(client).await
@@ -180,21 +193,21 @@ impl Member {
 
 /// Checks that the final committed offset is at least the last acknowledged one.
 async fn check(shared: &Shared, client: &mut Client, partition: i32) {
-    let mut patience = LAST_CHECKS;
-    let least = shared.history.borrow().member_commits.get(&partition).copied().unwrap_or(-1);
+    let mut retries = FINAL_RETRIES;
+    let acked = shared.history.borrow().member_commits.get(&partition).copied().unwrap_or(-1);
     loop {
         let node = coordinator(client, GROUP).await;
         match committed(client, node, GROUP, partition).await {
-            Some(found) if found >= least => return,
-            Some(found) if patience == 0 => {
-                let what = format!(
-                    "committed offset lost: {partition}:{least} was acknowledged, but node {node} returned {found}"
+            Some(found) if found >= acked => return,
+            Some(found) if retries == 0 => {
+                let message = format!(
+                    "committed offset lost: {partition}:{acked} was acknowledged, but node {node} returned {found}"
                 );
-                return shared.history.borrow_mut().violation(shared.now(), what);
+                return shared.history.borrow_mut().violation(shared.now(), message);
             }
-            Some(_) => patience -= 1,
+            Some(_) => retries -= 1,
             None => {}
         }
-        rest(&mut client.rng, 200).await;
+        random_sleep(&mut client.rng, 200).await;
     }
 }

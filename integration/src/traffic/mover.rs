@@ -10,52 +10,52 @@ use rand::RngExt;
 use rand::seq::SliceRandom;
 
 use super::client::Client;
-use super::{LOAD, PARTITIONS, Shared, Task, rest};
+use super::{LOAD, PARTITIONS, Shared, Task, random_sleep};
 
 const REASSIGN: i16 = 1;
 const ELECT_LEADERS: i16 = 2;
 /// `min.insync.replicas`.
-const LEAST_REPLICAS: usize = 2;
+const MIN_REPLICAS: usize = 2;
 
 pub(super) async fn run(shared: Rc<Shared>, task: Task) {
     let mut client = Client::once_ready(&shared, task.rng).await;
     while !shared.draining() {
-        rest(&mut client.rng, 2_500).await;
+        random_sleep(&mut client.rng, 2_500).await;
         if client.rng.random_bool(0.5) {
             elect(&shared, &mut client).await;
         } else {
             let partition = client.rng.random_range(0..PARTITIONS);
-            let replicas = chosen(&shared, &mut client);
-            move_to(&shared, &mut client, partition, replicas).await;
+            let replicas = random_replicas(&shared, &mut client);
+            reassign(&shared, &mut client, partition, replicas).await;
         }
     }
     for partition in 0..PARTITIONS {
-        while !move_to(&shared, &mut client, partition, shared.manner.nodes.clone()).await {
-            rest(&mut client.rng, 200).await;
+        while !reassign(&shared, &mut client, partition, shared.config.nodes.clone()).await {
+            random_sleep(&mut client.rng, 200).await;
         }
     }
 }
 
 /// Picks `min.insync.replicas` random nodes, or one more.
-fn chosen(shared: &Shared, client: &mut Client) -> Vec<i32> {
-    let mut nodes = shared.manner.nodes.clone();
-    nodes.extend(shared.manner.newcomer.filter(|_| shared.joined.get()));
+fn random_replicas(shared: &Shared, client: &mut Client) -> Vec<i32> {
+    let mut nodes = shared.config.nodes.clone();
+    nodes.extend(shared.config.newcomer.filter(|_| shared.joined.get()));
     nodes.shuffle(&mut client.rng);
-    nodes.truncate(client.rng.random_range(LEAST_REPLICAS..=LEAST_REPLICAS + 1));
+    nodes.truncate(client.rng.random_range(MIN_REPLICAS..=MIN_REPLICAS + 1));
     nodes
 }
 
 /// Requests preferred leader elections.
 async fn elect(shared: &Shared, client: &mut Client) {
     let request = ElectLeadersRequest { timeout_ms: 1_000, ..ElectLeadersRequest::default() };
-    let node = client.any();
-    let answer = client.ask(node, &request, ELECT_LEADERS).await;
-    let code = answer.ok().map(|answer| answer.error_code);
+    let node = client.random_node();
+    let response = client.request(node, &request, ELECT_LEADERS).await;
+    let code = response.ok().map(|response| response.error_code);
     shared.history.borrow_mut().trace.note(shared.now(), format_args!("elect at {node}: {code:?}"));
 }
 
 /// Requests a reassignment and returns whether it was accepted.
-async fn move_to(shared: &Shared, client: &mut Client, partition: i32, replicas: Vec<i32>) -> bool {
+async fn reassign(shared: &Shared, client: &mut Client, partition: i32, replicas: Vec<i32>) -> bool {
     let part = ReassignablePartition { partition_index: partition, replicas: Some(replicas.clone()) };
     let topic = ReassignableTopic { name: LOAD.into(), partitions: vec![part] };
     let request = AlterPartitionReassignmentsRequest {
@@ -63,10 +63,10 @@ async fn move_to(shared: &Shared, client: &mut Client, partition: i32, replicas:
         topics: vec![topic],
         ..AlterPartitionReassignmentsRequest::default()
     };
-    let node = client.any();
-    let answer = client.ask(node, &request, REASSIGN).await.ok().filter(|answer| answer.error_code == 0);
-    let answer = answer.and_then(|answer| answer.responses.into_iter().next()?.partitions.into_iter().next());
-    let code = answer.map(|answer| answer.error_code);
+    let node = client.random_node();
+    let response = client.request(node, &request, REASSIGN).await.ok().filter(|response| response.error_code == 0);
+    let response = response.and_then(|response| response.responses.into_iter().next()?.partitions.into_iter().next());
+    let code = response.map(|response| response.error_code);
     let mut history = shared.history.borrow_mut();
     history.trace.note(shared.now(), format_args!("move {partition} to {replicas:?} at {node}: {code:?}"));
     code == Some(0)

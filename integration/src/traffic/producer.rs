@@ -11,17 +11,18 @@ use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
 use rand::RngExt;
 
 use super::client::Client;
-use super::history::{Place, Value};
-use super::{Shared, Task, rest};
+use super::history::{PartitionKey, Value};
+use super::{Shared, Task, random_sleep};
 
 const INIT_PRODUCER_ID: i16 = 4;
 const PRODUCE: i16 = 9;
 /// The `base_offset` when the response has none.
-const UNKNOWN: i64 = -1;
+const UNKNOWN_OFFSET: i64 = -1;
 
 pub(super) async fn run(shared: Rc<Shared>, task: Task) {
     let mut client = Client::once_ready(&shared, task.rng).await;
-    let mut producer = Producer { id: new_id(&mut client).await, name: task.number, place: task.place, next: 0 };
+    let mut producer =
+        Producer { id: new_id(&mut client).await, name: task.number, partition: task.partition, next: 0 };
     loop {
         let last = shared.draining();
         let count = client.rng.random_range(1..=4);
@@ -29,7 +30,7 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
         if last {
             break;
         }
-        rest(&mut client.rng, shared.manner.rest_ms).await;
+        random_sleep(&mut client.rng, shared.config.max_pause_ms).await;
     }
     shared.producing.set(shared.producing.get() - 1);
 }
@@ -37,20 +38,20 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
 async fn new_id(client: &mut Client) -> (i64, i16) {
     let request = InitProducerIdRequest { transaction_timeout_ms: 60_000, ..InitProducerIdRequest::default() };
     loop {
-        let node = client.any();
-        if let Ok(given) = client.ask(node, &request, INIT_PRODUCER_ID).await
-            && given.error_code == 0
+        let node = client.random_node();
+        if let Ok(response) = client.request(node, &request, INIT_PRODUCER_ID).await
+            && response.error_code == 0
         {
-            return (given.producer_id, given.producer_epoch);
+            return (response.producer_id, response.producer_epoch);
         }
-        rest(&mut client.rng, 200).await;
+        random_sleep(&mut client.rng, 200).await;
     }
 }
 
 struct Producer {
     id: (i64, i16),
     name: u32,
-    place: Place,
+    partition: PartitionKey,
     /// The next value's number, which is also its sequence number.
     next: u32,
 }
@@ -59,46 +60,47 @@ impl Producer {
     /// Sends records until they are acknowledged.
     async fn send(&mut self, shared: &Shared, client: &mut Client, count: u32) {
         let values: Vec<_> = (self.next..self.next + count).map(|number| self.value(number)).collect();
-        shared.history.borrow_mut().sent.entry(self.place.clone()).or_default().extend(values.iter().copied());
-        let padding = client.rng.random_range(0..=shared.manner.padding);
-        let batch = self.batch(&values, shared.reach.wall_ms(), padding);
+        shared.history.borrow_mut().sent.entry(self.partition.clone()).or_default().extend(values.iter().copied());
+        let padding = client.rng.random_range(0..=shared.config.padding);
+        let batch = self.batch(&values, shared.env.wall_ms(), padding);
         self.next += count;
         loop {
-            let Some(leader) = client.leader(&self.place).await else {
-                rest(&mut client.rng, 200).await;
+            let Some(leader) = client.leader(&self.partition).await else {
+                random_sleep(&mut client.rng, 200).await;
                 continue;
             };
-            let answer = client.ask(leader.node, &self.request(batch.clone()), PRODUCE).await;
-            let answer = answer.ok().and_then(|answer| answer.responses.into_iter().next());
-            let answer = answer.and_then(|topic| topic.partition_responses.into_iter().next());
-            let code = answer.as_ref().and_then(|answer| ErrorCode::from_code(answer.error_code));
-            let offset = answer.map_or(UNKNOWN, |answer| answer.base_offset);
-            if self.settled(shared, &values, code, offset) {
+            let response = client.request(leader.node, &self.request(batch.clone()), PRODUCE).await;
+            let response = response.ok().and_then(|response| response.responses.into_iter().next());
+            let response = response.and_then(|topic| topic.partition_responses.into_iter().next());
+            let code = response.as_ref().and_then(|response| ErrorCode::from_code(response.error_code));
+            let offset = response.map_or(UNKNOWN_OFFSET, |response| response.base_offset);
+            if self.record_result(shared, &values, code, offset) {
                 return;
             }
-            client.forget(&self.place);
-            rest(&mut client.rng, 100).await;
+            client.invalidate_leader(&self.partition);
+            random_sleep(&mut client.rng, 100).await;
         }
     }
 
     /// Records a produce result and returns whether it is final.
-    fn settled(&self, shared: &Shared, values: &[Value], code: Option<ErrorCode>, offset: i64) -> bool {
+    fn record_result(&self, shared: &Shared, values: &[Value], code: Option<ErrorCode>, offset: i64) -> bool {
         let mut history = shared.history.borrow_mut();
         match code {
-            Some(ErrorCode::None) if offset >= 0 => history.acknowledged(shared.now(), &self.place, offset, values),
+            Some(ErrorCode::None) if offset >= 0 => history.acknowledged(shared.now(), &self.partition, offset, values),
             Some(ErrorCode::None | ErrorCode::DuplicateSequenceNumber) => {
-                let what = format!("acknowledgement without an offset: {:?} {values:?} {code:?}", self.place);
-                history.violation(shared.now(), what);
+                let message = format!("acknowledgement without an offset: {:?} {values:?} {code:?}", self.partition);
+                history.violation(shared.now(), message);
             }
             // Each batch is acknowledged before the next is sent, so every leader must know all earlier ones.
             Some(
                 ErrorCode::OutOfOrderSequenceNumber | ErrorCode::UnknownProducerId | ErrorCode::InvalidProducerEpoch,
             ) => {
-                let what = format!("producer state lost: {:?} {values:?} was rejected with {code:?}", self.place);
-                history.violation(shared.now(), what);
+                let message =
+                    format!("producer state lost: {:?} {values:?} was rejected with {code:?}", self.partition);
+                history.violation(shared.now(), message);
             }
             code => {
-                history.trace.note(shared.now(), format_args!("sent {:?} {values:?}: {code:?}", self.place));
+                history.trace.note(shared.now(), format_args!("sent {:?} {values:?}: {code:?}", self.partition));
                 return false;
             }
         }
@@ -127,9 +129,9 @@ impl Producer {
     }
 
     fn request(&self, batch: Bytes) -> ProduceRequest {
-        let data = PartitionProduceData { index: self.place.1, records: Some(batch.into()) };
+        let data = PartitionProduceData { index: self.partition.1, records: Some(batch.into()) };
         let topic = TopicProduceData {
-            name: self.place.0.as_str().into(),
+            name: self.partition.0.as_str().into(),
             partition_data: vec![data],
             ..TopicProduceData::default()
         };

@@ -12,7 +12,7 @@ pub trait Socket: AsyncRead + AsyncWrite + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Unpin> Socket for S {}
 
 /// A network and clocks.
-pub trait Reach {
+pub trait ClientEnv {
     /// Connects to a node's client listener.
     fn connect(&self, node: i32) -> LocalBoxFuture<'_, io::Result<Box<dyn Socket>>>;
 

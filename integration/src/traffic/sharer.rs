@@ -23,7 +23,7 @@ use rand::RngExt;
 
 use super::client::Client;
 use super::group::coordinator;
-use super::{LOAD, PARTITIONS, Shared, Task, places, rest};
+use super::{LOAD, PARTITIONS, Shared, Task, load_partitions, random_sleep};
 
 const GROUP: &str = "queue";
 const ALTER_OFFSETS: i16 = 0;
@@ -34,22 +34,23 @@ const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
 
 /// Acquired offset ranges by partition.
-type Got = BTreeMap<i32, Vec<(i64, i64)>>;
+type AcquiredRanges = BTreeMap<i32, Vec<(i64, i64)>>;
 
 pub(super) async fn run(shared: Rc<Shared>, task: Task) {
     let mut client = Client::once_ready(&shared, task.rng).await;
     if task.number == 0 {
-        begin(&mut client).await;
-        shared.history.borrow_mut().queue.begun = true;
+        reset_offsets(&mut client).await;
+        shared.history.borrow_mut().share.initialized = true;
     }
-    while !shared.history.borrow().queue.begun {
-        rest(&mut client.rng, 100).await;
+    while !shared.history.borrow().share.initialized {
+        random_sleep(&mut client.rng, 100).await;
     }
-    for life in 0.. {
-        let id = format!("sharer-{}-{life}", task.number).into();
-        let mut sharer = Sharer { id, epoch: 0, topic: Uuid::ZERO, partitions: Vec::new(), sessions: BTreeMap::new() };
-        let done = sharer.work(&shared, &mut client).await;
-        sharer.leave(&mut client).await;
+    for incarnation in 0.. {
+        let id = format!("sharer-{}-{incarnation}", task.number).into();
+        let mut consumer =
+            ShareConsumer { id, epoch: 0, topic: Uuid::ZERO, partitions: Vec::new(), sessions: BTreeMap::new() };
+        let done = consumer.work(&shared, &mut client).await;
+        consumer.leave(&mut client).await;
         if done {
             return;
         }
@@ -57,24 +58,24 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
 }
 
 /// Sets the group's start offsets to 0 before any member joins.
-async fn begin(client: &mut Client) {
+async fn reset_offsets(client: &mut Client) {
     let partition = |partition_index| AlterSharePartition { partition_index, start_offset: 0 };
     let topic = AlterShareTopic { topic_name: LOAD.into(), partitions: (0..PARTITIONS).map(partition).collect() };
     let request = AlterShareGroupOffsetsRequest { group_id: GROUP.into(), topics: vec![topic] };
     loop {
         let node = coordinator(client, GROUP).await;
-        if let Ok(answer) = client.ask(node, &request, ALTER_OFFSETS).await
-            && answer.error_code == 0
-            && !answer.responses.is_empty()
-            && answer.responses.iter().flat_map(|topic| &topic.partitions).all(|partition| partition.error_code == 0)
+        if let Ok(response) = client.request(node, &request, ALTER_OFFSETS).await
+            && response.error_code == 0
+            && !response.responses.is_empty()
+            && response.responses.iter().flat_map(|topic| &topic.partitions).all(|partition| partition.error_code == 0)
         {
             return;
         }
-        rest(&mut client.rng, 200).await;
+        random_sleep(&mut client.rng, 200).await;
     }
 }
 
-struct Sharer {
+struct ShareConsumer {
     id: ByteString,
     epoch: i32,
     topic: Uuid,
@@ -83,21 +84,21 @@ struct Sharer {
     sessions: BTreeMap<i32, i32>,
 }
 
-impl Sharer {
+impl ShareConsumer {
     /// Consumes until it randomly leaves (`false`) or every record is accepted (`true`).
     async fn work(&mut self, shared: &Shared, client: &mut Client) -> bool {
         loop {
-            self.beat(client).await;
-            let mut led: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
+            self.send_heartbeat(client).await;
+            let mut by_leader: BTreeMap<i32, Vec<i32>> = BTreeMap::new();
             for partition in self.partitions.clone() {
                 if let Some(leader) = client.leader(&(LOAD.to_owned(), partition)).await {
-                    led.entry(leader.node).or_default().push(partition);
+                    by_leader.entry(leader.node).or_default().push(partition);
                 }
             }
-            for (node, partitions) in led {
-                let got = self.take(shared, client, node, &partitions).await;
-                if !got.is_empty() {
-                    self.settle(shared, client, node, got).await;
+            for (node, partitions) in by_leader {
+                let acquired = self.fetch(shared, client, node, &partitions).await;
+                if !acquired.is_empty() {
+                    self.acknowledge(shared, client, node, acquired).await;
                 }
             }
             if is_done(shared) {
@@ -106,7 +107,7 @@ impl Sharer {
             if !shared.draining() && client.rng.random_bool(0.05) {
                 return false;
             }
-            rest(&mut client.rng, 100).await;
+            random_sleep(&mut client.rng, 100).await;
         }
     }
 
@@ -120,15 +121,15 @@ impl Sharer {
         }
     }
 
-    async fn beat(&mut self, client: &mut Client) {
+    async fn send_heartbeat(&mut self, client: &mut Client) {
         let node = coordinator(client, GROUP).await;
-        let Ok(answer) = client.ask(node, &self.heartbeat(self.epoch), HEARTBEAT).await else { return };
-        match ErrorCode::from_code(answer.error_code) {
-            Some(ErrorCode::None) => self.epoch = answer.member_epoch,
+        let Ok(response) = client.request(node, &self.heartbeat(self.epoch), HEARTBEAT).await else { return };
+        match ErrorCode::from_code(response.error_code) {
+            Some(ErrorCode::None) => self.epoch = response.member_epoch,
             Some(ErrorCode::UnknownMemberId | ErrorCode::FencedMemberEpoch) => self.epoch = 0,
             _ => return,
         }
-        if let Some(topic) = answer.assignment.and_then(|assigned| assigned.topic_partitions.into_iter().next()) {
+        if let Some(topic) = response.assignment.and_then(|assigned| assigned.topic_partitions.into_iter().next()) {
             (self.topic, self.partitions) = (topic.topic_id, topic.partitions);
         }
     }
@@ -136,18 +137,18 @@ impl Sharer {
     async fn leave(&mut self, client: &mut Client) {
         let node = coordinator(client, GROUP).await;
         // If this request is lost, the session times out.
-        let _ = client.ask(node, &self.heartbeat(-1), HEARTBEAT).await;
+        let _ = client.request(node, &self.heartbeat(-1), HEARTBEAT).await;
         for (node, epoch) in std::mem::take(&mut self.sessions) {
             if epoch > 0 {
                 let last =
                     ShareAcknowledgeRequest { share_session_epoch: -1, ..self.acknowledgement(epoch, Vec::new()) };
-                let _ = client.ask(node, &last, SHARE_ACKNOWLEDGE).await;
+                let _ = client.request(node, &last, SHARE_ACKNOWLEDGE).await;
             }
         }
     }
 
     /// Acquires records from partitions led by `node`.
-    async fn take(&mut self, shared: &Shared, client: &mut Client, node: i32, partitions: &[i32]) -> Got {
+    async fn fetch(&mut self, shared: &Shared, client: &mut Client, node: i32, partitions: &[i32]) -> AcquiredRanges {
         let partition =
             |partition_index: &i32| ShareFetchPartition { partition_index: *partition_index, ..Default::default() };
         let topic = ShareFetchTopic { topic_id: self.topic, partitions: partitions.iter().map(partition).collect() };
@@ -163,26 +164,32 @@ impl Sharer {
             topics: vec![topic],
             ..ShareFetchRequest::default()
         };
-        let answer = client.ask(node, &request, SHARE_FETCH).await;
-        let Some(answer) = answer.ok().filter(|answer| answer.error_code == 0) else {
-            partitions.iter().for_each(|partition| client.forget(&(LOAD.to_owned(), *partition)));
-            return Got::new();
+        let response = client.request(node, &request, SHARE_FETCH).await;
+        let Some(response) = response.ok().filter(|response| response.error_code == 0) else {
+            partitions.iter().for_each(|partition| client.invalidate_leader(&(LOAD.to_owned(), *partition)));
+            return AcquiredRanges::new();
         };
         self.sessions.insert(node, epoch + 1);
-        self.look(shared, client, node, answer)
+        self.acquired_ranges(shared, client, node, response)
     }
 
-    fn look(&self, shared: &Shared, client: &mut Client, node: i32, answer: ShareFetchResponse) -> Got {
+    fn acquired_ranges(
+        &self,
+        shared: &Shared,
+        client: &mut Client,
+        node: i32,
+        response: ShareFetchResponse,
+    ) -> AcquiredRanges {
         let mut history = shared.history.borrow_mut();
-        let mut got = Got::new();
-        for partition in answer.responses.into_iter().flat_map(|topic| topic.partitions) {
+        let mut acquired = AcquiredRanges::new();
+        for partition in response.responses.into_iter().flat_map(|topic| topic.partitions) {
             let index = partition.partition_index;
             if partition.error_code != 0 {
                 let code = ErrorCode::from_code(partition.error_code);
                 history
                     .trace
                     .note(shared.now(), format_args!("{} failed to fetch partition {index}: {code:?}", self.id));
-                client.forget(&(LOAD.to_owned(), index));
+                client.invalidate_leader(&(LOAD.to_owned(), index));
             }
             let records: Vec<_> =
                 partition.acquired_records.iter().map(|run| (run.first_offset, run.last_offset)).collect();
@@ -191,10 +198,10 @@ impl Sharer {
                     shared.now(),
                     format_args!("{} acquired {records:?} of partition {index} from node {node}", self.id),
                 );
-                got.insert(index, records);
+                acquired.insert(index, records);
             }
         }
-        got
+        acquired
     }
 
     fn acknowledgement(&self, epoch: i32, partitions: Vec<AcknowledgePartition>) -> ShareAcknowledgeRequest {
@@ -212,50 +219,50 @@ impl Sharer {
     }
 
     /// Accepts, releases or abandons the acquired records at random.
-    async fn settle(&mut self, shared: &Shared, client: &mut Client, node: i32, got: Got) {
+    async fn acknowledge(&mut self, shared: &Shared, client: &mut Client, node: i32, acquired: AcquiredRanges) {
         let chance = if shared.draining() { 1.0 } else { client.rng.random_range(0.0..1.0) };
         if chance < 0.05 {
             return;
         }
-        let verdict = if chance < 0.2 { RELEASE } else { ACCEPT };
+        let ack_type = if chance < 0.2 { RELEASE } else { ACCEPT };
         let batch = |(first_offset, last_offset): &(i64, i64)| AcknowledgementBatch {
             first_offset: *first_offset,
             last_offset: *last_offset,
-            acknowledge_types: vec![verdict],
+            acknowledge_types: vec![ack_type],
         };
         let partition = |(index, records): (&i32, &Vec<_>)| AcknowledgePartition {
             partition_index: *index,
             acknowledgement_batches: records.iter().map(batch).collect(),
         };
-        let offsets = |index: &i32| got[index].iter().flat_map(|(first, last)| *first..=*last);
-        if verdict == ACCEPT {
-            let said = &mut shared.history.borrow_mut().queue.said;
-            got.keys().for_each(|index| said.entry(*index).or_default().extend(offsets(index)));
+        let offsets = |index: &i32| acquired[index].iter().flat_map(|(first, last)| *first..=*last);
+        if ack_type == ACCEPT {
+            let sent = &mut shared.history.borrow_mut().share.accepts_sent;
+            acquired.keys().for_each(|index| sent.entry(*index).or_default().extend(offsets(index)));
         }
         let epoch = self.sessions.remove(&node).unwrap_or(0);
-        let request = self.acknowledgement(epoch, got.iter().map(partition).collect());
-        let asked = shared.now();
-        let Ok(answer) = client.ask(node, &request, SHARE_ACKNOWLEDGE).await else { return };
-        if answer.error_code != 0 {
+        let request = self.acknowledgement(epoch, acquired.iter().map(partition).collect());
+        let sent_at = shared.now();
+        let Ok(response) = client.request(node, &request, SHARE_ACKNOWLEDGE).await else { return };
+        if response.error_code != 0 {
             return;
         }
         self.sessions.insert(node, epoch + 1);
         let mut history = shared.history.borrow_mut();
-        for partition in answer.responses.into_iter().flat_map(|topic| topic.partitions) {
+        for partition in response.responses.into_iter().flat_map(|topic| topic.partitions) {
             let index = partition.partition_index;
             let code = ErrorCode::from_code(partition.error_code);
             history.trace.note(
                 shared.now(),
-                format_args!("{} acknowledged partition {index} with type {verdict}: {code:?}", self.id),
+                format_args!("{} acknowledged partition {index} with type {ack_type}: {code:?}", self.id),
             );
-            if code == Some(ErrorCode::None) && verdict == ACCEPT {
-                let accepted = history.queue.accepted.entry(index).or_default();
-                let twice = offsets(&index).find(|offset| accepted.get(offset).is_some_and(|at| *at < asked));
+            if code == Some(ErrorCode::None) && ack_type == ACCEPT {
+                let accepted = history.share.accepted.entry(index).or_default();
+                let duplicate = offsets(&index).find(|offset| accepted.get(offset).is_some_and(|at| *at < sent_at));
                 accepted.extend(offsets(&index).map(|offset| (offset, shared.now())));
-                if let Some(offset) = twice {
-                    let what =
+                if let Some(offset) = duplicate {
+                    let message =
                         format!("offset {offset} of partition {index} was accepted a second time, by {}", self.id);
-                    history.violation(shared.now(), what);
+                    history.violation(shared.now(), message);
                 }
             }
         }
@@ -265,11 +272,11 @@ impl Sharer {
 /// Whether the producers have finished and an accept was sent for every record.
 fn is_done(shared: &Shared) -> bool {
     let history = shared.history.borrow();
-    let is_done = |place| {
-        let (acked, said) = (history.acked.get(place), history.queue.said.get(&place.1));
-        let from = history.deleted_to(place);
+    let is_done = |partition| {
+        let (acked, sent) = (history.acked.get(partition), history.share.accepts_sent.get(&partition.1));
+        let from = history.deleted_to(partition);
         let mut offsets = acked.into_iter().flat_map(BTreeMap::values).filter(|offset| **offset >= from);
-        offsets.all(|offset| said.is_some_and(|said| said.contains(offset)))
+        offsets.all(|offset| sent.is_some_and(|sent| sent.contains(offset)))
     };
-    shared.draining() && shared.producing.get() == 0 && places().iter().all(is_done)
+    shared.draining() && shared.producing.get() == 0 && load_partitions().iter().all(is_done)
 }

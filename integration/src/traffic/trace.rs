@@ -6,7 +6,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
 /// Number of lines kept for debugging.
-const LINES: usize = 400;
+const MAX_LINES: usize = 400;
 
 /// An event trace. Equal hashes mean identical runs.
 #[derive(Debug, Default)]
@@ -19,13 +19,13 @@ pub struct Trace {
 
 impl Trace {
     /// Records an event.
-    pub fn note(&mut self, at: Duration, what: fmt::Arguments<'_>) {
-        let line = format!("{:>10.3} {what}", at.as_secs_f64());
+    pub fn note(&mut self, at: Duration, event: fmt::Arguments<'_>) {
+        let line = format!("{:>10.3} {event}", at.as_secs_f64());
         line.hash(&mut self.hash);
         if self.loud {
             println!("{line}");
         }
-        if self.lines.len() == LINES {
+        if self.lines.len() == MAX_LINES {
             self.lines.pop_front();
         }
         self.lines.push_back(line);

@@ -21,26 +21,26 @@ use goatq_protocol::{ApiKey, ErrorCode};
 use rand::RngExt;
 
 use super::client::Client;
-use super::history::{Fate, Value};
-use super::{ATOMIC, PARTITIONS, Shared, Task, rest};
+use super::history::{TxnOutcome, Value};
+use super::{PARTITIONS, Shared, TXN_TOPIC, Task, random_sleep};
 
 const FIND_COORDINATOR: i16 = 3;
 const INIT_PRODUCER_ID: i16 = 4;
 const ADD_PARTITIONS: i16 = 3;
 /// Request versions without and with per-transaction epoch bumps.
 const PRODUCE: [i16; 2] = [9, 12];
-const END: [i16; 2] = [3, 5];
+const END_TXN: [i16; 2] = [3, 5];
 /// Keeps its values distinct from those of other producers.
-const FIRST_NAME: u32 = 2_000;
+const FIRST_PRODUCER: u32 = 2_000;
 /// The transaction timeout, short enough to expire occasionally.
 const TIMEOUT_MS: i32 = 8_000;
 
 pub(super) async fn run(shared: Rc<Shared>, task: Task) {
     let mut client = Client::once_ready(&shared, task.rng).await;
-    let mut transactor = Transactor {
+    let mut producer = TxnProducer {
         id: format!("transactor-{}", task.number).into(),
-        name: FIRST_NAME + task.number,
-        bumps: task.number % 2 == 1,
+        name: FIRST_PRODUCER + task.number,
+        bumps_epoch: task.number % 2 == 1,
         producer: (-1, -1),
         sequences: BTreeMap::new(),
         coordinator: None,
@@ -48,38 +48,38 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
         has_lost_init: false,
         needs_init: false,
     };
-    transactor.init(&shared, &mut client).await;
+    producer.init(&shared, &mut client).await;
     for number in 0.. {
         let last = shared.draining();
         let commits = last || client.rng.random_bool(0.7);
-        let value = Value { producer: transactor.name, number };
+        let value = Value { producer: producer.name, number };
         let mut partitions: Vec<i32> = (0..PARTITIONS).collect();
         partitions.remove(client.rng.random_range(0..partitions.len()));
-        let fate = transactor.transaction(&shared, &mut client, (value, &partitions), commits).await;
+        let outcome = producer.transaction(&shared, &mut client, (value, &partitions), commits).await;
         {
             let mut history = shared.history.borrow_mut();
-            history.trace.note(shared.now(), format_args!("transaction {value:?} {partitions:?}: {fate:?}"));
-            history.transactions.insert(value, (partitions, fate));
+            history.trace.note(shared.now(), format_args!("transaction {value:?} {partitions:?}: {outcome:?}"));
+            history.transactions.insert(value, (partitions, outcome));
         }
-        if last && fate == Fate::Committed {
+        if last && outcome == TxnOutcome::Committed {
             break;
         }
-        if transactor.needs_init || client.rng.random_bool(0.1) {
-            transactor.init(&shared, &mut client).await;
+        if producer.needs_init || client.rng.random_bool(0.1) {
+            producer.init(&shared, &mut client).await;
         }
         if client.rng.random_bool(0.3) {
-            rest(&mut client.rng, 1_200).await;
+            random_sleep(&mut client.rng, 1_200).await;
         }
     }
     // InitProducerId succeeds only after all markers of the last transaction are written.
-    transactor.init(&shared, &mut client).await;
+    producer.init(&shared, &mut client).await;
 }
 
-struct Transactor {
+struct TxnProducer {
     id: ByteString,
     name: u32,
     /// Whether the epoch is bumped with each transaction.
-    bumps: bool,
+    bumps_epoch: bool,
     producer: (i64, i16),
     /// The next sequence of each partition, in this epoch.
     sequences: BTreeMap<i32, i32>,
@@ -97,24 +97,29 @@ fn code(code: i16) -> ErrorCode {
     ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError)
 }
 
-impl Transactor {
+impl TxnProducer {
     /// Sends a request to the coordinator, finding it first if needed. Returns `None` if there is no response.
-    async fn ask<R: Request>(&mut self, client: &mut Client, request: &R, version: i16) -> Option<R::Response> {
+    async fn request_coordinator<R: Request>(
+        &mut self,
+        client: &mut Client,
+        request: &R,
+        version: i16,
+    ) -> Option<R::Response> {
         if self.coordinator.is_none() {
             let find =
                 FindCoordinatorRequest { key: self.id.clone(), key_type: 1, ..FindCoordinatorRequest::default() };
-            let node = client.any();
-            let found = client.ask(node, &find, FIND_COORDINATOR).await.ok();
+            let node = client.random_node();
+            let found = client.request(node, &find, FIND_COORDINATOR).await.ok();
             self.coordinator = found.filter(|found| found.error_code == 0).map(|found| found.node_id);
         }
-        let answer = client.ask(self.coordinator?, request, version).await.ok();
-        if answer.is_none() {
+        let response = client.request(self.coordinator?, request, version).await.ok();
+        if response.is_none() {
             self.coordinator = None;
             self.has_lost_init |= R::KEY == ApiKey::InitProducerId;
             // Under the same epoch, a delayed request would act on the next transaction.
-            self.needs_init |= !self.bumps;
+            self.needs_init |= !self.bumps_epoch;
         }
-        answer
+        response
     }
 
     /// Records a violation unless something provoked the error that failed the transaction. Only fencing can be provoked:
@@ -142,22 +147,22 @@ impl Transactor {
             ..InitProducerIdRequest::default()
         };
         loop {
-            match self.ask(client, &request, INIT_PRODUCER_ID).await {
-                Some(given) if given.error_code == 0 => {
-                    self.producer = (given.producer_id, given.producer_epoch);
+            match self.request_coordinator(client, &request, INIT_PRODUCER_ID).await {
+                Some(response) if response.error_code == 0 => {
+                    self.producer = (response.producer_id, response.producer_epoch);
                     self.sequences.clear();
                     self.needs_init = false;
                     return;
                 }
-                refused => {
-                    let refused = refused.map(|refused| code(refused.error_code));
+                error => {
+                    let error = error.map(|error| code(error.error_code));
                     shared
                         .history
                         .borrow_mut()
                         .trace
-                        .note(shared.now(), format_args!("{} InitProducerId failed: {refused:?}", self.id));
-                    self.coordinator = self.coordinator.filter(|_| refused == Some(ErrorCode::ConcurrentTransactions));
-                    rest(&mut client.rng, 200).await;
+                        .note(shared.now(), format_args!("{} InitProducerId failed: {error:?}", self.id));
+                    self.coordinator = self.coordinator.filter(|_| error == Some(ErrorCode::ConcurrentTransactions));
+                    random_sleep(&mut client.rng, 200).await;
                 }
             }
         }
@@ -170,26 +175,26 @@ impl Transactor {
         client: &mut Client,
         (value, partitions): (Value, &[i32]),
         commits: bool,
-    ) -> Fate {
+    ) -> TxnOutcome {
         self.started = shared.now();
-        if !self.bumps
-            && let Err(error) = self.add(client, partitions).await
+        if !self.bumps_epoch
+            && let Err(error) = self.add_partitions(client, partitions).await
         {
             self.check_failure(shared, ApiKey::AddPartitionsToTxn, error);
-            return Fate::Aborted;
+            return TxnOutcome::Aborted;
         }
         for partition in partitions {
             if let Err(error) = self.produce(shared, client, *partition, value).await {
                 self.check_failure(shared, ApiKey::Produce, error);
-                return Fate::Aborted;
+                return TxnOutcome::Aborted;
             }
         }
         self.end(shared, client, commits).await
     }
 
     /// Takes partitions into the transaction.
-    async fn add(&mut self, client: &mut Client, partitions: &[i32]) -> Result<(), ErrorCode> {
-        let topic = AddPartitionsToTxnTopic { name: ATOMIC.into(), partitions: partitions.to_vec() };
+    async fn add_partitions(&mut self, client: &mut Client, partitions: &[i32]) -> Result<(), ErrorCode> {
+        let topic = AddPartitionsToTxnTopic { name: TXN_TOPIC.into(), partitions: partitions.to_vec() };
         let request = AddPartitionsToTxnRequest {
             v3_and_below_transactional_id: self.id.clone(),
             v3_and_below_producer_id: self.producer.0,
@@ -198,15 +203,15 @@ impl Transactor {
             ..AddPartitionsToTxnRequest::default()
         };
         loop {
-            let answer = self.ask(client, &request, ADD_PARTITIONS).await;
-            let result = answer.and_then(|answer| answer.results_by_topic_v3_and_below.into_iter().next());
+            let response = self.request_coordinator(client, &request, ADD_PARTITIONS).await;
+            let result = response.and_then(|response| response.results_by_topic_v3_and_below.into_iter().next());
             let result = result.and_then(|topic| topic.results_by_partition.into_iter().next());
             match result.map(|result| code(result.partition_error_code)) {
                 Some(ErrorCode::None) => return Ok(()),
                 Some(error @ (ErrorCode::ProducerFenced | ErrorCode::InvalidProducerIdMapping)) => return Err(error),
                 refused => {
                     self.coordinator = self.coordinator.filter(|_| refused == Some(ErrorCode::ConcurrentTransactions));
-                    rest(&mut client.rng, 100).await;
+                    random_sleep(&mut client.rng, 100).await;
                 }
             }
         }
@@ -220,55 +225,55 @@ impl Transactor {
         partition: i32,
         value: Value,
     ) -> Result<(), ErrorCode> {
-        let place = (ATOMIC.to_owned(), partition);
+        let target = (TXN_TOPIC.to_owned(), partition);
         let sequence = self.sequences.entry(partition).or_insert(0);
-        let request = request(&self.id, self.producer, (partition, *sequence), (value, shared.reach.wall_ms()));
+        let request = request(&self.id, self.producer, (partition, *sequence), (value, shared.env.wall_ms()));
         loop {
-            let Some(leader) = client.leader(&place).await else {
-                rest(&mut client.rng, 200).await;
+            let Some(leader) = client.leader(&target).await else {
+                random_sleep(&mut client.rng, 200).await;
                 continue;
             };
-            let answer = client.ask(leader.node, &request, PRODUCE[usize::from(self.bumps)]).await;
-            let answer = answer.ok().and_then(|answer| answer.responses.into_iter().next());
-            let answer = answer.and_then(|topic| topic.partition_responses.into_iter().next());
-            match answer.map(|answer| code(answer.error_code)) {
+            let response = client.request(leader.node, &request, PRODUCE[usize::from(self.bumps_epoch)]).await;
+            let response = response.ok().and_then(|response| response.responses.into_iter().next());
+            let response = response.and_then(|topic| topic.partition_responses.into_iter().next());
+            match response.map(|response| code(response.error_code)) {
                 Some(ErrorCode::None) => {
                     *sequence += 1;
                     return Ok(());
                 }
                 Some(
-                    refused @ (ErrorCode::InvalidProducerEpoch
+                    error @ (ErrorCode::InvalidProducerEpoch
                     | ErrorCode::InvalidProducerIdMapping
                     | ErrorCode::InvalidTxnState
                     | ErrorCode::TransactionAbortable
                     | ErrorCode::OutOfOrderSequenceNumber),
-                ) => return Err(refused),
+                ) => return Err(error),
                 _ => {
-                    client.forget(&place);
-                    rest(&mut client.rng, 100).await;
+                    client.invalidate_leader(&target);
+                    random_sleep(&mut client.rng, 100).await;
                 }
             }
         }
     }
 
     /// Ends the transaction.
-    async fn end(&mut self, shared: &Shared, client: &mut Client, commits: bool) -> Fate {
+    async fn end(&mut self, shared: &Shared, client: &mut Client, commits: bool) -> TxnOutcome {
         let request = EndTxnRequest {
             transactional_id: self.id.clone(),
             producer_id: self.producer.0,
             producer_epoch: self.producer.1,
             committed: commits,
         };
-        let mut is_doubtful = false;
+        let mut in_doubt = false;
         loop {
-            let answer = self.ask(client, &request, END[usize::from(self.bumps)]).await;
-            match answer.as_ref().map(|answer| code(answer.error_code)) {
+            let response = self.request_coordinator(client, &request, END_TXN[usize::from(self.bumps_epoch)]).await;
+            match response.as_ref().map(|response| code(response.error_code)) {
                 Some(ErrorCode::None) => {
-                    if let Some(answer) = answer.filter(|_| self.bumps) {
-                        self.producer = (answer.producer_id, answer.producer_epoch);
+                    if let Some(response) = response.filter(|_| self.bumps_epoch) {
+                        self.producer = (response.producer_id, response.producer_epoch);
                         self.sequences.clear();
                     }
-                    return if commits { Fate::Committed } else { Fate::Aborted };
+                    return if commits { TxnOutcome::Committed } else { TxnOutcome::Aborted };
                 }
                 Some(
                     error @ (ErrorCode::ProducerFenced
@@ -276,13 +281,13 @@ impl Transactor {
                     | ErrorCode::InvalidTxnState),
                 ) => {
                     self.check_failure(shared, ApiKey::EndTxn, error);
-                    return if commits && is_doubtful { Fate::Doubtful } else { Fate::Aborted };
+                    return if commits && in_doubt { TxnOutcome::InDoubt } else { TxnOutcome::Aborted };
                 }
                 refused => {
                     // The request may have taken effect, or still may.
-                    is_doubtful = true;
+                    in_doubt = true;
                     self.coordinator = self.coordinator.filter(|_| refused == Some(ErrorCode::ConcurrentTransactions));
-                    rest(&mut client.rng, 100).await;
+                    random_sleep(&mut client.rng, 100).await;
                 }
             }
         }
@@ -304,6 +309,6 @@ fn request(
         .expect("a small record always fits");
     let records: Bytes = builder.build().expect("a small batch always encodes");
     let data = PartitionProduceData { index, records: Some(records.into()) };
-    let topic = TopicProduceData { name: ATOMIC.into(), partition_data: vec![data], ..TopicProduceData::default() };
+    let topic = TopicProduceData { name: TXN_TOPIC.into(), partition_data: vec![data], ..TopicProduceData::default() };
     ProduceRequest { transactional_id: Some(id.clone()), acks: -1, timeout_ms: 1_000, topic_data: vec![topic] }
 }

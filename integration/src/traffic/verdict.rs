@@ -11,37 +11,37 @@ use bytes::Bytes;
 use goatq_protocol::record::control::end_txn_marker;
 use goatq_protocol::record::{Batch, Limits, split};
 
-use super::history::{History, Place, Value};
+use super::history::{History, PartitionKey, Value};
 
 /// A record in a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Stored {
+pub struct StoredRecord {
     /// Its leader epoch.
     pub epoch: i32,
     /// Its value, if it is one of the workload's.
     pub value: Option<Value>,
     /// Its role in a transaction, if any.
-    pub part: Option<Part>,
+    pub txn_role: Option<TxnRole>,
 }
 
 /// A record's role in a transaction, with the producer id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Part {
+pub enum TxnRole {
     /// Transactional data.
-    Of(i64),
+    Data(i64),
     /// A commit marker.
     Commit(i64),
     /// An abort marker.
     Abort(i64),
 }
 
-impl Part {
+impl TxnRole {
     fn of(batch: &Batch) -> Option<Self> {
         let producer = batch.header().producer_id;
         match end_txn_marker(batch) {
             Ok(Some(marker)) if marker.committed => Some(Self::Commit(producer)),
             Ok(Some(_)) => Some(Self::Abort(producer)),
-            _ => batch.header().is_transactional().then_some(Self::Of(producer)),
+            _ => batch.header().is_transactional().then_some(Self::Data(producer)),
         }
     }
 }
@@ -52,28 +52,28 @@ pub struct Replica {
     /// The replica's high watermark.
     pub high_watermark: i64,
     /// Its records by offset.
-    pub records: BTreeMap<i64, Stored>,
+    pub records: BTreeMap<i64, StoredRecord>,
 }
 
 /// Every replica of the workload's partitions, by node.
-pub type Replicas = BTreeMap<Place, BTreeMap<i32, Replica>>;
+pub type Replicas = BTreeMap<PartitionKey, BTreeMap<i32, Replica>>;
 
 impl Replica {
     /// Adds the records of complete batches and returns the next offset, if there were any.
     ///
     /// # Errors
     /// Fails if a batch is corrupt.
-    pub fn take(&mut self, bytes: &Bytes) -> Result<Option<i64>, String> {
+    pub fn add_batches(&mut self, bytes: &Bytes) -> Result<Option<i64>, String> {
         let mut next = None;
         for batch in split(bytes) {
             let batch = batch.map_err(|error| error.to_string())?;
             batch.verify_crc().map_err(|error| error.to_string())?;
-            let part = Part::of(&batch);
+            let txn_role = TxnRole::of(&batch);
             for record in batch.records(Limits::default()) {
                 let record = record.map_err(|error| error.to_string())?;
                 let value = record.value.as_deref().and_then(Value::from_bytes);
                 let epoch = batch.header().partition_leader_epoch;
-                self.records.insert(record.offset, Stored { epoch, value, part });
+                self.records.insert(record.offset, StoredRecord { epoch, value, txn_role });
             }
             next = Some(batch.header().next_offset());
         }
@@ -83,9 +83,9 @@ impl Replica {
 
 /// Runs all checks and returns the violations.
 pub fn check(history: &History, replicas: &Replicas) -> Vec<String> {
-    let mut wrong = acknowledged::check(history, replicas);
-    wrong.extend(duplicates::check(history, replicas));
-    wrong.extend(replicas::check(history, replicas));
-    wrong.extend(transactions::check(history, replicas));
-    wrong
+    let mut violations = acknowledged::check(history, replicas);
+    violations.extend(duplicates::check(history, replicas));
+    violations.extend(replicas::check(history, replicas));
+    violations.extend(transactions::check(history, replicas));
+    violations
 }

@@ -11,7 +11,7 @@ use goatq_protocol::message::{
 use rand::RngExt;
 
 use super::client::Client;
-use super::{Shared, Task, rest};
+use super::{Shared, Task, random_sleep};
 
 const DESCRIBE_QUORUM: i16 = 2;
 const ADD_RAFT_VOTER: i16 = 0;
@@ -20,13 +20,13 @@ const REMOVE_RAFT_VOTER: i16 = 0;
 const VOTERS: usize = 3;
 /// The only original voter that may be removed. A node refuses to start if two of its three configured voters are no
 /// longer voters.
-const FREE_TO_GO: i32 = 1;
+const REMOVABLE_VOTER: i32 = 1;
 
 pub(super) async fn run(shared: Rc<Shared>, task: Task) {
     let mut client = Client::new(&shared, task.rng);
     while !shared.draining() {
-        rest(&mut client.rng, 1_500).await;
-        let node = client.any();
+        random_sleep(&mut client.rng, 1_500).await;
+        let node = client.random_node();
         if let Some(quorum) = describe(&mut client, node).await {
             change(&shared, &mut client, node, &quorum).await;
         }
@@ -36,27 +36,27 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
 async fn describe(client: &mut Client, node: i32) -> Option<DescribeQuorumPartition> {
     let partitions = vec![DescribeQuorumRequestPartition { partition_index: 0 }];
     let topics = vec![DescribeQuorumRequestTopic { topic_name: "__cluster_metadata".into(), partitions }];
-    let answer = client.ask(node, &DescribeQuorumRequest { topics }, DESCRIBE_QUORUM).await.ok()?;
-    let partition = answer.topics.into_iter().next()?.partitions.into_iter().next()?;
-    (answer.error_code == 0 && partition.error_code == 0).then_some(partition)
+    let response = client.request(node, &DescribeQuorumRequest { topics }, DESCRIBE_QUORUM).await.ok()?;
+    let partition = response.topics.into_iter().next()?.partitions.into_iter().next()?;
+    (response.error_code == 0 && partition.error_code == 0).then_some(partition)
 }
 
 /// Adds a voter if the count is at or below the target, and otherwise removes one.
 async fn change(shared: &Shared, client: &mut Client, node: i32, quorum: &DescribeQuorumPartition) {
     let voters = &quorum.current_voters;
-    let gives = voters.len() <= VOTERS;
-    let may_lose = |id: i32| id == FREE_TO_GO || shared.manner.newcomer == Some(id);
-    let of: Vec<_> = if gives {
+    let adding = voters.len() <= VOTERS;
+    let removable = |id: i32| id == REMOVABLE_VOTER || shared.config.newcomer == Some(id);
+    let candidates: Vec<_> = if adding {
         quorum.observers.iter().collect()
     } else {
-        voters.iter().filter(|voter| may_lose(voter.replica_id)).collect()
+        voters.iter().filter(|voter| removable(voter.replica_id)).collect()
     };
-    if of.is_empty() {
+    if candidates.is_empty() {
         return;
     }
-    let chosen = of[client.rng.random_range(0..of.len())];
+    let chosen = candidates[client.rng.random_range(0..candidates.len())];
     let (voter_id, voter_directory_id) = (chosen.replica_id, chosen.replica_directory_id);
-    let answer = if gives {
+    let response = if adding {
         let listener = Listener { name: "CONTROLLER".into(), host: "it says itself".into(), port: 9093 };
         let request = AddRaftVoterRequest {
             timeout_ms: 1_000,
@@ -65,12 +65,12 @@ async fn change(shared: &Shared, client: &mut Client, node: i32, quorum: &Descri
             listeners: vec![listener],
             ..AddRaftVoterRequest::default()
         };
-        client.ask(node, &request, ADD_RAFT_VOTER).await.map(|answer| answer.error_code)
+        client.request(node, &request, ADD_RAFT_VOTER).await.map(|response| response.error_code)
     } else {
         let request = RemoveRaftVoterRequest { voter_id, voter_directory_id, ..RemoveRaftVoterRequest::default() };
-        client.ask(node, &request, REMOVE_RAFT_VOTER).await.map(|answer| answer.error_code)
+        client.request(node, &request, REMOVE_RAFT_VOTER).await.map(|response| response.error_code)
     };
-    let what = if gives { "add" } else { "remove" };
-    let line = format_args!("{what} voter {voter_id}, with {} current voters: {:?}", voters.len(), answer.ok());
+    let action = if adding { "add" } else { "remove" };
+    let line = format_args!("{action} voter {voter_id}, with {} current voters: {:?}", voters.len(), response.ok());
     shared.history.borrow_mut().trace.note(shared.now(), line);
 }

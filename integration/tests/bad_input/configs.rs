@@ -9,7 +9,7 @@ use goatq_protocol::message::incremental_alter_configs::{
 };
 use goatq_protocol::message::metadata::MetadataRequest;
 
-use super::peer::{Bench, Seen};
+use super::peer::{Observed, TestBroker};
 use super::{Row, row};
 
 const TOPIC: i8 = 2;
@@ -38,81 +38,82 @@ pub(crate) const ROWS: &[Row] = &[
         |b| alter(b, vec![change(APPEND, RETENTION, Some("1"))]),
         "40 INVALID_CONFIG",
     ),
-    row("80 one key twice", twice, "42 INVALID_REQUEST"),
+    row("80 one key twice", duplicate_key, "42 INVALID_REQUEST"),
     row("80 delete an unset config", |b| alter(b, vec![change(DELETE, "segment.ms", None)]), "0 NONE"),
-    row("80 one of two keys unknown", half, "40 INVALID_CONFIG, retention.ms as before"),
-    row("80 an unknown topic", absent, "3 UNKNOWN_TOPIC_OR_PARTITION"),
+    row("80 one of two keys unknown", partly_invalid, "40 INVALID_CONFIG, retention.ms as before"),
+    row("80 an unknown topic", unknown_topic, "3 UNKNOWN_TOPIC_OR_PARTITION"),
     row("80 a non-numeric broker id", |b| alter_of(b, BROKER, "x"), "42 INVALID_REQUEST"),
     row("80 an unknown resource type", |b| alter_of(b, 99, "x"), "42 INVALID_REQUEST"),
 ];
 
-fn configs(bench: &Bench, kind: i8, name: &str) -> anyhow::Result<(i16, Vec<DescribeConfigsResourceResult>)> {
+fn configs(broker: &TestBroker, kind: i8, name: &str) -> anyhow::Result<(i16, Vec<DescribeConfigsResourceResult>)> {
     let resource =
         DescribeConfigsResource { resource_type: kind, resource_name: name.into(), configuration_keys: None };
     let request =
         DescribeConfigsRequest { resources: vec![resource], include_synonyms: true, include_documentation: false };
-    let result = bench.ask(&request, 4)?.results.pop().context("empty response")?;
+    let result = broker.request(&request, 4)?.results.pop().context("empty response")?;
     Ok((result.error_code, result.configs))
 }
 
-fn secrets(bench: &Bench) -> anyhow::Result<Seen> {
-    let brokers = bench.ask(&MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() }, 9)?.brokers;
+fn secrets(broker: &TestBroker) -> anyhow::Result<Observed> {
+    let brokers =
+        broker.request(&MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() }, 9)?.brokers;
     let id = brokers.first().context("no broker")?.node_id.to_string();
-    let (error, configs) = configs(bench, BROKER, &id)?;
+    let (error, configs) = configs(broker, BROKER, &id)?;
     anyhow::ensure!(error == 0 && configs.len() > 100, "{error}, {} configs", configs.len());
     let secret = configs.iter().filter(|config| config.is_sensitive || config.name.ends_with("password"));
-    let told = |config: &&DescribeConfigsResourceResult| {
+    let exposed = |config: &&DescribeConfigsResourceResult| {
         config.value.is_some() || config.synonyms.iter().any(|synonym| synonym.value.is_some())
     };
-    let told: Vec<_> = secret.filter(told).map(|config| config.name.to_string()).collect();
-    Ok(Seen::Text(if told.is_empty() { "none exposed".to_owned() } else { told.join(", ") }))
+    let exposed: Vec<_> = secret.filter(exposed).map(|config| config.name.to_string()).collect();
+    Ok(Observed::Text(if exposed.is_empty() { "none exposed".to_owned() } else { exposed.join(", ") }))
 }
 
-fn describe(bench: &Bench, kind: i8, name: &str) -> anyhow::Result<Seen> {
-    describe_named(bench, kind, &bench.topic(name))
+fn describe(broker: &TestBroker, kind: i8, name: &str) -> anyhow::Result<Observed> {
+    describe_named(broker, kind, &broker.topic(name))
 }
 
-fn describe_named(bench: &Bench, kind: i8, name: &str) -> anyhow::Result<Seen> {
-    Ok(Seen::Error(configs(bench, kind, name)?.0))
+fn describe_named(broker: &TestBroker, kind: i8, name: &str) -> anyhow::Result<Observed> {
+    Ok(Observed::Error(configs(broker, kind, name)?.0))
 }
 
 fn change(config_operation: i8, name: &str, value: Option<&str>) -> AlterableConfig {
     AlterableConfig { name: name.into(), config_operation, value: value.map(Into::into) }
 }
 
-fn send(bench: &Bench, resource_type: i8, name: &str, configs: Vec<AlterableConfig>) -> anyhow::Result<Seen> {
+fn send(broker: &TestBroker, resource_type: i8, name: &str, configs: Vec<AlterableConfig>) -> anyhow::Result<Observed> {
     let resource = AlterConfigsResource { resource_type, resource_name: name.into(), configs };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    Ok(Seen::Error(bench.ask(&request, 1)?.responses.pop().context("empty response")?.error_code))
+    Ok(Observed::Error(broker.request(&request, 1)?.responses.pop().context("empty response")?.error_code))
 }
 
-fn alter(bench: &Bench, configs: Vec<AlterableConfig>) -> anyhow::Result<Seen> {
-    send(bench, TOPIC, &bench.topic("compact"), configs)
+fn alter(broker: &TestBroker, configs: Vec<AlterableConfig>) -> anyhow::Result<Observed> {
+    send(broker, TOPIC, &broker.topic("compact"), configs)
 }
 
-fn alter_of(bench: &Bench, kind: i8, name: &str) -> anyhow::Result<Seen> {
-    send(bench, kind, name, vec![change(SET, "log.cleaner.threads", Some("1"))])
+fn alter_of(broker: &TestBroker, kind: i8, name: &str) -> anyhow::Result<Observed> {
+    send(broker, kind, name, vec![change(SET, "log.cleaner.threads", Some("1"))])
 }
 
-fn set(bench: &Bench, name: &str, value: &str) -> anyhow::Result<Seen> {
-    alter(bench, vec![change(SET, name, Some(value))])
+fn set(broker: &TestBroker, name: &str, value: &str) -> anyhow::Result<Observed> {
+    alter(broker, vec![change(SET, name, Some(value))])
 }
 
-fn twice(bench: &Bench) -> anyhow::Result<Seen> {
-    alter(bench, vec![change(SET, RETENTION, Some("1000")), change(SET, RETENTION, Some("2000"))])
+fn duplicate_key(broker: &TestBroker) -> anyhow::Result<Observed> {
+    alter(broker, vec![change(SET, RETENTION, Some("1000")), change(SET, RETENTION, Some("2000"))])
 }
 
-fn absent(bench: &Bench) -> anyhow::Result<Seen> {
-    send(bench, TOPIC, &bench.topic("absent"), vec![change(SET, RETENTION, Some("1000"))])
+fn unknown_topic(broker: &TestBroker) -> anyhow::Result<Observed> {
+    send(broker, TOPIC, &broker.topic("absent"), vec![change(SET, RETENTION, Some("1000"))])
 }
 
-fn half(bench: &Bench) -> anyhow::Result<Seen> {
+fn partly_invalid(broker: &TestBroker) -> anyhow::Result<Observed> {
     let retention = || -> anyhow::Result<_> {
-        let (_, configs) = configs(bench, TOPIC, &bench.topic("compact"))?;
+        let (_, configs) = configs(broker, TOPIC, &broker.topic("compact"))?;
         Ok(configs.into_iter().find(|config| &*config.name == RETENTION).context("no retention.ms")?.value)
     };
     let before = retention()?;
-    let seen = alter(bench, vec![change(SET, RETENTION, Some("1000")), change(SET, "no.such.key", Some("1"))])?;
+    let seen = alter(broker, vec![change(SET, RETENTION, Some("1000")), change(SET, "no.such.key", Some("1"))])?;
     let kept = if retention()? == before { "as before" } else { "changed" };
-    Ok(Seen::Text(format!("{seen}, {RETENTION} {kept}")))
+    Ok(Observed::Text(format!("{seen}, {RETENTION} {kept}")))
 }

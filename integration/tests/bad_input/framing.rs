@@ -7,14 +7,14 @@ use goatq_protocol::frame::{decode_response, encode_request};
 use goatq_protocol::message::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use goatq_protocol::message::metadata::MetadataRequest;
 
-use super::peer::{Bench, SHORT_DEADLINE_MS, Seen, framed, sized};
+use super::peer::{Observed, SHORT_DEADLINE_MS, TestBroker, framed, sized};
 use super::{Row, row, unread};
 
 pub(crate) const ROWS: &[Row] = &[
     row("1 a frame of -1 bytes", |b| b.send(&[0xff; 4]), "closed"),
     row("2 a frame of 2 GiB", |b| b.send(&i32::MAX.to_be_bytes()), "closed"),
-    row("3 100 MiB announced, then silence", announced_then_silence, "closed").only_here(),
-    row("4 a frame sent one byte at a time", trickle, "closed").only_here(),
+    row("3 100 MiB announced, then silence", announced_then_silence, "closed").skip_on_kafka(),
+    row("4 a frame sent one byte at a time", trickle, "closed").skip_on_kafka(),
     row("5 an HTTP request", |b| b.send(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"), "closed"),
     row("6 a TLS hello", |b| b.send(&tls_hello()), "closed"),
     row("8 an empty frame", |b| b.send(&[0; 4]), "closed"),
@@ -46,8 +46,8 @@ pub(crate) const ROWS: &[Row] = &[
         "closed",
     ),
     // A rule of Kafka 4.4.
-    row("16 an array with 1,000,001 actual elements", million_and_one, "closed").only_here(),
-    row("17 10,001 tagged fields", |b| tags(b, 10_001), "closed").only_here(),
+    row("16 an array with 1,000,001 actual elements", million_and_one, "closed").skip_on_kafka(),
+    row("17 10,001 tagged fields", |b| tags(b, 10_001), "closed").skip_on_kafka(),
     row("17 10,000 tagged fields", |b| tags(b, 10_000), "served"),
     row(
         "18 a tagged field that overruns the frame",
@@ -78,8 +78,9 @@ pub(crate) const ROWS: &[Row] = &[
     .kafka("served"),
     row("20 a string that overruns the frame", |b| b.send_body(ApiKey::Metadata, 4, &one_name(1000, b"abc")), "closed"),
     row("21 trailing bytes after the body", |b| b.send_body(ApiKey::ApiVersions, 0, &[1, 2, 3, 4, 5]), "served"),
-    row("22 10,000 requests without reading a response", unread::flood, "cut, fewer than 10000 answers").only_here(),
-    row("23 half-close after a request", finished_early, "served"),
+    row("22 10,000 requests without reading a response", unread::flood, "cut, fewer than 10000 answers")
+        .skip_on_kafka(),
+    row("23 half-close after a request", half_close, "served"),
     row("24 a controller API", |b| b.send_body(ApiKey::Vote, 0, &[0; 30]), "closed"),
     row("24 an inter-broker API", |b| b.send_body(ApiKey::Envelope, 0, &[0; 30]), "closed"),
 ];
@@ -97,49 +98,49 @@ fn tls_hello() -> Vec<u8> {
     bytes
 }
 
-fn announced_then_silence(bench: &Bench) -> anyhow::Result<Seen> {
-    bench.send(&(100 * 1024 * 1024_i32).to_be_bytes())
+fn announced_then_silence(broker: &TestBroker) -> anyhow::Result<Observed> {
+    broker.send(&(100 * 1024 * 1024_i32).to_be_bytes())
 }
 
-fn trickle(bench: &Bench) -> anyhow::Result<Seen> {
-    let mut peer = bench.connect();
+fn trickle(broker: &TestBroker) -> anyhow::Result<Observed> {
+    let mut peer = broker.connect();
     for byte in sized(&[0; 1000]) {
         peer.write(&[byte])?;
         std::thread::sleep(Duration::from_millis(SHORT_DEADLINE_MS / 8));
         if peer.is_closed()? {
-            return Ok(Seen::Closed);
+            return Ok(Observed::Closed);
         }
     }
-    Ok(Seen::served())
+    Ok(Observed::served())
 }
 
-fn future_api_versions(bench: &Bench) -> anyhow::Result<Seen> {
-    let mut peer = bench.connect();
+fn future_api_versions(broker: &TestBroker) -> anyhow::Result<Observed> {
+    let mut peer = broker.connect();
     peer.write(&framed(ApiKey::ApiVersions, 99, &[2, b'a', 2, b'1', 0]))?;
-    let Some(frame) = peer.receive()? else { return Ok(Seen::Closed) };
+    let Some(frame) = peer.receive()? else { return Ok(Observed::Closed) };
     let (_, response) = decode_response::<ApiVersionsResponse>(frame, 0)?;
     let keys: Vec<_> = response.api_keys.iter().map(|version| version.api_key).collect();
-    Ok(Seen::Text(format!("{}, keys {keys:?}", Seen::Error(response.error_code))))
+    Ok(Observed::Text(format!("{}, keys {keys:?}", Observed::Error(response.error_code))))
 }
 
-fn client_id(bench: &Bench, id: &[u8]) -> anyhow::Result<Seen> {
-    client_id_of(bench, i16::try_from(id.len())?, id)
+fn client_id(broker: &TestBroker, id: &[u8]) -> anyhow::Result<Observed> {
+    client_id_of(broker, i16::try_from(id.len())?, id)
 }
 
-fn client_id_of(bench: &Bench, len: i16, id: &[u8]) -> anyhow::Result<Seen> {
+fn client_id_of(broker: &TestBroker, len: i16, id: &[u8]) -> anyhow::Result<Observed> {
     let mut frame = vec![0, 18, 0, 0, 0, 0, 0, 7];
     frame.extend_from_slice(&len.to_be_bytes());
     frame.extend_from_slice(id);
-    bench.send(&sized(&frame))
+    broker.send(&sized(&frame))
 }
 
-fn software(bench: &Bench, name: &str) -> anyhow::Result<Seen> {
+fn software(broker: &TestBroker, name: &str) -> anyhow::Result<Observed> {
     let request = ApiVersionsRequest {
         client_software_name: name.into(),
         client_software_version: "1".into(),
         ..ApiVersionsRequest::default()
     };
-    Ok(Seen::Error(bench.ask(&request, 3)?.error_code))
+    Ok(Observed::Error(broker.request(&request, 3)?.error_code))
 }
 
 fn metadata_8(len: i32) -> Vec<u8> {
@@ -149,13 +150,13 @@ fn metadata_8(len: i32) -> Vec<u8> {
 }
 
 /// Sends Metadata v9 with this topic array length, no topics, and the flags.
-fn metadata_9(bench: &Bench, len: &[u8]) -> anyhow::Result<Seen> {
-    bench.send_body(ApiKey::Metadata, 9, &[len, &[0; 4]].concat())
+fn metadata_9(broker: &TestBroker, len: &[u8]) -> anyhow::Result<Observed> {
+    broker.send_body(ApiKey::Metadata, 9, &[len, &[0; 4]].concat())
 }
 
 /// Sends FindCoordinator v3 with this key length and no key.
-fn coordinator_3(bench: &Bench, len: &[u8]) -> anyhow::Result<Seen> {
-    bench.send_body(ApiKey::FindCoordinator, 3, &[len, &[0; 2]].concat())
+fn coordinator_3(broker: &TestBroker, len: &[u8]) -> anyhow::Result<Observed> {
+    broker.send_body(ApiKey::FindCoordinator, 3, &[len, &[0; 2]].concat())
 }
 
 /// Builds a Produce v3 body with this transactional id length and no data.
@@ -169,14 +170,14 @@ fn join_2(len: i32) -> Vec<u8> {
     [&head[..], &len.to_be_bytes()].concat()
 }
 
-fn million_and_one(bench: &Bench) -> anyhow::Result<Seen> {
+fn million_and_one(broker: &TestBroker) -> anyhow::Result<Observed> {
     let count = 1_000_001_i32;
     let mut body = count.to_be_bytes().to_vec();
     body.resize(4 + 2 * usize::try_from(count)?, 0);
-    bench.send_body(ApiKey::Metadata, 1, &body)
+    broker.send_body(ApiKey::Metadata, 1, &body)
 }
 
-fn tags(bench: &Bench, count: u32) -> anyhow::Result<Seen> {
+fn tags(broker: &TestBroker, count: u32) -> anyhow::Result<Observed> {
     // No topics and three flags, followed by unknown, empty tagged fields.
     let mut body = vec![1, 0, 0, 0];
     put_varint(&mut body, count);
@@ -184,7 +185,7 @@ fn tags(bench: &Bench, count: u32) -> anyhow::Result<Seen> {
         put_varint(&mut body, tag + 1000);
         body.push(0);
     }
-    bench.send_body(ApiKey::Metadata, 9, &body)
+    broker.send_body(ApiKey::Metadata, 9, &body)
 }
 
 fn put_varint(out: &mut Vec<u8>, mut value: u32) {
@@ -203,10 +204,10 @@ fn one_name(len: i16, name: &[u8]) -> Vec<u8> {
     body
 }
 
-fn finished_early(bench: &Bench) -> anyhow::Result<Seen> {
-    let mut peer = bench.connect();
+fn half_close(broker: &TestBroker) -> anyhow::Result<Observed> {
+    let mut peer = broker.connect();
     let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
     peer.write(&encode_request(7, None, &request, 4)?.concat())?;
     peer.finish()?;
-    Ok(peer.receive()?.map_or(Seen::Closed, |_| Seen::served()))
+    Ok(peer.receive()?.map_or(Observed::Closed, |_| Observed::served()))
 }

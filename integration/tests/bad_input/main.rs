@@ -20,7 +20,7 @@ mod unread;
 
 use std::fmt::Write;
 
-use peer::{Bench, Seen};
+use peer::{Observed, TestBroker};
 
 /// How Apache Kafka responds to the same input.
 #[derive(Clone, Copy)]
@@ -28,55 +28,55 @@ enum Kafka {
     /// The same response.
     Same,
     /// A different response, explained next to the row.
-    Says(&'static str),
+    Returns(&'static str),
     /// The row is not run against Kafka.
     Skip,
 }
 
 /// One row of the table.
 struct Row {
-    what: &'static str,
-    run: fn(&Bench) -> anyhow::Result<Seen>,
+    name: &'static str,
+    run: fn(&TestBroker) -> anyhow::Result<Observed>,
     expected: &'static str,
     kafka: Kafka,
 }
 
-const fn row(what: &'static str, run: fn(&Bench) -> anyhow::Result<Seen>, expected: &'static str) -> Row {
-    Row { what, run, expected, kafka: Kafka::Same }
+const fn row(name: &'static str, run: fn(&TestBroker) -> anyhow::Result<Observed>, expected: &'static str) -> Row {
+    Row { name, run, expected, kafka: Kafka::Same }
 }
 
 impl Row {
     /// Sets Kafka's differing response.
-    const fn kafka(mut self, says: &'static str) -> Self {
-        self.kafka = Kafka::Says(says);
+    const fn kafka(mut self, response: &'static str) -> Self {
+        self.kafka = Kafka::Returns(response);
         self
     }
 
     /// Skips the row against Kafka.
-    const fn only_here(mut self) -> Self {
+    const fn skip_on_kafka(mut self) -> Self {
         self.kafka = Kafka::Skip;
         self
     }
 }
 
 #[test]
-fn every_row_is_answered_as_stated() {
-    let bench = Bench::start();
+fn every_row_gets_the_expected_response() {
+    let broker = TestBroker::start();
     let tables =
         [framing::ROWS, records::ROWS, fetches::ROWS, requests::ROWS, configs::ROWS, quotas::ROWS, shares::ROWS];
-    let (mut wrong, mut asked) = (String::new(), 0);
+    let (mut mismatches, mut executed) = (String::new(), 0);
     for row in tables.into_iter().flatten() {
-        let expected = match (row.kafka, bench.is_foreign()) {
+        let expected = match (row.kafka, broker.is_external()) {
             (Kafka::Skip, true) => continue,
-            (Kafka::Says(says), true) => says,
+            (Kafka::Returns(response), true) => response,
             _ => row.expected,
         };
-        asked += 1;
-        let seen = (row.run)(&bench).map_or_else(|error| format!("failed: {error:#}"), |seen| seen.to_string());
+        executed += 1;
+        let seen = (row.run)(&broker).map_or_else(|error| format!("failed: {error:#}"), |seen| seen.to_string());
         if seen != expected {
-            writeln!(wrong, "{}\n    expected {expected}\n    seen     {seen}", row.what).unwrap();
+            writeln!(mismatches, "{}\n    expected {expected}\n    seen     {seen}", row.name).unwrap();
         }
-        assert!(bench.is_alive(), "the broker died after: {}", row.what);
+        assert!(broker.is_alive(), "the broker died after: {}", row.name);
     }
-    assert!(wrong.is_empty(), "mismatches among {asked} rows:\n{wrong}");
+    assert!(mismatches.is_empty(), "mismatches among {executed} rows:\n{mismatches}");
 }

@@ -17,7 +17,7 @@ pub(crate) const SHORT_DEADLINE_MS: u64 = 400;
 
 /// The broker's observed behavior.
 #[derive(Debug)]
-pub(crate) enum Seen {
+pub(crate) enum Observed {
     /// It closed the connection without responding.
     Closed,
     /// It returned this error code in the field that the row checks.
@@ -26,14 +26,14 @@ pub(crate) enum Seen {
     Text(String),
 }
 
-impl Seen {
+impl Observed {
     /// A normal response.
     pub(crate) fn served() -> Self {
         Self::Text("served".to_owned())
     }
 }
 
-impl fmt::Display for Seen {
+impl fmt::Display for Observed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Closed => f.write_str("closed"),
@@ -47,18 +47,18 @@ impl fmt::Display for Seen {
 }
 
 /// The broker under test.
-pub(crate) struct Bench {
+pub(crate) struct TestBroker {
     address: SocketAddr,
     node: Option<Node>,
     /// Makes topic names unique on a broker that lives longer than the test.
     run: u32,
 }
 
-impl Bench {
+impl TestBroker {
     /// Uses the broker at `BOOTSTRAP` or starts one, and creates the topics that the rows need.
     pub(crate) fn start() -> Self {
         let run = std::process::id();
-        let bench = match std::env::var("BOOTSTRAP") {
+        let broker = match std::env::var("BOOTSTRAP") {
             Ok(bootstrap) => {
                 let address = bootstrap.to_socket_addrs().unwrap().next().expect("BOOTSTRAP must be host:port");
                 Self { address, node: None, run }
@@ -70,16 +70,16 @@ impl Bench {
                 Self { address: node.address(), node: Some(node), run }
             }
         };
-        bench.create("plain", &[]);
-        bench.create("compact", &[("cleanup.policy", "compact")]);
-        bench.create("small", &[("max.message.bytes", "1000")]);
-        bench.create("strict", &[("min.insync.replicas", "2")]);
-        bench.create("sequences", &[]);
-        bench.create("data", &[]);
-        if bench.node.is_some() {
-            bench.create("capped", &[("max.decompressed.message.bytes", "1048576")]);
+        broker.create("plain", &[]);
+        broker.create("compact", &[("cleanup.policy", "compact")]);
+        broker.create("small", &[("max.message.bytes", "1000")]);
+        broker.create("strict", &[("min.insync.replicas", "2")]);
+        broker.create("sequences", &[]);
+        broker.create("data", &[]);
+        if broker.node.is_some() {
+            broker.create("capped", &[("max.decompressed.message.bytes", "1048576")]);
         }
-        bench
+        broker
     }
 
     /// Wraps a node started by the test, without creating topics.
@@ -88,7 +88,7 @@ impl Bench {
     }
 
     /// Whether the broker is external to the test.
-    pub(crate) fn is_foreign(&self) -> bool {
+    pub(crate) fn is_external(&self) -> bool {
         self.node.is_none()
     }
 
@@ -119,7 +119,7 @@ impl Bench {
             ..CreatableTopic::default()
         };
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, validate_only: false };
-        let response = self.ask(&request, 7).unwrap();
+        let response = self.request(&request, 7).unwrap();
         assert_eq!(response.topics[0].error_code, 0, "{name}: {:?}", response.topics[0].error_message);
         self.await_leader(name);
     }
@@ -141,7 +141,7 @@ impl Bench {
             allow_auto_topic_creation: false,
             ..MetadataRequest::default()
         };
-        let topic = self.ask(&request, 12).ok()?.topics.pop()?;
+        let topic = self.request(&request, 12).ok()?.topics.pop()?;
         Some((topic.topic_id, topic.partitions.first().map_or(-1, |partition| partition.error_code)))
     }
 
@@ -163,19 +163,19 @@ impl Bench {
     }
 
     /// Sends a well-formed request on a new connection.
-    pub(crate) fn ask<R: Request>(&self, request: &R, version: i16) -> anyhow::Result<R::Response> {
-        self.connect().ask(request, version)?.context("closed")
+    pub(crate) fn request<R: Request>(&self, request: &R, version: i16) -> anyhow::Result<R::Response> {
+        self.connect().request(request, version)?.context("closed")
     }
 
     /// Sends raw bytes and returns the outcome.
-    pub(crate) fn send(&self, bytes: &[u8]) -> anyhow::Result<Seen> {
+    pub(crate) fn send(&self, bytes: &[u8]) -> anyhow::Result<Observed> {
         let mut peer = self.connect();
         peer.write(bytes)?;
-        Ok(peer.receive()?.map_or(Seen::Closed, |_| Seen::served()))
+        Ok(peer.receive()?.map_or(Observed::Closed, |_| Observed::served()))
     }
 
     /// Sends a raw body with a valid header and frame, and returns the outcome.
-    pub(crate) fn send_body(&self, key: ApiKey, version: i16, body: &[u8]) -> anyhow::Result<Seen> {
+    pub(crate) fn send_body(&self, key: ApiKey, version: i16, body: &[u8]) -> anyhow::Result<Observed> {
         self.send(&framed(key, version, body))
     }
 }

@@ -4,7 +4,7 @@ use anyhow::Context;
 use goatq_protocol::message::alter_client_quotas::{AlterClientQuotasRequest, QuotaChange, QuotaChanges};
 use goatq_protocol::message::describe_client_quotas::{DescribeClientQuotasRequest, QuotaEntity, QuotaFilter};
 
-use super::peer::{Bench, Seen};
+use super::peer::{Observed, TestBroker};
 use super::{Row, row};
 
 const RATE: &str = "producer_byte_rate";
@@ -22,9 +22,9 @@ pub(crate) const ROWS: &[Row] = &[
     row("a quota with a rounding error", |b| alter(b, ADA, RATE, 1_000.000_000_1), "0 NONE"),
     row("a filter by ip and user", |b| describe(b, &[("ip", 2, None), ("user", 2, None)]), "42 INVALID_REQUEST"),
     row("an unknown entity type and match type", |b| describe(b, &[("cat", 9, None)]), "35 UNSUPPORTED_VERSION"),
-    row("the longest quota key", |b| alter(b, ADA, &"k".repeat(32_767), 1.0), "42 INVALID_REQUEST").only_here(),
+    row("the longest quota key", |b| alter(b, ADA, &"k".repeat(32_767), 1.0), "42 INVALID_REQUEST").skip_on_kafka(),
     row("the longest entity type", |b| alter(b, &[(&"t".repeat(32_767), None)], RATE, 1.0), "42 INVALID_REQUEST")
-        .only_here(),
+        .skip_on_kafka(),
     row("a quota with no entity", |b| alter(b, &[], RATE, 1.0), "42 INVALID_REQUEST"),
     row("a quota for an unknown entity type", |b| alter(b, &[("cat", None)], RATE, 1.0), "42 INVALID_REQUEST"),
     row("a quota for an empty user name", |b| alter(b, &[("user", Some(""))], RATE, 1.0), "42 INVALID_REQUEST"),
@@ -42,7 +42,7 @@ pub(crate) const ROWS: &[Row] = &[
     row("a valid quota filter", |b| describe(b, &[("user", 2, None)]), "0 NONE"),
 ];
 
-fn alter(bench: &Bench, entity: &[(&str, Option<&str>)], key: &str, value: f64) -> anyhow::Result<Seen> {
+fn alter(broker: &TestBroker, entity: &[(&str, Option<&str>)], key: &str, value: f64) -> anyhow::Result<Observed> {
     let part = |(kind, name): &(&str, Option<&str>)| QuotaEntity {
         entity_type: (*kind).into(),
         entity_name: name.map(Into::into),
@@ -51,16 +51,16 @@ fn alter(bench: &Bench, entity: &[(&str, Option<&str>)], key: &str, value: f64) 
         entity: entity.iter().map(part).collect(),
         ops: vec![QuotaChange { key: key.into(), value, remove: false }],
     };
-    let answer = bench.ask(&AlterClientQuotasRequest { entries: vec![changes], validate_only: false }, 1)?;
-    Ok(Seen::Error(answer.entries.first().context("empty response")?.error_code))
+    let response = broker.request(&AlterClientQuotasRequest { entries: vec![changes], validate_only: false }, 1)?;
+    Ok(Observed::Error(response.entries.first().context("empty response")?.error_code))
 }
 
-fn describe(bench: &Bench, components: &[(&str, i8, Option<&str>)]) -> anyhow::Result<Seen> {
+fn describe(broker: &TestBroker, components: &[(&str, i8, Option<&str>)]) -> anyhow::Result<Observed> {
     let filter = |(kind, match_type, name): &(&str, i8, Option<&str>)| QuotaFilter {
         entity_type: (*kind).into(),
         match_type: *match_type,
         match_name: name.map(Into::into),
     };
     let request = DescribeClientQuotasRequest { components: components.iter().map(filter).collect(), strict: false };
-    Ok(Seen::Error(bench.ask(&request, 1)?.error_code))
+    Ok(Observed::Error(broker.request(&request, 1)?.error_code))
 }

@@ -10,7 +10,7 @@ use goatq_protocol::message::produce::{
 };
 use goatq_protocol::record::{BatchBuilder, BatchOptions, Compression, NewRecord};
 
-use super::peer::{Bench, Seen};
+use super::peer::{Observed, TestBroker};
 use super::{Row, row};
 
 const TIMESTAMP_TYPE: i16 = 0x08;
@@ -27,9 +27,9 @@ pub(crate) const ROWS: &[Row] = &[
     row("42 2^31-1 records", |b| forge(b, 57, &i32::MAX.to_be_bytes()), "87 INVALID_RECORD"),
     row("42 -1 records", |b| forge(b, 57, &(-1_i32).to_be_bytes()), "87 INVALID_RECORD"),
     row("42 0 records", |b| forge(b, 57, &0_i32.to_be_bytes()), "87 INVALID_RECORD"),
-    row("42 record count one too low", |b| counts(b, 1), "87 INVALID_RECORD"),
-    row("42 record count one too high", |b| counts(b, 3), "87 INVALID_RECORD"),
-    row("42 2^31-1 records in gzip", packed, "87 INVALID_RECORD").only_here(),
+    row("42 record count one too low", |b| wrong_record_count(b, 1), "87 INVALID_RECORD"),
+    row("42 record count one too high", |b| wrong_record_count(b, 3), "87 INVALID_RECORD"),
+    row("42 2^31-1 records in gzip", huge_gzip_record_count, "87 INVALID_RECORD").skip_on_kafka(),
     row("43 2^31-1 headers", |b| raw_record(b, &[0xfe, 0xff, 0xff, 0xff, 0x0f]), "87 INVALID_RECORD"),
     row("43 -1 headers", |b| raw_record(b, &[0x01]), "87 INVALID_RECORD"),
     row("44 base offset 1", |b| forge(b, 0, &1_i64.to_be_bytes()), "87 INVALID_RECORD"),
@@ -38,7 +38,7 @@ pub(crate) const ROWS: &[Row] = &[
     row("45 no batch", |b| plain(b, Some(Bytes::new())), "87 INVALID_RECORD"),
     row("45 two batches", |b| plain(b, Some([batch(), batch()].concat().into())), "87 INVALID_RECORD"),
     // Kafka never responds.
-    row("45 null records", |b| plain(b, None), "87 INVALID_RECORD").only_here(),
+    row("45 null records", |b| plain(b, None), "87 INVALID_RECORD").skip_on_kafka(),
     row("45 half a batch", |b| plain(b, Some(batch().slice(..70))), "87 INVALID_RECORD"),
     row("45 a batch of length 10", |b| patched(b, 8, &10_i32.to_be_bytes()), "2 CORRUPT_MESSAGE"),
     row("45 format 0", |b| patched(b, 16, &[0]), "87 INVALID_RECORD"),
@@ -50,33 +50,34 @@ pub(crate) const ROWS: &[Row] = &[
     row("47 zstd in version 7", |b| zstd(b, 7), "0 NONE"),
     row("48 the control bit", |b| attributes(b, CONTROL), "87 INVALID_RECORD"),
     // Kafka 4.3 has no max.decompressed.message.bytes.
-    row("49 16 MiB in gzip where 1 MiB is allowed", |b| bomb(b, Compression::Gzip), "10 MESSAGE_TOO_LARGE").only_here(),
-    row("49 16 MiB in snappy", |b| bomb(b, Compression::Snappy), "10 MESSAGE_TOO_LARGE").only_here(),
-    row("49 16 MiB in lz4", |b| bomb(b, Compression::Lz4), "10 MESSAGE_TOO_LARGE").only_here(),
-    row("49 16 MiB in zstd", |b| bomb(b, Compression::Zstd), "10 MESSAGE_TOO_LARGE").only_here(),
-    row("49 20 MiB in zstd", |b| swollen(b, Some(b"key")), "0 NONE"),
-    row("49 20 MiB, and no key", |b| swollen(b, None), "87 INVALID_RECORD"),
+    row("49 16 MiB in gzip where 1 MiB is allowed", |b| bomb(b, Compression::Gzip), "10 MESSAGE_TOO_LARGE")
+        .skip_on_kafka(),
+    row("49 16 MiB in snappy", |b| bomb(b, Compression::Snappy), "10 MESSAGE_TOO_LARGE").skip_on_kafka(),
+    row("49 16 MiB in lz4", |b| bomb(b, Compression::Lz4), "10 MESSAGE_TOO_LARGE").skip_on_kafka(),
+    row("49 16 MiB in zstd", |b| bomb(b, Compression::Zstd), "10 MESSAGE_TOO_LARGE").skip_on_kafka(),
+    row("49 20 MiB in zstd", |b| large_when_decompressed(b, Some(b"key")), "0 NONE"),
+    row("49 20 MiB, and no key", |b| large_when_decompressed(b, None), "87 INVALID_RECORD"),
     // Kafka keeps only the last batch for a partition that a request names twice.
-    row("49 3,000 compressed batches in one request", many_batches, "3000 appended in order").only_here(),
-    row("49 200,000 invalid records in one request", many_invalid_records, "100000 named").only_here(),
+    row("49 3,000 compressed batches in one request", many_batches, "3000 appended in order").skip_on_kafka(),
+    row("49 200,000 invalid records in one request", many_invalid_records, "100000 named").skip_on_kafka(),
     row("50 snappy that claims 4 GiB", |b| garbage(b, 2, &[0xff, 0xff, 0xff, 0xff, 0x0f, 0, 1]), "87 INVALID_RECORD")
         .kafka(UNEXPECTED),
     row("50 invalid gzip data", |b| garbage(b, 1, &[1, 2, 3, 4]), "87 INVALID_RECORD").kafka(UNEXPECTED),
     row("50 invalid lz4 data", |b| garbage(b, 3, &[1, 2, 3, 4]), "87 INVALID_RECORD").kafka(UNEXPECTED),
     row("50 invalid zstd data", |b| garbage(b, 4, &[1, 2, 3, 4]), "87 INVALID_RECORD").kafka(UNEXPECTED),
     row("51 a batch above max.message.bytes", too_large, "10 MESSAGE_TOO_LARGE"),
-    row("52 a timestamp two hours ahead", |b| dated(b, 7_200_000), "32 INVALID_TIMESTAMP"),
-    row("52 a timestamp of 1970", |b| dated(b, -now_ms()), "0 NONE"),
-    row("52 a time stamp of 1969", |b| dated(b, -now_ms() - 86_400_000), "0 NONE"),
+    row("52 a timestamp two hours ahead", |b| with_timestamp(b, 7_200_000), "32 INVALID_TIMESTAMP"),
+    row("52 a timestamp of 1970", |b| with_timestamp(b, -now_ms()), "0 NONE"),
+    row("52 a time stamp of 1969", |b| with_timestamp(b, -now_ms() - 86_400_000), "0 NONE"),
     row("52 the LogAppendTime bit", |b| attributes(b, TIMESTAMP_TYPE), "0 NONE"),
     row("53 no key on a compacted topic", no_key, "87 INVALID_RECORD"),
     row("53 two of four records without a key", some_keys, "87 for records [1, 3]"),
-    row("54 an unknown topic", |b| to(b, "absent", 0, Some(batch())), "3 UNKNOWN_TOPIC_OR_PARTITION"),
-    row("54 an unknown partition", |b| to(b, "plain", 9, Some(batch())), "3 UNKNOWN_TOPIC_OR_PARTITION"),
-    row("54 a negative partition", |b| to(b, "plain", -1, Some(batch())), "3 UNKNOWN_TOPIC_OR_PARTITION"),
+    row("54 an unknown topic", |b| produce_to(b, "absent", 0, Some(batch())), "3 UNKNOWN_TOPIC_OR_PARTITION"),
+    row("54 an unknown partition", |b| produce_to(b, "plain", 9, Some(batch())), "3 UNKNOWN_TOPIC_OR_PARTITION"),
+    row("54 a negative partition", |b| produce_to(b, "plain", -1, Some(batch())), "3 UNKNOWN_TOPIC_OR_PARTITION"),
     row("54 an unknown topic id", unknown_id, "100 UNKNOWN_TOPIC_ID"),
     // Kafka accepts the write from any client with this client id.
-    row("55 an internal topic from __admin_client", internal_topic, "17 INVALID_TOPIC_EXCEPTION").only_here(),
+    row("55 an internal topic from __admin_client", internal_topic, "17 INVALID_TOPIC_EXCEPTION").skip_on_kafka(),
     row("56 a gap in the sequence", |b| sequence(b, &[0, 2]), "45 OUT_OF_ORDER_SEQUENCE_NUMBER"),
     row("56 a duplicate batch", |b| sequence(b, &[0, 1, 2, 3, 4, 0]), "0 NONE at 0"),
     row(
@@ -93,7 +94,7 @@ pub(crate) const ROWS: &[Row] = &[
     ),
     row("60 acks=0 and an error", unacknowledged_error, "closed"),
     row("60 acks=0 and no error", unacknowledged, "served"),
-    row("61 replication factor below min.insync.replicas", |b| to(b, "strict", 0, Some(batch())), "0 NONE"),
+    row("61 replication factor below min.insync.replicas", |b| produce_to(b, "strict", 0, Some(batch())), "0 NONE"),
 ];
 
 fn now_ms() -> i64 {
@@ -129,7 +130,7 @@ fn patch(batch: &[u8], at: usize, bytes: &[u8]) -> Vec<u8> {
     batch
 }
 
-fn sign(mut batch: Vec<u8>) -> Bytes {
+fn with_valid_crc(mut batch: Vec<u8>) -> Bytes {
     let crc = crc32c(&batch[21..]);
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
     batch.into()
@@ -142,7 +143,7 @@ fn with_body(attributes: i16, count: i32, body: &[u8]) -> Bytes {
     let length = i32::try_from(batch.len() - 12).unwrap();
     let batch = patch(&batch, 8, &length.to_be_bytes());
     let batch = patch(&batch, 23, &(count - 1).to_be_bytes());
-    sign(patch(&batch, 57, &count.to_be_bytes()))
+    with_valid_crc(patch(&batch, 57, &count.to_be_bytes()))
 }
 
 struct Produce {
@@ -154,7 +155,7 @@ struct Produce {
 }
 
 impl Produce {
-    fn new(bench: &Bench, topic: &str, records: Option<Bytes>) -> Self {
+    fn new(bench: &TestBroker, topic: &str, records: Option<Bytes>) -> Self {
         let topic = bench.topic(topic);
         Self { topic, partition: 0, acks: -1, version: 12, records }
     }
@@ -170,61 +171,61 @@ impl Produce {
         ProduceRequest { transactional_id: None, acks: self.acks, timeout_ms: 10_000, topic_data: vec![topic] }
     }
 
-    fn send(&self, bench: &Bench) -> anyhow::Result<Option<PartitionProduceResponse>> {
-        let response = bench.connect().ask(&self.request(), self.version)?;
+    fn send(&self, bench: &TestBroker) -> anyhow::Result<Option<PartitionProduceResponse>> {
+        let response = bench.connect().request(&self.request(), self.version)?;
         Ok(response.map(|mut response| response.responses[0].partition_responses.remove(0)))
     }
 
-    fn seen(&self, bench: &Bench) -> anyhow::Result<Seen> {
-        Ok(self.send(bench)?.map_or(Seen::Closed, |answer| Seen::Error(answer.error_code)))
+    fn outcome(&self, bench: &TestBroker) -> anyhow::Result<Observed> {
+        Ok(self.send(bench)?.map_or(Observed::Closed, |response| Observed::Error(response.error_code)))
     }
 }
 
-fn plain(bench: &Bench, records: Option<Bytes>) -> anyhow::Result<Seen> {
-    Produce::new(bench, "plain", records).seen(bench)
+fn plain(bench: &TestBroker, records: Option<Bytes>) -> anyhow::Result<Observed> {
+    Produce::new(bench, "plain", records).outcome(bench)
 }
 
-fn to(bench: &Bench, topic: &str, partition: i32, records: Option<Bytes>) -> anyhow::Result<Seen> {
-    Produce { partition, ..Produce::new(bench, topic, records) }.seen(bench)
+fn produce_to(bench: &TestBroker, topic: &str, partition: i32, records: Option<Bytes>) -> anyhow::Result<Observed> {
+    Produce { partition, ..Produce::new(bench, topic, records) }.outcome(bench)
 }
 
-fn acks(bench: &Bench, acks: i16) -> anyhow::Result<Seen> {
-    Produce { acks, ..Produce::new(bench, "plain", Some(batch())) }.seen(bench)
+fn acks(bench: &TestBroker, acks: i16) -> anyhow::Result<Observed> {
+    Produce { acks, ..Produce::new(bench, "plain", Some(batch())) }.outcome(bench)
 }
 
-fn wrong_crc(bench: &Bench) -> anyhow::Result<Seen> {
+fn wrong_crc(bench: &TestBroker) -> anyhow::Result<Observed> {
     patched(bench, 17, &[1, 2, 3, 4])
 }
 
 /// Produces a batch with a header field overwritten, without updating the CRC.
-fn patched(bench: &Bench, at: usize, bytes: &[u8]) -> anyhow::Result<Seen> {
+fn patched(bench: &TestBroker, at: usize, bytes: &[u8]) -> anyhow::Result<Observed> {
     plain(bench, Some(patch(&batch(), at, bytes).into()))
 }
 
 /// Produces a batch with a header field overwritten and a valid CRC.
-fn forge(bench: &Bench, at: usize, bytes: &[u8]) -> anyhow::Result<Seen> {
-    plain(bench, Some(sign(patch(&batch(), at, bytes))))
+fn forge(bench: &TestBroker, at: usize, bytes: &[u8]) -> anyhow::Result<Observed> {
+    plain(bench, Some(with_valid_crc(patch(&batch(), at, bytes))))
 }
 
-fn attributes(bench: &Bench, attributes: i16) -> anyhow::Result<Seen> {
+fn attributes(bench: &TestBroker, attributes: i16) -> anyhow::Result<Observed> {
     forge(bench, 21, &attributes.to_be_bytes())
 }
 
 /// Produces two records under a header whose record count and last offset delta both claim `count`.
-fn counts(bench: &Bench, count: i32) -> anyhow::Result<Seen> {
+fn wrong_record_count(bench: &TestBroker, count: i32) -> anyhow::Result<Observed> {
     let batch = patch(&batch(), 23, &(count - 1).to_be_bytes());
-    plain(bench, Some(sign(patch(&batch, 57, &count.to_be_bytes()))))
+    plain(bench, Some(with_valid_crc(patch(&batch, 57, &count.to_be_bytes()))))
 }
 
 /// Produces one gzip record under a header that claims `i32::MAX` records.
-fn packed(bench: &Bench) -> anyhow::Result<Seen> {
+fn huge_gzip_record_count(bench: &TestBroker) -> anyhow::Result<Observed> {
     let options = BatchOptions { compression: Compression::Gzip, ..BatchOptions::default() };
     let batch = patch(&build(options, &[(now_ms(), None, b"packed")]), 23, &(i32::MAX - 1).to_be_bytes());
-    plain(bench, Some(sign(patch(&batch, 57, &i32::MAX.to_be_bytes()))))
+    plain(bench, Some(with_valid_crc(patch(&batch, 57, &i32::MAX.to_be_bytes()))))
 }
 
 /// Produces a record that has this encoded header count but no headers.
-fn raw_record(bench: &Bench, headers: &[u8]) -> anyhow::Result<Seen> {
+fn raw_record(bench: &TestBroker, headers: &[u8]) -> anyhow::Result<Observed> {
     let mut record = vec![0, 0, 0, 1, 2, b'v'];
     record.extend_from_slice(headers);
     let mut body = vec![u8::try_from(record.len() * 2)?];
@@ -232,98 +233,104 @@ fn raw_record(bench: &Bench, headers: &[u8]) -> anyhow::Result<Seen> {
     plain(bench, Some(with_body(0, 1, &body)))
 }
 
-fn zstd(bench: &Bench, version: i16) -> anyhow::Result<Seen> {
+fn zstd(bench: &TestBroker, version: i16) -> anyhow::Result<Observed> {
     let options = BatchOptions { compression: Compression::Zstd, ..BatchOptions::default() };
     let records = build(options, &[(now_ms(), None, b"packed")]);
-    Produce { version, ..Produce::new(bench, "plain", Some(records)) }.seen(bench)
+    Produce { version, ..Produce::new(bench, "plain", Some(records)) }.outcome(bench)
 }
 
-fn bomb(bench: &Bench, compression: Compression) -> anyhow::Result<Seen> {
+fn bomb(bench: &TestBroker, compression: Compression) -> anyhow::Result<Observed> {
     let zeros = vec![0; 16 << 20];
     let records = build(BatchOptions { compression, ..BatchOptions::default() }, &[(now_ms(), None, &zeros)]);
-    to(bench, "capped", 0, Some(records))
+    produce_to(bench, "capped", 0, Some(records))
 }
 
 /// Produces a batch too large to decompress inline, where it would block other connections.
-fn swollen(bench: &Bench, key: Option<&[u8]>) -> anyhow::Result<Seen> {
+fn large_when_decompressed(bench: &TestBroker, key: Option<&[u8]>) -> anyhow::Result<Observed> {
     let options = BatchOptions { compression: Compression::Zstd, ..BatchOptions::default() };
-    to(bench, "compact", 0, Some(build(options, &[(now_ms(), key, &vec![0; 20 << 20])])))
+    produce_to(bench, "compact", 0, Some(build(options, &[(now_ms(), key, &vec![0; 20 << 20])])))
 }
 
 /// Sends one request with copies of a compressed batch of records without keys.
-fn copies(bench: &Bench, topic: &str, batches: usize, records: usize) -> anyhow::Result<Vec<PartitionProduceResponse>> {
+fn copies(
+    bench: &TestBroker,
+    topic: &str,
+    batches: usize,
+    records: usize,
+) -> anyhow::Result<Vec<PartitionProduceResponse>> {
     let options = BatchOptions { compression: Compression::Snappy, ..BatchOptions::default() };
     let batch = build(options, &vec![(now_ms(), None, &b"v"[..]); records]);
     let mut request = Produce::new(bench, topic, Some(batch)).request();
     let partitions = &mut request.topic_data[0].partition_data;
     *partitions = vec![partitions[0].clone(); batches];
-    Ok(bench.ask(&request, 12)?.responses.remove(0).partition_responses)
+    Ok(bench.request(&request, 12)?.responses.remove(0).partition_responses)
 }
 
-fn many_batches(bench: &Bench) -> anyhow::Result<Seen> {
+fn many_batches(bench: &TestBroker) -> anyhow::Result<Observed> {
     let responses = copies(bench, "plain", 3_000, 1)?;
     anyhow::ensure!(responses.is_sorted_by(|a, b| a.base_offset < b.base_offset), "appended out of order");
     let appended = responses.iter().filter(|response| response.error_code == 0).count();
-    Ok(Seen::Text(format!("{appended} appended in order")))
+    Ok(Observed::Text(format!("{appended} appended in order")))
 }
 
-fn many_invalid_records(bench: &Bench) -> anyhow::Result<Seen> {
+fn many_invalid_records(bench: &TestBroker) -> anyhow::Result<Observed> {
     let named: usize = copies(bench, "compact", 2_000, 100)?.iter().map(|response| response.record_errors.len()).sum();
-    Ok(Seen::Text(format!("{named} named")))
+    Ok(Observed::Text(format!("{named} named")))
 }
 
 /// Bytes that no codec made.
-fn garbage(bench: &Bench, codec: i16, body: &[u8]) -> anyhow::Result<Seen> {
-    to(bench, "plain", 0, Some(with_body(codec, 1, body)))
+fn garbage(bench: &TestBroker, codec: i16, body: &[u8]) -> anyhow::Result<Observed> {
+    produce_to(bench, "plain", 0, Some(with_body(codec, 1, body)))
 }
 
-fn too_large(bench: &Bench) -> anyhow::Result<Seen> {
+fn too_large(bench: &TestBroker) -> anyhow::Result<Observed> {
     let records = build(BatchOptions::default(), &[(now_ms(), None, &[b'x'; 2000])]);
-    to(bench, "small", 0, Some(records))
+    produce_to(bench, "small", 0, Some(records))
 }
 
-fn dated(bench: &Bench, ahead_ms: i64) -> anyhow::Result<Seen> {
+fn with_timestamp(bench: &TestBroker, ahead_ms: i64) -> anyhow::Result<Observed> {
     plain(bench, Some(build(BatchOptions::default(), &[(now_ms() + ahead_ms, None, b"when")])))
 }
 
-fn no_key(bench: &Bench) -> anyhow::Result<Seen> {
-    to(bench, "compact", 0, Some(batch()))
+fn no_key(bench: &TestBroker) -> anyhow::Result<Observed> {
+    produce_to(bench, "compact", 0, Some(batch()))
 }
 
-fn some_keys(bench: &Bench) -> anyhow::Result<Seen> {
+fn some_keys(bench: &TestBroker) -> anyhow::Result<Observed> {
     let records = [Some(&b"k"[..]), None, Some(b"k"), None].map(|key| (now_ms(), key, &b"v"[..]));
     let batch = build(BatchOptions { compression: Compression::Gzip, ..BatchOptions::default() }, &records);
-    let Some(response) = Produce::new(bench, "compact", Some(batch)).send(bench)? else { return Ok(Seen::Closed) };
+    let Some(response) = Produce::new(bench, "compact", Some(batch)).send(bench)? else { return Ok(Observed::Closed) };
     let named: Vec<i32> = response.record_errors.iter().map(|error| error.batch_index).collect();
-    Ok(Seen::Text(format!("{} for records {named:?}", response.error_code)))
+    Ok(Observed::Text(format!("{} for records {named:?}", response.error_code)))
 }
 
-fn unknown_id(bench: &Bench) -> anyhow::Result<Seen> {
+fn unknown_id(bench: &TestBroker) -> anyhow::Result<Observed> {
     let mut request = Produce::new(bench, "plain", Some(batch())).request();
     request.topic_data[0].topic_id = goatq_protocol::Uuid::from_u128(0x1234_5678_9abc);
-    let response = bench.ask(&request, 13)?;
-    Ok(Seen::Error(response.responses[0].partition_responses[0].error_code))
+    let response = bench.request(&request, 13)?;
+    Ok(Observed::Error(response.responses[0].partition_responses[0].error_code))
 }
 
-fn internal_topic(bench: &Bench) -> anyhow::Result<Seen> {
-    let make = FindCoordinatorRequest { coordinator_keys: vec!["group".into()], ..FindCoordinatorRequest::default() };
-    bench.ask(&make, 4)?;
+fn internal_topic(bench: &TestBroker) -> anyhow::Result<Observed> {
+    let find_coordinator =
+        FindCoordinatorRequest { coordinator_keys: vec!["group".into()], ..FindCoordinatorRequest::default() };
+    bench.request(&find_coordinator, 4)?;
     let produce = Produce { topic: "__consumer_offsets".to_owned(), ..Produce::new(bench, "plain", Some(batch())) };
     let name = "__admin_client".into();
     let frame = goatq_protocol::frame::encode_request(7, Some(&name), &produce.request(), 9)?;
     let mut peer = bench.connect();
     peer.write(&frame.concat())?;
-    let Some(frame) = peer.receive()? else { return Ok(Seen::Closed) };
+    let Some(frame) = peer.receive()? else { return Ok(Observed::Closed) };
     let (_, response) =
         goatq_protocol::frame::decode_response::<goatq_protocol::message::produce::ProduceResponse>(frame, 9)?;
-    Ok(Seen::Error(response.responses[0].partition_responses[0].error_code))
+    Ok(Observed::Error(response.responses[0].partition_responses[0].error_code))
 }
 
-fn producer_id(bench: &Bench) -> anyhow::Result<i64> {
+fn producer_id(bench: &TestBroker) -> anyhow::Result<i64> {
     let request = InitProducerIdRequest { transaction_timeout_ms: 1000, ..InitProducerIdRequest::default() };
     // Early requests may arrive before the broker has a block of producer ids (error 14, retriable).
     for _ in 0..100 {
-        let response = bench.ask(&request, 4)?;
+        let response = bench.request(&request, 4)?;
         if response.error_code == 0 {
             return Ok(response.producer_id);
         }
@@ -338,39 +345,39 @@ fn sequenced(producer_id: i64, producer_epoch: i16, base_sequence: i32) -> Bytes
 }
 
 /// Sends one-record batches with these sequence numbers and returns the outcome of the last one.
-fn sequence(bench: &Bench, numbers: &[i32]) -> anyhow::Result<Seen> {
+fn sequence(bench: &TestBroker, numbers: &[i32]) -> anyhow::Result<Observed> {
     let producer_id = producer_id(bench)?;
     let (mut first, mut last) = (None, None);
     for number in numbers {
-        let answer = Produce::new(bench, "sequences", Some(sequenced(producer_id, 0, *number))).send(bench)?;
-        let Some(answer) = answer else { return Ok(Seen::Closed) };
-        first = first.or(Some(answer.base_offset));
-        last = Some(answer);
+        let response = Produce::new(bench, "sequences", Some(sequenced(producer_id, 0, *number))).send(bench)?;
+        let Some(response) = response else { return Ok(Observed::Closed) };
+        first = first.or(Some(response.base_offset));
+        last = Some(response);
     }
     let (first, last) = (first.unwrap_or(-1), last.expect("at least one batch was sent"));
     if last.error_code == 0 {
-        return Ok(Seen::Text(format!("0 NONE at {}", last.base_offset - first)));
+        return Ok(Observed::Text(format!("0 NONE at {}", last.base_offset - first)));
     }
-    Ok(Seen::Error(last.error_code))
+    Ok(Observed::Error(last.error_code))
 }
 
-fn older_epoch(bench: &Bench) -> anyhow::Result<Seen> {
+fn older_epoch(bench: &TestBroker) -> anyhow::Result<Observed> {
     let producer_id = producer_id(bench)?;
-    let newer = Produce::new(bench, "sequences", Some(sequenced(producer_id, 3, 0))).seen(bench)?;
-    anyhow::ensure!(matches!(newer, Seen::Error(0)), "produce with the newer epoch failed: {newer}");
-    Produce::new(bench, "sequences", Some(sequenced(producer_id, 2, 0))).seen(bench)
+    let newer = Produce::new(bench, "sequences", Some(sequenced(producer_id, 3, 0))).outcome(bench)?;
+    anyhow::ensure!(matches!(newer, Observed::Error(0)), "produce with the newer epoch failed: {newer}");
+    Produce::new(bench, "sequences", Some(sequenced(producer_id, 2, 0))).outcome(bench)
 }
 
-fn unacknowledged_error(bench: &Bench) -> anyhow::Result<Seen> {
-    Produce { acks: 0, ..Produce::new(bench, "absent", Some(batch())) }.seen(bench)
+fn unacknowledged_error(bench: &TestBroker) -> anyhow::Result<Observed> {
+    Produce { acks: 0, ..Produce::new(bench, "absent", Some(batch())) }.outcome(bench)
 }
 
-fn unacknowledged(bench: &Bench) -> anyhow::Result<Seen> {
+fn unacknowledged(bench: &TestBroker) -> anyhow::Result<Observed> {
     let mut peer = bench.connect();
     let produce = Produce { acks: 0, ..Produce::new(bench, "plain", Some(batch())) };
     let frame = goatq_protocol::frame::encode_request(1, None, &produce.request(), 9)?;
     peer.write(&frame.concat())?;
     // The next response must belong to the next request.
-    let after = peer.ask(&goatq_protocol::message::api_versions::ApiVersionsRequest::default(), 0)?;
-    Ok(after.map_or(Seen::Closed, |_| Seen::served()))
+    let after = peer.request(&goatq_protocol::message::api_versions::ApiVersionsRequest::default(), 0)?;
+    Ok(after.map_or(Observed::Closed, |_| Observed::served()))
 }

@@ -9,22 +9,22 @@ use goatq_protocol::message::share_acknowledge::{
 use goatq_protocol::message::share_fetch::{ShareFetchPartition, ShareFetchRequest, ShareFetchTopic};
 use goatq_protocol::message::share_group_heartbeat::ShareGroupHeartbeatRequest;
 
-use super::peer::{Bench, Peer, Seen};
+use super::peer::{Observed, Peer, TestBroker};
 use super::{Row, row};
 
 const MEMBER: &str = "AAAAAAAAAAAAAAAAAAAAAQ";
 
 pub(crate) const ROWS: &[Row] = &[
-    row("an empty share group id", |b| beat(b, "", MEMBER, 0), "42 INVALID_REQUEST"),
-    row("an empty member id", |b| beat(b, "g", "", 0), "42 INVALID_REQUEST"),
-    row("a member id that is too long", |b| beat(b, "g", &"x".repeat(37), 0), "42 INVALID_REQUEST"),
-    row("an invalid member epoch", |b| beat(b, "g", MEMBER, -2), "42 INVALID_REQUEST"),
-    row("a join without a subscription", joins_for_nothing, "42 INVALID_REQUEST"),
-    row("an unknown group", |b| beat(b, "absent", MEMBER, 5), "69 GROUP_ID_NOT_FOUND"),
-    row("an unknown member", stranger, "25 UNKNOWN_MEMBER_ID"),
+    row("an empty share group id", |b| send_heartbeat(b, "", MEMBER, 0), "42 INVALID_REQUEST"),
+    row("an empty member id", |b| send_heartbeat(b, "g", "", 0), "42 INVALID_REQUEST"),
+    row("a member id that is too long", |b| send_heartbeat(b, "g", &"x".repeat(37), 0), "42 INVALID_REQUEST"),
+    row("an invalid member epoch", |b| send_heartbeat(b, "g", MEMBER, -2), "42 INVALID_REQUEST"),
+    row("a join without a subscription", join_without_subscription, "42 INVALID_REQUEST"),
+    row("an unknown group", |b| send_heartbeat(b, "absent", MEMBER, 5), "69 GROUP_ID_NOT_FOUND"),
+    row("an unknown member", unknown_member, "25 UNKNOWN_MEMBER_ID"),
     row("a future member epoch", wrong_epoch, "110 FENCED_MEMBER_EPOCH"),
     row("an unknown share session", |b| fetch(&mut connect(b), b, 3, None), "122 SHARE_SESSION_NOT_FOUND"),
-    row("a future share session epoch", later_fetch, "123 INVALID_SHARE_SESSION_EPOCH"),
+    row("a future share session epoch", future_session_epoch, "123 INVALID_SHARE_SESSION_EPOCH"),
     row(
         "acknowledgements in the first fetch of a share session",
         |b| fetch(&mut connect(b), b, 0, Some((0, 0, 1))),
@@ -39,26 +39,30 @@ pub(crate) const ROWS: &[Row] = &[
     .kafka("-1 UNKNOWN_SERVER_ERROR"),
     row(
         "ShareAcknowledge at epoch 0 without a share session",
-        |b| say(&mut connect(b), b, 0, (0, 0, 1)),
+        |b| acknowledge(&mut connect(b), b, 0, (0, 0, 1)),
         "123 INVALID_SHARE_SESSION_EPOCH",
     ),
     row(
         "ShareAcknowledge at epoch 1 without a share session",
-        |b| say(&mut connect(b), b, 1, (0, 0, 1)),
+        |b| acknowledge(&mut connect(b), b, 1, (0, 0, 1)),
         "122 SHARE_SESSION_NOT_FOUND",
     ),
-    row("a record below the group's start offset", |b| said(b, (0, 0, 1)), "0 NONE"),
-    row("a record that was never acquired", |b| said(b, (1 << 40, 1 << 40, 1)), "121 INVALID_RECORD_STATE"),
-    row("a last offset below the first offset", |b| said(b, (5, 4, 1)), "42 INVALID_REQUEST"),
-    row("an unknown acknowledge type", |b| said(b, (0, 0, 9)), "42 INVALID_REQUEST"),
-    row("RENEW in a version that does not support it", |b| said(b, (0, 0, 4)), "42 INVALID_REQUEST"),
+    row("a record below the group's start offset", |b| acknowledge_in_session(b, (0, 0, 1)), "0 NONE"),
+    row(
+        "a record that was never acquired",
+        |b| acknowledge_in_session(b, (1 << 40, 1 << 40, 1)),
+        "121 INVALID_RECORD_STATE",
+    ),
+    row("a last offset below the first offset", |b| acknowledge_in_session(b, (5, 4, 1)), "42 INVALID_REQUEST"),
+    row("an unknown acknowledge type", |b| acknowledge_in_session(b, (0, 0, 9)), "42 INVALID_REQUEST"),
+    row("RENEW in a version that does not support it", |b| acknowledge_in_session(b, (0, 0, 4)), "42 INVALID_REQUEST"),
 ];
 
-fn connect(bench: &Bench) -> Peer {
+fn connect(bench: &TestBroker) -> Peer {
     bench.connect()
 }
 
-fn group(bench: &Bench) -> String {
+fn group(bench: &TestBroker) -> String {
     bench.topic("sharers")
 }
 
@@ -72,31 +76,31 @@ fn heartbeat(group: &str, member: &str, member_epoch: i32) -> ShareGroupHeartbea
     }
 }
 
-fn beat(bench: &Bench, group: &str, member: &str, epoch: i32) -> anyhow::Result<Seen> {
-    Ok(Seen::Error(bench.ask(&heartbeat(group, member, epoch), 1)?.error_code))
+fn send_heartbeat(bench: &TestBroker, group: &str, member: &str, epoch: i32) -> anyhow::Result<Observed> {
+    Ok(Observed::Error(bench.request(&heartbeat(group, member, epoch), 1)?.error_code))
 }
 
-fn joins_for_nothing(bench: &Bench) -> anyhow::Result<Seen> {
+fn join_without_subscription(bench: &TestBroker) -> anyhow::Result<Observed> {
     let request = ShareGroupHeartbeatRequest { subscribed_topic_names: None, ..heartbeat("g", MEMBER, 0) };
-    Ok(Seen::Error(bench.ask(&request, 1)?.error_code))
+    Ok(Observed::Error(bench.request(&request, 1)?.error_code))
 }
 
-fn stranger(bench: &Bench) -> anyhow::Result<Seen> {
-    beat(bench, &group(bench), MEMBER, 0)?;
-    beat(bench, &group(bench), "AAAAAAAAAAAAAAAAAAAAAg", 1)
+fn unknown_member(bench: &TestBroker) -> anyhow::Result<Observed> {
+    send_heartbeat(bench, &group(bench), MEMBER, 0)?;
+    send_heartbeat(bench, &group(bench), "AAAAAAAAAAAAAAAAAAAAAg", 1)
 }
 
-fn wrong_epoch(bench: &Bench) -> anyhow::Result<Seen> {
-    beat(bench, &group(bench), MEMBER, 0)?;
-    beat(bench, &group(bench), MEMBER, 77)
+fn wrong_epoch(bench: &TestBroker) -> anyhow::Result<Observed> {
+    send_heartbeat(bench, &group(bench), MEMBER, 0)?;
+    send_heartbeat(bench, &group(bench), MEMBER, 77)
 }
 
 fn batch((first_offset, last_offset, kind): (i64, i64, i8)) -> AcknowledgementBatch {
     AcknowledgementBatch { first_offset, last_offset, acknowledge_types: vec![kind] }
 }
 
-fn request(bench: &Bench, topic_id: Uuid, epoch: i32, word: Option<(i64, i64, i8)>) -> ShareFetchRequest {
-    let acknowledgement_batches = word.into_iter().map(batch).collect();
+fn request(bench: &TestBroker, topic_id: Uuid, epoch: i32, ack: Option<(i64, i64, i8)>) -> ShareFetchRequest {
+    let acknowledgement_batches = ack.into_iter().map(batch).collect();
     let partition = ShareFetchPartition { partition_index: 0, acknowledgement_batches };
     ShareFetchRequest {
         group_id: Some(group(bench).into()),
@@ -112,29 +116,29 @@ fn request(bench: &Bench, topic_id: Uuid, epoch: i32, word: Option<(i64, i64, i8
 }
 
 /// Sends a ShareFetch. Returns the top-level error if there is one, otherwise the partition's.
-fn fetch(peer: &mut Peer, bench: &Bench, epoch: i32, word: Option<(i64, i64, i8)>) -> anyhow::Result<Seen> {
-    fetch_of(peer, &request(bench, bench.topic_id("plain"), epoch, word))
+fn fetch(peer: &mut Peer, bench: &TestBroker, epoch: i32, ack: Option<(i64, i64, i8)>) -> anyhow::Result<Observed> {
+    send_fetch(peer, &request(bench, bench.topic_id("plain"), epoch, ack))
 }
 
-fn fetch_of(peer: &mut Peer, request: &ShareFetchRequest) -> anyhow::Result<Seen> {
-    let Some(response) = peer.ask(request, 1)? else { return Ok(Seen::Closed) };
+fn send_fetch(peer: &mut Peer, request: &ShareFetchRequest) -> anyhow::Result<Observed> {
+    let Some(response) = peer.request(request, 1)? else { return Ok(Observed::Closed) };
     let partition = response.responses.iter().flat_map(|topic| &topic.partitions).next();
-    let of_partition = partition.map_or(0, |partition| partition.error_code);
-    Ok(Seen::Error(if response.error_code == 0 { of_partition } else { response.error_code }))
+    let partition_error = partition.map_or(0, |partition| partition.error_code);
+    Ok(Observed::Error(if response.error_code == 0 { partition_error } else { response.error_code }))
 }
 
-fn later_fetch(bench: &Bench) -> anyhow::Result<Seen> {
+fn future_session_epoch(bench: &TestBroker) -> anyhow::Result<Observed> {
     let mut peer = bench.connect();
     fetch(&mut peer, bench, 0, None)?;
     fetch(&mut peer, bench, 5, None)
 }
 
-fn unknown_topic(bench: &Bench) -> anyhow::Result<Seen> {
-    fetch_of(&mut bench.connect(), &request(bench, Uuid::from_u128(0x1234_5678_9abc), 0, None))
+fn unknown_topic(bench: &TestBroker) -> anyhow::Result<Observed> {
+    send_fetch(&mut bench.connect(), &request(bench, Uuid::from_u128(0x1234_5678_9abc), 0, None))
 }
 
-fn say(peer: &mut Peer, bench: &Bench, epoch: i32, word: (i64, i64, i8)) -> anyhow::Result<Seen> {
-    let partition = AcknowledgePartition { partition_index: 0, acknowledgement_batches: vec![batch(word)] };
+fn acknowledge(peer: &mut Peer, bench: &TestBroker, epoch: i32, ack: (i64, i64, i8)) -> anyhow::Result<Observed> {
+    let partition = AcknowledgePartition { partition_index: 0, acknowledgement_batches: vec![batch(ack)] };
     let topic = AcknowledgeTopic { topic_id: bench.topic_id("plain"), partitions: vec![partition] };
     let request = ShareAcknowledgeRequest {
         group_id: Some(group(bench).into()),
@@ -143,19 +147,19 @@ fn say(peer: &mut Peer, bench: &Bench, epoch: i32, word: (i64, i64, i8)) -> anyh
         topics: vec![topic],
         ..ShareAcknowledgeRequest::default()
     };
-    let Some(response) = peer.ask(&request, 1)? else { return Ok(Seen::Closed) };
+    let Some(response) = peer.request(&request, 1)? else { return Ok(Observed::Closed) };
     let partition = response.responses.iter().flat_map(|topic| &topic.partitions).next();
-    let of_partition = partition.map_or(0, |partition| partition.error_code);
-    Ok(Seen::Error(if response.error_code == 0 { of_partition } else { response.error_code }))
+    let partition_error = partition.map_or(0, |partition| partition.error_code);
+    Ok(Observed::Error(if response.error_code == 0 { partition_error } else { response.error_code }))
 }
 
 /// Joins the group and waits until the partition is assigned.
-fn enter(bench: &Bench) -> anyhow::Result<()> {
+fn join_group(bench: &TestBroker) -> anyhow::Result<()> {
     let topics = Some(vec![bench.topic("plain").into()]);
     let mut request =
         ShareGroupHeartbeatRequest { subscribed_topic_names: topics, ..heartbeat(&group(bench), MEMBER, 0) };
     for _ in 0..100 {
-        let response = bench.ask(&request, 1)?;
+        let response = bench.request(&request, 1)?;
         anyhow::ensure!(response.error_code == 0, "{response:?}");
         if response.assignment.is_some_and(|assigned| !assigned.topic_partitions.is_empty()) {
             return Ok(());
@@ -167,9 +171,9 @@ fn enter(bench: &Bench) -> anyhow::Result<()> {
 }
 
 /// Sends an acknowledgement within a valid share session.
-fn said(bench: &Bench, word: (i64, i64, i8)) -> anyhow::Result<Seen> {
-    enter(bench)?;
+fn acknowledge_in_session(bench: &TestBroker, ack: (i64, i64, i8)) -> anyhow::Result<Observed> {
+    join_group(bench)?;
     let mut peer = bench.connect();
     fetch(&mut peer, bench, 0, None)?;
-    say(&mut peer, bench, 1, word)
+    acknowledge(&mut peer, bench, 1, ack)
 }

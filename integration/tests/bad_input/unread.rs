@@ -8,7 +8,7 @@ use goatq_protocol::frame::encode_request;
 use goatq_protocol::message::describe_configs::{DescribeConfigsRequest, DescribeConfigsResource};
 use goatq_protocol::message::metadata::MetadataRequest;
 
-use super::peer::{Bench, Peer, SHORT_DEADLINE_MS, Seen};
+use super::peer::{Observed, Peer, SHORT_DEADLINE_MS, TestBroker};
 
 /// Enough requests for the responses, about 20 KB each, to overflow any kernel's socket buffers.
 const REQUESTS: usize = 10_000;
@@ -17,73 +17,79 @@ const CLIENTS: usize = 16;
 const REQUESTS_EACH: usize = 1_000;
 /// Memory allowed for all clients: 256 KiB of responses, one more response and one frame per client, plus allocator
 /// overhead.
-const ALLOWED: u64 = 24 << 20;
+const MAX_MEMORY_GROWTH: u64 = 24 << 20;
 /// How long the broker may take to close all the connections.
-const PATIENCE: Duration = Duration::from_secs(60);
-const CONFIGS_OF_A_BROKER: i8 = 4;
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
+const BROKER_RESOURCE_TYPE: i8 = 4;
 
 /// Encodes `count` copies of a small request that has a large response.
-fn requests(bench: &Bench, count: usize) -> anyhow::Result<Vec<u8>> {
-    let brokers = bench.ask(&MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() }, 9)?.brokers;
+fn requests(bench: &TestBroker, count: usize) -> anyhow::Result<Vec<u8>> {
+    let brokers =
+        bench.request(&MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() }, 9)?.brokers;
     let broker = DescribeConfigsResource {
-        resource_type: CONFIGS_OF_A_BROKER,
+        resource_type: BROKER_RESOURCE_TYPE,
         resource_name: brokers.first().context("no broker")?.node_id.to_string().into(),
         configuration_keys: None,
     };
     let request =
         DescribeConfigsRequest { resources: vec![broker], include_synonyms: true, include_documentation: true };
-    let answer: usize = bench.ask(&request, 4)?.results.iter().map(|result| result.configs.len() * 100).sum();
-    ensure!(answer > 10_000, "the response has only {answer} bytes");
+    let response_bytes: usize =
+        bench.request(&request, 4)?.results.iter().map(|result| result.configs.len() * 100).sum();
+    ensure!(response_bytes > 10_000, "the response has only {response_bytes} bytes");
     Ok(encode_request(7, None, &request, 4)?.concat().repeat(count))
 }
 
 /// Waits until the broker has closed `count` connections on a read or write timeout.
-fn await_cuts(node: &Node, count: u64, mut look: impl FnMut()) -> anyhow::Result<()> {
-    let begun = Instant::now();
-    while cuts(node)? < count {
-        ensure!(begun.elapsed() < PATIENCE, "only {} of {count} connections timed out", cuts(node)?);
-        look();
+fn await_timeouts(node: &Node, count: u64, mut on_poll: impl FnMut()) -> anyhow::Result<()> {
+    let started = Instant::now();
+    while timeout_count(node)? < count {
+        ensure!(started.elapsed() < CLOSE_TIMEOUT, "only {} of {count} connections timed out", timeout_count(node)?);
+        on_poll();
         std::thread::sleep(Duration::from_millis(SHORT_DEADLINE_MS / 20));
     }
     Ok(())
 }
 
-fn cuts(node: &Node) -> anyhow::Result<u64> {
+fn timeout_count(node: &Node) -> anyhow::Result<u64> {
     let metrics = node.get("/metrics")?;
     let line = metrics.lines().find(|line| line.starts_with("kafka_server_socket_server_metrics_connection_timeout"));
     Ok(line.and_then(|line| line.rsplit(' ').next()).context("no such metric")?.parse()?)
 }
 
-fn answers(peer: &mut Peer) -> usize {
+fn response_count(peer: &mut Peer) -> usize {
     std::iter::from_fn(|| peer.receive().ok().flatten()).count()
 }
 
 /// Floods the broker from a single client.
-pub(crate) fn flood(bench: &Bench) -> anyhow::Result<Seen> {
+pub(crate) fn flood(bench: &TestBroker) -> anyhow::Result<Observed> {
     let node = bench.node().context("only goatQ reports its connection timeouts")?;
-    let (requests, before) = (requests(bench, REQUESTS)?, cuts(node)?);
+    let (requests, before) = (requests(bench, REQUESTS)?, timeout_count(node)?);
     let mut peer = bench.connect_with_small_buffer()?;
     peer.write(&requests)?;
-    await_cuts(node, before + 1, || {})?;
+    await_timeouts(node, before + 1, || {})?;
     ensure!(node.log().contains("replies were not read"), "the connection was closed for another reason");
-    let answers = answers(&mut peer);
-    Ok(Seen::Text(if answers < REQUESTS { "cut, fewer than 10000 answers".to_owned() } else { format!("{answers}") }))
+    let response_count = response_count(&mut peer);
+    Ok(Observed::Text(if response_count < REQUESTS {
+        "cut, fewer than 10000 answers".to_owned()
+    } else {
+        format!("{response_count}")
+    }))
 }
 
 #[test]
-fn answers_that_nobody_reads_cost_bounded_memory() {
+fn unread_responses_use_bounded_memory() {
     let node = Node::start(&[&format!("response.send.timeout.ms={SHORT_DEADLINE_MS}")]).unwrap();
-    let bench = Bench::with(node);
+    let bench = TestBroker::with(node);
     let node = bench.node().expect("the test started its own node");
     let requests = requests(&bench, REQUESTS_EACH).unwrap();
     let before = node.resident_bytes().unwrap();
     let mut peers: Vec<_> = (0..CLIENTS).map(|_| bench.connect_with_small_buffer().unwrap()).collect();
     peers.iter_mut().for_each(|peer| peer.write(&requests).unwrap());
-    let mut most = before;
-    await_cuts(node, CLIENTS as u64, || most = most.max(node.resident_bytes().unwrap())).unwrap();
-    assert!(most - before <= ALLOWED, "resident memory grew from {before} to {most} bytes");
+    let mut peak = before;
+    await_timeouts(node, CLIENTS as u64, || peak = peak.max(node.resident_bytes().unwrap())).unwrap();
+    assert!(peak - before <= MAX_MEMORY_GROWTH, "resident memory grew from {before} to {peak} bytes");
     for peer in &mut peers {
-        let answers = answers(peer);
-        assert!(answers < REQUESTS_EACH, "{answers}");
+        let response_count = response_count(peer);
+        assert!(response_count < REQUESTS_EACH, "{response_count}");
     }
 }

@@ -1,6 +1,6 @@
 //! Which logs a node deletes, quarantines and restores.
 
-use goatq_integration::cluster::{CLUSTER_ID, Cluster, brokers_serve, partition, until};
+use goatq_integration::cluster::{CLUSTER_ID, Cluster, partition, wait_for_brokers, wait_until};
 use goatq_integration::node::{Node, free_port};
 
 use crate::support::{copy, count, delete, fill, metric, strays, tree, wait_ready, while_stopped};
@@ -31,7 +31,7 @@ fn the_backup_of_a_deleted_topic_is_quarantined() {
     assert_eq!((strays(&data).len(), metric(&node, QUARANTINED)), (3, 3));
     assert!(strays(&data).iter().all(|stray| tree(stray) == tree(&backup)));
     strays(&data).iter().try_for_each(std::fs::remove_dir_all).unwrap();
-    until("the metric follows", || Ok((metric(&node, QUARANTINED) == 0).then_some(()))).unwrap();
+    wait_until("the metric follows", || Ok((metric(&node, QUARANTINED) == 0).then_some(()))).unwrap();
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn duplicates_and_future_copies_without_a_source_are_quarantined() {
 #[test]
 fn a_topic_deleted_while_a_node_was_down_is_deleted_there() {
     let mut cluster = Cluster::start(3).unwrap();
-    brokers_serve(cluster.node(1), 3).unwrap();
+    wait_for_brokers(cluster.node(1), 3).unwrap();
     fill(cluster.node(1), "t", 3);
     let [first, _, third] = &mut cluster.nodes[..] else { unreachable!() };
     assert!(third.data().join("t-0").exists());
@@ -84,7 +84,8 @@ fn a_broker_with_a_new_metadata_disk_rejoins_with_its_logs() {
     let (root, port) = (tempfile::tempdir().unwrap(), free_port().unwrap());
     let (cluster_id, voters) =
         (format!("cluster.id={CLUSTER_ID}"), format!("controller.quorum.voters=1@127.0.0.1:{port}"));
-    let voter = Node::start_beside(Some(&format!("CONTROLLER://127.0.0.1:{port}")), &[&cluster_id, &voters]).unwrap();
+    let voter =
+        Node::start_with_listener(Some(&format!("CONTROLLER://127.0.0.1:{port}")), &[&cluster_id, &voters]).unwrap();
     let metadata = root.path().join("metadata");
     let metadata_dir = format!("metadata.log.dir={}", metadata.display());
     let mut broker = Node::start(&["node.id=2", "process.roles=broker", &cluster_id, &voters, &metadata_dir]).unwrap();
@@ -95,7 +96,8 @@ fn a_broker_with_a_new_metadata_disk_rejoins_with_its_logs() {
         std::fs::write(&witness, "").unwrap();
         std::fs::remove_dir_all(&metadata).unwrap();
     });
-    until("both are in sync", || Ok(partition(&broker, "t", 0)?.filter(|found| found.isr_nodes.len() == 2))).unwrap();
+    wait_until("both are in sync", || Ok(partition(&broker, "t", 0)?.filter(|found| found.isr_nodes.len() == 2)))
+        .unwrap();
     assert!(witness.exists() && strays(&broker.data()).is_empty());
     assert_eq!(count(&broker, "t"), records);
 }

@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use goatq_integration::client;
-use goatq_integration::cluster::{ask, create_topic, until};
+use goatq_integration::cluster::{create_topic, send_request, wait_until};
 use goatq_integration::node::Node;
 use goatq_integration::workload::{Writer, read_all};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::DeleteTopicsRequest;
 
 pub(crate) fn wait_ready(node: &Node) {
-    until("the node is ready", || Ok(node.get("/readyz")?.starts_with("HTTP/1.1 200").then_some(()))).unwrap();
+    wait_until("the node is ready", || Ok(node.get("/readyz")?.starts_with("HTTP/1.1 200").then_some(()))).unwrap();
 }
 
 /// Stops a node cleanly, runs `change`, and starts the node again.
@@ -27,22 +27,22 @@ pub(crate) fn while_stopped(node: &mut Node, change: impl FnOnce()) {
 /// Creates a topic with one partition, writes to it, and returns the number of records.
 pub(crate) fn fill(node: &Node, topic: &str, replicas: i16) -> usize {
     let created = [0, ErrorCode::TopicAlreadyExists.code()];
-    until("the topic exists", || Ok(created.contains(&create_topic(node, topic, 1, replicas)?.0).then_some(())))
+    wait_until("the topic exists", || Ok(created.contains(&create_topic(node, topic, 1, replicas)?.0).then_some(())))
         .unwrap();
     let writer = Writer::start(client::config(node), topic, 1).unwrap();
-    writer.until_more(5).unwrap();
+    writer.wait_for_acks(5).unwrap();
     writer.finish().unwrap().len()
 }
 
 pub(crate) fn count(node: &Node, topic: &str) -> usize {
-    until("the topic is read", || Ok(Some(read_all(&client::config(node), topic, 1)?.len()))).unwrap()
+    wait_until("the topic is read", || Ok(Some(read_all(&client::config(node), topic, 1)?.len()))).unwrap()
 }
 
 /// Deletes a topic and waits until this node has deleted its log.
 pub(crate) fn delete(node: &Node, topic: &str) {
     let request = DeleteTopicsRequest { topic_names: vec![topic.into()], timeout_ms: 15_000, ..Default::default() };
-    until("the log is deleted", || {
-        ask(node, &request, 5)?;
+    wait_until("the log is deleted", || {
+        send_request(node, &request, 5)?;
         Ok((!node.data().join(format!("{topic}-0")).exists()).then_some(()))
     })
     .unwrap();

@@ -2,8 +2,8 @@
 
 use std::process::Command;
 
-use goatq_integration::client::{self, PATIENCE};
-use goatq_integration::cluster::{Cluster, ask, metadata, until};
+use goatq_integration::client::{self, CLIENT_TIMEOUT};
+use goatq_integration::cluster::{Cluster, metadata, send_request, wait_until};
 use goatq_integration::node::{Node, binary};
 use goatq_integration::workload::{read_all, value};
 use goatq_protocol::message::DescribeUserScramCredentialsRequest;
@@ -51,8 +51,8 @@ fn assert_whole(node: &Node) {
     assert_eq!(read_all(&client::config(node), "orders", 2).unwrap(), expected.collect::<Vec<_>>());
     let consumer: BaseConsumer =
         client::config(node).set("group.id", "billing").set("enable.auto.commit", "false").create().unwrap();
-    until("the group has its offset", || {
-        let committed = consumer.committed_offsets(first_partition("orders"), PATIENCE)?;
+    wait_until("the group has its offset", || {
+        let committed = consumer.committed_offsets(first_partition("orders"), CLIENT_TIMEOUT)?;
         Ok((committed.elements()[0].offset() == Offset::Offset(42)).then_some(()))
     })
     .unwrap();
@@ -62,7 +62,7 @@ fn assert_whole(node: &Node) {
     assert!(metadata(node).unwrap().topics.iter().all(|topic| topic.name.as_deref() != Some("deleted")));
     assert!(strays(&node.data()).is_empty());
     // The bootstrap user was deleted, and is still configured.
-    let users = ask(node, &DescribeUserScramCredentialsRequest { users: None }, 0).unwrap().results;
+    let users = send_request(node, &DescribeUserScramCredentialsRequest { users: None }, 0).unwrap().results;
     assert_eq!(users.iter().map(|result| &*result.user).collect::<Vec<_>>(), ["ada"]);
 }
 
@@ -70,10 +70,10 @@ fn assert_whole(node: &Node) {
 fn data_of_a26beba_opens_whole_and_keeps_its_level_until_it_is_raised() {
     let mut node = start_on_fixture();
     let producer: BaseProducer = client::config(&node).set("transactional.id", "payer").create().unwrap();
-    producer.init_transactions(PATIENCE).unwrap();
+    producer.init_transactions(CLIENT_TIMEOUT).unwrap();
     producer.begin_transaction().unwrap();
     producer.send(BaseRecord::<(), str>::to("payments").payload("5")).unwrap();
-    producer.commit_transaction(PATIENCE).unwrap();
+    producer.commit_transaction(CLIENT_TIMEOUT).unwrap();
     assert_whole(&node);
 
     upgrade(&node, &["--dry-run"], true, "All nodes support level 2");

@@ -1,6 +1,6 @@
 //! A client that may use a group learns nothing through it about topics that it may not describe.
 
-use goatq_integration::cluster::ask;
+use goatq_integration::cluster::send_request;
 use goatq_integration::node::{Node, free_port};
 use goatq_protocol::message::create_acls::AclCreation;
 use goatq_protocol::message::describe_share_group_offsets::{ShareOffsetsGroup, ShareOffsetsTopic};
@@ -26,11 +26,11 @@ fn start() -> (Node, Connection) {
         "super.users=User:ANONYMOUS",
     ];
     let settings = [&security[..], &SMALL_INTERNAL_TOPICS].concat();
-    let node = Node::start_beside(Some(&format!("SASL_PLAINTEXT://{address}")), &settings).unwrap();
+    let node = Node::start_with_listener(Some(&format!("SASL_PLAINTEXT://{address}")), &settings).unwrap();
     allow_read(&node, GROUP_RESOURCE, "*");
     let mut ada = Connection::open(&address);
-    ada.ask(1, &SaslHandshakeRequest { mechanism: "PLAIN".into() });
-    assert_eq!(ada.ask(2, &SaslAuthenticateRequest { auth_bytes: "\0ada\0secret".into() }).error_code, 0);
+    ada.request(1, &SaslHandshakeRequest { mechanism: "PLAIN".into() });
+    assert_eq!(ada.request(2, &SaslAuthenticateRequest { auth_bytes: "\0ada\0secret".into() }).error_code, 0);
     (node, ada)
 }
 
@@ -45,7 +45,7 @@ fn allow_read(node: &Node, resource_type: i8, name: &str) {
         operation: read,
         permission_type: allow,
     }];
-    assert_eq!(ask(node, &CreateAclsRequest { creations }, 3).unwrap().results[0].error_code, 0);
+    assert_eq!(send_request(node, &CreateAclsRequest { creations }, 3).unwrap().results[0].error_code, 0);
 }
 
 #[test]
@@ -61,16 +61,16 @@ fn consumer_groups_hide_unauthorized_topics() {
         topic_partitions: Some(Vec::new()),
         ..Default::default()
     };
-    let assigned = ada.ask(1, &join("ada")).assignment.unwrap().topic_partitions;
+    let assigned = ada.request(1, &join("ada")).assignment.unwrap().topic_partitions;
     assert_eq!(assigned.iter().map(|topic| topic.topic_id).collect::<Vec<_>>(), [mine]);
 
     let mut describe = || {
         let request = ConsumerGroupDescribeRequest { group_ids: vec!["readers".into()], ..Default::default() };
-        let group = ada.ask(1, &request).groups.remove(0);
+        let group = ada.request(1, &request).groups.remove(0);
         (group.error_code, group.members.len())
     };
     assert_eq!(describe(), (0, 1));
-    assert_eq!(ask(&node, &join("root"), 1).unwrap().error_code, 0);
+    assert_eq!(send_request(&node, &join("root"), 1).unwrap().error_code, 0);
     assert_eq!(describe(), (ErrorCode::TopicAuthorizationFailed.code(), 0));
     allow_read(&node, TOPIC_RESOURCE, "app-hidden");
     assert_eq!(describe(), (0, 2));
@@ -81,12 +81,12 @@ fn share_groups_hide_unauthorized_topics() {
     let (node, mut ada) = start();
     create_queue(&node, "hidden");
     let denied = ErrorCode::TopicAuthorizationFailed.code();
-    let altered = ada.ask(0, &rewind("hidden")).responses.remove(0);
+    let altered = ada.request(0, &rewind("hidden")).responses.remove(0);
     assert_eq!((altered.topic_id, altered.partitions[0].error_code), (Uuid::ZERO, denied));
 
     let mut offsets = |topics| {
         let groups = vec![ShareOffsetsGroup { group_id: GROUP.into(), topics }];
-        ada.ask(1, &DescribeShareGroupOffsetsRequest { groups }).groups.remove(0).topics
+        ada.request(1, &DescribeShareGroupOffsetsRequest { groups }).groups.remove(0).topics
     };
     assert_eq!(offsets(None), []);
     let described = offsets(Some(vec![ShareOffsetsTopic { topic_name: "hidden".into(), partitions: vec![0] }]));
@@ -98,7 +98,8 @@ fn share_groups_hide_unauthorized_topics() {
         subscribed_topic_names: Some(vec!["hidden".into()]),
         ..Default::default()
     };
-    assert_eq!(ask(&node, &join, 1).unwrap().error_code, 0);
-    let groups = ada.ask(1, &ShareGroupDescribeRequest { group_ids: vec![GROUP.into()], ..Default::default() }).groups;
+    assert_eq!(send_request(&node, &join, 1).unwrap().error_code, 0);
+    let groups =
+        ada.request(1, &ShareGroupDescribeRequest { group_ids: vec![GROUP.into()], ..Default::default() }).groups;
     assert_eq!((groups[0].error_code, groups[0].members.len()), (denied, 0));
 }

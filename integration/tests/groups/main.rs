@@ -26,22 +26,22 @@ use std::path::Path;
 use goatq_integration::node::Node;
 
 #[test]
-fn groups_are_answered_as_by_kafka() {
+fn classic_groups_match_kafka() {
     compare("testdata/groups-kafka-4.3.1.txt", walk::walk);
 }
 
 #[test]
-fn members_that_lapse_are_treated_as_by_kafka() {
+fn member_timeouts_match_kafka() {
     compare("testdata/groups-lapses-kafka-4.3.1.txt", lapses::walk);
 }
 
 #[test]
-fn consumer_groups_are_led_as_by_kafka() {
+fn consumer_groups_match_kafka() {
     compare("testdata/groups-consumers-kafka-4.3.1.txt", consumers::walk);
 }
 
 #[test]
-fn groups_change_their_protocol_as_in_kafka() {
+fn protocol_migration_matches_kafka() {
     compare("testdata/groups-mixed-kafka-4.3.1.txt", mixed::walk);
 }
 

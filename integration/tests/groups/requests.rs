@@ -24,7 +24,7 @@ use super::walk::TOPIC;
 pub(crate) fn join(group: &str, member: &str, instance: Option<&str>, protocols: &[&str]) -> JoinGroupRequest {
     let subscription = ConsumerProtocolSubscription { topics: vec![TOPIC.into()], ..Default::default() };
     let metadata = encode_versioned(&subscription, 1).unwrap();
-    let offer = |name: &&str| JoinGroupRequestProtocol { name: (*name).into(), metadata: metadata.clone() };
+    let protocol = |name: &&str| JoinGroupRequestProtocol { name: (*name).into(), metadata: metadata.clone() };
     JoinGroupRequest {
         group_id: group.into(),
         session_timeout_ms: 30_000,
@@ -32,7 +32,7 @@ pub(crate) fn join(group: &str, member: &str, instance: Option<&str>, protocols:
         member_id: member.into(),
         group_instance_id: instance.map(Into::into),
         protocol_type: "consumer".into(),
-        protocols: protocols.iter().map(offer).collect(),
+        protocols: protocols.iter().map(protocol).collect(),
         reason: None,
     }
 }
@@ -44,9 +44,9 @@ pub(crate) fn sync(
     instance: Option<&str>,
     assignments: &[(&str, &str)],
 ) -> SyncGroupRequest {
-    let assign = |(member, what): &(&str, &str)| SyncGroupRequestAssignment {
+    let assign = |(member, assignment): &(&str, &str)| SyncGroupRequestAssignment {
         member_id: (*member).into(),
-        assignment: Bytes::from((*what).to_owned()),
+        assignment: Bytes::from((*assignment).to_owned()),
     };
     SyncGroupRequest {
         group_id: group.into(),
@@ -93,14 +93,14 @@ pub(crate) fn commit(
     group: &str,
     (member, generation): (&str, i32),
     offsets: &[(&str, i32, i64)],
-    note: Option<&str>,
+    metadata: Option<&str>,
 ) -> OffsetCommitRequest {
     let topics = offsets.iter().map(|(topic, partition_index, committed_offset)| {
         let partition = OffsetCommitRequestPartition {
             partition_index: *partition_index,
             committed_offset: *committed_offset,
             committed_leader_epoch: 0,
-            committed_metadata: note.map(Into::into),
+            committed_metadata: metadata.map(Into::into),
         };
         OffsetCommitRequestTopic { topic_id: id_of(topic, id), name: (*topic).into(), partitions: vec![partition] }
     });

@@ -1,6 +1,6 @@
 //! Delivery counts of share groups across lost connections, new sessions and restarts.
 
-use goatq_integration::cluster::{ask, create_topic, until};
+use goatq_integration::cluster::{create_topic, send_request, wait_until};
 use goatq_integration::node::Node;
 use goatq_integration::peer::Peer;
 use goatq_protocol::Uuid;
@@ -26,9 +26,9 @@ pub(crate) fn rewind(topic: &str) -> AlterShareGroupOffsetsRequest {
 /// Creates a topic that [`GROUP`] consumes from offset 0, and returns its id.
 pub(crate) fn create_queue(node: &Node, topic: &str) -> Uuid {
     assert_eq!(create_topic(node, topic, 1, 1).unwrap().0, 0);
-    until("the share partition is initialized", || {
-        ask(node, &FindCoordinatorRequest { key: GROUP.into(), ..Default::default() }, 0)?;
-        let result = ask(node, &rewind(topic), 0)?.responses.pop();
+    wait_until("the share partition is initialized", || {
+        send_request(node, &FindCoordinatorRequest { key: GROUP.into(), ..Default::default() }, 0)?;
+        let result = send_request(node, &rewind(topic), 0)?.responses.pop();
         Ok(result.filter(|topic| topic.partitions[0].error_code == 0).map(|topic| topic.topic_id))
     })
     .unwrap()
@@ -41,7 +41,8 @@ fn start_with_one_record() -> (Node, Uuid) {
     batch.push(NewRecord { timestamp: -1, value: Some(b"poison"), ..Default::default() }).unwrap();
     let partition_data = vec![PartitionProduceData { index: 0, records: Some(batch.build().unwrap().into()) }];
     let topic_data = vec![TopicProduceData { name: "jobs".into(), partition_data, ..Default::default() }];
-    let produced = ask(&node, &ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data, ..Default::default() }, 9);
+    let produced =
+        send_request(&node, &ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data, ..Default::default() }, 9);
     assert_eq!(produced.unwrap().responses[0].partition_responses[0].error_code, 0);
     (node, topic_id)
 }
@@ -55,7 +56,7 @@ fn acquire(peer: &mut Peer, member: i16, topic_id: Uuid) -> Option<i16> {
         topics: vec![ShareFetchTopic { topic_id, partitions: vec![ShareFetchPartition::default()] }],
         ..Default::default()
     };
-    let response = peer.ask(&request, 1).unwrap().unwrap();
+    let response = peer.request(&request, 1).unwrap().unwrap();
     assert_eq!(response.error_code, 0);
     Some(response.responses.first()?.partitions[0].acquired_records.first()?.delivery_count)
 }
@@ -63,8 +64,11 @@ fn acquire(peer: &mut Peer, member: i16, topic_id: Uuid) -> Option<i16> {
 fn await_start_offset(node: &Node, expected: i64) {
     let request =
         DescribeShareGroupOffsetsRequest { groups: vec![ShareOffsetsGroup { group_id: GROUP.into(), topics: None }] };
-    until("the start offset is persisted", || {
-        Ok(ask(node, &request, 1)?.groups[0].topics.pop().filter(|topic| topic.partitions[0].start_offset == expected))
+    wait_until("the start offset is persisted", || {
+        Ok(send_request(node, &request, 1)?.groups[0]
+            .topics
+            .pop()
+            .filter(|topic| topic.partitions[0].start_offset == expected))
     })
     .unwrap();
 }
@@ -74,7 +78,7 @@ fn a_record_that_kills_its_consumers_is_archived_at_the_delivery_limit() {
     let (mut node, topic_id) = start_with_one_record();
     for delivery in 1..=5 {
         let mut peer = Peer::connect(node.address()).unwrap();
-        assert_eq!(until("a delivery", || Ok(acquire(&mut peer, delivery, topic_id))).unwrap(), delivery);
+        assert_eq!(wait_until("a delivery", || Ok(acquire(&mut peer, delivery, topic_id))).unwrap(), delivery);
     }
     await_start_offset(&node, 1);
     node.kill().unwrap();
@@ -87,6 +91,6 @@ fn a_record_that_kills_its_consumers_is_archived_at_the_delivery_limit() {
 fn a_member_that_replaces_its_session_keeps_its_records() {
     let (node, topic_id) = start_with_one_record();
     let mut peer = Peer::connect(node.address()).unwrap();
-    assert_eq!(until("a delivery", || Ok(acquire(&mut peer, 1, topic_id))).unwrap(), 1);
+    assert_eq!(wait_until("a delivery", || Ok(acquire(&mut peer, 1, topic_id))).unwrap(), 1);
     assert_eq!(acquire(&mut peer, 1, topic_id), None);
 }

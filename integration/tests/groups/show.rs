@@ -35,22 +35,22 @@ fn text(bytes: &Bytes) -> String {
 }
 
 /// Formats a topic by name or id, whichever the API version carries.
-fn topic(name: &ByteString, id: Uuid, ours: Uuid) -> String {
+fn topic(name: &ByteString, id: Uuid, test_topic_id: Uuid) -> String {
     match id {
         Uuid::ZERO => name.to_string(),
-        id if id == ours => "its-id".to_owned(),
+        id if id == test_topic_id => "its-id".to_owned(),
         id => format!("id:{id}"),
     }
 }
 
 pub(crate) trait Show {
     /// Formats the response. `test_topic_id` is the id of the test topic.
-    fn show(&self, ours: Uuid) -> String;
+    fn show(&self, test_topic_id: Uuid) -> String;
 }
 
 impl Show for FindCoordinatorResponse {
     fn show(&self, _: Uuid) -> String {
-        let many = self.coordinators.iter().map(|one| {
+        let coordinators = self.coordinators.iter().map(|one| {
             let message = opt(one.error_message.as_ref());
             format!(
                 "[{:?} {} node {} at {:?} port {}, {message}]",
@@ -67,7 +67,7 @@ impl Show for FindCoordinatorResponse {
             error(self.error_code),
             self.node_id,
             self.host,
-            sorted(many.collect())
+            sorted(coordinators.collect())
         )
     }
 }
@@ -80,10 +80,10 @@ impl Show for JoinGroupResponse {
             .map(|one| format!("[{} {} {}]", opt(one.group_instance_id.as_ref()), one.member_id, text(&one.metadata)));
         let (kind, protocol) = (opt(self.protocol_type.as_ref()), opt(self.protocol_name.as_ref()));
         let skip = self.skip_assignment;
-        let who = format!("as {:?}, leader {:?}", &*self.member_id, &*self.leader);
+        let identity = format!("as {:?}, leader {:?}", &*self.member_id, &*self.leader);
         let code = error(self.error_code);
         format!(
-            "{code} generation {} {kind}/{protocol} {who} skip {skip} {}",
+            "{code} generation {} {kind}/{protocol} {identity} skip {skip} {}",
             self.generation_id,
             sorted(members.collect())
         )
@@ -116,9 +116,9 @@ impl Show for DescribeGroupsResponse {
     fn show(&self, _: Uuid) -> String {
         let groups = self.groups.iter().map(|group| {
             let members = group.members.iter().map(|one| {
-                let (instance, said) = (opt(one.group_instance_id.as_ref()), text(&one.member_metadata));
+                let (instance, metadata) = (opt(one.group_instance_id.as_ref()), text(&one.member_metadata));
                 let (id, assignment) = (&one.member_id, text(&one.member_assignment));
-                format!("<{instance} {id} {} {} {said:?} {assignment:?}>", one.client_id, one.client_host)
+                format!("<{instance} {id} {} {} {metadata:?} {assignment:?}>", one.client_id, one.client_host)
             });
             let code = format!("{} {}", error(group.error_code), opt(group.error_message.as_ref()));
             let protocol = format!("{:?}/{:?}", &*group.protocol_type, &*group.protocol_data);
@@ -150,9 +150,9 @@ impl Show for DeleteGroupsResponse {
 }
 
 impl Show for OffsetCommitResponse {
-    fn show(&self, ours: Uuid) -> String {
+    fn show(&self, test_topic_id: Uuid) -> String {
         let parts = self.topics.iter().flat_map(|one| {
-            let topic = topic(&one.name, one.topic_id, ours);
+            let topic = topic(&one.name, one.topic_id, test_topic_id);
             one.partitions
                 .iter()
                 .map(move |part| format!("{topic}/{}={}", part.partition_index, error(part.error_code)))
@@ -162,22 +162,26 @@ impl Show for OffsetCommitResponse {
 }
 
 impl Show for OffsetFetchResponse {
-    fn show(&self, ours: Uuid) -> String {
+    fn show(&self, test_topic_id: Uuid) -> String {
         let offset = |index: i32, (offset, epoch): (i64, i32), metadata: Option<&ByteString>, code: i16| {
             format!("{index}={offset}@{epoch} {} {}", opt(metadata), error(code))
         };
         let old = self.topics.iter().flat_map(|topic| {
             topic.partitions.iter().map(move |one| {
-                let place = (one.committed_offset, one.committed_leader_epoch);
-                format!("{}/{}", topic.name, offset(one.partition_index, place, one.metadata.as_ref(), one.error_code))
+                let committed = (one.committed_offset, one.committed_leader_epoch);
+                format!(
+                    "{}/{}",
+                    topic.name,
+                    offset(one.partition_index, committed, one.metadata.as_ref(), one.error_code)
+                )
             })
         });
         let groups = self.groups.iter().map(|group| {
             let parts = group.topics.iter().flat_map(|found| {
-                let topic = topic(&found.name, found.topic_id, ours);
+                let topic = topic(&found.name, found.topic_id, test_topic_id);
                 found.partitions.iter().map(move |one| {
-                    let place = (one.committed_offset, one.committed_leader_epoch);
-                    format!("{topic}/{}", offset(one.partition_index, place, one.metadata.as_ref(), one.error_code))
+                    let committed = (one.committed_offset, one.committed_leader_epoch);
+                    format!("{topic}/{}", offset(one.partition_index, committed, one.metadata.as_ref(), one.error_code))
                 })
             });
             format!("[{:?} {} {}]", &*group.group_id, error(group.error_code), sorted(parts.collect()))
@@ -199,20 +203,20 @@ impl Show for OffsetDeleteResponse {
 }
 
 /// Formats partition indexes by topic.
-fn places<'a>(topics: impl Iterator<Item = (Uuid, &'a [i32])>, ours: Uuid) -> String {
+fn format_partitions<'a>(topics: impl Iterator<Item = (Uuid, &'a [i32])>, test_topic_id: Uuid) -> String {
     let topics = topics.map(|(id, partitions)| {
         let mut partitions = partitions.to_vec();
         partitions.sort_unstable();
-        format!("{}{partitions:?}", topic(&ByteString::new(), id, ours))
+        format!("{}{partitions:?}", topic(&ByteString::new(), id, test_topic_id))
     });
     sorted(topics.collect())
 }
 
 impl Show for ConsumerGroupHeartbeatResponse {
-    fn show(&self, ours: Uuid) -> String {
+    fn show(&self, test_topic_id: Uuid) -> String {
         let assigned = self.assignment.as_ref().map(|assigned| {
             let topics = assigned.topic_partitions.iter().map(|topic| (topic.topic_id, &topic.partitions[..]));
-            format!("<{}>", places(topics, ours))
+            format!("<{}>", format_partitions(topics, test_topic_id))
         });
         let (member, assigned) = (opt(self.member_id.as_ref()), assigned.unwrap_or_else(|| "null".to_owned()));
         let (epoch, interval) = (self.member_epoch, self.heartbeat_interval_ms);
@@ -221,9 +225,12 @@ impl Show for ConsumerGroupHeartbeatResponse {
 }
 
 impl Show for ConsumerGroupDescribeResponse {
-    fn show(&self, ours: Uuid) -> String {
+    fn show(&self, test_topic_id: Uuid) -> String {
         let assignment = |assigned: &DescribedAssignment| {
-            places(assigned.topic_partitions.iter().map(|topic| (topic.topic_id, &topic.partitions[..])), ours)
+            format_partitions(
+                assigned.topic_partitions.iter().map(|topic| (topic.topic_id, &topic.partitions[..])),
+                test_topic_id,
+            )
         };
         let groups = self.groups.iter().map(|group| {
             let members = group.members.iter().map(|one| {

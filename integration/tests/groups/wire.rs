@@ -8,7 +8,7 @@ use bytes::Bytes;
 use goatq_protocol::client::{ClientCodec, response_length};
 use goatq_protocol::wire::Request;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_RESPONSE_BYTES: usize = 1 << 30;
 
 pub(crate) struct Connection {
@@ -24,11 +24,11 @@ impl Connection {
     /// Connects with this client id, which becomes the prefix of member ids.
     pub(crate) fn open_as(address: &str, client: &str) -> Self {
         let stream = TcpStream::connect(address).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(READ_TIMEOUT)).unwrap();
         Self { stream, codec: ClientCodec::new(client) }
     }
 
-    pub(crate) fn ask<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
+    pub(crate) fn request<R: Request>(&mut self, version: i16, request: &R) -> R::Response {
         self.send(version, request);
         self.receive::<R>(version)
     }

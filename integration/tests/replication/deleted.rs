@@ -2,19 +2,19 @@
 
 use std::process::Command;
 
-use goatq_integration::cluster::{ask, until};
+use goatq_integration::cluster::{send_request, wait_until};
 use goatq_integration::node::Node;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 
-use crate::min_insync::until_answered;
-use crate::support::{TOPIC, cluster, in_sync, leader};
+use crate::min_insync::produce_until;
+use crate::support::{TOPIC, await_isr_size, cluster, leader};
 
 /// Deletes all records below the high watermark. Returns the error code and the low watermark.
 fn delete_all(node: &Node) -> (ErrorCode, i64) {
     let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: -1 }];
     let topics = vec![DeleteRecordsTopic { name: TOPIC.into(), partitions }];
-    let response = ask(node, &DeleteRecordsRequest { topics, timeout_ms: 1_500 }, 2).unwrap();
+    let response = send_request(node, &DeleteRecordsRequest { topics, timeout_ms: 1_500 }, 2).unwrap();
     let partition = &response.topics[0].partitions[0];
     (ErrorCode::from_code(partition.error_code).unwrap(), partition.low_watermark)
 }
@@ -25,21 +25,25 @@ fn signal(node: &Node, name: &str) {
 }
 
 #[test]
-fn deleted_records_are_gone_everywhere() {
+fn delete_records_waits_for_all_live_replicas() {
     let mut cluster = cluster(&[]);
-    in_sync(&cluster.nodes, 3);
-    let led = leader(&cluster.nodes[0], 0);
-    until_answered(cluster.node(led), -1, ErrorCode::None);
-    let (code, first) = delete_all(cluster.node(led));
+    await_isr_size(&cluster.nodes, 3);
+    let leader_id = leader(&cluster.nodes[0], 0);
+    produce_until(cluster.node(leader_id), -1, ErrorCode::None);
+    let (code, first) = delete_all(cluster.node(leader_id));
     assert_eq!(code, ErrorCode::None);
     assert!(first > 0);
-    until_answered(cluster.node(led), -1, ErrorCode::None);
-    let asleep = if led == 1 { 2 } else { 1 };
-    signal(cluster.node(asleep), "-STOP");
-    assert_eq!(delete_all(cluster.node(led)), (ErrorCode::RequestTimedOut, first), "one replica still has a record");
-    signal(cluster.node(asleep), "-CONT");
-    until("the resumed follower has deleted the record", || {
-        let (code, now) = delete_all(cluster.node(led));
+    produce_until(cluster.node(leader_id), -1, ErrorCode::None);
+    let paused = if leader_id == 1 { 2 } else { 1 };
+    signal(cluster.node(paused), "-STOP");
+    assert_eq!(
+        delete_all(cluster.node(leader_id)),
+        (ErrorCode::RequestTimedOut, first),
+        "one replica still has a record"
+    );
+    signal(cluster.node(paused), "-CONT");
+    wait_until("the resumed follower has deleted the record", || {
+        let (code, now) = delete_all(cluster.node(leader_id));
         Ok((code == ErrorCode::None && now > first).then_some(()))
     })
     .unwrap();

@@ -1,7 +1,7 @@
 //! A group's coordinator moves with the leadership of its `__consumer_offsets` partition.
 
-use goatq_integration::client::{self, PATIENCE};
-use goatq_integration::cluster::{ask, until};
+use goatq_integration::client::{self, CLIENT_TIMEOUT};
+use goatq_integration::cluster::{send_request, wait_until};
 use goatq_integration::node::Node;
 use goatq_integration::workload::{Writer, value};
 use goatq_protocol::message::FindCoordinatorRequest;
@@ -9,14 +9,14 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::message::Message;
 use rdkafka::{Offset, TopicPartitionList};
 
-use crate::support::{PARTITIONS, TOPIC, cluster, in_sync};
+use crate::support::{PARTITIONS, TOPIC, await_isr_size, cluster};
 
 const GROUP: &str = "travellers";
 
 fn coordinator(node: &Node) -> i32 {
-    until("a coordinator", || {
+    wait_until("a coordinator", || {
         let request = FindCoordinatorRequest { coordinator_keys: vec![GROUP.into()], ..Default::default() };
-        let found = ask(node, &request, 4)?.coordinators.remove(0);
+        let found = send_request(node, &request, 4)?.coordinators.remove(0);
         Ok((found.error_code == 0).then_some(found.node_id))
     })
     .unwrap()
@@ -48,7 +48,7 @@ fn commit(consumer: &BaseConsumer, next: &[i64]) {
     for (partition, offset) in (0..).zip(next) {
         list.add_partition_offset(TOPIC, partition, Offset::Offset(*offset)).unwrap();
     }
-    until("a commit", || {
+    wait_until("a commit", || {
         // The commit may fail while the coordinator is moving.
         Ok(consumer.commit(&list, CommitMode::Sync).ok())
     })
@@ -60,12 +60,13 @@ fn committed(consumer: &BaseConsumer) -> Vec<i64> {
     for partition in 0..PARTITIONS {
         list.add_partition(TOPIC, partition);
     }
-    let found = until("committed offsets", || Ok(consumer.committed_offsets(list.clone(), PATIENCE).ok())).unwrap();
+    let found =
+        wait_until("committed offsets", || Ok(consumer.committed_offsets(list.clone(), CLIENT_TIMEOUT).ok())).unwrap();
     found.elements().iter().map(|element| element.offset().to_raw().unwrap()).collect()
 }
 
 #[test]
-fn a_group_goes_on_when_its_coordinator_is_killed() {
+fn group_survives_coordinator_failover() {
     let mut cluster = cluster(&[]);
     let writer = Writer::start(client::config_of(&cluster.nodes), TOPIC, PARTITIONS).unwrap();
     let consumer = member(&cluster.nodes);
@@ -76,18 +77,18 @@ fn a_group_goes_on_when_its_coordinator_is_killed() {
         let victim = coordinator(cluster.any().unwrap());
         cluster.node(victim).kill().unwrap();
         // Another broker becomes the coordinator and has the committed offsets.
-        until("another coordinator", || Ok((coordinator(cluster.any()?) != victim).then_some(()))).unwrap();
+        wait_until("another coordinator", || Ok((coordinator(cluster.any()?) != victim).then_some(()))).unwrap();
         assert_eq!(committed(&consumer), next);
         read(&consumer, 200, &mut next);
         commit(&consumer, &next);
         assert_eq!(committed(&consumer), next);
         cluster.node(victim).restart().unwrap();
-        in_sync(&cluster.nodes, 3);
+        await_isr_size(&cluster.nodes, 3);
     }
     drop(consumer);
     // A new member resumes from the committed offsets.
-    let heir = member(&cluster.nodes);
-    read(&heir, 100, &mut next);
-    drop(heir);
+    let successor = member(&cluster.nodes);
+    read(&successor, 100, &mut next);
+    drop(successor);
     assert_eq!(writer.failures(), Vec::<String>::new());
 }

@@ -3,12 +3,12 @@
 use std::process::{Command, Output};
 
 use goatq_integration::client;
-use goatq_integration::cluster::{Cluster, brokers_serve, create_topic, quorum, until};
+use goatq_integration::cluster::{Cluster, create_topic, quorum, wait_for_brokers, wait_until};
 use goatq_integration::ledger::Ledger;
 use goatq_integration::node::{Node, binary};
 use goatq_integration::workload::{Writer, read_all};
 
-use crate::support::{PARTITIONS, TOPIC, cluster, in_sync, replicas_are_equal};
+use crate::support::{PARTITIONS, TOPIC, assert_replicas_equal, await_isr_size, cluster};
 
 fn text(output: &Output) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned()
@@ -24,7 +24,7 @@ fn status(node: &Node) -> Output {
 
 fn health_reports(node: &Node, problem: &str) {
     for path in ["/healthz", "/readyz"] {
-        until(problem, || Ok(node.get(path)?.contains(problem).then_some(()))).unwrap();
+        wait_until(problem, || Ok(node.get(path)?.contains(problem).then_some(()))).unwrap();
     }
 }
 
@@ -38,14 +38,14 @@ fn replace_disks(nodes: &mut [Node]) {
 
 fn all_vote_with_their_disks(cluster: &Cluster) {
     for node in &cluster.nodes {
-        until("the node votes with its disk", || {
+        wait_until("the node votes with its disk", || {
             let identity = std::fs::read_to_string(node.data().join("meta.properties"))?;
             let voters = quorum(node)?.current_voters;
             Ok(voters.iter().any(|voter| identity.contains(&voter.replica_directory_id.to_string())).then_some(()))
         })
         .unwrap();
     }
-    in_sync(&cluster.nodes, 3);
+    await_isr_size(&cluster.nodes, 3);
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn recover_brings_back_everything_the_survivor_held() {
     let mut cluster = cluster(&[]);
     assert_eq!(create_topic(&cluster.nodes[0], "single", 3, 1).unwrap().0, 0);
     let writer = Writer::start(client::config_of(&cluster.nodes), TOPIC, PARTITIONS).unwrap();
-    writer.until_more(1_000).unwrap();
+    writer.wait_for_acks(1_000).unwrap();
     let mut ledger = Ledger::default();
     writer.finish().unwrap().iter().for_each(|&(value, place)| ledger.acknowledge(value, place));
     all_vote_with_their_disks(&cluster);
@@ -82,7 +82,7 @@ fn recover_brings_back_everything_the_survivor_held() {
     health_reports(cluster.node(1), "200 OK");
     assert!(status(cluster.node(2)).status.success());
     ledger.read_all(read_all(&client::config_of(&cluster.nodes), TOPIC, PARTITIONS).unwrap()).unwrap();
-    replicas_are_equal(&mut cluster);
+    assert_replicas_equal(&mut cluster);
 }
 
 #[test]
@@ -90,7 +90,7 @@ fn a_second_node_with_a_running_voters_id_is_refused() {
     let cluster = cluster(&[]);
     all_vote_with_their_disks(&cluster);
     let duplicate = cluster.start_controller(3, &[]).unwrap();
-    until("it is refused", || Ok(duplicate.log().contains("uses the same node.id").then_some(()))).unwrap();
+    wait_until("it is refused", || Ok(duplicate.log().contains("uses the same node.id").then_some(()))).unwrap();
     all_vote_with_their_disks(&cluster);
-    brokers_serve(&cluster.nodes[0], 3).unwrap();
+    wait_for_brokers(&cluster.nodes[0], 3).unwrap();
 }

@@ -3,23 +3,23 @@
 use goatq_integration::client;
 use goatq_integration::workload::Writer;
 
-use crate::support::{PARTITIONS, Reader, TOPIC, cluster, finish, in_sync};
+use crate::support::{PARTITIONS, Reader, TOPIC, await_isr_size, cluster, finish};
 
 #[test]
-fn a_rolling_restart_is_not_noticed() {
+fn rolling_restart_causes_no_client_errors() {
     let mut cluster = cluster(&[]);
     let writer = Writer::start(client::config_of(&cluster.nodes), TOPIC, PARTITIONS).unwrap();
     let mut reader = Reader::new(&cluster.nodes);
-    writer.until_more(300).unwrap();
+    writer.wait_for_acks(300).unwrap();
     for id in 1..=3 {
         writer.longest_gap();
         assert!(cluster.node(id).terminate().unwrap().success());
-        writer.until_more(300).unwrap();
+        writer.wait_for_acks(300).unwrap();
         println!("node {id}: {:?} without an acknowledgement while it stopped", writer.longest_gap());
         reader.read(50);
         cluster.node(id).restart().unwrap();
-        in_sync(&cluster.nodes, 3);
-        writer.until_more(300).unwrap();
+        await_isr_size(&cluster.nodes, 3);
+        writer.wait_for_acks(300).unwrap();
         println!("node {id}: {:?} without an acknowledgement while it restarted", writer.longest_gap());
         reader.read(50);
     }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use goatq_integration::client;
-use goatq_integration::cluster::{Cluster, until};
+use goatq_integration::cluster::{Cluster, wait_until};
 use goatq_integration::ledger::Ledger;
 use goatq_integration::node::Node;
 use goatq_integration::peer::Peer;
@@ -15,20 +15,20 @@ use goatq_integration::workload::{Writer, read_all};
 use goatq_protocol::message::fetch::{FetchPartition, FetchRequest, FetchTopic};
 
 use crate::racks::RACKS;
-use crate::support::{PARTITIONS, TOPIC, cluster, in_sync, metric, replicas_are_equal, segments};
+use crate::support::{PARTITIONS, TOPIC, assert_replicas_equal, await_isr_size, cluster, metric, segments};
 
 const VICTIM: i32 = 2;
 /// Position of a batch's length field, which counts the bytes after it.
 const LENGTH_AT: u64 = 8;
 /// A Fetch version that uses topic names.
-const FETCH: i16 = 12;
+const FETCH_VERSION: i16 = 12;
 /// A segment size that keeps the middle clear of the last 16 KiB. The broker reads those to verify the indexes on first
 /// access, which puts them in the page cache, and cached bytes are sent without a CRC check.
-const UNSEEN: u64 = 64 << 10;
+const MIN_SEGMENT_BYTES: u64 = 64 << 10;
 
 /// Flips a bit on disk in the batch in the middle of a segment, and returns that batch's base offset. Uses the batch's
 /// last byte, because the CRC does not cover the whole header.
-fn rot(segment: &Path) -> i64 {
+fn corrupt_middle_batch(segment: &Path) -> i64 {
     let file = OpenOptions::new().read(true).write(true).open(segment).unwrap();
     let (middle, mut end) = (file.metadata().unwrap().len() / 2, 0);
     let (mut offset, mut length) = ([0; 8], [0; 4]);
@@ -41,12 +41,12 @@ fn rot(segment: &Path) -> i64 {
     file.read_exact_at(&mut byte, end - 1).unwrap();
     file.write_all_at(&[byte[0] ^ 0x10], end - 1).unwrap();
     file.sync_all().unwrap();
-    forget(segment);
+    evict_from_page_cache(segment);
     i64::from_be_bytes(offset)
 }
 
 /// Evicts a file from the page cache.
-fn forget(segment: &Path) {
+fn evict_from_page_cache(segment: &Path) {
     let file = OpenOptions::new().read(true).open(segment).unwrap();
     rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).unwrap();
 }
@@ -62,21 +62,21 @@ fn read_from(node: &Node, offsets: &[i64]) -> anyhow::Result<()> {
     let topics = vec![FetchTopic { topic: TOPIC.into(), partitions: partitions.collect(), ..FetchTopic::default() }];
     let request =
         FetchRequest { max_wait_ms: 500, min_bytes: 1, max_bytes: 50 << 20, topics, ..FetchRequest::default() };
-    let answer = Peer::connect(node.address())?.ask(&request, FETCH)?.context("closed")?;
-    anyhow::ensure!(answer.error_code == 0, "{answer:?}");
+    let response = Peer::connect(node.address())?.request(&request, FETCH_VERSION)?.context("closed")?;
+    anyhow::ensure!(response.error_code == 0, "{response:?}");
     Ok(())
 }
 
 /// Produces until the victim has `min_segments` segments per partition, the first holding at least `bytes`. Returns the
 /// running writer and the victim's log directory.
-fn until_there_are_segments(cluster: &mut Cluster, several: usize, bytes: u64) -> (Writer, PathBuf) {
+fn write_segments(cluster: &mut Cluster, min_segments: usize, bytes: u64) -> (Writer, PathBuf) {
     let writer = Writer::start(client::config_of(&cluster.nodes), TOPIC, PARTITIONS).unwrap();
     let data = cluster.node(VICTIM).data();
-    until("several segments", || {
-        writer.until_more(100)?;
-        let of_each: Vec<_> = (0..PARTITIONS).map(|index| segments(&data, index)).collect();
-        let there = of_each.iter().all(|some| some.len() >= several);
-        Ok((there && of_each.iter().all(|some| some[0].metadata().is_ok_and(|found| found.len() >= bytes)))
+    wait_until("several segments", || {
+        writer.wait_for_acks(100)?;
+        let per_partition: Vec<_> = (0..PARTITIONS).map(|index| segments(&data, index)).collect();
+        let enough = per_partition.iter().all(|files| files.len() >= min_segments);
+        Ok((enough && per_partition.iter().all(|files| files[0].metadata().is_ok_and(|found| found.len() >= bytes)))
             .then_some(()))
     })
     .unwrap();
@@ -84,47 +84,47 @@ fn until_there_are_segments(cluster: &mut Cluster, several: usize, bytes: u64) -
 }
 
 #[test]
-fn damaged_segments_are_fetched_again() {
+fn corrupt_segments_are_repaired_from_replicas() {
     let mut cluster = cluster(&[RACKS[0], RACKS[1], "log.roll.ms=6000", "min.insync.replicas=2"]);
-    let (writer, data) = until_there_are_segments(&mut cluster, 2, UNSEEN);
+    let (writer, data) = write_segments(&mut cluster, 2, MIN_SEGMENT_BYTES);
     let mut ledger = Ledger::default();
     writer.finish().unwrap().iter().for_each(|&(value, place)| ledger.acknowledge(value, place));
     assert!(cluster.node(VICTIM).terminate().unwrap().success());
-    let damaged: Vec<_> = (0..PARTITIONS).map(|index| rot(&segments(&data, index)[0])).collect();
+    let corrupted: Vec<_> = (0..PARTITIONS).map(|index| corrupt_middle_batch(&segments(&data, index)[0])).collect();
     cluster.node(VICTIM).restart().unwrap();
-    in_sync(&cluster.nodes, 3);
+    await_isr_size(&cluster.nodes, 3);
     let mut config = client::config_of(&cluster.nodes);
     config.set("client.rack", format!("rack-{VICTIM}"));
-    let healed = || metric(&cluster.nodes[1], "goatq_replication_healed_logs_total");
+    let repaired = || metric(&cluster.nodes[1], "goatq_replication_healed_logs_total");
     ledger.read_all(read_all(&config, TOPIC, PARTITIONS).unwrap()).unwrap();
     // The leaders may have served all of those reads, so fetch from the victim directly.
-    until("every corrupt segment is repaired", || {
-        (0..PARTITIONS).for_each(|index| forget(&segments(&data, index)[0]));
-        read_from(&cluster.nodes[1], &damaged)?;
+    wait_until("every corrupt segment is repaired", || {
+        (0..PARTITIONS).for_each(|index| evict_from_page_cache(&segments(&data, index)[0]));
+        read_from(&cluster.nodes[1], &corrupted)?;
         // A read that started before the repair finished may report the segment again.
-        Ok((healed() >= damaged.len() as u64).then_some(()))
+        Ok((repaired() >= corrupted.len() as u64).then_some(()))
     })
     .unwrap_or_else(|error| {
-        panic!("{error:#}; {} repaired; log of node {VICTIM}:\n{}", healed(), cluster.nodes[1].log())
+        panic!("{error:#}; {} repaired; log of node {VICTIM}:\n{}", repaired(), cluster.nodes[1].log())
     });
     ledger.read_all(read_all(&config, TOPIC, PARTITIONS).unwrap()).unwrap();
-    replicas_are_equal(&mut cluster);
+    assert_replicas_equal(&mut cluster);
 }
 
 /// After a kill, recovery treats the corruption as the end of the log and truncates there. The replica logs the loss
 /// and fetches the records again.
 #[test]
-fn a_replica_that_was_cut_says_so_and_is_filled_again() {
+fn truncated_replica_logs_the_loss_and_catches_up() {
     let mut cluster = cluster(&["log.roll.ms=300", "min.insync.replicas=2"]);
-    let (writer, data) = until_there_are_segments(&mut cluster, 4, 0);
+    let (writer, data) = write_segments(&mut cluster, 4, 0);
     cluster.node(VICTIM).kill().unwrap();
     // The first segments predate the journal, so journal replay will not restore them.
     for index in 0..PARTITIONS {
-        rot(&segments(&data, index)[0]);
+        corrupt_middle_batch(&segments(&data, index)[0]);
     }
     cluster.node(VICTIM).restart().unwrap();
-    until("the node logs the loss for every partition", || {
-        let said = cluster
+    wait_until("the node logs the loss for every partition", || {
+        let logged = cluster
             .node(VICTIM)
             .log()
             .matches(
@@ -132,12 +132,12 @@ fn a_replica_that_was_cut_says_so_and_is_filled_again() {
          as incomplete",
             )
             .count();
-        Ok((said >= usize::try_from(PARTITIONS)?).then_some(()))
+        Ok((logged >= usize::try_from(PARTITIONS)?).then_some(()))
     })
     .unwrap();
     let mut ledger = Ledger::default();
     writer.finish().unwrap().iter().for_each(|&(value, place)| ledger.acknowledge(value, place));
-    in_sync(&cluster.nodes, 3);
+    await_isr_size(&cluster.nodes, 3);
     ledger.read_all(read_all(&client::config_of(&cluster.nodes), TOPIC, PARTITIONS).unwrap()).unwrap();
-    replicas_are_equal(&mut cluster);
+    assert_replicas_equal(&mut cluster);
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use goatq_integration::client;
-use goatq_integration::cluster::{Cluster, brokers_serve, create_topic, partition, until};
+use goatq_integration::cluster::{Cluster, create_topic, partition, wait_for_brokers, wait_until};
 use goatq_integration::ledger::Ledger;
 use goatq_integration::node::Node;
 use goatq_integration::workload::{Writer, read_all, value};
@@ -17,32 +17,32 @@ pub(crate) const TOPIC: &str = "copies";
 pub(crate) const PARTITIONS: i32 = 3;
 
 /// Starts three nodes and creates a topic with replication factor 3 and `min.insync.replicas=2`.
-pub(crate) fn cluster(more: &[&str]) -> Cluster {
+pub(crate) fn cluster(extra_settings: &[&str]) -> Cluster {
     let settings: Vec<_> =
-        ["min.insync.replicas=2", "replica.lag.time.max.ms=3000"].iter().chain(more).copied().collect();
+        ["min.insync.replicas=2", "replica.lag.time.max.ms=3000"].iter().chain(extra_settings).copied().collect();
     let cluster = Cluster::start_with(3, &settings).unwrap();
     // Wait for all brokers, since one that registers later would lead no partition.
-    brokers_serve(&cluster.nodes[0], 3).unwrap();
-    until("a topic with three replicas", || {
+    wait_for_brokers(&cluster.nodes[0], 3).unwrap();
+    wait_until("a topic with three replicas", || {
         let (code, _) = create_topic(&cluster.nodes[0], TOPIC, PARTITIONS, 3)?;
         Ok((code == 0 || code == ErrorCode::TopicAlreadyExists.code()).then_some(()))
     })
     .unwrap();
-    in_sync(&cluster.nodes, 3);
+    await_isr_size(&cluster.nodes, 3);
     cluster
 }
 
-fn see(node: &Node, index: i32) -> anyhow::Result<MetadataResponsePartition> {
+fn partition_metadata(node: &Node, index: i32) -> anyhow::Result<MetadataResponsePartition> {
     partition(node, TOPIC, index)?.ok_or_else(|| anyhow::anyhow!("the partition is not in the metadata yet"))
 }
 
 /// Waits until every running node reports a leader and an ISR of size `count` for each partition.
-pub(crate) fn in_sync(nodes: &[Node], count: usize) {
-    until("the ISR has the expected size", || {
+pub(crate) fn await_isr_size(nodes: &[Node], count: usize) {
+    wait_until("the ISR has the expected size", || {
         for node in nodes.iter().filter(|node| node.pid().is_some()) {
             for index in 0..PARTITIONS {
-                let seen = see(node, index)?;
-                if seen.leader_id < 0 || seen.isr_nodes.len() != count {
+                let state = partition_metadata(node, index)?;
+                if state.leader_id < 0 || state.isr_nodes.len() != count {
                     return Ok(None);
                 }
             }
@@ -53,7 +53,7 @@ pub(crate) fn in_sync(nodes: &[Node], count: usize) {
 }
 
 pub(crate) fn leader(node: &Node, index: i32) -> i32 {
-    until("a leader", || Ok(Some(see(node, index)?.leader_id).filter(|id| *id >= 0))).unwrap()
+    wait_until("a leader", || Ok(Some(partition_metadata(node, index)?.leader_id).filter(|id| *id >= 0))).unwrap()
 }
 
 /// Lists a partition's segment files, oldest first.
@@ -65,7 +65,7 @@ pub(crate) fn segments(data: &Path, index: i32) -> Vec<PathBuf> {
 }
 
 /// Concatenates a partition's segment files.
-fn bytes_of(data: &Path, index: i32) -> Vec<u8> {
+fn log_bytes(data: &Path, index: i32) -> Vec<u8> {
     segments(data, index).iter().flat_map(|path| std::fs::read(path).unwrap()).collect()
 }
 
@@ -77,7 +77,7 @@ pub(crate) fn metric(node: &Node, series: &str) -> u64 {
 }
 
 /// Shuts down all nodes cleanly and asserts that their logs are identical.
-pub(crate) fn replicas_are_equal(cluster: &mut Cluster) {
+pub(crate) fn assert_replicas_equal(cluster: &mut Cluster) {
     for node in &mut cluster.nodes {
         assert!(node.terminate().unwrap().success());
     }
@@ -86,23 +86,23 @@ pub(crate) fn replicas_are_equal(cluster: &mut Cluster) {
         let written = std::fs::read_to_string(node.data().join("replication-offset-checkpoint")).unwrap();
         assert!(written.lines().any(|line| line.starts_with(&format!("{TOPIC} 0 "))), "{written}");
     }
-    assert!(!bytes_of(&cluster.nodes[0].data(), 0).is_empty());
+    assert!(!log_bytes(&cluster.nodes[0].data(), 0).is_empty());
     for index in 0..PARTITIONS {
-        let first = bytes_of(&cluster.nodes[0].data(), index);
+        let first = log_bytes(&cluster.nodes[0].data(), index);
         for node in &cluster.nodes[1..] {
-            assert!(bytes_of(&node.data(), index) == first, "partition {index} differs between replicas");
+            assert!(log_bytes(&node.data(), index) == first, "partition {index} differs between replicas");
         }
     }
 }
 
 /// Waits for a full ISR, then checks that all acknowledged records are readable and the replicas are identical.
 pub(crate) fn finish(mut cluster: Cluster, writer: Writer) {
-    in_sync(&cluster.nodes, 3);
+    await_isr_size(&cluster.nodes, 3);
     let mut ledger = Ledger::default();
     writer.finish().unwrap().iter().for_each(|&(value, place)| ledger.acknowledge(value, place));
     let config = client::config_of(&cluster.nodes);
     ledger.read_all(read_all(&config, TOPIC, PARTITIONS).unwrap()).unwrap();
-    replicas_are_equal(&mut cluster);
+    assert_replicas_equal(&mut cluster);
 }
 
 /// Reads partition 0 from the beginning across leader changes, checking that each offset arrives once and in order.

@@ -1,6 +1,6 @@
 //! Kafka's rules for the ACL, quota and SCRAM credential APIs.
 
-use goatq_integration::cluster::ask;
+use goatq_integration::cluster::send_request;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::alter_client_quotas::QuotaChanges;
 use goatq_protocol::message::create_acls::AclCreation;
@@ -25,9 +25,9 @@ fn authorized_cluster_operations_need_describe() {
             resource_name: "kafka-cluster".into(),
             ..acl("User:ada", operation, ALLOW)
         };
-        ask(&node, &CreateAclsRequest { creations: vec![creation] }, 3).unwrap();
+        send_request(&node, &CreateAclsRequest { creations: vec![creation] }, 3).unwrap();
         let request = DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
-        assert_eq!(ada.ask(&request, 0).unwrap().unwrap().cluster_authorized_operations, expected);
+        assert_eq!(ada.request(&request, 0).unwrap().unwrap().cluster_authorized_operations, expected);
     }
 }
 
@@ -36,16 +36,17 @@ fn authorization_comes_before_validation() {
     let (_node, address) = start();
     let (mut eve, denied) = (logged_in(address, "eve"), ErrorCode::ClusterAuthorizationFailed.code());
     let request = AlterClientQuotasRequest { entries: vec![QuotaChanges::default()], validate_only: false };
-    assert_eq!(eve.ask(&request, 1).unwrap().unwrap().entries[0].error_code, denied);
+    assert_eq!(eve.request(&request, 1).unwrap().unwrap().entries[0].error_code, denied);
     let request = DescribeUserScramCredentialsRequest { users: Some(vec![ScramUser { name: "".into() }]) };
-    assert_eq!(eve.ask(&request, 0).unwrap().unwrap().results[0].error_code, denied);
+    assert_eq!(eve.request(&request, 0).unwrap().unwrap().results[0].error_code, denied);
 }
 
 #[test]
 fn a_repeated_quota_entity_gets_one_error() {
     let (node, _) = start();
     let request = AlterClientQuotasRequest { entries: vec![quota("producer_byte_rate", 1.0); 2], validate_only: false };
-    let codes: Vec<_> = ask(&node, &request, 1).unwrap().entries.iter().map(|entry| entry.error_code).collect();
+    let codes: Vec<_> =
+        send_request(&node, &request, 1).unwrap().entries.iter().map(|entry| entry.error_code).collect();
     assert_eq!(codes, [ErrorCode::InvalidRequest.code()]);
 }
 
@@ -54,7 +55,7 @@ fn a_principal_needs_only_a_colon() {
     let (node, _) = start();
     let creations =
         ["User:", ":ada", "ada", &"x".repeat(32_767)].map(|principal| acl(principal, DESCRIBE, ALLOW)).into();
-    let results = ask(&node, &CreateAclsRequest { creations }, 3).unwrap().results;
+    let results = send_request(&node, &CreateAclsRequest { creations }, 3).unwrap().results;
     let invalid = ErrorCode::InvalidRequest.code();
     assert_eq!(results.iter().map(|result| result.error_code).collect::<Vec<_>>(), [0, 0, invalid, invalid]);
 }
@@ -63,7 +64,7 @@ fn a_principal_needs_only_a_colon() {
 fn a_deletion_with_too_many_matches_deletes_nothing() {
     let (node, _) = start();
     let creations = (0..400).map(|user| acl(&format!("User:{user}"), DESCRIBE, ALLOW)).collect();
-    ask(&node, &CreateAclsRequest { creations }, 3).unwrap();
+    send_request(&node, &CreateAclsRequest { creations }, 3).unwrap();
     let any = DeleteAclsFilter {
         resource_type_filter: 1,
         pattern_type_filter: 1,
@@ -71,7 +72,7 @@ fn a_deletion_with_too_many_matches_deletes_nothing() {
         permission_type: 1,
         ..Default::default()
     };
-    let delete = |filters| ask(&node, &DeleteAclsRequest { filters }, 3).unwrap().filter_results.remove(0);
+    let delete = |filters| send_request(&node, &DeleteAclsRequest { filters }, 3).unwrap().filter_results.remove(0);
     assert_eq!(delete(vec![any.clone(); 400]).error_code, ErrorCode::InvalidRequest.code());
     assert_eq!(delete(vec![any]).matching_acls.len(), 400);
 }

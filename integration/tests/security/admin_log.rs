@@ -1,6 +1,6 @@
 //! The broker logs administrative changes with the principal.
 
-use goatq_integration::cluster::ask;
+use goatq_integration::cluster::send_request;
 use goatq_integration::node::Node;
 use goatq_protocol::message::alter_user_scram_credentials::ScramCredentialUpsertion;
 use goatq_protocol::message::create_topics::CreatableTopic;
@@ -27,22 +27,22 @@ fn changes_by(node: &Node, principal: &str) -> Vec<[String; 3]> {
 #[test]
 fn only_successful_changes_are_logged() {
     let (node, address) = start();
-    ask(&node, &CreateAclsRequest { creations: vec![acl("User:ada", ALL, ALLOW)] }, 3).unwrap();
+    send_request(&node, &CreateAclsRequest { creations: vec![acl("User:ada", ALL, ALLOW)] }, 3).unwrap();
     let mut ada = logged_in(address, "ada");
     // Validated only, unauthorized, already existing, created.
     for (name, validate_only) in [("gone", true), ("sheep", false), ("goats", false), ("gophers", false)] {
         let topic =
             CreatableTopic { name: name.into(), num_partitions: 1, replication_factor: 1, ..Default::default() };
-        ada.ask(&CreateTopicsRequest { topics: vec![topic], timeout_ms: 15_000, validate_only }, 7).unwrap();
+        ada.request(&CreateTopicsRequest { topics: vec![topic], timeout_ms: 15_000, validate_only }, 7).unwrap();
     }
     for (value, validate_only) in [("1000", true), ("invalid", false), ("2000", false)] {
         let configs =
             vec![AlterableConfig { name: "retention.ms".into(), config_operation: 0, value: Some(value.into()) }];
         let resources = vec![AlterConfigsResource { resource_type: TOPIC, resource_name: "gophers".into(), configs }];
-        ada.ask(&IncrementalAlterConfigsRequest { resources, validate_only }, 1).unwrap();
+        ada.request(&IncrementalAlterConfigsRequest { resources, validate_only }, 1).unwrap();
     }
     let topic_names = vec!["gone".into(), "gophers".into()];
-    ada.ask(&DeleteTopicsRequest { topic_names, timeout_ms: 15_000, ..Default::default() }, 5).unwrap();
+    ada.request(&DeleteTopicsRequest { topic_names, timeout_ms: 15_000, ..Default::default() }, 5).unwrap();
 
     let changes = changes_by(&node, "User:ada");
     assert_eq!(changes.len(), 3, "{changes:?}");
@@ -55,7 +55,7 @@ fn only_successful_changes_are_logged() {
 fn client_text_is_escaped_and_bounded_and_credentials_are_omitted() {
     let (node, _) = start();
     let principal = format!("User:two\nlines{}", "x".repeat(5_000));
-    ask(&node, &CreateAclsRequest { creations: vec![acl(&principal, ALL, ALLOW)] }, 3).unwrap();
+    send_request(&node, &CreateAclsRequest { creations: vec![acl(&principal, ALL, ALLOW)] }, 3).unwrap();
     let [message, resource, details] = changes_by(&node, "User:ANONYMOUS").pop().unwrap();
     assert_eq!([message, resource], ["created ACL", "Topic:Prefixed:go"]);
     assert!(details.starts_with("Allow All for User:two\nlines") && details.len() < 1_100, "{details}");
@@ -67,7 +67,7 @@ fn client_text_is_escaped_and_bounded_and_credentials_are_omitted() {
         salt: vec![1; 16].into(),
         salted_password: vec![2; 32].into(),
     }];
-    ask(&node, &AlterUserScramCredentialsRequest { upsertions, deletions: Vec::new() }, 0).unwrap();
+    send_request(&node, &AlterUserScramCredentialsRequest { upsertions, deletions: Vec::new() }, 0).unwrap();
     let change = changes_by(&node, "User:ANONYMOUS").pop().unwrap();
     assert_eq!(change, ["altered SCRAM credential", "bob", "Set SCRAM-SHA-256"]);
 }

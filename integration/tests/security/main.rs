@@ -13,7 +13,7 @@ mod sasl;
 use std::fmt::{Debug, Write};
 use std::net::SocketAddr;
 
-use goatq_integration::cluster::{ask, create_topic};
+use goatq_integration::cluster::{create_topic, send_request};
 use goatq_integration::node::{Node, free_port};
 use goatq_integration::peer::Peer;
 use goatq_protocol::ErrorCode::{self, *};
@@ -27,7 +27,7 @@ const USERS: &str = "sasl.jaas.config=org.apache.kafka.common.security.plain.Pla
 /// Starts a node with a SASL listener, and a plaintext listener whose clients are super users.
 fn start() -> (Node, SocketAddr) {
     let address = SocketAddr::from(([127, 0, 0, 1], free_port().unwrap()));
-    let node = Node::start_beside(
+    let node = Node::start_with_listener(
         Some(&format!("SASL_PLAINTEXT://{address}")),
         &[
             "sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
@@ -45,9 +45,9 @@ fn start() -> (Node, SocketAddr) {
 /// Sends SaslHandshake and the first SaslAuthenticate. Returns both error codes; the second is absent if the broker
 /// closed the connection.
 fn log_in(peer: &mut Peer, mechanism: &str, token: &str) -> (ErrorCode, Option<ErrorCode>) {
-    let answer = peer.ask(&SaslHandshakeRequest { mechanism: mechanism.into() }, 1).unwrap().unwrap();
+    let answer = peer.request(&SaslHandshakeRequest { mechanism: mechanism.into() }, 1).unwrap().unwrap();
     let auth_bytes = token.as_bytes().to_vec().into();
-    let proved = peer.ask(&SaslAuthenticateRequest { auth_bytes }, 2).unwrap();
+    let proved = peer.request(&SaslAuthenticateRequest { auth_bytes }, 2).unwrap();
     let code = |code| ErrorCode::from_code(code).unwrap();
     (code(answer.error_code), proved.map(|answer| code(answer.error_code)))
 }
@@ -62,8 +62,8 @@ fn logged_in(address: SocketAddr, user: &str) -> Peer {
 fn who_does_not_prove_who_it_is_is_not_answered() {
     let (node, address) = start();
     let mut peer = Peer::connect(address).unwrap();
-    assert!(peer.ask(&ApiVersionsRequest::default(), 0).unwrap().is_some());
-    assert!(peer.ask(&MetadataRequest::default(), 12).unwrap().is_none(), "it is closed");
+    assert!(peer.request(&ApiVersionsRequest::default(), 0).unwrap().is_some());
+    assert!(peer.request(&MetadataRequest::default(), 12).unwrap().is_none(), "it is closed");
     let cases = [
         ("PLAIN", "\0eve\0Secret", (None, Some(SaslAuthenticationFailed))),
         ("PLAIN", "\0adam\0secret", (None, Some(SaslAuthenticationFailed))),
@@ -75,11 +75,11 @@ fn who_does_not_prove_who_it_is_is_not_answered() {
     for (mechanism, token, wanted) in cases {
         let mut peer = Peer::connect(address).unwrap();
         assert_eq!(log_in(&mut peer, mechanism, token), wanted, "{mechanism} {token:?}");
-        assert!(peer.ask(&MetadataRequest::default(), 12).unwrap().is_none(), "{mechanism} {token:?}");
+        assert!(peer.request(&MetadataRequest::default(), 12).unwrap().is_none(), "{mechanism} {token:?}");
     }
     let mut eve = logged_in(address, "eve");
-    assert!(eve.ask(&MetadataRequest::default(), 12).unwrap().is_some());
-    let again = eve.ask(&SaslHandshakeRequest { mechanism: "PLAIN".into() }, 1).unwrap().unwrap();
+    assert!(eve.request(&MetadataRequest::default(), 12).unwrap().is_some());
+    let again = eve.request(&SaslHandshakeRequest { mechanism: "PLAIN".into() }, 1).unwrap().unwrap();
     assert_eq!(again.error_code, IllegalSaslState.code());
     assert!(node.get("/metrics").unwrap().contains("failed_authentication_total{listener=\"SASL_PLAINTEXT\"} 5"));
 }
@@ -89,7 +89,7 @@ fn check<R: Request>(peer: &mut Peer, request: &R, version: i16, wanted: ErrorCo
 where
     R::Response: Debug,
 {
-    let answer = match peer.ask(request, version) {
+    let answer = match peer.request(request, version) {
         Ok(Some(answer)) => format!("{answer:?}"),
         other => {
             // The connection is unusable, so reconnect.
@@ -194,7 +194,7 @@ fn without_rights_every_api_refuses_as_kafka_does() {
             topics: vec![read_share_group_state::ReadStateTopic { partitions: vec![Default::default()], ..Default::default() }] };
     }
     assert!(wrong.is_empty(), "{wrong}");
-    let all = eve.ask(&MetadataRequest::default(), 12).unwrap().unwrap();
+    let all = eve.request(&MetadataRequest::default(), 12).unwrap().unwrap();
     assert_eq!(all.topics.len(), 0, "unauthorized topics are not listed");
 }
 
@@ -214,9 +214,9 @@ fn acl(principal: &str, operation: i8, permission_type: i8) -> AclCreation {
 fn rules_let_in_and_keep_out_from_the_next_request_on() {
     let (node, address) = start();
     let mut ada = logged_in(address, "ada");
-    let mut sees = || ada.ask(&MetadataRequest::default(), 12).unwrap().unwrap().topics.len();
+    let mut sees = || ada.request(&MetadataRequest::default(), 12).unwrap().unwrap().topics.len();
     let make = |acl| {
-        let answer = ask(&node, &CreateAclsRequest { creations: vec![acl] }, 3).unwrap();
+        let answer = send_request(&node, &CreateAclsRequest { creations: vec![acl] }, 3).unwrap();
         assert_eq!(answer.results[0].error_code, 0, "{answer:?}");
     };
     assert_eq!(sees(), 0);
@@ -231,7 +231,7 @@ fn rules_let_in_and_keep_out_from_the_next_request_on() {
         permission_type: 2,
         ..Default::default()
     };
-    let gone = ask(&node, &DeleteAclsRequest { filters: vec![filter] }, 3).unwrap();
+    let gone = send_request(&node, &DeleteAclsRequest { filters: vec![filter] }, 3).unwrap();
     assert_eq!(gone.filter_results[0].matching_acls.len(), 1, "{gone:?}");
     assert_eq!(sees(), 1);
     let request = DescribeAclsRequest {
@@ -241,6 +241,6 @@ fn rules_let_in_and_keep_out_from_the_next_request_on() {
         permission_type: 1,
         ..Default::default()
     };
-    let left = ask(&node, &request, 3).unwrap();
+    let left = send_request(&node, &request, 3).unwrap();
     assert_eq!(left.resources[0].acls[0].principal, "User:ada");
 }

@@ -1,6 +1,6 @@
 //! Enforcement of byte-rate quotas.
 
-use goatq_integration::cluster::{ask, create_topic, metadata, until};
+use goatq_integration::cluster::{create_topic, metadata, send_request, wait_until};
 use goatq_integration::node::Node;
 use goatq_integration::peer::Peer;
 use goatq_protocol::message::alter_client_quotas::{QuotaChange, QuotaChanges};
@@ -26,7 +26,7 @@ pub(crate) fn quota(key: &str, value: f64) -> QuotaChanges {
 
 fn set_quota(node: &Node, key: &str, value: f64) {
     let request = AlterClientQuotasRequest { entries: vec![quota(key, value)], validate_only: false };
-    assert_eq!(ask(node, &request, 1).unwrap().entries[0].error_code, 0);
+    assert_eq!(send_request(node, &request, 1).unwrap().entries[0].error_code, 0);
 }
 
 fn start(key: &str) -> Node {
@@ -48,7 +48,8 @@ fn produce_request(value_bytes: usize) -> ProduceRequest {
 fn fill(node: &Node) {
     for _ in 0..10 {
         assert_eq!(
-            ask(node, &produce_request(VALUE_BYTES), 9).unwrap().responses[0].partition_responses[0].error_code,
+            send_request(node, &produce_request(VALUE_BYTES), 9).unwrap().responses[0].partition_responses[0]
+                .error_code,
             0
         );
     }
@@ -62,7 +63,7 @@ fn a_fetch_returns_what_is_left_of_the_quota_even_on_a_new_connection() {
     let topics = vec![FetchTopic { topic: TOPIC.into(), partitions, ..Default::default() }];
     let mut request = FetchRequest { max_bytes: 50 << 20, session_epoch: 0, topics, ..Default::default() };
     let mut fetch = || {
-        let response = ask(&node, &request, 12).unwrap();
+        let response = send_request(&node, &request, 12).unwrap();
         assert_eq!(response.error_code, 0);
         (request.session_id, request.session_epoch) = (response.session_id, request.session_epoch + 1);
         request.topics.clear();
@@ -100,13 +101,13 @@ fn a_throttled_share_consumer_acquires_nothing() {
     };
     let fetch = || {
         fill(&node);
-        let response = ask(&node, &request, 1).unwrap();
+        let response = send_request(&node, &request, 1).unwrap();
         let acquired = response.responses.iter().flat_map(|topic| &topic.partitions[0].acquired_records);
         (acquired.map(|range| range.last_offset - range.first_offset + 1).sum::<i64>(), response.throttle_time_ms > 0)
     };
-    until("the consumer is throttled", || {
-        ask(&node, &FindCoordinatorRequest { coordinator_keys: vec!["g".into()], ..Default::default() }, 4)?;
-        ask(&node, &join, 1)?;
+    wait_until("the consumer is throttled", || {
+        send_request(&node, &FindCoordinatorRequest { coordinator_keys: vec!["g".into()], ..Default::default() }, 4)?;
+        send_request(&node, &join, 1)?;
         let (acquired, throttled) = fetch();
         assert!(acquired <= 3, "{acquired} records exceed the burst");
         Ok(throttled.then_some(()))
@@ -118,12 +119,12 @@ fn a_throttled_share_consumer_acquires_nothing() {
 #[test]
 fn a_producer_is_muted_before_its_pipelined_requests_start() {
     let node = start("producer_byte_rate");
-    let response = ask(&node, &produce_request(500_000), 9).unwrap();
+    let response = send_request(&node, &produce_request(500_000), 9).unwrap();
     assert!((40_000_000..40_100_000).contains(&response.throttle_time_ms), "{response:?}");
     let mut peer = Peer::connect(node.address()).unwrap();
     let frame = goatq_protocol::frame::encode_request(1, Some(&"goatq-test".into()), &produce_request(1), 9).unwrap();
     peer.write(&frame.concat().repeat(5)).unwrap();
-    assert!(peer.answer::<ProduceResponse>(1, 9).unwrap().unwrap().throttle_time_ms > 0);
-    let next = ask(&node, &produce_request(1), 9).unwrap();
+    assert!(peer.read_response::<ProduceResponse>(1, 9).unwrap().unwrap().throttle_time_ms > 0);
+    let next = send_request(&node, &produce_request(1), 9).unwrap();
     assert_eq!(next.responses[0].partition_responses[0].base_offset, 2);
 }

@@ -11,7 +11,7 @@ use crate::{log_in, start};
 
 fn handshake(address: SocketAddr, mechanism: &str, version: i16) -> Peer {
     let mut peer = Peer::connect(address).unwrap();
-    let response = peer.ask(&SaslHandshakeRequest { mechanism: mechanism.into() }, version).unwrap().unwrap();
+    let response = peer.request(&SaslHandshakeRequest { mechanism: mechanism.into() }, version).unwrap().unwrap();
     assert_eq!(response.error_code, 0);
     peer
 }
@@ -33,13 +33,13 @@ fn tokens_follow_handshake_v0_without_headers() {
     for token in ["\0ada\0secret", "\0a\0b"] {
         let mut peer = handshake(address, "PLAIN", 0);
         assert_eq!(exchange(&mut peer, token).as_deref(), Some(""));
-        let metadata = peer.ask(&MetadataRequest::default(), 12).unwrap().unwrap();
+        let metadata = peer.request(&MetadataRequest::default(), 12).unwrap().unwrap();
         assert_eq!(metadata.topics.len(), 0, "the user has no ACLs");
     }
     for token in ["\0ada\0wrong", "", "\0\0"] {
         assert_eq!(exchange(&mut handshake(address, "PLAIN", 0), token), None, "{token:?}");
     }
-    assert!(handshake(address, "PLAIN", 0).ask(&MetadataRequest::default(), 12).unwrap().is_none());
+    assert!(handshake(address, "PLAIN", 0).request(&MetadataRequest::default(), 12).unwrap().is_none());
     let mut scram = handshake(address, "SCRAM-SHA-256", 0);
     assert!(exchange(&mut scram, "n,,n=root,r=abc").unwrap().starts_with("r=abc"));
     assert_eq!(exchange(&mut scram, "c=biws,r=abc,p=AAAA"), None);
@@ -53,9 +53,9 @@ fn a_request_in_the_same_write_as_the_token_is_served_only_after_success() {
     for (token, accepted) in [("\0a\0b", true), ("\0a\0c", false)] {
         let mut peer = Peer::connect(address).unwrap();
         peer.write(&[handshake.concat(), frame(token), metadata.concat()].concat()).unwrap();
-        assert_eq!(peer.answer::<SaslHandshakeResponse>(1, 0).unwrap().unwrap().error_code, 0);
+        assert_eq!(peer.read_response::<SaslHandshakeResponse>(1, 0).unwrap().unwrap().error_code, 0);
         assert_eq!(peer.receive().unwrap().is_some(), accepted);
-        assert_eq!(peer.answer::<MetadataResponse>(2, 12).unwrap().is_some(), accepted);
+        assert_eq!(peer.read_response::<MetadataResponse>(2, 12).unwrap().is_some(), accepted);
     }
 }
 

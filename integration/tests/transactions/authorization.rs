@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use goatq_controller::image::{AclOperation, ResourceType};
-use goatq_integration::cluster::{ask, until};
+use goatq_integration::cluster::{send_request, wait_until};
 use goatq_integration::node::{Node, free_port};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::create_acls::AclCreation;
@@ -11,7 +11,7 @@ use goatq_protocol::message::write_txn_markers::{WritableTxnMarker, WritableTxnM
 use goatq_protocol::message::{AddPartitionsToTxnRequest, CreateAclsRequest, ProduceRequest, WriteTxnMarkersRequest};
 
 use super::producer::{GROUP, Producer, TOPIC};
-use super::walk::{ends, prepare};
+use super::walk::{end_offsets, prepare};
 
 const ID_DENIED: &str = "TRANSACTIONAL_ID_AUTHORIZATION_FAILED";
 
@@ -26,7 +26,7 @@ fn start() -> (Node, Producer, Producer) {
         "transaction.state.log.num.partitions=1",
         "offsets.topic.num.partitions=1",
     ];
-    let node = Node::start_beside(Some(&format!("SASL_PLAINTEXT://{address}")), &settings).unwrap();
+    let node = Node::start_with_listener(Some(&format!("SASL_PLAINTEXT://{address}")), &settings).unwrap();
     prepare(node.address());
     let mut owner = Producer::new(node.address(), "owner");
     assert_eq!(owner.init(false), "NONE, epoch 0");
@@ -46,7 +46,7 @@ fn grant(node: &Node, operation: AclOperation, kind: ResourceType, name: &str) {
         operation: operation.id(),
         permission_type: ALLOW,
     };
-    assert_eq!(ask(node, &CreateAclsRequest { creations: vec![acl] }, 3).unwrap().results[0].error_code, 0);
+    assert_eq!(send_request(node, &CreateAclsRequest { creations: vec![acl] }, 3).unwrap().results[0].error_code, 0);
 }
 
 #[test]
@@ -57,7 +57,7 @@ fn transactional_batches_need_write_on_the_transactional_id() {
     assert_eq!(eve.produce(12, 0, 1, true), ID_DENIED);
     let without_id = ProduceRequest { transactional_id: None, ..eve.produce_request(0, 1, true) };
     assert_eq!(eve.send_produce(&without_id, 12), ID_DENIED);
-    assert_eq!(ends(node.address(), 0), "0 of 1");
+    assert_eq!(end_offsets(node.address(), 0), "0 of 1");
     let plain = ProduceRequest { transactional_id: Some(owner.id.into()), ..eve.produce_request(1, 0, false) };
     assert_eq!(eve.send_produce(&plain, 12), "NONE");
     grant(&node, AclOperation::Write, ResourceType::TransactionalId, owner.id);
@@ -103,5 +103,5 @@ fn alter_on_the_cluster_allows_aborting_a_hanging_transaction() {
     assert_eq!(abort(), ErrorCode::ClusterAuthorizationFailed.code());
     grant(&node, AclOperation::Alter, ResourceType::Cluster, "kafka-cluster");
     assert_eq!(abort(), 0);
-    until("the transaction is closed", || Ok((ends(node.address(), 0) == "2 of 2").then_some(()))).unwrap();
+    wait_until("the transaction is closed", || Ok((end_offsets(node.address(), 0) == "2 of 2").then_some(()))).unwrap();
 }

@@ -2,12 +2,12 @@
 
 use std::net::SocketAddr;
 
-use goatq_integration::cluster::{Cluster, ask, brokers_serve, create_topic, partition, until};
+use goatq_integration::cluster::{Cluster, create_topic, partition, send_request, wait_for_brokers, wait_until};
 use goatq_integration::node::Node;
 use goatq_protocol::message::FindCoordinatorRequest;
 
 use super::producer::{GROUP, Producer, TOPIC};
-use super::walk::ends;
+use super::walk::end_offsets;
 
 const IDS: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 const TRANSACTIONS: i32 = 40;
@@ -15,8 +15,9 @@ const SETTINGS: [&str; 2] = ["transaction.state.log.num.partitions=3", "offsets.
 
 fn coordinator(node: &Node, key_type: i8, key: &str) -> SocketAddr {
     let request = FindCoordinatorRequest { key: key.into(), key_type, ..FindCoordinatorRequest::default() };
-    let found =
-        until("there is a coordinator", || Ok(Some(ask(node, &request, 3)?).filter(|found| found.error_code == 0)));
+    let found = wait_until("there is a coordinator", || {
+        Ok(Some(send_request(node, &request, 3)?).filter(|found| found.error_code == 0))
+    });
     SocketAddr::new(node.address().ip(), found.unwrap().port.try_into().unwrap())
 }
 
@@ -41,19 +42,21 @@ fn commit_all(mut producer: Producer, bumps: bool, leader: SocketAddr, group_coo
 fn every_transaction_commits(count: u8) {
     let mut cluster = Cluster::start_with(count.into(), &SETTINGS).unwrap();
     let node = &cluster.nodes[0];
-    brokers_serve(node, count.into()).unwrap();
+    wait_for_brokers(node, count.into()).unwrap();
     assert_eq!(create_topic(node, TOPIC, 1, count.into()).unwrap().0, 0);
     let group_coordinator = coordinator(node, 0, GROUP);
     let producers = IDS.map(|id| Producer::new(coordinator(node, 1, id), id));
-    let leader_id = until("the partition exists", || partition(node, TOPIC, 0)).unwrap().leader_id;
+    let leader_id = wait_until("the partition exists", || partition(node, TOPIC, 0)).unwrap().leader_id;
     for node in &cluster.nodes {
-        until("every node knows the topic", || partition(node, TOPIC, 0)).unwrap();
+        wait_until("every node knows the topic", || partition(node, TOPIC, 0)).unwrap();
     }
     let leader = cluster.node(leader_id).address();
     let ends_at = |offset: usize| {
         let expected = format!("{offset} of {offset}");
-        until(&format!("the partition ends at {expected}"), || Ok((ends(leader, 0) == expected).then_some(())))
-            .unwrap();
+        wait_until(&format!("the partition ends at {expected}"), || {
+            Ok((end_offsets(leader, 0) == expected).then_some(()))
+        })
+        .unwrap();
     };
     ends_at(0);
     std::thread::scope(|scope| {

@@ -17,7 +17,7 @@ use std::path::Path;
 use goatq_integration::node::Node;
 
 #[test]
-fn transactions_are_answered_as_by_kafka() {
+fn transactions_match_kafka() {
     let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/transactions-kafka-4.3.1.txt");
     if let Ok(oracle) = std::env::var("GOATQ_ORACLE") {
         std::fs::write(golden, walk::walk(oracle.parse().unwrap())).unwrap();

@@ -37,16 +37,16 @@ pub(crate) struct Producer {
 }
 
 /// Sends a request on a new connection.
-pub(crate) fn ask<R: Request>(address: SocketAddr, request: &R, version: i16) -> R::Response {
-    Peer::connect(address).unwrap().ask(request, version).unwrap().expect("the broker responds")
+pub(crate) fn send_request<R: Request>(address: SocketAddr, request: &R, version: i16) -> R::Response {
+    Peer::connect(address).unwrap().request(request, version).unwrap().expect("the broker responds")
 }
 
 /// Retries while the error is transient, such as a transaction still completing or a coordinator loading. Returns the
 /// name of the final error code.
-fn settle(ask: impl Fn() -> i16) -> String {
+fn retry_transient(attempt: impl Fn() -> i16) -> String {
     for _ in 0..600 {
-        let code = ErrorCode::from_code(ask()).unwrap();
-        let passes = matches!(
+        let code = ErrorCode::from_code(attempt()).unwrap();
+        let transient = matches!(
             code,
             ErrorCode::ConcurrentTransactions
                 | ErrorCode::CoordinatorLoadInProgress
@@ -54,7 +54,7 @@ fn settle(ask: impl Fn() -> i16) -> String {
                 | ErrorCode::NotCoordinator
                 | ErrorCode::NotEnoughReplicas
         );
-        if !passes {
+        if !transient {
             return code.name().to_owned();
         }
         std::thread::sleep(Duration::from_millis(50));
@@ -71,32 +71,32 @@ impl Producer {
     pub(crate) fn send<R: Request>(&self, request: &R, version: i16) -> R::Response {
         let mut peer = Peer::connect(self.address).unwrap();
         if let Some(user) = self.user {
-            peer.ask(&SaslHandshakeRequest { mechanism: "PLAIN".into() }, 1).unwrap();
-            peer.ask(&SaslAuthenticateRequest { auth_bytes: format!("\0{user}\0secret").into() }, 2).unwrap();
+            peer.request(&SaslHandshakeRequest { mechanism: "PLAIN".into() }, 1).unwrap();
+            peer.request(&SaslAuthenticateRequest { auth_bytes: format!("\0{user}\0secret").into() }, 2).unwrap();
         }
-        peer.ask(request, version).unwrap().expect("a response")
+        peer.request(request, version).unwrap().expect("a response")
     }
 
     /// Sends InitProducerId, with the current id and epoch if `resume` is set. Returns the error name and the epoch.
-    pub(crate) fn init(&mut self, goes_on: bool) -> String {
-        let was = if goes_on { (self.producer_id, self.epoch) } else { (-1, -1) };
+    pub(crate) fn init(&mut self, resume: bool) -> String {
+        let previous = if resume { (self.producer_id, self.epoch) } else { (-1, -1) };
         let request = InitProducerIdRequest {
             transactional_id: Some(self.id.into()),
             transaction_timeout_ms: self.timeout_ms,
-            producer_id: was.0,
-            producer_epoch: was.1,
+            producer_id: previous.0,
+            producer_epoch: previous.1,
             ..InitProducerIdRequest::default()
         };
-        let given = std::cell::Cell::new((self.producer_id, self.epoch));
-        let said = settle(|| {
-            let answer = self.send(&request, 4);
-            if answer.error_code == 0 {
-                given.set((answer.producer_id, answer.producer_epoch));
+        let assigned = std::cell::Cell::new((self.producer_id, self.epoch));
+        let outcome = retry_transient(|| {
+            let response = self.send(&request, 4);
+            if response.error_code == 0 {
+                assigned.set((response.producer_id, response.producer_epoch));
             }
-            answer.error_code
+            response.error_code
         });
-        (self.producer_id, self.epoch) = given.get();
-        format!("{said}, epoch {}", self.epoch)
+        (self.producer_id, self.epoch) = assigned.get();
+        format!("{outcome}, epoch {}", self.epoch)
     }
 
     /// Adds partitions to the transaction and returns the result for each.
@@ -111,15 +111,15 @@ impl Producer {
             }],
             ..AddPartitionsToTxnRequest::default()
         };
-        let said = |at: usize| {
-            settle(|| {
-                let mut answer = self.send(&request, version);
-                let mut partitions = answer.results_by_topic_v3_and_below.remove(0).results_by_partition;
+        let outcome = |at: usize| {
+            retry_transient(|| {
+                let mut response = self.send(&request, version);
+                let mut partitions = response.results_by_topic_v3_and_below.remove(0).results_by_partition;
                 partitions.sort_by_key(|partition| partition.partition_index);
                 partitions[at].partition_error_code
             })
         };
-        (0..partitions.len()).map(said).collect::<Vec<_>>().join(", ")
+        (0..partitions.len()).map(outcome).collect::<Vec<_>>().join(", ")
     }
 
     /// Writes a record.
@@ -129,7 +129,7 @@ impl Producer {
 
     /// Returns the error of the request's first partition.
     pub(crate) fn send_produce(&self, request: &ProduceRequest, version: i16) -> String {
-        settle(|| self.send(request, version).responses[0].partition_responses[0].error_code)
+        retry_transient(|| self.send(request, version).responses[0].partition_responses[0].error_code)
     }
 
     /// A request with one record.
@@ -158,18 +158,18 @@ impl Producer {
             producer_epoch: self.epoch,
             committed,
         };
-        let given = std::cell::Cell::new(None);
-        let said = settle(|| {
-            let answer = self.send(&request, version);
-            given.set(Some((answer.producer_id, answer.producer_epoch)).filter(|(id, _)| *id >= 0));
-            answer.error_code
+        let assigned = std::cell::Cell::new(None);
+        let outcome = retry_transient(|| {
+            let response = self.send(&request, version);
+            assigned.set(Some((response.producer_id, response.producer_epoch)).filter(|(id, _)| *id >= 0));
+            response.error_code
         });
-        match given.get() {
+        match assigned.get() {
             Some((id, epoch)) => {
                 (self.producer_id, self.epoch) = (id, epoch);
-                format!("{said}, epoch {epoch}")
+                format!("{outcome}, epoch {epoch}")
             }
-            None => said,
+            None => outcome,
         }
     }
 
@@ -180,7 +180,7 @@ impl Producer {
             producer_epoch: self.epoch,
             group_id: self.group.into(),
         };
-        settle(|| self.send(&request, version).error_code)
+        retry_transient(|| self.send(&request, version).error_code)
     }
 
     pub(crate) fn commit_offset(&self, version: i16, generation_id: i32, offset: i64) -> String {
@@ -196,13 +196,13 @@ impl Producer {
             topics: vec![topic],
             ..TxnOffsetCommitRequest::default()
         };
-        settle(|| self.send(&request, version).topics[0].partitions[0].error_code)
+        retry_transient(|| self.send(&request, version).topics[0].partitions[0].error_code)
     }
 
     /// Describes the transaction, after waiting for any commit or abort in progress.
     pub(crate) fn describe(&self) -> String {
         let request = DescribeTransactionsRequest { transactional_ids: vec![self.id.into()] };
-        settle(|| self.send(&request, 0).transaction_states[0].error_code);
+        retry_transient(|| self.send(&request, 0).transaction_states[0].error_code);
         loop {
             let state = self.send(&request, 0).transaction_states.remove(0);
             if !state.transaction_state.starts_with("Prepare") {

@@ -2,11 +2,11 @@
 
 use std::fmt::Write as _;
 
-use crate::compare::goals::verdicts;
+use crate::compare::goals::evaluate_goals;
 use crate::compare::markdown::{cell, describe, machine};
 use crate::compare::plot::{Bar, Curve, bars, curves};
 use crate::compare::summary::{Metric, Row};
-use crate::compare::{Comparison, Measured};
+use crate::compare::{Comparison, WorkloadResults};
 use crate::workload::Rate;
 
 const COLUMNS: [Metric; 9] = [
@@ -67,26 +67,26 @@ pub(super) fn render(comparison: &Comparison) -> String {
 }
 
 fn goals(page: &mut String, comparison: &Comparison) {
-    let verdicts = verdicts(comparison);
-    if verdicts.is_empty() {
+    let results = evaluate_goals(comparison);
+    if results.is_empty() {
         return;
     }
-    let met = verdicts.iter().filter(|verdict| verdict.met).count();
-    let _ = write!(page, "<h2>Goals: {met} of {} met</h2><div class=\"scroll\"><table>", verdicts.len());
+    let met = results.iter().filter(|result| result.met).count();
+    let _ = write!(page, "<h2>Goals: {met} of {} met</h2><div class=\"scroll\"><table>", results.len());
     page.push_str("<tr><th>Goal</th><th>Measured</th><th>Target</th><th>Met</th></tr>");
-    for verdict in verdicts {
-        let (class, met) = if verdict.met { ("yes", "✓") } else { ("no", "✗") };
-        let (what, wanted) = (escape(&verdict.what), escape(&verdict.wanted));
+    for result in results {
+        let (class, met) = if result.met { ("yes", "✓") } else { ("no", "✗") };
+        let (name, target) = (escape(&result.name), escape(&result.target));
         let _ = write!(
             page,
-            "<tr><td>{what}</td><td>{}</td><td class=\"text\">{wanted}</td><td class=\"{class}\">{met}</td></tr>",
-            escape(&verdict.found)
+            "<tr><td>{name}</td><td>{}</td><td class=\"text\">{target}</td><td class=\"{class}\">{met}</td></tr>",
+            escape(&result.measured)
         );
     }
     page.push_str("</table></div>\n");
 }
 
-fn section(page: &mut String, comparison: &Comparison, measured: &Measured) {
+fn section(page: &mut String, comparison: &Comparison, measured: &WorkloadResults) {
     let name = escape(&measured.workload.name);
     let _ = write!(page, "<section><h2 id=\"{name}\">{name}</h2><p>{}</p>", escape(&describe(&measured.workload)));
     let rows = measured.rows();
@@ -97,8 +97,8 @@ fn section(page: &mut String, comparison: &Comparison, measured: &Measured) {
         let bar = |(row, colour): (&Row<'_>, &usize)| {
             Some(Bar { name: row.name(), colour: *colour, spread: row.spread(metric)? })
         };
-        let found: Vec<Bar> = rows.iter().zip(&colours).filter_map(bar).collect();
-        bars(title, &found, floor)
+        let series: Vec<Bar> = rows.iter().zip(&colours).filter_map(bar).collect();
+        bars(title, &series, floor)
     };
     page.push_str("<div class=\"plots\">");
     if measured.workload.rate == Rate::Full {
@@ -112,13 +112,17 @@ fn section(page: &mut String, comparison: &Comparison, measured: &Measured) {
     page.push_str(&if measured.workload.batch_records > 1 {
         plot(Metric::CpuPerGb, "Broker CPU seconds per GB (less is better)", bytes.map(|spread| spread.median))
     } else {
-        let each = floor.filter(|_| bytes.is_none()).and_then(|floor| floor.cpu_us);
-        plot(Metric::CpuPerRequest, "Broker CPU µs per request (less is better)", each.map(|spread| spread.median))
+        let per_request = floor.filter(|_| bytes.is_none()).and_then(|floor| floor.cpu_us);
+        plot(
+            Metric::CpuPerRequest,
+            "Broker CPU µs per request (less is better)",
+            per_request.map(|spread| spread.median),
+        )
     });
     page.push_str(&plot(Metric::RssMb, "Resident memory, MB (less is better)", None));
     let curve = |(row, colour): (&Row<'_>, &usize)| Curve { name: row.name(), colour: *colour, points: row.curve() };
-    let found: Vec<Curve> = rows.iter().zip(&colours).map(curve).filter(|curve| !curve.points.is_empty()).collect();
-    page.push_str(&curves("Latency by quantile", &found));
+    let series: Vec<Curve> = rows.iter().zip(&colours).map(curve).filter(|curve| !curve.points.is_empty()).collect();
+    page.push_str(&curves("Latency by quantile", &series));
     page.push_str("</div>");
     table(page, &rows);
     for failure in &measured.failures {
@@ -176,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_are_well_formed_and_alone() {
+    fn pages_are_well_formed_and_self_contained() {
         let page = render(&comparison());
         check(&page);
         assert!(page.contains("&lt;broken&gt; &amp; &quot;quoted&quot;"));

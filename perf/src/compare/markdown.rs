@@ -2,9 +2,9 @@
 
 use std::fmt::Write as _;
 
-use crate::compare::goals::verdicts;
+use crate::compare::goals::evaluate_goals;
 use crate::compare::summary::{Floor, Metric, Row, Spread, ratio};
-use crate::compare::{Comparison, Measured};
+use crate::compare::{Comparison, WorkloadResults};
 use crate::table::number;
 use crate::workload::{Rate, Workload};
 
@@ -30,12 +30,12 @@ pub(super) fn render(comparison: &Comparison) -> String {
     for measured in &comparison.workloads {
         table(&mut text, comparison, measured);
     }
-    let verdicts = verdicts(comparison);
-    if !verdicts.is_empty() {
+    let results = evaluate_goals(comparison);
+    if !results.is_empty() {
         text.push_str("### Goals\n\n| Goal | Measured | Target | Met |\n|---|---|---|---|\n");
-        for verdict in verdicts {
-            let met = if verdict.met { "yes" } else { "**no**" };
-            let _ = writeln!(text, "| {} | {} | {} | {met} |", verdict.what, verdict.found, verdict.wanted);
+        for result in results {
+            let met = if result.met { "yes" } else { "**no**" };
+            let _ = writeln!(text, "| {} | {} | {} | {met} |", result.name, result.measured, result.target);
         }
     }
     text
@@ -53,7 +53,7 @@ pub(super) fn machine(comparison: &Comparison) -> String {
     )
 }
 
-fn table(text: &mut String, comparison: &Comparison, measured: &Measured) {
+fn table(text: &mut String, comparison: &Comparison, measured: &WorkloadResults) {
     let rows = measured.rows();
     let references: Vec<&Row<'_>> = rows.iter().filter(|row| row.system == comparison.reference).collect();
     let floors = measured.floors();
@@ -86,9 +86,13 @@ fn table(text: &mut String, comparison: &Comparison, measured: &Measured) {
         text.push('\n');
     }
     for floor in &floors {
-        let (mb, cpu, each) = (cell(floor.mb_per_s), cell(floor.cpu_s_per_gb), cell(floor.cpu_us));
-        let rest = "– |".repeat(2 + references.len() + usize::from(!floors.is_empty()));
-        let _ = writeln!(text, "| floor: {} | {mb} | – | – | – | – | – | – | {cpu} | {each} | {rest}", floor.name);
+        let (mb, cpu, per_operation) = (cell(floor.mb_per_s), cell(floor.cpu_s_per_gb), cell(floor.cpu_us));
+        let empty_cells = "– |".repeat(2 + references.len() + usize::from(!floors.is_empty()));
+        let _ = writeln!(
+            text,
+            "| floor: {} | {mb} | – | – | – | – | – | – | {cpu} | {per_operation} | {empty_cells}",
+            floor.name
+        );
     }
     text.push('\n');
     for row in &rows {
@@ -132,8 +136,8 @@ pub(super) fn cell(spread: Option<Spread>) -> String {
     match spread {
         None => "–".to_owned(),
         Some(Spread { median, count: 1, .. }) => number(median),
-        Some(Spread { least, median, most, .. }) => {
-            format!("{} ({}–{})", number(median), number(least), number(most))
+        Some(Spread { min, median, max, .. }) => {
+            format!("{} ({}–{})", number(median), number(min), number(max))
         }
     }
 }
@@ -165,7 +169,7 @@ mod tests {
     use crate::compare::summary::tests::comparison;
 
     #[test]
-    fn tables_have_as_many_cells_as_heads() {
+    fn rows_have_as_many_cells_as_the_header() {
         let text = render(&comparison());
         for table in text.split("### ").skip(1) {
             let cells: Vec<usize> =

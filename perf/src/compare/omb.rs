@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use crate::compare::summary::{Row, Spread};
-use crate::compare::{Comparison, Measured};
+use crate::compare::{Comparison, WorkloadResults};
 use crate::report::Report;
 
 /// OpenMessaging Benchmark's quantile names. All latencies are in ms.
@@ -20,17 +20,17 @@ const QUANTILES: [(&str, f64); 7] = [
 /// Returns a file name and content for each workload, system and mode. Each round is one sample, and aggregates are
 /// medians.
 pub(super) fn results(comparison: &Comparison) -> Vec<(String, Value)> {
-    let of = |measured: &'_ Measured| -> Vec<(String, Value)> {
+    let files_for = |measured: &'_ WorkloadResults| -> Vec<(String, Value)> {
         let named = |row: &Row<'_>| {
             let driver = row.name().replace(", ", "-").replace(' ', "-");
             (format!("{}-{driver}.json", measured.workload.name), result(measured, row, &driver))
         };
         measured.rows().iter().map(named).collect()
     };
-    comparison.workloads.iter().flat_map(of).collect()
+    comparison.workloads.iter().flat_map(files_for).collect()
 }
 
-fn result(measured: &Measured, row: &Row<'_>, driver: &str) -> Value {
+fn result(measured: &WorkloadResults, row: &Row<'_>, driver: &str) -> Value {
     let workload = &measured.workload;
     let samples = |value: fn(&Report) -> f64| row.runs.iter().map(|run| value(run)).collect::<Vec<f64>>();
     let mut result = Map::new();
@@ -104,7 +104,7 @@ mod tests {
     use crate::compare::summary::tests::comparison;
 
     #[test]
-    fn keys_are_those_of_openmessaging_benchmark() {
+    fn keys_match_openmessaging_benchmark() {
         let mut comparison = comparison();
         for run in &mut comparison.workloads[0].runs {
             run.report.acknowledged_curve = vec![(0.5, 1000), (0.99, 3000), (1.0, 9000)];

@@ -19,7 +19,7 @@ const CURVE_RIGHT: f64 = 628.0;
 const CURVE_TOP: f64 = 12.0;
 const CURVE_BOTTOM: f64 = 232.0;
 /// The lowest latency that is plotted, in ms.
-const LEAST_MS: f64 = 0.01;
+const MIN_MS: f64 = 0.01;
 /// The labelled quantiles on the x axis.
 const TICKS: [(f64, &str); 6] =
     [(0.0, "0"), (0.5, "p50"), (0.9, "p90"), (0.99, "p99"), (0.999, "p99.9"), (0.9999, "p99.99")];
@@ -34,11 +34,11 @@ pub(super) struct Bar {
 
 /// Draws bars from zero, with whiskers from minimum to maximum and an optional line for the floor.
 pub(super) fn bars(title: &str, bars: &[Bar], floor: Option<f64>) -> String {
-    let most = bars.iter().map(|bar| bar.spread.most).chain(floor).fold(0.0, f64::max);
-    if bars.is_empty() || most <= 0.0 {
+    let max = bars.iter().map(|bar| bar.spread.max).chain(floor).fold(0.0, f64::max);
+    if bars.is_empty() || max <= 0.0 {
         return String::new();
     }
-    let x = |value: f64| LEFT + (RIGHT - LEFT) * (value / most).clamp(0.0, 1.0);
+    let x = |value: f64| LEFT + (RIGHT - LEFT) * (value / max).clamp(0.0, 1.0);
     let bottom = 26.0 + STEP * bars.len() as f64;
     let height = bottom + if floor.is_some() { 18.0 } else { 2.0 };
     let mut svg = format!(
@@ -48,7 +48,7 @@ pub(super) fn bars(title: &str, bars: &[Bar], floor: Option<f64>) -> String {
     for (index, Bar { name, colour, spread }) in bars.iter().enumerate() {
         let top = 26.0 + STEP * index as f64;
         let middle = top + BAR / 2.0;
-        let (end, least, most) = (x(spread.median), x(spread.least), x(spread.most));
+        let (end, min, max) = (x(spread.median), x(spread.min), x(spread.max));
         // Writing to a string cannot fail.
         let _ = write!(
             svg,
@@ -62,7 +62,7 @@ pub(super) fn bars(title: &str, bars: &[Bar], floor: Option<f64>) -> String {
         if spread.count > 1 {
             let _ = write!(
                 svg,
-                "<path class=\"whisker\" d=\"M{least:.1} {middle:.1}H{most:.1}M{least:.1} {0:.1}V{1:.1}M{most:.1} {0:.1}V{1:.1}\"/>",
+                "<path class=\"whisker\" d=\"M{min:.1} {middle:.1}H{max:.1}M{min:.1} {0:.1}V{1:.1}M{max:.1} {0:.1}V{1:.1}\"/>",
                 middle - 5.0,
                 middle + 5.0
             );
@@ -70,7 +70,7 @@ pub(super) fn bars(title: &str, bars: &[Bar], floor: Option<f64>) -> String {
         let _ = write!(
             svg,
             "<text class=\"value\" x=\"{:.1}\" y=\"{:.1}\">{}</text>",
-            most.max(end) + 6.0,
+            max.max(end) + 6.0,
             middle + 4.0,
             number(spread.median)
         );
@@ -100,14 +100,14 @@ pub(super) struct Curve {
 
 /// Draws latency by quantile on logarithmic axes. The x axis ends at the maximum.
 pub(super) fn curves(title: &str, curves: &[Curve]) -> String {
-    let values = || curves.iter().flat_map(|curve| &curve.points).map(|(_, ms)| ms.max(LEAST_MS));
-    let (least, most) = (values().fold(f64::INFINITY, f64::min), values().fold(0.0, f64::max));
-    if most <= 0.0 {
+    let values = || curves.iter().flat_map(|curve| &curve.points).map(|(_, ms)| ms.max(MIN_MS));
+    let (min, max) = (values().fold(f64::INFINITY, f64::min), values().fold(0.0, f64::max));
+    if max <= 0.0 {
         return String::new();
     }
-    let low = least.log10().floor();
-    let high = most.log10().ceil().max(low + 1.0);
-    let y = |ms: f64| CURVE_BOTTOM - (CURVE_BOTTOM - CURVE_TOP) * (ms.max(LEAST_MS).log10() - low) / (high - low);
+    let low = min.log10().floor();
+    let high = max.log10().ceil().max(low + 1.0);
+    let y = |ms: f64| CURVE_BOTTOM - (CURVE_BOTTOM - CURVE_TOP) * (ms.max(MIN_MS).log10() - low) / (high - low);
     let height = CURVE_BOTTOM + 28.0 + 18.0 * curves.len() as f64;
     let mut svg = format!("<svg viewBox=\"0 0 {WIDTH} {height}\" role=\"img\" aria-label=\"{}\">", escape(title));
     for (quantile, name) in TICKS.into_iter().chain([(1.0, "max")]) {
@@ -164,13 +164,13 @@ mod tests {
 
     #[test]
     fn quantiles_go_from_left_to_right() {
-        let places: Vec<f64> = [0.0, 0.01, 0.5, 0.9, 0.99, 0.999, 0.9999, 1.0].map(quantile_x).to_vec();
-        assert!(places.is_sorted() && places[0] == CURVE_LEFT && places[7] < CURVE_RIGHT, "{places:?}");
-        assert!((places[4] - places[3] - (places[5] - places[4])).abs() < 1e-6);
+        let positions: Vec<f64> = [0.0, 0.01, 0.5, 0.9, 0.99, 0.999, 0.9999, 1.0].map(quantile_x).to_vec();
+        assert!(positions.is_sorted() && positions[0] == CURVE_LEFT && positions[7] < CURVE_RIGHT, "{positions:?}");
+        assert!((positions[4] - positions[3] - (positions[5] - positions[4])).abs() < 1e-6);
     }
 
     #[test]
-    fn nothing_gives_no_plot() {
+    fn empty_data_gives_no_plot() {
         assert_eq!(bars("t", &[], Some(1.0)), "");
         assert_eq!(curves("t", &[]), "");
         let zero = Bar { name: "a".to_owned(), colour: 0, spread: Spread::of(vec![0.0]).unwrap() };
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_lies_within_the_picture() {
+    fn axes_cover_all_values() {
         let spread = Spread::of(vec![1.0, 5.0, 9.0]).unwrap();
         let svg = bars("t", &[Bar { name: "a<b".to_owned(), colour: 1, spread }], Some(12.0));
         assert!(svg.contains("a&lt;b") && svg.contains("floor 12.0") && svg.contains("class=\"whisker\""), "{svg}");

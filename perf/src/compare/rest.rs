@@ -13,11 +13,11 @@ use rustix::fs::{major, minor};
 use crate::clock::Clock;
 
 /// The interval between samples of disk activity.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The disk counts as idle below this utilization.
-const AT_REST: f64 = 0.1;
+const IDLE_UTILIZATION: f64 = 0.1;
 /// The maximum time to wait for the disk.
-const LONGEST: Duration = Duration::from_secs(30);
+const MAX_WAIT: Duration = Duration::from_secs(30);
 /// The index of the field in the disk's `stat` file that counts busy milliseconds.
 const BUSY_MS: usize = 9;
 
@@ -29,7 +29,7 @@ pub(super) struct Disk {
 
 impl Disk {
     /// Finds the device of `dir`. An in-memory file system has none.
-    pub(super) fn below(dir: &Path) -> Self {
+    pub(super) fn for_dir(dir: &Path) -> Self {
         let device = rustix::fs::stat(dir).ok().map(|found| found.st_dev);
         let stat =
             device.map(|device| PathBuf::from(format!("/sys/dev/block/{}:{}/stat", major(device), minor(device))));
@@ -42,19 +42,19 @@ impl Disk {
 
     /// Waits until the disk has been idle for `settle`, giving up after 30 seconds. Without statistics, simply waits
     /// for `settle`.
-    pub(super) async fn rest(&self, settle: Duration) {
+    pub(super) async fn wait_until_idle(&self, settle: Duration) {
         let clock = Clock::start();
-        let mut since = Duration::ZERO;
-        while clock.now().saturating_sub(since) < settle {
+        let mut idle_since = Duration::ZERO;
+        while clock.now().saturating_sub(idle_since) < settle {
             let (before, from) = (self.busy(), clock.now());
             rustix::fs::sync();
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let busy = self.busy().zip(before).map_or(Duration::ZERO, |(after, before)| after.saturating_sub(before));
             let now = clock.now();
-            if busy.as_secs_f64() > AT_REST * now.saturating_sub(from).as_secs_f64() {
-                since = now;
+            if busy.as_secs_f64() > IDLE_UTILIZATION * now.saturating_sub(from).as_secs_f64() {
+                idle_since = now;
             }
-            if now > LONGEST {
+            if now > MAX_WAIT {
                 return eprintln!("the disk is still busy; continuing, but the next measurement may be affected");
             }
         }
@@ -71,16 +71,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_kernel_tells_how_busy_a_disk_is() {
+    fn parses_disk_busy_time() {
         let stat = "  144 3 5544 48 1240 913 17928 1201 0 1032 1311 0 0 0 0 71 62\n";
         assert_eq!(busy(stat), Some(Duration::from_millis(1032)));
         assert_eq!(busy(""), None);
     }
 
     #[tokio::test]
-    async fn without_a_disk_the_rest_has_its_length() {
+    async fn waits_the_full_time_without_a_disk() {
         let clock = Clock::start();
-        Disk::below(Path::new("/proc")).rest(Duration::from_millis(300)).await;
+        Disk::for_dir(Path::new("/proc")).wait_until_idle(Duration::from_millis(300)).await;
         assert!(clock.now() >= Duration::from_millis(300));
     }
 }

@@ -1,15 +1,15 @@
 //! Medians, spreads and ratios.
 
-use crate::compare::{Comparison, Measured};
+use crate::compare::{Comparison, WorkloadResults};
 use crate::report::Report;
 use crate::workload::Durability;
 
 /// The minimum, median and maximum of one metric over several runs.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) struct Spread {
-    pub(super) least: f64,
+    pub(super) min: f64,
     pub(super) median: f64,
-    pub(super) most: f64,
+    pub(super) max: f64,
     pub(super) count: usize,
 }
 
@@ -18,9 +18,9 @@ impl Spread {
     /// middle two.
     pub(super) fn of(mut values: Vec<f64>) -> Option<Self> {
         values.sort_by(f64::total_cmp);
-        let (least, most, count) = (*values.first()?, *values.last()?, values.len());
+        let (min, max, count) = (*values.first()?, *values.last()?, values.len());
         let median = (values[(count - 1) / 2] + values[count / 2]) / 2.0;
-        Some(Self { least, median, most, count })
+        Some(Self { min, median, max, count })
     }
 }
 
@@ -128,7 +128,7 @@ impl Row<'_> {
     pub(super) fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
         let received = Spread::of(self.runs.iter().map(|run| run.received_records as f64 / run.elapsed_s).collect());
-        if let Some(received) = received.filter(|received| received.most > 0.0) {
+        if let Some(received) = received.filter(|received| received.max > 0.0) {
             notes.push(format!("{:.1} k records/s received", received.median / 1e3));
         }
         for name in self.runs.first().iter().flat_map(|run| run.figures.keys()) {
@@ -147,7 +147,7 @@ pub(super) fn ratio(value: f64, to: f64) -> Option<f64> {
     (to > 0.0).then(|| value / to)
 }
 
-impl Measured {
+impl WorkloadResults {
     /// Groups the runs into one row per system and mode, in order of first appearance.
     pub(super) fn rows(&self) -> Vec<Row<'_>> {
         let mut rows: Vec<Row<'_>> = Vec::new();
@@ -197,7 +197,7 @@ pub(super) struct Floor<'a> {
 }
 
 impl Comparison {
-    pub(super) fn find(&self, workload: &str) -> Option<&Measured> {
+    pub(super) fn find(&self, workload: &str) -> Option<&WorkloadResults> {
         self.workloads.iter().find(|measured| measured.workload.name == workload)
     }
 }
@@ -232,7 +232,7 @@ pub(crate) mod tests {
 
     use super::*;
     use crate::compare::Round;
-    use crate::limit::Line;
+    use crate::limit::ProbeResult;
     use crate::report::Machine;
     use crate::report::tests::sample;
     use crate::workload;
@@ -244,7 +244,7 @@ pub(crate) mod tests {
             durability,
             report: sample("s", "l", records),
         };
-        let line = |mb: f64| Line {
+        let line = |mb: f64| ProbeResult {
             name: "receive 64 KiB frames, CRC, page cache, new files".to_owned(),
             seconds: 1.0,
             operations: 1,
@@ -255,7 +255,7 @@ pub(crate) mod tests {
             latency: None,
             impossible: None,
         };
-        let measured = |name: &str, durability| crate::compare::Measured {
+        let measured = |name: &str, durability| crate::compare::WorkloadResults {
             workload: workload::named(name).unwrap().remove(0),
             runs: [3, 1, 2]
                 .iter()
@@ -286,7 +286,7 @@ pub(crate) mod tests {
         let rows = measured.rows();
         assert_eq!(rows.len(), 2);
         let spread = rows[0].spread(Metric::MbPerS).unwrap();
-        assert_eq!((spread.least, spread.median, spread.most, spread.count), (100.0, 200.0, 300.0, 3));
+        assert_eq!((spread.min, spread.median, spread.max, spread.count), (100.0, 200.0, 300.0, 3));
         assert_eq!(rows[0].ratio(&rows[1], Metric::MbPerS), Some(2.5));
         assert_eq!(rows[0].ratio(&rows[1], Metric::CpuPerGb), Some(0.4));
         assert_eq!(measured.floors()[0].mb_per_s.unwrap().median, 210.0);
@@ -300,7 +300,7 @@ pub(crate) mod tests {
         #[test]
         fn median_splits_the_values(values in proptest::collection::vec(-1e9..1e9_f64, 1..50)) {
             let spread = Spread::of(values.clone()).unwrap();
-            prop_assert!(spread.least <= spread.median && spread.median <= spread.most);
+            prop_assert!(spread.min <= spread.median && spread.median <= spread.max);
             let below = values.iter().filter(|value| **value < spread.median).count();
             let above = values.iter().filter(|value| **value > spread.median).count();
             prop_assert!(2 * below <= values.len() && 2 * above <= values.len());

@@ -11,25 +11,25 @@ use tempfile::TempDir;
 
 use crate::clock::Clock;
 use crate::wire::Connection;
-use crate::workload::{Durability, Site};
+use crate::workload::{Durability, Target};
 
 /// The interval between connection attempts and between process checks.
-const RETRY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a broker may take to start serving.
-const START_WITHIN: Duration = Duration::from_secs(120);
+const START_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a launcher script may take to exit once its broker is serving.
-const NOTICE_WITHIN: Duration = Duration::from_secs(2);
+const LAUNCHER_EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a broker may take to stop before it is killed.
-const STOP_WITHIN: Duration = Duration::from_secs(30);
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The kind of broker, which determines the topic config that sets durability.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Dialect {
+pub(crate) enum BrokerKind {
     Goatq,
     Kafka,
 }
 
-impl Dialect {
+impl BrokerKind {
     fn of(name: &str) -> Self {
         if name.to_ascii_lowercase().contains("goatq") { Self::Goatq } else { Self::Kafka }
     }
@@ -51,27 +51,27 @@ pub(crate) struct Running {
     name: String,
     bootstrap: String,
     pids: Vec<u32>,
-    dialect: Dialect,
+    kind: BrokerKind,
 }
 
 impl FromStr for Running {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (mut name, mut bootstrap, mut pids, mut dialect) = (None, None, Vec::new(), None);
+        let (mut name, mut bootstrap, mut pids, mut kind) = (None, None, Vec::new(), None);
         for field in text.split(',') {
             match field.split_once('=') {
                 Some(("name", value)) => name = Some(value.to_owned()),
                 Some(("bootstrap", value)) => bootstrap = Some(value.to_owned()),
                 Some(("pid", value)) => pids.push(value.parse().map_err(|_| format!("pid={value}: not a number"))?),
-                Some(("kind", "goatq")) => dialect = Some(Dialect::Goatq),
-                Some(("kind", "kafka")) => dialect = Some(Dialect::Kafka),
+                Some(("kind", "goatq")) => kind = Some(BrokerKind::Goatq),
+                Some(("kind", "kafka")) => kind = Some(BrokerKind::Kafka),
                 _ => return Err(format!("{field}: expected name=, bootstrap=, pid= or kind=goatq|kafka")),
             }
         }
         let name = name.ok_or("name= is missing")?;
-        let dialect = dialect.unwrap_or_else(|| Dialect::of(&name));
-        Ok(Self { bootstrap: bootstrap.ok_or("bootstrap= is missing")?, name, pids, dialect })
+        let kind = kind.unwrap_or_else(|| BrokerKind::of(&name));
+        Ok(Self { bootstrap: bootstrap.ok_or("bootstrap= is missing")?, name, pids, kind })
     }
 }
 
@@ -100,7 +100,7 @@ pub(crate) struct System {
     pub(crate) name: String,
     pub(crate) bootstrap: String,
     pub(crate) pids: Vec<u32>,
-    dialect: Dialect,
+    kind: BrokerKind,
     /// Stops the broker on drop. `None` if it was already running.
     _started: Option<Started>,
 }
@@ -116,8 +116,8 @@ struct Started {
 
 impl System {
     pub(crate) fn running(running: &Running) -> Result<Self> {
-        let Running { name, bootstrap, pids, dialect } = running.clone();
-        Ok(Self { name, bootstrap, pids, dialect, _started: None })
+        let Running { name, bootstrap, pids, kind } = running.clone();
+        Ok(Self { name, bootstrap, pids, kind, _started: None })
     }
 
     /// Starts a broker in a new directory under `dir` and waits until it responds.
@@ -138,17 +138,17 @@ impl System {
         let bootstrap = format!("127.0.0.1:{port}");
         // From here on, dropping `started` stops the broker.
         let mut started = Started { child, pids: Vec::new(), folder };
-        started.pids = serving(&mut started.child, start, &bootstrap, &output).await?;
+        started.pids = wait_until_serving(&mut started.child, start, &bootstrap, &output).await?;
         let (name, pids) = (start.name.clone(), started.pids.clone());
-        Ok(Self { dialect: Dialect::of(&name), name, bootstrap, pids, _started: Some(started) })
+        Ok(Self { kind: BrokerKind::of(&name), name, bootstrap, pids, _started: Some(started) })
     }
 
     /// Returns the settings that a workload needs to run against this broker.
-    pub(crate) fn site(&self, durability: Durability, rate: Option<f64>) -> Site {
-        Site {
+    pub(crate) fn target(&self, durability: Durability, rate: Option<f64>) -> Target {
+        Target {
             bootstrap: self.bootstrap.clone(),
             pids: self.pids.clone(),
-            configs: vec![self.dialect.configs(durability)],
+            configs: vec![self.kind.configs(durability)],
             label: format!("{}, {durability}", self.name),
             rate,
         }
@@ -156,31 +156,33 @@ impl System {
 }
 
 /// Waits until the broker is serving and returns its process ids.
-async fn serving(child: &mut Child, start: &Start, bootstrap: &str, output: &Path) -> Result<Vec<u32>> {
+async fn wait_until_serving(child: &mut Child, start: &Start, bootstrap: &str, output: &Path) -> Result<Vec<u32>> {
     let clock = Clock::start();
-    let mut since = None;
+    let mut serving_since = None;
     loop {
-        let ended = child.try_wait()?;
-        let said = std::fs::read_to_string(output).unwrap_or_default();
-        let pids: Vec<u32> = match ended {
-            Some(status) if status.success() => pids_in(&said),
-            Some(status) => bail!("{} exited ({status}): {}", start.name, last_lines(&said)),
-            None => leaves(child.id()),
+        let exit_status = child.try_wait()?;
+        let log_text = std::fs::read_to_string(output).unwrap_or_default();
+        let pids: Vec<u32> = match exit_status {
+            Some(status) if status.success() => pids_in(&log_text),
+            Some(status) => bail!("{} exited ({status}): {}", start.name, last_lines(&log_text)),
+            None => leaf_processes(child.id()),
         };
         if pids.is_empty() {
-            bail!("{} exited without printing the process id of a broker: {}", start.name, last_lines(&said));
+            bail!("{} exited without printing the process id of a broker: {}", start.name, last_lines(&log_text));
         }
-        if since.is_none() && Connection::open(bootstrap).await.is_ok() {
-            since = Some(clock.now());
+        if serving_since.is_none() && Connection::open(bootstrap).await.is_ok() {
+            serving_since = Some(clock.now());
         }
         // Give a launcher script time to notice that its broker is up and exit.
-        if since.is_some_and(|since| ended.is_some() || clock.now() > since + NOTICE_WITHIN) {
+        if serving_since
+            .is_some_and(|serving_since| exit_status.is_some() || clock.now() > serving_since + LAUNCHER_EXIT_TIMEOUT)
+        {
             return Ok(pids);
         }
-        if clock.now() > START_WITHIN {
-            bail!("timed out waiting for {} to start: {}", start.name, last_lines(&said));
+        if clock.now() > START_TIMEOUT {
+            bail!("timed out waiting for {} to start: {}", start.name, last_lines(&log_text));
         }
-        tokio::time::sleep(RETRY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -193,13 +195,13 @@ fn log_file(folder: &TempDir) -> Result<PathBuf> {
 impl Drop for Started {
     fn drop(&mut self) {
         // If the broker is still starting, stop the processes that its command has spawned so far.
-        let starting = self.pids.is_empty() && self.child.try_wait().is_ok_and(|ended| ended.is_none());
-        let pids = if starting { leaves(self.child.id()) } else { self.pids.clone() };
+        let starting = self.pids.is_empty() && self.child.try_wait().is_ok_and(|exit_status| exit_status.is_none());
+        let pids = if starting { leaf_processes(self.child.id()) } else { self.pids.clone() };
         let pids = pids.into_iter().filter_map(|pid| Pid::from_raw(i32::try_from(pid).ok()?));
         let pids: Vec<Pid> = pids.collect();
         let alive = |child: &mut Child| {
             // An exited child remains a zombie until it is reaped.
-            let child = child.try_wait().is_ok_and(|ended| ended.is_none());
+            let child = child.try_wait().is_ok_and(|exit_status| exit_status.is_none());
             child || pids.iter().any(|pid| test_kill_process(*pid).is_ok())
         };
         for signal in [Signal::TERM, Signal::KILL] {
@@ -208,7 +210,7 @@ impl Drop for Started {
                 kill_process(*pid, signal).ok();
             }
             let clock = Clock::start();
-            while alive(&mut self.child) && clock.now() < STOP_WITHIN {
+            while alive(&mut self.child) && clock.now() < STOP_TIMEOUT {
                 pause();
             }
         }
@@ -220,7 +222,7 @@ impl Drop for Started {
 
 #[expect(clippy::disallowed_methods, reason = "brokers are stopped outside of any runtime")]
 fn pause() {
-    std::thread::sleep(RETRY);
+    std::thread::sleep(POLL_INTERVAL);
 }
 
 #[expect(clippy::disallowed_methods, reason = "this program's own files")]
@@ -229,20 +231,20 @@ fn remove(path: &Path) {
 }
 
 /// Returns the leaves of the process tree at `pid`, so that a wrapper shell is not mistaken for the broker.
-fn leaves(pid: u32) -> Vec<u32> {
+fn leaf_processes(pid: u32) -> Vec<u32> {
     let children = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap_or_default();
     let children: Vec<u32> = children.split_ascii_whitespace().filter_map(|child| child.parse().ok()).collect();
-    if children.is_empty() { vec![pid] } else { children.into_iter().flat_map(leaves).collect() }
+    if children.is_empty() { vec![pid] } else { children.into_iter().flat_map(leaf_processes).collect() }
 }
 
 /// Parses the broker process ids that a launcher prints on its last line.
-fn pids_in(said: &str) -> Vec<u32> {
-    let last = said.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or_default();
+fn pids_in(log_text: &str) -> Vec<u32> {
+    let last = log_text.lines().rev().find(|line| !line.trim().is_empty()).unwrap_or_default();
     last.split_ascii_whitespace().map(str::parse).collect::<Result<_, _>>().unwrap_or_default()
 }
 
-fn last_lines(said: &str) -> String {
-    let lines: Vec<&str> = said.lines().collect();
+fn last_lines(log_text: &str) -> String {
+    let lines: Vec<&str> = log_text.lines().collect();
     lines[lines.len().saturating_sub(5)..].join("\n")
 }
 
@@ -251,10 +253,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn systems_of_the_command_line() {
+    fn parses_system_arguments() {
         let running: Running = "name=a,bootstrap=h:1,pid=7,pid=8,kind=goatq".parse().unwrap();
-        assert_eq!((running.pids, running.dialect), (vec![7, 8], Dialect::Goatq));
-        assert_eq!("name=kafka,bootstrap=h:1".parse::<Running>().unwrap().dialect, Dialect::Kafka);
+        assert_eq!((running.pids, running.kind), (vec![7, 8], BrokerKind::Goatq));
+        assert_eq!("name=kafka,bootstrap=h:1".parse::<Running>().unwrap().kind, BrokerKind::Kafka);
         for bad in ["", "name=a", "bootstrap=h:1", "name=a,bootstrap=h:1,pid=x", "name=a,bootstrap=h:1,kind=x"] {
             assert!(bad.parse::<Running>().is_err(), "{bad}");
         }
@@ -266,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_daemon_says_its_process_id() {
+    fn parses_pids_from_launcher_output() {
         assert_eq!(pids_in("formatting\n4711\n\n"), [4711]);
         assert_eq!(pids_in("formatting\n4711 4712 4713\n"), [4711, 4712, 4713]);
         assert!(pids_in("4711\nfailed\n").is_empty());
@@ -276,13 +278,13 @@ mod tests {
     }
 
     #[test]
-    fn a_shell_is_not_what_it_runs() {
+    fn wrapper_shell_is_skipped() {
         let mut child = Command::new("sh").args(["-c", "sleep 60; true"]).spawn().unwrap();
         let clock = Clock::start();
-        while leaves(child.id()) == [child.id()] && clock.now() < START_WITHIN {
+        while leaf_processes(child.id()) == [child.id()] && clock.now() < START_TIMEOUT {
             pause();
         }
-        let found = leaves(child.id());
+        let found = leaf_processes(child.id());
         assert_eq!(found.len(), 1);
         assert_ne!(found[0], child.id());
         kill_process(Pid::from_raw(found[0] as i32).unwrap(), Signal::TERM).unwrap();

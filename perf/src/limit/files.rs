@@ -67,7 +67,7 @@ pub(crate) fn open(path: &Path, flags: OFlags) -> Result<File> {
 }
 
 /// Creates a fully written and synced file of `bytes` bytes. Its contents stay in the page cache.
-pub(crate) fn written(path: &Path, bytes: u64) -> Result<File> {
+pub(crate) fn create_filled(path: &Path, bytes: u64) -> Result<File> {
     let file = open(path, OFlags::empty())?;
     let block = Aligned::new(MIB);
     let mut position = 0;
@@ -101,7 +101,7 @@ impl Rotation {
         } else {
             for index in 0..RECYCLED {
                 let path = folder.join(index.to_string());
-                let file = written(&path, file_bytes)?;
+                let file = create_filled(&path, file_bytes)?;
                 let direct = target == Target::RecycledDirect;
                 files.push(if direct { open(&path, OFlags::DIRECT)? } else { file });
             }
@@ -143,8 +143,9 @@ fn file_system_in(mounts: &str, dir: &Path) -> Option<String> {
         Some((Path::new(fields.next()?), fields.next()?))
     });
     // If several mounts share a mount point, the last one is visible.
-    let best =
-        mounts.filter(|(place, _)| dir.starts_with(place)).max_by_key(|(place, _)| place.components().count())?;
+    let best = mounts
+        .filter(|(mount_point, _)| dir.starts_with(mount_point))
+        .max_by_key(|(mount_point, _)| mount_point.components().count())?;
     Some(best.1.to_owned())
 }
 

@@ -10,13 +10,13 @@ use crate::clock::Clock;
 use crate::stats::{Latencies, Quantiles};
 
 /// The table header.
-pub(crate) const HEAD: &str = "\
+pub(crate) const HEADER: &str = "\
 | Line | MB/s | CPU s/GB | operations/s | CPU µs each | p50 µs | p99 µs | max µs |
 |---|---|---|---|---|---|---|---|";
 
 /// A probe's result. Fields that do not apply to the probe are `None`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Line {
+pub(crate) struct ProbeResult {
     pub(crate) name: String,
     pub(crate) seconds: f64,
     pub(crate) operations: u64,
@@ -32,7 +32,7 @@ pub(crate) struct Line {
 
 /// The raw totals of a probe.
 #[derive(Debug, Clone)]
-pub(crate) struct Amounts {
+pub(crate) struct Totals {
     pub(crate) time: Duration,
     /// CPU time of the serving threads.
     pub(crate) cpu: Duration,
@@ -57,8 +57,8 @@ impl Meter {
         self.clock.now()
     }
 
-    pub(crate) fn amounts(&self, bytes: u64, operations: u64) -> Amounts {
-        Amounts { time: self.elapsed(), cpu: self.cpu(), bytes, operations, latency: None }
+    pub(crate) fn totals(&self, bytes: u64, operations: u64) -> Totals {
+        Totals { time: self.elapsed(), cpu: self.cpu(), bytes, operations, latency: None }
     }
 
     /// Returns the CPU time used by the calling thread, which must be the one that started the meter.
@@ -73,9 +73,9 @@ fn thread_cpu() -> Duration {
     Duration::new(seconds, u32::try_from(time.tv_nsec).unwrap_or(0))
 }
 
-impl Line {
-    pub(crate) fn of(name: &str, amounts: Amounts) -> Self {
-        let Amounts { time, cpu, bytes, operations, latency } = amounts;
+impl ProbeResult {
+    pub(crate) fn of(name: &str, totals: Totals) -> Self {
+        let Totals { time, cpu, bytes, operations, latency } = totals;
         let (seconds, cpu) = (time.as_secs_f64(), cpu.as_secs_f64());
         let sized = (bytes > 0 && seconds > 0.0).then_some(bytes as f64);
         Self {
@@ -91,16 +91,16 @@ impl Line {
         }
     }
 
-    pub(crate) fn impossible(name: &str, why: &anyhow::Error) -> Self {
-        let nothing = Amounts { time: Duration::ZERO, cpu: Duration::ZERO, bytes: 0, operations: 0, latency: None };
-        Self { impossible: Some(format!("{why:#}")), ..Self::of(name, nothing) }
+    pub(crate) fn impossible(name: &str, reason: &anyhow::Error) -> Self {
+        let nothing = Totals { time: Duration::ZERO, cpu: Duration::ZERO, bytes: 0, operations: 0, latency: None };
+        Self { impossible: Some(format!("{reason:#}")), ..Self::of(name, nothing) }
     }
 }
 
-impl fmt::Display for Line {
+impl fmt::Display for ProbeResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(why) = &self.impossible {
-            return write!(f, "| {}: unavailable ({why}) | – | – | – | – | – | – | – |", self.name);
+        if let Some(reason) = &self.impossible {
+            return write!(f, "| {}: unavailable ({reason}) | – | – | – | – | – | – | – |", self.name);
         }
         let number = |value: Option<f64>| value.map_or_else(|| "–".to_owned(), crate::table::number);
         let micros = |value: fn(&Quantiles) -> u64| number(self.latency.as_ref().map(|latency| value(latency) as f64));
@@ -128,13 +128,13 @@ mod tests {
         let second = Duration::from_secs(1);
         let mut latency = Latencies::new();
         latency.record(Duration::from_micros(250));
-        let amounts =
-            Amounts { time: 2 * second, cpu: second, bytes: 4_000_000_000, operations: 1000, latency: Some(latency) };
-        let line = Line::of("x", amounts);
+        let totals =
+            Totals { time: 2 * second, cpu: second, bytes: 4_000_000_000, operations: 1000, latency: Some(latency) };
+        let line = ProbeResult::of("x", totals);
         assert_eq!((line.mb_per_s, line.cpu_s_per_gb), (Some(2000.0), Some(0.25)));
         assert_eq!((line.operations_per_s, line.cpu_us), (500.0, 1000.0));
         assert_eq!(line.to_string(), "| x | 2000 | 0.25 | 500 | 1000 | 250 | 250 | 250 |");
-        let line = Line::impossible("y", &anyhow::anyhow!("no"));
+        let line = ProbeResult::impossible("y", &anyhow::anyhow!("no"));
         assert_eq!(line.to_string(), "| y: unavailable (no) | – | – | – | – | – | – | – |");
     }
 

@@ -10,11 +10,11 @@ use anyhow::{Context, Result, ensure};
 use rustix::event::epoll;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::limit::line::{Amounts, Meter};
+use crate::limit::line::{Meter, Totals};
 
 /// The sizes of a Produce request with one 1 KiB record, and of its response.
-const REQUEST: usize = 1150;
-const ANSWER: usize = 60;
+const REQUEST_BYTES: usize = 1150;
+const RESPONSE_BYTES: usize = 60;
 
 /// How the serving thread waits for requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,12 +35,12 @@ impl fmt::Display for Server {
 }
 
 /// Serves requests for `time`. A client thread keeps one request in flight per connection.
-pub(crate) fn measure(time: Duration, server: Server, connections: usize) -> Result<Amounts> {
+pub(crate) fn measure(time: Duration, server: Server, connections: usize) -> Result<Totals> {
     let listener = TcpListener::bind("127.0.0.1:0").context("listening on loopback")?;
     let address = listener.local_addr()?;
     std::thread::scope(|scope| {
         // The client thread exits when its connections close.
-        scope.spawn(move || ask(address, connections));
+        scope.spawn(move || run_client(address, connections));
         let mut streams = Vec::with_capacity(connections);
         for _ in 0..connections {
             let (stream, _) = listener.accept()?;
@@ -48,22 +48,22 @@ pub(crate) fn measure(time: Duration, server: Server, connections: usize) -> Res
             streams.push(stream);
         }
         let (meter, count) = match server {
-            Server::Blocking => blocking(&mut streams, time)?,
-            Server::Epoll => by_epoll(&mut streams, time)?,
-            Server::Tokio => by_tokio(streams, time)?,
+            Server::Blocking => serve_blocking(&mut streams, time)?,
+            Server::Epoll => serve_epoll(&mut streams, time)?,
+            Server::Tokio => serve_tokio(streams, time)?,
         };
-        Ok(meter.amounts(0, count))
+        Ok(meter.totals(0, count))
     })
 }
 
-fn ask(address: SocketAddr, connections: usize) {
+fn run_client(address: SocketAddr, connections: usize) {
     let streams = (0..connections).map(|_| {
         let stream = TcpStream::connect(address)?;
         stream.set_nodelay(true)?;
         Ok(stream)
     });
     let Ok(mut streams) = streams.collect::<std::io::Result<Vec<TcpStream>>>() else { return };
-    let (request, mut answer) = ([1; REQUEST], [0; ANSWER]);
+    let (request, mut response) = ([1; REQUEST_BYTES], [0; RESPONSE_BYTES]);
     loop {
         for stream in &mut streams {
             if stream.write_all(&request).is_err() {
@@ -71,28 +71,28 @@ fn ask(address: SocketAddr, connections: usize) {
             }
         }
         for stream in &mut streams {
-            if stream.read_exact(&mut answer).is_err() {
+            if stream.read_exact(&mut response).is_err() {
                 return;
             }
         }
     }
 }
 
-fn blocking(streams: &mut [TcpStream], time: Duration) -> Result<(Meter, u64)> {
+fn serve_blocking(streams: &mut [TcpStream], time: Duration) -> Result<(Meter, u64)> {
     let meter = Meter::start();
     let mut count = 0;
-    let mut request = [0; REQUEST];
+    let mut request = [0; REQUEST_BYTES];
     while meter.elapsed() < time || count == 0 {
         for stream in &mut *streams {
             stream.read_exact(&mut request)?;
-            stream.write_all(&[2; ANSWER])?;
+            stream.write_all(&[2; RESPONSE_BYTES])?;
             count += 1;
         }
     }
     Ok((meter, count))
 }
 
-fn by_epoll(streams: &mut [TcpStream], time: Duration) -> Result<(Meter, u64)> {
+fn serve_epoll(streams: &mut [TcpStream], time: Duration) -> Result<(Meter, u64)> {
     let poll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
     let mut received = BTreeMap::new();
     for (index, stream) in streams.iter().enumerate() {
@@ -102,7 +102,7 @@ fn by_epoll(streams: &mut [TcpStream], time: Duration) -> Result<(Meter, u64)> {
     }
     let mut received: Vec<usize> = received.into_values().collect();
     let mut events = Vec::with_capacity(streams.len());
-    let mut buffer = [0; 4 * REQUEST];
+    let mut buffer = [0; 4 * REQUEST_BYTES];
     let meter = Meter::start();
     let mut count = 0;
     while meter.elapsed() < time || count == 0 {
@@ -116,10 +116,10 @@ fn by_epoll(streams: &mut [TcpStream], time: Duration) -> Result<(Meter, u64)> {
             };
             ensure!(read > 0, "the client closed the connection");
             received[index] += read;
-            while received[index] >= REQUEST {
-                received[index] -= REQUEST;
+            while received[index] >= REQUEST_BYTES {
+                received[index] -= REQUEST_BYTES;
                 // The response always fits in the socket buffer, since only one is in flight.
-                streams[index].write_all(&[2; ANSWER])?;
+                streams[index].write_all(&[2; RESPONSE_BYTES])?;
                 count += 1;
             }
         }
@@ -127,7 +127,7 @@ fn by_epoll(streams: &mut [TcpStream], time: Duration) -> Result<(Meter, u64)> {
     Ok((meter, count))
 }
 
-fn by_tokio(streams: Vec<TcpStream>, time: Duration) -> Result<(Meter, u64)> {
+fn serve_tokio(streams: Vec<TcpStream>, time: Duration) -> Result<(Meter, u64)> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let count = std::cell::Cell::new(0);
     let meter = Meter::start();
@@ -139,11 +139,12 @@ fn by_tokio(streams: Vec<TcpStream>, time: Duration) -> Result<(Meter, u64)> {
             let mut stream = tokio::net::TcpStream::from_std(stream)?;
             let done = done.clone();
             tasks.spawn_local(async move {
-                let mut request = [0; REQUEST];
+                let mut request = [0; REQUEST_BYTES];
                 let mut count = 0_u64;
                 let deadline = tokio::time::sleep(time);
                 let serve = async {
-                    while stream.read_exact(&mut request).await.is_ok() && stream.write_all(&[2; ANSWER]).await.is_ok()
+                    while stream.read_exact(&mut request).await.is_ok()
+                        && stream.write_all(&[2; RESPONSE_BYTES]).await.is_ok()
                     {
                         count += 1;
                     }

@@ -11,24 +11,24 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use crate::limit::files::{self, Aligned, Rotation, Target};
-use crate::limit::line::{Amounts, Meter};
-use crate::limit::{MIB, Scope, size_name};
+use crate::limit::line::{Meter, Totals};
+use crate::limit::{MIB, ProbeConfig, size_name};
 
 /// The size of the peer's reads and writes.
 const PEER_BYTES: usize = 256 << 10;
 /// The size of the file that is sent from the page cache.
-const SENT_FILE: u64 = 256 << 20;
+const SENT_FILE_BYTES: u64 = 256 << 20;
 /// Direct writes are coalesced to this size.
 const DIRECT_BYTES: usize = MIB;
 
 /// How data is sent from the page cache to a socket, and the bytes per call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum SendMethod {
     ReadWrite(usize),
     SendFile(usize),
 }
 
-impl fmt::Display for Way {
+impl fmt::Display for SendMethod {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::ReadWrite(bytes) => write!(f, "read and write {}", size_name(*bytes)),
@@ -38,13 +38,13 @@ impl fmt::Display for Way {
 }
 
 /// Receives frames, optionally checksumming and writing each one as a broker would.
-pub(crate) fn receive(scope: &Scope, folder: &Path, crc: bool, target: Option<Target>) -> Result<Amounts> {
-    let mut rotation = target.map(|target| Rotation::new(folder, target, scope.bytes)).transpose()?;
+pub(crate) fn receive(config: &ProbeConfig, folder: &Path, crc: bool, target: Option<Target>) -> Result<Totals> {
+    let mut rotation = target.map(|target| Rotation::new(folder, target, config.bytes)).transpose()?;
     // Receive frames directly into the write buffer.
-    let frames = if target == Some(Target::RecycledDirect) { (DIRECT_BYTES / scope.frame).max(1) } else { 1 };
-    let mut buffer = Aligned::new(frames * scope.frame);
+    let frames = if target == Some(Target::RecycledDirect) { (DIRECT_BYTES / config.frame).max(1) } else { 1 };
+    let mut buffer = Aligned::new(frames * config.frame);
     let mut serve = |stream: &mut TcpStream| -> Result<u64> {
-        for frame in buffer.slice_mut().chunks_exact_mut(scope.frame) {
+        for frame in buffer.slice_mut().chunks_exact_mut(config.frame) {
             stream.read_exact(frame)?;
             if crc {
                 std::hint::black_box(crc32c::crc32c(frame));
@@ -55,34 +55,34 @@ pub(crate) fn receive(scope: &Scope, folder: &Path, crc: bool, target: Option<Ta
         }
         Ok(buffer.slice().len() as u64)
     };
-    let bounded = if target == Some(Target::NewFiles) { scope.bytes } else { u64::MAX };
-    against(feed, |stream| during(scope.time, bounded, || serve(stream)))
+    let max_bytes = if target == Some(Target::NewFiles) { config.bytes } else { u64::MAX };
+    with_peer(feed, |stream| measure_for(config.time, max_bytes, || serve(stream)))
 }
 
 /// Sends a file from the page cache repeatedly.
-pub(crate) fn send(scope: &Scope, folder: &Path, way: Way) -> Result<Amounts> {
-    let size = SENT_FILE.min(scope.bytes);
-    let file = files::written(&folder.join("sent"), size)?;
+pub(crate) fn send(config: &ProbeConfig, folder: &Path, method: SendMethod) -> Result<Totals> {
+    let size = SENT_FILE_BYTES.min(config.bytes);
+    let file = files::create_filled(&folder.join("sent"), size)?;
     let mut buffer = Vec::new();
     let mut position = 0;
-    against(drain, |stream| {
-        during(scope.time, u64::MAX, || {
-            let sent = send_some(stream, &file, way, position, &mut buffer)?;
+    with_peer(drain, |stream| {
+        measure_for(config.time, u64::MAX, || {
+            let sent = send_some(stream, &file, method, position, &mut buffer)?;
             position = if position + sent >= size { 0 } else { position + sent };
             Ok(sent)
         })
     })
 }
 
-fn send_some(stream: &mut TcpStream, file: &File, way: Way, from: u64, buffer: &mut Vec<u8>) -> Result<u64> {
-    match way {
-        Way::ReadWrite(bytes) => {
+fn send_some(stream: &mut TcpStream, file: &File, method: SendMethod, from: u64, buffer: &mut Vec<u8>) -> Result<u64> {
+    match method {
+        SendMethod::ReadWrite(bytes) => {
             buffer.resize(bytes, 0);
             let read = file.read_at(buffer, from)?;
             stream.write_all(&buffer[..read])?;
             Ok(read as u64)
         }
-        Way::SendFile(bytes) => {
+        SendMethod::SendFile(bytes) => {
             let mut from = from;
             Ok(rustix::fs::sendfile(stream, file, Some(&mut from), bytes)? as u64)
         }
@@ -90,7 +90,7 @@ fn send_some(stream: &mut TcpStream, file: &File, way: Way, from: u64, buffer: &
 }
 
 /// Connects `peer` to `serve`, which runs on this thread. The peer exits when the connection closes.
-fn against(peer: fn(SocketAddr), serve: impl FnOnce(&mut TcpStream) -> Result<Amounts>) -> Result<Amounts> {
+fn with_peer(peer: fn(SocketAddr), serve: impl FnOnce(&mut TcpStream) -> Result<Totals>) -> Result<Totals> {
     let listener = TcpListener::bind("127.0.0.1:0").context("listening on loopback")?;
     let address = listener.local_addr()?;
     std::thread::scope(|scope| {
@@ -122,7 +122,7 @@ fn drain(address: SocketAddr) {
 
 /// Repeats `work`, which returns the bytes transferred. Warms up for a tenth of `time`, then measures for `time` or
 /// until `bytes` have been transferred.
-fn during(time: Duration, bytes: u64, mut work: impl FnMut() -> Result<u64>) -> Result<Amounts> {
+fn measure_for(time: Duration, bytes: u64, mut work: impl FnMut() -> Result<u64>) -> Result<Totals> {
     let mut moved = 0;
     let meter = Meter::start();
     while meter.elapsed() < time / 10 && moved < bytes / 2 {
@@ -133,7 +133,7 @@ fn during(time: Duration, bytes: u64, mut work: impl FnMut() -> Result<u64>) -> 
         moved += work()?;
         operations += 1;
     }
-    Ok(meter.amounts(moved - before, operations))
+    Ok(meter.totals(moved - before, operations))
 }
 
 #[cfg(test)]
@@ -142,11 +142,11 @@ mod tests {
 
     #[test]
     fn ends_by_time_or_by_bytes() {
-        let amounts = during(Duration::from_secs(3600), 100, || Ok(10)).unwrap();
-        assert_eq!((amounts.bytes, amounts.operations), (50, 5));
-        let amounts = during(Duration::from_millis(2), u64::MAX, || Ok(1)).unwrap();
-        assert!(amounts.operations > 0 && amounts.bytes == amounts.operations);
-        let amounts = during(Duration::ZERO, 0, || Ok(7)).unwrap();
-        assert_eq!((amounts.bytes, amounts.operations), (7, 1));
+        let totals = measure_for(Duration::from_secs(3600), 100, || Ok(10)).unwrap();
+        assert_eq!((totals.bytes, totals.operations), (50, 5));
+        let totals = measure_for(Duration::from_millis(2), u64::MAX, || Ok(1)).unwrap();
+        assert!(totals.operations > 0 && totals.bytes == totals.operations);
+        let totals = measure_for(Duration::ZERO, 0, || Ok(7)).unwrap();
+        assert_eq!((totals.bytes, totals.operations), (7, 1));
     }
 }

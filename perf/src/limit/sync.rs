@@ -9,15 +9,15 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use rustix::fs::{FallocateFlags, OFlags, fallocate};
 
-use crate::limit::files::{Aligned, open, written};
-use crate::limit::line::{Amounts, Meter};
-use crate::limit::{KIB, Scope};
+use crate::limit::files::{Aligned, create_filled, open};
+use crate::limit::line::{Meter, Totals};
+use crate::limit::{KIB, ProbeConfig};
 use crate::stats::Latencies;
 
 /// The size of the file that is overwritten repeatedly.
-const OVERWRITTEN: u64 = 1 << 30;
+const OVERWRITTEN_BYTES: u64 = 1 << 30;
 /// The size of the preallocated file.
-const PREALLOCATED: u64 = 1 << 30;
+const PREALLOCATED_BYTES: u64 = 1 << 30;
 
 /// The state of the file before a write, and how the write is made durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,15 +42,17 @@ impl Pattern {
             Self::Growing => Ok((open(&path, OFlags::empty())?, None)),
             Self::Preallocated => {
                 let file = open(&path, OFlags::empty())?;
-                fallocate(&file, FallocateFlags::empty(), 0, PREALLOCATED.min(bytes)).context("fallocate")?;
+                fallocate(&file, FallocateFlags::empty(), 0, PREALLOCATED_BYTES.min(bytes)).context("fallocate")?;
                 file.sync_all()?;
                 Ok((file, None))
             }
-            Self::Overwritten => Ok((written(&path, OVERWRITTEN.min(bytes))?, Some(OVERWRITTEN.min(bytes)))),
+            Self::Overwritten => {
+                Ok((create_filled(&path, OVERWRITTEN_BYTES.min(bytes))?, Some(OVERWRITTEN_BYTES.min(bytes))))
+            }
             Self::Direct => {
-                written(&path, OVERWRITTEN.min(bytes))?;
+                create_filled(&path, OVERWRITTEN_BYTES.min(bytes))?;
                 let file = open(&path, OFlags::DIRECT | OFlags::DSYNC).context("O_DIRECT")?;
-                Ok((file, Some(OVERWRITTEN.min(bytes))))
+                Ok((file, Some(OVERWRITTEN_BYTES.min(bytes))))
             }
         }
     }
@@ -91,53 +93,53 @@ impl Log<'_> {
     }
 
     /// Appends until the time is up or `bytes` are written.
-    fn run(&mut self, block: &[u8], time: Duration, bytes: u64) -> Result<Amounts> {
+    fn run(&mut self, block: &[u8], time: Duration, bytes: u64) -> Result<Totals> {
         let mut latency = Latencies::new();
         let meter = Meter::start();
         let (mut operations, size) = (0, block.len() as u64);
-        let mut began = meter.elapsed();
-        while operations == 0 || (began < time && (operations + 1) * size <= bytes) {
+        let mut started = meter.elapsed();
+        while operations == 0 || (started < time && (operations + 1) * size <= bytes) {
             self.append(block)?;
             let done = meter.elapsed();
-            latency.record(done.saturating_sub(began));
-            began = done;
+            latency.record(done.saturating_sub(started));
+            started = done;
             operations += 1;
         }
-        Ok(Amounts { latency: Some(latency), ..meter.amounts(operations * size, operations) })
+        Ok(Totals { latency: Some(latency), ..meter.totals(operations * size, operations) })
     }
 }
 
 /// Measures fixed-size appends, each synced before the next.
-pub(crate) fn appends(scope: &Scope, folder: &Path, pattern: Pattern, size: usize) -> Result<Amounts> {
-    let (file, wrap) = pattern.file(folder, scope.bytes)?;
-    let bytes = if wrap.is_some() { u64::MAX } else { PREALLOCATED.min(scope.bytes) };
+pub(crate) fn appends(config: &ProbeConfig, folder: &Path, pattern: Pattern, size: usize) -> Result<Totals> {
+    let (file, wrap) = pattern.file(folder, config.bytes)?;
+    let bytes = if wrap.is_some() { u64::MAX } else { PREALLOCATED_BYTES.min(config.bytes) };
     let block = Aligned::new(size);
-    Log { pattern, file: &file, wrap, position: 0, stride: size as u64 }.run(block.slice(), scope.time, bytes)
+    Log { pattern, file: &file, wrap, position: 0, stride: size as u64 }.run(block.slice(), config.time, bytes)
 }
 
 /// Writes the configured number of bytes, however long that takes, with `in_flight` concurrent writes.
 pub(crate) fn sustained(
-    scope: &Scope,
+    config: &ProbeConfig,
     folder: &Path,
     pattern: Pattern,
     size: usize,
-    under_way: usize,
-) -> Result<Amounts> {
-    let (file, wrap) = pattern.file(folder, scope.bytes)?;
+    in_flight: usize,
+) -> Result<Totals> {
+    let (file, wrap) = pattern.file(folder, config.bytes)?;
     let block = Aligned::new(size);
     let (file, block) = (&file, block.slice());
     let meter = Meter::start();
-    let parts: Vec<Result<Amounts>> = std::thread::scope(|threads| {
-        let started: Vec<_> = (0..under_way)
+    let parts: Vec<Result<Totals>> = std::thread::scope(|threads| {
+        let started: Vec<_> = (0..in_flight)
             .map(|index| {
-                let stride = (size * under_way) as u64;
+                let stride = (size * in_flight) as u64;
                 let mut log = Log { pattern, file, wrap, position: (index * size) as u64, stride };
-                threads.spawn(move || log.run(block, Duration::MAX, scope.bytes / under_way as u64))
+                threads.spawn(move || log.run(block, Duration::MAX, config.bytes / in_flight as u64))
             })
             .collect();
         started.into_iter().map(|part| part.join().unwrap_or_else(|_| anyhow::bail!("a thread panicked"))).collect()
     });
-    let mut sum = Amounts { latency: Some(Latencies::new()), ..meter.amounts(0, 0) };
+    let mut sum = Totals { latency: Some(Latencies::new()), ..meter.totals(0, 0) };
     for part in parts {
         let part = part?;
         sum.cpu += part.cpu;
@@ -152,17 +154,17 @@ pub(crate) fn sustained(
 
 /// Imitates the commit rounds of a broker with many partitions: appends a little to each file, then syncs them all.
 /// Each round counts as one operation.
-pub(crate) fn many(scope: &Scope, folder: &Path, files: usize, threads: usize) -> Result<Amounts> {
+pub(crate) fn many_files(scope: &ProbeConfig, folder: &Path, files: usize, threads: usize) -> Result<Totals> {
     let block = Aligned::new(4 * KIB);
     let logs: Result<Vec<File>> =
         (0..files).map(|index| open(&folder.join(index.to_string()), OFlags::empty())).collect();
     let logs = logs?;
     let mut latency = Latencies::new();
     let meter = Meter::start();
-    let (mut turns, mut began) = (0, meter.elapsed());
-    while turns == 0 || began < scope.time {
+    let (mut rounds, mut started) = (0, meter.elapsed());
+    while rounds == 0 || started < scope.time {
         for log in &logs {
-            log.write_all_at(block.slice(), turns * block.slice().len() as u64)?;
+            log.write_all_at(block.slice(), rounds * block.slice().len() as u64)?;
         }
         if threads == 1 {
             logs.iter().try_for_each(File::sync_data)?;
@@ -177,11 +179,11 @@ pub(crate) fn many(scope: &Scope, folder: &Path, files: usize, threads: usize) -
             })?;
         }
         let done = meter.elapsed();
-        latency.record(done.saturating_sub(began));
-        began = done;
-        turns += 1;
+        latency.record(done.saturating_sub(started));
+        started = done;
+        rounds += 1;
     }
-    Ok(Amounts { latency: Some(latency), ..meter.amounts(turns * (files * block.slice().len()) as u64, turns) })
+    Ok(Totals { latency: Some(latency), ..meter.totals(rounds * (files * block.slice().len()) as u64, rounds) })
 }
 
 #[cfg(test)]
@@ -190,14 +192,14 @@ mod tests {
     use crate::limit::MIB;
 
     #[test]
-    fn writes_go_where_they_should() {
+    fn writes_follow_stride_and_wrap() {
         let folder = tempfile::tempdir().unwrap();
         let (file, wrap) = Pattern::Growing.file(folder.path(), u64::MAX).unwrap();
         assert_eq!(wrap, None);
         let block = [9; 1000];
         let mut log = Log { pattern: Pattern::Growing, file: &file, wrap, position: 0, stride: 1000 };
-        let amounts = log.run(&block, Duration::MAX, 5500).unwrap();
-        assert_eq!((amounts.bytes, amounts.operations, file.metadata().unwrap().len()), (5000, 5, 5000));
+        let totals = log.run(&block, Duration::MAX, 5500).unwrap();
+        assert_eq!((totals.bytes, totals.operations, file.metadata().unwrap().len()), (5000, 5, 5000));
         let mut log =
             Log { pattern: Pattern::Overwritten, file: &file, wrap: Some(5000), position: 1000, stride: 2000 };
         log.run(&block, Duration::MAX, 4000).unwrap();
@@ -205,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn overwritten_files_have_all_their_bytes() {
+    fn overwritten_files_are_prefilled() {
         let folder = tempfile::tempdir().unwrap();
         let (file, wrap) = Pattern::Overwritten.file(folder.path(), 3 * MIB as u64).unwrap();
         assert_eq!((file.metadata().unwrap().len(), wrap), (3 * MIB as u64, Some(3 * MIB as u64)));

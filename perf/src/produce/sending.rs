@@ -23,17 +23,17 @@ use crate::stats::Counts;
 use crate::wire::Sender;
 
 /// How long overdue records may still be sent after the run ends.
-const DRAIN: Duration = Duration::from_secs(10);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// The Produce request timeout.
 const TIMEOUT_MS: i32 = 30_000;
 /// Small requests that are ready together are coalesced into one write up to this size, as in librdkafka.
-const TOGETHER: usize = 64 << 10;
+const COALESCE_BYTES: usize = 64 << 10;
 
 /// An in-flight request.
 pub(super) struct Pending {
     pub(super) correlation_id: i32,
     /// When the request was sent.
-    pub(super) began: Duration,
+    pub(super) sent_at: Duration,
     /// The number of the request's first record in the schedule.
     pub(super) first: u64,
     pub(super) counts: Counts,
@@ -58,7 +58,7 @@ pub(super) enum Source {
 }
 
 /// The write half of a producer.
-pub(super) struct Sending {
+pub(super) struct RequestWriter {
     pub(super) sender: Sender,
     pub(super) version: i16,
     pub(super) partitions: Rc<[Partition]>,
@@ -68,13 +68,13 @@ pub(super) struct Sending {
     pub(super) scatter: Option<StdRng>,
     pub(super) source: Source,
     pub(super) acks: i16,
-    pub(super) full: usize,
+    pub(super) batch_records: usize,
     /// How long to wait for a batch to fill.
     pub(super) linger: Duration,
     pub(super) schedule: Option<Schedule>,
 }
 
-impl Sending {
+impl RequestWriter {
     pub(super) async fn run(
         mut self,
         run: &Run,
@@ -83,7 +83,7 @@ impl Sending {
         account: &impl Fn(&Pending),
     ) -> Result<()> {
         if self.schedule.is_none() {
-            run.begun().await;
+            run.wait_for_start().await;
         }
         loop {
             self.slot(slots).await?;
@@ -92,13 +92,13 @@ impl Sending {
             let batch_bytes = batches.iter().map(|(_, records)| records.len() as u64).sum();
             let counts = Counts { records: count as u64, requests: 1, batch_bytes };
             let request = self.request(batches);
-            let began = run.clock.now();
+            let sent_at = run.clock.now();
             let correlation_id = self.sender.queue(&request, self.version)?;
             // With a schedule, the next request may be far off, so flush now.
-            if self.acks == 0 || self.schedule.is_some() || self.sender.unsent_bytes() >= TOGETHER {
+            if self.acks == 0 || self.schedule.is_some() || self.sender.unsent_bytes() >= COALESCE_BYTES {
                 self.sender.flush().await?;
             }
-            let sent = Pending { correlation_id, began, first, counts };
+            let sent = Pending { correlation_id, sent_at, first, counts };
             if self.acks == 0 {
                 account(&sent);
                 slots.add_permits(1);
@@ -125,25 +125,29 @@ impl Sending {
     /// Waits until records are due. Returns the schedule number of the first one, and the count.
     async fn next_batch(&mut self, run: &Run) -> Result<Option<(u64, usize)>> {
         let Some(schedule) = &mut self.schedule else {
-            let count = if run.clock.now() < run.window().end { run.take(self.full) } else { 0 };
+            let count = if run.clock.now() < run.window().end { run.take(self.batch_records) } else { 0 };
             return Ok((count > 0).then_some((0, count)));
         };
         let due_at = schedule.pacer.due_at(schedule.sent);
         if due_at >= run.window().end {
             return Ok(None);
         }
-        let full_at = schedule.pacer.due_at(schedule.sent + self.full as u64 - 1);
+        let full_at = schedule.pacer.due_at(schedule.sent + self.batch_records as u64 - 1);
         schedule.alarm.sleep_until(&run.clock, full_at.min(due_at + self.linger)).await?;
         let (now, end) = (run.clock.now(), run.window().end);
         let due = schedule.pacer.due(now.min(end.saturating_sub(Duration::from_nanos(1))));
         // No records are due if the run was ended during the sleep.
         let due = due.saturating_sub(schedule.sent);
-        if now > end.saturating_add(DRAIN) {
+        if now > end.saturating_add(DRAIN_TIMEOUT) {
             run.stats.borrow_mut().missing += due;
             return Ok(None);
         }
-        let wanted = if self.linger.is_zero() { batch_size(due, self.full) } else { self.full.min(due as usize) };
-        let count = run.take(wanted);
+        let batch_len = if self.linger.is_zero() {
+            batch_size(due, self.batch_records)
+        } else {
+            self.batch_records.min(due as usize)
+        };
+        let count = run.take(batch_len);
         let first = schedule.sent;
         schedule.sent += count as u64;
         Ok((count > 0).then_some((first, count)))
@@ -189,13 +193,13 @@ impl Sending {
             let data = PartitionProduceData { index: *index, records: Some(records) };
             match topics.last_mut() {
                 Some(last) if last.name == *topic => last.partition_data.push(data),
-                _ => topics.push(of_topic(topic, *topic_id, data)),
+                _ => topics.push(topic_data(topic, *topic_id, data)),
             }
         }
         ProduceRequest { transactional_id: None, acks: self.acks, timeout_ms: TIMEOUT_MS, topic_data: topics }
     }
 }
 
-fn of_topic(name: &ByteString, topic_id: Uuid, data: PartitionProduceData) -> TopicProduceData {
+fn topic_data(name: &ByteString, topic_id: Uuid, data: PartitionProduceData) -> TopicProduceData {
     TopicProduceData { topic_id, name: name.clone(), partition_data: vec![data] }
 }

@@ -91,12 +91,12 @@ fn unbatched(name: &str, rate: f64, in_flight: u16, durabilities: &[Durability])
 }
 
 /// Returns all built-in workloads.
-pub(super) fn ours() -> Vec<Workload> {
+pub(super) fn built_in() -> Vec<Workload> {
     let mut all = throughput();
     all.extend(latency());
-    all.extend(many());
+    all.extend(scale());
     all.extend(replicated());
-    all.extend(left_out());
+    all.extend(operational());
     all
 }
 
@@ -158,7 +158,7 @@ fn latency() -> Vec<Workload> {
     ]
 }
 
-fn many() -> Vec<Workload> {
+fn scale() -> Vec<Workload> {
     vec![
         Workload {
             partitions: 1000,
@@ -205,7 +205,7 @@ fn replicated() -> Vec<Workload> {
     ]
 }
 
-fn left_out() -> Vec<Workload> {
+fn operational() -> Vec<Workload> {
     let retention = [("segment.bytes", "16777216"), ("retention.bytes", "33554432")];
     vec![
         Workload {
@@ -276,7 +276,7 @@ mod tests {
 
     #[test]
     fn names_are_distinct_and_goals_are_known() {
-        let all = ours();
+        let all = built_in();
         let names: BTreeSet<&str> = all.iter().map(|workload| &workload.name[..]).collect();
         assert_eq!(names.len(), all.len());
         for name in WITH_GOALS {
@@ -285,9 +285,9 @@ mod tests {
     }
 
     #[test]
-    fn floors_are_lines_of_limit() {
+    fn floors_name_existing_probes() {
         let lines = crate::limit::names();
-        for workload in ours() {
+        for workload in built_in() {
             assert!(workload.floor.iter().all(|line| lines.contains(line)), "{:?}", workload.floor);
         }
     }

@@ -15,7 +15,7 @@ use crate::run::Run;
 use crate::stats::Counts;
 
 /// How long records may take to arrive after the last one was acknowledged.
-const ARRIVAL: Duration = Duration::from_secs(10);
+const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Progress shared between producers and consumers.
 #[derive(Debug)]
@@ -27,32 +27,32 @@ pub(crate) struct Progress {
     /// When the last acknowledgement arrived.
     sent_at: Cell<Option<Duration>>,
     /// The number of consumers still reading the backlog.
-    behind: Cell<usize>,
+    catching_up: Cell<usize>,
     /// Batch bytes read from the backlog.
-    old_bytes: Cell<u64>,
+    backlog_bytes: Cell<u64>,
     /// When the last consumer finished the backlog.
     caught_up_at: Cell<Option<Duration>>,
 }
 
 /// The result of reading the backlog.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Old {
+pub(crate) struct BacklogRead {
     pub(crate) bytes: u64,
-    pub(crate) took: Duration,
+    pub(crate) elapsed: Duration,
     /// Whether the backlog was read to its end.
-    pub(crate) whole: bool,
+    pub(crate) complete: bool,
 }
 
 impl Progress {
     /// Creates the shared state. `catching_up` consumers start with the backlog.
-    pub(crate) fn new(copies: usize, behind: usize) -> Self {
+    pub(crate) fn new(copies: usize, catching_up: usize) -> Self {
         Self {
             sent: Cell::new(0),
             received: Cell::new(0),
             copies: copies as u64,
             sent_at: Cell::new(None),
-            behind: Cell::new(behind),
-            old_bytes: Cell::new(0),
+            catching_up: Cell::new(catching_up),
+            backlog_bytes: Cell::new(0),
             caught_up_at: Cell::new(None),
         }
     }
@@ -68,20 +68,20 @@ impl Progress {
     }
 
     /// Returns how much of the backlog has been read.
-    pub(crate) fn old(&self, run: &Run) -> Old {
+    pub(crate) fn backlog_read(&self, run: &Run) -> BacklogRead {
         let until = self.caught_up_at.get().unwrap_or(run.window().end);
-        let took = until.saturating_sub(run.window().start);
-        Old { bytes: self.old_bytes.get(), took, whole: self.caught_up_at.get().is_some() }
+        let elapsed = until.saturating_sub(run.window().start);
+        BacklogRead { bytes: self.backlog_bytes.get(), elapsed, complete: self.caught_up_at.get().is_some() }
     }
 
     fn complete(&self, now: Duration) -> bool {
-        self.sent_at.get().is_some_and(|at| self.lost() == 0 || now > at + ARRIVAL)
+        self.sent_at.get().is_some_and(|at| self.lost() == 0 || now > at + ARRIVAL_TIMEOUT)
     }
 
     /// Notes that a consumer has finished the backlog. The last one ends the run.
     fn caught_up(&self, run: &Run) {
-        self.behind.set(self.behind.get().saturating_sub(1));
-        if self.behind.get() == 0 {
+        self.catching_up.set(self.catching_up.get().saturating_sub(1));
+        if self.catching_up.get() == 0 {
             self.caught_up_at.set(Some(run.clock.now()));
             run.end_now();
         }
@@ -98,46 +98,51 @@ pub(crate) async fn tail(mut reader: Reader, run: &Run, progress: &Progress) -> 
 
 /// Reads the backlog once the measurement starts, then continues at the tail.
 pub(crate) async fn drain(mut reader: Reader, run: &Run, progress: &Progress) -> Result<()> {
-    read_old(&mut reader, run, progress, true).await?;
+    read_backlog(&mut reader, run, progress, true).await?;
     tail(reader, run, progress).await
 }
 
 /// Reads the backlog once, from the start of the measurement, with one connection per assignment. New records on
 /// partitions that finish early are ignored, since the tail consumers count them. Runs on its own thread, so that
 /// receiving gigabytes does not inflate the tail consumers' latency.
-pub(crate) async fn read_once(hands: Vec<Vec<Partition>>, fetch: FetchArgs, args: RunArgs) -> Result<Old> {
+pub(crate) async fn read_once(
+    assignments: Vec<Vec<Partition>>,
+    fetch: FetchArgs,
+    args: RunArgs,
+) -> Result<BacklogRead> {
     let read = async move || {
-        let mut readers = try_join_all(hands.into_iter().map(|hand| Reader::open(hand, &fetch))).await?;
+        let mut readers =
+            try_join_all(assignments.into_iter().map(|assignment| Reader::open(assignment, &fetch))).await?;
         let run = Run::new(&args);
         let progress = Progress::new(1, readers.len());
-        try_join_all(readers.iter_mut().map(|reader| read_old(reader, &run, &progress, false))).await?;
-        Ok(progress.old(&run))
+        try_join_all(readers.iter_mut().map(|reader| read_backlog(reader, &run, &progress, false))).await?;
+        Ok(progress.backlog_read(&run))
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     tokio::task::spawn_blocking(move || runtime.block_on(read())).await?
 }
 
-async fn read_old(reader: &mut Reader, run: &Run, progress: &Progress, new_too: bool) -> Result<()> {
+async fn read_backlog(reader: &mut Reader, run: &Run, progress: &Progress, count_new: bool) -> Result<()> {
     tokio::time::sleep(run.window().start.saturating_sub(run.clock.now())).await;
     while !reader.caught_up() {
         if run.clock.now() >= run.window().end {
             return Ok(());
         }
-        receive(reader, run, progress, new_too).await?;
+        receive(reader, run, progress, count_new).await?;
     }
     progress.caught_up(run);
     Ok(())
 }
 
-async fn receive(reader: &mut Reader, run: &Run, progress: &Progress, new_too: bool) -> Result<()> {
+async fn receive(reader: &mut Reader, run: &Run, progress: &Progress, count_new: bool) -> Result<()> {
     let mut counts = Counts { requests: 1, ..Counts::default() };
     reader
-        .fetch(run, |batch, old| {
-            if old {
-                progress.old_bytes.set(progress.old_bytes.get() + batch.size() as u64);
+        .fetch(run, |batch, is_backlog| {
+            if is_backlog {
+                progress.backlog_bytes.set(progress.backlog_bytes.get() + batch.size() as u64);
                 return Ok(());
             }
-            if !new_too {
+            if !count_new {
                 return Ok(());
             }
             let done = run.clock.now();

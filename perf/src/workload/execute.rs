@@ -11,21 +11,21 @@ use goatq_protocol::record::Compression;
 use crate::args::{ConsumeArgs, FetchArgs, LoadArgs, ProduceArgs, RunArgs};
 use crate::cluster::{self, Partition, TopicSpec};
 use crate::fetch::Reader;
-use crate::produce::{self, Lane};
+use crate::produce::{self, Producer};
 use crate::report::Report;
 use crate::run::Run;
-use crate::workload::consumers::{Old, Progress, drain, read_once, tail};
+use crate::workload::consumers::{BacklogRead, Progress, drain, read_once, tail};
 use crate::workload::{Rate, Task, Workload, storm};
 use crate::{clock, consume};
 
 /// Value bytes per backlog batch.
 const BACKLOG_BATCH: usize = 64 << 10;
 /// How long a backlog may take to be written.
-const BACKLOG_WITHIN: Duration = Duration::from_secs(3600);
+const BACKLOG_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// The broker under test.
 #[derive(Debug, Clone)]
-pub(crate) struct Site {
+pub(crate) struct Target {
     pub(crate) bootstrap: String,
     pub(crate) pids: Vec<u32>,
     /// The topic configs that select the durability mode.
@@ -37,22 +37,22 @@ pub(crate) struct Site {
 }
 
 /// Creates topics, runs the workload on them and deletes them.
-pub(crate) async fn execute(workload: &Workload, site: &Site) -> Result<Report> {
-    let run = workload.run_args(site);
-    let mut configs = site.configs.clone();
+pub(crate) async fn execute(workload: &Workload, target: &Target) -> Result<Report> {
+    let run = workload.run_args(target);
+    let mut configs = target.configs.clone();
     configs.extend(workload.configs.iter().map(|(name, value)| (name.clone(), value.clone())));
     // Free the disk space promptly for the next run.
     configs.push(("file.delete.delay.ms".to_owned(), "1000".to_owned()));
     let spec = TopicSpec { partitions: workload.partitions, replication_factor: workload.replicas, configs };
-    cluster::create(&site.bootstrap, &run.topic, &spec).await?;
-    let measured = in_topics(workload, site, &run).await;
-    let deleted = cluster::delete(&site.bootstrap, &run.topic).await;
+    cluster::create(&target.bootstrap, &run.topic, &spec).await?;
+    let measured = run_workload(workload, target, &run).await;
+    let deleted = cluster::delete(&target.bootstrap, &run.topic).await;
     let report = measured?;
     deleted?;
     Ok(report)
 }
 
-async fn in_topics(workload: &Workload, site: &Site, run: &RunArgs) -> Result<Report> {
+async fn run_workload(workload: &Workload, target: &Target, run: &RunArgs) -> Result<Report> {
     // Some brokers create files on a partition's first record. Keep that out of the measurement.
     fill(workload, run, workload.topics as u64 * u64::from(workload.partitions.unsigned_abs()), 1).await?;
     if workload.backlog_bytes > 0 && workload.task != Task::Produce {
@@ -76,7 +76,7 @@ async fn in_topics(workload: &Workload, site: &Site, run: &RunArgs) -> Result<Re
             consume::run(&args).await?
         }
         Task::Storm => storm::run(workload, run).await?,
-        Task::Produce | Task::Drain | Task::ColdRead => produce_and_consume(workload, site, run, &fetch).await?,
+        Task::Produce | Task::Drain | Task::ColdRead => produce_and_consume(workload, target, run, &fetch).await?,
     };
     workload.name.clone_into(&mut report.command);
     Ok(report)
@@ -94,8 +94,8 @@ impl Readers {
         let mut readers = Self::default();
         for topic in topics {
             for _ in 0..if workload.consumers > 0 { workload.subscriptions } else { 0 } {
-                for hand in cluster::deal(topic, workload.consumers) {
-                    let mut reader = Reader::open(hand, fetch).await?;
+                for assignment in cluster::distribute(topic, workload.consumers) {
+                    let mut reader = Reader::open(assignment, fetch).await?;
                     if workload.task == Task::Drain {
                         readers.drain.push(reader);
                     } else {
@@ -111,14 +111,14 @@ impl Readers {
 
 async fn produce_and_consume(
     workload: &Workload,
-    site: &Site,
+    target: &Target,
     run_args: &RunArgs,
     fetch: &FetchArgs,
 ) -> Result<Report> {
     let rate = match &workload.rate {
         Rate::Full => None,
         Rate::PerSecond(rate) => Some(*rate),
-        Rate::ShareOf { workload, .. } => Some(site.rate.with_context(|| format!("{workload} was not measured"))?),
+        Rate::ShareOf { workload, .. } => Some(target.rate.with_context(|| format!("{workload} was not measured"))?),
     };
     let partitions = cluster::partitions(&run_args.bootstrap, &run_args.topic).await?;
     let topics: Vec<Vec<Partition>> =
@@ -127,26 +127,26 @@ async fn produce_and_consume(
     let consumed = workload.consumers > 0;
     let load = workload.load_args();
     ensure!(!consumed || load.record_size >= 8, "--record-size must be at least 8 bytes, to hold the send time");
-    let lanes = open_lanes(workload, &topics, &load, rate, consumed).await?;
+    let producers = connect_producers(workload, &topics, &load, rate, consumed).await?;
     let run = Run::new(run_args);
     let progress = Progress::new(workload.subscriptions, readers.drain.len());
     let sending = async {
-        produce::all(lanes, &run, &progress.sent).await?;
+        produce::run_all(producers, &run, &progress.sent).await?;
         progress.all_sent(run.clock.now());
         Ok(())
     };
     let tails = try_join_all(readers.tail.into_iter().map(|reader| tail(reader, &run, &progress)));
     let drains = try_join_all(readers.drain.into_iter().map(|reader| drain(reader, &run, &progress)));
     let cold = Cell::new(None);
-    let colds = async {
+    let cold_reads = async {
         if workload.task == Task::ColdRead {
-            let hands = topics.iter().flat_map(|topic| cluster::deal(topic, 1)).collect();
-            cold.set(Some(read_once(hands, fetch.clone(), run_args.clone()).await?));
+            let assignments = topics.iter().flat_map(|topic| cluster::distribute(topic, 1)).collect();
+            cold.set(Some(read_once(assignments, fetch.clone(), run_args.clone()).await?));
             run.end_now();
         }
         Ok(())
     };
-    let work = async { tokio::try_join!(sending, tails, drains, colds).map(drop) };
+    let work = async { tokio::try_join!(sending, tails, drains, cold_reads).map(drop) };
     let measured = run.measure(run_args, work).await?;
     if consumed {
         run.stats.borrow_mut().missing += progress.lost();
@@ -155,25 +155,25 @@ async fn produce_and_consume(
     report.payload(workload.value_size);
     report.describe_load(&load, rate, partitions.len());
     if workload.task != Task::Produce {
-        let Old { bytes, took, whole } = cold.get().unwrap_or_else(|| progress.old(&run));
-        let (mb, seconds) = (bytes as f64 / 1e6, took.as_secs_f64());
+        let BacklogRead { bytes, elapsed, complete } = cold.get().unwrap_or_else(|| progress.backlog_read(&run));
+        let (mb, seconds) = (bytes as f64 / 1e6, elapsed.as_secs_f64());
         report.figures.insert("backlog MB/s".to_owned(), if seconds > 0.0 { mb / seconds } else { 0.0 });
         report.figures.insert("backlog MB read".to_owned(), mb);
-        report.figures.insert("backlog read to its end (1: yes)".to_owned(), if whole { 1.0 } else { 0.0 });
+        report.figures.insert("backlog read to its end (1: yes)".to_owned(), if complete { 1.0 } else { 0.0 });
     }
     Ok(report)
 }
 
 /// Connects the producers of all topics, which share one schedule.
-async fn open_lanes(
+async fn connect_producers(
     workload: &Workload,
     topics: &[Vec<Partition>],
     load: &LoadArgs,
     rate: Option<f64>,
     stamped: bool,
-) -> Result<Vec<Lane>> {
-    let hands: Vec<_> = topics.iter().flat_map(|topic| produce::hands(topic, workload.producers)).collect();
-    produce::lanes(&hands, load, rate, stamped).await
+) -> Result<Vec<Producer>> {
+    let assignments: Vec<_> = topics.iter().flat_map(|topic| produce::assign(topic, workload.producers)).collect();
+    produce::open_producers(&assignments, load, rate, stamped).await
 }
 
 /// Produces `records` records to all partitions round-robin, over one connection per leader.
@@ -182,7 +182,7 @@ async fn fill(workload: &Workload, run: &RunArgs, records: u64, batch: usize) ->
         records: Some(records.max(1)),
         connections: 1,
         warm_up: Duration::ZERO,
-        duration: BACKLOG_WITHIN,
+        duration: BACKLOG_TIMEOUT,
         broker_pid: Vec::new(),
         ..run.clone()
     };
@@ -213,22 +213,22 @@ pub(super) fn connections(count: usize) -> Result<u16> {
 }
 
 impl Workload {
-    fn run_args(&self, site: &Site) -> RunArgs {
+    fn run_args(&self, target: &Target) -> RunArgs {
         // Never reuse a topic name, because brokers delete topics asynchronously.
         let topic = format!("perf-{}-{}", self.name, clock::wall_ms());
         let topics =
             (0..self.topics).map(|index| if self.topics > 1 { format!("{topic}-{index}") } else { topic.clone() });
         RunArgs {
-            bootstrap: site.bootstrap.clone(),
+            bootstrap: target.bootstrap.clone(),
             topic: topics.collect(),
             connections: 1,
             duration: Duration::from_secs_f64(self.duration_s),
             records: None,
             warm_up: Duration::from_secs_f64(self.warm_up_s),
-            broker_pid: site.pids.clone(),
+            broker_pid: target.pids.clone(),
             json: None,
             scenario: self.name.clone(),
-            label: site.label.clone(),
+            label: target.label.clone(),
             quiet: true,
             keep_going: true,
         }

@@ -21,7 +21,7 @@ use crate::wire::Connection;
 use crate::workload::Workload;
 
 /// The number of connections being opened concurrently.
-const AT_ONCE: usize = 100;
+const CONCURRENT_CONNECTS: usize = 100;
 /// The Produce request timeout.
 const TIMEOUT_MS: i32 = 30_000;
 
@@ -33,14 +33,14 @@ pub(super) async fn run(workload: &Workload, args: &RunArgs) -> Result<Report> {
     let run = Run::new(&args);
     let open = Cell::new(Vec::with_capacity(count));
     let work = async {
-        run.begun().await;
-        let arrivals = stream::iter(0..count).map(|index| {
+        run.wait_for_start().await;
+        let clients = stream::iter(0..count).map(|index| {
             let partition = &partitions[index % partitions.len()];
-            arrive(partition, &value, &run)
+            run_client(partition, &value, &run)
         });
-        let mut arrivals = arrivals.buffer_unordered(AT_ONCE);
+        let mut clients = clients.buffer_unordered(CONCURRENT_CONNECTS);
         let mut connections = open.take();
-        while let Some(connection) = arrivals.next().await {
+        while let Some(connection) = clients.next().await {
             connections.extend(connection?);
         }
         open.set(connections);
@@ -54,8 +54,8 @@ pub(super) async fn run(workload: &Workload, args: &RunArgs) -> Result<Report> {
 }
 
 /// Runs one client. Returns its connection if the broker accepted the record.
-async fn arrive(partition: &Partition, value: &[u8], run: &Run) -> Result<Option<Connection>> {
-    let began = run.clock.now();
+async fn run_client(partition: &Partition, value: &[u8], run: &Run) -> Result<Option<Connection>> {
+    let started = run.clock.now();
     let mut connection = Connection::open(&partition.leader).await?;
     let mut builder = BatchBuilder::new(BatchOptions::default());
     builder.push(NewRecord { timestamp: wall_ms(), value: Some(value), ..NewRecord::default() })?;
@@ -64,15 +64,15 @@ async fn arrive(partition: &Partition, value: &[u8], run: &Run) -> Result<Option
     let partition_data = vec![PartitionProduceData { index: partition.index, records: Some(records) }];
     let topic = TopicProduceData { topic_id: partition.topic_id, name: partition.topic.clone(), partition_data };
     let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: TIMEOUT_MS, topic_data: vec![topic] };
-    let answer = connection.call(&request).await?;
-    let mut answers = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
-    let answer = answers.next().context("the Produce response is missing the partition")?;
+    let response = connection.call(&request).await?;
+    let mut partition_responses = response.responses.iter().flat_map(|topic| &topic.partition_responses);
+    let response = partition_responses.next().context("the Produce response is missing the partition")?;
     let done = run.clock.now();
     let mut stats = run.stats.borrow_mut();
-    if !stats.check(answer.error_code)? {
+    if !stats.check(response.error_code)? {
         return Ok(None);
     }
     stats.completed(done, done, counts);
-    stats.latency(done, began, done);
+    stats.latency(done, started, done);
     Ok(Some(connection))
 }

@@ -84,7 +84,7 @@ fn every_kind_of_workload_is_measured_and_reported() {
 }
 
 #[test]
-fn a_broker_that_does_not_start_is_named() {
+fn broker_start_failure_is_reported() {
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path().display().to_string();
     let output =

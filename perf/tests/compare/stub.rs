@@ -36,7 +36,7 @@ const APIS: [(ApiKey, i16); 7] = [
     (ApiKey::Fetch, 11),
 ];
 /// How often a waiting fetch checks for new records.
-const LOOK: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// A partition's batches, each paired with the offset that follows it.
 type Log = Vec<(i64, Bytes)>;
@@ -83,13 +83,13 @@ impl Stub {
             let mut body = vec![0; frame::request_length(prefix, 1 << 24)?];
             stream.read_exact(&mut body)?;
             let (header, body) = RequestHeader::decode(Bytes::from(body))?;
-            for part in self.answer(&header, body)? {
+            for part in self.handle(&header, body)? {
                 stream.write_all(&part)?;
             }
         }
     }
 
-    fn answer(&self, header: &RequestHeader, body: Bytes) -> Result<Vec<Bytes>> {
+    fn handle(&self, header: &RequestHeader, body: Bytes) -> Result<Vec<Bytes>> {
         let version = header.api_version;
         match header.api_key {
             ApiKey::ApiVersions => {
@@ -161,11 +161,17 @@ impl Stub {
     fn offsets(&self, request: &ListOffsetsRequest) -> ListOffsetsResponse {
         let state = self.state();
         let topic = |topic: &goatq_protocol::message::list_offsets::ListOffsetsTopic| {
-            let partition = |wanted: &goatq_protocol::message::list_offsets::ListOffsetsPartition| {
-                let end =
-                    state.topics.get(&topic.name[..]).and_then(|logs| end(logs.get(wanted.partition_index as usize)?));
-                let offset = if wanted.timestamp == -2 { 0 } else { end.unwrap_or(0) };
-                ListOffsetsPartitionResponse { partition_index: wanted.partition_index, offset, ..Default::default() }
+            let partition = |requested: &goatq_protocol::message::list_offsets::ListOffsetsPartition| {
+                let end = state
+                    .topics
+                    .get(&topic.name[..])
+                    .and_then(|logs| end(logs.get(requested.partition_index as usize)?));
+                let offset = if requested.timestamp == -2 { 0 } else { end.unwrap_or(0) };
+                ListOffsetsPartitionResponse {
+                    partition_index: requested.partition_index,
+                    offset,
+                    ..Default::default()
+                }
             };
             let partitions = topic.partitions.iter().map(partition).collect();
             ListOffsetsTopicResponse { name: topic.name.clone(), partitions }
@@ -188,8 +194,8 @@ impl Stub {
                     batch.assign(end(log).unwrap_or(0), 0)?;
                     log.push((batch.header().next_offset(), Bytes::from(batch.to_chunks().concat())));
                 }
-                let answer = PartitionProduceResponse { index: data.index, base_offset, ..Default::default() };
-                partition_responses.push(answer);
+                let response = PartitionProduceResponse { index: data.index, base_offset, ..Default::default() };
+                partition_responses.push(response);
             }
             responses.push(TopicProduceResponse { name: topic.name, partition_responses, ..Default::default() });
         }
@@ -203,8 +209,8 @@ impl Stub {
             if bytes > 0 || waited.as_millis() >= request.max_wait_ms as u128 {
                 return FetchResponse { responses, ..Default::default() };
             }
-            std::thread::sleep(LOOK);
-            waited += LOOK;
+            std::thread::sleep(POLL_INTERVAL);
+            waited += POLL_INTERVAL;
         }
     }
 
@@ -212,13 +218,13 @@ impl Stub {
         let (state, mut bytes, mut responses) = (self.state(), 0, Vec::new());
         for topic in &request.topics {
             let mut partitions = Vec::new();
-            for wanted in &topic.partitions {
-                let log = state.topics.get(&topic.topic[..]).and_then(|logs| logs.get(wanted.partition as usize));
-                let batches = log.into_iter().flatten().filter(|(next, _)| *next > wanted.fetch_offset);
+            for requested in &topic.partitions {
+                let log = state.topics.get(&topic.topic[..]).and_then(|logs| logs.get(requested.partition as usize));
+                let batches = log.into_iter().flatten().filter(|(next, _)| *next > requested.fetch_offset);
                 let records: Vec<Bytes> = batches.map(|(_, batch)| batch.clone()).take(100).collect();
                 bytes += records.iter().map(Bytes::len).sum::<usize>();
                 let records = Some(records.into_iter().collect());
-                partitions.push(PartitionData { partition_index: wanted.partition, records, ..Default::default() });
+                partitions.push(PartitionData { partition_index: requested.partition, records, ..Default::default() });
             }
             responses.push(FetchableTopicResponse { topic: topic.topic.clone(), partitions, ..Default::default() });
         }

@@ -206,10 +206,10 @@ impl BatchBuilder {
                 self.buffer
             }
             codec => {
-                let mut packed = Vec::with_capacity(BATCH_HEADER_LEN + (self.buffer.len() - BATCH_HEADER_LEN) / 2);
-                packed.resize(BATCH_HEADER_LEN, 0);
-                codec.compress(self.options.compression_level, &self.buffer[BATCH_HEADER_LEN..], &mut packed)?;
-                packed
+                let mut compressed = Vec::with_capacity(BATCH_HEADER_LEN + (self.buffer.len() - BATCH_HEADER_LEN) / 2);
+                compressed.resize(BATCH_HEADER_LEN, 0);
+                codec.compress(self.options.compression_level, &self.buffer[BATCH_HEADER_LEN..], &mut compressed)?;
+                compressed
             }
         };
         header.batch_length = i32::try_from(buffer.len() - LOG_OVERHEAD).map_err(|_| BuildError::TooLarge)?;

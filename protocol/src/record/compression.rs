@@ -44,7 +44,7 @@ impl Compression {
     }
 
     /// Returns the codec's maximum ratio of decompressed to compressed size.
-    pub(super) fn expansion(self) -> usize {
+    pub(super) fn max_expansion(self) -> usize {
         match self {
             Self::None => 1,
             // A 3-byte copy instruction yields 64 bytes.
@@ -134,8 +134,8 @@ impl Decompressor {
     /// Returns [`BatchError::TooLarge`] above the limit, and [`BatchError::Decompress`] for corrupt or truncated data.
     pub fn read(&mut self, out: &mut [u8]) -> Result<usize, BatchError> {
         // Read one byte past the limit, to distinguish a stream that ends there from one that exceeds it.
-        let room = usize::try_from((self.limit - self.produced).saturating_add(1)).unwrap_or(usize::MAX);
-        let end = out.len().min(room);
+        let max_read = usize::try_from((self.limit - self.produced).saturating_add(1)).unwrap_or(usize::MAX);
+        let end = out.len().min(max_read);
         loop {
             match self.inner.read(&mut out[..end]) {
                 Ok(count) => {

@@ -227,7 +227,7 @@ impl BatchHeader {
             return Err(BatchError::InvalidHeader(HeaderFault::RecordCount));
         };
         let body = self.size() - BATCH_HEADER_LEN;
-        if count > body.saturating_mul(self.compression()?.expansion()) / MIN_RECORD_LEN {
+        if count > body.saturating_mul(self.compression()?.max_expansion()) / MIN_RECORD_LEN {
             return Err(BatchError::InvalidHeader(HeaderFault::RecordCountTooLarge));
         }
         Ok(())

@@ -46,7 +46,7 @@ pub struct RecordIter {
 #[derive(Debug)]
 enum Source {
     Plain(Bytes),
-    Inflated(Box<Stream>),
+    Compressed(Box<Stream>),
     /// Opening the batch failed, and the error has not been yielded yet.
     Failed(BatchError),
     Done,
@@ -124,8 +124,8 @@ impl Source {
             // An empty batch left by the log cleaner has no body, not even an empty compressed stream.
             _ if batch.body().is_empty() => Self::Plain(Bytes::new()),
             codec => {
-                let inflate = codec.decompress(batch.body().clone(), limits.max_decompressed_bytes)?;
-                Self::Inflated(Box::new(Stream::new(inflate)))
+                let decompressor = codec.decompress(batch.body().clone(), limits.max_decompressed_bytes)?;
+                Self::Compressed(Box::new(Stream::new(decompressor)))
             }
         })
     }
@@ -139,7 +139,7 @@ impl Source {
                 *rest = rest.slice(rest.len() - left..);
                 Ok(record)
             }
-            Self::Inflated(stream) => {
+            Self::Compressed(stream) => {
                 let len = stream.next_length()?;
                 stream.take(len)
             }
@@ -150,7 +150,7 @@ impl Source {
     fn at_end(&mut self) -> Result<bool, BatchError> {
         match self {
             Self::Plain(rest) => Ok(rest.is_empty()),
-            Self::Inflated(stream) => stream.at_end(),
+            Self::Compressed(stream) => stream.at_end(),
             Self::Failed(_) | Self::Done => Ok(true),
         }
     }

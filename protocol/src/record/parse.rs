@@ -155,26 +155,26 @@ impl<'a> Input for Slice<'a> {
 /// Records that are decompressed as they are read.
 #[derive(Debug)]
 pub(super) struct Stream {
-    inflate: Decompressor,
+    decompressor: Decompressor,
     buffer: Box<[u8]>,
     position: usize,
     filled: usize,
 }
 
 impl Stream {
-    pub(super) fn new(inflate: Decompressor) -> Self {
-        Self { inflate, buffer: vec![0; READ_BUFFER].into_boxed_slice(), position: 0, filled: 0 }
+    pub(super) fn new(decompressor: Decompressor) -> Self {
+        Self { decompressor, buffer: vec![0; READ_BUFFER].into_boxed_slice(), position: 0, filled: 0 }
     }
 
     /// Returns the number of bytes decompressed so far, including buffered ones.
     pub(super) fn produced(&self) -> u64 {
-        self.inflate.produced()
+        self.decompressor.produced()
     }
 
     /// Returns whether the stream is exhausted, refilling the buffer if needed.
     pub(super) fn at_end(&mut self) -> Result<bool, BatchError> {
         if self.position == self.filled {
-            self.filled = self.inflate.read(&mut self.buffer)?;
+            self.filled = self.decompressor.read(&mut self.buffer)?;
             self.position = 0;
         }
         Ok(self.position == self.filled)
@@ -189,7 +189,7 @@ impl Stream {
     }
 
     pub(super) fn next_length(&mut self) -> Result<usize, Fault> {
-        read_length(&mut Skim { stream: self, left: usize::MAX })
+        read_length(&mut SkippingReader { stream: self, left: usize::MAX })
     }
 
     /// Reads `len` bytes. The buffer grows only as data arrives, so a bogus length cannot cause a large allocation.
@@ -223,12 +223,12 @@ impl Stream {
 }
 
 /// Reads one record of a [`Stream`], discarding its fields.
-pub(super) struct Skim<'a> {
+pub(super) struct SkippingReader<'a> {
     pub(super) stream: &'a mut Stream,
     pub(super) left: usize,
 }
 
-impl Input for Skim<'_> {
+impl Input for SkippingReader<'_> {
     type Field = ();
     type Fault = Fault;
 

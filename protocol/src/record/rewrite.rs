@@ -1,6 +1,6 @@
 //! Re-encodes the records of a produced batch.
 
-use super::parse::{Fault, Input, Skim, Stream};
+use super::parse::{Fault, Input, SkippingReader, Stream};
 use super::varint::{put_varint, put_varlong, read_varint, read_varlong, varlong_len};
 use super::{Batch, BatchError, Compression, Limits};
 
@@ -31,7 +31,7 @@ impl Batch {
 
 fn copy_record(stream: &mut Stream, offset_delta: i32, out: &mut Vec<u8>) -> Result<(), Fault> {
     let left = stream.next_length()?;
-    let mut record = Skim { stream, left };
+    let mut record = SkippingReader { stream, left };
     let attributes = record.byte()?;
     let timestamp_delta = read_varlong(&mut record)?;
     read_varint(&mut record)?;

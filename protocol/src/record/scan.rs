@@ -1,7 +1,7 @@
 //! Parses every record of a batch without keeping keys, values or headers.
 
 use super::iter::timestamp;
-use super::parse::{RawRecord, Skim, Slice, Stream, parse_record};
+use super::parse::{RawRecord, SkippingReader, Slice, Stream, parse_record};
 use super::{Batch, BatchError, BatchHeader, Compression, Limits, RecordFault};
 
 /// What [`Batch::scan_records`] reports about one record.
@@ -56,6 +56,6 @@ fn next_summary(stream: &mut Stream, header: &BatchHeader, index: i32) -> Result
         let raw = parse_record(&mut record, |_, _| ()).map_err(|fault| BatchError::record(index, fault))?;
         return Ok(RecordSummary::new(header, index, &raw));
     }
-    let raw = stream.next_length().and_then(|left| parse_record(&mut Skim { stream, left }, |(), _| ()));
+    let raw = stream.next_length().and_then(|left| parse_record(&mut SkippingReader { stream, left }, |(), _| ()));
     Ok(RecordSummary::new(header, index, &raw.map_err(|fault| fault.at(index))?))
 }

@@ -49,7 +49,7 @@ fn unsigned_varints() {
 }
 
 #[test]
-fn tagged_fields_have_the_bytes_that_the_specification_gives_them() {
+fn tagged_fields_match_the_specification() {
     let sample = Sample { id: 1, text: "ab".into(), number: 2, ..Sample::default() };
     assert_eq!(encoded(&sample, 0), [0, 0, 0, 1].as_slice());
     assert_eq!(encoded(&sample, 1), [0, 0, 0, 1, 1, 0, 3, 3, b'a', b'b'].as_slice());
@@ -58,7 +58,7 @@ fn tagged_fields_have_the_bytes_that_the_specification_gives_them() {
 }
 
 #[test]
-fn sizes_of_any_length_precede_tagged_fields() {
+fn tagged_fields_of_any_size_round_trip() {
     for length in [1, 125, 126, 127, 128, 5_000, 20_000] {
         let payload = Bytes::from(vec![7; length]);
         let nested = Nested { names: Some(vec!["x".repeat(100).into(); 3]) };
@@ -78,7 +78,7 @@ fn a_tag_that_the_version_lacks_is_unknown() {
 }
 
 #[test]
-fn null_becomes_empty_where_there_is_no_null() {
+fn null_becomes_empty_if_not_nullable() {
     let nested = Nested { names: None };
     let write = |version, flexible| {
         let mut writer = Writer::new();
@@ -115,14 +115,14 @@ fn large_payloads_are_not_copied() {
 }
 
 #[test]
-fn bytes_that_are_elsewhere_have_their_place_and_count() {
+fn external_bytes_keep_their_position_and_length() {
     let mut writer = Writer::new();
     writer.records(&Records::elsewhere(1_000)).expect("encodes");
     writer.i16(9);
     writer.opt_records(Some(&Records::elsewhere(0)), true).expect("encodes");
     assert_eq!(writer.len(), 4 + 1_000 + 2 + 4);
-    let at_hand = |bytes: &'static [u8]| Part::Bytes(Bytes::from_static(bytes));
-    let parts = [at_hand(&[0, 0, 3, 0xe8]), Part::Elsewhere(1_000), at_hand(&[0, 9, 0, 0, 0, 0])];
+    let in_memory = |bytes: &'static [u8]| Part::Bytes(Bytes::from_static(bytes));
+    let parts = [in_memory(&[0, 0, 3, 0xe8]), Part::Elsewhere(1_000), in_memory(&[0, 9, 0, 0, 0, 0])];
     assert_eq!(writer.finish_parts(), parts);
     let mut whole = Writer::new();
     whole.records(&Records::elsewhere(7)).expect("encodes");
@@ -143,16 +143,16 @@ fn decoded_payloads_are_slices_of_the_frame() {
 #[test]
 fn record_sets_are_equal_when_their_bytes_are() {
     let whole = Records::from(Bytes::from_static(b"abcdef"));
-    let cut: Records = [&b"ab"[..], b"", b"cdef"].into_iter().map(Bytes::from_static).collect();
-    assert_eq!((cut.chunks().len(), cut.len()), (2, 6));
-    assert_eq!(cut, whole);
-    assert_ne!(cut, Records::from(Bytes::from_static(b"abcdeg")));
-    assert_eq!(cut.into_bytes(), whole.into_bytes());
+    let chunked: Records = [&b"ab"[..], b"", b"cdef"].into_iter().map(Bytes::from_static).collect();
+    assert_eq!((chunked.chunks().len(), chunked.len()), (2, 6));
+    assert_eq!(chunked, whole);
+    assert_ne!(chunked, Records::from(Bytes::from_static(b"abcdeg")));
+    assert_eq!(chunked.into_bytes(), whole.into_bytes());
     assert!(Records::new().is_empty());
 }
 
 #[test]
-fn what_does_not_fit_is_refused() {
+fn out_of_range_values_are_rejected() {
     let mut writer = Writer::new();
     let longest = ByteString::from("x".repeat(MAX_STRING));
     assert_eq!(writer.string(&longest), Ok(()));
@@ -164,7 +164,7 @@ fn what_does_not_fit_is_refused() {
 }
 
 #[test]
-fn nothing_beyond_a_tagged_field_can_be_read_inside_of_it() {
+fn reads_are_confined_to_the_tagged_field() {
     // One tagged field, tag 0, whose declared size of one byte excludes its two-byte string.
     let mut reader = Reader::new(Bytes::from_static(&[0, 0, 0, 1, 1, 0, 1, 3, b'a', b'b', 0]), true);
     assert_eq!(Sample::decode(&mut reader, 1), Err(DecodeError::Truncated { wanted: 2, left: 0 }));

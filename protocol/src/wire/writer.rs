@@ -9,7 +9,7 @@ use crate::Uuid;
 
 /// Byte fields and record chunks of at least this size are referenced instead of copied. For smaller ones, an extra
 /// entry in the vectored write costs more than the copy.
-const SPLICE_FROM: usize = 1024;
+const MIN_SPLICE_BYTES: usize = 1024;
 
 /// Builds an encoded message. Small values go into one buffer, and large payloads are spliced in by reference.
 #[derive(Debug, Default)]
@@ -241,7 +241,7 @@ impl Writer {
     }
 
     fn payload(&mut self, payload: &Bytes) {
-        if payload.len() < SPLICE_FROM || self.open_tags > 0 {
+        if payload.len() < MIN_SPLICE_BYTES || self.open_tags > 0 {
             self.buffer.put_slice(payload);
         } else {
             self.spliced_len = self.spliced_len.saturating_add(payload.len());
@@ -249,7 +249,7 @@ impl Writer {
         }
     }
 
-    fn payload_elsewhere(&mut self, len: usize) -> Result {
+    fn external_payload(&mut self, len: usize) -> Result {
         match len {
             0 => Ok(()),
             // A tagged field's size counts only buffered bytes. No schema has records in one.
@@ -283,7 +283,7 @@ impl Writer {
         for chunk in value.chunks() {
             self.payload(chunk);
         }
-        self.payload_elsewhere(value.len_elsewhere())
+        self.external_payload(value.len_elsewhere())
     }
 
     /// Writes an optional record set. `None` becomes null if `nullable`, otherwise empty.
@@ -368,8 +368,8 @@ impl Writer {
     pub fn end_tag(&mut self, mark: TagMark) -> Result {
         self.open_tags -= 1;
         let size = self.buffer.len() - mark.start;
-        let fitting = u32::try_from(size).map_err(|_| EncodeError::TooLong(size))?;
-        let (prefix, length) = uvarint_bytes(fitting);
+        let wire_size = u32::try_from(size).map_err(|_| EncodeError::TooLong(size))?;
+        let (prefix, length) = uvarint_bytes(wire_size);
         self.buffer.put_bytes(0, length);
         self.buffer.copy_within(mark.start..mark.start + size, mark.start + length);
         self.buffer[mark.start..mark.start + length].copy_from_slice(&prefix[..length]);

@@ -44,12 +44,12 @@ fn read(file: &str) -> impl Iterator<Item = Captured> {
     })
 }
 
-fn body_survives(captured: &Captured, body: &Bytes) {
+fn assert_body_round_trips(captured: &Captured, body: &Bytes) {
     let Captured { codec, version, half, .. } = captured;
     assert_eq!(recode(codec, *half, *version, body), *body, "{} {half:?} {version}", codec.key);
 }
 
-fn frame_survives(captured: &Captured) {
+fn assert_frame_round_trips(captured: &Captured) {
     let Captured { codec, version, half, bytes } = captured;
     let mut writer = Writer::new();
     let body = match half {
@@ -68,31 +68,31 @@ fn frame_survives(captured: &Captured) {
     };
     let header = writer.into_bytes().expect("the header has no external bytes");
     assert_eq!([&header[..], &body].concat(), *bytes, "{} {half:?} {version}", codec.key);
-    body_survives(captured, &body);
+    assert_body_round_trips(captured, &body);
 }
 
 #[test]
 fn frames_of_java_clients() {
-    assert!(read(JAVA).inspect(frame_survives).count() >= 59);
+    assert!(read(JAVA).inspect(assert_frame_round_trips).count() >= 59);
 }
 
 #[test]
 fn frames_of_kcat() {
-    assert!(read(KCAT).inspect(frame_survives).count() >= 27);
+    assert!(read(KCAT).inspect(assert_frame_round_trips).count() >= 27);
 }
 
 #[test]
 fn bodies_checked_by_kafka_4_4() {
-    let count = read(KAFKA_4_4).inspect(|captured| body_survives(captured, &captured.bytes)).count();
+    let count = read(KAFKA_4_4).inspect(|captured| assert_body_round_trips(captured, &captured.bytes)).count();
     assert_eq!(count, 35);
 }
 
 #[test]
-fn the_broker_answers_an_unknown_version_of_api_versions_in_version_0() {
-    let answer = read(JAVA)
+fn unknown_api_versions_version_gets_a_v0_response() {
+    let reply = read(JAVA)
         .find(|captured| captured.half == Half::Response && captured.codec.key == ApiKey::ApiVersions)
         .expect("captured");
-    let (_, response) = frame::decode_response::<ApiVersionsResponse>(answer.bytes, 0).expect("decodes");
+    let (_, response) = frame::decode_response::<ApiVersionsResponse>(reply.bytes, 0).expect("decodes");
     assert_eq!(response.error_code, ErrorCode::UnsupportedVersion.code());
     let [only] = &response.api_keys[..] else { panic!("{response:?}") };
     assert_eq!((only.api_key, only.min_version, only.max_version), (18, 0, 4));
@@ -100,13 +100,13 @@ fn the_broker_answers_an_unknown_version_of_api_versions_in_version_0() {
 
 /// The Kafka 4.4 table covers every key and version that Kafka 4.3.1 advertises, with the same minimum versions.
 #[test]
-fn the_table_of_keys_covers_what_a_broker_offers() {
-    let answer = read(JAVA)
+fn api_key_table_covers_advertised_versions() {
+    let reply = read(JAVA)
         .find(|captured| {
             captured.half == Half::Response && captured.codec.key == ApiKey::ApiVersions && captured.version == 4
         })
         .expect("captured");
-    let (_, response) = frame::decode_response::<ApiVersionsResponse>(answer.bytes, 4).expect("decodes");
+    let (_, response) = frame::decode_response::<ApiVersionsResponse>(reply.bytes, 4).expect("decodes");
     for offered in &response.api_keys {
         let key = ApiKey::from_code(offered.api_key).expect("a known key");
         assert!(key.scope().on_broker(), "{key}");
@@ -118,7 +118,7 @@ fn the_table_of_keys_covers_what_a_broker_offers() {
     assert!(response.api_keys.len() >= 75, "{}", response.api_keys.len());
 }
 
-fn survives<M: Versioned>(bytes: Bytes) -> M {
+fn round_trip<M: Versioned>(bytes: Bytes) -> M {
     let (version, message) = decode_versioned::<M>(bytes.clone()).expect("decodes");
     assert_eq!(encode_versioned(&message, version).expect("encodes"), bytes);
     message
@@ -132,19 +132,19 @@ fn records_of_the_offsets_topic() {
         let value = (value != "-").then(|| hex(value));
         let key = hex(key);
         if split_version(key.clone()).expect("a version").0 == 2 {
-            let key = survives::<GroupMetadataKey>(key);
+            let key = round_trip::<GroupMetadataKey>(key);
             assert!(key.group.ends_with("-group"), "{key:?}");
-            for member in value.into_iter().flat_map(|value| survives::<GroupMetadataValue>(value).members) {
-                survives::<ConsumerProtocolSubscription>(member.subscription);
-                survives::<ConsumerProtocolAssignment>(member.assignment);
+            for member in value.into_iter().flat_map(|value| round_trip::<GroupMetadataValue>(value).members) {
+                round_trip::<ConsumerProtocolSubscription>(member.subscription);
+                round_trip::<ConsumerProtocolAssignment>(member.assignment);
                 members += 1;
             }
             groups += 1;
         } else {
-            let key = survives::<OffsetCommitKey>(key);
+            let key = round_trip::<OffsetCommitKey>(key);
             assert_eq!(key.topic, "captured");
             if let Some(value) = value {
-                assert!(survives::<OffsetCommitValue>(value).offset > 0);
+                assert!(round_trip::<OffsetCommitValue>(value).offset > 0);
             }
             offsets += 1;
         }
@@ -160,14 +160,14 @@ fn subscriptions_and_assignments_of_real_members() {
             ApiKey::JoinGroup => {
                 let request = JoinGroupRequest::from_bytes(body, captured.version).expect("decodes");
                 for protocol in request.protocols {
-                    let subscription = survives::<ConsumerProtocolSubscription>(protocol.metadata);
+                    let subscription = round_trip::<ConsumerProtocolSubscription>(protocol.metadata);
                     assert_eq!(subscription.topics, ["captured"]);
                 }
             }
             ApiKey::SyncGroup => {
                 let request = SyncGroupRequest::from_bytes(body, captured.version).expect("decodes");
                 for member in request.assignments {
-                    survives::<ConsumerProtocolAssignment>(member.assignment);
+                    round_trip::<ConsumerProtocolAssignment>(member.assignment);
                 }
             }
             _ => {}
@@ -177,7 +177,7 @@ fn subscriptions_and_assignments_of_real_members() {
 
 /// The chunks of an encoded frame concatenate to a length prefix followed by the captured bytes.
 #[test]
-fn frames_are_put_together() {
+fn encoded_frames_match_captured_frames() {
     for captured in read(JAVA).filter(|captured| captured.codec.key == ApiKey::JoinGroup) {
         let Captured { version, half, bytes, .. } = captured;
         if half == Half::Response {

@@ -9,7 +9,7 @@ use goatq_protocol::{ApiKey, wire};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, RngSeed};
 
-use crate::sample::{Counts, Half, Sample, for_each, recode, try_recode};
+use crate::sample::{Half, LengthKind, Sample, for_each, recode, try_recode};
 
 /// Matches the error expected for an invalid length.
 type Expected = fn(&DecodeError) -> bool;
@@ -23,70 +23,70 @@ const LARGEST_VARINT: [u8; 5] = [0xff, 0xff, 0xff, 0xff, 0x0f];
 const LARGEST_LENGTH: [u8; 5] = [0x80, 0x80, 0x80, 0x80, 0x08];
 
 /// Returns invalid replacements for a length of this kind and encoding, each with its expected error.
-fn hostile_lengths(counts: Counts, flexible: bool) -> Vec<(Vec<u8>, Expected)> {
+fn hostile_lengths(kind: LengthKind, flexible: bool) -> Vec<(Vec<u8>, Expected)> {
     let too_many: Expected = |error| matches!(error, DecodeError::TooManyElements(_));
     let too_long: Expected = |error| matches!(error, DecodeError::StringTooLong(_));
     let overlong: Expected = |error| *error == DecodeError::VarintTooLong;
-    let varints = |largest: [u8; 5], most: Expected| -> Vec<(Vec<u8>, Expected)> {
+    let varints = |largest: [u8; 5], expected_for_largest: Expected| -> Vec<(Vec<u8>, Expected)> {
         vec![
-            (largest.to_vec(), most),
+            (largest.to_vec(), expected_for_largest),
             (vec![0xff, 0xff, 0xff, 0xff, 0x1f], overlong),
             (vec![0x80, 0x80, 0x80, 0x80, 0x80, 0x00], overlong),
         ]
     };
-    match (counts, flexible) {
-        (Counts::Elements, false) => vec![
+    match (kind, flexible) {
+        (LengthKind::Elements, false) => vec![
             (i32::MAX.to_be_bytes().to_vec(), too_many),
             (1_000_001i32.to_be_bytes().to_vec(), too_many),
             (1_000_000i32.to_be_bytes().to_vec(), truncated),
         ],
-        (Counts::Elements, true) => {
+        (LengthKind::Elements, true) => {
             let mut cases = varints(LARGEST_LENGTH, too_many);
             // 1,000,001 and 1,000,000, both plus one.
             cases.push((vec![0xc2, 0x84, 0x3d], too_many));
             cases.push((vec![0xc1, 0x84, 0x3d], truncated));
             cases
         }
-        (Counts::Text, false) => vec![(i16::MAX.to_be_bytes().to_vec(), truncated)],
-        (Counts::Text, true) => varints(LARGEST_LENGTH, too_long),
-        (Counts::Bytes, false) => vec![(i32::MAX.to_be_bytes().to_vec(), truncated)],
-        (Counts::Bytes, true) => varints(LARGEST_LENGTH, truncated),
-        (Counts::TaggedFields, _) => {
+        (LengthKind::Text, false) => vec![(i16::MAX.to_be_bytes().to_vec(), truncated)],
+        (LengthKind::Text, true) => varints(LARGEST_LENGTH, too_long),
+        (LengthKind::Bytes, false) => vec![(i32::MAX.to_be_bytes().to_vec(), truncated)],
+        (LengthKind::Bytes, true) => varints(LARGEST_LENGTH, truncated),
+        (LengthKind::TaggedFields, _) => {
             let too_many: Expected = |error| matches!(error, DecodeError::TooManyTags(_));
             let mut cases = varints(LARGEST_VARINT, too_many);
             // 10,001
             cases.push((vec![0x91, 0x4e], |error| *error == DecodeError::TooManyTags(10_001)));
             cases
         }
-        (Counts::TagSize, _) => varints(LARGEST_VARINT, truncated),
+        (LengthKind::TagSize, _) => varints(LARGEST_VARINT, truncated),
     }
 }
 
 #[test]
-fn hostile_lengths_are_refused_wherever_a_length_is() {
+fn invalid_lengths_are_rejected_in_every_field() {
     for_each(1, |codec, half, version, sample| {
         for length in &sample.lengths {
-            for (replacement, expected) in hostile_lengths(length.counts, sample.is_flexible()) {
+            for (replacement, expected) in hostile_lengths(length.kind, sample.is_flexible()) {
                 let outcome = try_recode(codec, half, version, sample.with_length(*length, &replacement));
                 let error = outcome.expect_err("an invalid length is rejected");
                 // The size of an enclosing tagged field may be exceeded first.
-                let refused = expected(&error) || (length.in_tag && truncated(&error));
-                assert!(refused, "{} {half:?} {version} {length:?} {replacement:?}: {error}", codec.key);
+                let rejected = expected(&error) || (length.in_tag && truncated(&error));
+                assert!(rejected, "{} {half:?} {version} {length:?} {replacement:?}: {error}", codec.key);
             }
         }
     });
 }
 
 /// Returns the canonical encoding of null, and other negative lengths.
-fn nulls(counts: Counts, flexible: bool) -> Option<(Vec<u8>, Vec<Vec<u8>>)> {
+fn nulls(kind: LengthKind, flexible: bool) -> Option<(Vec<u8>, Vec<Vec<u8>>)> {
     let short = |length: i16| length.to_be_bytes().to_vec();
     let long = |length: i32| length.to_be_bytes().to_vec();
-    match (counts, flexible) {
-        (Counts::TaggedFields | Counts::TagSize, _) => None,
+    match (kind, flexible) {
+        (LengthKind::TaggedFields | LengthKind::TagSize, _) => None,
         // -2 and -2^31, both plus one.
         (_, true) => Some((vec![0], vec![LARGEST_VARINT.to_vec(), vec![0x81, 0x80, 0x80, 0x80, 0x08]])),
-        (Counts::Text, false) => Some((short(-1), vec![short(-2), short(i16::MIN)])),
-        (Counts::Elements | Counts::Bytes, false) => Some((long(-1), vec![long(-2), long(i32::MIN)])),
+        (LengthKind::Text, false) => Some((short(-1), vec![short(-2), short(i16::MIN)])),
+        (LengthKind::Elements | LengthKind::Bytes, false) => Some((long(-1), vec![long(-2), long(i32::MIN)])),
     }
 }
 
@@ -95,7 +95,7 @@ fn any_negative_length_is_null() {
     for_each(1, |codec, half, version, sample| {
         // Skip lengths inside tagged fields, because replacing one does not update the field's size.
         for length in sample.lengths.iter().filter(|length| !length.in_tag) {
-            let Some((null, others)) = nulls(length.counts, sample.is_flexible()) else { continue };
+            let Some((null, others)) = nulls(length.kind, sample.is_flexible()) else { continue };
             let expected = try_recode(codec, half, version, sample.with_length(*length, &null));
             for other in others {
                 let outcome = try_recode(codec, half, version, sample.with_length(*length, &other));
@@ -106,14 +106,14 @@ fn any_negative_length_is_null() {
 }
 
 #[test]
-fn null_is_refused_where_there_is_none() {
+fn null_is_rejected_if_not_nullable() {
     let topics_null = i32::to_be_bytes(-1).to_vec();
     assert_eq!(MetadataRequest::from_bytes(topics_null.clone().into(), 0), Err(DecodeError::UnexpectedNull));
     assert_eq!(MetadataRequest::from_bytes(topics_null.into(), 1).map(|request| request.topics), Ok(None));
 }
 
 #[test]
-fn every_prefix_of_a_valid_message_is_refused() {
+fn every_truncated_message_is_rejected() {
     for_each(2, |codec, half, version, sample| {
         for length in 0..sample.bytes.len() {
             let outcome = try_recode(codec, half, version, sample.bytes[..length].to_vec());
@@ -135,7 +135,7 @@ fn trailing_bytes_are_ignored() {
 fn unknown_tagged_fields_are_skipped() {
     let mut skipped = 0;
     for_each(4, |codec, half, version, sample| {
-        for length in sample.lengths.iter().filter(|length| length.counts == Counts::TaggedFields && !length.in_tag) {
+        for length in sample.lengths.iter().filter(|length| length.kind == LengthKind::TaggedFields && !length.in_tag) {
             // Add one tagged field: tag 1,000, with three bytes.
             let count = sample.bytes[length.start] + 1;
             let bytes = sample.with_length(*length, &[count, 0xe8, 0x07, 3, b'n', b'e', b'w']);
@@ -147,7 +147,7 @@ fn unknown_tagged_fields_are_skipped() {
 }
 
 #[test]
-fn ten_thousand_tagged_fields_are_not_too_many() {
+fn ten_thousand_tagged_fields_are_accepted() {
     // DescribeCluster v0: one boolean, then tagged fields.
     let mut bytes = vec![1, 0x90, 0x4e];
     for _ in 0..10_000 {
@@ -158,7 +158,7 @@ fn ten_thousand_tagged_fields_are_not_too_many() {
 }
 
 #[test]
-fn a_tagged_field_must_be_what_its_size_says() {
+fn tagged_field_must_match_its_declared_size() {
     // An empty, sessionless Fetch v12 with cluster id "a" (tag 0). The test varies that field's declared size.
     let mut bytes = [0xff; 4].to_vec();
     bytes.extend([0; 21]);
@@ -175,7 +175,7 @@ fn a_tagged_field_must_be_what_its_size_says() {
 }
 
 #[test]
-fn text_that_is_not_utf8_is_refused() {
+fn invalid_utf8_is_rejected() {
     let request = [&1i32.to_be_bytes()[..], &2i16.to_be_bytes(), &[0xc3, 0x28]].concat();
     assert_eq!(MetadataRequest::from_bytes(request.into(), 0), Err(DecodeError::NotUtf8));
 }
@@ -218,8 +218,8 @@ fn headers() {
     assert_eq!(header(4, 0, &[0xff, 0xff]), Err(HeaderError::UnknownApiKey(4)));
     assert_eq!(header(95, 0, &[0xff, 0xff]), Err(HeaderError::UnknownApiKey(95)));
     assert_eq!(header(-1, 0, &[0xff, 0xff]), Err(HeaderError::UnknownApiKey(-1)));
-    let cut = header(3, 0, &[0]).expect_err("the client id is truncated");
-    assert_eq!(cut, HeaderError::Malformed(DecodeError::Truncated { wanted: 2, left: 1 }));
+    let error = header(3, 0, &[0]).expect_err("the client id is truncated");
+    assert_eq!(error, HeaderError::Malformed(DecodeError::Truncated { wanted: 2, left: 1 }));
     let (negative, _) = header(3, 0, &[0xff, 0xfe]).expect("any negative length is null");
     assert_eq!(negative.client_id, None);
     let tags = header(3, 12, &[0xff, 0xff, 0x91, 0x4e]).expect_err("too many tags");
@@ -227,7 +227,7 @@ fn headers() {
 }
 
 #[test]
-fn an_api_versions_request_of_the_future_has_a_header() {
+fn header_of_a_future_api_versions_request_decodes() {
     let (header, body) = header(18, 999, &[0, 1, b'x', 0, b'b', b'o', b'd', b'y']).expect("always decodable");
     assert_eq!((header.api_key, header.api_version), (ApiKey::ApiVersions, 999));
     assert_eq!((header.correlation_id, header.client_id.as_deref()), (7, Some("x")));
@@ -246,9 +246,9 @@ fn any_client_id_is_accepted() {
 }
 
 /// Overwrites some bytes of a valid message. Decoding may fail, but if it succeeds the result must round-trip.
-fn damaged(codec: &Codec, half: Half, version: i16, seed: u64, damage: &[(u16, u8)]) {
+fn check_corrupted(codec: &Codec, half: Half, version: i16, seed: u64, mutations: &[(u16, u8)]) {
     let mut bytes = Sample::new(codec, half, version, seed).bytes;
-    for (position, value) in damage {
+    for (position, value) in mutations {
         let position = usize::from(*position) % bytes.len().max(1);
         if let Some(byte) = bytes.get_mut(position) {
             *byte = *value;
@@ -265,6 +265,6 @@ proptest! {
 
     #[test]
     fn corrupt_messages_never_panic(seed: u64, damage in prop::collection::vec((any::<u16>(), any::<u8>()), 1..6)) {
-        for_each(seed, |codec, half, version, _| damaged(codec, half, version, seed, &damage));
+        for_each(seed, |codec, half, version, _| check_corrupted(codec, half, version, seed, &damage));
     }
 }

@@ -26,8 +26,8 @@ fn oracle(key: ApiKey, half: Half, version: i16, bytes: &[u8]) -> Option<Vec<u8>
         ($($key:ident $request:ident $response:ident;)*) => {
             match (key, half) {
                 $(
-                    (ApiKey::$key, Half::Request) => through::<theirs::$request>(version, bytes),
-                    (ApiKey::$key, Half::Response) => through::<theirs::$response>(version, bytes),
+                    (ApiKey::$key, Half::Request) => round_trip::<theirs::$request>(version, bytes),
+                    (ApiKey::$key, Half::Response) => round_trip::<theirs::$response>(version, bytes),
                 )*
                 // Added in Kafka 4.4.
                 (ApiKey::UnregisterController, _) => None,
@@ -108,7 +108,7 @@ fn oracle(key: ApiKey, half: Half, version: i16, bytes: &[u8]) -> Option<Vec<u8>
     }
 }
 
-fn through<M: Message + Encodable + Decodable>(version: i16, bytes: &[u8]) -> Option<Vec<u8>> {
+fn round_trip<M: Message + Encodable + Decodable>(version: i16, bytes: &[u8]) -> Option<Vec<u8>> {
     if version < M::VERSIONS.min || version > M::VERSIONS.max {
         return None;
     }
@@ -121,7 +121,7 @@ fn through<M: Message + Encodable + Decodable>(version: i16, bytes: &[u8]) -> Op
 }
 
 #[test]
-fn every_version_survives_decoding_and_encoding() {
+fn every_version_round_trips() {
     for seed in 0..SEEDS {
         for_each(seed, |codec, half, version, sample| {
             assert_eq!(recode(codec, half, version, &sample.bytes), sample.bytes, "{} {half:?} {version}", codec.key);
@@ -130,13 +130,13 @@ fn every_version_survives_decoding_and_encoding() {
 }
 
 #[test]
-fn every_version_is_what_the_other_implementation_takes_it_for() {
-    let mut beyond = BTreeSet::new();
+fn every_version_matches_the_oracle() {
+    let mut unsupported = BTreeSet::new();
     for seed in 0..SEEDS {
         for_each(seed, |codec, half, version, sample| match oracle(codec.key, half, version, &sample.bytes) {
             Some(bytes) => assert_eq!(bytes, sample.bytes, "{} {half:?} {version}", codec.key),
             None => {
-                beyond.insert((codec.key.name(), version));
+                unsupported.insert((codec.key.name(), version));
             }
         });
     }
@@ -159,7 +159,7 @@ fn every_version_is_what_the_other_implementation_takes_it_for() {
         ("WriteShareGroupState", 1),
         ("WriteTxnMarkers", 2),
     ];
-    assert_eq!(beyond.into_iter().collect::<Vec<_>>(), expected);
+    assert_eq!(unsupported.into_iter().collect::<Vec<_>>(), expected);
 }
 
 fn internal<M: Versioned>() {
@@ -176,7 +176,7 @@ fn internal<M: Versioned>() {
 }
 
 #[test]
-fn values_of_internal_topics_survive_decoding_and_encoding() {
+fn internal_topic_records_round_trip() {
     internal::<OffsetCommitKey>();
     internal::<OffsetCommitValue>();
     internal::<TransactionLogKey>();
@@ -197,7 +197,7 @@ fn values_of_internal_topics_survive_decoding_and_encoding() {
 }
 
 #[test]
-fn a_subscription_of_the_future_is_read_as_the_newest_known() {
+fn future_subscription_decodes_as_the_latest_known_version() {
     let known = ConsumerProtocolSubscription { topics: vec!["a".into()], generation_id: 7, ..Default::default() };
     let newest = ConsumerProtocolSubscription::VERSIONS.max;
     let mut bytes = (newest + 5).to_be_bytes().to_vec();

@@ -12,7 +12,7 @@ pub(crate) enum Half {
 
 /// The kind of a length field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Counts {
+pub(crate) enum LengthKind {
     Elements,
     /// Bytes of a string.
     Text,
@@ -25,7 +25,7 @@ pub(crate) enum Counts {
 /// The position of a length field in a sample.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Length {
-    pub(crate) counts: Counts,
+    pub(crate) kind: LengthKind,
     pub(crate) start: usize,
     pub(crate) end: usize,
     /// Whether the length is inside a tagged field, whose size also limits it.
@@ -124,7 +124,7 @@ impl Sample {
         }
         let mut tagged: Vec<&Field> = fields.iter().filter(|field| field.tag.is_some()).collect();
         tagged.retain(|field| field.versions.contains(version) && self.below(4) != 0);
-        self.length(Counts::TaggedFields, tagged.len());
+        self.length(LengthKind::TaggedFields, tagged.len());
         for field in tagged {
             self.uvarint(field.tag.expect("only tagged fields are left"));
             self.tagged_value(field, version);
@@ -135,7 +135,7 @@ impl Sample {
     fn tagged_value(&mut self, field: &Field, version: i16) {
         let mut inner = Self { flexible: true, seed: self.random(), open_tags: 1, ..Self::default() };
         inner.value(&field.kind, version, 1);
-        self.length(Counts::TagSize, inner.bytes.len());
+        self.length(LengthKind::TagSize, inner.bytes.len());
         let base = self.bytes.len();
         self.bytes.extend(inner.bytes);
         self.lengths.extend(inner.lengths.into_iter().map(|length| Length {
@@ -156,10 +156,10 @@ impl Sample {
     }
 
     /// Writes a random value. Numbers are small and positive to avoid the defaults.
-    fn value(&mut self, kind: &Kind, version: i16, least: u64) {
+    fn value(&mut self, kind: &Kind, version: i16, min_len: u64) {
         let number = 1 + self.below(100);
         match kind {
-            Kind::Bool => self.bytes.push(if least > 0 || number > 50 { 1 } else { 0 }),
+            Kind::Bool => self.bytes.push(if min_len > 0 || number > 50 { 1 } else { 0 }),
             Kind::Int8 => self.bytes.push(number as u8),
             Kind::Int16 | Kind::Uint16 => self.bytes.extend((number as u16).to_be_bytes()),
             Kind::Int32 | Kind::Uint32 => self.bytes.extend((number as u32).to_be_bytes()),
@@ -172,20 +172,20 @@ impl Sample {
                 }
             }
             Kind::String => {
-                let text: String = "grüße, Kafka!".chars().cycle().take((number % 20 + least) as usize).collect();
-                self.length(Counts::Text, text.len());
+                let text: String = "grüße, Kafka!".chars().cycle().take((number % 20 + min_len) as usize).collect();
+                self.length(LengthKind::Text, text.len());
                 self.bytes.extend(text.bytes());
             }
             Kind::Bytes | Kind::Records => {
                 // Occasionally make it large enough for the writer to splice it instead of copying.
-                let length = if number > 90 { 1500 } else { number + least } as usize;
-                self.length(Counts::Bytes, length);
+                let length = if number > 90 { 1500 } else { number + min_len } as usize;
+                self.length(LengthKind::Bytes, length);
                 self.bytes.extend((0..length).map(|index| index as u8));
             }
             Kind::Struct(fields) => self.structure(fields, version),
             Kind::Array(element) => {
-                let count = number % 4 + least;
-                self.length(Counts::Elements, count as usize);
+                let count = number % 4 + min_len;
+                self.length(LengthKind::Elements, count as usize);
                 for _ in 0..count {
                     self.value(element, version, 0);
                 }
@@ -193,15 +193,15 @@ impl Sample {
         }
     }
 
-    fn length(&mut self, counts: Counts, length: usize) {
+    fn length(&mut self, kind: LengthKind, length: usize) {
         let start = self.bytes.len();
-        match counts {
-            Counts::TaggedFields | Counts::TagSize => self.uvarint(length as u32),
+        match kind {
+            LengthKind::TaggedFields | LengthKind::TagSize => self.uvarint(length as u32),
             _ if self.flexible => self.uvarint(length as u32 + 1),
-            Counts::Text => self.bytes.extend((length as i16).to_be_bytes()),
+            LengthKind::Text => self.bytes.extend((length as i16).to_be_bytes()),
             _ => self.bytes.extend((length as i32).to_be_bytes()),
         }
-        self.lengths.push(Length { counts, start, end: self.bytes.len(), in_tag: self.open_tags > 0 });
+        self.lengths.push(Length { kind, start, end: self.bytes.len(), in_tag: self.open_tags > 0 });
     }
 
     fn uvarint(&mut self, mut value: u32) {

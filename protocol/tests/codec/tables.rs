@@ -36,7 +36,7 @@ fn only_two_phase_commit_is_unstable() {
 }
 
 #[test]
-fn header_versions_are_those_of_the_other_implementation() {
+fn header_versions_match_the_oracle() {
     for key in ApiKey::ALL {
         let Ok(theirs) = kafka_protocol::messages::ApiKey::try_from(key.code()) else { continue };
         for version in key.versions().iter().filter(|version| *version <= theirs.valid_versions().max) {
@@ -61,7 +61,7 @@ fn error_codes_run_from_minus_1_to_136() {
 }
 
 #[test]
-fn errors_are_named_and_retried_as_in_the_other_implementation() {
+fn error_names_and_retriability_match_the_oracle() {
     let (mut compared, mut differing) = (0, vec![]);
     for error in ErrorCode::ALL {
         let Some(theirs) = ResponseError::try_from_code(error.code()) else { continue };
@@ -69,8 +69,8 @@ fn errors_are_named_and_retried_as_in_the_other_implementation() {
             continue;
         }
         compared += 1;
-        let squeezed = error.name().replace('_', "").to_lowercase();
-        assert_eq!(squeezed, format!("{theirs:?}").to_lowercase(), "{}", error.code());
+        let normalized = error.name().replace('_', "").to_lowercase();
+        assert_eq!(normalized, format!("{theirs:?}").to_lowercase(), "{}", error.code());
         if error.is_retriable() != theirs.is_retriable() {
             differing.push(*error);
         }

@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stays_within_its_limit_and_prefers_what_is_used() {
+    fn stays_within_its_limit_and_keeps_used_blocks() {
         let cache = BlockCache::new(10 * (100 + OVERHEAD));
         for block in 0..10 {
             cache.insert((1, block), Bytes::from(vec![0; 100]));

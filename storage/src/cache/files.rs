@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use crate::io::{Disk, DiskFile, OpenMode, is_out_of_descriptors};
 
 /// How many files to close at once when the process runs out of file descriptors.
-const GIVEN_UP: usize = 16;
+const EMERGENCY_EVICTIONS: usize = 16;
 
 /// The open files of one log directory.
 pub(crate) struct FileCache {
@@ -57,27 +57,27 @@ impl FileCache {
             cache: self.clone(),
             content_id: AtomicU64::new(self.next_id()),
             used: AtomicBool::new(false),
-            inner: Mutex::new(SlotInner { path, file: None, lent: None }),
+            inner: Mutex::new(SlotInner { path, file: None, evicted: None }),
         })
     }
 
     /// Closes the oldest files, even recently used ones, after running out of descriptors. Returns whether any were
     /// closed.
-    fn give_up_some(&self) -> bool {
+    fn evict_oldest(&self) -> bool {
         let mut clock = self.clock.lock();
-        let mut given_up = 0;
+        let mut closed = 0;
         for _ in 0..clock.len() {
-            if given_up == GIVEN_UP {
+            if closed == EMERGENCY_EVICTIONS {
                 break;
             }
             let Some(slot) = clock.pop_front() else { break };
             match slot.upgrade() {
                 Some(open) if !open.try_close() => clock.push_back(slot),
-                Some(_) => given_up += 1,
+                Some(_) => closed += 1,
                 None => {}
             }
         }
-        given_up > 0
+        closed > 0
     }
 
     /// Registers a newly opened file and evicts others if the limit is exceeded.
@@ -103,14 +103,14 @@ struct SlotInner {
     file: Option<Arc<dyn DiskFile>>,
     /// The evicted handle, reused for as long as a caller still holds it. Otherwise an unsynced log would gain another
     /// descriptor each time it is evicted and appended to.
-    lent: Option<Weak<dyn DiskFile>>,
+    evicted: Option<Weak<dyn DiskFile>>,
 }
 
 impl SlotInner {
     /// Drops both handles, because the path may now refer to a different file.
-    fn forget(&mut self) {
+    fn clear_handles(&mut self) {
         self.file = None;
-        self.lent = None;
+        self.evicted = None;
     }
 }
 
@@ -146,14 +146,14 @@ impl FileSlot {
             if let Some(file) = &inner.file {
                 return Ok(file.clone());
             }
-            let lent = inner.lent.take().and_then(|lent| lent.upgrade());
+            let evicted = inner.evicted.take().and_then(|evicted| evicted.upgrade());
             let open = || match self.cache.disk.open(&inner.path, mode) {
-                Err(error) if is_out_of_descriptors(&error) && self.cache.give_up_some() => {
+                Err(error) if is_out_of_descriptors(&error) && self.cache.evict_oldest() => {
                     self.cache.disk.open(&inner.path, mode)
                 }
                 opened => opened,
             };
-            let file = lent.map_or_else(open, Ok)?;
+            let file = evicted.map_or_else(open, Ok)?;
             inner.file = Some(file.clone());
             file
         };
@@ -187,7 +187,7 @@ impl FileSlot {
     pub(crate) fn replace_with(&self, other: &Path) -> io::Result<()> {
         let mut inner = self.inner.lock();
         self.cache.disk.rename(other, &inner.path)?;
-        inner.forget();
+        inner.clear_handles();
         self.content_changed();
         Ok(())
     }
@@ -206,7 +206,7 @@ impl FileSlot {
     /// Deletes the file and returns whether it existed.
     pub(crate) fn remove(&self) -> io::Result<bool> {
         let mut inner = self.inner.lock();
-        inner.forget();
+        inner.clear_handles();
         match self.cache.disk.remove_file(&inner.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
             other => other.map(|()| true),
@@ -219,13 +219,13 @@ impl FileSlot {
 
     /// Releases the slot's file handle.
     pub(crate) fn close(&self) {
-        self.inner.lock().forget();
+        self.inner.lock().clear_handles();
     }
 
     fn try_close(&self) -> bool {
         match self.inner.try_lock() {
             Some(mut inner) => {
-                inner.lent = inner.file.take().map(|file| Arc::downgrade(&file));
+                inner.evicted = inner.file.take().map(|file| Arc::downgrade(&file));
                 true
             }
             None => false,
@@ -239,26 +239,26 @@ mod tests {
     use crate::io::sim::SimDisk;
 
     #[test]
-    fn a_file_that_somebody_has_is_not_opened_again() {
+    fn evicted_file_still_in_use_is_not_reopened() {
         let disk: Arc<dyn Disk> = Arc::new(SimDisk::new(1));
         disk.create_dir_all(Path::new("/d")).unwrap();
         let cache = FileCache::new(disk, 4);
         let slots: Vec<_> = (0..12).map(|i| cache.slot(PathBuf::from(format!("/d/{i}")))).collect();
         let held = slots[0].get_or_create().unwrap();
-        let turn = || slots[1..].iter().for_each(|slot| drop(slot.get_or_create().unwrap()));
-        turn();
-        turn();
+        let open_others = || slots[1..].iter().for_each(|slot| drop(slot.get_or_create().unwrap()));
+        open_others();
+        open_others();
         assert!(slots[0].inner.lock().file.is_none(), "the file was evicted");
         assert!(Arc::ptr_eq(&held, &slots[0].get().unwrap()));
-        turn();
-        turn();
+        open_others();
+        open_others();
         slots[0].remove().unwrap();
         assert!(!Arc::ptr_eq(&held, &slots[0].get_or_create().unwrap()), "the removed file is not the new one");
         drop(held);
-        turn();
-        turn();
+        open_others();
+        open_others();
         assert!(
-            slots[0].inner.lock().lent.as_ref().is_some_and(|lent| lent.upgrade().is_none()),
+            slots[0].inner.lock().evicted.as_ref().is_some_and(|lent| lent.upgrade().is_none()),
             "the file closes once its last holder drops it"
         );
     }

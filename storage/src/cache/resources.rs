@@ -19,7 +19,7 @@ use crate::{config::CacheLimits, io::Disk, log::Log};
 
 /// The maximum number of concurrent cold reads, excluding read-ahead. Enough to keep the disk busy without delaying
 /// writes for long.
-const COLD_READS: usize = 2;
+const MAX_COLD_READS: usize = 2;
 
 /// The disk and bounded caches shared by the logs of one directory.
 #[derive(Debug)]
@@ -31,9 +31,9 @@ pub struct LogResources {
     pub(crate) cold: Semaphore,
     pub(crate) reads: ReadCounters,
     /// Held during a checkpoint's page cache writeback. Concurrent writebacks would queue enough I/O to stall appends.
-    pub(crate) writing_back: Mutex<()>,
+    pub(crate) writeback_lock: Mutex<()>,
     /// Set once the disk has rejected direct I/O for segments.
-    indirect: AtomicBool,
+    direct_io_unsupported: AtomicBool,
     logs: Mutex<Vec<Weak<Log>>>,
 }
 
@@ -45,10 +45,10 @@ impl LogResources {
             blocks: BlockCache::new(limits.index_bytes),
             tails: TailBudget::new(limits.tail_bytes),
             ahead: ReadAhead::default(),
-            cold: Semaphore::new(COLD_READS),
+            cold: Semaphore::new(MAX_COLD_READS),
             reads: ReadCounters::default(),
-            writing_back: Mutex::default(),
-            indirect: AtomicBool::new(false),
+            writeback_lock: Mutex::default(),
+            direct_io_unsupported: AtomicBool::new(false),
             logs: Mutex::default(),
         })
     }
@@ -71,12 +71,12 @@ impl LogResources {
 
     /// Returns whether segments can be written with direct I/O, as far as is known.
     pub(crate) fn has_direct_writes(&self) -> bool {
-        !self.indirect.load(Ordering::Relaxed)
+        !self.direct_io_unsupported.load(Ordering::Relaxed)
     }
 
     /// Disables direct I/O for segment writes.
-    pub(crate) fn no_direct_writes(&self) {
-        self.indirect.store(true, Ordering::Relaxed);
+    pub(crate) fn disable_direct_writes(&self) {
+        self.direct_io_unsupported.store(true, Ordering::Relaxed);
     }
 
     /// Registers a log whose tail cache counts against the shared budget.

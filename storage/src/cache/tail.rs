@@ -9,7 +9,7 @@
 //!
 //! A log without readers caches nothing. It frees buffers as soon as they are written, so that the next request reuses
 //! memory that is still in the CPU cache. The first read is served from the file. After that the log caches its
-//! appends, as far back as its readers need ([`Depth`]).
+//! appends, as far back as its readers need ([`TailSizer`]).
 
 use std::{
     collections::VecDeque,
@@ -18,7 +18,7 @@ use std::{
 
 use bytes::Bytes;
 
-use super::depth::Depth;
+use super::depth::TailSizer;
 
 /// Batches up to this size are copied into their own allocation, so that a small slice does not pin a large request
 /// buffer.
@@ -48,7 +48,7 @@ impl TailBudget {
     }
 
     /// Charges `cost` bytes to the budget. Returns their stamp and whether a sweep of all tail caches is due.
-    fn take(&self, cost: u64) -> (u64, bool) {
+    fn charge(&self, cost: u64) -> (u64, bool) {
         let before = self.front.fetch_add(cost, Ordering::Relaxed);
         let quarter = (self.limit / 4).max(1);
         let after = before + cost;
@@ -68,16 +68,16 @@ pub(crate) fn owned([head, body]: [Bytes; 2]) -> [Bytes; 2] {
 }
 
 #[derive(Clone, Debug)]
-struct Kept {
+struct CachedBatch {
     base_offset: i64,
     last_offset: i64,
     stamp: u64,
     /// The log's total appended bytes, up to and including this batch.
-    given: u64,
+    appended_bytes: u64,
     chunks: [Bytes; 2],
 }
 
-impl Kept {
+impl CachedBatch {
     fn len(&self) -> usize {
         self.chunks[0].len() + self.chunks[1].len()
     }
@@ -86,17 +86,17 @@ impl Kept {
 /// The tail cache of one log: consecutive batches up to the log end.
 #[derive(Debug, Default)]
 pub(crate) struct Tail {
-    batches: VecDeque<Kept>,
+    batches: VecDeque<CachedBatch>,
     /// Bytes that were appended since the log was last read.
     unread: u64,
     /// Total bytes appended, including the per-batch overhead.
-    given: u64,
-    depth: Depth,
+    appended_bytes: u64,
+    depth: TailSizer,
 }
 
 impl Tail {
     /// Records a read of the log, at any offset.
-    pub(crate) fn was_read(&mut self) {
+    pub(crate) fn record_read(&mut self) {
         self.unread = 0;
     }
 
@@ -116,14 +116,20 @@ impl Tail {
         let len = (chunks[0].len() + chunks[1].len()) as u64;
         self.unread = self.unread.saturating_add(len);
         // Charge uncached batches too: they may share an allocation with batches that other logs cache.
-        let (stamp, sweep) = budget.take(len + OVERHEAD);
-        self.given += len + OVERHEAD;
+        let (stamp, sweep) = budget.charge(len + OVERHEAD);
+        self.appended_bytes += len + OVERHEAD;
         self.depth.appended(len + OVERHEAD);
         if (self.is_unread() || len + OVERHEAD > budget.limit) && base_offset < pinned {
             self.drop_below(u64::MAX, pinned);
             return sweep;
         }
-        self.batches.push_back(Kept { base_offset, last_offset, stamp, given: self.given, chunks });
+        self.batches.push_back(CachedBatch {
+            base_offset,
+            last_offset,
+            stamp,
+            appended_bytes: self.appended_bytes,
+            chunks,
+        });
         self.drop_below(budget.floor(), pinned);
         sweep
     }
@@ -131,9 +137,11 @@ impl Tail {
     /// Evicts the batches below offset `pinned` that are over budget or that no reader needs.
     pub(crate) fn drop_below(&mut self, floor: u64, pinned: i64) {
         let floor = if self.is_unread() { u64::MAX } else { floor };
-        let needed = self.given.saturating_sub(self.depth.kept());
-        let goes = |kept: &Kept| (kept.stamp <= floor || kept.given <= needed) && kept.base_offset < pinned;
-        while self.batches.front().is_some_and(goes) {
+        let needed = self.appended_bytes.saturating_sub(self.depth.target_bytes());
+        let is_evictable = |cached: &CachedBatch| {
+            (cached.stamp <= floor || cached.appended_bytes <= needed) && cached.base_offset < pinned
+        };
+        while self.batches.front().is_some_and(is_evictable) {
             self.batches.pop_front();
         }
         if self.batches.is_empty() {
@@ -143,7 +151,7 @@ impl Tail {
 
     /// Evicts the batches below `offset`, after they have been compacted.
     pub(crate) fn drop_before(&mut self, offset: i64) {
-        while self.batches.front().is_some_and(|kept| kept.base_offset < offset) {
+        while self.batches.front().is_some_and(|cached| cached.base_offset < offset) {
             self.batches.pop_front();
         }
     }
@@ -167,32 +175,32 @@ impl Tail {
         if offset < pinned && self.batches.front().is_none_or(|first| first.base_offset > offset) {
             return None;
         }
-        let start = self.batches.partition_point(|kept| kept.last_offset < offset);
+        let start = self.batches.partition_point(|cached| cached.last_offset < offset);
         if let Some(first) = self.batches.get(start) {
-            self.depth.reached(self.given - first.given);
+            self.depth.record_lag(self.appended_bytes - first.appended_bytes);
         }
         let mut chunks = Vec::new();
         let mut total = 0;
-        for kept in self.batches.range(start..) {
-            let fits = total + kept.len() <= max_bytes || (chunks.is_empty() && min_one_batch);
-            if kept.last_offset >= upper_bound || !fits {
+        for cached in self.batches.range(start..) {
+            let fits = total + cached.len() <= max_bytes || (chunks.is_empty() && min_one_batch);
+            if cached.last_offset >= upper_bound || !fits {
                 break;
             }
-            total += kept.len();
-            chunks.extend(kept.chunks.iter().filter(|chunk| !chunk.is_empty()).cloned());
+            total += cached.len();
+            chunks.extend(cached.chunks.iter().filter(|chunk| !chunk.is_empty()).cloned());
         }
         Some((chunks, total))
     }
 
     /// Records a cache miss. If the budget could cover that reader's lag, the cache keeps that much from now on.
-    pub(crate) fn missed(&mut self, budget: &TailBudget, offset: i64) {
+    pub(crate) fn record_miss(&mut self, budget: &TailBudget, offset: i64) {
         let (Some(first), Some(last)) = (self.batches.front(), self.batches.back()) else { return };
         let span = |from: i64| last.last_offset.saturating_sub(from).max(1).unsigned_abs();
-        let held = self.given - first.given;
+        let cached_bytes = self.appended_bytes - first.appended_bytes;
         // Estimate the lag in bytes, assuming records of equal size.
-        let behind = u128::from(held) * u128::from(span(offset)) / u128::from(span(first.base_offset));
-        if let Some(behind) = u64::try_from(behind).ok().filter(|behind| *behind <= budget.limit) {
-            self.depth.reached(behind);
+        let lag_bytes = u128::from(cached_bytes) * u128::from(span(offset)) / u128::from(span(first.base_offset));
+        if let Some(lag_bytes) = u64::try_from(lag_bytes).ok().filter(|lag_bytes| *lag_bytes <= budget.limit) {
+            self.depth.record_lag(lag_bytes);
         }
     }
 
@@ -233,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn the_budget_is_shared_and_old_bytes_go_first() {
+    fn shared_budget_evicts_oldest_bytes_first() {
         let budget = TailBudget::new(100_000);
         let (mut idle, mut busy) = (Tail::default(), Tail::default());
         idle.push(&budget, (0, 0), batch(5000), i64::MAX);
@@ -250,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_log_does_not_keep_pushes_out_what_others_keep() {
+    fn uncached_appends_evict_batches_of_other_logs() {
         let budget = TailBudget::new(8 << 20);
         let (mut quiet, mut unread) = (Tail::default(), Tail::default());
         quiet.push(&budget, (0, 0), batch(5000), i64::MAX);
@@ -262,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_reads_goes() {
+    fn unread_batches_are_evicted() {
         const SIZE: usize = 1 << 20;
         let budget = TailBudget::new(64 << 20);
         let mut tail = Tail::default();
@@ -271,7 +279,7 @@ mod tests {
         };
         (0..3).for_each(|at| push(&mut tail, at, i64::MAX));
         assert_eq!(tail.len(), 3, "a reader may still arrive");
-        tail.was_read();
+        tail.record_read();
         assert!(tail.read(0, SIZE, 3, true, i64::MAX).is_some());
         (3..6).for_each(|at| push(&mut tail, at, i64::MAX));
         assert_eq!(tail.len(), 4, "twice the reader's lag, or the minimum depth");
@@ -281,32 +289,32 @@ mod tests {
         assert_eq!(tail.len(), 1, "an unwritten batch is pinned");
         tail.drop_below(0, i64::MAX);
         assert_eq!(tail.len(), 0);
-        tail.was_read();
+        tail.record_read();
         push(&mut tail, 8, i64::MAX);
         assert_eq!(tail.read(8, SIZE * 2, 9, false, i64::MAX).map(|(_, len)| len), Some(SIZE + 61));
     }
 
     #[test]
-    fn a_reader_that_misses_the_tail_finds_it_longer() {
+    fn a_miss_grows_the_cache() {
         let budget = TailBudget::new(64 << 20);
         let mut tail = Tail::default();
         let push = |tail: &mut Tail, at: i64| {
-            tail.was_read();
+            tail.record_read();
             tail.push(&budget, (at, at), batch(1 << 20), i64::MAX);
         };
         (0..20).for_each(|at| push(&mut tail, at));
         assert_eq!(tail.len(), 4);
         assert!(tail.read(10, 1, 20, true, i64::MAX).is_none());
-        tail.missed(&budget, 10);
+        tail.record_miss(&budget, 10);
         (20..30).for_each(|at| push(&mut tail, at));
         assert!(tail.read(20, 1, 30, true, i64::MAX).is_some(), "a read with the same lag now hits");
-        tail.missed(&budget, -1000);
+        tail.record_miss(&budget, -1000);
         (30..80).for_each(|at| push(&mut tail, at));
         assert_eq!(tail.len(), 18, "a lag beyond the budget does not grow the cache");
     }
 
     #[test]
-    fn what_is_in_no_file_stays() {
+    fn unwritten_batches_stay_pinned() {
         let budget = TailBudget::new(10_000);
         let mut tail = Tail::default();
         tail.push(&budget, (0, 9), batch(3000), i64::MAX);

@@ -16,7 +16,7 @@ use crate::{
     producer::state::ProducerState,
     segment::{
         Segment,
-        cursor::{Cursor, WHOLE_WINDOW, WalkError},
+        cursor::{Cursor, FULL_SCAN_WINDOW, ScanError},
         writer::SegmentWriter,
     },
 };
@@ -50,7 +50,7 @@ pub(crate) fn last_batches(producers: &ProducerState) -> LastBatches {
 
 /// Statistics of a compaction run.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Counts {
+pub(crate) struct CleanerStats {
     pub(crate) bytes_before: u64,
     pub(crate) bytes_after: u64,
     pub(crate) records_before: u64,
@@ -68,21 +68,21 @@ pub(crate) struct Cleaner<'a> {
     /// where their epoch ended.
     pub(crate) epoch_starts: Vec<i64>,
     pub(crate) throttle: &'a mut dyn FnMut(u64) -> bool,
-    pub(crate) counts: Counts,
+    pub(crate) stats: CleanerStats,
 }
 
 /// Returns whether a batch can be discarded: it holds aborted data, or it is a marker whose transaction has no data
 /// left.
-fn is_needless(txns: &mut Transactions, batch: &Batch) -> bool {
+fn is_discardable(txns: &mut Transactions, batch: &Batch) -> bool {
     if !batch.header().is_control() {
-        return txns.data(batch.header());
+        return txns.on_data_batch(batch.header());
     }
     let kind = match control_record(batch) {
         Ok(found) => found.map(|(kind, _)| kind),
         // Retain a control batch that cannot be parsed.
         Err(_) => Some(ControlRecordType::Unknown(-1)),
     };
-    txns.control(batch.header(), kind)
+    txns.on_control_batch(batch.header(), kind)
 }
 
 /// Calls `visit` for each batch of a segment until it returns false.
@@ -92,23 +92,24 @@ fn for_each_batch(
     visit: &mut dyn FnMut(Batch) -> Result<bool, CleanError>,
 ) -> Result<(), CleanError> {
     let file = segment.log.get().map_err(ReadError::Io)?;
-    let mut cursor = Cursor::new(file, segment.base_offset, 0, segment.size(), WHOLE_WINDOW);
-    let damaged = |error| match error {
-        WalkError::Io(error) => CleanError::Read(ReadError::Io(error)),
-        WalkError::Invalid { position, reason } => CleanError::Read(ReadError::Corrupt {
+    let mut cursor = Cursor::new(file, segment.base_offset, 0, segment.size(), FULL_SCAN_WINDOW);
+    let to_clean_error = |error| match error {
+        ScanError::Io(error) => CleanError::Read(ReadError::Io(error)),
+        ScanError::Invalid { position, reason } => CleanError::Read(ReadError::Corrupt {
             offset: segment.base_offset,
             segment: segment.base_offset,
             position,
             reason,
         }),
     };
-    while let Some(found) = block_on(cursor.next()).map_err(damaged)? {
+    while let Some(found) = block_on(cursor.next()).map_err(to_clean_error)? {
         if !throttle(found.len()) {
             return Err(CleanError::Stopped);
         }
-        let bytes = block_on(cursor.load(&found)).map_err(damaged)?;
-        let batch = Batch::parse(bytes)
-            .map_err(|error| damaged(WalkError::Invalid { position: found.position, reason: error.to_string() }))?;
+        let bytes = block_on(cursor.load(&found)).map_err(to_clean_error)?;
+        let batch = Batch::parse(bytes).map_err(|error| {
+            to_clean_error(ScanError::Invalid { position: found.position, reason: error.to_string() })
+        })?;
         if !visit(batch)? {
             break;
         }
@@ -129,7 +130,7 @@ impl Cleaner<'_> {
         let limits = self.limits;
         for_each_batch(segment, self.throttle, &mut |batch| {
             let header = *batch.header();
-            let discard = is_needless(txns, &batch);
+            let discard = is_discardable(txns, &batch);
             if !header.is_control() && !discard {
                 // Map the batch as a whole, so that the map ends on a batch boundary. An unreadable batch contributes
                 // no keys.
@@ -142,7 +143,7 @@ impl Cleaner<'_> {
                     }
                 }
             }
-            map.passed(header.last_offset());
+            map.update_latest_offset(header.last_offset());
             Ok(true)
         })?;
         Ok(!full)
@@ -162,10 +163,10 @@ impl Cleaner<'_> {
         let mut sink = Sink { file, buffer: Vec::new(), at: 0 };
         let limits = self.limits;
         for (segment, aborted) in group {
-            txns.expect(aborted.iter().copied());
-            self.counts.bytes_before += segment.size();
-            let mut counts = self.counts;
-            let rules = Rules {
+            txns.add_aborted(aborted.iter().copied());
+            self.stats.bytes_before += segment.size();
+            let mut stats = self.stats;
+            let rules = RetainRules {
                 now_ms: self.now_ms,
                 horizon_ms: self.now_ms.saturating_add(self.delete_retention_ms),
                 last_batches: &self.last_batches,
@@ -173,22 +174,22 @@ impl Cleaner<'_> {
                 end,
             };
             for_each_batch(segment, self.throttle, &mut |batch| {
-                let discard = is_needless(txns, &batch);
-                counts.records_before += u64::try_from(batch.header().record_count).unwrap_or(0);
+                let discard = is_discardable(txns, &batch);
+                stats.records_before += u64::try_from(batch.header().record_count).unwrap_or(0);
                 if let Some(kept) = rules.filter(&batch, discard, map, limits)? {
-                    counts.records_after += u64::try_from(kept.header().record_count).unwrap_or(0);
+                    stats.records_after += u64::try_from(kept.header().record_count).unwrap_or(0);
                     sink.write(&mut out, &kept).map_err(CleanError::Write)?;
                 }
                 Ok(true)
             })?;
-            self.counts = counts;
+            self.stats = stats;
         }
         sink.flush().map_err(CleanError::Write)?;
-        self.counts.bytes_after += out.size();
+        self.stats.bytes_after += out.size();
         out.seal().map_err(CleanError::Write)?;
         if group.iter().any(|(segment, _)| segment.has_txns()) {
             // Write the transaction index even if it is empty, because it must replace the old one.
-            out.segment.add_aborted(&txns.take_noted()).map_err(CleanError::Write)?;
+            out.segment.add_aborted(&txns.take_retained()).map_err(CleanError::Write)?;
         }
         Ok(out.segment)
     }
@@ -204,7 +205,7 @@ impl Sink {
     fn write(&mut self, out: &mut SegmentWriter, batch: &Batch) -> std::io::Result<()> {
         batch.chunks().into_iter().for_each(|chunk| self.buffer.extend_from_slice(chunk));
         let position = out.size();
-        out.added(position, batch.header())?;
+        out.record_written(position, batch.header())?;
         if self.buffer.len() >= WRITE_BYTES { self.flush() } else { Ok(()) }
     }
 
@@ -217,7 +218,7 @@ impl Sink {
 }
 
 /// The rules that decide which batches and records are retained.
-struct Rules<'a> {
+struct RetainRules<'a> {
     now_ms: i64,
     horizon_ms: i64,
     last_batches: &'a LastBatches,
@@ -225,7 +226,7 @@ struct Rules<'a> {
     end: i64,
 }
 
-impl Rules<'_> {
+impl RetainRules<'_> {
     /// Returns the retained part of a batch, or `None` if it is dropped. `discard` means that no transaction needs the
     /// batch.
     fn filter(
@@ -238,20 +239,20 @@ impl Rules<'_> {
         let header = batch.header();
         let horizon_passed = header.delete_horizon_ms().is_some_and(|horizon| horizon <= self.now_ms);
         let discard_records = discard && (!header.is_control() || horizon_passed);
-        let begins_epoch = self.epoch_starts.binary_search(&header.base_offset).is_ok();
-        let must_stay = self.is_last_of_producer(header) || begins_epoch || header.next_offset() == self.end;
+        let starts_epoch = self.epoch_starts.binary_search(&header.base_offset).is_ok();
+        let must_retain = self.is_last_of_producer(header) || starts_epoch || header.next_offset() == self.end;
         let records: Result<Vec<Record>, BatchError> = if discard_records {
             Ok(Vec::new())
         } else {
-            let stays = |record: &Record| header.is_control() || self.stays(record, header, map);
-            batch.records(limits).filter(|record| record.as_ref().map_or(true, stays)).collect()
+            let should_retain = |record: &Record| header.is_control() || self.should_retain(record, header, map);
+            batch.records(limits).filter(|record| record.as_ref().map_or(true, should_retain)).collect()
         };
         let Ok(records) = records else {
             // The keys of an unreadable batch are unknown, so retain it unchanged.
             return Ok(Some(batch.clone()));
         };
         if records.is_empty() {
-            return Ok(must_stay.then(|| if header.record_count == 0 { batch.clone() } else { batch.emptied() }));
+            return Ok(must_retain.then(|| if header.record_count == 0 { batch.clone() } else { batch.emptied() }));
         }
         let tombstones = !header.is_control() && records.iter().any(|record| record.value.is_none());
         let set_horizon = header.delete_horizon_ms().is_none() && (tombstones || (discard && header.is_control()));
@@ -276,14 +277,14 @@ impl Rules<'_> {
         })
     }
 
-    fn stays(&self, record: &Record, header: &BatchHeader, map: &OffsetMap) -> bool {
+    fn should_retain(&self, record: &Record, header: &BatchHeader, map: &OffsetMap) -> bool {
         if map.latest().is_none_or(|latest| record.offset > latest) {
             return true;
         }
         let Some(key) = &record.key else { return false };
         let newest = map.get(key).is_none_or(|newest| record.offset >= newest);
-        let wanted = record.value.is_some() || header.delete_horizon_ms().is_none_or(|horizon| self.now_ms < horizon);
-        newest && wanted
+        let is_live = record.value.is_some() || header.delete_horizon_ms().is_none_or(|horizon| self.now_ms < horizon);
+        newest && is_live
     }
 }
 

@@ -6,10 +6,10 @@
 use std::hash::{DefaultHasher, Hasher};
 
 /// Size of a slot (hash and offset) in bytes.
-const SLOT: usize = 24;
+const SLOT_BYTES: usize = 24;
 
 /// Initial number of slots.
-const FIRST_SLOTS: usize = 1024;
+const INITIAL_SLOTS: usize = 1024;
 
 /// Marks a free slot; offsets are not negative.
 const FREE: i64 = -1;
@@ -37,8 +37,8 @@ impl OffsetMap {
     /// Creates a map that uses no more than about `bytes` of memory.
     pub(crate) fn new(bytes: usize, seed: u64) -> OffsetMap {
         // The old and new tables coexist during a resize.
-        let max_slots = (bytes / SLOT * 2 / 3).max(16);
-        OffsetMap { slots: vec![EMPTY; FIRST_SLOTS.min(max_slots)], used: 0, max_slots, seed, latest: None }
+        let max_slots = (bytes / SLOT_BYTES * 2 / 3).max(16);
+        OffsetMap { slots: vec![EMPTY; INITIAL_SLOTS.min(max_slots)], used: 0, max_slots, seed, latest: None }
     }
 
     fn hash(&self, key: &[u8]) -> [u64; 2] {
@@ -74,7 +74,7 @@ impl OffsetMap {
             self.used += 1;
         }
         self.slots[at] = Slot { hash, offset };
-        self.passed(offset);
+        self.update_latest_offset(offset);
         true
     }
 
@@ -97,7 +97,7 @@ impl OffsetMap {
     }
 
     /// Records that the log has been scanned up to and including `offset`.
-    pub(crate) fn passed(&mut self, offset: i64) {
+    pub(crate) fn update_latest_offset(&mut self, offset: i64) {
         self.latest = self.latest.max(Some(offset));
     }
 
@@ -122,11 +122,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn is_full_within_its_bound() {
+    fn fills_up_within_its_memory_limit() {
         let mut map = OffsetMap::new(24_000, 1);
         let put = (0..10_000_i64).take_while(|offset| map.put(&offset.to_be_bytes(), *offset)).count();
         assert!((500..=667).contains(&put), "{put}");
-        assert!(map.slots.len() * SLOT <= 24_000);
+        assert!(map.slots.len() * SLOT_BYTES <= 24_000);
         assert!(map.put(&0_i64.to_be_bytes(), 20_000), "an existing key needs no new slot");
         assert_eq!((map.get(&0_i64.to_be_bytes()), map.latest()), (Some(20_000), Some(20_000)));
     }

@@ -10,32 +10,32 @@ use crate::log::AbortedTxn;
 #[derive(Debug, Default)]
 pub(crate) struct Transactions {
     /// Aborted transactions that the scan has not reached yet, by first offset.
-    ahead: BTreeSet<(i64, AbortedTxn)>,
+    upcoming: BTreeSet<(i64, AbortedTxn)>,
     /// Aborted transactions that are open at the scan position, by producer ID, and whether the scan has seen their
     /// data.
     aborted: BTreeMap<i64, (AbortedTxn, bool)>,
     /// Producers with non-aborted data whose marker the scan has not reached yet.
     committed: BTreeSet<i64>,
     /// Aborted transactions whose markers are retained.
-    noted: Vec<AbortedTxn>,
+    retained: Vec<AbortedTxn>,
 }
 
 impl Transactions {
     /// Adds the aborted transactions that overlap the next segment. One that spans several segments may be added
     /// repeatedly.
-    pub(crate) fn expect(&mut self, aborted: impl IntoIterator<Item = AbortedTxn>) {
-        self.ahead.extend(aborted.into_iter().map(|txn| (txn.first_offset, txn)));
+    pub(crate) fn add_aborted(&mut self, aborted: impl IntoIterator<Item = AbortedTxn>) {
+        self.upcoming.extend(aborted.into_iter().map(|txn| (txn.first_offset, txn)));
     }
 
     /// Processes the next data batch. Returns whether it was aborted.
-    pub(crate) fn data(&mut self, header: &BatchHeader) -> bool {
+    pub(crate) fn on_data_batch(&mut self, header: &BatchHeader) -> bool {
         if !header.is_transactional() {
             return false;
         }
         self.advance(header.last_offset());
         match self.aborted.get_mut(&header.producer_id) {
-            Some((txn, met)) if txn.last_offset >= header.base_offset => {
-                *met = true;
+            Some((txn, has_data)) if txn.last_offset >= header.base_offset => {
+                *has_data = true;
                 true
             }
             _ => {
@@ -47,7 +47,7 @@ impl Transactions {
 
     /// Processes the next control batch. `kind` is its record type, or `None` if the batch is empty. Returns whether it
     /// can be discarded.
-    pub(crate) fn control(&mut self, header: &BatchHeader, kind: Option<ControlRecordType>) -> bool {
+    pub(crate) fn on_control_batch(&mut self, header: &BatchHeader, kind: Option<ControlRecordType>) -> bool {
         self.advance(header.last_offset());
         let id = header.producer_id;
         match kind {
@@ -61,7 +61,7 @@ impl Transactions {
                 let kept = self.committed.remove(&id);
                 match ended {
                     Some((txn, true)) if txn.last_offset == header.last_offset() => {
-                        self.noted.push(txn);
+                        self.retained.push(txn);
                         false
                     }
                     // If data was retained because no index lists it as aborted, retain its marker too.
@@ -73,13 +73,13 @@ impl Transactions {
     }
 
     /// Takes the aborted transactions whose markers were retained since the last call.
-    pub(crate) fn take_noted(&mut self) -> Vec<AbortedTxn> {
-        std::mem::take(&mut self.noted)
+    pub(crate) fn take_retained(&mut self) -> Vec<AbortedTxn> {
+        std::mem::take(&mut self.retained)
     }
 
     fn advance(&mut self, offset: i64) {
-        while let Some((first, txn)) = self.ahead.first().copied().filter(|(first, _)| *first <= offset) {
-            self.ahead.remove(&(first, txn));
+        while let Some((first, txn)) = self.upcoming.first().copied().filter(|(first, _)| *first <= offset) {
+            self.upcoming.remove(&(first, txn));
             let known = self.aborted.entry(txn.producer_id).or_insert((txn, false));
             if known.0.last_offset < txn.first_offset {
                 *known = (txn, false);
@@ -111,29 +111,29 @@ mod tests {
 
     #[test]
     fn markers_are_needed_as_long_as_there_is_data() {
-        let mut walk = Transactions::default();
-        walk.expect([txn(1, 10, 12), txn(1, 20, 22)]);
-        assert!(!walk.data(&header(2, 9, false)), "committed later");
-        assert!(walk.data(&header(1, 10, false)));
+        let mut txns = Transactions::default();
+        txns.add_aborted([txn(1, 10, 12), txn(1, 20, 22)]);
+        assert!(!txns.on_data_batch(&header(2, 9, false)), "committed later");
+        assert!(txns.on_data_batch(&header(1, 10, false)));
         // The index reports the same transaction again for the next segment.
-        walk.expect([txn(1, 10, 12)]);
-        assert!(!walk.control(&header(1, 12, true), ABORT));
-        assert_eq!(walk.take_noted(), [txn(1, 10, 12)]);
-        assert!(!walk.data(&header(1, 13, false)), "the next transaction of the producer, committed");
-        assert!(!walk.control(&header(1, 14, true), COMMIT));
-        assert!(walk.control(&header(1, 22, true), ABORT), "its data is gone");
-        assert_eq!(walk.take_noted(), []);
-        assert!(!walk.control(&header(2, 23, true), COMMIT));
-        assert!(walk.control(&header(2, 24, true), COMMIT), "without data");
-        assert!(walk.control(&header(2, 25, true), None), "emptied");
-        assert!(!walk.control(&header(2, 26, true), Some(ControlRecordType::LeaderChange)));
+        txns.add_aborted([txn(1, 10, 12)]);
+        assert!(!txns.on_control_batch(&header(1, 12, true), ABORT));
+        assert_eq!(txns.take_retained(), [txn(1, 10, 12)]);
+        assert!(!txns.on_data_batch(&header(1, 13, false)), "the next transaction of the producer, committed");
+        assert!(!txns.on_control_batch(&header(1, 14, true), COMMIT));
+        assert!(txns.on_control_batch(&header(1, 22, true), ABORT), "its data is gone");
+        assert_eq!(txns.take_retained(), []);
+        assert!(!txns.on_control_batch(&header(2, 23, true), COMMIT));
+        assert!(txns.on_control_batch(&header(2, 24, true), COMMIT), "without data");
+        assert!(txns.on_control_batch(&header(2, 25, true), None), "emptied");
+        assert!(!txns.on_control_batch(&header(2, 26, true), Some(ControlRecordType::LeaderChange)));
     }
 
     #[test]
     fn a_marker_without_index_entry_stays_with_its_data() {
-        let mut walk = Transactions::default();
-        assert!(!walk.data(&header(1, 0, false)));
-        assert!(!walk.control(&header(1, 1, true), ABORT));
-        assert!(walk.control(&header(1, 2, true), COMMIT));
+        let mut txns = Transactions::default();
+        assert!(!txns.on_data_batch(&header(1, 0, false)));
+        assert!(!txns.on_control_batch(&header(1, 1, true), ABORT));
+        assert!(txns.on_control_batch(&header(1, 2, true), COMMIT));
     }
 }

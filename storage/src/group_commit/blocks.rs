@@ -6,22 +6,22 @@ use bytes::Bytes;
 use futures_util::{TryStreamExt, stream};
 use tokio::sync::Semaphore;
 
-use super::What;
+use super::WriteScope;
 use crate::io::{BufferPool, DirectFile, DirectMode};
 
 /// Maximum size of one write. Larger writes do not increase disk throughput.
-const PIECE: usize = 1 << 20;
+const MAX_PIECE_BYTES: usize = 1 << 20;
 
 /// Maximum number of concurrent writes that a commit waits for.
-const WRITES: usize = 8;
+const MAX_FOREGROUND_WRITES: usize = 8;
 
 /// The same two limits for background writes of journaled data. They are low because journal frames queue behind these
 /// writes at the disk.
-const PIECE_BESIDE: usize = 512 << 10;
-pub(super) const WRITES_BESIDE: usize = 2;
+const MAX_BACKGROUND_PIECE_BYTES: usize = 512 << 10;
+pub(super) const MAX_BACKGROUND_WRITES: usize = 2;
 
 /// Enough buffers for all concurrent writes.
-const BUFFERS: usize = WRITES + WRITES_BESIDE;
+const BUFFERS: usize = MAX_FOREGROUND_WRITES + MAX_BACKGROUND_WRITES;
 
 /// Contiguous blocks of [`crate::io::direct::ALIGNMENT`] bytes to write to a segment. The last block is padded with
 /// zeros.
@@ -37,15 +37,15 @@ pub struct BlockWrite {
 
 impl BlockWrite {
     /// Splits the write into pieces of at most `max_bytes`.
-    fn pieces(self, most: usize) -> Vec<BlockWrite> {
+    fn pieces(self, max_bytes: usize) -> Vec<BlockWrite> {
         let (mut pieces, mut chunks, mut len) = (Vec::new(), Vec::new(), 0);
         let mut position = self.position;
         for mut chunk in self.chunks {
-            while len + chunk.len() > most {
-                chunks.push(chunk.split_to(most - len));
+            while len + chunk.len() > max_bytes {
+                chunks.push(chunk.split_to(max_bytes - len));
                 let piece = BlockWrite { file: self.file.clone(), position, chunks: std::mem::take(&mut chunks) };
                 pieces.push(piece);
-                position += most as u64;
+                position += max_bytes as u64;
                 len = 0;
             }
             len += chunk.len();
@@ -60,14 +60,18 @@ impl BlockWrite {
 #[derive(Debug)]
 pub(super) struct Buffers {
     pub(super) pool: BufferPool,
-    in_turn: Semaphore,
-    beside: Semaphore,
+    foreground: Semaphore,
+    background: Semaphore,
 }
 
 impl Default for Buffers {
     fn default() -> Self {
-        let pool = BufferPool::new(PIECE, BUFFERS, BUFFERS);
-        Buffers { pool, in_turn: Semaphore::new(WRITES), beside: Semaphore::new(WRITES_BESIDE) }
+        let pool = BufferPool::new(MAX_PIECE_BYTES, BUFFERS, BUFFERS);
+        Buffers {
+            pool,
+            foreground: Semaphore::new(MAX_FOREGROUND_WRITES),
+            background: Semaphore::new(MAX_BACKGROUND_WRITES),
+        }
     }
 }
 
@@ -75,15 +79,15 @@ impl Buffers {
     /// Writes all blocks, a few pieces at a time. Stops at the first error, leaving the outcome of started pieces
     /// unknown. A foreground write of a single piece is durable on completion. Several pieces are left to one later
     /// sync, which is cheaper than syncing each.
-    pub(super) async fn write(&self, writes: Vec<BlockWrite>, what: What) -> io::Result<DirectMode> {
-        let (most, permits) = match what {
-            What::All => (PIECE, &self.in_turn),
-            What::Journaled => (PIECE_BESIDE, &self.beside),
+    pub(super) async fn write(&self, writes: Vec<BlockWrite>, scope: WriteScope) -> io::Result<DirectMode> {
+        let (max_bytes, permits) = match scope {
+            WriteScope::All => (MAX_PIECE_BYTES, &self.foreground),
+            WriteScope::Journaled => (MAX_BACKGROUND_PIECE_BYTES, &self.background),
         };
-        let pieces: Vec<BlockWrite> = writes.into_iter().flat_map(|write| write.pieces(most)).collect();
-        let mode = if what == What::All && pieces.len() == 1 { DirectMode::Durable } else { DirectMode::Plain };
+        let pieces: Vec<BlockWrite> = writes.into_iter().flat_map(|write| write.pieces(max_bytes)).collect();
+        let mode = if scope == WriteScope::All && pieces.len() == 1 { DirectMode::Durable } else { DirectMode::Plain };
         let pieces = stream::iter(pieces.into_iter().map(Ok::<_, io::Error>));
-        pieces.try_for_each_concurrent(WRITES, |piece| self.write_piece(piece, mode, permits)).await?;
+        pieces.try_for_each_concurrent(MAX_FOREGROUND_WRITES, |piece| self.write_piece(piece, mode, permits)).await?;
         Ok(mode)
     }
 

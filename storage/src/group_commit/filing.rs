@@ -15,29 +15,29 @@ use futures_util::{
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::{GroupCommit, Shared, Slot, What, turn::Member};
+use super::{GroupCommit, Shared, Slot, WriteScope, turn::DirtyLog};
 
 /// The logs whose file commit is queued or running. Each log appears at most once, which bounds the queue.
 #[derive(Default)]
-pub(super) struct Filing {
-    next: Mutex<Vec<Member>>,
-    asked: Notify,
+pub(super) struct FileCommits {
+    queued: Mutex<Vec<DirtyLog>>,
+    wake: Notify,
     /// The number of queued and running file commits.
     logs: AtomicUsize,
 }
 
 /// Guards a log's file commit. When the commit completes or is cancelled, the log takes part in rounds again. It joins
 /// the next round only if it was marked dirty meanwhile: retrying a failed write immediately would fail again.
-struct Entry<'a> {
+struct FileCommitGuard<'a> {
     shared: &'a Shared,
     slot: Arc<Slot>,
 }
 
-impl Drop for Entry<'_> {
+impl Drop for FileCommitGuard<'_> {
     fn drop(&mut self) {
-        self.slot.filing.store(false, Ordering::Release);
-        self.shared.filing.logs.fetch_sub(1, Ordering::AcqRel);
-        if self.slot.passed.swap(false, Ordering::AcqRel) {
+        self.slot.in_file_commit.store(false, Ordering::Release);
+        self.shared.file_commits.logs.fetch_sub(1, Ordering::AcqRel);
+        if self.slot.skipped.swap(false, Ordering::AcqRel) {
             self.slot.queued.store(false, Ordering::Release);
             self.shared.mark(&self.slot);
         }
@@ -46,7 +46,7 @@ impl Drop for Entry<'_> {
     }
 }
 
-impl Filing {
+impl FileCommits {
     pub(super) fn is_idle(&self) -> bool {
         self.logs.load(Ordering::Acquire) == 0
     }
@@ -54,58 +54,58 @@ impl Filing {
 
 impl Shared {
     /// Queues file commits for these logs. A log joins no round until its file commit ends.
-    pub(super) fn file(&self, logs: Vec<Member>) {
+    pub(super) fn queue_file_commits(&self, logs: Vec<DirtyLog>) {
         if logs.is_empty() {
             return;
         }
-        logs.iter().for_each(|member| member.slot.filing.store(true, Ordering::Release));
-        self.filing.logs.fetch_add(logs.len(), Ordering::AcqRel);
-        self.filing.next.lock().extend(logs);
-        self.filing.asked.notify_one();
+        logs.iter().for_each(|member| member.slot.in_file_commit.store(true, Ordering::Release));
+        self.file_commits.logs.fetch_add(logs.len(), Ordering::AcqRel);
+        self.file_commits.queued.lock().extend(logs);
+        self.file_commits.wake.notify_one();
     }
 }
 
 impl GroupCommit {
     /// Runs file commits as they are queued. Never returns.
-    pub(super) async fn keep_filing(&self) {
-        let mut under_way = FuturesUnordered::new();
+    pub(super) async fn file_commit_loop(&self) {
+        let mut in_flight = FuturesUnordered::new();
         loop {
-            let next = std::mem::take(&mut *self.shared.filing.next.lock());
-            under_way.extend(next.into_iter().map(|log| {
-                let entry = Entry { shared: &self.shared, slot: Arc::clone(&log.slot) };
-                self.file(log, entry)
+            let next = std::mem::take(&mut *self.shared.file_commits.queued.lock());
+            in_flight.extend(next.into_iter().map(|log| {
+                let guard = FileCommitGuard { shared: &self.shared, slot: Arc::clone(&log.slot) };
+                self.run_file_commit(log, guard)
             }));
-            let asked = self.shared.filing.asked.notified();
-            if under_way.is_empty() {
-                asked.await;
+            let woken = self.shared.file_commits.wake.notified();
+            if in_flight.is_empty() {
+                woken.await;
             } else {
-                pin_mut!(asked);
-                select(asked, under_way.next()).await;
+                pin_mut!(woken);
+                select(woken, in_flight.next()).await;
             }
         }
     }
 
-    async fn file(&self, log: Member, _until_it_ends: Entry<'_>) {
+    async fn run_file_commit(&self, log: DirtyLog, _guard: FileCommitGuard<'_>) {
         let committed = self.commit_files(vec![log]).await;
-        self.shared.turns.fetch_add(committed as u64, Ordering::Relaxed);
+        self.shared.rounds.fetch_add(committed as u64, Ordering::Relaxed);
     }
 
     /// Makes logs durable without the journal: writes their staged data to their files, then syncs unless the write was
     /// already durable. Returns the number of logs committed.
-    pub(super) async fn commit_files(&self, logs: Vec<Member>) -> usize {
-        let written = join_all(logs.iter().map(|member| self.write_out(&member.slot, What::All))).await;
+    pub(super) async fn commit_files(&self, logs: Vec<DirtyLog>) -> usize {
+        let written = join_all(logs.iter().map(|member| self.write_out(&member.slot, WriteScope::All))).await;
         if self.shared.health.is_poisoned() {
             return 0;
         }
         let mut durable = 0;
-        let mut asked = Vec::with_capacity(logs.len());
-        for (Member { slot, log, .. }, written) in logs.into_iter().zip(written) {
+        let mut to_sync = Vec::with_capacity(logs.len());
+        for (DirtyLog { slot, log, .. }, written) in logs.into_iter().zip(written) {
             match log.begin_files() {
-                Some(batch) => asked.push(Member { slot, log, batch }),
+                Some(batch) => to_sync.push(DirtyLog { slot, log, batch }),
                 None => durable += usize::from(written),
             }
         }
         self.shared.commits.fetch_add(durable as u64, Ordering::Relaxed);
-        durable + self.sync_files(asked).await
+        durable + self.sync_files(to_sync).await
     }
 }

@@ -98,30 +98,30 @@ async fn poll_once<F: Future>(mut future: Pin<&mut F>) -> Poll<F::Output> {
 }
 
 #[test]
-fn a_turn_takes_every_dirty_log_once_and_syncs_each_once() {
+fn a_round_syncs_each_dirty_log_once() {
     let setup = Setup::new();
     let (a, b, idle) = (setup.log("a"), setup.log("b"), setup.log("idle"));
     (0..100).for_each(|_| a.append(b"1234"));
     b.append(b"x");
-    assert_eq!(block_on(setup.commit.turn()), 2);
+    assert_eq!(block_on(setup.commit.commit_round()), 2);
     assert_eq!((a.completions(), b.completions(), idle.completions()), (vec![400], vec![1], vec![]));
     assert_eq!(setup.commit.stats(), CommitStats { turns: 1, syncs: 2, commits: 2, ..CommitStats::default() });
-    assert_eq!(block_on(setup.commit.turn()), 0, "nothing is dirty");
+    assert_eq!(block_on(setup.commit.commit_round()), 0, "nothing is dirty");
     a.append(b"5");
     drop(b);
-    assert_eq!(block_on(setup.commit.turn()), 1);
+    assert_eq!(block_on(setup.commit.commit_round()), 1);
     assert_eq!(a.completions(), [400, 401]);
     assert_eq!(setup.disk.counters().syncs, 3);
 }
 
 #[test]
-fn a_log_that_is_gone_is_left_out() {
+fn a_dropped_log_is_skipped() {
     let setup = Setup::new();
     let (a, b) = (setup.log("a"), setup.log("b"));
     a.append(b"1");
     b.append(b"1");
     drop(a);
-    assert_eq!(block_on(setup.commit.turn()), 1);
+    assert_eq!(block_on(setup.commit.commit_round()), 1);
     assert_eq!(setup.commit.shared.queue.lock().logs.len(), 1);
 }
 
@@ -132,11 +132,11 @@ fn one_failed_sync_ends_acknowledgements_for_every_log_of_the_directory() {
     a.append(b"1");
     b.append(b"1");
     setup.disk.inject(Fault::FailSync("/d/b".to_owned()));
-    assert_eq!(block_on(setup.commit.turn()), 0);
+    assert_eq!(block_on(setup.commit.commit_round()), 0);
     // The next sync would report success.
     a.append(b"2");
     b.append(b"2");
-    assert_eq!(block_on(setup.commit.turn()), 0);
+    assert_eq!(block_on(setup.commit.commit_round()), 0);
     for log in [&a, &b, &idle] {
         assert_eq!(log.completions(), Vec::<i64>::new());
         assert_eq!(log.state.lock().poisoned.len(), 1, "notified once");
@@ -147,19 +147,19 @@ fn one_failed_sync_ends_acknowledgements_for_every_log_of_the_directory() {
 }
 
 #[test]
-fn a_write_that_failed_during_a_turn_voids_the_turn() {
+fn a_write_failure_during_a_round_fails_the_round() {
     let setup = Setup::new();
     setup.disk.set_slowness(5);
     let a = setup.log("a");
     let b = setup.log("b");
     a.append(b"1");
     block_on(async {
-        let turn = setup.commit.turn();
-        let mut turn = std::pin::pin!(turn);
-        assert!(poll_once(turn.as_mut()).await.is_pending(), "this seed takes a few polls");
+        let round = setup.commit.commit_round();
+        let mut round = std::pin::pin!(round);
+        assert!(poll_once(round.as_mut()).await.is_pending(), "this seed takes a few polls");
         setup.commit.health().poison("a write failed");
         setup.commit.health().poison("and another");
-        assert_eq!(turn.await, 0);
+        assert_eq!(round.await, 0);
     });
     assert_eq!(setup.disk.counters().syncs, 2, "one sync for the log and one for the marker");
     assert_eq!(a.completions(), Vec::<i64>::new());
@@ -167,22 +167,22 @@ fn a_write_that_failed_during_a_turn_voids_the_turn() {
 }
 
 /// Delays each round by one poll, so that the test can act in between.
-struct Nap;
+struct YieldOnce;
 
-impl Pacing for Nap {
+impl Pacing for YieldOnce {
     async fn rest(&mut self) {
-        let mut rested = false;
-        std::future::poll_fn(|_| if std::mem::replace(&mut rested, true) { Poll::Ready(()) } else { Poll::Pending })
+        let mut yielded = false;
+        std::future::poll_fn(|_| if std::mem::replace(&mut yielded, true) { Poll::Ready(()) } else { Poll::Pending })
             .await;
     }
 }
 
 #[test]
-fn what_comes_while_a_turn_rests_is_in_it() {
+fn appends_during_the_batching_delay_join_the_round() {
     let setup = Setup::new();
     let (a, b) = (setup.log("a"), setup.log("b"));
     block_on(async {
-        let mut run = std::pin::pin!(setup.commit.run(Nap));
+        let mut run = std::pin::pin!(setup.commit.run(YieldOnce));
         a.append(b"1");
         assert!(poll_once(run.as_mut()).await.is_pending());
         a.append(b"2");
@@ -194,7 +194,7 @@ fn what_comes_while_a_turn_rests_is_in_it() {
 }
 
 #[test]
-fn the_loop_sleeps_wakes_ends_and_tells_of_poison() {
+fn the_loop_sleeps_wakes_stops_and_reports_poisoning() {
     let setup = Setup::new();
     let (a, commit) = (setup.log("a"), setup.commit.clone());
     block_on(async {
@@ -234,7 +234,7 @@ struct StuckLog {
     full: bool,
     file: Arc<dyn DiskFile>,
     mark: DirtyMark,
-    begun: AtomicU64,
+    writes_started: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -261,12 +261,12 @@ impl DirectFile for StuckFile {
 impl Syncable for StuckLog {
     fn begin_sync(&self) -> Option<SyncBatch> {
         let (name, file, data) = ("stuck-0".into(), self.file.clone(), vec![Bytes::from_static(b"long")]);
-        let staged = vec![Recent { name, history: 0, segment: 0, position: 0, data, file }];
+        let staged = vec![StagedWrite { name, history: 0, segment: 0, position: 0, data, file }];
         Some(SyncBatch { files: Vec::new(), whole: true, end: 4, generation: 0, staged })
     }
 
-    fn begin_write(&self, _what: What) -> io::Result<Option<Vec<BlockWrite>>> {
-        self.begun.fetch_add(1, Ordering::Relaxed);
+    fn begin_write(&self, _what: WriteScope) -> io::Result<Option<Vec<BlockWrite>>> {
+        self.writes_started.fetch_add(1, Ordering::Relaxed);
         if self.full {
             return Err(io::ErrorKind::StorageFull.into());
         }
@@ -292,13 +292,13 @@ impl StuckLog {
             full,
             file,
             mark: setup.commit.register(me.clone()),
-            begun: AtomicU64::new(0),
+            writes_started: AtomicU64::new(0),
         })
     }
 }
 
 #[test]
-fn what_finds_no_room_is_tried_once_for_each_mark() {
+fn a_write_to_a_full_disk_is_tried_once_per_mark() {
     let setup = Setup::new();
     let log = StuckLog::new(&setup, true);
     block_on(async {
@@ -308,7 +308,7 @@ fn what_finds_no_room_is_tried_once_for_each_mark() {
             for _ in 0..20 {
                 assert!(poll_once(run.as_mut()).await.is_pending());
             }
-            assert_eq!(log.begun.load(Ordering::Relaxed), times);
+            assert_eq!(log.writes_started.load(Ordering::Relaxed), times);
         }
         setup.commit.close();
         run.await;
@@ -316,7 +316,7 @@ fn what_finds_no_room_is_tried_once_for_each_mark() {
 }
 
 #[test]
-fn a_log_that_is_marked_while_it_is_written_waits_for_a_turn_once() {
+fn a_log_marked_during_its_file_commit_is_queued_once() {
     let setup = Setup::new();
     let log = StuckLog::new(&setup, false);
     block_on(async {
@@ -329,7 +329,7 @@ fn a_log_that_is_marked_while_it_is_written_waits_for_a_turn_once() {
 }
 
 #[test]
-fn what_is_long_holds_up_itself_and_nobody_else() {
+fn a_slow_file_commit_does_not_delay_other_logs() {
     let setup = Setup::new();
     let short = setup.log("short");
     let stuck = StuckLog::new(&setup, false);
@@ -341,31 +341,31 @@ fn what_is_long_holds_up_itself_and_nobody_else() {
             assert!(poll_once(run.as_mut()).await.is_pending());
             assert_eq!(short.completions().last(), Some(&end));
         }
-        assert_eq!(stuck.begun.load(Ordering::Relaxed), 1, "one write per log at a time");
+        assert_eq!(stuck.writes_started.load(Ordering::Relaxed), 1, "one write per log at a time");
         setup.commit.close();
         assert!(poll_once(run.as_mut()).await.is_pending(), "shutdown waits for all appended data");
         // Dropping the loop releases the log, so a new loop can write it.
         drop(run);
         let mut run = Box::pin(setup.commit.run(()));
         assert!(poll_once(run.as_mut()).await.is_pending());
-        assert_eq!(stuck.begun.load(Ordering::Relaxed), 2);
+        assert_eq!(stuck.writes_started.load(Ordering::Relaxed), 2);
     });
 }
 
 #[test]
-fn a_disk_too_broken_for_the_marker_does_not_hide_the_poison() {
+fn poisoning_is_reported_even_if_the_marker_write_fails() {
     let setup = Setup::new();
     let a = setup.log("a");
     a.append(b"1");
     setup.disk.inject(Fault::FailSync("/d/a".to_owned()));
     setup.disk.inject(Fault::FailNames(POISON_MARKER.to_owned()));
-    assert_eq!(block_on(setup.commit.turn()), 0);
+    assert_eq!(block_on(setup.commit.commit_round()), 0);
     assert!(!setup.disk.exists(&Path::new("/d").join(POISON_MARKER)).unwrap());
     assert_eq!(a.state.lock().poisoned.len(), 1);
 }
 
 #[test]
-fn a_failure_met_by_a_turn_that_was_dropped_is_not_forgotten() {
+fn a_failure_in_a_cancelled_round_is_not_lost() {
     for polls in 1..8 {
         let setup = Setup::new();
         setup.disk.set_slowness(4);
@@ -374,15 +374,15 @@ fn a_failure_met_by_a_turn_that_was_dropped_is_not_forgotten() {
         b.append(b"1");
         setup.disk.inject(Fault::FailSync("/d/a".to_owned()));
         block_on(async {
-            let mut turn = Box::pin(setup.commit.turn());
+            let mut round = Box::pin(setup.commit.commit_round());
             for _ in 0..polls {
-                if poll_once(turn.as_mut()).await.is_ready() {
+                if poll_once(round.as_mut()).await.is_ready() {
                     break;
                 }
             }
-            drop(turn);
+            drop(round);
             a.append(b"2");
-            setup.commit.turn().await;
+            setup.commit.commit_round().await;
         });
         assert_eq!(a.completions(), Vec::<i64>::new(), "dropped after {polls} polls");
     }

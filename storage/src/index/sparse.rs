@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// Read size for validating a whole index.
-const CHUNK: usize = 64 << 10;
+const SCAN_CHUNK_BYTES: usize = 64 << 10;
 
 /// Returns the number of entries per block, the unit of reading and caching.
 const fn block_entries<E: Entry>() -> u64 {
@@ -28,16 +28,16 @@ pub(crate) struct Prefix<E> {
 }
 
 /// Scans an index from the start for as long as its entries are in order and `is_valid` accepts them. Blocks.
-pub(crate) fn valid_prefix<E: Entry>(file: &dyn DiskFile, sane: impl Fn(&E) -> bool) -> io::Result<Prefix<E>> {
+pub(crate) fn valid_prefix<E: Entry>(file: &dyn DiskFile, is_valid: impl Fn(&E) -> bool) -> io::Result<Prefix<E>> {
     let mut prefix = Prefix { entries: 0, last: None };
-    let chunk = CHUNK / E::SIZE * E::SIZE;
+    let chunk = SCAN_CHUNK_BYTES / E::SIZE * E::SIZE;
     let mut buffer = vec![0; chunk];
     loop {
         let read = file.read_at(&mut buffer, prefix.entries * E::SIZE as u64)?;
         for bytes in buffer[..read].chunks_exact(E::SIZE) {
             let Some(entry) = E::decode(bytes) else { return Ok(prefix) };
             let fits = prefix.last.as_ref().map_or(entry.may_be_first(), |last: &E| entry.follows(last));
-            if !fits || !sane(&entry) {
+            if !fits || !is_valid(&entry) {
                 return Ok(prefix);
             }
             prefix = Prefix { entries: prefix.entries + 1, last: Some(entry) };
@@ -50,7 +50,10 @@ pub(crate) fn valid_prefix<E: Entry>(file: &dyn DiskFile, sane: impl Fn(&E) -> b
 
 /// Finds the same prefix as [`valid_prefix`] by binary search, reading only a few entries. The result is wrong unless
 /// all valid entries precede all invalid ones, so the caller must verify the last entry. Blocks.
-pub(crate) fn sane_prefix<E: Entry>(file: &dyn DiskFile, sane: impl Fn(&E) -> bool) -> io::Result<Prefix<E>> {
+pub(crate) fn bisect_valid_prefix<E: Entry>(
+    file: &dyn DiskFile,
+    is_valid: impl Fn(&E) -> bool,
+) -> io::Result<Prefix<E>> {
     let entries = file.len()? / E::SIZE as u64;
     // Read a small index in one call.
     let mut short = Vec::new();
@@ -66,7 +69,7 @@ pub(crate) fn sane_prefix<E: Entry>(file: &dyn DiskFile, sane: impl Fn(&E) -> bo
     let (mut low, mut high, mut last) = (0, entries, None);
     while low < high {
         let middle = low + (high - low) / 2;
-        match entry(middle)?.filter(|entry| entry.may_be_first() && sane(entry)) {
+        match entry(middle)?.filter(|entry| entry.may_be_first() && is_valid(entry)) {
             Some(entry) => (low, last) = (middle + 1, Some(entry)),
             None => high = middle,
         }
@@ -103,16 +106,16 @@ impl SparseIndex<'_> {
     pub(crate) async fn last_where<E: Entry>(&self, below: impl Fn(&E) -> bool) -> io::Result<Option<(u64, E)>> {
         let (mut low, mut high) = (0, self.entries);
         let mut found = None;
-        let mut held: Option<(u64, Bytes)> = None;
+        let mut last_block: Option<(u64, Bytes)> = None;
         while low < high {
             let middle = low + (high - low) / 2;
             let number = middle / block_entries::<E>();
-            let block = match held.take() {
+            let block = match last_block.take() {
                 Some((at, block)) if at == number => block,
                 _ => self.block::<E>(number).await?,
             };
             let entry = in_block(&block, middle);
-            held = Some((number, block));
+            last_block = Some((number, block));
             match entry {
                 Some(entry) if below(&entry) => {
                     found = Some((middle, entry));

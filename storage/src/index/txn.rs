@@ -25,15 +25,15 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<AbortedTxn> {
         last_offset: i64::from_be_bytes(be(bytes, 18)?),
         last_stable_offset: i64::from_be_bytes(be(bytes, 26)?),
     };
-    let sane = version == VERSION
+    let is_valid = version == VERSION
         && txn.producer_id >= 0
         && txn.first_offset >= 0
         && txn.first_offset < txn.last_offset
         && txn.last_stable_offset >= 0;
-    sane.then_some(txn)
+    is_valid.then_some(txn)
 }
 
 /// Returns whether the transaction overlaps the fetched range `from..upper`.
-pub(crate) fn concerns(txn: &AbortedTxn, from: i64, upper: i64) -> bool {
+pub(crate) fn overlaps(txn: &AbortedTxn, from: i64, upper: i64) -> bool {
     txn.last_offset >= from && txn.first_offset < upper
 }

@@ -17,8 +17,8 @@ use tokio::sync::{Semaphore, oneshot};
 use super::{
     AlignedBuffer, IoFuture,
     os::{
-        DirectRead, DirectWrite, Driver, OpenFile, OsDisk, PartialRead, SyncKind, read_fully, read_past_cache,
-        sync_file, write_fully,
+        DirectRead, DirectWrite, Driver, OpenFile, OsDisk, PartialRead, SyncKind, read_direct, read_fully, sync_file,
+        write_fully,
     },
 };
 
@@ -137,7 +137,7 @@ impl Driver for Threads {
 
     fn read_past_cache(&self, file: Arc<OpenFile>, mut read: DirectRead) -> IoFuture<AlignedBuffer> {
         self.run(move || {
-            read_past_cache(&file, &mut read)?;
+            read_direct(&file, &mut read)?;
             Ok(read.buffer)
         })
     }

@@ -8,14 +8,14 @@ use super::AlignedBuffer;
 
 /// A pool of equally sized buffers. Callers must limit how many are in use at once.
 pub(crate) struct BufferPool {
-    room: usize,
-    together: usize,
-    most: usize,
-    free: Mutex<Free>,
+    capacity: usize,
+    batch_size: usize,
+    max_free: usize,
+    free: Mutex<FreeList>,
 }
 
 #[derive(Default)]
-struct Free {
+struct FreeList {
     buffers: Vec<AlignedBuffer>,
     used: bool,
 }
@@ -29,8 +29,8 @@ impl fmt::Debug for BufferPool {
 impl BufferPool {
     /// Creates a pool of buffers of `capacity` bytes, a multiple of [`super::direct::ALIGNMENT`]. It allocates
     /// `batch_size` buffers at a time and keeps at most `max_free` unused ones.
-    pub(crate) fn new(room: usize, together: usize, most: usize) -> BufferPool {
-        BufferPool { room, together, most, free: Mutex::default() }
+    pub(crate) fn new(capacity: usize, batch_size: usize, max_free: usize) -> BufferPool {
+        BufferPool { capacity, batch_size, max_free, free: Mutex::default() }
     }
 
     /// Takes an empty buffer.
@@ -38,15 +38,15 @@ impl BufferPool {
         let mut free = self.free.lock();
         free.used = true;
         if free.buffers.is_empty() {
-            free.buffers = AlignedBuffer::several(self.together, self.room);
+            free.buffers = AlignedBuffer::several(self.batch_size, self.capacity);
         }
-        free.buffers.pop().unwrap_or_else(|| AlignedBuffer::new(self.room))
+        free.buffers.pop().unwrap_or_else(|| AlignedBuffer::new(self.capacity))
     }
 
     /// Returns a buffer to the pool.
     pub(crate) fn give_back(&self, mut buffer: AlignedBuffer) {
         let mut free = self.free.lock();
-        if free.buffers.len() < self.most {
+        if free.buffers.len() < self.max_free {
             buffer.clear();
             free.buffers.push(buffer);
         }
@@ -66,14 +66,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn buffers_are_used_again_until_nobody_wants_them() {
+    fn buffers_are_reused_and_freed_when_idle() {
         let pool = BufferPool::new(4096, 2, 3);
         let mut first = pool.take();
         assert!(first.push(b"content"));
-        let place = first.as_ptr();
+        let address = first.as_ptr();
         pool.give_back(first);
-        let again = pool.take();
-        assert!(again.is_empty() && again.as_ptr() == place);
+        let reused = pool.take();
+        assert!(reused.is_empty() && reused.as_ptr() == address);
         let others: Vec<AlignedBuffer> = (0..4).map(|_| pool.take()).collect();
         others.into_iter().for_each(|buffer| pool.give_back(buffer));
         assert_eq!(pool.free.lock().buffers.len(), 3);

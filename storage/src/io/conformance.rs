@@ -36,14 +36,14 @@ pub async fn all(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     removing(disk, &fresh("removing")?)?;
     syncing(disk, &fresh("syncing")?).await?;
     direct(disk, &fresh("direct")?).await?;
-    many_at_once(disk, &fresh("many")?).await?;
+    concurrent_operations(disk, &fresh("many")?).await?;
     locking(disk, &fresh("locking")?)?;
     space(disk, &fresh("space")?)?;
     replacing(disk, &fresh("replacing")?)
 }
 
 #[track_caller]
-fn refused<T: Debug>(result: io::Result<T>, kind: ErrorKind) {
+fn assert_fails<T: Debug>(result: io::Result<T>, kind: ErrorKind) {
     match result {
         Err(error) => assert_eq!(error.kind(), kind, "{error}"),
         Ok(value) => panic!("{kind:?} expected, got {value:?}"),
@@ -61,26 +61,26 @@ fn read(file: &dyn DiskFile, offset: u64, len: usize) -> io::Result<Vec<u8>> {
     Ok(buffer)
 }
 
-fn make(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<()> {
+fn create_file(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<()> {
     write(&*disk.open(path, OpenMode::CreateNew)?, 0, content)
 }
 
 fn opening(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let path = dir.join("file");
-    refused(disk.open(&path, OpenMode::Read), ErrorKind::NotFound);
-    refused(disk.open(&path, OpenMode::Write), ErrorKind::NotFound);
-    refused(disk.open(&dir.join("no/file"), OpenMode::Create), ErrorKind::NotFound);
-    refused(disk.open(dir, OpenMode::Read), ErrorKind::IsADirectory);
+    assert_fails(disk.open(&path, OpenMode::Read), ErrorKind::NotFound);
+    assert_fails(disk.open(&path, OpenMode::Write), ErrorKind::NotFound);
+    assert_fails(disk.open(&dir.join("no/file"), OpenMode::Create), ErrorKind::NotFound);
+    assert_fails(disk.open(dir, OpenMode::Read), ErrorKind::IsADirectory);
     assert!(disk.open(&path, OpenMode::Create)?.is_empty()?);
-    refused(disk.open(&path, OpenMode::CreateNew), ErrorKind::AlreadyExists);
+    assert_fails(disk.open(&path, OpenMode::CreateNew), ErrorKind::AlreadyExists);
     write(&*disk.open(&path, OpenMode::Write)?, 0, b"content")?;
     assert_eq!(disk.open(&path, OpenMode::Create)?.len()?, 7, "an existing file is left as it is");
     let reader = disk.open(&path, OpenMode::Read)?;
     assert_eq!(read(&*reader, 0, 100)?, b"content");
     assert!(write(&*reader, 0, b"x").is_err(), "opened for reading");
     assert!(reader.truncate(0).is_err(), "opened for reading");
-    refused(disk.open_dir(&path), ErrorKind::NotADirectory);
-    refused(disk.open_dir(&dir.join("no")), ErrorKind::NotFound);
+    assert_fails(disk.open_dir(&path), ErrorKind::NotADirectory);
+    assert_fails(disk.open_dir(&dir.join("no")), ErrorKind::NotFound);
     Ok(())
 }
 
@@ -159,8 +159,8 @@ fn lengths(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
 
 fn names(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let (a, b) = (dir.join("a"), dir.join("b"));
-    make(disk, &a, b"first")?;
-    make(disk, &b, b"second!")?;
+    create_file(disk, &a, b"first")?;
+    create_file(disk, &b, b"second!")?;
     let replaced = disk.open(&b, OpenMode::Read)?;
     let moved = disk.open(&a, OpenMode::Write)?;
     disk.rename(&a, &b)?;
@@ -168,14 +168,14 @@ fn names(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     write(&*moved, 5, b"+")?;
     assert_eq!(read(&*disk.open(&b, OpenMode::Read)?, 0, 10)?, b"first+", "handles follow the file");
     assert_eq!(read(&*replaced, 0, 10)?, b"second!", "a replaced file stays readable through its handles");
-    refused(disk.rename(&a, &b), ErrorKind::NotFound);
-    refused(disk.rename(&b, &dir.join("other/b")), ErrorKind::InvalidInput);
+    assert_fails(disk.rename(&a, &b), ErrorKind::NotFound);
+    assert_fails(disk.rename(&b, &dir.join("other/b")), ErrorKind::InvalidInput);
     disk.rename(&b, &b)?;
     disk.create_dir_all(&dir.join("d/e/f"))?;
     disk.create_dir_all(&dir.join("d/e/f"))?;
-    refused(disk.create_dir_all(&b), ErrorKind::AlreadyExists);
-    refused(disk.create_dir_all(&b.join("x")), ErrorKind::NotADirectory);
-    make(disk, &dir.join("d/e/f/g"), b"123")?;
+    assert_fails(disk.create_dir_all(&b), ErrorKind::AlreadyExists);
+    assert_fails(disk.create_dir_all(&b.join("x")), ErrorKind::NotADirectory);
+    create_file(disk, &dir.join("d/e/f/g"), b"123")?;
     assert!(disk.rename(&b, &dir.join("d")).is_err(), "a directory is not replaced");
     disk.rename(&dir.join("d"), &dir.join("c"))?;
     assert!(disk.exists(&dir.join("c/e/f/g"))?);
@@ -183,44 +183,44 @@ fn names(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let entry = |name: &str, is_dir, len| Entry { name: name.to_owned(), is_dir, len };
     assert_eq!(disk.list(dir)?, [entry("b", false, 6), entry("c", true, 0)]);
     assert_eq!(disk.list(&dir.join("c/e/f"))?, [entry("g", false, 3)]);
-    refused(disk.list(&dir.join("no")), ErrorKind::NotFound);
-    refused(disk.list(&b), ErrorKind::NotADirectory);
+    assert_fails(disk.list(&dir.join("no")), ErrorKind::NotFound);
+    assert_fails(disk.list(&b), ErrorKind::NotADirectory);
     Ok(())
 }
 
 fn moving(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-    let (from, there) = (dir.join("file"), dir.join("there"));
-    disk.create_dir_all(&there)?;
-    make(disk, &from, b"content")?;
-    make(disk, &there.join("file"), b"replaced")?;
+    let (from, target_dir) = (dir.join("file"), dir.join("there"));
+    disk.create_dir_all(&target_dir)?;
+    create_file(disk, &from, b"content")?;
+    create_file(disk, &target_dir.join("file"), b"replaced")?;
     let file = disk.open(&from, OpenMode::Read)?;
-    disk.move_file(&from, &there.join("file"))?;
+    disk.move_file(&from, &target_dir.join("file"))?;
     assert!(!disk.exists(&from)?);
     assert_eq!(read(&*file, 0, 10)?, b"content");
     drop(file);
-    assert_eq!(read(&*disk.open(&there.join("file"), OpenMode::Read)?, 0, 10)?, b"content");
-    refused(disk.move_file(&from, &there.join("file")), ErrorKind::NotFound);
+    assert_eq!(read(&*disk.open(&target_dir.join("file"), OpenMode::Read)?, 0, 10)?, b"content");
+    assert_fails(disk.move_file(&from, &target_dir.join("file")), ErrorKind::NotFound);
     Ok(())
 }
 
 fn removing(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let path = dir.join("file");
-    make(disk, &path, b"content")?;
+    create_file(disk, &path, b"content")?;
     let file = disk.open(&path, OpenMode::Write)?;
     disk.remove_file(&path)?;
     assert!(!disk.exists(&path)?);
     write(&*file, 7, b"!")?;
     assert_eq!(read(&*file, 0, 10)?, b"content!", "open handles keep working");
-    refused(disk.remove_file(&path), ErrorKind::NotFound);
-    make(disk, &path, b"")?;
+    assert_fails(disk.remove_file(&path), ErrorKind::NotFound);
+    create_file(disk, &path, b"")?;
     assert!(disk.open(&path, OpenMode::Read)?.is_empty()?, "a recreated file is empty");
     disk.create_dir_all(&dir.join("d/e"))?;
-    make(disk, &dir.join("d/e/f"), b"x")?;
-    make(disk, &dir.join("d/g"), b"x")?;
+    create_file(disk, &dir.join("d/e/f"), b"x")?;
+    create_file(disk, &dir.join("d/g"), b"x")?;
     assert!(disk.remove_file(&dir.join("d")).is_err(), "remove_file rejects a directory");
     disk.remove_dir_all(&dir.join("d"))?;
     assert!(!disk.exists(&dir.join("d"))?);
-    refused(disk.remove_dir_all(&dir.join("d")), ErrorKind::NotFound);
+    assert_fails(disk.remove_dir_all(&dir.join("d")), ErrorKind::NotFound);
     Ok(())
 }
 
@@ -236,7 +236,7 @@ async fn syncing(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     handle.sync().await?;
     handle.sync_now()?;
     disk.sync_dir(dir)?;
-    refused(disk.sync_dir(&dir.join("no")), ErrorKind::NotFound);
+    assert_fails(disk.sync_dir(&dir.join("no")), ErrorKind::NotFound);
     assert!(handle.len().is_err(), "a directory has no length");
     assert!(handle.read(0, 1).await.is_err());
     assert!(write(&*handle, 0, b"x").is_err());
@@ -253,27 +253,27 @@ fn filled(byte: u8, blocks: usize) -> AlignedBuffer {
 
 async fn direct(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let (path, block) = (dir.join("file"), ALIGNMENT as u64);
-    refused(disk.open_direct(&dir.join("no/file"), OpenMode::Create), ErrorKind::NotFound);
-    refused(disk.open_direct(dir, OpenMode::Create), ErrorKind::IsADirectory);
+    assert_fails(disk.open_direct(&dir.join("no/file"), OpenMode::Create), ErrorKind::NotFound);
+    assert_fails(disk.open_direct(dir, OpenMode::Create), ErrorKind::IsADirectory);
     let file = disk.open_direct(&path, OpenMode::Create)?;
     assert!(file.is_empty()?);
     let buffer = file.write(filled(1, 4), 0, DirectMode::Durable).await?;
     assert_eq!(buffer.len(), 4 * ALIGNMENT, "the buffer is returned");
     file.write(filled(2, 1), block, DirectMode::Durable).await?;
     assert_eq!(file.len()?, 4 * block);
-    let again = disk.open_direct(&path, OpenMode::Create)?;
-    assert_eq!(again.len()?, 4 * block, "an existing file is left as it is");
+    let reopened = disk.open_direct(&path, OpenMode::Create)?;
+    assert_eq!(reopened.len()?, 4 * block, "an existing file is left as it is");
     let parts = [(0, 3), (2, 4), (4, 5)];
-    let writes = parts.map(|(at, byte)| again.write(filled(byte, 1), at * block, DirectMode::Durable));
+    let writes = parts.map(|(at, byte)| reopened.write(filled(byte, 1), at * block, DirectMode::Durable));
     join_all(writes).await.into_iter().try_for_each(|written| written.map(drop))?;
     // A write continues after its future is dropped.
-    start(&mut file.write(filled(6, 1), 6 * block, DirectMode::Durable));
+    poll_once(&mut file.write(filled(6, 1), 6 * block, DirectMode::Durable));
     file.write(filled(7, 1), 7 * block, DirectMode::Durable).await?;
     let content = read(&*disk.open(&path, OpenMode::Read)?, 0, 6 * ALIGNMENT)?;
     let bytes: Vec<u8> = content.chunks(ALIGNMENT).map(|part| part[0]).collect();
     assert_eq!(bytes, [3, 2, 4, 1, 5, 0]);
     assert!(content.chunks(ALIGNMENT).all(|part| part.iter().all(|byte| *byte == part[0])));
-    direct_beside_cached(disk, &dir.join("plain")).await?;
+    mixed_direct_and_buffered_writes(disk, &dir.join("plain")).await?;
     direct_reads(disk, &dir.join("read")).await
 }
 
@@ -291,15 +291,15 @@ async fn direct_reads(disk: &dyn Disk, path: &Path) -> io::Result<()> {
         let len = blocks * ALIGNMENT;
         file.read_past_cache(&|| AlignedBuffer::new(len), first * block, len)
     };
-    refused(read(30, 20).await, ErrorKind::Unsupported);
+    assert_fails(read(30, 20).await, ErrorKind::Unsupported);
     file.sync().await?;
     for (first, blocks, expected) in [(3, 20, 20 * ALIGNMENT), (30, 20, 10 * ALIGNMENT + 100), (50, 1, 0)] {
         match read(first, blocks).await {
             Ok(buffer) => {
                 assert_eq!(buffer.len(), expected, "shorter only at the end of the file");
-                let right =
+                let is_correct =
                     |(at, part): (usize, &[u8])| part.iter().all(|byte| usize::from(*byte) == first as usize + at);
-                assert!(buffer.chunks(ALIGNMENT).enumerate().all(right));
+                assert!(buffer.chunks(ALIGNMENT).enumerate().all(is_correct));
             }
             Err(error) => assert_eq!(error.kind(), ErrorKind::Unsupported, "{error}"),
         }
@@ -308,9 +308,9 @@ async fn direct_reads(disk: &dyn Disk, path: &Path) -> io::Result<()> {
 }
 
 /// Checks direct writes of whole blocks between buffered writes, the pattern that appends use.
-async fn direct_beside_cached(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+async fn mixed_direct_and_buffered_writes(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     let block = ALIGNMENT as u64;
-    refused(disk.open_direct(path, OpenMode::Write), ErrorKind::NotFound);
+    assert_fails(disk.open_direct(path, OpenMode::Write), ErrorKind::NotFound);
     let cached = disk.open(path, OpenMode::CreateNew)?;
     let direct = disk.open_direct(path, OpenMode::Write)?;
     write(&*cached, 0, &[1; 5000])?;
@@ -323,7 +323,7 @@ async fn direct_beside_cached(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     let expected = [vec![1; 2 * ALIGNMENT], vec![2; 3 * ALIGNMENT], vec![3; 100]].concat();
     assert!(content == expected, "each range has what was written to it");
     // An abandoned write must not overwrite anything written after `wait_until_idle`.
-    start(&mut direct.write(filled(4, 64), 5 * block, DirectMode::Plain));
+    poll_once(&mut direct.write(filled(4, 64), 5 * block, DirectMode::Plain));
     direct.wait_until_idle()?;
     write(&*cached, 5 * block, &[5; 100])?;
     cached.truncate(5 * block + 200)?;
@@ -333,7 +333,7 @@ async fn direct_beside_cached(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-async fn many_at_once(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+async fn concurrent_operations(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let mut files = Vec::new();
     for index in 0..40u8 {
         let file = disk.open(&dir.join(index.to_string()), OpenMode::CreateNew)?;
@@ -341,32 +341,32 @@ async fn many_at_once(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
         files.push(file);
     }
     try_join_all(files.iter().map(|file| file.sync())).await?;
-    let reads = (0..1_000u64).map(|turn| files[(turn % 40) as usize].read(turn * 7, 1_000));
-    for (turn, read) in join_all(reads).await.into_iter().enumerate() {
-        assert!(read?.iter().all(|byte| usize::from(*byte) == turn % 40));
+    let reads = (0..1_000u64).map(|number| files[(number % 40) as usize].read(number * 7, 1_000));
+    for (number, read) in join_all(reads).await.into_iter().enumerate() {
+        assert!(read?.iter().all(|byte| usize::from(*byte) == number % 40));
     }
     // Cancelled operations do not affect other callers.
     for file in &files {
         let (mut sync, mut read) = (file.sync(), file.read(0, 20_000));
-        start(&mut sync);
-        start(&mut read);
+        poll_once(&mut sync);
+        poll_once(&mut read);
     }
     try_join_all(files.iter().map(|file| file.sync())).await?;
     let mut last = files[0].sync();
-    let goes_on = start(&mut last);
+    let is_pending = poll_once(&mut last);
     drop(files);
-    if goes_on { last.await } else { Ok(()) }
+    if is_pending { last.await } else { Ok(()) }
 }
 
 /// Polls an operation once and returns whether it is still pending.
-fn start<T>(operation: &mut IoFuture<T>) -> bool {
+fn poll_once<T>(operation: &mut IoFuture<T>) -> bool {
     Pin::new(operation).poll(&mut Context::from_waker(Waker::noop())).is_pending()
 }
 
 fn locking(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let path = dir.join(".lock");
     let lock = disk.lock_file(&path)?;
-    refused(disk.lock_file(&path), ErrorKind::WouldBlock);
+    assert_fails(disk.lock_file(&path), ErrorKind::WouldBlock);
     assert!(disk.exists(&path)?);
     drop(lock);
     let _again = disk.lock_file(&path)?;
@@ -376,18 +376,18 @@ fn locking(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
 fn space(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let space = disk.space(dir)?;
     assert!(space.total > 0 && space.available <= space.total, "{space:?}");
-    refused(disk.space(&dir.join("no")), ErrorKind::NotFound);
+    assert_fails(disk.space(&dir.join("no")), ErrorKind::NotFound);
     Ok(())
 }
 
 fn replacing(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let path = dir.join("checkpoint");
-    make(disk, &dir.join("checkpoint.tmp"), b"left over by a crash, and longer")?;
+    create_file(disk, &dir.join("checkpoint.tmp"), b"left over by a crash, and longer")?;
     replace_file(disk, &path, b"one")?;
     replace_file(disk, &path, b"two!")?;
     assert_eq!(read_small_file(disk, &path, 4)?, b"two!");
-    refused(read_small_file(disk, &path, 3), ErrorKind::FileTooLarge);
-    refused(read_small_file(disk, &dir.join("no"), 3), ErrorKind::NotFound);
+    assert_fails(read_small_file(disk, &path, 3), ErrorKind::FileTooLarge);
+    assert_fails(read_small_file(disk, &dir.join("no"), 3), ErrorKind::NotFound);
     let left: Vec<String> = disk.list(dir)?.into_iter().map(|entry| entry.name).collect();
     assert_eq!(left, ["checkpoint"]);
     Ok(())

@@ -50,7 +50,7 @@ pub struct AlignedBuffer {
 
 impl fmt::Debug for AlignedBuffer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("AlignedBuffer").field("len", &self.len).field("capacity", &self.room()).finish()
+        f.debug_struct("AlignedBuffer").field("len", &self.len).field("capacity", &self.capacity()).finish()
     }
 }
 
@@ -70,7 +70,7 @@ impl AlignedBuffer {
     }
 
     /// Returns the capacity in bytes.
-    pub fn room(&self) -> usize {
+    pub fn capacity(&self) -> usize {
         self.memory.len()
     }
 
@@ -82,7 +82,7 @@ impl AlignedBuffer {
     /// Appends bytes. Returns false, appending nothing, if they do not fit.
     #[must_use]
     pub fn push(&mut self, bytes: &[u8]) -> bool {
-        let fits = bytes.len() <= self.room() - self.len;
+        let fits = bytes.len() <= self.capacity() - self.len;
         if fits {
             self.memory[self.len..self.len + bytes.len()].copy_from_slice(bytes);
             self.len += bytes.len();
@@ -92,13 +92,13 @@ impl AlignedBuffer {
 
     /// Returns up to `bytes` of the spare capacity. Writing to it does not change the length.
     pub(super) fn spare(&mut self, bytes: usize) -> &mut [u8] {
-        let end = self.room().min(self.len + bytes);
+        let end = self.capacity().min(self.len + bytes);
         &mut self.memory[self.len..end]
     }
 
     /// Extends the content by `bytes` of the spare capacity.
     pub(super) fn advance(&mut self, bytes: usize) {
-        self.len = self.room().min(self.len + bytes);
+        self.len = self.capacity().min(self.len + bytes);
     }
 
     /// Overwrites existing bytes. Panics if the range is outside the content.
@@ -108,7 +108,7 @@ impl AlignedBuffer {
 
     /// Adds zeros up to the next multiple of [`ALIGNMENT`].
     pub fn pad(&mut self) {
-        let padded = self.len.next_multiple_of(ALIGNMENT).min(self.room());
+        let padded = self.len.next_multiple_of(ALIGNMENT).min(self.capacity());
         self.memory[self.len..padded].fill(0);
         self.len = padded;
     }
@@ -122,16 +122,24 @@ impl Deref for AlignedBuffer {
     }
 }
 
+// Names of the last release.
+#[doc(hidden)]
+impl AlignedBuffer {
+    pub fn room(&self) -> usize {
+        self.capacity()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn it_is_aligned_and_bounded() {
+    fn buffer_is_aligned_and_bounded() {
         for bytes in [0, 1, 4096, 10_000] {
             let mut buffer = AlignedBuffer::new(bytes);
-            assert!(buffer.room() >= bytes && buffer.as_ptr().addr().is_multiple_of(ALIGNMENT));
-            assert!(!buffer.push(&vec![1; buffer.room() + 1]) && buffer.is_empty());
+            assert!(buffer.capacity() >= bytes && buffer.as_ptr().addr().is_multiple_of(ALIGNMENT));
+            assert!(!buffer.push(&vec![1; buffer.capacity() + 1]) && buffer.is_empty());
         }
         let mut buffer = AlignedBuffer::new(5000);
         assert!(buffer.push(&[1; 4097]));

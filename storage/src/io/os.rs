@@ -30,8 +30,8 @@ mod spare;
 
 use closing::Closer;
 pub(super) use closing::OpenFile;
-pub(super) use direct::{read_past_cache, write_fully};
-use spare::Spare;
+pub(super) use direct::{read_direct, write_fully};
+use spare::FdReserve;
 
 #[cfg(test)]
 mod tests;
@@ -60,7 +60,7 @@ pub struct DirectRead {
 
 impl DirectRead {
     /// Records that `count` bytes were read and returns whether to continue. A partial block means the end of the file.
-    pub(super) fn goes_on(&mut self, count: usize) -> bool {
+    pub(super) fn record_read(&mut self, count: usize) -> bool {
         self.buffer.advance(count);
         count > 0 && count.is_multiple_of(ALIGNMENT) && self.buffer.len() < self.len
     }
@@ -86,7 +86,7 @@ pub struct DirectWrite {
     pub(super) done: usize,
     pub(super) mode: DirectMode,
     /// Notifies the file when this write ends.
-    _under_way: direct::UnderWay,
+    _in_flight: direct::InFlightGuard,
 }
 
 /// Executes the calls that may wait for the device. Dropping it waits for in-flight calls.
@@ -108,18 +108,18 @@ pub trait Driver: Send + Sync + std::fmt::Debug + 'static {
 #[derive(Debug)]
 pub struct OsDisk<D> {
     driver: Arc<D>,
-    spare: Spare,
+    fd_reserve: FdReserve,
     closer: Arc<Closer>,
 }
 
 impl<D: Driver> OsDisk<D> {
     pub(super) fn with(driver: D) -> OsDisk<D> {
-        OsDisk { driver: Arc::new(driver), spare: Spare::new(), closer: Arc::default() }
+        OsDisk { driver: Arc::new(driver), fd_reserve: FdReserve::new(), closer: Arc::default() }
     }
 
     fn file(&self, file: File, sync: SyncKind) -> Arc<dyn DiskFile> {
         let file = OpenFile::new(file, &self.closer);
-        Arc::new(OsFile { file, driver: self.driver.clone(), sync, advised: AtomicBool::new(false) })
+        Arc::new(OsFile { file, driver: self.driver.clone(), sync, read_ahead_disabled: AtomicBool::new(false) })
     }
 }
 
@@ -142,7 +142,7 @@ pub(super) fn retry<T>(mut call: impl FnMut() -> rustix::io::Result<T>) -> io::R
 
 impl<D: Driver> Disk for OsDisk<D> {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
-        let file = self.spare.open(|| options(mode).open(path))?;
+        let file = self.fd_reserve.open(|| options(mode).open(path))?;
         if !file.metadata()?.is_file() {
             return Err(Errno::ISDIR.into());
         }
@@ -150,12 +150,12 @@ impl<D: Driver> Disk for OsDisk<D> {
     }
 
     fn open_direct(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DirectFile>> {
-        let opened = self.spare.open(|| direct::OsDirect::open(path, mode, self))?;
+        let opened = self.fd_reserve.open(|| direct::OsDirect::open(path, mode, self))?;
         Ok(Arc::new(opened))
     }
 
     fn open_dir(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        let dir = self.spare.open(|| OpenOptions::new().read(true).open(path))?;
+        let dir = self.fd_reserve.open(|| OpenOptions::new().read(true).open(path))?;
         if !dir.metadata()?.is_dir() {
             return Err(Errno::NOTDIR.into());
         }
@@ -180,12 +180,12 @@ impl<D: Driver> Disk for OsDisk<D> {
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.spare.open(|| std::fs::remove_dir_all(path))
+        self.fd_reserve.open(|| std::fs::remove_dir_all(path))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
         let mut entries = Vec::new();
-        for entry in self.spare.open(|| std::fs::read_dir(dir))? {
+        for entry in self.fd_reserve.open(|| std::fs::read_dir(dir))? {
             let entry = entry?;
             let Ok(name) = entry.file_name().into_string() else { continue };
             // The listing usually includes the file type, which saves a `stat`.
@@ -223,7 +223,7 @@ impl<D: Driver> Disk for OsDisk<D> {
     }
 
     fn lock_file(&self, path: &Path) -> io::Result<Box<dyn FileLock>> {
-        let file = self.spare.open(|| options(OpenMode::Create).open(path))?;
+        let file = self.fd_reserve.open(|| options(OpenMode::Create).open(path))?;
         // `flock` also excludes other locks within this process. The `fcntl` lock is the kind that Java programs such
         // as Kafka take.
         retry(|| rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive))?;
@@ -249,19 +249,19 @@ struct OsFile<D> {
     driver: Arc<D>,
     sync: SyncKind,
     /// Kernel read-ahead has been disabled.
-    advised: AtomicBool,
+    read_ahead_disabled: AtomicBool,
 }
 
 /// The maximum number of bytes that one Linux read or write call transfers, rounded down.
-pub(super) const MAX_CALL: usize = 1 << 30;
+pub(super) const MAX_IO_BYTES: usize = 1 << 30;
 
 /// Bytes of page cache written back per step. Other writes and syncs queue behind no more than this at the disk.
-const WRITE_BACK: u64 = 4 << 20;
+const WRITE_BACK_STEP_BYTES: u64 = 4 << 20;
 
 pub(super) fn read_fully(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
     let mut done = 0;
     while done < buffer.len() {
-        let end = buffer.len().min(done + MAX_CALL);
+        let end = buffer.len().min(done + MAX_IO_BYTES);
         match retry(|| rustix::io::pread(file, &mut buffer[done..end], offset + done as u64))? {
             0 => break,
             count => done += count,
@@ -330,10 +330,10 @@ impl<D: Driver> DiskFile for OsFile<D> {
 
     fn read(&self, offset: u64, len: usize) -> IoFuture<Bytes> {
         let (file, driver, sync) = (self.file.clone(), self.driver.clone(), self.sync);
-        let this = OsFile { file, driver, sync, advised: AtomicBool::new(true) };
+        let this = OsFile { file, driver, sync, read_ahead_disabled: AtomicBool::new(true) };
         Box::pin(async move {
-            let rest = this.len()?.saturating_sub(offset);
-            let len = len.min(usize::try_from(rest).unwrap_or(usize::MAX));
+            let remaining = this.len()?.saturating_sub(offset);
+            let len = len.min(usize::try_from(remaining).unwrap_or(usize::MAX));
             let mut buffer = Vec::new();
             let filled = this.read_cached(&mut buffer, offset, len)?;
             if filled == len {
@@ -344,9 +344,14 @@ impl<D: Driver> DiskFile for OsFile<D> {
         })
     }
 
-    fn read_past_cache(&self, room: &dyn Fn() -> AlignedBuffer, offset: u64, len: usize) -> IoFuture<AlignedBuffer> {
+    fn read_past_cache(
+        &self,
+        allocate: &dyn Fn() -> AlignedBuffer,
+        offset: u64,
+        len: usize,
+    ) -> IoFuture<AlignedBuffer> {
         match direct::open_cold(&self.file, offset, len) {
-            Ok(file) => self.driver.read_past_cache(file, DirectRead { buffer: room(), offset, len }),
+            Ok(file) => self.driver.read_past_cache(file, DirectRead { buffer: allocate(), offset, len }),
             Err(error) => Box::pin(std::future::ready(Err(error))),
         }
     }
@@ -354,7 +359,12 @@ impl<D: Driver> DiskFile for OsFile<D> {
     fn read_cached(&self, buffer: &mut Vec<u8>, offset: u64, len: usize) -> io::Result<usize> {
         let mut done = 0;
         while done < len {
-            match syscall::append_cached(self.file.as_fd(), buffer, offset + done as u64, (len - done).min(MAX_CALL)) {
+            match syscall::append_cached(
+                self.file.as_fd(),
+                buffer,
+                offset + done as u64,
+                (len - done).min(MAX_IO_BYTES),
+            ) {
                 Ok(0) => break,
                 Ok(count) => done += count,
                 Err(error) => match Errno::from_io_error(&error) {
@@ -382,7 +392,7 @@ impl<D: Driver> DiskFile for OsFile<D> {
     }
 
     fn no_read_ahead(&self) {
-        if !self.advised.swap(true, Ordering::Relaxed) {
+        if !self.read_ahead_disabled.swap(true, Ordering::Relaxed) {
             // This is only a hint, and the file system may not support it.
             #[cfg(target_os = "linux")]
             let _ = rustix::fs::fadvise(self.file.as_fd(), 0, None, Advice::Random);
@@ -392,7 +402,7 @@ impl<D: Driver> DiskFile for OsFile<D> {
     fn write_back(&self, part: Range<u64>) -> io::Result<()> {
         let mut from = part.start;
         while from < part.end {
-            let len = (part.end - from).min(WRITE_BACK);
+            let len = (part.end - from).min(WRITE_BACK_STEP_BYTES);
             let written = syscall::write_back(self.file.as_fd(), from, len);
             match written.as_ref().map_err(Errno::from_io_error) {
                 // The kernel or container does not offer this call, so leave all the work to the sync.

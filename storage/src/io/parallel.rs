@@ -16,11 +16,11 @@ use super::DiskFile;
 use crate::block_on::block_on;
 
 /// Number of files synced concurrently.
-const SYNCS: usize = 64;
+const MAX_CONCURRENT_SYNCS: usize = 64;
 
 /// Syncs files in concurrent groups, lazily as the iterator is consumed. Results are in input order. Blocks.
 pub(crate) fn sync_all(files: &[Arc<dyn DiskFile>]) -> impl Iterator<Item = io::Result<()>> {
-    files.chunks(SYNCS).flat_map(|files| block_on(join_all(files.iter().map(|file| file.sync()))))
+    files.chunks(MAX_CONCURRENT_SYNCS).flat_map(|files| block_on(join_all(files.iter().map(|file| file.sync()))))
 }
 
 /// Calls `work` on every item, using the calling thread and up to `threads - 1` scoped threads. Results are in input
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn items_are_worked_on_side_by_side() {
+    fn items_are_processed_concurrently() {
         // Would hang if one thread did both.
         let barrier = Barrier::new(2);
         assert_eq!(map(2, vec![1, 2], |item| (barrier.wait(), item).1), [1, 2]);

@@ -41,12 +41,12 @@ use node::{DirNode, FileNode, NameChange, Node};
 pub struct SimDisk {
     shared: Arc<Mutex<State>>,
     /// The process incarnation that owns this handle. Handles of earlier incarnations fail.
-    life: u64,
+    incarnation: u64,
 }
 
 impl fmt::Debug for SimDisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SimDisk").field("incarnation", &self.life).finish_non_exhaustive()
+        f.debug_struct("SimDisk").field("incarnation", &self.incarnation).finish_non_exhaustive()
     }
 }
 
@@ -79,7 +79,7 @@ pub enum Fault {
     FailSync(String),
     /// The next write fails after half of it was written.
     FailWrite(String),
-    /// Every read fails, until [`SimDisk::heal`].
+    /// Every read fails, until [`SimDisk::clear_faults`].
     FailReads(String),
     /// The next open for writing, rename or removal fails.
     FailNames(String),
@@ -96,16 +96,16 @@ impl Fault {
 struct State {
     root: Arc<Mutex<DirNode>>,
     rng: StdRng,
-    life: u64,
+    incarnation: u64,
     /// The machine has lost power, and a crash image has replaced this disk.
-    off: bool,
+    powered_off: bool,
     capacity: u64,
     used: u64,
     slowness: u32,
     uncached_percent: u32,
-    hasty: Option<String>,
+    early_ack_path: Option<String>,
     /// Every open fails with `EMFILE`.
-    crowded: bool,
+    out_of_descriptors: bool,
     faults: Vec<Fault>,
     stall: Stall,
     locks: BTreeMap<PathBuf, u64>,
@@ -116,7 +116,7 @@ struct State {
 #[derive(Default)]
 struct Stall {
     /// The number of operations started so far.
-    begun: u64,
+    started: u64,
     /// An operation stalls if its path contains the string and its sequence number is greater than this one.
     after: Option<(String, u64)>,
     waiting: Vec<Waker>,
@@ -127,14 +127,14 @@ impl State {
         State {
             root: Arc::new(Mutex::new(root)),
             rng,
-            life: 0,
-            off: false,
+            incarnation: 0,
+            powered_off: false,
             capacity: 1 << 40,
             used: 0,
             slowness: 0,
             uncached_percent: 0,
-            hasty: None,
-            crowded: false,
+            early_ack_path: None,
+            out_of_descriptors: false,
             faults: Vec::new(),
             stall: Stall::default(),
             locks: BTreeMap::new(),
@@ -144,12 +144,12 @@ impl State {
 
     /// Assigns a sequence number to a new operation.
     fn begin(&mut self) -> u64 {
-        self.stall.begun += 1;
-        self.stall.begun
+        self.stall.started += 1;
+        self.stall.started
     }
 
     /// Returns whether an operation may complete. If not, registers its waker.
-    fn may_end(&mut self, number: u64, path: &Path, waker: &Waker) -> bool {
+    fn may_complete(&mut self, number: u64, path: &Path, waker: &Waker) -> bool {
         let path = path.to_str().unwrap_or_default();
         let waits = self.stall.after.as_ref().is_some_and(|(part, after)| number > *after && path.contains(part));
         if waits {
@@ -167,17 +167,17 @@ impl State {
         self.uncached_percent == 0 || self.rng.random_range(0..100) >= self.uncached_percent
     }
 
-    fn is_hasty(&self, path: &Path) -> bool {
+    fn acks_early(&self, path: &Path) -> bool {
         let path = path.to_str().unwrap_or_default();
-        self.hasty.as_ref().is_some_and(|part| path.contains(part))
+        self.early_ack_path.as_ref().is_some_and(|part| path.contains(part))
     }
 
     fn has_descriptors(&self) -> io::Result<()> {
-        if self.crowded { Err(rustix::io::Errno::MFILE.into()) } else { Ok(()) }
+        if self.out_of_descriptors { Err(rustix::io::Errno::MFILE.into()) } else { Ok(()) }
     }
 
     /// Returns whether a fault of this kind is pending for the path. With `once`, also consumes the fault.
-    fn faulty(&mut self, path: &Path, kind: impl Fn(&Fault) -> bool, once: bool) -> bool {
+    fn trigger_fault(&mut self, path: &Path, kind: impl Fn(&Fault) -> bool, once: bool) -> bool {
         let Some(path) = path.to_str() else { return false };
         let found = self.faults.iter().position(|fault| kind(fault) && path.contains(fault.path_part()));
         if let (Some(index), true) = (found, once) {
@@ -198,20 +198,24 @@ impl SimDisk {
     }
 
     fn of(root: DirNode, rng: StdRng) -> SimDisk {
-        SimDisk { shared: Arc::new(Mutex::new(State::new(root, rng))), life: 0 }
+        SimDisk { shared: Arc::new(Mutex::new(State::new(root, rng))), incarnation: 0 }
     }
 
     /// Locks the state. Fails unless this handle belongs to the current process incarnation.
     fn state(&self) -> io::Result<MutexGuard<'_, State>> {
         let state = self.shared.lock();
-        if state.off || state.life != self.life { Err(eio("the simulated machine is off")) } else { Ok(state) }
+        if state.powered_off || state.incarnation != self.incarnation {
+            Err(eio("the simulated machine is off"))
+        } else {
+            Ok(state)
+        }
     }
 
     /// Simulates a power loss: this disk and all its handles fail from now on. Returns the disk as the next startup
     /// finds it, with the same capacity and slowness and no faults.
     pub fn crash(&self) -> SimDisk {
         let image = self.crash_image();
-        self.shared.lock().off = true;
+        self.shared.lock().powered_off = true;
         image
     }
 
@@ -228,7 +232,7 @@ impl SimDisk {
             fresh.capacity = state.capacity;
             fresh.slowness = state.slowness;
             fresh.uncached_percent = state.uncached_percent;
-            fresh.hasty = state.hasty.clone();
+            fresh.early_ack_path = state.early_ack_path.clone();
         }
         image
     }
@@ -237,9 +241,9 @@ impl SimDisk {
     /// preserved.
     pub fn restart(&self) -> SimDisk {
         let mut state = self.shared.lock();
-        state.life += 1;
+        state.incarnation += 1;
         state.locks.clear();
-        SimDisk { shared: self.shared.clone(), life: state.life }
+        SimDisk { shared: self.shared.clone(), incarnation: state.incarnation }
     }
 
     /// Injects a fault. Faults of the same kind fire in the order of injection.
@@ -248,26 +252,26 @@ impl SimDisk {
     }
 
     /// Removes all pending faults.
-    pub fn heal(&self) {
+    pub fn clear_faults(&self) {
         self.shared.lock().faults.clear();
     }
 
     /// Returns the number of injected faults that have not fired yet.
-    pub fn planned(&self) -> usize {
+    pub fn pending_faults(&self) -> usize {
         self.shared.lock().faults.len()
     }
 
     /// Stalls files whose path contains `path_part`. Asynchronous syncs and direct writes that start from now on do not
-    /// complete until the next call to this method or to [`SimDisk::go_on`]. Those already started complete. This
+    /// complete until the next call to this method or to [`SimDisk::resume`]. Those already started complete. This
     /// deadlocks if the thread that would end the stall blocks on a sync of such a file.
     pub fn stall(&self, path_part: &str) {
         let mut state = self.shared.lock();
-        state.stall.after = Some((path_part.to_owned(), state.stall.begun));
+        state.stall.after = Some((path_part.to_owned(), state.stall.started));
         wake_all(state);
     }
 
     /// Ends the stall.
-    pub fn go_on(&self) {
+    pub fn resume(&self) {
         let mut state = self.shared.lock();
         state.stall.after = None;
         wake_all(state);
@@ -297,13 +301,13 @@ impl SimDisk {
 
     /// Makes syncs and direct writes of files whose path contains `path_part` report success early: each takes effect
     /// only with the file's next one. Used to verify that tests detect an acknowledgement before the sync.
-    pub fn set_hasty(&self, path_part: &str) {
-        self.shared.lock().hasty = Some(path_part.to_owned());
+    pub fn set_early_ack(&self, path_part: &str) {
+        self.shared.lock().early_ack_path = Some(path_part.to_owned());
     }
 
     /// Simulates reaching the open file limit. While set, every open fails.
-    pub fn set_out_of_descriptors(&self, crowded: bool) {
-        self.shared.lock().crowded = crowded;
+    pub fn set_out_of_descriptors(&self, out_of_descriptors: bool) {
+        self.shared.lock().out_of_descriptors = out_of_descriptors;
     }
 
     /// Flips one bit of a file, durably, as bit rot does.
@@ -326,7 +330,7 @@ impl SimDisk {
         let mut state = self.state()?;
         state.has_descriptors()?;
         let (dir, name) = parent_of(&state.root, path)?;
-        if mode != OpenMode::Read && state.faulty(path, |fault| matches!(fault, Fault::FailNames(_)), true) {
+        if mode != OpenMode::Read && state.trigger_fault(path, |fault| matches!(fault, Fault::FailNames(_)), true) {
             return Err(eio("simulated directory error"));
         }
         let found = dir.lock().live.get(&name).cloned();
@@ -446,13 +450,13 @@ fn remove_all(state: &mut State, dir: &Arc<Mutex<DirNode>>) {
 impl Disk for SimDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let node = self.open_node(path, mode)?;
-        let held = node.lock().held.clone();
+        let held = node.lock().handles.clone();
         Ok(Arc::new(SimFile { disk: self.clone(), node, writable: mode != OpenMode::Read, _held: held }))
     }
 
     fn open_direct(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DirectFile>> {
         let node = self.open_node(path, mode)?;
-        let held = node.lock().held.clone();
+        let held = node.lock().handles.clone();
         Ok(Arc::new(direct::SimDirect { disk: self.clone(), node, _held: held }))
     }
 
@@ -466,7 +470,7 @@ impl Disk for SimDisk {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         same_directory(from, to)?;
         let mut state = self.state()?;
-        if state.faulty(from, |fault| matches!(fault, Fault::FailNames(_)), true) {
+        if state.trigger_fault(from, |fault| matches!(fault, Fault::FailNames(_)), true) {
             return Err(eio("simulated directory error"));
         }
         let (dir, old) = parent_of(&state.root, from)?;
@@ -489,7 +493,7 @@ impl Disk for SimDisk {
 
     fn move_file(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut state = self.state()?;
-        if state.faulty(from, |fault| matches!(fault, Fault::FailNames(_)), true) {
+        if state.trigger_fault(from, |fault| matches!(fault, Fault::FailNames(_)), true) {
             return Err(eio("simulated directory error"));
         }
         let (source, old) = parent_of(&state.root, from)?;
@@ -507,13 +511,13 @@ impl Disk for SimDisk {
     fn is_held(&self, path: &Path) -> io::Result<bool> {
         let state = self.state()?;
         let file = find_file(&state.root, path)?;
-        let held = Arc::strong_count(&file.lock().held) > 1;
+        let held = Arc::strong_count(&file.lock().handles) > 1;
         Ok(held)
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         let mut state = self.state()?;
-        if state.faulty(path, |fault| matches!(fault, Fault::FailNames(_)), true) {
+        if state.trigger_fault(path, |fault| matches!(fault, Fault::FailNames(_)), true) {
             return Err(eio("simulated directory error"));
         }
         let (dir, name) = parent_of(&state.root, path)?;
@@ -536,9 +540,9 @@ impl Disk for SimDisk {
                 }
                 Some(Node::File(_)) => return Err(wrong_kind(io::ErrorKind::AlreadyExists, path)),
                 None => {
-                    let made = Arc::new(Mutex::new(DirNode::default()));
-                    dir.lock().change(NameChange::Link { name: name.to_owned(), node: Node::Dir(made.clone()) });
-                    made
+                    let created = Arc::new(Mutex::new(DirNode::default()));
+                    dir.lock().change(NameChange::Link { name: name.to_owned(), node: Node::Dir(created.clone()) });
+                    created
                 }
             };
         }
@@ -590,7 +594,7 @@ impl Disk for SimDisk {
         if state.locks.contains_key(path) {
             return Err(wrong_kind(io::ErrorKind::WouldBlock, path));
         }
-        state.locks.insert(path.to_owned(), self.life);
+        state.locks.insert(path.to_owned(), self.incarnation);
         Ok(Box::new(SimLock { disk: self.clone(), path: path.to_owned() }))
     }
 }
@@ -608,5 +612,25 @@ impl Drop for SimLock {
         if let Ok(mut state) = self.disk.state() {
             state.locks.remove(&self.path);
         }
+    }
+}
+
+// Names of the last release.
+#[doc(hidden)]
+impl SimDisk {
+    pub fn heal(&self) {
+        self.clear_faults()
+    }
+
+    pub fn planned(&self) -> usize {
+        self.pending_faults()
+    }
+
+    pub fn go_on(&self) {
+        self.resume()
+    }
+
+    pub fn set_hasty(&self, path_part: &str) {
+        self.set_early_ack(path_part)
     }
 }

@@ -64,8 +64,8 @@ pub(super) fn cachestat(file: BorrowedFd<'_>, offset: u64, len: u64) -> io::Resu
 pub(super) fn append_cached(file: BorrowedFd<'_>, buffer: &mut Vec<u8>, offset: u64, len: usize) -> io::Result<usize> {
     let offset = libc::off_t::try_from(offset).map_err(|_| io::ErrorKind::InvalidInput)?;
     buffer.reserve(len);
-    let room = &mut buffer.spare_capacity_mut()[..len];
-    let part = libc::iovec { iov_base: room.as_mut_ptr().cast(), iov_len: len };
+    let spare = &mut buffer.spare_capacity_mut()[..len];
+    let part = libc::iovec { iov_base: spare.as_mut_ptr().cast(), iov_len: len };
     // SAFETY: the single iovec points to the spare capacity of `buffer`, which is at least `len` bytes and exclusively
     // borrowed. The descriptor stays open while it is borrowed.
     let read = unsafe { libc::preadv2(file.as_raw_fd(), &raw const part, 1, offset, libc::RWF_NOWAIT) };
@@ -99,9 +99,9 @@ pub fn give_huge_pages_on_request() {
     const SETTING: &str = "/sys/kernel/mm/transparent_hugepage/enabled";
     let (on, off): (libc::c_ulong, libc::c_ulong) = (1, 0);
     // SAFETY: the call takes no pointers.
-    let known = unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, on, EXCEPT_ADVISED, off, off) } == 0;
+    let supported = unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, on, EXCEPT_ADVISED, off, off) } == 0;
     #[expect(clippy::disallowed_methods, reason = "reads a kernel setting, not a file on disk")]
-    if !known && std::fs::read(SETTING).is_ok_and(|setting| setting.starts_with(b"always [madvise]")) {
+    if !supported && std::fs::read(SETTING).is_ok_and(|setting| setting.starts_with(b"always [madvise]")) {
         // SAFETY: as above.
         unsafe { libc::prctl(libc::PR_SET_THP_DISABLE, off, off, off, off) };
     }
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_just_written_is_in_memory() {
+    fn freshly_written_data_is_cached() {
         let mut file = tempfile::tempfile().unwrap();
         let content: Vec<u8> = (0..100_000_u32).map(|at| at as u8).collect();
         file.write_all(&content).unwrap();

@@ -25,7 +25,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::{
     AlignedBuffer, IoFuture,
-    os::{DirectRead, DirectWrite, Driver, MAX_CALL, OpenFile, OsDisk, PartialRead, SyncKind},
+    os::{DirectRead, DirectWrite, Driver, MAX_IO_BYTES, OpenFile, OsDisk, PartialRead, SyncKind},
 };
 
 mod ring;
@@ -60,13 +60,13 @@ impl UringDisk {
         })?;
         started.recv().map_err(io::Error::other)??;
         let slots = Arc::new(Semaphore::new(MAX_IN_FLIGHT as usize));
-        Ok(OsDisk::with(RingDriver { door: Door { inbox, wake }, slots, thread: Some(thread) }))
+        Ok(OsDisk::with(RingDriver { handle: RingHandle { inbox, wake }, slots, thread: Some(thread) }))
     }
 }
 
 /// The driver of [`UringDisk`].
 pub struct RingDriver {
-    door: Door,
+    handle: RingHandle,
     slots: Arc<Semaphore>,
     thread: Option<JoinHandle<()>>,
 }
@@ -80,7 +80,7 @@ impl fmt::Debug for RingDriver {
 
 /// The handle through which callers submit operations to the ring thread.
 #[derive(Clone)]
-struct Door {
+struct RingHandle {
     inbox: Arc<Mutex<Inbox>>,
     wake: Arc<OwnedFd>,
 }
@@ -94,7 +94,7 @@ struct Inbox {
     broken: bool,
 }
 
-impl Door {
+impl RingHandle {
     fn submit(&self, pending: Pending) -> io::Result<()> {
         let first = {
             let mut inbox = self.inbox.lock();
@@ -108,10 +108,10 @@ impl Door {
             inbox.operations.len() == 1
         };
         // The thread drains the whole inbox, so only the first submitter needs to wake it.
-        if first { self.ring_bell() } else { Ok(()) }
+        if first { self.wake_thread() } else { Ok(()) }
     }
 
-    fn ring_bell(&self) -> io::Result<()> {
+    fn wake_thread(&self) -> io::Result<()> {
         super::os::retry(|| rustix::io::write(&self.wake, &1u64.to_ne_bytes()))?;
         Ok(())
     }
@@ -126,11 +126,11 @@ pub(super) struct Pending {
 
 impl RingDriver {
     fn run(&self, operation: Operation) -> impl Future<Output = io::Result<Operation>> + Send + 'static {
-        let (door, slots) = (self.door.clone(), self.slots.clone());
+        let (handle, slots) = (self.handle.clone(), self.slots.clone());
         async move {
             let slot = slots.acquire_owned().await.map_err(io::Error::other)?;
             let (reply, result) = oneshot::channel();
-            door.submit(Pending { operation, reply, slot })?;
+            handle.submit(Pending { operation, reply, slot })?;
             result.await.map_err(io::Error::other)?
         }
     }
@@ -151,10 +151,10 @@ impl Driver for RingDriver {
     }
 
     fn read_past_cache(&self, file: Arc<OpenFile>, read: DirectRead) -> IoFuture<AlignedBuffer> {
-        let operation = self.run(Operation::ReadPastCache { file, read });
+        let operation = self.run(Operation::ReadDirect { file, read });
         Box::pin(async move {
             match operation.await? {
-                Operation::ReadPastCache { read, .. } => Ok(read.buffer),
+                Operation::ReadDirect { read, .. } => Ok(read.buffer),
                 _ => Err(io::ErrorKind::InvalidData.into()),
             }
         })
@@ -178,8 +178,8 @@ impl Driver for RingDriver {
 
 impl Drop for RingDriver {
     fn drop(&mut self) {
-        self.door.inbox.lock().closing = true;
-        if self.door.ring_bell().is_err() {
+        self.handle.inbox.lock().closing = true;
+        if self.handle.wake_thread().is_err() {
             return;
         }
         if let Some(thread) = self.thread.take() {
@@ -193,13 +193,13 @@ impl Drop for RingDriver {
 
 /// Runs the ring thread until the disk is dropped and no operation is in flight.
 fn drive(mut ring: Ring, inbox: &Mutex<Inbox>) {
-    let mut ended = Vec::new();
+    let mut completed = Vec::new();
     loop {
-        let woken = match ring.wait(&mut ended) {
+        let woken = match ring.wait(&mut completed) {
             Ok(woken) => woken,
-            Err(error) => return give_up(ring, inbox, &error),
+            Err(error) => return fail_all(ring, inbox, &error),
         };
-        for (pending, result) in ended.drain(..) {
+        for (pending, result) in completed.drain(..) {
             if let Some(unfinished) = finish(pending, result) {
                 ring.submit(unfinished);
             }
@@ -224,7 +224,7 @@ fn drive(mut ring: Ring, inbox: &Mutex<Inbox>) {
 /// continues, except for a read at the end of the file.
 fn finish(mut pending: Pending, result: io::Result<usize>) -> Option<Pending> {
     let outcome = match (&mut pending.operation, result) {
-        (Operation::Read { .. } | Operation::ReadPastCache { .. } | Operation::Write { .. }, Err(error))
+        (Operation::Read { .. } | Operation::ReadDirect { .. } | Operation::Write { .. }, Err(error))
             if error.kind() == io::ErrorKind::Interrupted =>
         {
             return Some(pending);
@@ -237,8 +237,8 @@ fn finish(mut pending: Pending, result: io::Result<usize>) -> Option<Pending> {
             }
             Ok(())
         }
-        (Operation::ReadPastCache { read, .. }, Ok(count)) => {
-            if read.goes_on(count) {
+        (Operation::ReadDirect { read, .. }, Ok(count)) => {
+            if read.record_read(count) {
                 return Some(pending);
             }
             Ok(())
@@ -261,7 +261,7 @@ fn finish(mut pending: Pending, result: io::Result<usize>) -> Option<Pending> {
 }
 
 /// Handles a failure of the ring itself by failing all queued and in-flight operations.
-fn give_up(ring: Ring, inbox: &Mutex<Inbox>, error: &io::Error) {
+fn fail_all(ring: Ring, inbox: &Mutex<Inbox>, error: &io::Error) {
     tracing::error!(%error, "io_uring failed; all further syncs and cold reads on this disk will fail. Restart the node");
     let waiting = {
         let mut inbox = inbox.lock();

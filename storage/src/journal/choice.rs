@@ -9,48 +9,51 @@
 
 /// Size thresholds for routing a log's staged data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Rule {
+pub(crate) struct Thresholds {
     /// Data up to this size is journaled even when the journal is nearly full.
     pub(crate) small: usize,
     /// Data of at least this size justifies a sync of its own file.
-    pub(crate) long: usize,
+    pub(crate) large: usize,
 }
 
 /// The journal's current capacity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Room {
+pub(crate) struct Capacity {
     /// Payload bytes that the next frame can hold at its position in the active slot.
     pub(crate) frame: usize,
     /// Maximum payload bytes of any frame.
-    pub(crate) longest: usize,
+    pub(crate) max_frame: usize,
     /// The journal has almost no free slots.
-    pub(crate) scarce: bool,
+    pub(crate) nearly_full: bool,
 }
 
 /// The destination of a log's staged data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum Route {
     /// This round's frame.
     Frame,
     /// The next round's frame, because this one is full.
-    Later,
+    NextRound,
     /// The log's own files, which are written now and synced if an append waits for that.
     Files,
 }
 
 /// Chooses a route for each log of a round, given the number of bytes that each offers.
-pub(crate) fn choose(offers: impl Iterator<Item = usize>, rule: Rule, room: Room) -> Vec<Way> {
-    let mut left = room.frame;
+pub(crate) fn choose(offers: impl Iterator<Item = usize>, thresholds: Thresholds, capacity: Capacity) -> Vec<Route> {
+    let mut left = capacity.frame;
     offers
         .map(|bytes| {
-            if bytes >= rule.long || bytes > room.longest || (room.scarce && bytes > rule.small) {
-                return Way::Files;
+            if bytes >= thresholds.large
+                || bytes > capacity.max_frame
+                || (capacity.nearly_full && bytes > thresholds.small)
+            {
+                return Route::Files;
             }
             if bytes > left {
-                return Way::Later;
+                return Route::NextRound;
             }
             left -= bytes;
-            Way::Frame
+            Route::Frame
         })
         .collect()
 }
@@ -59,34 +62,34 @@ pub(crate) fn choose(offers: impl Iterator<Item = usize>, rule: Rule, room: Room
 mod tests {
     use super::*;
 
-    const RULE: Rule = Rule { small: 4_000, long: 50_000 };
-    const ROOM: Room = Room { frame: 150_000, longest: 200_000, scarce: false };
+    const THRESHOLDS: Thresholds = Thresholds { small: 4_000, large: 50_000 };
+    const CAPACITY: Capacity = Capacity { frame: 150_000, max_frame: 200_000, nearly_full: false };
 
-    fn chosen(offers: &[usize], room: Room) -> Vec<Way> {
-        choose(offers.iter().copied(), RULE, room)
+    fn chosen(offers: &[usize], capacity: Capacity) -> Vec<Route> {
+        choose(offers.iter().copied(), THRESHOLDS, capacity)
     }
 
     #[test]
-    fn a_frame_takes_what_fits_and_leaves_the_rest_to_the_next() {
-        let ways = chosen(&[45_000, 45_000, 49_000, 40_000, 1], ROOM);
-        assert_eq!(ways, [Way::Frame, Way::Frame, Way::Frame, Way::Later, Way::Frame]);
-        let ways = chosen(&[49_000, 49_000, 49_000, 49_000, 49_000], ROOM);
+    fn writes_that_do_not_fit_wait_for_the_next_frame() {
+        let routes = chosen(&[45_000, 45_000, 49_000, 40_000, 1], CAPACITY);
+        assert_eq!(routes, [Route::Frame, Route::Frame, Route::Frame, Route::NextRound, Route::Frame]);
+        let routes = chosen(&[49_000, 49_000, 49_000, 49_000, 49_000], CAPACITY);
         assert_eq!(
-            ways,
-            [Way::Frame, Way::Frame, Way::Frame, Way::Later, Way::Later],
+            routes,
+            [Route::Frame, Route::Frame, Route::Frame, Route::NextRound, Route::NextRound],
             "none is large enough for its own sync"
         );
     }
 
     #[test]
-    fn what_is_long_goes_to_its_file() {
-        let ways = chosen(&[50_000, 49_999, 200_001, 60_000], ROOM);
-        assert_eq!(ways, [Way::Files, Way::Frame, Way::Files, Way::Files]);
+    fn large_writes_go_to_their_files() {
+        let routes = chosen(&[50_000, 49_999, 200_001, 60_000], CAPACITY);
+        assert_eq!(routes, [Route::Files, Route::Frame, Route::Files, Route::Files]);
     }
 
     #[test]
-    fn a_journal_that_is_almost_full_takes_what_is_small() {
-        let ways = chosen(&[90_000, 4_000, 4_001], Room { scarce: true, ..ROOM });
-        assert_eq!(ways, [Way::Files, Way::Frame, Way::Files]);
+    fn a_nearly_full_journal_accepts_only_small_writes() {
+        let routes = chosen(&[90_000, 4_000, 4_001], Capacity { nearly_full: true, ..CAPACITY });
+        assert_eq!(routes, [Route::Files, Route::Frame, Route::Files]);
     }
 }

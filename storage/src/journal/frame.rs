@@ -45,7 +45,7 @@ pub(crate) struct Stamp {
 
 /// The location of an entry's data in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place<'a> {
+pub(crate) struct Location<'a> {
     /// Name of the log's directory.
     pub(crate) name: &'a str,
     /// The log's history number when the data was appended.
@@ -56,7 +56,7 @@ pub(crate) struct Place<'a> {
     pub(crate) position: u64,
 }
 
-impl Place<'_> {
+impl Location<'_> {
     /// Returns the size of an entry, excluding its data.
     pub(crate) fn len(&self) -> usize {
         ENTRY_LEN + self.name.len()
@@ -67,7 +67,7 @@ impl Place<'_> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Entry<'a> {
     /// Where the data belongs.
-    pub(crate) place: Place<'a>,
+    pub(crate) location: Location<'a>,
     /// Whole batches.
     pub(crate) data: &'a [u8],
 }
@@ -85,16 +85,17 @@ impl FrameBuilder {
     /// Starts a frame in `buffer`, replacing its content. The buffer must be large enough for a header.
     pub(crate) fn new(mut buffer: AlignedBuffer) -> FrameBuilder {
         buffer.clear();
-        let _room = buffer.push(&[0; HEADER_LEN]);
+        let _fits = buffer.push(&[0; HEADER_LEN]);
         FrameBuilder { buffer, entries: 0, crc: 0 }
     }
 
     /// Adds an entry whose data is given in chunks. Returns false, adding nothing, if it does not fit.
     #[must_use]
-    pub(crate) fn push(&mut self, place: &Place<'_>, data: &[Bytes]) -> bool {
+    pub(crate) fn push(&mut self, location: &Location<'_>, data: &[Bytes]) -> bool {
         let len = data.iter().map(Bytes::len).sum::<usize>();
-        let fits = place.len() + len <= self.buffer.room() - self.buffer.len() && place.name.len() <= MAX_NAME_LEN;
-        let (Ok(name_len), Ok(data_len)) = (u16::try_from(place.name.len()), u32::try_from(len)) else {
+        let fits =
+            location.len() + len <= self.buffer.capacity() - self.buffer.len() && location.name.len() <= MAX_NAME_LEN;
+        let (Ok(name_len), Ok(data_len)) = (u16::try_from(location.name.len()), u32::try_from(len)) else {
             return false;
         };
         if !fits {
@@ -103,11 +104,11 @@ impl FrameBuilder {
         let mut head = [0; ENTRY_LEN];
         head[..2].copy_from_slice(&name_len.to_be_bytes());
         head[4..8].copy_from_slice(&data_len.to_be_bytes());
-        head[8..16].copy_from_slice(&place.history.to_be_bytes());
-        head[16..24].copy_from_slice(&place.segment.to_be_bytes());
-        head[24..32].copy_from_slice(&place.position.to_be_bytes());
+        head[8..16].copy_from_slice(&location.history.to_be_bytes());
+        head[16..24].copy_from_slice(&location.segment.to_be_bytes());
+        head[24..32].copy_from_slice(&location.position.to_be_bytes());
         self.entries += 1;
-        let mut pieces = [&head, place.name.as_bytes()].into_iter().chain(data.iter().map(|piece| &piece[..]));
+        let mut pieces = [&head, location.name.as_bytes()].into_iter().chain(data.iter().map(|piece| &piece[..]));
         pieces.all(|piece| {
             // Checksum and copy each piece while it is in the CPU cache, which a whole frame would exceed.
             self.crc = crc32c::crc32c_append(self.crc, piece);
@@ -169,9 +170,9 @@ pub(crate) fn parse(bytes: &[u8], expected: Stamp) -> Option<(Vec<Entry<'_>>, us
     }
     let mut entries = Vec::new();
     while !rest.is_empty() {
-        let (entry, behind) = parse_entry(rest)?;
+        let (entry, remaining) = parse_entry(rest)?;
         entries.push(entry);
-        rest = behind;
+        rest = remaining;
     }
     (u32::try_from(entries.len()).ok()? == count).then_some((entries, end.next_multiple_of(ALIGNMENT)))
 }
@@ -182,13 +183,13 @@ fn parse_entry(bytes: &[u8]) -> Option<(Entry<'_>, &[u8])> {
     let (head, rest) = bytes.split_at_checked(ENTRY_LEN)?;
     let (name, rest) = rest.split_at_checked(name_len)?;
     let (data, rest) = rest.split_at_checked(data_len)?;
-    let place = Place {
+    let location = Location {
         name: std::str::from_utf8(name).ok()?,
         history: u64::from_be_bytes(number(head, 8)?),
         segment: i64::from_be_bytes(number(head, 16)?),
         position: u64::from_be_bytes(number(head, 24)?),
     };
-    Some((Entry { place, data }, rest))
+    Some((Entry { location, data }, rest))
 }
 
 #[cfg(test)]
@@ -207,15 +208,15 @@ mod tests {
 
     fn push(builder: &mut FrameBuilder, entry: &Entry<'_>) -> bool {
         let (first, rest) = entry.data.split_at(entry.data.len() / 3);
-        builder.push(&entry.place, &[Bytes::copy_from_slice(first), Bytes::copy_from_slice(rest)])
+        builder.push(&entry.location, &[Bytes::copy_from_slice(first), Bytes::copy_from_slice(rest)])
     }
 
     fn entry<'a>(name: &'a str, data: &'a [u8]) -> Entry<'a> {
-        Entry { place: Place { name, history: 9, segment: 1 << 40, position: 77 }, data }
+        Entry { location: Location { name, history: 9, segment: 1 << 40, position: 77 }, data }
     }
 
     #[test]
-    fn what_was_written_is_read() {
+    fn frames_round_trip() {
         let entries = [entry("a-0", b"some batches"), entry("topic.with-dots_and-7", &[5; 5000]), entry("b-1", b"")];
         let bytes = frame(&entries);
         assert_eq!(bytes.len(), 8192);
@@ -224,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_frame_that_is_due_is_one() {
+    fn a_frame_with_an_unexpected_stamp_is_rejected() {
         let bytes = frame(&[entry("a-0", b"data")]);
         for stamp in [
             Stamp { incarnation: 2, ..STAMP },

@@ -26,13 +26,13 @@ pub(crate) struct Head {
     /// The incarnation whose frames are valid.
     pub(crate) incarnation: u64,
     /// The first valid history of each log, by directory name.
-    pub(crate) voids: BTreeMap<String, u64>,
+    pub(crate) min_histories: BTreeMap<String, u64>,
 }
 
 impl Head {
     pub(crate) fn encode(&self) -> String {
         let mut text = format!("{FIRST_LINE}\nincarnation {}\n", self.incarnation);
-        for (name, history) in &self.voids {
+        for (name, history) in &self.min_histories {
             // Writing to a string cannot fail.
             let _ = writeln!(text, "void {history} {name}");
         }
@@ -56,14 +56,14 @@ impl Head {
         }
         let mut head = Head::default();
         for line in lines {
-            let unusable = || format!("malformed line {line:?}");
-            match line.split_once(' ').ok_or_else(unusable)? {
-                ("incarnation", number) => head.incarnation = number.parse().map_err(|_| unusable())?,
+            let malformed = || format!("malformed line {line:?}");
+            match line.split_once(' ').ok_or_else(malformed)? {
+                ("incarnation", number) => head.incarnation = number.parse().map_err(|_| malformed())?,
                 ("void", rest) => {
-                    let (history, name) = rest.split_once(' ').ok_or_else(unusable)?;
-                    head.voids.insert(name.to_owned(), history.parse().map_err(|_| unusable())?);
+                    let (history, name) = rest.split_once(' ').ok_or_else(malformed)?;
+                    head.min_histories.insert(name.to_owned(), history.parse().map_err(|_| malformed())?);
                 }
-                _ => return Err(unusable()),
+                _ => return Err(malformed()),
             }
         }
         Ok(head)
@@ -76,7 +76,7 @@ impl Head {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             content => content?,
         };
-        let damaged = |reason| {
+        let corrupt = |reason| {
             let text = format!(
                 "{} is corrupt ({reason}). Records acknowledged just before the last crash may exist only in the \
                  journal. Restore the file, or remove it to start without those records",
@@ -84,7 +84,7 @@ impl Head {
             );
             io::Error::new(io::ErrorKind::InvalidData, text)
         };
-        Head::parse(&content).map(Some).map_err(damaged)
+        Head::parse(&content).map(Some).map_err(corrupt)
     }
 
     /// Replaces the head file durably. Blocks.
@@ -98,21 +98,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_says_what_was_written() {
-        let voids = BTreeMap::from([("a-0".to_owned(), 7), ("crc 1-2".to_owned(), u64::MAX)]);
-        let head = Head { incarnation: 12, voids };
+    fn head_round_trips() {
+        let min_histories = BTreeMap::from([("a-0".to_owned(), 7), ("crc 1-2".to_owned(), u64::MAX)]);
+        let head = Head { incarnation: 12, min_histories };
         assert_eq!(Head::parse(head.encode().as_bytes()), Ok(head.clone()));
         assert_eq!(Head::parse(Head::default().encode().as_bytes()), Ok(Head::default()));
     }
 
     #[test]
-    fn damage_is_told() {
-        let text = Head { incarnation: 12, voids: BTreeMap::from([("a-0".to_owned(), 7)]) }.encode();
+    fn corruption_is_detected() {
+        let text = Head { incarnation: 12, min_histories: BTreeMap::from([("a-0".to_owned(), 7)]) }.encode();
         for at in 0..text.len() {
-            let mut damaged = text.clone().into_bytes();
-            damaged[at] ^= 1;
-            let same = Head::parse(&damaged).is_ok_and(|head| head.encode() == text);
-            assert!(Head::parse(&damaged).is_err() || same, "byte {at}");
+            let mut corrupt = text.clone().into_bytes();
+            corrupt[at] ^= 1;
+            let same = Head::parse(&corrupt).is_ok_and(|head| head.encode() == text);
+            assert!(Head::parse(&corrupt).is_err() || same, "byte {at}");
         }
         assert!(Head::parse(b"").is_err() && Head::parse(b"\xff").is_err());
         let newer = "goatq-journal 2\nincarnation 1\n";

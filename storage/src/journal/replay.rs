@@ -35,14 +35,14 @@ pub struct Replayed {
 }
 
 /// The segment files opened so far, by log name and base offset.
-type Touched = BTreeMap<(String, i64), Arc<dyn DiskFile>>;
+type TouchedFiles = BTreeMap<(String, i64), Arc<dyn DiskFile>>;
 
 /// Replays the journal into the segments, syncs them and empties the journal. Returns the new head, and adds the synced
 /// segment files to `synced`.
 pub(super) fn replay(
     disk: &dyn Disk,
     dir: &Path,
-    ended_in_order: bool,
+    clean_shutdown: bool,
     threads: usize,
     synced: &mut BTreeMap<String, BTreeSet<i64>>,
 ) -> io::Result<(Head, Replayed)> {
@@ -50,13 +50,13 @@ pub(super) fn replay(
         remove_slots(disk, dir)?;
         return Ok((Head::default(), Replayed::default()));
     };
-    let slots = present_slots(disk, dir, head.incarnation)?;
+    let slots = valid_slots(disk, dir, head.incarnation)?;
     let mut replayed = Replayed::default();
     if slots.is_empty() {
         return Ok((head, replayed));
     }
-    if !ended_in_order {
-        let mut touched = Touched::new();
+    if !clean_shutdown {
+        let mut touched = TouchedFiles::new();
         for (sequence, slot) in &slots {
             let stamp = Stamp { incarnation: head.incarnation, sequence: *sequence, slot: *slot, position: 0 };
             replay_slot(disk, dir, &head, stamp, threads, &mut touched, &mut replayed)?;
@@ -71,7 +71,7 @@ pub(super) fn replay(
         let Replayed { frames, bytes, files } = replayed;
         tracing::info!(dir = %dir.display(), frames, bytes, files, "replayed journal after unclean shutdown");
     }
-    head = Head { incarnation: head.incarnation.saturating_add(1), voids: BTreeMap::new() };
+    head = Head { incarnation: head.incarnation.saturating_add(1), min_histories: BTreeMap::new() };
     head.write(disk, dir)?;
     Ok((head, replayed))
 }
@@ -86,7 +86,7 @@ fn remove_slots(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
 
 /// Returns the first sequence number and the index of each slot that starts with a frame of this incarnation, in
 /// sequence order.
-fn present_slots(disk: &dyn Disk, dir: &Path, incarnation: u64) -> io::Result<Vec<(u64, u32)>> {
+fn valid_slots(disk: &dyn Disk, dir: &Path, incarnation: u64) -> io::Result<Vec<(u64, u32)>> {
     let mut slots = Vec::new();
     for (number, slot) in (0..MAX_SLOTS).zip(0u32..) {
         let mut first = [0; HEADER_LEN];
@@ -108,7 +108,7 @@ fn replay_slot(
     head: &Head,
     mut stamp: Stamp,
     threads: usize,
-    touched: &mut Touched,
+    touched: &mut TouchedFiles,
     replayed: &mut Replayed,
 ) -> io::Result<()> {
     let number = usize::try_from(stamp.slot).unwrap_or(usize::MAX);
@@ -120,9 +120,10 @@ fn replay_slot(
     let mut rest = &content[..read];
     while let Some((entries, frame_len)) = frame::parse(rest, stamp) {
         for entry in entries {
-            let ended = head.voids.get(entry.place.name).is_some_and(|history| entry.place.history < *history);
-            if !ended && is_plain(&entry) {
-                work.entry((entry.place.name, entry.place.segment)).or_default().push(entry);
+            let invalidated =
+                head.min_histories.get(entry.location.name).is_some_and(|history| entry.location.history < *history);
+            if !invalidated && has_valid_location(&entry) {
+                work.entry((entry.location.name, entry.location.segment)).or_default().push(entry);
             }
         }
         replayed.frames += 1;
@@ -132,8 +133,9 @@ fn replay_slot(
         debug_assert!(frame_len.is_multiple_of(ALIGNMENT));
     }
     let opened = parallel::map(threads, work.into_iter().collect(), |((name, segment), entries)| {
-        let known = touched.get(&(name.to_owned(), segment)).cloned();
-        let file = match known.map_or_else(|| disk.open(&segment_path(dir, name, segment), OpenMode::Write), Ok) {
+        let already_open = touched.get(&(name.to_owned(), segment)).cloned();
+        let file = match already_open.map_or_else(|| disk.open(&segment_path(dir, name, segment), OpenMode::Write), Ok)
+        {
             // The log was deleted, or retention removed the segment.
             Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
                 return Ok(None);
@@ -142,7 +144,7 @@ fn replay_slot(
         };
         let mut written = 0;
         for entry in entries {
-            written += write_again(&*file, &entry)?;
+            written += restore_entry(&*file, &entry)?;
         }
         Ok(Some(((name.to_owned(), segment), file, written)))
     });
@@ -158,19 +160,19 @@ fn segment_path(dir: &Path, name: &str, segment: i64) -> PathBuf {
 }
 
 /// Returns whether an entry refers to a possible segment location.
-fn is_plain(entry: &Entry<'_>) -> bool {
-    let end = entry.place.position.saturating_add(entry.data.len() as u64);
-    let named = !entry.place.name.contains('/') && parse_partition_dir(entry.place.name).is_some();
-    named && entry.place.segment >= 0 && end <= i32::MAX as u64
+fn has_valid_location(entry: &Entry<'_>) -> bool {
+    let end = entry.location.position.saturating_add(entry.data.len() as u64);
+    let valid_name = !entry.location.name.contains('/') && parse_partition_dir(entry.location.name).is_some();
+    valid_name && entry.location.segment >= 0 && end <= i32::MAX as u64
 }
 
 /// Writes an entry's data unless the segment already has it. Returns the number of bytes written.
-fn write_again(file: &dyn DiskFile, entry: &Entry<'_>) -> io::Result<u64> {
-    let mut there = vec![0; entry.data.len()];
-    let read = file.read_at(&mut there, entry.place.position)?;
-    if there[..read] == *entry.data {
+fn restore_entry(file: &dyn DiskFile, entry: &Entry<'_>) -> io::Result<u64> {
+    let mut existing = vec![0; entry.data.len()];
+    let read = file.read_at(&mut existing, entry.location.position)?;
+    if existing[..read] == *entry.data {
         return Ok(0);
     }
-    file.write_at(&[IoSlice::new(entry.data)], entry.place.position)?;
+    file.write_at(&[IoSlice::new(entry.data)], entry.location.position)?;
     Ok(entry.data.len() as u64)
 }

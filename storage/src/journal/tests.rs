@@ -52,17 +52,17 @@ fn ready(disk: &SimDisk, slots: usize) -> Arc<Journal> {
     journal
 }
 
-fn recent(disk: &SimDisk, name: &str, history: u64, position: u64, data: &[u8]) -> Recent {
+fn staged_write(disk: &SimDisk, name: &str, history: u64, position: u64, data: &[u8]) -> StagedWrite {
     let file = disk.open(&Path::new(DIR).join(name).join(SEGMENT), OpenMode::Write).unwrap();
-    Recent { name: name.into(), history, segment: 0, position, data: vec![Bytes::copy_from_slice(data)], file }
+    StagedWrite { name: name.into(), history, segment: 0, position, data: vec![Bytes::copy_from_slice(data)], file }
 }
 
 /// Writes one frame. Returns whether the journal accepted the data.
-fn commit(journal: &Journal, recent: &Recent) -> bool {
-    let (ways, frame) = journal.admit(&[Offer { owner: 7, staged: std::slice::from_ref(recent) }]);
+fn commit(journal: &Journal, staged_write: &StagedWrite) -> bool {
+    let (routes, frame) = journal.admit(&[Offer { owner: 7, staged: std::slice::from_ref(staged_write) }]);
     let Some(frame) = frame else { return false };
-    journal.written(block_on(frame.write()).unwrap());
-    ways == [Way::Frame]
+    journal.complete_frame(block_on(frame.write()).unwrap());
+    routes == [Route::Frame]
 }
 
 /// Returns the content of a log's segment after a power loss and a journal replay.
@@ -81,24 +81,24 @@ fn names(disk: &SimDisk) -> Vec<String> {
 }
 
 #[test]
-fn a_directory_gets_a_journal_only_once_it_is_worth_it() {
+fn the_journal_is_created_on_demand() {
     let disk = disk_with_logs(&["a-0"]);
     let (journal, replayed) = open(&disk);
     journal.missed();
     journal.prepare().unwrap();
-    assert_eq!((names(&disk), journal.stages(500), replayed), (vec![], false, Replayed::default()));
+    assert_eq!((names(&disk), journal.should_stage(500), replayed), (vec![], false, Replayed::default()));
     journal.missed();
     journal.prepare().unwrap();
     assert_eq!(names(&disk), [".goatq-journal", ".goatq-journal-0"]);
-    assert!(journal.stages(500) && journal.stages(2000) && !journal.stages(2001));
+    assert!(journal.should_stage(500) && journal.should_stage(2000) && !journal.should_stage(2001));
 }
 
 #[test]
-fn what_a_crash_took_is_written_again() {
+fn data_lost_in_a_crash_is_replayed() {
     let disk = disk_with_logs(&["a-0", "b-0"]);
     let journal = ready(&disk, 1);
-    assert!(commit(&journal, &recent(&disk, "a-0", 0, 0, b"first ")));
-    assert!(commit(&journal, &recent(&disk, "a-0", 0, 6, b"second")));
+    assert!(commit(&journal, &staged_write(&disk, "a-0", 0, 0, b"first ")));
+    assert!(commit(&journal, &staged_write(&disk, "a-0", 0, 6, b"second")));
     assert_eq!(after_crash(&disk, "a-0"), b"first second");
     assert_eq!(after_crash(&disk, "b-0"), b"");
     disk.remove_dir_all(&Path::new(DIR).join("a-0")).unwrap();
@@ -106,14 +106,14 @@ fn what_a_crash_took_is_written_again() {
 }
 
 #[test]
-fn an_earlier_lap_is_never_read() {
+fn stale_frames_in_a_reused_slot_are_ignored() {
     let disk = disk_with_logs(&["a-0", "b-0"]);
     let journal = ready(&disk, 2);
     for round in 0..20u8 {
         // Each frame is one page, so a slot holds two. When a slot is reused, its old second frame follows the new
         // first one.
         let data = [round; 10];
-        assert!(commit(&journal, &recent(&disk, "a-0", 0, 0, &data)), "round {round}");
+        assert!(commit(&journal, &staged_write(&disk, "a-0", 0, 0, &data)), "round {round}");
         assert_eq!(after_crash(&disk, "a-0"), data, "the newest wins");
         while let Some(due) = journal.due(false) {
             journal.release(&due);
@@ -122,60 +122,60 @@ fn an_earlier_lap_is_never_read() {
     // A new incarnation reuses the sequence numbers that the previous one had at the same positions.
     let disk = disk.restart();
     let journal = ready(&disk, 1);
-    assert!(commit(&journal, &recent(&disk, "b-0", 0, 0, b"new")));
+    assert!(commit(&journal, &staged_write(&disk, "b-0", 0, 0, b"new")));
     assert_eq!((after_crash(&disk, "b-0"), after_crash(&disk, "a-0")), (b"new".to_vec(), [19; 10].to_vec()));
 }
 
 #[test]
-fn a_history_that_ended_does_not_come_back() {
+fn an_invalidated_history_is_not_replayed() {
     let disk = disk_with_logs(&["a-0", "b-0"]);
     let journal = ready(&disk, 1);
-    assert!(commit(&journal, &recent(&disk, "a-0", 3, 0, b"old")));
-    assert!(commit(&journal, &recent(&disk, "b-0", 4, 0, b"kept")));
-    journal.void(["a-0"], 5).unwrap();
+    assert!(commit(&journal, &staged_write(&disk, "a-0", 3, 0, b"old")));
+    assert!(commit(&journal, &staged_write(&disk, "b-0", 4, 0, b"kept")));
+    journal.invalidate(["a-0"], 5).unwrap();
     assert_eq!((after_crash(&disk, "a-0"), after_crash(&disk, "b-0")), (b"".to_vec(), b"kept".to_vec()));
     let disk = disk_with_logs(&["a-0"]);
     let journal = ready(&disk, 1);
-    journal.void(["a-0"], 5).unwrap();
+    journal.invalidate(["a-0"], 5).unwrap();
     // One round was in progress during the invalidation; the other started after it.
-    assert!(commit(&journal, &recent(&disk, "a-0", 4, 0, b"old")));
-    assert!(commit(&journal, &recent(&disk, "a-0", 5, 0, b"new")));
+    assert!(commit(&journal, &staged_write(&disk, "a-0", 4, 0, b"old")));
+    assert!(commit(&journal, &staged_write(&disk, "a-0", 5, 0, b"new")));
     assert_eq!(after_crash(&disk, "a-0"), b"new");
 }
 
 #[test]
-fn notes_of_histories_go_when_no_frame_is_old_enough() {
+fn invalidations_are_pruned_when_no_older_frame_remains() {
     let disk = disk_with_logs(&["a-0", "b-0"]);
     let journal = ready(&disk, 2);
-    assert!(commit(&journal, &recent(&disk, "a-0", 1, 0, b"x")));
-    journal.void(["a-0"], 5).unwrap();
-    for lap in 0..8 {
-        assert!(commit(&journal, &recent(&disk, "b-0", 4, lap, b"y")));
+    assert!(commit(&journal, &staged_write(&disk, "a-0", 1, 0, b"x")));
+    journal.invalidate(["a-0"], 5).unwrap();
+    for round in 0..8 {
+        assert!(commit(&journal, &staged_write(&disk, "b-0", 4, round, b"y")));
         while let Some(due) = journal.due(false) {
             journal.release(&due);
         }
-        journal.void(["b-0"], 2).unwrap();
+        journal.invalidate(["b-0"], 2).unwrap();
     }
     let head = Head::read(&disk, Path::new(DIR)).unwrap().unwrap();
-    assert_eq!(head.voids.into_iter().collect::<Vec<_>>(), [("b-0".to_owned(), 2)]);
+    assert_eq!(head.min_histories.into_iter().collect::<Vec<_>>(), [("b-0".to_owned(), 2)]);
 }
 
 #[test]
 fn a_full_journal_takes_nothing_until_its_files_are_synced() {
     let disk = disk_with_logs(&["a-0"]);
     let journal = ready(&disk, 2);
-    (0..4).for_each(|at| assert!(commit(&journal, &recent(&disk, "a-0", 0, at, b"x"))));
-    assert!(!commit(&journal, &recent(&disk, "a-0", 0, 4, b"x")));
+    (0..4).for_each(|at| assert!(commit(&journal, &staged_write(&disk, "a-0", 0, at, b"x"))));
+    assert!(!commit(&journal, &staged_write(&disk, "a-0", 0, 4, b"x")));
     let due = journal.due(false).unwrap();
     assert_eq!((due.slots.len(), &due.owners, journal.release(&due)), (2, &BTreeSet::from([7]), 2));
-    assert!(commit(&journal, &recent(&disk, "a-0", 0, 4, b"x")));
+    assert!(commit(&journal, &staged_write(&disk, "a-0", 0, 4, b"x")));
 }
 
 #[test]
-fn a_clean_end_leaves_it_empty_and_an_end_by_another_program_counts() {
+fn a_clean_shutdown_by_any_program_empties_the_journal() {
     let disk = disk_with_logs(&["a-0"]);
     let journal = ready(&disk, 1);
-    let bytes = recent(&disk, "a-0", 0, 0, b"bytes");
+    let bytes = staged_write(&disk, "a-0", 0, 0, b"bytes");
     bytes.file.write_at(&[io::IoSlice::new(b"bytes")], 0).unwrap();
     assert!(commit(&journal, &bytes));
     let crashed = disk.crash_image();
@@ -184,13 +184,13 @@ fn a_clean_end_leaves_it_empty_and_an_end_by_another_program_counts() {
     let disk = disk.crash();
     assert_eq!(open(&disk).1, Replayed::default());
     assert_eq!(after_crash(&disk, "a-0"), b"bytes", "it was synced");
-    let in_order = Journal::open(Arc::new(crashed.clone()), Path::new(DIR), LIMITS, true, 1).unwrap();
-    assert_eq!(in_order.1, Replayed::default());
+    let clean = Journal::open(Arc::new(crashed.clone()), Path::new(DIR), LIMITS, true, 1).unwrap();
+    assert_eq!(clean.1, Replayed::default());
     assert_eq!(open(&crashed).1, Replayed::default());
 }
 
 #[test]
-fn a_damaged_head_is_told_and_not_passed_over() {
+fn a_corrupt_head_is_an_error() {
     let disk = disk_with_logs(&["a-0"]);
     ready(&disk, 1);
     disk.flip_bit(&Path::new(DIR).join(head::FILE_NAME), 3, 1).unwrap();
@@ -199,20 +199,20 @@ fn a_damaged_head_is_told_and_not_passed_over() {
 }
 
 #[test]
-fn without_its_head_nothing_of_it_counts_ever_again() {
+fn removing_the_head_invalidates_all_frames() {
     let disk = disk_with_logs(&["a-0"]);
     let journal = ready(&disk, 2);
     // Frames take 4,096 bytes: the third one begins the second slot.
-    (0..3).for_each(|_| assert!(commit(&journal, &recent(&disk, "a-0", 0, 0, b"old"))));
+    (0..3).for_each(|_| assert!(commit(&journal, &staged_write(&disk, "a-0", 0, 0, b"old"))));
     let disk = disk.crash_image();
     disk.remove_file(&Path::new(DIR).join(head::FILE_NAME)).unwrap();
     let journal = ready(&disk, 1);
-    assert!(commit(&journal, &recent(&disk, "a-0", 0, 0, b"new")));
+    assert!(commit(&journal, &staged_write(&disk, "a-0", 0, 0, b"new")));
     assert_eq!(after_crash(&disk, "a-0"), b"new");
 }
 
 #[test]
-fn a_disk_without_room_means_a_smaller_journal() {
+fn a_full_disk_results_in_a_smaller_journal() {
     let disk = disk_with_logs(&["a-0"]);
     disk.set_capacity(9000);
     let journal = ready(&disk, 1);
@@ -223,5 +223,5 @@ fn a_disk_without_room_means_a_smaller_journal() {
     assert!(journal.prepare().is_err());
     (0..LIMITS.patience).for_each(|_| journal.missed());
     journal.prepare().unwrap();
-    assert!(commit(&journal, &recent(&disk, "a-0", 0, 0, b"x")));
+    assert!(commit(&journal, &staged_write(&disk, "a-0", 0, 0, b"x")));
 }

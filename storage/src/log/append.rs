@@ -13,19 +13,19 @@ use super::{AbortedTxn, AppendOptions, Appended, Log, Origin, state::State};
 use crate::{
     cache::tail,
     error::AppendError,
-    io::{DiskFile, is_out_of_descriptors, is_refusal},
-    producer::state::{EndMarker, Stage},
+    io::{DiskFile, is_out_of_descriptors, is_resource_exhausted},
+    producer::state::{AppendValidator, EndMarker},
     segment::{
         Segment,
         format::Suffix,
         relative,
-        writer::{Addition, IndexBuilder, SegmentWriter},
+        writer::{AppendSummary, IndexBuilder, SegmentWriter},
     },
 };
 
 /// Work to do after the lock is released.
 #[derive(Debug, Default)]
-struct Afterwards {
+struct AfterUnlock {
     sync: bool,
     sweep: bool,
     bytes: u64,
@@ -39,20 +39,20 @@ pub(super) fn end_marker(batch: &Batch) -> Option<EndMarker> {
 
 impl Log {
     pub(super) fn append_batches(&self, batches: Vec<Batch>, options: AppendOptions) -> Result<Appended, AppendError> {
-        let mut afterwards = Afterwards::default();
+        let mut after_unlock = AfterUnlock::default();
         let result = {
             let mut state = self.state.lock();
-            let result = self.append_locked(&mut state, batches, options, &mut afterwards);
+            let result = self.append_locked(&mut state, batches, options, &mut after_unlock);
             self.publish(&state);
             result
         };
-        if afterwards.sync {
+        if after_unlock.sync {
             self.mark.mark();
         }
-        if afterwards.bytes > 0 {
-            self.health().appended(afterwards.bytes);
+        if after_unlock.bytes > 0 {
+            self.health().appended(after_unlock.bytes);
         }
-        if afterwards.sweep {
+        if after_unlock.sweep {
             self.resources.sweep_tails();
         }
         result
@@ -63,9 +63,9 @@ impl Log {
         state: &mut State,
         mut batches: Vec<Batch>,
         options: AppendOptions,
-        afterwards: &mut Afterwards,
+        after_unlock: &mut AfterUnlock,
     ) -> Result<Appended, AppendError> {
-        self.admit(state, &batches, options.origin)?;
+        self.check_append(state, &batches, options.origin)?;
         let base_offset = match options.origin {
             Origin::Replication => batches[0].header().base_offset,
             _ => state.end,
@@ -73,25 +73,26 @@ impl Log {
         let mut rest = &mut batches[..];
         while !rest.is_empty() {
             let count = if options.origin == Origin::Replication { run_length(state, rest) } else { rest.len() };
-            let (run, behind) = rest.split_at_mut(count);
-            if let Some(duplicate) = self.append_run(state, run, options, afterwards)? {
+            let (run, remaining) = rest.split_at_mut(count);
+            if let Some(duplicate) = self.append_run(state, run, options, after_unlock)? {
                 return Ok(duplicate);
             }
-            rest = behind;
+            rest = remaining;
         }
         let last = batches.last().expect("empty appends are rejected earlier").header();
-        let stamped = options.origin != Origin::Replication && last.timestamp_type() == TimestampType::LogAppendTime;
+        let has_append_time =
+            options.origin != Origin::Replication && last.timestamp_type() == TimestampType::LogAppendTime;
         Ok(Appended {
             base_offset,
             last_offset: last.last_offset(),
-            log_append_time_ms: if stamped { last.max_timestamp } else { -1 },
+            log_append_time_ms: if has_append_time { last.max_timestamp } else { -1 },
             log_start_offset: state.start,
             duplicate: false,
         })
     }
 
     /// Runs the checks that do not depend on the content of the batches.
-    fn admit(&self, state: &State, batches: &[Batch], origin: Origin) -> Result<(), AppendError> {
+    fn check_append(&self, state: &State, batches: &[Batch], origin: Origin) -> Result<(), AppendError> {
         if self.health().is_poisoned() {
             return Err(AppendError::Poisoned);
         }
@@ -101,11 +102,11 @@ impl Log {
         if batches.is_empty() {
             return Err(AppendError::Malformed("no batches"));
         }
-        if (origin == Origin::Client && !self.health().has_room()) || state.staging.is_stuck() {
+        if (origin == Origin::Client && !self.health().has_space()) || state.staging.is_out_of_space() {
             return Err(AppendError::OutOfSpace);
         }
         // Only clients are limited: internal writes are small, and the metadata log must never be rejected.
-        if origin == Origin::Client && state.staging.in_flight() && self.mark.has_staged_too_much() {
+        if origin == Origin::Client && state.staging.in_flight() && self.mark.at_hard_staging_limit() {
             return Err(AppendError::Behind);
         }
         let sizes = batches.iter().map(|batch| batch.size() as u64);
@@ -124,7 +125,7 @@ impl Log {
         state: &mut State,
         run: &mut [Batch],
         options: AppendOptions,
-        afterwards: &mut Afterwards,
+        after_unlock: &mut AfterUnlock,
     ) -> Result<Option<Appended>, AppendError> {
         let mut stage = state.producers.stage(options.origin);
         let mut next = state.end;
@@ -132,73 +133,79 @@ impl Log {
             if let Some(duplicate) = find_duplicate(&stage, batch, options.origin, state.start) {
                 return Ok(Some(duplicate));
             }
-            place(batch, next, options)?;
+            assign_offsets(batch, next, options)?;
             let marker = if batch.header().is_control() { end_marker(batch) } else { None };
             stage.add(batch.header(), marker)?;
             next = batch.header().next_offset();
         }
         let changes = stage.finish();
-        let addition = Addition::of(run);
-        if relative(addition.base_offset, addition.last_offset).is_none() {
+        let summary = AppendSummary::of(run);
+        if relative(summary.base_offset, summary.last_offset).is_none() {
             return Err(AppendError::Malformed("offsets too far apart for one segment"));
         }
-        if state.writer.must_roll(&state.config, state.jitter_ms(self.hash), options.now_ms, &addition) {
-            self.roll(state, &addition, options.now_ms)?;
-            afterwards.sync = true;
+        if state.writer.must_roll(&state.config, state.jitter_ms(self.hash), options.now_ms, &summary) {
+            self.roll(state, &summary, options.now_ms)?;
+            after_unlock.sync = true;
         }
         let aborted = state.producers.aborted(&changes);
-        let noted = self.note(state, &aborted)?;
-        let kept: Vec<[Bytes; 2]> = run.iter().map(|batch| tail::owned(batch.to_chunks())).collect();
-        let written = match self.write(state, run, &kept, options.now_ms) {
+        let index_position = self.index_aborted(state, &aborted)?;
+        let encoded: Vec<[Bytes; 2]> = run.iter().map(|batch| tail::owned(batch.to_chunks())).collect();
+        let written = match self.write(state, run, &encoded, options.now_ms) {
             Ok(written) => written,
-            Err(error) => return Err(self.undo_note(state, noted, error)),
+            Err(error) => return Err(self.undo_index_aborted(state, index_position, error)),
         };
-        afterwards.bytes += addition.bytes;
+        after_unlock.bytes += summary.bytes;
         state.writer.segment.touch(options.now_ms);
         state.end = next;
         let pinned = if written { i64::MAX } else { state.written };
-        for (batch, chunks) in run.iter().zip(kept) {
+        for (batch, chunks) in run.iter().zip(encoded) {
             let header = batch.header();
             state.epochs.assign(header.partition_leader_epoch, header.base_offset);
             let offsets = (header.base_offset, header.last_offset());
-            afterwards.sweep |= state.tail.push(&self.resources.tails, offsets, chunks, pinned);
+            after_unlock.sweep |= state.tail.push(&self.resources.tails, offsets, chunks, pinned);
         }
         state.producers.apply(changes);
-        afterwards.sync |= state.appended();
+        after_unlock.sync |= state.on_append();
         Ok(None)
     }
 
     /// Adds aborted transactions to the transaction index before their markers are written; otherwise readers would
     /// treat their records as committed. Returns the position of the new index entries.
-    fn note(&self, state: &State, aborted: &[AbortedTxn]) -> Result<Option<u64>, AppendError> {
+    fn index_aborted(&self, state: &State, aborted: &[AbortedTxn]) -> Result<Option<u64>, AppendError> {
         if aborted.is_empty() {
             return Ok(None);
         }
         let segment = &state.writer.segment;
         let end = segment.txn_index.get_or_create()?.len()?;
         match segment.add_aborted(aborted) {
-            Ok(noted) => Ok(Some(noted)),
-            Err(error) if is_refusal(&error) => {
-                let refused = if is_out_of_descriptors(&error) { error.into() } else { AppendError::OutOfSpace };
-                Err(self.undo_note(state, Some(end), refused))
+            Ok(index_position) => Ok(Some(index_position)),
+            Err(error) if is_resource_exhausted(&error) => {
+                let rejection = if is_out_of_descriptors(&error) { error.into() } else { AppendError::OutOfSpace };
+                Err(self.undo_index_aborted(state, Some(end), rejection))
             }
             Err(error) => Err(self.poison("transaction index write", error).into()),
         }
     }
 
     /// Rolls back the transaction index entries of markers that could not be written.
-    fn undo_note(&self, state: &State, noted: Option<u64>, error: AppendError) -> AppendError {
-        let Some(noted) = noted else { return error };
-        let undone = state.writer.segment.txn_index.get().and_then(|file| file.truncate(noted));
+    fn undo_index_aborted(&self, state: &State, index_position: Option<u64>, error: AppendError) -> AppendError {
+        let Some(index_position) = index_position else { return error };
+        let undone = state.writer.segment.txn_index.get().and_then(|file| file.truncate(index_position));
         undone.map_or_else(|error| self.poison("transaction index write", error).into(), |()| error)
     }
 
     /// Writes or stages batches at the end of the active segment, and indexes them. `encoded` holds their bytes.
     /// Returns true if they were written to the file.
-    fn write(&self, state: &mut State, run: &[Batch], kept: &[[Bytes; 2]], now_ms: i64) -> Result<bool, AppendError> {
-        Self::settle_start(state, now_ms)?;
-        if self.is_to_stage(state, run.iter().map(|batch| batch.size() as u64).sum()) {
-            self.stage(state, run, kept, now_ms)?;
+    fn write(
+        &self,
+        state: &mut State,
+        run: &[Batch],
+        encoded: &[[Bytes; 2]],
+        now_ms: i64,
+    ) -> Result<bool, AppendError> {
+        Self::schedule_startup_sync(state, now_ms)?;
+        if self.should_stage(state, run.iter().map(|batch| batch.size() as u64).sum()) {
+            self.stage(state, run, encoded, now_ms)?;
             return Ok(false);
         }
         let segment = &state.writer.segment;
@@ -209,22 +216,22 @@ impl Log {
         state.mark_unsynced(&file, now_ms);
         for batch in run {
             let position = state.writer.size();
-            match state.writer.added(position, batch.header()) {
+            match state.writer.record_written(position, batch.header()) {
                 // If the disk is full, the index entries stay in memory until space is freed.
-                Err(error) if !is_refusal(&error) => return Err(self.poison("index write", error).into()),
+                Err(error) if !is_resource_exhausted(&error) => return Err(self.poison("index write", error).into()),
                 _ => {}
             }
-            state.unproven_bytes = state.unproven_bytes.saturating_add(batch.size() as u64);
+            state.uncheckpointed_bytes = state.uncheckpointed_bytes.saturating_add(batch.size() as u64);
         }
         Ok(true)
     }
 
     /// On the first append after startup, schedules a sync of the active segment if recovery skipped it, so that the
     /// segment's length is durable along with the new data.
-    fn settle_start(state: &mut State, now_ms: i64) -> io::Result<()> {
-        if state.unsettled {
+    fn schedule_startup_sync(state: &mut State, now_ms: i64) -> io::Result<()> {
+        if state.needs_startup_sync {
             let file = state.writer.segment.log.get()?;
-            state.unsettled = false;
+            state.needs_startup_sync = false;
             state.mark_unsynced(&file, now_ms);
         }
         Ok(())
@@ -233,7 +240,7 @@ impl Log {
     /// Handles a failed write. A full disk destroys no data, so the file is truncated to its previous length. Any other
     /// error poisons the directory.
     fn undo_write(&self, file: &dyn DiskFile, position: u64, error: io::Error) -> AppendError {
-        if is_refusal(&error) && file.truncate(position).is_ok() {
+        if is_resource_exhausted(&error) && file.truncate(position).is_ok() {
             return AppendError::OutOfSpace;
         }
         self.poison("append", error).into()
@@ -241,27 +248,27 @@ impl Log {
 
     /// Seals the active segment and starts a new one for the pending append. The log is unchanged if this fails for
     /// lack of disk space or file descriptors.
-    pub(super) fn roll(&self, state: &mut State, addition: &Addition, now_ms: i64) -> Result<(), AppendError> {
-        Self::settle_start(state, now_ms)?;
+    pub(super) fn roll(&self, state: &mut State, summary: &AppendSummary, now_ms: i64) -> Result<(), AppendError> {
+        Self::schedule_startup_sync(state, now_ms)?;
         // Write out staged data if possible, but do not wait for an in-flight write.
-        self.settle(state).map_err(refused)?;
+        self.try_write_staged(state).map_err(to_append_error)?;
         let mut base_offset = state.end;
-        if relative(base_offset, addition.last_offset).is_none() {
-            base_offset = addition.base_offset;
+        if relative(base_offset, summary.last_offset).is_none() {
+            base_offset = summary.base_offset;
         }
         let segment = Segment::new(&self.resources.files, &self.dir, base_offset, 0, Suffix::None);
         let [file, dir] = match self.prepare_roll(state, &segment) {
             Ok(unsynced) => unsynced,
             Err(error) => {
                 segment.remove().map_err(|error| self.poison("removing an unused segment", error))?;
-                return Err(refused(error));
+                return Err(to_append_error(error));
             }
         };
         let builder = IndexBuilder::new(base_offset, state.config.index_interval_bytes);
         let writer = SegmentWriter::new(segment.into(), builder, (0, 0), now_ms);
         let old = std::mem::replace(&mut state.writer, writer);
         if old.size() > 0 {
-            state.unproven.push(old.segment.clone());
+            state.uncheckpointed.push(old.segment.clone());
             state.sealed.insert(old.segment.base_offset, old.segment);
         } else {
             // The old segment is empty: the batch's offsets were too far above its base offset.
@@ -270,7 +277,7 @@ impl Log {
         state.changes += 1;
         state.mark_unsynced(&file, now_ms);
         state.mark_unsynced(&dir, now_ms);
-        state.sync_wanted = true;
+        state.sync_requested = true;
         Ok(())
     }
 
@@ -286,11 +293,12 @@ impl Log {
         file.truncate(0)?;
         segment.reserve(&state.config)?;
         let sealed = state.writer.seal();
-        sealed.map_err(|error| if is_refusal(&error) { error } else { self.poison("index write", error) })?;
+        sealed
+            .map_err(|error| if is_resource_exhausted(&error) { error } else { self.poison("index write", error) })?;
         match self.write_snapshot(state.end, &state.producers) {
             Ok(()) => drop(state.snapshots.insert(state.end)),
             // The snapshot only speeds up recovery.
-            Err(error) if is_refusal(&error) => {}
+            Err(error) if is_resource_exhausted(&error) => {}
             Err(error) => return Err(self.poison("producer snapshot write", error)),
         }
         Ok([file, dir])
@@ -298,13 +306,13 @@ impl Log {
 }
 
 /// Converts the I/O error of an append that changed nothing.
-fn refused(error: io::Error) -> AppendError {
-    let is_full = is_refusal(&error) && !is_out_of_descriptors(&error);
+fn to_append_error(error: io::Error) -> AppendError {
+    let is_full = is_resource_exhausted(&error) && !is_out_of_descriptors(&error);
     if is_full { AppendError::OutOfSpace } else { error.into() }
 }
 
 /// Assigns offsets and the leader epoch, or validates the offsets of a replicated batch.
-fn place(batch: &mut Batch, next: i64, options: AppendOptions) -> Result<(), AppendError> {
+fn assign_offsets(batch: &mut Batch, next: i64, options: AppendOptions) -> Result<(), AppendError> {
     if options.origin != Origin::Replication {
         if batch.header().last_offset_delta < 0 {
             return Err(AppendError::Malformed("negative last offset delta"));
@@ -323,17 +331,17 @@ fn place(batch: &mut Batch, next: i64, options: AppendOptions) -> Result<(), App
     Ok(())
 }
 
-fn find_duplicate(stage: &Stage<'_>, batch: &Batch, origin: Origin, start: i64) -> Option<Appended> {
+fn find_duplicate(stage: &AppendValidator<'_>, batch: &Batch, origin: Origin, start: i64) -> Option<Appended> {
     let header = batch.header();
     if origin != Origin::Client || !header.has_producer_id() || header.is_control() {
         return None;
     }
-    let known = stage.duplicate(header)?;
-    let stamped = header.timestamp_type() == TimestampType::LogAppendTime;
+    let original = stage.duplicate(header)?;
+    let has_append_time = header.timestamp_type() == TimestampType::LogAppendTime;
     Some(Appended {
-        base_offset: known.base_offset(),
-        last_offset: known.last_offset,
-        log_append_time_ms: if stamped { known.timestamp } else { -1 },
+        base_offset: original.base_offset(),
+        last_offset: original.last_offset,
+        log_append_time_ms: if has_append_time { original.timestamp } else { -1 },
         log_start_offset: start,
         duplicate: true,
     })

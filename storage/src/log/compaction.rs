@@ -16,13 +16,13 @@ use super::{AbortedTxn, Cleanable, CompactOptions, Compacted, Log, files, state:
 use crate::{
     block_on::block_on,
     compact::{
-        cleaner::{CleanError, Cleaner, Counts, last_batches},
+        cleaner::{CleanError, Cleaner, CleanerStats, last_batches},
         map::OffsetMap,
         transactions::Transactions,
     },
     config::LogConfig,
     error::{LogError, ReadError},
-    io::is_refusal,
+    io::is_resource_exhausted,
     segment::{
         Segment,
         cursor::{Cursor, HEADER_WINDOW},
@@ -34,14 +34,14 @@ use crate::{
 };
 
 /// A sealed segment and its end offset.
-type Bounded = (Arc<Segment>, i64);
+type SegmentWithEnd = (Arc<Segment>, i64);
 
 /// The cleanable segments of a log, split into clean and dirty.
-struct Parts {
+struct CleanableSegments {
     /// Already compacted.
-    clean: Vec<Bounded>,
+    clean: Vec<SegmentWithEnd>,
     /// Not compacted yet.
-    dirty: Vec<Bounded>,
+    dirty: Vec<SegmentWithEnd>,
     first_dirty: i64,
     /// The change counter at the last truncation. Another truncation invalidates the offset map.
     truncated_at: u64,
@@ -54,20 +54,20 @@ impl Log {
         let config = self.config();
         let durable = {
             let state = self.state.lock();
-            if !config.cleanup_policy.compact || state.uncleanable.is_some() || self.is_held() {
+            if !config.cleanup_policy.compact || state.uncleanable.is_some() || self.is_compaction_paused() {
                 return None;
             }
             state.synced
         };
         let parts = self.parts(&config, now_ms, high_watermark.min(durable)).ok()?;
-        let bytes = |segments: &[Bounded]| segments.iter().map(|(segment, _)| segment.size()).sum::<u64>();
+        let bytes = |segments: &[SegmentWithEnd]| segments.iter().map(|(segment, _)| segment.size()).sum::<u64>();
         let (clean, dirty) = (bytes(&parts.clean), bytes(&parts.dirty));
         if dirty == 0 {
             return None;
         }
         let dirty_ratio = dirty as f64 / (clean + dirty) as f64;
         let limit = now_ms.saturating_sub(config.max_compaction_lag_ms);
-        let overdue = |(segment, _): &Bounded| first_timestamp(segment).is_some_and(|first| first < limit);
+        let overdue = |(segment, _): &SegmentWithEnd| first_timestamp(segment).is_some_and(|first| first < limit);
         let due = dirty_ratio > config.min_cleanable_dirty_ratio || parts.dirty.iter().any(overdue);
         Some(Cleanable { dirty_ratio, due })
     }
@@ -79,23 +79,23 @@ impl Log {
 
     /// Selects the sealed segments that lie entirely below the high watermark, the durable end and any open
     /// transaction, and that are older than `min.compaction.lag.ms`.
-    fn parts(&self, config: &LogConfig, now_ms: i64, high_watermark: i64) -> Result<Parts, LogError> {
+    fn parts(&self, config: &LogConfig, now_ms: i64, high_watermark: i64) -> Result<CleanableSegments, LogError> {
         let (sealed, bound, first_dirty, truncated_at) = {
             let mut state = self.state.lock();
-            self.writable(&state)?;
+            self.check_writable(&state)?;
             let stable = state.producers.first_unstable_offset(high_watermark).unwrap_or(i64::MAX);
             let bound = high_watermark.min(stable);
-            (bounded(&state), bound, state.first_dirty, state.truncated_at)
+            (sealed_with_ends(&state), bound, state.first_dirty, state.truncated_at)
         };
         let lowest = sealed.first().map_or(0, |(segment, _)| segment.base_offset);
         // Ignore a checkpointed dirty offset that is out of range.
-        let known = sealed.last().is_some_and(|(_, end)| (lowest..=*end).contains(&first_dirty));
-        let first_dirty = if known { first_dirty } else { lowest };
-        let mut parts = Parts { clean: Vec::new(), dirty: Vec::new(), first_dirty, truncated_at };
+        let in_range = sealed.last().is_some_and(|(_, end)| (lowest..=*end).contains(&first_dirty));
+        let first_dirty = if in_range { first_dirty } else { lowest };
+        let mut parts = CleanableSegments { clean: Vec::new(), dirty: Vec::new(), first_dirty, truncated_at };
         for (segment, end) in sealed {
             if end <= first_dirty {
                 parts.clean.push((segment, end));
-            } else if end > bound || self.too_young(config, &segment, now_ms)? {
+            } else if end > bound || self.within_min_compaction_lag(config, &segment, now_ms)? {
                 break;
             } else {
                 parts.dirty.push((segment, end));
@@ -104,7 +104,12 @@ impl Log {
         Ok(parts)
     }
 
-    fn too_young(&self, config: &LogConfig, segment: &Arc<Segment>, now_ms: i64) -> Result<bool, LogError> {
+    fn within_min_compaction_lag(
+        &self,
+        config: &LogConfig,
+        segment: &Arc<Segment>,
+        now_ms: i64,
+    ) -> Result<bool, LogError> {
         if config.min_compaction_lag_ms <= 0 {
             return Ok(false);
         }
@@ -118,21 +123,21 @@ impl Log {
     /// policy includes compaction. Corrupt data stops the run and makes the log [uncleanable](Self::uncleanable).
     /// Blocks.
     pub fn compact(&self, options: CompactOptions<'_>) -> Result<Compacted, LogError> {
-        let _only_one = self.compaction.lock();
+        let _compaction = self.compaction.lock();
         let config = self.config();
         let mut done = Compacted { first_dirty_offset: self.first_dirty_offset(), ..Compacted::default() };
-        if !config.cleanup_policy.compact || self.uncleanable().is_some() || self.is_held() {
+        if !config.cleanup_policy.compact || self.uncleanable().is_some() || self.is_compaction_paused() {
             return Ok(done);
         }
         // Checkpoint first. Producer and transaction state must not depend on batches that get removed, so the newest
         // snapshot has to be later than them. Also, recovery allows offset gaps only below the recovery point.
-        let proven = self.checkpoint(options.now_ms)?;
-        let parts = self.parts(&config, options.now_ms, options.high_watermark.min(proven))?;
+        let recovery_point = self.checkpoint(options.now_ms)?;
+        let parts = self.parts(&config, options.now_ms, options.high_watermark.min(recovery_point))?;
         // Deleting the log waits for this run, so the throttle also checks whether to abort.
-        let CompactOptions { throttle: caller, now_ms, map_bytes, seed, .. } = options;
+        let CompactOptions { throttle: caller_throttle, now_ms, map_bytes, seed, .. } = options;
         let truncated_at = parts.truncated_at;
-        let is_whole = |state: &State| self.writable(state).is_ok() && state.truncated_at == truncated_at;
-        let mut throttle = |bytes| is_whole(&self.state.lock()) && caller(bytes);
+        let can_continue = |state: &State| self.check_writable(state).is_ok() && state.truncated_at == truncated_at;
+        let mut throttle = |bytes| can_continue(&self.state.lock()) && caller_throttle(bytes);
         let (last_batches, epoch_starts) = {
             let state = self.state.lock();
             (last_batches(&state.producers), state.epochs.starts())
@@ -144,7 +149,7 @@ impl Log {
             last_batches,
             epoch_starts,
             throttle: &mut throttle,
-            counts: Counts::default(),
+            stats: CleanerStats::default(),
         };
         match self.compact_parts(&config, parts, &mut cleaner, map_bytes, seed) {
             Ok(Some(first_dirty)) => {
@@ -154,23 +159,23 @@ impl Log {
                 }
                 done.first_dirty_offset = state.first_dirty;
             }
-            Ok(None) | Err(CleanError::Stopped) => self.writable(&self.state.lock())?,
-            Err(CleanError::Read(error)) => return Err(self.unreadable(error, truncated_at)?),
-            Err(CleanError::Write(error)) if is_refusal(&error) => return Err(LogError::Io(error)),
+            Ok(None) | Err(CleanError::Stopped) => self.check_writable(&self.state.lock())?,
+            Err(CleanError::Read(error)) => return Err(self.on_compaction_read_error(error, truncated_at)?),
+            Err(CleanError::Write(error)) if is_resource_exhausted(&error) => return Err(LogError::Io(error)),
             Err(CleanError::Write(error)) => {
-                self.writable(&self.state.lock())?;
+                self.check_writable(&self.state.lock())?;
                 return Err(LogError::Io(self.poison("compaction", error)));
             }
             Err(CleanError::Build(error)) => return Err(LogError::Io(io::Error::other(error))),
         }
-        let Counts { bytes_before, bytes_after, records_before, records_after } = cleaner.counts;
+        let CleanerStats { bytes_before, bytes_after, records_before, records_after } = cleaner.stats;
         Ok(Compacted { bytes_before, bytes_after, records_before, records_after, ..done })
     }
 
     /// Handles a failed read. Corruption makes the log uncleanable, unless the log was truncated or closed meanwhile.
-    fn unreadable(&self, error: ReadError, truncated_at: u64) -> Result<LogError, LogError> {
+    fn on_compaction_read_error(&self, error: ReadError, truncated_at: u64) -> Result<LogError, LogError> {
         let mut state = self.state.lock();
-        self.writable(&state)?;
+        self.check_writable(&state)?;
         let error = LogError::from(error);
         if let LogError::Damaged(reason) = &error
             && state.truncated_at == truncated_at
@@ -186,7 +191,7 @@ impl Log {
     fn compact_parts(
         &self,
         config: &LogConfig,
-        parts: Parts,
+        parts: CleanableSegments,
         cleaner: &mut Cleaner<'_>,
         map_bytes: usize,
         seed: u64,
@@ -195,10 +200,11 @@ impl Log {
         let mut txns = Transactions::default();
         let (mut mapped_to, truncated_at) = (parts.first_dirty, parts.truncated_at);
         for (segment, end) in &parts.dirty {
-            txns.expect(self.aborted_in(segment.base_offset, *end)?);
-            let whole = cleaner.map_segment(segment, parts.first_dirty, &mut map, &mut txns)?;
-            mapped_to = if whole { *end } else { map.latest().map_or(mapped_to, |latest| latest + 1).max(mapped_to) };
-            if !whole {
+            txns.add_aborted(self.aborted_in(segment.base_offset, *end)?);
+            let fully_mapped = cleaner.map_segment(segment, parts.first_dirty, &mut map, &mut txns)?;
+            mapped_to =
+                if fully_mapped { *end } else { map.latest().map_or(mapped_to, |latest| latest + 1).max(mapped_to) };
+            if !fully_mapped {
                 break;
             }
         }
@@ -224,7 +230,7 @@ impl Log {
             let cleaned = cleaner.clean(&with_txns, end, &map, &mut txns, out);
             let replaced = match cleaned {
                 Ok(cleaned) => {
-                    self.replace(&group, &cleaned, truncated_at, cleaner.now_ms).map_err(CleanError::Write)?
+                    self.replace_segments(&group, &cleaned, truncated_at, cleaner.now_ms).map_err(CleanError::Write)?
                 }
                 Err(error) => {
                     // If the removal fails, the next startup cleans up.
@@ -253,9 +259,9 @@ impl Log {
 
     /// Replaces a group of segments with their compacted segment. Returns false if any of them is gone or the log has
     /// been truncated since `truncated_at`.
-    pub(super) fn replace(
+    pub(super) fn replace_segments(
         &self,
-        group: &[Bounded],
+        group: &[SegmentWithEnd],
         cleaned: &Arc<Segment>,
         truncated_at: u64,
         now_ms: i64,
@@ -265,10 +271,10 @@ impl Log {
         let _structure = self.structure.lock();
         let unchanged = {
             let state = self.state.lock();
-            let there = |(segment, _): &Bounded| {
-                state.sealed.get(&segment.base_offset).is_some_and(|known| Arc::ptr_eq(known, segment))
+            let is_present = |(segment, _): &SegmentWithEnd| {
+                state.sealed.get(&segment.base_offset).is_some_and(|current| Arc::ptr_eq(current, segment))
             };
-            !state.closed && state.truncated_at == truncated_at && group.iter().all(there)
+            !state.closed && state.truncated_at == truncated_at && group.iter().all(is_present)
         };
         if !unchanged {
             cleaned.remove()?;
@@ -278,22 +284,22 @@ impl Log {
         let end = group.last().map_or(cleaned.base_offset, |(_, end)| *end);
         let ended = {
             let mut state = self.state.lock();
-            self.settle_fully(&mut state)?;
+            self.write_all_staged(&mut state)?;
             self.end_history(&mut state)?
         };
-        self.leave_journal(&ended)?;
+        self.detach_from_journal(&ended)?;
         // Recovery from an older snapshot would need batches that compaction removes: a producer's last batches if a
         // crash loses its newer ones, or the marker of a transaction that was open at the snapshot.
         files::remove_snapshots(disk, &self.dir, &mut self.state.lock().snapshots, |offset| offset < end)?;
-        self.remove_doomed_of(group.iter().map(|(segment, _)| segment.base_offset))?;
+        self.purge_pending_at(group.iter().map(|(segment, _)| segment.base_offset))?;
         // The next startup completes an interrupted swap, regardless of later appends or compactions. Poison the
         // directory so that there are none.
         self.swap(group, cleaned).map_err(|error| self.poison("segment swap", error))?;
         let mut state = self.state.lock();
         for (segment, _) in group {
             state.sealed.remove(&segment.base_offset);
-            state.unproven.retain(|unproven| !Arc::ptr_eq(unproven, segment));
-            self.doom(&mut state, segment.clone(), now_ms);
+            state.uncheckpointed.retain(|other| !Arc::ptr_eq(other, segment));
+            self.schedule_deletion(&mut state, segment.clone(), now_ms);
         }
         state.sealed.insert(cleaned.base_offset, cleaned.clone());
         // The tail cache must not serve removed records.
@@ -303,7 +309,7 @@ impl Log {
     }
 
     /// Runs steps 2 to 4 of the module documentation.
-    fn swap(&self, group: &[Bounded], cleaned: &Segment) -> io::Result<()> {
+    fn swap(&self, group: &[SegmentWithEnd], cleaned: &Segment) -> io::Result<()> {
         let disk = self.resources.disk().as_ref();
         cleaned.rename_durably(disk, &self.dir, Suffix::Swap)?;
         for (segment, _) in group {
@@ -315,7 +321,7 @@ impl Log {
 }
 
 /// Carries the time of the last append over to a rewritten segment: records without timestamps expire by it.
-fn inherit_age(group: &[Bounded], cleaned: &Segment) {
+fn inherit_age(group: &[SegmentWithEnd], cleaned: &Segment) {
     // After any failure the segment counts as new, which only delays retention.
     let times: Option<Vec<i64>> = group.iter().map(|(segment, _)| segment.modified_ms().ok()?).collect();
     let Some(modified_ms) = times.into_iter().flatten().max() else { return };
@@ -326,7 +332,7 @@ fn inherit_age(group: &[Bounded], cleaned: &Segment) {
 }
 
 /// Returns the sealed segments with their end offsets.
-fn bounded(state: &State) -> Vec<Bounded> {
+fn sealed_with_ends(state: &State) -> Vec<SegmentWithEnd> {
     let ends = state.segments().skip(1).map(|segment| segment.base_offset);
     state.sealed.values().cloned().zip(ends).collect()
 }
@@ -340,8 +346,8 @@ fn first_timestamp(segment: &Segment) -> Option<i64> {
 }
 
 /// Groups adjacent segments whose combined size and offset range fit in one segment.
-fn groups(segments: Vec<Bounded>, limit: u64) -> Vec<Vec<Bounded>> {
-    let mut groups: Vec<Vec<Bounded>> = Vec::new();
+fn groups(segments: Vec<SegmentWithEnd>, limit: u64) -> Vec<Vec<SegmentWithEnd>> {
+    let mut groups: Vec<Vec<SegmentWithEnd>> = Vec::new();
     let mut size = 0;
     for (segment, end) in segments {
         let fits = groups.last().and_then(|group| group.first()).is_some_and(|(first, _)| {

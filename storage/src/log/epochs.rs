@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn end_offsets_are_kafkas() {
+    fn end_offsets_match_kafka() {
         let known = epochs(&[(2, 10), (4, 30), (7, 40)]);
         assert_eq!(known.end_offset(7, 55), Some((7, 55)));
         assert_eq!(known.end_offset(8, 55), None, "above all known epochs");
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn follows_the_ends_of_the_log() {
+    fn tracks_log_start_and_end() {
         let mut known = epochs(&[(2, 10), (4, 30), (7, 40)]);
         known.truncate_start(35);
         assert_eq!(known, epochs(&[(4, 35), (7, 40)]));
@@ -141,12 +141,12 @@ mod tests {
     }
 
     #[test]
-    fn the_file_is_kafkas() {
+    fn file_format_matches_kafka() {
         let known = epochs(&[(0, 0), (3, 17)]);
         assert_eq!(known.encode(), "0\n2\n0 0\n3 17\n");
         assert_eq!(Epochs::decode("0\n2\n0 0\n3 17\n"), Some(known));
-        for damaged in ["", "1\n0\n", "0\n1\n", "0\n2\n3 17\n0 0\n", "0\n1\n0\n", "0\n1\nx 1\n", "0\n1\n0 0\n1 1\n"] {
-            assert_eq!(Epochs::decode(damaged), None, "{damaged:?}");
+        for corrupt in ["", "1\n0\n", "0\n1\n", "0\n2\n3 17\n0 0\n", "0\n1\n0\n", "0\n1\nx 1\n", "0\n1\n0 0\n1 1\n"] {
+            assert_eq!(Epochs::decode(corrupt), None, "{corrupt:?}");
         }
     }
 

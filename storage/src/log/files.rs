@@ -84,17 +84,17 @@ pub(super) fn remove_snapshots(
     disk: &dyn Disk,
     dir: &Path,
     snapshots: &mut BTreeSet<i64>,
-    doomed: impl Fn(i64) -> bool,
+    to_remove: impl Fn(i64) -> bool,
 ) -> io::Result<bool> {
-    let doomed: Vec<i64> = snapshots.iter().copied().filter(|offset| doomed(*offset)).collect();
-    for offset in &doomed {
+    let to_remove: Vec<i64> = snapshots.iter().copied().filter(|offset| to_remove(*offset)).collect();
+    for offset in &to_remove {
         match disk.remove_file(&snapshot_path(dir, *offset)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             other => other?,
         }
         snapshots.remove(offset);
     }
-    Ok(!doomed.is_empty())
+    Ok(!to_remove.is_empty())
 }
 
 impl Log {

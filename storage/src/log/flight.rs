@@ -13,71 +13,71 @@ use bytes::Bytes;
 
 use super::{
     Log,
-    run::{BLOCK, Run, joined},
+    run::{BLOCK, Run, merge_adjacent},
     state::State,
 };
 use crate::{
-    group_commit::{BlockWrite, What},
-    io::{DirectFile, DirectMode, OpenMode, is_refusal},
+    group_commit::{BlockWrite, WriteScope},
+    io::{DirectFile, DirectMode, OpenMode, is_resource_exhausted},
 };
 
 /// A run being written.
 #[derive(Debug)]
-struct Flying {
+struct InFlightRun {
     run: Run,
     /// The direct I/O handle, if the write uses one.
     direct: Option<Arc<dyn DirectFile>>,
     /// The direct write covers the run from its first byte.
-    whole: bool,
+    fully_direct: bool,
 }
 
 /// The runs of one in-flight write.
 #[derive(Debug)]
-pub(super) struct Flight {
-    runs: Vec<Flying>,
+pub(super) struct InFlightWrite {
+    runs: Vec<InFlightRun>,
     /// The offset up to which the log is written once this write completes.
     end: i64,
 }
 
-impl Flight {
+impl InFlightWrite {
     pub(super) fn runs(&self) -> impl Iterator<Item = &Run> {
-        self.runs.iter().map(|flying| &flying.run)
+        self.runs.iter().map(|entry| &entry.run)
     }
 
     pub(super) fn runs_mut(&mut self) -> impl Iterator<Item = &mut Run> {
-        self.runs.iter_mut().map(|flying| &mut flying.run)
+        self.runs.iter_mut().map(|entry| &mut entry.run)
     }
 
     pub(super) fn into_runs(self) -> impl Iterator<Item = Run> {
-        self.runs.into_iter().map(|flying| flying.run)
+        self.runs.into_iter().map(|entry| entry.run)
     }
 }
 
 /// The segment most recently written with direct I/O.
 #[derive(Debug)]
-pub(super) struct Target {
+pub(super) struct DirectTarget {
     segment: i64,
     file: Arc<dyn DirectFile>,
     /// End position of the last direct write.
     end: u64,
     /// The file's content from the start of the last block up to `end`.
-    edge: Bytes,
+    partial_block: Bytes,
 }
 
-impl Target {
+impl DirectTarget {
     /// Returns the bytes that precede a run in its first block, which are empty if the run is block-aligned. Returns
     /// `None` if they are unknown because the previous write was buffered.
-    pub(super) fn edge_before(&self, run: &Run) -> Option<Bytes> {
+    pub(super) fn partial_block_before(&self, run: &Run) -> Option<Bytes> {
         let known = self.segment == run.segment.base_offset && self.end == run.position;
-        known.then(|| self.edge.clone())
+        known.then(|| self.partial_block.clone())
     }
 
     /// Records a completed direct write of a run of at least one block.
-    fn written(&mut self, run: &Run) {
+    fn record_write(&mut self, run: &Run) {
         if self.segment == run.segment.base_offset {
             self.end = run.end();
             // Copy the bytes, because they outlive the producers' buffers.
-            self.edge = run.bytes(self.end - self.end % BLOCK, self.end).concat().into();
+            self.partial_block = run.bytes(self.end - self.end % BLOCK, self.end).concat().into();
         }
     }
 }
@@ -85,50 +85,54 @@ impl Target {
 impl Log {
     /// Starts writing staged data. Writes short runs immediately, and returns the blocks of long ones for the caller to
     /// write.
-    pub(super) fn begin_flight(&self, what: What) -> io::Result<Option<Vec<BlockWrite>>> {
+    pub(super) fn begin_staged_write(&self, scope: WriteScope) -> io::Result<Option<Vec<BlockWrite>>> {
         let mut state = self.state.lock();
         let state = &mut *state;
         // Requeue the runs of an abandoned write, if any.
-        state.staging.take_back();
-        let (runs, end) = state.staging.take(what, state.end);
+        state.staging.requeue();
+        let (runs, end) = state.staging.take(scope, state.end);
         if runs.is_empty() {
             return Ok(None);
         }
-        let runs = joined(runs);
-        let mut flight = Flight { runs: Vec::with_capacity(runs.len()), end };
+        let runs = merge_adjacent(runs);
+        let mut in_flight = InFlightWrite { runs: Vec::with_capacity(runs.len()), end };
         let mut blocks = Vec::new();
         let mut failed = None;
         for run in runs {
-            let begun = if failed.is_none() { self.begin_run(state, &run) } else { Ok(None) };
-            let begun = begun.unwrap_or_else(|error| {
+            let block_write = if failed.is_none() { self.begin_run(state, &run) } else { Ok(None) };
+            let block_write = block_write.unwrap_or_else(|error| {
                 failed = Some(error);
                 None
             });
-            let whole = begun.as_ref().is_some_and(|write| write.position <= run.position);
-            flight.runs.push(Flying { run, direct: begun.as_ref().map(|write| write.file.clone()), whole });
-            blocks.extend(begun);
+            let fully_direct = block_write.as_ref().is_some_and(|write| write.position <= run.position);
+            in_flight.runs.push(InFlightRun {
+                run,
+                direct: block_write.as_ref().map(|write| write.file.clone()),
+                fully_direct,
+            });
+            blocks.extend(block_write);
         }
-        state.staging.flight = Some(flight);
+        state.staging.current_write = Some(in_flight);
         match failed {
             None => Ok(Some(blocks)),
             Some(error) => {
-                state.staging.take_back();
-                Err(self.stuck(state, error))
+                state.staging.requeue();
+                Err(self.on_staged_write_error(state, error))
             }
         }
     }
 
     fn begin_run(&self, state: &mut State, run: &Run) -> io::Result<Option<BlockWrite>> {
-        let edge = state.staging.edge_before(run);
-        let worth_it = run.len >= self.mark.direct_from().max(BLOCK);
-        let direct = if worth_it { self.open_direct(state, run)? } else { None };
+        let partial_block = state.staging.partial_block_before(run);
+        let use_direct = run.len >= self.mark.min_direct_bytes().max(BLOCK);
+        let direct = if use_direct { self.open_direct(state, run)? } else { None };
         let Some(file) = direct else {
-            run.write(&edge.unwrap_or_default())?;
+            run.write(&partial_block.unwrap_or_default())?;
             return Ok(None);
         };
-        if let Some(edge) = edge {
-            let position = run.position - edge.len() as u64;
-            let chunks = [edge].into_iter().chain(run.chunks.iter().cloned()).collect();
+        if let Some(partial_block) = partial_block {
+            let position = run.position - partial_block.len() as u64;
+            let chunks = [partial_block].into_iter().chain(run.chunks.iter().cloned()).collect();
             return Ok(Some(BlockWrite { file, position, chunks }));
         }
         let position = run.position.next_multiple_of(BLOCK);
@@ -148,7 +152,7 @@ impl Log {
         match self.resources.disk().open_direct(&run.segment.log.path(), OpenMode::Write) {
             Ok(file) if file.is_direct() => {
                 // At the start of a segment, the partial block is known to be empty.
-                let target = Target { segment, file: file.clone(), end: 0, edge: Bytes::new() };
+                let target = DirectTarget { segment, file: file.clone(), end: 0, partial_block: Bytes::new() };
                 state.staging.target = Some(target);
                 Ok(Some(file))
             }
@@ -156,91 +160,97 @@ impl Log {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) if error.kind() != io::ErrorKind::Unsupported => Err(error),
             _ => {
-                self.resources.no_direct_writes();
+                self.resources.disable_direct_writes();
                 Ok(None)
             }
         }
     }
 
     /// Completes the in-flight write. On error, its data stays staged.
-    pub(super) fn end_flight(&self, result: io::Result<DirectMode>) -> io::Result<()> {
+    pub(super) fn end_staged_write(&self, result: io::Result<DirectMode>) -> io::Result<()> {
         let before = self.durable_end();
         let (after, outcome) = {
             let mut state = self.state.lock();
             let state = &mut *state;
-            let outcome = match state.staging.flight.take() {
+            let outcome = match state.staging.current_write.take() {
                 None => Ok(()),
-                Some(flight) => self.land(state, flight, result),
+                Some(in_flight) => self.apply_write_result(state, in_flight, result),
             };
             self.publish(state);
             (state.durable, outcome)
         };
-        self.flown.notify_all();
-        self.landings.notify_waiters();
+        self.write_done.notify_all();
+        self.write_done_async.notify_waiters();
         if after > before {
-            self.tell_durable();
+            self.notify_durable();
         }
         outcome
     }
 
-    fn land(&self, state: &mut State, flight: Flight, result: io::Result<DirectMode>) -> io::Result<()> {
-        let direct = || flight.runs.iter().filter_map(|flying| Some((&flying.run, flying.direct.as_ref()?)));
+    fn apply_write_result(
+        &self,
+        state: &mut State,
+        in_flight: InFlightWrite,
+        result: io::Result<DirectMode>,
+    ) -> io::Result<()> {
+        let direct = || in_flight.runs.iter().filter_map(|entry| Some((&entry.run, entry.direct.as_ref()?)));
         let mode = match result {
             Ok(mode) => mode,
             Err(error) => {
                 // Wait for pieces still in flight: their zero padding could overwrite data written next.
-                let ended = direct().try_for_each(|(_, file)| file.wait_until_idle());
-                state.staging.flight = Some(flight);
-                state.staging.take_back();
-                return Err(match ended {
+                let drained = direct().try_for_each(|(_, file)| file.wait_until_idle());
+                state.staging.current_write = Some(in_flight);
+                state.staging.requeue();
+                return Err(match drained {
                     Err(error) => self.poison("append", error),
                     Ok(()) if error.kind() == io::ErrorKind::Interrupted => error,
-                    Ok(()) => self.stuck(state, error),
+                    Ok(()) => self.on_staged_write_error(state, error),
                 });
             }
         };
         for (run, _) in direct() {
-            state.staging.target.iter_mut().for_each(|target| target.written(run));
+            state.staging.target.iter_mut().for_each(|target| target.record_write(run));
         }
         // A durable write makes the log durable only if nothing else needs a sync.
-        let alone = matches!(&flight.runs[..], [flying] if flying.whole) && state.unsynced.is_empty();
-        let end = flight.end;
-        let runs: Vec<Run> = flight.into_runs().collect();
-        self.landed(state, &runs, end, if alone { mode } else { DirectMode::Plain })
+        let covers_everything =
+            matches!(&in_flight.runs[..], [flying] if flying.fully_direct) && state.unsynced.is_empty();
+        let end = in_flight.end;
+        let runs: Vec<Run> = in_flight.into_runs().collect();
+        self.mark_written(state, &runs, end, if covers_everything { mode } else { DirectMode::Plain })
     }
 
     /// Records that these runs are in their files, so the log is written up to `end`.
-    pub(super) fn landed(&self, state: &mut State, runs: &[Run], end: i64, mode: DirectMode) -> io::Result<()> {
+    pub(super) fn mark_written(&self, state: &mut State, runs: &[Run], end: i64, mode: DirectMode) -> io::Result<()> {
         state.changes += 1;
         // Update all sizes before trimming any file, because several runs may share a segment.
         runs.iter().for_each(|run| run.segment.set_size(run.end()));
         for run in runs {
             if Arc::ptr_eq(&run.segment, &state.writer.segment) {
-                state.writer.filled_up = true;
+                state.writer.padded = true;
             } else {
                 // The segment was sealed meanwhile.
                 run.segment.trim(&*run.file).map_err(|error| self.poison("append", error))?;
             }
             // The journal syncs the files of journaled runs itself, before it frees their slots.
-            if mode == DirectMode::Plain && !run.framed {
-                state.mark_unsynced(&run.file, state.staging.at_ms);
+            if mode == DirectMode::Plain && !run.journaled {
+                state.mark_unsynced(&run.file, state.staging.last_append_ms);
             }
         }
-        state.staging.stuck = false;
+        state.staging.out_of_space = false;
         state.written = end;
         if mode == DirectMode::Durable {
             state.synced = state.synced.max(end);
-            state.settled();
+            state.clear_sync_requests();
         }
-        state.count_durable();
+        state.advance_durable();
         Ok(())
     }
 
     /// Handles a failed write. If space or descriptors ran out, the data stays staged for a retry. Any other error
     /// poisons the directory.
-    pub(super) fn stuck(&self, state: &mut State, error: io::Error) -> io::Error {
-        if is_refusal(&error) {
-            state.staging.stuck = true;
+    pub(super) fn on_staged_write_error(&self, state: &mut State, error: io::Error) -> io::Error {
+        if is_resource_exhausted(&error) {
+            state.staging.out_of_space = true;
             return error;
         }
         self.poison("append", error)

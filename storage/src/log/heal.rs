@@ -26,9 +26,9 @@ use crate::{
 /// A segment repair in progress. A log has at most one at a time, and is not compacted meanwhile. Dropping it
 /// unfinished leaves the log unchanged.
 #[derive(Debug)]
-pub struct Healing {
+pub struct SegmentRepair {
     log: Arc<Log>,
-    damaged: Arc<Segment>,
+    corrupt: Arc<Segment>,
     /// End offset of the corrupt segment.
     end: i64,
     aborted: Vec<AbortedTxn>,
@@ -41,19 +41,19 @@ pub struct Healing {
 
 /// A guard that pauses compaction of a log until dropped.
 #[derive(Debug)]
-pub struct Uncompacted(Arc<Log>);
+pub struct CompactionPause(Arc<Log>);
 
-impl Drop for Uncompacted {
+impl Drop for CompactionPause {
     fn drop(&mut self) {
-        self.0.holds.fetch_sub(1, Ordering::AcqRel);
+        self.0.compaction_pauses.fetch_sub(1, Ordering::AcqRel);
     }
 }
 
 /// Set while a segment of the log is being repaired.
 #[derive(Debug, Default)]
-pub(super) struct HealingMark(AtomicBool);
+pub(super) struct RepairFlag(AtomicBool);
 
-impl HealingMark {
+impl RepairFlag {
     pub(super) fn is_set(&self) -> bool {
         self.0.load(Ordering::Acquire)
     }
@@ -62,15 +62,15 @@ impl HealingMark {
 impl Log {
     /// Pauses compaction, so that the log changes only at its ends, by appends, truncation and deletion. Blocks until a
     /// running compaction finishes.
-    pub fn hold_compaction(self: &Arc<Self>) -> Uncompacted {
+    pub fn hold_compaction(self: &Arc<Self>) -> CompactionPause {
         let _no_compaction = self.compaction.lock();
-        self.holds.fetch_add(1, Ordering::AcqRel);
-        Uncompacted(self.clone())
+        self.compaction_pauses.fetch_add(1, Ordering::AcqRel);
+        CompactionPause(self.clone())
     }
 
     /// Returns whether compaction is paused.
-    pub(super) fn is_held(&self) -> bool {
-        self.healing.is_set() || self.holds.load(Ordering::Acquire) > 0
+    pub(super) fn is_compaction_paused(&self) -> bool {
+        self.repairing.is_set() || self.compaction_pauses.load(Ordering::Acquire) > 0
     }
 
     /// Starts repairing the sealed segment at `base_offset`. Returns `None` if there is no such segment or another
@@ -78,18 +78,18 @@ impl Log {
     ///
     /// # Errors
     /// Returns an error if the log is closed or has failed, or if the replacement file cannot be created.
-    pub fn heal(self: &Arc<Self>, base_offset: i64, now_ms: i64) -> Result<Option<Healing>, LogError> {
+    pub fn begin_repair(self: &Arc<Self>, base_offset: i64, now_ms: i64) -> Result<Option<SegmentRepair>, LogError> {
         let _no_compaction = self.compaction.lock();
-        let (damaged, end, config, (truncated_at, start)) = {
+        let (corrupt, end, config, (truncated_at, start)) = {
             let state = self.state.lock();
-            self.writable(&state)?;
+            self.check_writable(&state)?;
             let ends = state.segments().skip(1).map(|segment| segment.base_offset);
             let found = state.sealed.values().zip(ends).find(|(segment, _)| segment.base_offset == base_offset);
             let Some((segment, end)) = found else { return Ok(None) };
             (segment.clone(), end, state.config.clone(), (state.truncated_at, state.start))
         };
         let aborted = self.aborted_in(base_offset, end).map_err(|error| LogError::Io(io::Error::other(error)))?;
-        if self.healing.0.swap(true, Ordering::AcqRel) {
+        if self.repairing.0.swap(true, Ordering::AcqRel) {
             return Ok(None);
         }
         let segment = Segment::new(&self.resources.files, &self.dir, base_offset, 0, Suffix::Cleaned);
@@ -98,14 +98,15 @@ impl Log {
         // No replica serves records below the log start offset.
         let next_offset = base_offset.max(start);
         let log = self.clone();
-        let healing = Healing { log, damaged, end, aborted, out, next_offset, truncated_at, finished: false };
-        healing.out.segment.remove().map_err(LogError::Io)?;
-        healing.out.segment.log.get_or_create().and_then(|file| file.truncate(0)).map_err(LogError::Io)?;
-        Ok(Some(healing))
+        let segment_repair =
+            SegmentRepair { log, corrupt, end, aborted, out, next_offset, truncated_at, finished: false };
+        segment_repair.out.segment.remove().map_err(LogError::Io)?;
+        segment_repair.out.segment.log.get_or_create().and_then(|file| file.truncate(0)).map_err(LogError::Io)?;
+        Ok(Some(segment_repair))
     }
 }
 
-impl Healing {
+impl SegmentRepair {
     /// Returns the next offset to fetch. It equals the [end](Self::end) once all batches have been added.
     pub fn next_offset(&self) -> i64 {
         self.next_offset
@@ -134,9 +135,9 @@ impl Healing {
                 break;
             }
             // The first batch may start below the log start offset.
-            let begins = self.out.size() == 0 && header.base_offset <= self.next_offset;
-            let fits = (begins || header.base_offset >= self.next_offset) && header.next_offset() <= self.end;
-            if !fits || (dense && !begins && header.base_offset != self.next_offset) {
+            let is_first = self.out.size() == 0 && header.base_offset <= self.next_offset;
+            let fits = (is_first || header.base_offset >= self.next_offset) && header.next_offset() <= self.end;
+            if !fits || (dense && !is_first && header.base_offset != self.next_offset) {
                 let (from, to) = (header.base_offset, header.next_offset());
                 let (next, end) = (self.next_offset, self.end);
                 return Err(io::Error::other(format!(
@@ -148,7 +149,7 @@ impl Healing {
             let chunks = batch.chunks();
             let slices: Vec<IoSlice<'_>> = chunks.iter().map(|chunk| IoSlice::new(chunk)).collect();
             file.write_at(&slices, position)?;
-            self.out.added(position, header)?;
+            self.out.record_written(position, header)?;
             self.next_offset = header.next_offset();
         }
         Ok(())
@@ -166,11 +167,11 @@ impl Healing {
             ))));
         }
         self.out.seal().map_err(LogError::Io)?;
-        if self.damaged.has_txns() {
+        if self.corrupt.has_txns() {
             self.out.segment.add_aborted(&self.aborted).map_err(LogError::Io)?;
         }
-        let group = [(self.damaged.clone(), self.end)];
-        let replaced = self.log.replace(&group, &self.out.segment, self.truncated_at, now_ms);
+        let group = [(self.corrupt.clone(), self.end)];
+        let replaced = self.log.replace_segments(&group, &self.out.segment, self.truncated_at, now_ms);
         // If the directory was poisoned in mid-swap, the next startup needs the new segment.
         self.finished = replaced.is_ok() || self.log.health().is_poisoned();
         let replaced = replaced.map_err(LogError::Io)?;
@@ -181,12 +182,20 @@ impl Healing {
     }
 }
 
-impl Drop for Healing {
+impl Drop for SegmentRepair {
     fn drop(&mut self) {
         if !self.finished {
             // If the removal fails, the next startup cleans up.
             let _ = self.out.segment.remove();
         }
-        self.log.healing.0.store(false, Ordering::Release);
+        self.log.repairing.0.store(false, Ordering::Release);
+    }
+}
+
+// Names of the last release.
+#[doc(hidden)]
+impl Log {
+    pub fn heal(self: &Arc<Self>, base_offset: i64, now_ms: i64) -> Result<Option<SegmentRepair>, LogError> {
+        self.begin_repair(base_offset, now_ms)
     }
 }

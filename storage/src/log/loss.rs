@@ -17,8 +17,8 @@ use super::{Log, open::Loader};
 use crate::{
     block_on::block_on,
     error::OpenError,
-    io::{Disk, DiskFile, is_refusal, read_small_file, replace_file},
-    segment::cursor::{Cursor, WHOLE_WINDOW},
+    io::{Disk, DiskFile, is_resource_exhausted, read_small_file, replace_file},
+    segment::cursor::{Cursor, FULL_SCAN_WINDOW},
 };
 
 /// Name of the loss marker file.
@@ -27,7 +27,7 @@ const MAX_LEN: usize = 64;
 /// The marker's content for a suspected loss, whose offset is unknown.
 const SUSPECTED: i64 = -1;
 /// Bytes to search for a valid batch after corrupt data: more than the size of a batch, yet quick to scan.
-const SEARCH: u64 = 8 << 20;
+const RESYNC_SEARCH_BYTES: u64 = 8 << 20;
 
 /// A certain or suspected loss of acknowledged records at the end of a log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -62,37 +62,37 @@ pub(super) fn read(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Loss>> {
 }
 
 /// Merges a loss with the previously recorded one, then persists and returns the result.
-fn note(disk: &dyn Disk, dir: &Path, before: Option<Loss>, loss: Loss) -> io::Result<Loss> {
-    let both = before.map_or(loss, |before| before.and(loss));
-    if before == Some(both) {
-        return Ok(both);
+fn record(disk: &dyn Disk, dir: &Path, before: Option<Loss>, loss: Loss) -> io::Result<Loss> {
+    let merged = before.map_or(loss, |before| before.and(loss));
+    if before == Some(merged) {
+        return Ok(merged);
     }
-    tracing::warn!(dir = %dir.display(), until = ?both.until, "possible data loss: acknowledged records may be missing from the end of the log; marking this replica as \
+    tracing::warn!(dir = %dir.display(), until = ?merged.until, "possible data loss: acknowledged records may be missing from the end of the log; marking this replica as \
      incomplete");
-    match both.write(disk, dir) {
+    match merged.write(disk, dir) {
         // Open the log anyway: the loss is still recorded in memory.
-        Err(error) if is_refusal(&error) => Ok(both),
-        written => written.map(|()| both),
+        Err(error) if is_resource_exhausted(&error) => Ok(merged),
+        written => written.map(|()| merged),
     }
 }
 
 impl Loader<'_> {
     /// Records a loss. Must be called before the log is truncated.
-    pub(super) fn note_loss(&self, known: &mut Option<Loss>, loss: Loss) -> Result<(), OpenError> {
-        *known = Some(note(self.disk(), self.dir(), *known, loss)?);
+    pub(super) fn note_loss(&self, recorded: &mut Option<Loss>, loss: Loss) -> Result<(), OpenError> {
+        *recorded = Some(record(self.disk(), self.dir(), *recorded, loss)?);
         Ok(())
     }
 
     /// Returns whether the segment has a valid batch from `position` on, with offsets at or above `floor`.
-    pub(super) fn has_batch_behind(
+    pub(super) fn has_batch_after(
         &self,
         file: Arc<dyn DiskFile>,
         base_offset: i64,
         position: u64,
         floor: i64,
     ) -> Result<bool, OpenError> {
-        let end = file.len()?.min(position.saturating_add(SEARCH));
-        let mut cursor = Cursor::new(file, base_offset, position, end, WHOLE_WINDOW);
+        let end = file.len()?.min(position.saturating_add(RESYNC_SEARCH_BYTES));
+        let mut cursor = Cursor::new(file, base_offset, position, end, FULL_SCAN_WINDOW);
         cursor.rewind(position, floor);
         Ok(block_on(cursor.resync_here())?)
     }
@@ -109,11 +109,11 @@ impl Log {
     /// # Errors
     /// Returns an error if the marker cannot be written. The loss is still recorded in memory.
     pub fn note_loss(&self, offset: i64) -> io::Result<()> {
-        let mut known = self.loss.lock();
+        let mut recorded = self.loss.lock();
         let loss = Loss { until: Some(offset) };
-        let noted = note(&**self.resources.disk(), &self.dir, *known, loss);
-        *known = Some(known.map_or(loss, |known| known.and(loss)));
-        noted.map(drop)
+        let result = record(&**self.resources.disk(), &self.dir, *recorded, loss);
+        *recorded = Some(recorded.map_or(loss, |recorded| recorded.and(loss)));
+        result.map(drop)
     }
 
     /// Lowers the checkpointed high watermark to `offset`, after an unclean election chose a leader without the later
@@ -131,8 +131,8 @@ impl Log {
     /// Returns an error if the marker cannot be removed. The next startup then reports the loss again, which needlessly
     /// takes the replica out of the ISR once more.
     pub fn forget_loss(&self) -> io::Result<()> {
-        let mut known = self.loss.lock();
-        if known.take().is_none() {
+        let mut recorded = self.loss.lock();
+        if recorded.take().is_none() {
             return Ok(());
         }
         let disk = self.resources.disk();
@@ -149,22 +149,22 @@ mod tests {
     use crate::io::sim::SimDisk;
 
     #[test]
-    fn what_is_known_for_certain_outlasts_a_suspicion() {
+    fn a_certain_loss_overrides_a_suspected_one() {
         let disk = SimDisk::new(1);
         let dir = Path::new("/logs/t-0");
         disk.create_dir_all(dir).unwrap();
         assert_eq!(read(&disk, dir).unwrap(), None);
-        let suspected = note(&disk, dir, None, Loss::default()).unwrap();
+        let suspected = record(&disk, dir, None, Loss::default()).unwrap();
         assert_eq!(read(&disk, dir).unwrap(), Some(suspected));
-        let certain = note(&disk, dir, Some(suspected), Loss { until: Some(7) }).unwrap();
-        let same = note(&disk, dir, Some(certain), Loss { until: Some(3) }).unwrap();
+        let certain = record(&disk, dir, Some(suspected), Loss { until: Some(7) }).unwrap();
+        let same = record(&disk, dir, Some(certain), Loss { until: Some(3) }).unwrap();
         assert_eq!((certain, same), (Loss { until: Some(7) }, certain));
-        assert_eq!(note(&disk, dir, Some(same), Loss::default()).unwrap(), certain);
+        assert_eq!(record(&disk, dir, Some(same), Loss::default()).unwrap(), certain);
         assert_eq!(read(&disk, dir).unwrap(), Some(certain));
     }
 
     #[test]
-    fn a_note_that_cannot_be_read_says_that_there_was_something() {
+    fn an_unreadable_marker_means_suspected_loss() {
         let disk = SimDisk::new(1);
         let dir = Path::new("/logs/t-0");
         disk.create_dir_all(dir).unwrap();
@@ -175,11 +175,11 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_keeps_no_log_from_being_opened() {
+    fn a_full_disk_does_not_prevent_opening_the_log() {
         let disk = SimDisk::new(1);
         let dir = Path::new("/logs/t-0");
         disk.create_dir_all(dir).unwrap();
         disk.set_capacity(0);
-        assert_eq!(note(&disk, dir, None, Loss { until: Some(7) }).unwrap(), Loss { until: Some(7) });
+        assert_eq!(record(&disk, dir, None, Loss { until: Some(7) }).unwrap(), Loss { until: Some(7) });
     }
 }

@@ -45,7 +45,7 @@ pub(super) struct Inventory {
 
 /// The parsed listing of a log's directory.
 #[derive(Debug, Default)]
-struct Names {
+struct Listing {
     /// Files of the log, with their lengths.
     files: Vec<(FileName, u64)>,
     /// The directory contains a loss marker.
@@ -57,7 +57,7 @@ pub(crate) type Unsynced = Vec<Arc<dyn DiskFile>>;
 
 /// Facts about a log that the caller has already established since startup.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Known {
+pub(crate) struct OpenHints {
     /// `partition.metadata` holds the expected topic ID.
     pub(crate) topic_id: bool,
     /// Base offsets of segments whose `.log` file was synced.
@@ -91,7 +91,7 @@ impl Loader<'_> {
     }
 
     /// Lists the log's files. Returns `None` if the directory does not exist.
-    fn names(&self) -> Result<Option<Names>, OpenError> {
+    fn names(&self) -> Result<Option<Listing>, OpenError> {
         let entries = match self.disk().list(self.dir()) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             entries => entries?,
@@ -99,11 +99,11 @@ impl Loader<'_> {
         let has_loss = entries.iter().any(|entry| entry.name == loss::FILE_NAME);
         let files = entries.into_iter().filter(|entry| !entry.is_dir);
         let files = files.filter_map(|entry| Some((FileName::parse(&entry.name)?, entry.len))).collect();
-        Ok(Some(Names { files, has_loss }))
+        Ok(Some(Listing { files, has_loss }))
     }
 
     /// Creates the directory if it is missing, verifies or writes its topic ID, and returns its listing.
-    fn make_dir(&self, known: &Known) -> Result<Names, OpenError> {
+    fn ensure_dir(&self, hints: &OpenHints) -> Result<Listing, OpenError> {
         let names = self.names()?;
         if names.is_none() {
             self.disk().create_dir_all(self.dir())?;
@@ -111,14 +111,14 @@ impl Loader<'_> {
                 self.disk().sync_dir(parent)?;
             }
         }
-        if let Some(topic_id) = self.options.topic_id.filter(|_| !known.topic_id) {
+        if let Some(topic_id) = self.options.topic_id.filter(|_| !hints.topic_id) {
             files::check_metadata(self.disk(), self.dir(), topic_id)?;
         }
         Ok(names.unwrap_or_default())
     }
 
     /// Removes leftover files, completes pending compaction swaps, and returns the live files.
-    fn inventory(&self, Names { files: mut names, has_loss }: Names) -> Result<Inventory, OpenError> {
+    fn inventory(&self, Listing { files: mut names, has_loss }: Listing) -> Result<Inventory, OpenError> {
         let found = names.len();
         let leftover = |name: &FileName| matches!(name.suffix, Suffix::Deleted | Suffix::Cleaned | Suffix::Tmp);
         for (name, _) in names.iter().filter(|(name, _)| leftover(name)) {
@@ -136,7 +136,7 @@ impl Loader<'_> {
         }
         let mut changed = names.len() != found;
         for base_offset in complete {
-            self.take_over(base_offset)?;
+            self.complete_swap(base_offset)?;
             names = self.names()?.unwrap_or_default().files;
         }
         for base_offset in recycled_segments(&names) {
@@ -152,13 +152,13 @@ impl Loader<'_> {
                 FileKind::Log => drop(inventory.segments.insert(name.base_offset, *len)),
                 FileKind::TxnIndex => drop(inventory.txns.insert(name.base_offset)),
                 FileKind::Snapshot => drop(inventory.snapshots.insert(name.base_offset)),
-                FileKind::OffsetIndex | FileKind::TimeIndex | FileKind::Told => {}
+                FileKind::OffsetIndex | FileKind::TimeIndex | FileKind::BatchManifest => {}
             }
         }
         for (name, _) in names {
             let index = matches!(name.kind, FileKind::OffsetIndex | FileKind::TimeIndex | FileKind::TxnIndex);
-            let is_alone = index && !inventory.segments.contains_key(&name.base_offset);
-            changed |= (is_alone || name.kind == FileKind::Told) && self.remove(name)?;
+            let is_orphan = index && !inventory.segments.contains_key(&name.base_offset);
+            changed |= (is_orphan || name.kind == FileKind::BatchManifest) && self.remove(name)?;
         }
         if changed {
             self.disk().sync_dir(self.dir())?;
@@ -173,7 +173,7 @@ impl Loader<'_> {
 
     /// Completes a swap that was interrupted after compaction had written its result. The result replaces all segments
     /// between its first and last offset.
-    fn take_over(&self, base_offset: i64) -> Result<(), OpenError> {
+    fn complete_swap(&self, base_offset: i64) -> Result<(), OpenError> {
         let swap = |kind| FileName { base_offset, kind, suffix: Suffix::Swap };
         let file = self.disk().open(&self.dir().join(swap(FileKind::Log).to_string()), OpenMode::Read)?;
         let mut cursor = Cursor::new(file.clone(), base_offset, 0, file.len()?, HEADER_WINDOW);
@@ -201,13 +201,13 @@ fn recycled_segments(names: &[(FileName, u64)]) -> Vec<i64> {
 pub(super) fn load(
     resources: &Arc<LogResources>,
     options: OpenOptions,
-    known: &Known,
+    hints: &OpenHints,
     now_ms: i64,
 ) -> Result<(State, Unsynced, Option<Loss>), OpenError> {
     let loader = Loader { resources, options: &options, now_ms };
-    let names = loader.make_dir(known)?;
+    let names = loader.ensure_dir(hints)?;
     let mut inventory = loader.inventory(names)?;
-    let recovered = recovery::recover(&loader, &mut inventory, known)?;
+    let recovered = recovery::recover(&loader, &mut inventory, hints)?;
     let Recovered { sealed, writer, end, syncs, loss, .. } = recovered;
     let first = sealed.keys().next().copied().unwrap_or(writer.segment.base_offset);
     let mut state = State {
@@ -230,16 +230,16 @@ pub(super) fn load(
         changes: 1,
         truncated_at: 0,
         unsynced: Vec::new(),
-        unsettled: syncs.unsettled,
+        needs_startup_sync: syncs.needs_startup_sync,
         history: 0,
         unsynced_since_ms: None,
         flushing: false,
-        untold: false,
-        sync_wanted: false,
-        unproven: recovered.unproven,
-        unproven_bytes: recovered.unproven_bytes,
+        notify_pending: false,
+        sync_requested: false,
+        uncheckpointed: recovered.uncheckpointed,
+        uncheckpointed_bytes: recovered.uncheckpointed_bytes,
         last_checkpoint_ms: now_ms,
-        doomed: VecDeque::new(),
+        pending_deletions: VecDeque::new(),
         first_dirty: options.first_dirty_offset.min(end),
         uncleanable: None,
         closed: false,

@@ -49,8 +49,8 @@ impl FileRange {
 
     /// Returns a prefix of at most `max_bytes`.
     #[must_use]
-    pub fn first(&self, most: u64) -> FileRange {
-        FileRange { len: self.len.min(most), ..self.clone() }
+    pub fn first(&self, max_bytes: u64) -> FileRange {
+        FileRange { len: self.len.min(max_bytes), ..self.clone() }
     }
 
     /// Removes up to `bytes` bytes from the front.

@@ -5,7 +5,7 @@ use std::sync::{Arc, atomic::Ordering};
 
 use super::{
     Log, LogSlice,
-    slice::{Pending, Place},
+    slice::{PendingRead, ReadTarget},
     state::State,
 };
 use crate::{
@@ -27,7 +27,7 @@ impl Log {
     ) -> Result<LogSlice, ReadError> {
         let mut state = self.state.lock();
         check_range(&state, offset)?;
-        state.tail.was_read();
+        state.tail.record_read();
         let upper_bound = upper_bound.min(state.end);
         if offset >= upper_bound {
             return Ok(LogSlice::memory(Vec::new(), 0));
@@ -38,31 +38,31 @@ impl Log {
             self.resources.reads.tail.fetch_add(len as u64, Ordering::Relaxed);
             return Ok(LogSlice::memory(chunks, len));
         }
-        state.tail.missed(&self.resources.tails, offset);
+        state.tail.record_miss(&self.resources.tails, offset);
         let upper_bound = upper_bound.min(state.written);
         let range = Range { offset, upper_bound, max_bytes, min_one_batch };
         Ok(LogSlice::disk(self.pending(&state, range)))
     }
 
     /// Replans a disk read against the current segments.
-    pub(super) fn plan_disk_read(self: Arc<Self>, range: Range) -> Result<Pending, ReadError> {
+    pub(super) fn plan_disk_read(self: Arc<Self>, range: Range) -> Result<PendingRead, ReadError> {
         let state = self.state.lock();
         check_range(&state, range.offset)?;
         Ok(self.pending(&state, range))
     }
 
-    fn pending(self: &Arc<Self>, state: &State, range: Range) -> Pending {
+    fn pending(self: &Arc<Self>, state: &State, range: Range) -> PendingRead {
         let segment = state.segment_at(range.offset);
-        Pending { log: self.clone(), range, place: place(state, segment), cold: false }
+        PendingRead { log: self.clone(), range, target: read_target(state, segment), cold: false }
     }
 
     /// Returns the segment in which to continue a read that found nothing in `segment`: the next one or, if compaction
     /// has replaced `segment`, the one that now covers `offset`.
-    pub(super) fn segment_behind(&self, segment: &Arc<Segment>, offset: i64) -> Option<Place> {
+    pub(super) fn next_read_target(&self, segment: &Arc<Segment>, offset: i64) -> Option<ReadTarget> {
         let state = self.state.lock();
         let live = state.segments().any(|live| Arc::ptr_eq(live, segment));
         let next = if live { state.segment_after(segment.base_offset)? } else { state.segment_at(offset) };
-        Some(place(&state, next))
+        Some(read_target(&state, next))
     }
 
     pub(super) fn reader<'a>(&'a self, config: &LogConfig) -> Reader<'a> {
@@ -81,10 +81,10 @@ fn check_range(state: &State, offset: i64) -> Result<(), ReadError> {
     Ok(())
 }
 
-fn place(state: &State, segment: Arc<Segment>) -> Place {
+fn read_target(state: &State, segment: Arc<Segment>) -> ReadTarget {
     let end_offset = match state.segment_after(segment.base_offset) {
         Some(next) => next.base_offset.min(state.written),
         None => state.written,
     };
-    Place { view: state.growing_view(&segment), segment, end_offset }
+    ReadTarget { view: state.active_view(&segment), segment, end_offset }
 }

@@ -8,7 +8,7 @@
 //!
 //! If the truncation may remove more than an unacknowledged append, the loss is recorded first ([`super::loss`]).
 //!
-//! Recovered data that is not checkpointed must be synced before the log is exposed. [`Syncs`] collects those files, so
+//! Recovered data that is not checkpointed must be synced before the log is exposed. [`PendingSyncs`] collects those files, so
 //! that many logs can be synced together.
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -19,7 +19,7 @@ use super::{
     epochs::Epochs,
     files,
     loss::Loss,
-    open::{Inventory, Known, Loader, Unsynced},
+    open::{Inventory, Loader, OpenHints, Unsynced},
     run::BLOCK,
 };
 use crate::{
@@ -29,13 +29,13 @@ use crate::{
     index::{
         Entry,
         offset::OffsetEntry,
-        sparse::{Prefix, entry_at, sane_prefix, valid_prefix},
+        sparse::{Prefix, bisect_valid_prefix, entry_at, valid_prefix},
         time::TimeEntry,
     },
     io::DiskFile,
     segment::{
         Segment,
-        cursor::{Cursor, HEADER_WINDOW, WHOLE_WINDOW, WalkError},
+        cursor::{Cursor, FULL_SCAN_WINDOW, HEADER_WINDOW, ScanError},
         unindexed::header_timestamp,
         writer::{IndexBuilder, SegmentWriter},
     },
@@ -46,15 +46,15 @@ const PROBES: u64 = 4;
 
 /// The syncs that recovery leaves to its caller.
 #[derive(Debug, Default)]
-pub(super) struct Syncs {
+pub(super) struct PendingSyncs {
     /// Files to sync before the log is exposed.
     pub(super) files: Unsynced,
     /// Recovery found only checkpointed data and so did not sync the active segment, although a killed process or this
     /// recovery may have truncated it. It must be synced before new data is acknowledged.
-    pub(super) unsettled: bool,
+    pub(super) needs_startup_sync: bool,
 }
 
-/// The recovered segments of a log. They are durable once [`Syncs::files`] are synced.
+/// The recovered segments of a log. They are durable once [`PendingSyncs::files`] are synced.
 #[derive(Debug)]
 pub(super) struct Recovered {
     pub(super) sealed: BTreeMap<i64, Arc<Segment>>,
@@ -62,10 +62,10 @@ pub(super) struct Recovered {
     pub(super) end: i64,
     pub(super) epochs: Epochs,
     /// Sealed segments whose indexes were rebuilt.
-    pub(super) unproven: Vec<Arc<Segment>>,
+    pub(super) uncheckpointed: Vec<Arc<Segment>>,
     /// The number of bytes scanned.
-    pub(super) unproven_bytes: u64,
-    pub(super) syncs: Syncs,
+    pub(super) uncheckpointed_bytes: u64,
+    pub(super) syncs: PendingSyncs,
     /// The data loss detected, if any.
     pub(super) loss: Option<Loss>,
 }
@@ -76,7 +76,7 @@ pub(super) struct Trust {
     /// Below this offset, index entries are trusted and batch CRCs are not verified.
     pub(super) below: i64,
     /// Corruption at or after this offset ends the log. Earlier corruption is skipped.
-    pub(super) cut_from: i64,
+    pub(super) truncate_from: i64,
 }
 
 /// The result of scanning a segment.
@@ -86,28 +86,28 @@ pub(super) struct Scanned {
     /// The offset after the last batch.
     pub(super) end: i64,
     /// The scan stopped at corruption that ends the log. Everything after it is discarded.
-    cut: bool,
+    truncated: bool,
     /// The file ends in corrupt bytes that must be kept.
-    damaged_tail: bool,
+    corrupt_tail: bool,
     /// The index files were truncated, or lack entries below the recovery point.
     reindexed: bool,
     scanned_bytes: u64,
 }
 
 /// Mutually consistent prefixes of a segment's offset index and time index.
-type Believed = (Prefix<OffsetEntry>, Prefix<TimeEntry>);
+type TrustedPrefixes = (Prefix<OffsetEntry>, Prefix<TimeEntry>);
 
 impl Loader<'_> {
     /// Returns whether everything below `end` is known to be durable without another sync.
-    fn proves(&self, end: i64) -> bool {
+    fn is_durable_up_to(&self, end: i64) -> bool {
         self.options.clean || self.options.recovery_point.is_some_and(|point| point >= end)
     }
 
     fn trust(&self) -> Trust {
         match (self.options.clean, self.options.recovery_point) {
-            (true, _) => Trust { below: i64::MAX, cut_from: i64::MAX },
-            (false, Some(point)) => Trust { below: point, cut_from: point },
-            (false, None) => Trust { below: 0, cut_from: i64::MAX },
+            (true, _) => Trust { below: i64::MAX, truncate_from: i64::MAX },
+            (false, Some(point)) => Trust { below: point, truncate_from: point },
+            (false, None) => Trust { below: 0, truncate_from: i64::MAX },
         }
     }
 
@@ -118,63 +118,63 @@ impl Loader<'_> {
         let file = segment.log.get()?;
         // The probes are small and scattered, and each would otherwise trigger kernel read-ahead.
         file.no_read_ahead();
-        let (mut writer, index_cut) = self.resume(segment, trust.below)?;
+        let (mut writer, index_truncated) = self.resume(segment, trust.below)?;
         let (start, entries) = (writer.size(), writer.offset_entries());
-        let mut proven_entries = entries;
-        let window = if trust.below == i64::MAX { HEADER_WINDOW } else { WHOLE_WINDOW };
+        let mut checkpointed_entries = entries;
+        let window = if trust.below == i64::MAX { HEADER_WINDOW } else { FULL_SCAN_WINDOW };
         let mut cursor = Cursor::new(file, base_offset, start, len, window);
-        let mut scanned = Trusted { cut: false, damaged_tail: false };
+        let mut scanned = ScanOutcome { truncated: false, corrupt_tail: false };
         loop {
             let (position, floor) = (cursor.position(), cursor.floor());
             let error = match block_on(next_checked(&mut cursor, trust.below)) {
                 Ok(None) => break,
                 Ok(Some(found)) => {
                     epochs.assign(found.header.partition_leader_epoch, found.header.base_offset);
-                    writer.added(found.position, &found.header)?;
+                    writer.record_written(found.position, &found.header)?;
                     if found.header.last_offset() < trust.below {
-                        proven_entries = writer.offset_entries();
+                        checkpointed_entries = writer.offset_entries();
                     }
                     continue;
                 }
-                Err(WalkError::Io(error)) => return Err(error.into()),
-                Err(error @ WalkError::Invalid { .. }) => error,
+                Err(ScanError::Io(error)) => return Err(error.into()),
+                Err(error @ ScanError::Invalid { .. }) => error,
             };
             cursor.rewind(position, floor);
             // Zeros can be padding only past the checkpointed data.
-            writer.filled_up = floor >= trust.below && block_on(cursor.is_filled_up(BLOCK))?;
-            if writer.filled_up {
+            writer.padded = floor >= trust.below && block_on(cursor.is_at_padding(BLOCK))?;
+            if writer.padded {
                 break;
             }
             let path = writer.segment.log.path();
             tracing::warn!(path = %path.display(), offset = floor, %error, "recovery found a corrupt or incomplete batch; truncating the log there if it is past the recovery \
              point, otherwise skipping it");
-            scanned.cut = floor >= trust.cut_from;
-            if scanned.cut {
+            scanned.truncated = floor >= trust.truncate_from;
+            if scanned.truncated {
                 break;
             }
             if !block_on(cursor.resync())? {
-                scanned.damaged_tail = true;
+                scanned.corrupt_tail = true;
                 break;
             }
         }
-        let Trusted { cut, damaged_tail } = scanned;
+        let ScanOutcome { truncated, corrupt_tail } = scanned;
         let scanned_bytes = writer.size().saturating_sub(start);
-        let reindexed = index_cut || proven_entries != entries;
-        Ok(Scanned { writer, end: cursor.floor(), cut, damaged_tail, reindexed, scanned_bytes })
+        let reindexed = index_truncated || checkpointed_entries != entries;
+        Ok(Scanned { writer, end: cursor.floor(), truncated, corrupt_tail, reindexed, scanned_bytes })
     }
 
     /// Returns a writer positioned before the batch of the last trusted index entry, or at the segment start if there
     /// is none. Truncates the index files after that entry, and also returns whether this removed anything.
     fn resume(&self, segment: Arc<Segment>, below: i64) -> Result<(SegmentWriter, bool), OpenError> {
         let interval = self.options.config.index_interval_bytes;
-        let resumed = self.believed(&segment, below)?;
+        let resumed = self.trusted_prefixes(&segment, below)?;
         let (offsets, times) = resumed.as_ref().map_or((0, 0), |(offsets, times)| (offsets.entries, times.entries));
-        let mut cut = cut_index::<OffsetEntry>(&segment.offset_index, offsets)?;
-        cut |= cut_index::<TimeEntry>(&segment.time_index, times)?;
+        let mut truncated = truncate_index::<OffsetEntry>(&segment.offset_index, offsets)?;
+        truncated |= truncate_index::<TimeEntry>(&segment.time_index, times)?;
         let Some((Prefix { last: Some(entry), .. }, Prefix { last: time, .. })) = resumed else {
             let builder = IndexBuilder::new(segment.base_offset, interval);
             segment.set_size(0);
-            return Ok((SegmentWriter::new(segment, builder, (0, 0), self.now_ms), cut));
+            return Ok((SegmentWriter::new(segment, builder, (0, 0), self.now_ms), truncated));
         };
         let builder = IndexBuilder::resume(segment.base_offset, interval, entry, time);
         let mut first = Cursor::new(segment.log.get()?, segment.base_offset, 0, segment.size(), BATCH_HEADER_LEN);
@@ -182,39 +182,40 @@ impl Loader<'_> {
         segment.set_size(u64::try_from(entry.position).unwrap_or(0));
         let mut writer = SegmentWriter::new(segment, builder, (offsets, times), self.now_ms);
         writer.first_timestamp = first.map(|found| header_timestamp(&found.header));
-        Ok((writer, cut))
+        Ok((writer, truncated))
     }
 
     /// Returns the trusted, mutually consistent prefixes of both indexes. Samples a few entries, and reads all of them
     /// only if the samples do not match the batches.
-    fn believed(&self, segment: &Arc<Segment>, below: i64) -> Result<Option<Believed>, OpenError> {
+    fn trusted_prefixes(&self, segment: &Arc<Segment>, below: i64) -> Result<Option<TrustedPrefixes>, OpenError> {
         let base = segment.base_offset;
         let (Some(offsets), Some(times)) = (existing(&segment.offset_index)?, existing(&segment.time_index)?) else {
             return Ok(None);
         };
         let len = segment.size();
-        let sane = |entry: &OffsetEntry| {
+        let is_valid = |entry: &OffsetEntry| {
             let inside = u64::try_from(entry.position).is_ok_and(|position| position < len);
             inside && base.saturating_add(i64::from(entry.relative_offset)) < below
         };
-        let quick = sane_prefix(offsets.as_ref(), sane)?;
-        if let Some(entry) = quick.last {
-            let times = sane_prefix(times.as_ref(), |time: &TimeEntry| time.relative_offset <= entry.relative_offset)?;
-            if self.fits(segment, offsets.as_ref(), (&quick, &times))? {
-                return Ok(Some((quick, times)));
+        let bisected = bisect_valid_prefix(offsets.as_ref(), is_valid)?;
+        if let Some(entry) = bisected.last {
+            let times =
+                bisect_valid_prefix(times.as_ref(), |time: &TimeEntry| time.relative_offset <= entry.relative_offset)?;
+            if self.index_matches(segment, offsets.as_ref(), (&bisected, &times))? {
+                return Ok(Some((bisected, times)));
             }
         }
-        let offsets_all = valid_prefix(offsets.as_ref(), sane)?;
+        let offsets_all = valid_prefix(offsets.as_ref(), is_valid)?;
         let Some(entry) = offsets_all.last else { return Ok(None) };
         let times = valid_prefix(times.as_ref(), |time: &TimeEntry| time.relative_offset <= entry.relative_offset)?;
-        let fits = self.fits(segment, offsets.as_ref(), (&offsets_all, &times))?;
-        Ok(fits.then_some((offsets_all, times)))
+        let is_match = self.index_matches(segment, offsets.as_ref(), (&offsets_all, &times))?;
+        Ok(is_match.then_some((offsets_all, times)))
     }
 
     /// Returns whether sampled offset index entries point to batches, none of them newer than the last time index
     /// entry. Samples the last entry and several earlier ones, because the last time entry can be far back if
     /// timestamps do not increase.
-    fn fits(
+    fn index_matches(
         &self,
         segment: &Arc<Segment>,
         file: &dyn DiskFile,
@@ -229,9 +230,9 @@ impl Loader<'_> {
             let Ok(position) = u64::try_from(entry.position) else { return Ok(false) };
             let mut cursor = Cursor::new(log.clone(), segment.base_offset, position, segment.size(), BATCH_HEADER_LEN);
             let Ok(Some(found)) = block_on(cursor.next()) else { return Ok(false) };
-            let named = found.header.last_offset() == segment.base_offset + i64::from(entry.relative_offset);
+            let is_match = found.header.last_offset() == segment.base_offset + i64::from(entry.relative_offset);
             // Batches with timestamps require time index entries. If there are none, the time index was lost.
-            if !named || found.header.max_timestamp > newest {
+            if !is_match || found.header.max_timestamp > newest {
                 return Ok(false);
             }
         }
@@ -241,7 +242,7 @@ impl Loader<'_> {
     /// Returns whether a segment that is about to be deleted contains a valid batch.
     fn has_batches(&self, inventory: &Inventory, base_offset: i64) -> Result<bool, OpenError> {
         let file = self.segment(inventory, base_offset, 0).log.get()?;
-        self.has_batch_behind(file, base_offset, 0, base_offset)
+        self.has_batch_after(file, base_offset, 0, base_offset)
     }
 
     /// Removes the files of a segment.
@@ -274,7 +275,7 @@ fn existing(slot: &Arc<FileSlot>) -> Result<Option<Arc<dyn DiskFile>>, OpenError
     }
 }
 
-fn cut_index<E: Entry>(slot: &Arc<FileSlot>, entries: u64) -> Result<bool, OpenError> {
+fn truncate_index<E: Entry>(slot: &Arc<FileSlot>, entries: u64) -> Result<bool, OpenError> {
     let Some(file) = existing(slot)? else { return Ok(false) };
     let len = entries * E::SIZE as u64;
     let longer = file.len()? != len;
@@ -284,16 +285,16 @@ fn cut_index<E: Entry>(slot: &Arc<FileSlot>, entries: u64) -> Result<bool, OpenE
     Ok(longer)
 }
 
-struct Trusted {
-    cut: bool,
-    damaged_tail: bool,
+struct ScanOutcome {
+    truncated: bool,
+    corrupt_tail: bool,
 }
 
 /// Returns the next batch, verifying its CRC if it extends past the trusted offset.
 async fn next_checked(
     cursor: &mut Cursor,
     trusted_below: i64,
-) -> Result<Option<crate::segment::cursor::Found>, WalkError> {
+) -> Result<Option<crate::segment::cursor::ScannedBatch>, ScanError> {
     let Some(found) = cursor.next().await? else { return Ok(None) };
     if found.header.next_offset() > trusted_below {
         cursor.check_crc(&found).await?;
@@ -302,7 +303,7 @@ async fn next_checked(
 }
 
 /// Returns the base offset of the first segment that must be scanned.
-fn first_touched(loader: &Loader<'_>, inventory: &Inventory) -> Option<i64> {
+fn first_segment_to_scan(loader: &Loader<'_>, inventory: &Inventory) -> Option<i64> {
     let segments = &inventory.segments;
     match (loader.options.clean, loader.options.recovery_point) {
         (true, _) => segments.keys().next_back().copied(),
@@ -324,47 +325,51 @@ fn follows(loader: &Loader<'_>, base_offset: i64, end: i64) -> bool {
 }
 
 /// Recovers the segments of a log.
-pub(super) fn recover(loader: &Loader<'_>, inventory: &mut Inventory, known: &Known) -> Result<Recovered, OpenError> {
+pub(super) fn recover(
+    loader: &Loader<'_>,
+    inventory: &mut Inventory,
+    hints: &OpenHints,
+) -> Result<Recovered, OpenError> {
     let mut epochs = read_epochs(loader, inventory)?;
-    let mut kept = Kept { loss: inventory.loss, ..Kept::default() };
-    let Some(touched) = first_touched(loader, inventory) else {
+    let mut parts = RecoveredParts { loss: inventory.loss, ..RecoveredParts::default() };
+    let Some(scan_from) = first_segment_to_scan(loader, inventory) else {
         let start = loader.options.log_start_offset;
-        kept.renamed = true;
-        return finish(loader, kept, (loader.begin_at(start)?, start), epochs);
+        parts.dir_changed = true;
+        return finish(loader, parts, (loader.begin_at(start)?, start), epochs);
     };
-    for (base, len) in inventory.segments.range(..touched) {
-        kept.sealed.insert(*base, loader.segment(inventory, *base, *len));
+    for (base, len) in inventory.segments.range(..scan_from) {
+        parts.sealed.insert(*base, loader.segment(inventory, *base, *len));
     }
-    let rest: Vec<(i64, u64)> = inventory.segments.range(touched..).map(|(base, len)| (*base, *len)).collect();
+    let to_scan: Vec<(i64, u64)> = inventory.segments.range(scan_from..).map(|(base, len)| (*base, *len)).collect();
     let mut last = None::<Scanned>;
-    for (index, (base, len)) in rest.iter().enumerate() {
-        if let Some(before) = &last
-            && (before.cut || !follows(loader, *base, before.end))
+    for (index, (base, len)) in to_scan.iter().enumerate() {
+        if let Some(previous) = &last
+            && (previous.truncated || !follows(loader, *base, previous.end))
         {
-            if rest[index..]
+            if to_scan[index..]
                 .iter()
                 .map(|(base, _)| loader.has_batches(inventory, *base))
                 .any(|has| !matches!(has, Ok(false)))
             {
-                loader.note_loss(&mut kept.loss, Loss::default())?;
+                loader.note_loss(&mut parts.loss, Loss::default())?;
             }
-            for (base, _) in rest[index..].iter().rev() {
+            for (base, _) in to_scan[index..].iter().rev() {
                 tracing::warn!(dir = %loader.dir().display(), base, "deleting segment past the recovered log end offset");
                 loader.drop_segment(inventory, *base)?;
             }
-            kept.renamed = true;
+            parts.dir_changed = true;
             break;
         }
-        if let Some(before) = last.take() {
-            kept.seal(before)?;
+        if let Some(previous) = last.take() {
+            parts.seal(previous)?;
         }
         let scanned = loader.scan(loader.segment(inventory, *base, *len), loader.trust(), &mut epochs)?;
-        kept.unproven_bytes += scanned.scanned_bytes;
+        parts.uncheckpointed_bytes += scanned.scanned_bytes;
         last = Some(scanned);
     }
     let Some(last) = last else { return Err(std::io::Error::other("recovery scanned no segment").into()) };
-    let end = end_of_log(loader, last, known, &mut kept)?;
-    finish(loader, kept, end, epochs)
+    let end = recover_log_end(loader, last, hints, &mut parts)?;
+    finish(loader, parts, end, epochs)
 }
 
 /// Loads the leader epoch file, including entries past the recovery point. Those are safe: a checkpoint writes them
@@ -372,36 +377,36 @@ pub(super) fn recover(loader: &Loader<'_>, inventory: &mut Inventory, known: &Kn
 /// show where an epoch started once compaction or retention has removed its first ones.
 fn read_epochs(loader: &Loader<'_>, inventory: &Inventory) -> Result<Epochs, OpenError> {
     match files::read_epochs(loader.disk(), loader.dir())? {
-        Some(known) => Ok(known),
+        Some(epochs) => Ok(epochs),
         None => super::replay::rebuild_epochs(loader, inventory),
     }
 }
 
 /// The recovered parts of a log, excluding its active segment.
 #[derive(Debug, Default)]
-struct Kept {
+struct RecoveredParts {
     sealed: BTreeMap<i64, Arc<Segment>>,
-    unproven: Vec<Arc<Segment>>,
-    unproven_bytes: u64,
+    uncheckpointed: Vec<Arc<Segment>>,
+    uncheckpointed_bytes: u64,
     /// Files to sync.
     files: Vec<Arc<dyn DiskFile>>,
     /// Files were created or removed, so the directory needs a sync.
-    renamed: bool,
+    dir_changed: bool,
     /// The data loss detected, if any.
     loss: Option<Loss>,
 }
 
-impl Kept {
+impl RecoveredParts {
     fn seal(&mut self, scanned: Scanned) -> Result<(), OpenError> {
         let mut writer = scanned.writer;
         writer.trim()?;
         writer.seal()?;
-        if scanned.damaged_tail {
+        if scanned.corrupt_tail {
             // Keep the corrupt bytes in range, so that readers get an error instead of silently skipping them.
             writer.segment.set_size(writer.segment.log.get()?.len()?);
         }
         self.files.extend(writer.segment.files()?);
-        self.unproven.push(writer.segment.clone());
+        self.uncheckpointed.push(writer.segment.clone());
         self.sealed.insert(writer.segment.base_offset, writer.segment);
         Ok(())
     }
@@ -409,74 +414,74 @@ impl Kept {
 
 /// Truncates invalid data from the last segment. A corrupt tail below the recovery point is kept instead, and appends
 /// continue in a new segment above all acknowledged offsets.
-fn end_of_log(
+fn recover_log_end(
     loader: &Loader<'_>,
     mut last: Scanned,
-    known: &Known,
-    kept: &mut Kept,
+    hints: &OpenHints,
+    parts: &mut RecoveredParts,
 ) -> Result<(SegmentWriter, i64), OpenError> {
-    if let Some(point) = loader.options.recovery_point.filter(|point| last.damaged_tail && *point > last.end) {
-        loader.note_loss(&mut kept.loss, Loss { until: Some(point) })?;
-        kept.seal(last)?;
+    if let Some(point) = loader.options.recovery_point.filter(|point| last.corrupt_tail && *point > last.end) {
+        loader.note_loss(&mut parts.loss, Loss { until: Some(point) })?;
+        parts.seal(last)?;
         return Ok((loader.begin_at(point)?, point));
     }
     let segment = last.writer.segment.clone();
     let (file, size) = (segment.log.get()?, last.writer.size());
     // Zero padding in the last block can stay, because the next write starts there.
-    let longer = !last.writer.filled_up && file.len()? != size;
+    let longer = !last.writer.padded && file.len()? != size;
     if longer {
-        if loader.has_batch_behind(file.clone(), segment.base_offset, size, last.end)? {
-            loader.note_loss(&mut kept.loss, Loss::default())?;
+        if loader.has_batch_after(file.clone(), segment.base_offset, size, last.end)? {
+            loader.note_loss(&mut parts.loss, Loss::default())?;
         }
         file.truncate(size)?;
     }
     if last.reindexed {
         last.writer.write_indexes()?;
-        kept.files.extend(segment.files()?);
-        kept.renamed = true;
-    } else if longer || !(loader.proves(last.end) || known.synced.contains(&segment.base_offset)) {
-        kept.files.push(file);
+        parts.files.extend(segment.files()?);
+        parts.dir_changed = true;
+    } else if longer || !(loader.is_durable_up_to(last.end) || hints.synced.contains(&segment.base_offset)) {
+        parts.files.push(file);
     }
     Ok((last.writer, last.end))
 }
 
 fn finish(
     loader: &Loader<'_>,
-    mut kept: Kept,
+    mut parts: RecoveredParts,
     (mut writer, mut end): (SegmentWriter, i64),
     mut epochs: Epochs,
 ) -> Result<Recovered, OpenError> {
     let start = loader.options.log_start_offset;
-    let known = epochs.entries().len();
+    let epoch_count = epochs.entries().len();
     if end < start {
         // All remaining data is below the log start offset, so restart the log there. The epochs of the missing records
         // before it are unknown.
-        for segment in kept.sealed.values().rev().chain(std::iter::once(&writer.segment)) {
+        for segment in parts.sealed.values().rev().chain(std::iter::once(&writer.segment)) {
             segment.remove()?;
         }
-        (kept, end) = (Kept { renamed: true, loss: kept.loss, ..Kept::default() }, start);
+        (parts, end) = (RecoveredParts { dir_changed: true, loss: parts.loss, ..RecoveredParts::default() }, start);
         writer = loader.begin_at(start)?;
         epochs.truncate_end(i64::MIN);
     }
     if let Some(point) = loader.options.recovery_point.filter(|point| *point > end) {
-        loader.note_loss(&mut kept.loss, Loss { until: Some(point) })?;
+        loader.note_loss(&mut parts.loss, Loss { until: Some(point) })?;
     }
     epochs.truncate_end(end);
-    if epochs.entries().len() < known {
+    if epochs.entries().len() < epoch_count {
         files::write_epochs(loader.disk(), loader.dir(), &epochs)?;
     }
     writer.segment.reserve(&loader.options.config)?;
-    let news = !loader.proves(end);
-    if news && writer.size() == 0 {
-        kept.files.push(writer.segment.log.get()?);
+    let has_uncheckpointed = !loader.is_durable_up_to(end);
+    if has_uncheckpointed && writer.size() == 0 {
+        parts.files.push(writer.segment.log.get()?);
     }
     // A clean shutdown, or a checkpoint above the segment's base offset, has already synced its directory entries.
     let point = loader.options.recovery_point;
-    let named = loader.options.clean || point.is_some_and(|point| point > writer.segment.base_offset);
-    if kept.renamed || !named {
-        kept.files.push(loader.disk().open_dir(loader.dir())?);
+    let dir_synced = loader.options.clean || point.is_some_and(|point| point > writer.segment.base_offset);
+    if parts.dir_changed || !dir_synced {
+        parts.files.push(loader.disk().open_dir(loader.dir())?);
     }
-    let Kept { sealed, unproven, unproven_bytes, files, loss, .. } = kept;
-    let syncs = Syncs { files, unsettled: !news };
-    Ok(Recovered { sealed, writer, end, epochs, unproven, unproven_bytes, syncs, loss })
+    let RecoveredParts { sealed, uncheckpointed, uncheckpointed_bytes, files, loss, .. } = parts;
+    let syncs = PendingSyncs { files, needs_startup_sync: !has_uncheckpointed };
+    Ok(Recovered { sealed, writer, end, epochs, uncheckpointed, uncheckpointed_bytes, syncs, loss })
 }

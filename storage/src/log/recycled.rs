@@ -32,7 +32,7 @@ pub(super) fn recover(disk: &dyn Disk, dir: &Path, base_offset: i64, recovery_po
         return disk.remove_file(&recycled);
     }
     let file = disk.open(&recycled, OpenMode::Write)?;
-    let len = match disk.open(&path(FileKind::Told, Suffix::None), OpenMode::Read) {
+    let len = match disk.open(&path(FileKind::BatchManifest, Suffix::None), OpenMode::Read) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
         manifest => valid_len(&*manifest?, &*file, base_offset, recovery_point)?,
     };

@@ -21,7 +21,7 @@ use crate::{
     producer::state::{EndMarker, ProducerState},
     segment::{
         Segment,
-        cursor::{Cursor, Found, HEADER_WINDOW, WalkError},
+        cursor::{Cursor, HEADER_WINDOW, ScanError, ScannedBatch},
         reader::Reader,
     },
 };
@@ -33,29 +33,29 @@ use crate::{
 pub(super) fn rebuild_producers(loader: &Loader<'_>, state: &mut State) -> Result<(), OpenError> {
     let (dir, end) = (loader.dir(), state.end);
     let first = state.segments().next().map_or(end, |segment| segment.base_offset);
-    let proven = match (loader.options.clean, loader.options.recovery_point) {
+    let checkpointed = match (loader.options.clean, loader.options.recovery_point) {
         (true, _) => end,
         (false, Some(point)) => point.min(end),
         (false, None) => first,
     };
-    let proven = proven.max(first);
+    let checkpointed = checkpointed.max(first);
     // Remove snapshots past the log end, or they would look valid once the log grows past them again.
     if files::remove_snapshots(loader.disk(), dir, &mut state.snapshots, |offset| offset > end)? {
         loader.disk().sync_dir(dir)?;
     }
-    let (from, mut producers) = load_snapshot(loader.disk(), dir, state, first, proven)?;
+    let (from, mut producers) = load_snapshot(loader.disk(), dir, state, first, checkpointed)?;
     // Expire before the replay: producers of later batches may have old timestamps and still be about to retry.
     producers.expire(loader.now_ms, loader.options.config.producer_id_expiration_ms);
-    if from > proven {
+    if from > checkpointed {
         // Only the snapshot has the producers whose records were deleted, and only the batches have the transactions.
-        replay(loader.resources, state, first, proven)?;
+        replay(loader.resources, state, first, checkpointed)?;
         state.producers = producers;
         replay(loader.resources, state, from, i64::MAX)?;
     } else {
         state.producers = producers;
         // Past the recovery point, the transaction index may have entries for records lost in a crash. Leave
         // checkpointed entries untouched, because nothing would sync them again.
-        replay(loader.resources, state, from, proven)?;
+        replay(loader.resources, state, from, checkpointed)?;
     }
     if loader.options.clean && from == end {
         state.durable_snapshot = end;
@@ -71,13 +71,13 @@ pub(super) fn load_snapshot(
     dir: &std::path::Path,
     state: &State,
     first: i64,
-    proven: i64,
+    checkpointed: i64,
 ) -> Result<(i64, ProducerState), std::io::Error> {
     let snapshots = &state.snapshots;
-    let inside = snapshots.range(first..=proven.max(first)).rev();
-    let behind = snapshots.range(proven.max(first).saturating_add(1)..);
+    let inside = snapshots.range(first..=checkpointed.max(first)).rev();
+    let after = snapshots.range(checkpointed.max(first).saturating_add(1)..);
     let before = snapshots.range(..first).rev();
-    let offsets: Vec<i64> = inside.chain(behind).chain(before).copied().collect();
+    let offsets: Vec<i64> = inside.chain(after).chain(before).copied().collect();
     for offset in offsets {
         if let Some(producers) = files::read_snapshot(disk, dir, offset)? {
             return Ok((offset, producers));
@@ -92,19 +92,19 @@ pub(super) fn replay(
     resources: &Arc<LogResources>,
     state: &mut State,
     from: i64,
-    noted: i64,
+    reindex_from: i64,
 ) -> Result<(), std::io::Error> {
     let segments: Vec<Arc<Segment>> = state.segments().cloned().collect();
     let first = segments.iter().rposition(|segment| segment.base_offset <= from).unwrap_or(0);
     for segment in segments.iter().skip(first) {
-        let behind = segments.iter().find(|next| next.base_offset > segment.base_offset);
-        let end = behind.map_or(i64::MAX, |next| next.base_offset);
-        if end > noted {
-            cut_txns(segment, noted)?;
+        let successor = segments.iter().find(|next| next.base_offset > segment.base_offset);
+        let end = successor.map_or(i64::MAX, |next| next.base_offset);
+        if end > reindex_from {
+            truncate_txn_index(segment, reindex_from)?;
         }
         if segment.size() > 0 && from < end.min(state.end) {
             let aborted = replay_segment(resources, state, segment, from)?;
-            let aborted: Vec<AbortedTxn> = aborted.into_iter().filter(|txn| txn.last_offset >= noted).collect();
+            let aborted: Vec<AbortedTxn> = aborted.into_iter().filter(|txn| txn.last_offset >= reindex_from).collect();
             if !aborted.is_empty() {
                 segment.add_aborted(&aborted)?;
             }
@@ -139,9 +139,9 @@ fn replay_segment(
         let found = match block_on(cursor.next()) {
             Ok(None) => return Ok(aborted),
             Ok(Some(found)) => found,
-            Err(WalkError::Io(error)) => return Err(error),
-            Err(WalkError::Invalid { .. }) if block_on(cursor.resync())? => continue,
-            Err(WalkError::Invalid { .. }) => return Ok(aborted),
+            Err(ScanError::Io(error)) => return Err(error),
+            Err(ScanError::Invalid { .. }) if block_on(cursor.resync())? => continue,
+            Err(ScanError::Invalid { .. }) => return Ok(aborted),
         };
         if found.header.base_offset < from || !found.header.has_producer_id() {
             continue;
@@ -152,11 +152,11 @@ fn replay_segment(
 }
 
 /// Loads a transaction marker. Returns `None` if it is corrupt, and an error if the read fails.
-async fn load_marker(cursor: &mut Cursor, found: &Found) -> std::io::Result<Option<EndMarker>> {
+async fn load_marker(cursor: &mut Cursor, found: &ScannedBatch) -> std::io::Result<Option<EndMarker>> {
     match cursor.load(found).await {
         Ok(bytes) => Ok(Batch::parse(bytes).ok().and_then(|batch| end_marker(&batch))),
-        Err(WalkError::Io(error)) => Err(error),
-        Err(WalkError::Invalid { .. }) => Ok(None),
+        Err(ScanError::Io(error)) => Err(error),
+        Err(ScanError::Invalid { .. }) => Ok(None),
     }
 }
 
@@ -168,18 +168,18 @@ fn as_io(error: ReadError) -> std::io::Error {
 }
 
 /// Truncates a transaction index at the first entry that is corrupt or whose marker is at or after `from`.
-fn cut_txns(segment: &Segment, from: i64) -> Result<(), std::io::Error> {
+fn truncate_txn_index(segment: &Segment, from: i64) -> Result<(), std::io::Error> {
     if !segment.has_txns() {
         return Ok(());
     }
     let file = segment.txn_index.get_or_create()?;
     let mut buffer = vec![0; txn::ENTRY_SIZE * 1024];
-    let mut kept = 0;
+    let mut valid_len = 0;
     'file: loop {
-        let read = file.read_at(&mut buffer, kept)?;
+        let read = file.read_at(&mut buffer, valid_len)?;
         for entry in buffer[..read].chunks_exact(txn::ENTRY_SIZE) {
             match txn::decode(entry) {
-                Some(aborted) if aborted.last_offset < from => kept += txn::ENTRY_SIZE as u64,
+                Some(aborted) if aborted.last_offset < from => valid_len += txn::ENTRY_SIZE as u64,
                 _ => break 'file,
             }
         }
@@ -187,8 +187,8 @@ fn cut_txns(segment: &Segment, from: i64) -> Result<(), std::io::Error> {
             break;
         }
     }
-    if file.len()? != kept {
-        file.truncate(kept)?;
+    if file.len()? != valid_len {
+        file.truncate(valid_len)?;
     }
     Ok(())
 }
@@ -218,7 +218,7 @@ pub(super) fn rebuild_epochs(loader: &Loader<'_>, inventory: &Inventory) -> Resu
                 Ok(Some(found)) => {
                     epochs.assign(found.header.partition_leader_epoch, found.header.base_offset);
                 }
-                Err(WalkError::Invalid { .. }) if block_on(cursor.resync())? => {}
+                Err(ScanError::Invalid { .. }) if block_on(cursor.resync())? => {}
                 _ => break,
             }
         }

@@ -4,18 +4,18 @@ use std::{collections::VecDeque, io, sync::Arc};
 
 use super::{
     Log, Retained,
-    state::{Doomed, State},
+    state::{DeletedSegment, State},
 };
 use crate::{
     block_on::block_on,
     config::LogConfig,
     error::LogError,
     io::is_out_of_descriptors,
-    segment::{Segment, reader::View, writer::Addition},
+    segment::{Segment, reader::View, writer::AppendSummary},
 };
 
 /// A snapshot of the log state that retention needs.
-struct Survey {
+struct RetentionView {
     config: Arc<LogConfig>,
     /// All segments with their end offsets. The last one is active.
     segments: Vec<(Arc<Segment>, i64)>,
@@ -28,20 +28,20 @@ struct Survey {
     snapshot: i64,
 }
 
-impl Survey {
+impl RetentionView {
     /// Returns how many of the oldest segments can be deleted.
     fn expired(&self, log: &Log, now_ms: i64, high_watermark: i64) -> Result<usize, LogError> {
         let mut excess =
             i64::try_from(self.size).unwrap_or(i64::MAX).saturating_sub(self.config.retention_bytes.max(0));
         for (index, (segment, end)) in self.segments.iter().enumerate() {
-            let growing = index + 1 == self.segments.len();
+            let is_active = index + 1 == self.segments.len();
             let size = i64::try_from(segment.size()).unwrap_or(i64::MAX);
-            if *end > high_watermark || (growing && size == 0) {
+            if *end > high_watermark || (is_active && size == 0) {
                 return Ok(index);
             }
             let by_size = self.config.retention_bytes >= 0 && excess >= size;
             let due = *end <= self.start
-                || (self.config.cleanup_policy.delete && (by_size || self.too_old(log, segment, growing, now_ms)?));
+                || (self.config.cleanup_policy.delete && (by_size || self.too_old(log, segment, is_active, now_ms)?));
             if !due {
                 return Ok(index);
             }
@@ -50,12 +50,12 @@ impl Survey {
         Ok(self.segments.len())
     }
 
-    fn too_old(&self, log: &Log, segment: &Arc<Segment>, growing: bool, now_ms: i64) -> Result<bool, LogError> {
+    fn too_old(&self, log: &Log, segment: &Arc<Segment>, is_active: bool, now_ms: i64) -> Result<bool, LogError> {
         if self.config.retention_ms < 0 {
             return Ok(false);
         }
         let reader = log.reader(&self.config);
-        let view = if growing { self.active.clone() } else { block_on(reader.view(segment))? };
+        let view = if is_active { self.active.clone() } else { block_on(reader.view(segment))? };
         Ok(block_on(reader.is_older(&view, now_ms.saturating_sub(self.config.retention_ms), now_ms))?)
     }
 }
@@ -66,7 +66,7 @@ impl Log {
     /// written its checkpoint.
     pub fn advance_start_offset(&self, offset: i64, high_watermark: i64) -> Result<i64, LogError> {
         let mut state = self.state.lock();
-        self.writable(&state)?;
+        self.check_writable(&state)?;
         let limit = high_watermark.min(state.end);
         if offset > limit {
             return Err(LogError::OutOfRange { offset, start: state.start, end: limit });
@@ -83,7 +83,7 @@ impl Log {
     /// whose records carry no timestamps age from their last append. Blocks.
     pub fn retain(&self, now_ms: i64, high_watermark: i64) -> Result<Retained, LogError> {
         // This may scan segments, so it first runs without the structure lock. The second run reports any error.
-        if let Ok(0) = self.survey()?.expired(self, now_ms, high_watermark) {
+        if let Ok(0) = self.retention_view()?.expired(self, now_ms, high_watermark) {
             return Ok(Retained::default());
         }
         if let Some(retained) = self.try_retain(now_ms, high_watermark, false)? {
@@ -98,20 +98,20 @@ impl Log {
     /// still not covered are kept.
     fn try_retain(&self, now_ms: i64, high_watermark: i64, checkpointed: bool) -> Result<Option<Retained>, LogError> {
         let _structure = self.structure.lock();
-        let survey = self.survey()?;
-        let mut count = survey.expired(self, now_ms, high_watermark)?;
-        let covered = survey.segments.iter().take_while(|(_, end)| *end <= survey.snapshot).count();
+        let retention_view = self.retention_view()?;
+        let mut count = retention_view.expired(self, now_ms, high_watermark)?;
+        let covered = retention_view.segments.iter().take_while(|(_, end)| *end <= retention_view.snapshot).count();
         if count > covered {
             if !checkpointed {
                 return Ok(None);
             }
             count = covered;
         }
-        if count == survey.segments.len() && !self.roll_at(survey.end, now_ms)? {
+        if count == retention_view.segments.len() && !self.roll_at(retention_view.end, now_ms)? {
             count -= 1;
         }
         let mut retained = Retained::default();
-        for (segment, _) in survey.segments.iter().take(count) {
+        for (segment, _) in retention_view.segments.iter().take(count) {
             self.remove_oldest(segment, now_ms)?;
             retained.segments += 1;
             retained.bytes += segment.size();
@@ -119,11 +119,11 @@ impl Log {
         Ok(Some(retained))
     }
 
-    fn survey(&self) -> Result<Survey, LogError> {
+    fn retention_view(&self) -> Result<RetentionView, LogError> {
         let state = self.state.lock();
-        self.writable(&state)?;
+        self.check_writable(&state)?;
         let ends = state.segments().skip(1).map(|segment| segment.base_offset).chain(std::iter::once(state.end));
-        Ok(Survey {
+        Ok(RetentionView {
             config: state.config.clone(),
             segments: state.segments().cloned().zip(ends).collect(),
             start: state.start,
@@ -140,8 +140,8 @@ impl Log {
         if state.end != end {
             return Ok(false);
         }
-        let nothing = Addition { base_offset: end, last_offset: end, max_timestamp: -1, bytes: 0 };
-        let rolled = self.roll(&mut state, &nothing, now_ms);
+        let empty = AppendSummary { base_offset: end, last_offset: end, max_timestamp: -1, bytes: 0 };
+        let rolled = self.roll(&mut state, &empty, now_ms);
         rolled.map_err(|error| match error {
             crate::error::AppendError::Io(error) => LogError::Io(error),
             other => LogError::Io(io::Error::other(other)),
@@ -154,7 +154,7 @@ impl Log {
     /// Removes the oldest segment from the log. Each removal is durable before the next, so that a crash leaves no gap.
     fn remove_oldest(&self, segment: &Arc<Segment>, now_ms: i64) -> Result<(), LogError> {
         let disk = self.resources.disk();
-        self.remove_doomed_of(std::iter::once(segment.base_offset))?;
+        self.purge_pending_at(std::iter::once(segment.base_offset))?;
         let renamed = segment.rename_deleted(&self.dir).and_then(|()| disk.sync_dir(&self.dir));
         renamed.map_err(|error| match is_out_of_descriptors(&error) {
             // The segment is renamed but still part of the log. The next run finishes the removal.
@@ -163,34 +163,34 @@ impl Log {
         })?;
         let mut state = self.state.lock();
         state.sealed.remove(&segment.base_offset);
-        state.unproven.retain(|unproven| !Arc::ptr_eq(unproven, segment));
+        state.uncheckpointed.retain(|other| !Arc::ptr_eq(other, segment));
         let first = state.segments().next().map_or(state.end, |first| first.base_offset);
         state.start = state.start.max(first);
         state.first_dirty = state.first_dirty.max(state.start);
         // Use the first segment's base offset, because a crash may reset the log start offset to it.
         state.epochs.truncate_start(first);
-        self.doom(&mut state, segment.clone(), now_ms);
+        self.schedule_deletion(&mut state, segment.clone(), now_ms);
         self.drop_snapshots(&mut state);
         self.publish(&state);
         Ok(())
     }
 
     /// Schedules the already renamed files of a segment for removal after the delete delay.
-    pub(super) fn doom(&self, state: &mut State, segment: Arc<Segment>, now_ms: i64) {
+    pub(super) fn schedule_deletion(&self, state: &mut State, segment: Arc<Segment>, now_ms: i64) {
         let due_ms = now_ms.saturating_add(state.config.file_delete_delay_ms);
-        state.doomed.push_back(Doomed { due_ms, segment });
+        state.pending_deletions.push_back(DeletedSegment { due_ms, segment });
     }
 
     /// Immediately removes the files pending deletion at these base offsets, because their names are about to be
     /// reused.
-    pub(super) fn remove_doomed_of(&self, base_offsets: impl Iterator<Item = i64>) -> io::Result<()> {
+    pub(super) fn purge_pending_at(&self, base_offsets: impl Iterator<Item = i64>) -> io::Result<()> {
         for base_offset in base_offsets {
-            let doomed = std::mem::take(&mut self.state.lock().doomed);
+            let pending = std::mem::take(&mut self.state.lock().pending_deletions);
             let (same, others): (VecDeque<_>, VecDeque<_>) =
-                doomed.into_iter().partition(|doomed| doomed.segment.base_offset == base_offset);
-            self.state.lock().doomed.extend(others);
-            for doomed in same {
-                doomed.segment.remove()?;
+                pending.into_iter().partition(|pending| pending.segment.base_offset == base_offset);
+            self.state.lock().pending_deletions.extend(others);
+            for pending in same {
+                pending.segment.remove()?;
             }
         }
         Ok(())
@@ -199,19 +199,19 @@ impl Log {
     /// Removes the files of segments deleted at least `file.delete.delay.ms` ago. Returns the number of files removed.
     /// Blocks.
     pub fn purge(&self, now_ms: i64) -> Result<usize, LogError> {
-        let due: VecDeque<Doomed> = {
+        let due: VecDeque<DeletedSegment> = {
             let mut state = self.state.lock();
             let (due, waiting) =
-                std::mem::take(&mut state.doomed).into_iter().partition(|doomed| doomed.due_ms <= now_ms);
-            state.doomed = waiting;
+                std::mem::take(&mut state.pending_deletions).into_iter().partition(|pending| pending.due_ms <= now_ms);
+            state.pending_deletions = waiting;
             due
         };
         let (mut removed, mut outcome) = (0, Ok(()));
-        for doomed in due {
-            match doomed.segment.remove() {
+        for pending in due {
+            match pending.segment.remove() {
                 Ok(files) => removed += files,
                 Err(error) => {
-                    self.state.lock().doomed.push_back(doomed);
+                    self.state.lock().pending_deletions.push_back(pending);
                     outcome = Err(error);
                 }
             }

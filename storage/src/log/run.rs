@@ -24,25 +24,25 @@ static ZEROS: [u8; ALIGNMENT] = [0; ALIGNMENT];
 
 /// Bytes charged to the directory's staged-bytes counter until this is dropped.
 #[derive(Debug)]
-pub(super) struct Held {
+pub(super) struct StagedBytes {
     bytes: u64,
-    all: Arc<AtomicU64>,
+    total: Arc<AtomicU64>,
 }
 
-impl Held {
-    pub(super) fn new(all: Arc<AtomicU64>) -> Held {
-        Held { bytes: 0, all }
+impl StagedBytes {
+    pub(super) fn new(total: Arc<AtomicU64>) -> StagedBytes {
+        StagedBytes { bytes: 0, total }
     }
 
     pub(super) fn add(&mut self, bytes: u64) {
         self.bytes += bytes;
-        self.all.fetch_add(bytes, Ordering::Relaxed);
+        self.total.fetch_add(bytes, Ordering::Relaxed);
     }
 }
 
-impl Drop for Held {
+impl Drop for StagedBytes {
     fn drop(&mut self) {
-        self.all.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.total.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 
@@ -59,10 +59,10 @@ pub(super) struct Run {
     /// The run has been offered to the journal and can no longer be extended.
     pub(super) offered: bool,
     /// The run is durable in the journal.
-    pub(super) framed: bool,
+    pub(super) journaled: bool,
     /// Part of the run is durable only in the journal, which must keep it until the whole run is written.
-    pub(super) partly: bool,
-    pub(super) held: Held,
+    pub(super) partly_journaled: bool,
+    pub(super) charge: StagedBytes,
 }
 
 impl Run {
@@ -70,7 +70,7 @@ impl Run {
         self.position + self.len
     }
 
-    pub(super) fn touches(&self, segment: &Arc<Segment>, position: u64) -> bool {
+    pub(super) fn ends_at(&self, segment: &Arc<Segment>, position: u64) -> bool {
         Arc::ptr_eq(&self.segment, segment) && self.end() == position
     }
 
@@ -94,11 +94,11 @@ impl Run {
     /// Writes the run through the page cache. If the previous write was direct, `partial_block` holds the bytes that
     /// precede the run in its first block. Whole blocks are then written, so that the kernel does not have to read them
     /// first.
-    pub(super) fn write(&self, edge: &[u8]) -> io::Result<()> {
-        let fill = if edge.is_empty() { 0 } else { self.end().next_multiple_of(BLOCK) - self.end() };
-        let zeros = &ZEROS[..usize::try_from(fill).map_err(io::Error::other)?];
-        let parts = [edge].into_iter().chain(self.chunks.iter().map(|chunk| &chunk[..])).chain([zeros]);
-        write(&*self.file, parts, self.position - edge.len() as u64)
+    pub(super) fn write(&self, partial_block: &[u8]) -> io::Result<()> {
+        let padding = if partial_block.is_empty() { 0 } else { self.end().next_multiple_of(BLOCK) - self.end() };
+        let zeros = &ZEROS[..usize::try_from(padding).map_err(io::Error::other)?];
+        let parts = [partial_block].into_iter().chain(self.chunks.iter().map(|chunk| &chunk[..])).chain([zeros]);
+        write(&*self.file, parts, self.position - partial_block.len() as u64)
     }
 
     /// Writes the part of the run before position `end` through the page cache.
@@ -109,11 +109,11 @@ impl Run {
     /// Appends the directly following run. The result is journaled only if both were.
     fn join(&mut self, mut other: Run) {
         self.len += other.len;
-        self.partly |= other.partly || self.framed || other.framed;
-        self.framed &= other.framed;
+        self.partly_journaled |= other.partly_journaled || self.journaled || other.journaled;
+        self.journaled &= other.journaled;
         self.offered &= other.offered;
         self.chunks.append(&mut other.chunks);
-        self.held.bytes += std::mem::take(&mut other.held.bytes);
+        self.charge.bytes += std::mem::take(&mut other.charge.bytes);
     }
 }
 
@@ -123,13 +123,13 @@ fn write<'a>(file: &dyn DiskFile, parts: impl Iterator<Item = &'a [u8]>, positio
 }
 
 /// Merges contiguous runs.
-pub(super) fn joined(runs: impl IntoIterator<Item = Run>) -> Vec<Run> {
-    let mut joined: Vec<Run> = Vec::new();
+pub(super) fn merge_adjacent(runs: impl IntoIterator<Item = Run>) -> Vec<Run> {
+    let mut merged: Vec<Run> = Vec::new();
     for run in runs {
-        match joined.last_mut() {
-            Some(last) if last.touches(&run.segment, run.position) => last.join(run),
-            _ => joined.push(run),
+        match merged.last_mut() {
+            Some(last) if last.ends_at(&run.segment, run.position) => last.join(run),
+            _ => merged.push(run),
         }
     }
-    joined
+    merged
 }

@@ -56,7 +56,7 @@ impl Log {
             let chunks = self.read(offset, CHUNK_BYTES, end, true).and_then(|slice| slice.load_now());
             let bytes = Bytes::from(chunks.map_err(io::Error::other)?.concat());
             let Some(last) = split(&bytes).map_while(Result::ok).last() else { break };
-            if !self.health().has_room_for(bytes.len() as u64) {
+            if !self.health().has_space_for(bytes.len() as u64) {
                 return Err(io::ErrorKind::StorageFull.into());
             }
             file.write_at(&[IoSlice::new(&bytes)], position)?;

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use super::{FileRange, Log};
 use crate::{
     block_on::block_on,
-    cache::{ahead::Next, lending::LONGEST},
+    cache::{ahead::NextRead, lending::MAX_READ_BYTES},
     error::ReadError,
     segment::{
         Segment,
@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// Number of sequential readers per log whose positions are cached.
-const HINTS: usize = 16;
+const MAX_HINTS: usize = 16;
 
 /// A reader's next position: offset, content ID of the segment file, and byte position.
 type Hint = (i64, u64, u64);
@@ -29,32 +29,32 @@ type Hint = (i64, u64, u64);
 /// The next positions of sequential readers, and the index of the slot filled last.
 #[derive(Debug, Default)]
 pub(super) struct Hints {
-    places: Mutex<(usize, [Option<Hint>; HINTS])>,
+    entries: Mutex<(usize, [Option<Hint>; MAX_HINTS])>,
 }
 
 impl Hints {
     fn find(&self, offset: i64, content_id: u64) -> Option<u64> {
-        let places = self.places.lock();
-        let found = places.1.iter().flatten().find(|place| (place.0, place.1) == (offset, content_id));
-        found.map(|place| place.2)
+        let entries = self.entries.lock();
+        let found = entries.1.iter().flatten().find(|hint| (hint.0, hint.1) == (offset, content_id));
+        found.map(|hint| hint.2)
     }
 
     /// Stores the next position of the reader that was at offset `from`, replacing its previous hint.
-    fn remember(&self, from: i64, place: Hint) {
-        let mut places = self.places.lock();
-        let (oldest, slots) = &mut *places;
-        let slot = slots.iter().position(|slot| slot.is_some_and(|(offset, id, _)| (offset, id) == (from, place.1)));
+    fn remember(&self, from: i64, hint: Hint) {
+        let mut entries = self.entries.lock();
+        let (oldest, slots) = &mut *entries;
+        let slot = slots.iter().position(|slot| slot.is_some_and(|(offset, id, _)| (offset, id) == (from, hint.1)));
         let slot = slot.unwrap_or_else(|| {
-            *oldest = (*oldest + 1) % HINTS;
+            *oldest = (*oldest + 1) % MAX_HINTS;
             *oldest
         });
-        slots[slot] = Some(place);
+        slots[slot] = Some(hint);
     }
 }
 
 /// A segment as it was when a read was planned.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct ReadTarget {
     pub(super) segment: Arc<Segment>,
     /// Set for the active segment.
     pub(super) view: Option<View>,
@@ -64,10 +64,10 @@ pub(super) struct Place {
 
 /// A planned segment read that has not run yet.
 #[derive(Debug)]
-pub(super) struct Pending {
+pub(super) struct PendingRead {
     pub(super) log: Arc<Log>,
     pub(super) range: Range,
-    pub(super) place: Place,
+    pub(super) target: ReadTarget,
     /// The data is known to be uncached. The read waits for a permit, so that catch-up consumers do not fill the disk
     /// queue.
     pub(super) cold: bool,
@@ -94,7 +94,7 @@ pub enum Located {
 #[derive(Debug)]
 enum Content {
     Memory { chunks: Vec<Bytes>, len: usize },
-    Disk(Box<Pending>),
+    Disk(Box<PendingRead>),
 }
 
 /// The result of a log read: whole batches, either in memory or still on disk.
@@ -108,7 +108,7 @@ impl LogSlice {
         LogSlice { content: Content::Memory { chunks, len } }
     }
 
-    pub(super) fn disk(pending: Pending) -> LogSlice {
+    pub(super) fn disk(pending: PendingRead) -> LogSlice {
         LogSlice { content: Content::Disk(Box::new(pending)) }
     }
 
@@ -124,7 +124,7 @@ impl LogSlice {
         match &self.content {
             Content::Memory { len, .. } => *len,
             Content::Disk(pending) => {
-                let segment = usize::try_from(pending.place.segment.size()).unwrap_or(usize::MAX);
+                let segment = usize::try_from(pending.target.segment.size()).unwrap_or(usize::MAX);
                 pending.range.max_bytes.min(segment)
             }
         }
@@ -168,14 +168,14 @@ impl LogSlice {
     }
 }
 
-impl Pending {
+impl PendingRead {
     async fn load(mut self: Box<Self>) -> Result<Vec<Bytes>, ReadError> {
         let log = self.log.clone();
-        let _turn = match self.cold {
+        let _permit = match self.cold {
             true => log.resources.cold.acquire().await.ok(),
             false => None,
         };
-        let mut found_anew = false;
+        let mut replanned = false;
         loop {
             match self.read().await {
                 Ok(read) if !read.exhausted => {
@@ -183,31 +183,31 @@ impl Pending {
                     log.resources.reads.loaded.fetch_add(bytes, Ordering::Relaxed);
                     return Ok(read.chunks);
                 }
-                Ok(_) if !self.go_on() => return Ok(Vec::new()),
+                Ok(_) if !self.advance_segment() => return Ok(Vec::new()),
                 Ok(_) => {}
-                Err(error) => self.find_anew(error, &mut found_anew)?,
+                Err(error) => self.replan(error, &mut replanned)?,
             }
         }
     }
 
     async fn locate(mut self: Box<Self>) -> Result<Located, ReadError> {
-        let mut found_anew = false;
+        let mut replanned = false;
         // Skip the lookup for read-ahead data, since it would pull blocks into the page cache one by one.
-        if let Some(first) = self.first_ahead() {
-            self.range.max_bytes = self.range.max_bytes.clamp(first, LONGEST.max(first));
+        if let Some(first) = self.first_read_ahead_len() {
+            self.range.max_bytes = self.range.max_bytes.clamp(first, MAX_READ_BYTES.max(first));
             return Ok(self.cold());
         }
         loop {
-            let content_id = self.place.segment.log.content_id();
-            match self.look().await {
+            let content_id = self.target.segment.log.content_id();
+            match self.find_extent().await {
                 Ok(Found::Extent(extent)) => {
-                    let range = FileRange::new(self.place.segment.log.get()?, extent.start, extent.end - extent.start);
+                    let range = FileRange::new(self.target.segment.log.get()?, extent.start, extent.end - extent.start);
                     let cold =
                         extent.cold || self.log.resources.ahead.has(content_id, extent.start) || !range.is_cached();
-                    if cold || !self.place.segment.expose(content_id, extent.end) {
+                    if cold || !self.target.segment.expose(content_id, extent.end) {
                         // Limit the read to a size for which memory can be reserved.
-                        let most = LONGEST.max(usize::try_from(extent.first).unwrap_or(usize::MAX));
-                        self.range.max_bytes = usize::try_from(range.len()).unwrap_or(usize::MAX).min(most);
+                        let max_len = MAX_READ_BYTES.max(usize::try_from(extent.first_batch_len).unwrap_or(usize::MAX));
+                        self.range.max_bytes = usize::try_from(range.len()).unwrap_or(usize::MAX).min(max_len);
                         self.remember(self.range.offset, extent.start);
                         return Ok(self.cold());
                     }
@@ -216,18 +216,18 @@ impl Pending {
                     return Ok(Located::Cached { range, end_offset: extent.next_offset });
                 }
                 Ok(Found::Nothing) => return Ok(Located::Memory(Vec::new())),
-                Ok(Found::Exhausted) if !self.go_on() => return Ok(Located::Memory(Vec::new())),
+                Ok(Found::Exhausted) if !self.advance_segment() => return Ok(Located::Memory(Vec::new())),
                 Ok(Found::Exhausted) => {}
-                Err(error) => self.find_anew(error, &mut found_anew)?,
+                Err(error) => self.replan(error, &mut replanned)?,
             }
         }
     }
 
     /// Returns the size of the range's first batch, if it has been read ahead and the size limit admits it.
-    fn first_ahead(&self) -> Option<usize> {
-        let content_id = self.place.segment.log.content_id();
+    fn first_read_ahead_len(&self) -> Option<usize> {
+        let content_id = self.target.segment.log.content_id();
         let position = self.log.hints.find(self.range.offset, content_id)?;
-        let first = usize::try_from(self.log.resources.ahead.first(content_id, position)?).ok()?;
+        let first = usize::try_from(self.log.resources.ahead.first_batch_len(content_id, position)?).ok()?;
         (first <= self.range.max_bytes || self.range.min_one_batch).then_some(first)
     }
 
@@ -237,16 +237,16 @@ impl Pending {
     }
 
     /// Moves to the next segment. Returns false if there is none.
-    fn go_on(&mut self) -> bool {
-        let next = self.log.segment_behind(&self.place.segment, self.range.offset);
-        next.map(|place| self.place = place).is_some()
+    fn advance_segment(&mut self) -> bool {
+        let next = self.log.next_read_target(&self.target.segment, self.range.offset);
+        next.map(|target| self.target = target).is_some()
     }
 
     /// Replans the read, once, if it failed because the segment has been compacted or deleted and its files removed.
-    fn find_anew(&mut self, error: ReadError, found_anew: &mut bool) -> Result<(), ReadError> {
+    fn replan(&mut self, error: ReadError, replanned: &mut bool) -> Result<(), ReadError> {
         match &error {
-            ReadError::Io(cause) if cause.kind() == io::ErrorKind::NotFound && !*found_anew => {
-                *found_anew = true;
+            ReadError::Io(cause) if cause.kind() == io::ErrorKind::NotFound && !*replanned => {
+                *replanned = true;
                 *self = self.log.clone().plan_disk_read(self.range)?;
                 Ok(())
             }
@@ -255,33 +255,33 @@ impl Pending {
     }
 
     async fn view(&self, reader: &Reader<'_>) -> Result<View, ReadError> {
-        match &self.place.view {
+        match &self.target.view {
             Some(view) => Ok(view.clone()),
-            None => reader.view(&self.place.segment).await,
+            None => reader.view(&self.target.segment).await,
         }
     }
 
     /// Returns the cached position of the batch that contains the range's first offset, if any.
     fn hint(&self, view: &View) -> Option<u64> {
-        let hint = self.log.hints.find(self.range.offset, self.place.segment.log.content_id());
+        let hint = self.log.hints.find(self.range.offset, self.target.segment.log.content_id());
         hint.filter(|position| *position <= view.end)
     }
 
     fn remember(&self, next_offset: i64, position: u64) {
-        let content_id = self.place.segment.log.content_id();
+        let content_id = self.target.segment.log.content_id();
         self.log.hints.remember(self.range.offset, (next_offset, content_id, position));
     }
 
-    async fn look(&self) -> Result<Found, ReadError> {
+    async fn find_extent(&self) -> Result<Found, ReadError> {
         let config = self.log.config();
         let reader = self.log.reader(&config);
         let view = self.view(&reader).await?;
         let hint = self.hint(&view);
         // These small reads would trigger megabytes of kernel read-ahead, which would delay writes.
-        self.place.segment.log.get()?.no_read_ahead();
-        match reader.locate(&view, self.range, self.place.end_offset, hint).await {
+        self.target.segment.log.get()?.no_read_ahead();
+        match reader.locate(&view, self.range, self.target.end_offset, hint).await {
             Err(ReadError::Corrupt { .. }) if hint.is_some() => {
-                reader.locate(&view, self.range, self.place.end_offset, None).await
+                reader.locate(&view, self.range, self.target.end_offset, None).await
             }
             other => other,
         }
@@ -292,20 +292,28 @@ impl Pending {
         let reader = self.log.reader(&config);
         let view = self.view(&reader).await?;
         let hint = self.hint(&view);
-        let content_id = self.place.segment.log.content_id();
+        let content_id = self.target.segment.log.content_id();
         let ahead = &self.log.resources.ahead;
-        let file = self.place.segment.log.get()?;
-        let passed = &self.place.segment.passed;
+        let file = self.target.segment.log.get()?;
+        let passed = &self.target.segment.direct_read_end;
         let (end, max_bytes) = (view.end, self.range.max_bytes);
-        let next = |position, first| Next { file: file.clone(), content_id, position, first, end, max_bytes, passed };
+        let next = |position, first| NextRead {
+            file: file.clone(),
+            content_id,
+            position,
+            first_batch_len: first,
+            end,
+            max_bytes,
+            direct_read_end: passed,
+        };
         let (mut range, mut prepared) = (self.range, None);
         if let Some(position) = hint {
             let bytes = match ahead.take(content_id, position).or_else(|| ahead.read(&next(position, None))) {
-                Some(coming) => {
+                Some(prefetch) => {
                     // Anything beyond the read-ahead buffer would need a separate disk read.
-                    range.max_bytes = range.max_bytes.min(coming.len);
+                    range.max_bytes = range.max_bytes.min(prefetch.len);
                     // If the read-ahead failed, the read below hits the same error.
-                    coming.bytes.await.unwrap_or_default()
+                    prefetch.bytes.await.unwrap_or_default()
                 }
                 None => Bytes::new(),
             };

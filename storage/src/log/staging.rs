@@ -20,61 +20,61 @@ use parking_lot::MutexGuard;
 
 use super::{
     Log,
-    flight::{Flight, Target},
-    run::{Held, Run},
+    flight::{DirectTarget, InFlightWrite},
+    run::{Run, StagedBytes},
     state::State,
 };
 use crate::{
-    group_commit::What,
-    io::{DirectMode, is_refusal},
-    journal::Recent,
+    group_commit::WriteScope,
+    io::{DirectMode, is_resource_exhausted},
+    journal::StagedWrite,
     segment::Segment,
 };
 
 /// A write that takes longer than this is considered hung.
-const LONGEST_FLIGHT: Duration = Duration::from_secs(30);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How long a checkpoint waits for an in-flight write.
-const PATIENCE: Duration = Duration::from_millis(100);
+const CHECKPOINT_WAIT_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A new run starts at this size, because frames are limited in size.
-const LONGEST_RUN: u64 = 1 << 20;
+const MAX_RUN_BYTES: u64 = 1 << 20;
 
 /// The data that a log has accepted but not yet written to its segments.
 #[derive(Debug, Default)]
 pub(super) struct Staging {
     runs: Vec<Run>,
-    pub(super) flight: Option<Flight>,
+    pub(super) current_write: Option<InFlightWrite>,
     /// The last write failed for lack of disk space or file descriptors.
-    pub(super) stuck: bool,
+    pub(super) out_of_space: bool,
     /// The target of the last direct write.
-    pub(super) target: Option<Target>,
+    pub(super) target: Option<DirectTarget>,
     /// Wall-clock time of the last staged append.
-    pub(super) at_ms: i64,
+    pub(super) last_append_ms: i64,
     /// Start offset of the oldest run at the last call of [`Staging::is_old`].
-    seen: Option<i64>,
-    /// The log end offset at the last call of [`Staging::is_at_rest`].
-    ended: i64,
+    last_seen_oldest: Option<i64>,
+    /// The log end offset at the last call of [`Staging::is_quiescent`].
+    last_seen_end: i64,
 }
 
 impl Staging {
     fn all(&self) -> impl Iterator<Item = &Run> {
-        self.flight.iter().flat_map(Flight::runs).chain(&self.runs)
+        self.current_write.iter().flat_map(InFlightWrite::runs).chain(&self.runs)
     }
 
     /// Returns whether everything has been written.
     pub(super) fn is_idle(&self) -> bool {
-        self.runs.is_empty() && self.flight.is_none()
+        self.runs.is_empty() && self.current_write.is_none()
     }
 
     /// Returns whether a group commit write is in flight.
     pub(super) fn in_flight(&self) -> bool {
-        self.flight.is_some()
+        self.current_write.is_some()
     }
 
     /// Returns whether staged data is waiting for disk space. The log accepts no appends meanwhile.
-    pub(super) fn is_stuck(&self) -> bool {
-        self.stuck
+    pub(super) fn is_out_of_space(&self) -> bool {
+        self.out_of_space
     }
 
     /// Returns the number of staged bytes.
@@ -83,22 +83,22 @@ impl Staging {
     }
 
     /// Returns the number of bytes that are only in the journal and are not being written.
-    pub(super) fn framed_bytes(&self) -> u64 {
-        self.runs.iter().take_while(|run| run.framed).map(|run| run.len).sum()
+    pub(super) fn journaled_bytes(&self) -> u64 {
+        self.runs.iter().take_while(|run| run.journaled).map(|run| run.len).sum()
     }
 
     /// Returns the start offset of the first run that is neither in a file nor in the journal.
-    pub(super) fn first_unframed(&self) -> Option<i64> {
-        self.all().find(|run| !run.framed).map(|run| run.from)
+    pub(super) fn first_unjournaled(&self) -> Option<i64> {
+        self.all().find(|run| !run.journaled).map(|run| run.from)
     }
 
     /// Returns the start offset of the first in-flight run that is not in the journal.
-    pub(super) fn first_unframed_in_flight(&self) -> Option<i64> {
-        self.flight.iter().flat_map(Flight::runs).find(|run| !run.framed).map(|run| run.from)
+    pub(super) fn first_unjournaled_in_flight(&self) -> Option<i64> {
+        self.current_write.iter().flat_map(InFlightWrite::runs).find(|run| !run.journaled).map(|run| run.from)
     }
 
     /// Returns whether a segment has staged data.
-    pub(super) fn concerns(&self, segment: &Arc<Segment>) -> bool {
+    pub(super) fn has_data_for(&self, segment: &Arc<Segment>) -> bool {
         self.all().any(|run| Arc::ptr_eq(&run.segment, segment))
     }
 
@@ -108,12 +108,12 @@ impl Staging {
         if oldest.is_none() {
             self.target = None;
         }
-        oldest.is_some() && std::mem::replace(&mut self.seen, oldest) == oldest
+        oldest.is_some() && std::mem::replace(&mut self.last_seen_oldest, oldest) == oldest
     }
 
     /// Returns whether nothing is staged and the log end offset, `end`, is unchanged since the previous call.
-    pub(super) fn is_at_rest(&mut self, end: i64) -> bool {
-        std::mem::replace(&mut self.ended, end) == end && self.is_idle()
+    pub(super) fn is_quiescent(&mut self, end: i64) -> bool {
+        std::mem::replace(&mut self.last_seen_end, end) == end && self.is_idle()
     }
 
     /// Discards all staged data, when the log is truncated or abandoned.
@@ -122,11 +122,11 @@ impl Staging {
     }
 
     /// Returns the runs to offer to the journal: all that are neither journaled nor in flight.
-    pub(super) fn offer(&mut self, name: &Arc<str>, history: u64) -> Vec<Recent> {
-        let unframed = self.runs.iter_mut().filter(|run| !run.framed);
-        let offers = unframed.map(|run| {
+    pub(super) fn offer(&mut self, name: &Arc<str>, history: u64) -> Vec<StagedWrite> {
+        let unjournaled = self.runs.iter_mut().filter(|run| !run.journaled);
+        let offers = unjournaled.map(|run| {
             run.offered = true;
-            Recent {
+            StagedWrite {
                 name: name.clone(),
                 history,
                 segment: run.segment.base_offset,
@@ -139,46 +139,46 @@ impl Staging {
     }
 
     /// Marks the offered runs below offset `end` as journaled.
-    pub(super) fn framed(&mut self, end: i64) {
-        let flying = self.flight.iter_mut().flat_map(Flight::runs_mut);
-        let offered = flying.chain(&mut self.runs).filter(|run| run.offered && run.from < end);
-        offered.for_each(|run| run.framed = true);
+    pub(super) fn mark_journaled(&mut self, end: i64) {
+        let writing = self.current_write.iter_mut().flat_map(InFlightWrite::runs_mut);
+        let offered = writing.chain(&mut self.runs).filter(|run| run.offered && run.from < end);
+        offered.for_each(|run| run.journaled = true);
     }
 
     /// Requeues the in-flight runs so that they are written again.
-    pub(super) fn take_back(&mut self) {
-        let Some(flight) = self.flight.take() else { return };
+    pub(super) fn requeue(&mut self) {
+        let Some(current_write) = self.current_write.take() else { return };
         let later = std::mem::take(&mut self.runs);
-        self.runs = flight.into_runs().chain(later).collect();
+        self.runs = current_write.into_runs().chain(later).collect();
     }
 
     /// Takes the runs to write, given the log end offset `end`. Also returns the offset at which the remaining runs
     /// start.
-    pub(super) fn take(&mut self, what: What, end: i64) -> (Vec<Run>, i64) {
-        let count = match what {
-            What::All => self.runs.len(),
-            What::Journaled => self.runs.iter().take_while(|run| run.framed || run.partly).count(),
+    pub(super) fn take(&mut self, scope: WriteScope, end: i64) -> (Vec<Run>, i64) {
+        let count = match scope {
+            WriteScope::All => self.runs.len(),
+            WriteScope::Journaled => self.runs.iter().take_while(|run| run.journaled || run.partly_journaled).count(),
         };
         let later = self.runs.split_off(count);
         let end = later.first().map_or(end, |run| run.from);
         (std::mem::replace(&mut self.runs, later), end)
     }
 
-    /// Returns the bytes that precede a run in its first block; see [`Target::edge_before`].
-    pub(super) fn edge_before(&self, run: &Run) -> Option<Bytes> {
-        self.target.as_ref()?.edge_before(run)
+    /// Returns the bytes that precede a run in its first block; see [`DirectTarget::partial_block_before`].
+    pub(super) fn partial_block_before(&self, run: &Run) -> Option<Bytes> {
+        self.target.as_ref()?.partial_block_before(run)
     }
 }
 
 impl Log {
     /// Returns whether an append should be staged.
-    pub(super) fn is_to_stage(&self, state: &mut State, bytes: u64) -> bool {
+    pub(super) fn should_stage(&self, state: &mut State, bytes: u64) -> bool {
         if !state.staging.is_idle() {
             // Bound memory use: at the limit, write out the staged data. If a write is in flight, it will free memory
             // soon.
-            return !self.mark.has_staged_enough() || !matches!(self.settle(state), Ok(true));
+            return !self.mark.at_soft_staging_limit() || !matches!(self.try_write_staged(state), Ok(true));
         }
-        state.waits_for_syncs() && !self.mark.has_staged_enough() && self.mark.stages(bytes)
+        state.waits_for_syncs() && !self.mark.at_soft_staging_limit() && self.mark.should_stage(bytes)
     }
 
     /// Stages batches at the end of the active segment. `encoded` holds their bytes.
@@ -186,68 +186,79 @@ impl Log {
         &self,
         state: &mut State,
         batches: &[Batch],
-        kept: &[[Bytes; 2]],
+        encoded: &[[Bytes; 2]],
         now_ms: i64,
     ) -> io::Result<()> {
         let segment = state.writer.segment.clone();
         let (position, from) = (state.writer.size(), state.end);
         let len = batches.iter().map(|batch| batch.size() as u64).sum();
         let staging = &mut state.staging;
-        staging.at_ms = now_ms;
-        let open = staging.runs.last().is_some_and(|run| {
-            !run.offered && run.len.saturating_add(len) <= LONGEST_RUN && run.touches(&segment, position)
+        staging.last_append_ms = now_ms;
+        let can_extend = staging.runs.last().is_some_and(|run| {
+            !run.offered && run.len.saturating_add(len) <= MAX_RUN_BYTES && run.ends_at(&segment, position)
         });
-        if !open {
+        if !can_extend {
             let file = segment.log.get()?;
-            let held = Held::new(self.mark.staged().clone());
-            let (chunks, offered, framed, partly) = (Vec::new(), false, false, false);
-            staging.runs.push(Run { segment, file, position, len: 0, chunks, from, offered, framed, partly, held });
+            let charge = StagedBytes::new(self.mark.staged().clone());
+            let (chunks, offered, journaled, partly_journaled) = (Vec::new(), false, false, false);
+            staging.runs.push(Run {
+                segment,
+                file,
+                position,
+                len: 0,
+                chunks,
+                from,
+                offered,
+                journaled,
+                partly_journaled,
+                charge,
+            });
         }
         if let Some(run) = staging.runs.last_mut() {
             run.len += len;
-            run.chunks.extend(kept.iter().flatten().filter(|chunk| !chunk.is_empty()).cloned());
-            run.held.add(len);
+            run.chunks.extend(encoded.iter().flatten().filter(|chunk| !chunk.is_empty()).cloned());
+            run.charge.add(len);
         }
         state.changes += 1;
         for batch in batches {
             let position = state.writer.size();
-            match state.writer.staged(position, batch.header()) {
+            match state.writer.record_staged(position, batch.header()) {
                 // If the disk is full, the index entries stay in memory until space is freed.
-                Err(error) if !is_refusal(&error) => return Err(self.poison("index write", error)),
+                Err(error) if !is_resource_exhausted(&error) => return Err(self.poison("index write", error)),
                 _ => {}
             }
-            state.unproven_bytes = state.unproven_bytes.saturating_add(batch.size() as u64);
+            state.uncheckpointed_bytes = state.uncheckpointed_bytes.saturating_add(batch.size() as u64);
         }
         Ok(())
     }
 
     /// Writes the staged data through the page cache, unless a group commit write is in flight. Returns whether
     /// everything is written.
-    pub(super) fn settle(&self, state: &mut State) -> io::Result<bool> {
+    pub(super) fn try_write_staged(&self, state: &mut State) -> io::Result<bool> {
         if state.staging.in_flight() {
             return Ok(false);
         }
         if state.staging.runs.is_empty() {
             return Ok(true);
         }
-        let edge = |run| state.staging.edge_before(run).unwrap_or_default();
-        let written = state.staging.runs.iter().try_for_each(|run| run.write(&edge(run)));
-        written.map_err(|error| self.stuck(state, error))?;
+        let partial_block = |run| state.staging.partial_block_before(run).unwrap_or_default();
+        let result = state.staging.runs.iter().try_for_each(|run| run.write(&partial_block(run)));
+        result.map_err(|error| self.on_staged_write_error(state, error))?;
         let runs = std::mem::take(&mut state.staging.runs);
         let (before, end) = (state.durable, state.end);
-        self.landed(state, &runs, end, DirectMode::Plain)?;
+        self.mark_written(state, &runs, end, DirectMode::Plain)?;
         if state.durable > before {
             // Leave the notification to the next commit round, because the caller may hold locks that the listener
             // takes.
-            state.untold = true;
+            state.notify_pending = true;
             self.mark.mark();
         }
         Ok(true)
     }
 
     /// Writes out all staged data. Blocks while a group commit write is in flight.
-    pub(super) fn settle_fully(&self, state: &mut MutexGuard<'_, State>) -> io::Result<()> {
-        if self.settle_within(state, LONGEST_FLIGHT)? {
+    pub(super) fn write_all_staged(&self, state: &mut MutexGuard<'_, State>) -> io::Result<()> {
+        if self.write_staged_within(state, WRITE_TIMEOUT)? {
             return Ok(());
         }
         Err(io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for a segment write to complete"))
@@ -255,13 +266,13 @@ impl Log {
 
     /// Writes out staged data with a short timeout, for a checkpoint, which can be retried. Returns whether everything
     /// is written.
-    pub(super) fn settle_soon(&self, state: &mut MutexGuard<'_, State>) -> io::Result<bool> {
-        self.settle_within(state, PATIENCE)
+    pub(super) fn write_staged_for_checkpoint(&self, state: &mut MutexGuard<'_, State>) -> io::Result<bool> {
+        self.write_staged_within(state, CHECKPOINT_WAIT_TIMEOUT)
     }
 
-    fn settle_within(&self, state: &mut MutexGuard<'_, State>, patience: Duration) -> io::Result<bool> {
-        while !self.settle(state)? {
-            if self.flown.wait_for(state, patience).timed_out() {
+    fn write_staged_within(&self, state: &mut MutexGuard<'_, State>, timeout: Duration) -> io::Result<bool> {
+        while !self.try_write_staged(state)? {
+            if self.write_done.wait_for(state, timeout).timed_out() {
                 return Ok(false);
             }
         }
@@ -269,24 +280,24 @@ impl Log {
     }
 
     /// Waits until everything appended before this call is written, or the log is closed.
-    pub(super) async fn written(&self) -> io::Result<()> {
+    pub(super) async fn wait_until_written(&self) -> io::Result<()> {
         let target = self.log_end_offset();
         loop {
-            let landed = self.landings.notified();
+            let write_done = self.write_done_async.notified();
             let before = self.durable_end();
             let (done, after) = {
                 let mut state = self.state.lock();
-                let done = state.closed || state.written >= target || self.settle(&mut state)?;
+                let done = state.closed || state.written >= target || self.try_write_staged(&mut state)?;
                 self.publish(&state);
                 (done, state.durable)
             };
             if after > before {
-                self.tell_durable();
+                self.notify_durable();
             }
             if done {
                 return Ok(());
             }
-            landed.await;
+            write_done.await;
         }
     }
 }

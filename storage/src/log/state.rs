@@ -11,9 +11,9 @@ use crate::{
     config::{Durability, LogConfig},
     group_commit::SyncBatch,
     io::DiskFile,
-    journal::Recent,
+    journal::StagedWrite,
     producer::state::ProducerState,
-    segment::{IndexFacts, Segment, reader::View, writer::SegmentWriter},
+    segment::{IndexSummary, Segment, reader::View, writer::SegmentWriter},
 };
 
 /// A file with changes that no completed sync covers.
@@ -26,7 +26,7 @@ pub(super) struct Unsynced {
 
 /// A deleted segment whose files are kept for in-flight reads.
 #[derive(Debug)]
-pub(super) struct Doomed {
+pub(super) struct DeletedSegment {
     pub(super) due_ms: i64,
     pub(super) segment: Arc<Segment>,
 }
@@ -78,7 +78,7 @@ pub(super) struct State {
     pub(super) truncated_at: u64,
     pub(super) unsynced: Vec<Unsynced>,
     /// The active segment must be synced before new data is acknowledged.
-    pub(super) unsettled: bool,
+    pub(super) needs_startup_sync: bool,
     /// The history number in this log's journal entries. It changes whenever the segments are modified other than by an
     /// append.
     pub(super) history: u64,
@@ -87,15 +87,15 @@ pub(super) struct State {
     /// With page-cache durability: `flush.messages` was reached, and the durable end waits for a sync.
     pub(super) flushing: bool,
     /// The durable end has advanced, but the listener has not been notified yet.
-    pub(super) untold: bool,
+    pub(super) notify_pending: bool,
     /// Group commit should sync the written data, even though no append waits for it.
-    pub(super) sync_wanted: bool,
+    pub(super) sync_requested: bool,
     /// Segments sealed since the last checkpoint: their indexes are not synced.
-    pub(super) unproven: Vec<Arc<Segment>>,
+    pub(super) uncheckpointed: Vec<Arc<Segment>>,
     /// Bytes appended since the last checkpoint.
-    pub(super) unproven_bytes: u64,
+    pub(super) uncheckpointed_bytes: u64,
     pub(super) last_checkpoint_ms: i64,
-    pub(super) doomed: VecDeque<Doomed>,
+    pub(super) pending_deletions: VecDeque<DeletedSegment>,
     /// The first offsets not yet compacted.
     pub(super) first_dirty: i64,
     /// Why the log cannot be compacted.
@@ -129,14 +129,14 @@ impl State {
 
     /// Returns a view of the segment if it is active or still has staged data. The indexes of such a segment must not
     /// be rebuilt.
-    pub(super) fn growing_view(&self, segment: &Arc<Segment>) -> Option<View> {
+    pub(super) fn active_view(&self, segment: &Arc<Segment>) -> Option<View> {
         if Arc::ptr_eq(segment, &self.writer.segment) {
             return Some(self.writer_view());
         }
-        self.staging.concerns(segment).then(|| View {
+        self.staging.has_data_for(segment).then(|| View {
             segment: segment.clone(),
             end: segment.size(),
-            facts: segment.facts().unwrap_or_default(),
+            summary: segment.summary().unwrap_or_default(),
             pending_offsets: Vec::new(),
             pending_times: Vec::new(),
             sealed: false,
@@ -151,7 +151,7 @@ impl State {
         View {
             segment: self.writer.segment.clone(),
             end: self.writer.segment.size(),
-            facts: IndexFacts { offset_entries, time_entries, max_timestamp, max_timestamp_offset },
+            summary: IndexSummary { offset_entries, time_entries, max_timestamp, max_timestamp_offset },
             pending_offsets: offsets.to_vec(),
             pending_times: times.to_vec(),
             sealed: false,
@@ -192,12 +192,12 @@ impl State {
     }
 
     /// Returns the offset below which everything is in a segment file or in the journal.
-    fn secured(&self) -> i64 {
-        self.staging.first_unframed().unwrap_or(self.end)
+    fn stored_end(&self) -> i64 {
+        self.staging.first_unjournaled().unwrap_or(self.end)
     }
 
     /// Updates the durable end after an append. Returns whether group commit has work to do.
-    pub(super) fn appended(&mut self) -> bool {
+    pub(super) fn on_append(&mut self) -> bool {
         if self.staging.is_idle() {
             self.written = self.end;
         }
@@ -205,26 +205,26 @@ impl State {
             let unsynced = u64::try_from(self.end.saturating_sub(self.synced)).unwrap_or(0);
             self.flushing |= unsynced >= self.config.flush_messages;
         }
-        self.count_durable();
-        self.waits_for_turn() || self.staging.first_unframed().is_some()
+        self.advance_durable();
+        self.requires_sync() || self.staging.first_unjournaled().is_some()
     }
 
     /// Returns whether written data must be synced before it is acknowledged.
-    fn waits_for_turn(&self) -> bool {
+    fn requires_sync(&self) -> bool {
         self.config.durability == Durability::Fsync || self.flushing
     }
 
     /// Advances the durable end as far as the durability mode allows.
-    pub(super) fn count_durable(&mut self) {
-        let end = if self.waits_for_turn() { self.synced } else { self.secured() };
+    pub(super) fn advance_durable(&mut self) {
+        let end = if self.requires_sync() { self.synced } else { self.stored_end() };
         self.durable = self.durable.max(end);
     }
 
     /// Returns the files to sync and the resulting durable end, or `None` if there is nothing to do. `staged` is the
     /// data that must also be written to the journal.
-    pub(super) fn sync_batch(&mut self, staged: Vec<Recent>) -> Option<SyncBatch> {
-        let wanted = self.sync_wanted || self.waits_for_turn();
-        let files = if wanted { &self.unsynced[..] } else { &[] };
+    pub(super) fn sync_batch(&mut self, staged: Vec<StagedWrite>) -> Option<SyncBatch> {
+        let should_sync = self.sync_requested || self.requires_sync();
+        let files = if should_sync { &self.unsynced[..] } else { &[] };
         if files.is_empty() && staged.is_empty() {
             return None;
         }
@@ -232,8 +232,8 @@ impl State {
             files: files.iter().map(|unsynced| unsynced.file.clone()).collect(),
             whole: files.len() == self.unsynced.len(),
             end: match staged.is_empty() {
-                true => self.secured(),
-                false => self.staging.first_unframed_in_flight().unwrap_or(self.end),
+                true => self.stored_end(),
+                false => self.staging.first_unjournaled_in_flight().unwrap_or(self.end),
             },
             generation: self.changes,
             staged,
@@ -246,32 +246,32 @@ impl State {
             return;
         }
         if !batch.staged.is_empty() {
-            self.staging.framed(batch.end);
+            self.staging.mark_journaled(batch.end);
         }
         if batch.whole {
             self.unsynced.retain(|unsynced| unsynced.change > batch.generation);
             self.synced = self.synced.max(batch.end);
         }
-        self.settled();
-        self.count_durable();
+        self.clear_sync_requests();
+        self.advance_durable();
     }
 
     /// Clears the pending sync requests if no unsynced file remains.
-    pub(super) fn settled(&mut self) {
+    pub(super) fn clear_sync_requests(&mut self) {
         if self.unsynced.is_empty() {
-            (self.unsynced_since_ms, self.sync_wanted) = (None, false);
-            self.flushing &= self.staging.first_unframed().is_some();
+            (self.unsynced_since_ms, self.sync_requested) = (None, false);
+            self.flushing &= self.staging.first_unjournaled().is_some();
         }
     }
 
     /// Returns the active segment's roll jitter, which keeps logs from rolling all at once. It is a deterministic
     /// fraction of `segment.jitter.ms` that differs per log and segment.
     pub(super) fn jitter_ms(&self, log_hash: u64) -> i64 {
-        let most = self.config.segment_jitter_ms.min(self.config.segment_ms).max(0).unsigned_abs();
-        if most == 0 {
+        let max_jitter_ms = self.config.segment_jitter_ms.min(self.config.segment_ms).max(0).unsigned_abs();
+        if max_jitter_ms == 0 {
             return 0;
         }
         let mixed = (log_hash ^ self.writer.segment.base_offset.unsigned_abs()).wrapping_mul(0x9E37_79B9_7F4A_7C15);
-        i64::try_from((mixed >> 17) % most).unwrap_or(0)
+        i64::try_from((mixed >> 17) % max_jitter_ms).unwrap_or(0)
     }
 }

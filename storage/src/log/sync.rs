@@ -4,21 +4,21 @@ use std::{io, sync::Arc};
 
 use super::{Log, checkpoint::trim, state::State};
 use crate::{
-    group_commit::{BlockWrite, SyncBatch, Syncable, What},
+    group_commit::{BlockWrite, SyncBatch, Syncable, WriteScope},
     io::{DirectMode, DiskFile},
 };
 
 impl Syncable for Log {
     fn begin_sync(&self) -> Option<SyncBatch> {
-        let (batch, untold) = {
+        let (batch, notify_pending) = {
             let mut state = self.state.lock();
             let history = state.history;
             let staged = state.staging.offer(&self.name, history);
             self.publish(&state);
-            (state.sync_batch(staged), std::mem::take(&mut state.untold))
+            (state.sync_batch(staged), std::mem::take(&mut state.notify_pending))
         };
-        if untold {
-            self.tell_durable();
+        if notify_pending {
+            self.notify_durable();
         }
         batch
     }
@@ -36,28 +36,28 @@ impl Syncable for Log {
             state.durable
         };
         if after > before {
-            self.tell_durable();
+            self.notify_durable();
         }
     }
 
-    fn begin_write(&self, what: What) -> io::Result<Option<Vec<BlockWrite>>> {
-        self.begin_flight(what)
+    fn begin_write(&self, scope: WriteScope) -> io::Result<Option<Vec<BlockWrite>>> {
+        self.begin_staged_write(scope)
     }
 
     fn complete_write(&self, result: io::Result<DirectMode>) -> io::Result<()> {
-        self.end_flight(result)
+        self.end_staged_write(result)
     }
 
     fn journaled_bytes(&self) -> u64 {
-        self.state.lock().staging.framed_bytes()
+        self.state.lock().staging.journaled_bytes()
     }
 
     fn upkeep(&self) -> bool {
         let (trimmed, has_old) = {
             let mut state = self.state.lock();
-            let (end, at_ms) = (state.end, state.staging.at_ms);
-            let rests = state.staging.is_at_rest(end) && !state.closed;
-            let trimmed = rests && trim_and_reserve(&mut state, at_ms).unwrap_or_else(|error| {
+            let (end, at_ms) = (state.end, state.staging.last_append_ms);
+            let is_quiescent = state.staging.is_quiescent(end) && !state.closed;
+            let trimmed = is_quiescent && trim_and_reserve(&mut state, at_ms).unwrap_or_else(|error| {
                 // Trimming only matters to other programs that read the file. The next call retries.
                 tracing::debug!(log = %self.name, %error, "failed to trim padding from the active segment; retrying");
                 false
@@ -85,7 +85,7 @@ fn trim_and_reserve(state: &mut State, now_ms: i64) -> io::Result<bool> {
     Ok(trimmed)
 }
 
-/// A log history that has just ended; see [`Journal::void`](crate::journal::Journal).
+/// A log history that has just ended; see [`Journal::invalidate`](crate::journal::Journal).
 #[derive(Debug)]
 pub(super) struct EndedHistory {
     /// Files to sync before the history is invalidated, if its data must be kept. Empty without a journal.
@@ -97,9 +97,9 @@ pub(super) struct EndedHistory {
 impl Log {
     /// Makes the segments independent of the journal, before any change other than an append. Syncs the data that is
     /// durable only in the journal, then invalidates the ended history. Blocks.
-    pub(super) fn leave_journal(&self, ended: &EndedHistory) -> io::Result<()> {
-        ended.files.iter().try_for_each(|file| file.sync_now()).map_err(|error| self.failed_sync(error))?;
-        self.void_journal(ended.next)
+    pub(super) fn detach_from_journal(&self, ended: &EndedHistory) -> io::Result<()> {
+        ended.files.iter().try_for_each(|file| file.sync_now()).map_err(|error| self.on_sync_error(error))?;
+        self.invalidate_journal(ended.next)
     }
 
     /// Starts a new log history. Nothing may be staged, because data that is only in the journal would be invalidated
@@ -110,21 +110,21 @@ impl Log {
         }
         state.history = self.mark.begin_history();
         let mut ended = EndedHistory { files: Vec::new(), next: state.history };
-        if self.mark.journal().is_some_and(|journal| journal.has_begun()) {
-            let segments = state.unproven.iter().chain(std::iter::once(&state.writer.segment));
+        if self.mark.journal().is_some_and(|journal| journal.has_started()) {
+            let segments = state.uncheckpointed.iter().chain(std::iter::once(&state.writer.segment));
             ended.files = segments.map(|segment| segment.log.get()).collect::<io::Result<_>>()?;
         }
         Ok(ended)
     }
 
     /// Durably invalidates this log's journal entries from before `history`.
-    pub(super) fn void_journal(&self, history: u64) -> io::Result<()> {
-        self.mark.journal().map_or(Ok(()), |journal| journal.void([&*self.name], history))
+    pub(super) fn invalidate_journal(&self, history: u64) -> io::Result<()> {
+        self.mark.journal().map_or(Ok(()), |journal| journal.invalidate([&*self.name], history))
     }
 
     /// Notifies the listener of the current durable end.
-    pub(super) fn tell_durable(&self) {
-        let _in_order = self.telling.lock();
+    pub(super) fn notify_durable(&self) {
+        let _in_order = self.notify_lock.lock();
         let listener = self.listener.lock().clone();
         listener.on_durable(self.durable_end());
     }
@@ -138,7 +138,7 @@ impl Log {
 
     /// Requests that group commit sync all unsynced data.
     pub fn flush(&self) {
-        self.state.lock().sync_wanted = true;
+        self.state.lock().sync_requested = true;
         self.mark.mark();
     }
 }

@@ -14,18 +14,18 @@ use crate::{
 const TXN_CHUNK: usize = txn::ENTRY_SIZE * 1024;
 
 /// A segment, with its view if it is still being written.
-type Aged = (Arc<Segment>, Option<View>);
+type SegmentWithView = (Arc<Segment>, Option<View>);
 
 impl Log {
     /// Returns the first record whose timestamp is at or after `timestamp`.
     pub async fn offset_for_timestamp(&self, timestamp: i64) -> Result<Option<TimestampOffset>, ReadError> {
-        self.written().await?;
+        self.wait_until_written().await?;
         let (segments, start, config) = self.segments_by_age();
         let reader = self.reader(&config);
         for segment in segments {
             let mut view = self.view_of(segment, &config).await?;
             reader.include_unindexed(&mut view, timestamp).await?;
-            if view.facts.max_timestamp < timestamp {
+            if view.summary.max_timestamp < timestamp {
                 continue;
             }
             if let Some(found) = reader.find_time(&view, timestamp, start).await? {
@@ -37,7 +37,7 @@ impl Log {
 
     /// Returns the first record with the maximum timestamp (KIP-734).
     pub async fn max_timestamp_offset(&self) -> Result<Option<TimestampOffset>, ReadError> {
-        self.written().await?;
+        self.wait_until_written().await?;
         let (segments, start, config) = self.segments_by_age();
         let reader = self.reader(&config);
         let mut views: Vec<View> = Vec::with_capacity(segments.len());
@@ -47,13 +47,13 @@ impl Log {
         let mut largest = -1;
         for view in views.iter_mut().rev() {
             reader.include_unindexed(view, largest).await?;
-            largest = largest.max(view.facts.max_timestamp);
+            largest = largest.max(view.summary.max_timestamp);
         }
         // The sort is stable, so the oldest segment wins a tie.
-        views.sort_by_key(|view| std::cmp::Reverse(view.facts.max_timestamp));
+        views.sort_by_key(|view| std::cmp::Reverse(view.summary.max_timestamp));
         let mut newest: Option<TimestampOffset> = None;
-        for view in views.iter().filter(|view| view.end > 0 && view.facts.max_timestamp >= 0) {
-            if newest.is_some_and(|newest| newest.timestamp >= view.facts.max_timestamp) {
+        for view in views.iter().filter(|view| view.end > 0 && view.summary.max_timestamp >= 0) {
+            if newest.is_some_and(|newest| newest.timestamp >= view.summary.max_timestamp) {
                 break;
             }
             let found = reader.find_newest(view, start).await?;
@@ -66,13 +66,13 @@ impl Log {
     }
 
     /// Returns all segments, oldest first, with views of those still being written.
-    fn segments_by_age(&self) -> (Vec<Aged>, i64, Arc<LogConfig>) {
+    fn segments_by_age(&self) -> (Vec<SegmentWithView>, i64, Arc<LogConfig>) {
         let state = self.state.lock();
-        let segments = state.segments().map(|segment| (segment.clone(), state.growing_view(segment))).collect();
+        let segments = state.segments().map(|segment| (segment.clone(), state.active_view(segment))).collect();
         (segments, state.start, state.config.clone())
     }
 
-    async fn view_of(&self, segment: Aged, config: &LogConfig) -> Result<View, ReadError> {
+    async fn view_of(&self, segment: SegmentWithView, config: &LogConfig) -> Result<View, ReadError> {
         match segment {
             (_, Some(view)) => Ok(view),
             (segment, None) => self.reader(config).view(&segment).await,
@@ -83,8 +83,8 @@ impl Log {
     pub(super) fn segments_with_txns(&self, from: i64) -> Vec<Arc<Segment>> {
         let state = self.state.lock();
         let first = state.segment_at(from).base_offset;
-        let behind = state.segments().filter(|segment| segment.base_offset >= first && segment.has_txns());
-        behind.cloned().collect()
+        let matching = state.segments().filter(|segment| segment.base_offset >= first && segment.has_txns());
+        matching.cloned().collect()
     }
 
     /// Returns the aborted transactions that overlap the fetched range `from..upper`.
@@ -117,7 +117,7 @@ pub(super) async fn read_txns(
         for entry in bytes.chunks_exact(txn::ENTRY_SIZE) {
             // Nothing after a corrupt entry can be trusted; recovery has rebuilt the rest.
             let Some(aborted) = txn::decode(entry) else { return Ok(false) };
-            if txn::concerns(&aborted, from, upper) {
+            if txn::overlaps(&aborted, from, upper) {
                 found.push(aborted);
             }
             if aborted.last_stable_offset >= upper {

@@ -26,7 +26,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_broker_epoch_is_found_where_there_is_one() {
+    fn parses_the_broker_epoch_if_present() {
         for (content, expected) in [
             (&b"{\"version\":0,\"brokerEpoch\":17}"[..], Some(17)),
             (b"{ \"brokerEpoch\" : 4 , \"version\" : 0 }", Some(4)),

@@ -12,19 +12,19 @@ use super::{
     LogDir, LogDirError, Step,
     names::{deleted_dir, is_deleted_dir, partition_dir},
 };
-use crate::{config::removals_of_a_round, io::is_refusal};
+use crate::{config::max_removals_per_round, io::is_resource_exhausted};
 
 /// A deleted log whose files have not been removed yet.
 #[derive(Debug)]
-pub(super) struct Doomed {
+pub(super) struct DeletedLog {
     path: PathBuf,
     remove_at_ms: i64,
 }
 
 /// Returns the logs that earlier processes deleted but did not remove.
-pub(super) fn doomed_at_start(dir: &Path, directories: &BTreeSet<String>) -> VecDeque<Doomed> {
-    let doomed = directories.iter().filter(|name| is_deleted_dir(name));
-    doomed.map(|name| Doomed { path: dir.join(name), remove_at_ms: i64::MIN }).collect()
+pub(super) fn pending_at_startup(dir: &Path, directories: &BTreeSet<String>) -> VecDeque<DeletedLog> {
+    let deleted = directories.iter().filter(|name| is_deleted_dir(name));
+    deleted.map(|name| DeletedLog { path: dir.join(name), remove_at_ms: i64::MIN }).collect()
 }
 
 impl LogDir {
@@ -42,8 +42,8 @@ impl LogDir {
         let delays = names.iter().map(|name| self.abandon(name)).collect::<Vec<_>>();
         // Remove the checkpoint entries first, or the next startup would report the logs as lost. Continue if the disk
         // is full, since deleting frees space.
-        match self.checkpoints.make_unknown(&names) {
-            Err(error) if !is_refusal(&error) => {
+        match self.checkpoints.remove_durably(&names) {
+            Err(error) if !is_resource_exhausted(&error) => {
                 step.run("removing deleted logs from the checkpoint files", Err(error))?
             }
             _ => {}
@@ -56,9 +56,9 @@ impl LogDir {
             }
             self.unopened.lock().remove(&name);
             let remove_at_ms = now_ms.saturating_add(delay);
-            self.doomed.lock().push_back(Doomed { path: target, remove_at_ms });
+            self.pending_deletions.lock().push_back(DeletedLog { path: target, remove_at_ms });
         }
-        step.run("syncing the directory", self.sync_names())
+        step.run("syncing the directory", self.sync_entries())
     }
 
     /// Closes a log that is to be deleted, if it is open. How long its files stay, in ms.
@@ -69,21 +69,21 @@ impl LogDir {
     }
 
     /// Removes some of the deleted logs that are due, or all of them if disk space is low.
-    pub(super) fn remove_doomed(&self, now_ms: i64) -> io::Result<()> {
-        let is_due = |doomed: &Doomed| doomed.remove_at_ms <= now_ms;
-        let due = self.doomed.lock().iter().filter(|doomed| is_due(doomed)).count();
-        let share = if self.health.has_room() { removals_of_a_round(due) } else { due };
+    pub(super) fn purge_deleted_logs(&self, now_ms: i64) -> io::Result<()> {
+        let is_due = |deleted: &DeletedLog| deleted.remove_at_ms <= now_ms;
+        let due = self.pending_deletions.lock().iter().filter(|deleted| is_due(deleted)).count();
+        let limit = if self.health.has_space() { max_removals_per_round(due) } else { due };
         let mut outcome = Ok(());
-        for _ in 0..share.min(due) {
+        for _ in 0..limit.min(due) {
             let next = {
-                let mut doomed = self.doomed.lock();
-                doomed.iter().position(is_due).and_then(|index| doomed.remove(index))
+                let mut deleted = self.pending_deletions.lock();
+                deleted.iter().position(is_due).and_then(|index| deleted.remove(index))
             };
-            let Some(doomed) = next else { break };
-            match self.disk.remove_dir_all(&doomed.path) {
+            let Some(deleted) = next else { break };
+            match self.disk.remove_dir_all(&deleted.path) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
                     // Requeue at the back, so that one failing removal does not block the others.
-                    self.doomed.lock().push_back(doomed);
+                    self.pending_deletions.lock().push_back(deleted);
                     outcome = Err(error);
                 }
                 _ => {}

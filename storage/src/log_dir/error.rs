@@ -3,7 +3,7 @@
 use std::{io, path::PathBuf};
 
 use super::{health::POISON_MARKER, meta_properties::FILE_NAME};
-use crate::io::is_refusal;
+use crate::io::is_resource_exhausted;
 
 /// The reason [`LogDir::open`](super::LogDir::open) rejected a directory. The messages name the remedy.
 #[derive(Debug, thiserror::Error)]
@@ -93,7 +93,15 @@ pub enum LogDirError {
 impl LogDirError {
     /// Returns whether the error is transient: disk space or file descriptors ran out, and the directory's data is
     /// intact.
+    pub fn is_transient(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if is_resource_exhausted(source))
+    }
+}
+
+// Names of the last release.
+#[doc(hidden)]
+impl LogDirError {
     pub fn may_pass(&self) -> bool {
-        matches!(self, Self::Io { source, .. } if is_refusal(source))
+        self.is_transient()
     }
 }

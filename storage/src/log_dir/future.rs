@@ -15,7 +15,7 @@ use goatq_protocol::Uuid;
 use super::{
     LogDir, LogRequest, OpenLogError,
     names::{future_dir, parse_future_dir, partition_dir},
-    offset_checkpoint::Remembered,
+    offset_checkpoint::CheckpointedOffsets,
 };
 use crate::{
     config::Durability,
@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// The file that holds the log's move count. Absent if the log has never moved.
-const MOVES: &str = ".goatq-moves";
+const MOVES_FILE: &str = ".goatq-moves";
 /// Maximum size of that file.
 const MAX_MOVES_LEN: usize = 32;
 
@@ -53,7 +53,7 @@ impl LogDir {
 
     /// Returns how many times a partition's log has moved between directories, or 0 if it is not here.
     pub fn moves(&self, topic: &str, partition: i32) -> u64 {
-        let path = self.path.join(partition_dir(topic, partition)).join(MOVES);
+        let path = self.path.join(partition_dir(topic, partition)).join(MOVES_FILE);
         let content = read_small_file(&*self.disk, &path, MAX_MOVES_LEN).unwrap_or_default();
         std::str::from_utf8(&content).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0)
     }
@@ -66,14 +66,18 @@ impl LogDir {
     pub fn begin_future(&self, request: LogRequest, unique: Uuid, now_ms: i64) -> Result<FutureLog, OpenLogError> {
         let name = self.check_name(&request)?;
         let future = future_dir(&name, unique).ok_or(OpenLogError::UnusableName(name))?;
-        let made = |error: io::Error| OpenLogError::Make(Arc::new(error));
-        self.remove_futures(&request.topic, request.partition).map_err(made)?;
+        let create_error = |error: io::Error| OpenLogError::Make(Arc::new(error));
+        self.remove_futures(&request.topic, request.partition).map_err(create_error)?;
         let path = self.path.join(&future);
         let config = crate::config::LogConfig { durability: Durability::PageCache, ..request.config };
         let request = LogRequest { config, listener: Arc::new(NoListener), ..request };
-        let opened =
-            self.open_one(future, request, now_ms, Remembered { recovery_point: Some(0), ..Remembered::default() })?;
-        opened.unsynced.iter().try_for_each(|file| file.sync_now()).map_err(made)?;
+        let opened = self.open_one(
+            future,
+            request,
+            now_ms,
+            CheckpointedOffsets { recovery_point: Some(0), ..CheckpointedOffsets::default() },
+        )?;
+        opened.unsynced.iter().try_for_each(|file| file.sync_now()).map_err(create_error)?;
         Ok(FutureLog { log: opened.log, path })
     }
 
@@ -108,7 +112,7 @@ impl LogDir {
     ///
     /// # Errors
     /// See [`OpenLogError`]. An error after the rename also fails the directory.
-    pub fn take_over(
+    pub fn promote_future(
         &self,
         future: &FutureLog,
         moves: u64,
@@ -116,29 +120,30 @@ impl LogDir {
         now_ms: i64,
     ) -> Result<Arc<Log>, OpenLogError> {
         let name = self.check_name(&request)?;
-        let made = |error: io::Error| OpenLogError::Make(Arc::new(error));
+        let create_error = |error: io::Error| OpenLogError::Make(Arc::new(error));
         let log_start_offset = future.log.log_start_offset();
         let end = future.log.close(now_ms).map_err(|error| match error {
-            LogError::Io(error) => made(error),
+            LogError::Io(error) => create_error(error),
             other => OpenLogError::Log(OpenError::from(io::Error::other(other))),
         })?;
         future.log.abandon();
         // The checkpoints of an earlier log with this name do not apply to this one.
-        self.forget_predecessors(std::slice::from_ref(&name)).map_err(made)?;
-        replace_file(&*self.disk, &future.path.join(MOVES), format!("{moves}\n").as_bytes()).map_err(made)?;
-        self.disk.rename(&future.path, &self.path.join(&name)).map_err(made)?;
-        let remembered = Remembered { recovery_point: Some(end), log_start_offset, first_dirty_offset: 0 };
-        let opened = self.sync_names().map_err(made).and_then(|()| {
-            let opened = self.open_one(name.clone(), request, now_ms, remembered);
+        self.forget_predecessors(std::slice::from_ref(&name)).map_err(create_error)?;
+        replace_file(&*self.disk, &future.path.join(MOVES_FILE), format!("{moves}\n").as_bytes())
+            .map_err(create_error)?;
+        self.disk.rename(&future.path, &self.path.join(&name)).map_err(create_error)?;
+        let offsets = CheckpointedOffsets { recovery_point: Some(end), log_start_offset, first_dirty_offset: 0 };
+        let opened = self.sync_entries().map_err(create_error).and_then(|()| {
+            let opened = self.open_one(name.clone(), request, now_ms, offsets);
             self.sync_opened(vec![opened]).pop().unwrap_or(Err(OpenLogError::UnusableName(name.clone())))
         });
         let log = opened.inspect_err(|error| {
             self.health.fail(
                 &format!("failed to open {name} after moving it to this log directory: {error}"),
-                error.may_pass(),
+                error.is_transient(),
             );
         })?;
-        self.checkpoints.know(&name, remembered);
+        self.checkpoints.insert(&name, offsets);
         Ok(log)
     }
 
@@ -146,7 +151,25 @@ impl LogDir {
     ///
     /// # Errors
     /// Returns any I/O error.
-    pub fn remember_arrivals(&self) -> io::Result<()> {
+    pub fn write_checkpoint_files(&self) -> io::Result<()> {
         self.checkpoints.write()
+    }
+}
+
+// Names of the last release.
+#[doc(hidden)]
+impl LogDir {
+    pub fn take_over(
+        &self,
+        future: &FutureLog,
+        moves: u64,
+        request: LogRequest,
+        now_ms: i64,
+    ) -> Result<Arc<Log>, OpenLogError> {
+        self.promote_future(future, moves, request, now_ms)
+    }
+
+    pub fn remember_arrivals(&self) -> io::Result<()> {
+        self.write_checkpoint_files()
     }
 }

@@ -45,9 +45,9 @@ impl Reserve {
 
     /// Returns whether there is space for client data. Once space has run out, free space must reach 125% of the
     /// reserve, so that the result does not flap with every batch.
-    pub fn room(&self, space: Space, had_room: bool) -> bool {
+    pub fn leaves_space(&self, space: Space, had_space: bool) -> bool {
         let reserve = self.on(space);
-        space.available >= if had_room { reserve } else { reserve + reserve / 4 }
+        space.available >= if had_space { reserve } else { reserve + reserve / 4 }
     }
 
     /// Returns how many bytes may be appended between checks of the free space.
@@ -58,10 +58,10 @@ impl Reserve {
 
 /// The reason a directory no longer accepts writes.
 #[derive(Debug)]
-struct Stop {
+struct Failure {
     reason: String,
     /// The data on disk cannot be trusted either.
-    is_damage: bool,
+    is_permanent: bool,
 }
 
 /// The state of one log directory, shared by its logs, its group commit and the broker.
@@ -70,8 +70,8 @@ pub struct DirHealth {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     reserve: Reserve,
-    stopped: OnceLock<Stop>,
-    had_room: AtomicBool,
+    failure: OnceLock<Failure>,
+    had_space: AtomicBool,
     appended: AtomicU64,
     check_interval: AtomicU64,
     wake: Notify,
@@ -84,8 +84,8 @@ impl DirHealth {
             disk,
             path: path.to_owned(),
             reserve,
-            stopped: OnceLock::new(),
-            had_room: AtomicBool::new(true),
+            failure: OnceLock::new(),
+            had_space: AtomicBool::new(true),
             appended: AtomicU64::new(0),
             // The first append checks the free space, which also sets the real interval.
             check_interval: AtomicU64::new(0),
@@ -101,36 +101,36 @@ impl DirHealth {
     /// Returns whether a write or sync has failed, or a mandatory write ran out of resources. Nothing is then
     /// acknowledged until the process restarts with a repaired or replaced directory.
     pub fn is_poisoned(&self) -> bool {
-        self.stopped.get().is_some()
+        self.failure.get().is_some()
     }
 
     /// Returns the reason the directory is poisoned, if it is.
     pub fn poison_reason(&self) -> Option<&str> {
-        self.stopped.get().map(|stop| stop.reason.as_str())
+        self.failure.get().map(|failure| failure.reason.as_str())
     }
 
     /// Takes the directory offline permanently, after a failed write or sync. Only the first reason is kept. Returns
     /// immediately; the group commit loop notifies the logs and writes the marker file.
     pub fn poison(&self, reason: &str) {
-        self.stop(Stop { reason: reason.to_owned(), is_damage: true });
+        self.take_offline(Failure { reason: reason.to_owned(), is_permanent: true });
     }
 
     /// Takes the directory offline until the process restarts, after a mandatory operation ran out of disk space or
     /// file descriptors. The data on disk is intact, so no marker is written and the next startup uses the directory
     /// again.
-    pub fn give_up(&self, reason: &str) {
-        self.stop(Stop { reason: reason.to_owned(), is_damage: false });
+    pub fn fail_until_restart(&self, reason: &str) {
+        self.take_offline(Failure { reason: reason.to_owned(), is_permanent: false });
     }
 
     /// Takes the directory offline after a mandatory operation failed: until restart if the failure is transient,
     /// otherwise permanently.
-    pub fn fail(&self, reason: &str, may_pass: bool) {
-        if may_pass { self.give_up(reason) } else { self.poison(reason) }
+    pub fn fail(&self, reason: &str, is_transient: bool) {
+        if is_transient { self.fail_until_restart(reason) } else { self.poison(reason) }
     }
 
-    fn stop(&self, stop: Stop) {
-        let reason = stop.reason.clone();
-        if self.stopped.set(stop).is_ok() {
+    fn take_offline(&self, failure: Failure) {
+        let reason = failure.reason.clone();
+        if self.failure.set(failure).is_ok() {
             tracing::error!(dir = %self.path.display(), reason, "log directory failed and is now offline; it accepts no more writes. Fix the cause and restart the \
              node");
             self.wake();
@@ -139,12 +139,12 @@ impl DirHealth {
 
     /// Returns whether client data may be appended. Becomes false when free space drops below the reserve, and true
     /// again at 125% of the reserve.
-    pub fn has_room(&self) -> bool {
-        self.had_room.load(Ordering::Relaxed)
+    pub fn has_space(&self) -> bool {
+        self.had_space.load(Ordering::Relaxed)
     }
 
     /// Returns whether `bytes` can be added without using the reserve.
-    pub fn has_room_for(&self, bytes: u64) -> bool {
+    pub fn has_space_for(&self, bytes: u64) -> bool {
         self.check_space().is_ok_and(|space| space.available.saturating_sub(bytes) > self.reserve.on(space))
     }
 
@@ -164,14 +164,14 @@ impl DirHealth {
         self.appended.store(0, Ordering::Relaxed);
         let space = self.disk.space(&self.path)?;
         self.check_interval.store(self.reserve.check_interval(space), Ordering::Relaxed);
-        let had_room = self.had_room.load(Ordering::Relaxed);
-        let room = self.reserve.room(space, had_room);
+        let had_space = self.had_space.load(Ordering::Relaxed);
+        let has_space = self.reserve.leaves_space(space, had_space);
         // Two checks may race. Only one of them changes the state and logs it.
-        if self.had_room.compare_exchange(had_room, room, Ordering::Relaxed, Ordering::Relaxed).is_ok()
-            && room != had_room
+        if self.had_space.compare_exchange(had_space, has_space, Ordering::Relaxed, Ordering::Relaxed).is_ok()
+            && has_space != had_space
         {
             let (dir, available, reserve) = (self.path.display(), space.available, self.reserve.on(space));
-            if room {
+            if has_space {
                 tracing::info!(%dir, available, reserve, "free disk space is back above the reserve; accepting produce requests again");
             } else {
                 tracing::warn!(%dir, available, reserve, "disk full: free space is below the reserve; rejecting produce requests until space is freed. \
@@ -183,8 +183,8 @@ impl DirHealth {
 
     /// Writes the poison marker for the next startup if the data cannot be trusted. This is best effort, since the disk
     /// is failing.
-    pub(crate) async fn leave_marker(&self) {
-        let Some(Stop { reason, is_damage: true }) = self.stopped.get() else { return };
+    pub(crate) async fn write_poison_marker(&self) {
+        let Some(Failure { reason, is_permanent: true }) = self.failure.get() else { return };
         let marker = self.path.join(POISON_MARKER);
         let written: io::Result<[IoFuture<()>; 2]> = (|| {
             let file = self.disk.open(&marker, OpenMode::Create)?;
@@ -209,5 +209,27 @@ impl DirHealth {
     /// Waits for the next [`DirHealth::wake`], or returns immediately if one is pending. Supports a single waiter.
     pub(crate) async fn woken(&self) {
         self.wake.notified().await;
+    }
+}
+
+// Names of the last release.
+#[doc(hidden)]
+impl Reserve {
+    pub fn room(&self, space: Space, had_space: bool) -> bool {
+        self.leaves_space(space, had_space)
+    }
+}
+#[doc(hidden)]
+impl DirHealth {
+    pub fn give_up(&self, reason: &str) {
+        self.fail_until_restart(reason)
+    }
+
+    pub fn has_room(&self) -> bool {
+        self.has_space()
+    }
+
+    pub fn has_room_for(&self, bytes: u64) -> bool {
+        self.has_space_for(bytes)
     }
 }

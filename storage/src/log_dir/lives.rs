@@ -14,7 +14,7 @@ use crate::io::{Disk, read_small_file, replace_file};
 pub(super) const FILE_NAME: &str = ".goatq-lives";
 
 /// The number of IDs kept. It bounds how many processes in a row may die before announcing theirs.
-const MAX_LIVES: usize = 64;
+const MAX_INCARNATIONS: usize = 64;
 
 /// Maximum accepted file size.
 const MAX_LEN: usize = 4096;
@@ -33,8 +33,8 @@ fn parse(content: &[u8]) -> Option<Vec<Uuid>> {
 }
 
 /// Adds an incarnation ID durably.
-pub(super) fn add(disk: &dyn Disk, dir: &Path, before: &[Uuid], name: Uuid) -> io::Result<()> {
-    let kept = &before[before.len().saturating_sub(MAX_LIVES - 1)..];
-    let lines: String = kept.iter().chain([&name]).map(|name| format!("{name}\n")).collect();
+pub(super) fn add(disk: &dyn Disk, dir: &Path, previous: &[Uuid], id: Uuid) -> io::Result<()> {
+    let kept = &previous[previous.len().saturating_sub(MAX_INCARNATIONS - 1)..];
+    let lines: String = kept.iter().chain([&id]).map(|id| format!("{id}\n")).collect();
     replace_file(disk, &dir.join(FILE_NAME), lines.as_bytes())
 }

@@ -11,14 +11,14 @@ use goatq_protocol::Uuid;
 use super::{
     FoundPartition, LastShutdown, LogDir, clean_shutdown,
     names::{parse_partition_dir, partition_dir},
-    offset_checkpoint::Remembered,
+    offset_checkpoint::CheckpointedOffsets,
 };
 use crate::{
-    config::{CHECKPOINTS_OF_A_ROUND, LogConfig},
+    config::{LogConfig, MAX_CHECKPOINTS_PER_ROUND},
     error::{LogError, OpenError},
     group_commit::DurableListener,
-    io::{DiskFile, is_out_of_descriptors, is_refusal, parallel, replace_file},
-    log::{Known, Log, Loss, OpenOptions},
+    io::{DiskFile, is_out_of_descriptors, is_resource_exhausted, parallel, replace_file},
+    log::{Log, Loss, OpenHints, OpenOptions},
 };
 
 /// A request to open or create a log.
@@ -58,10 +58,10 @@ pub enum OpenLogError {
 
 impl OpenLogError {
     /// Returns whether the error is transient: disk space or file descriptors ran out, and the log is intact.
-    pub fn may_pass(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         match self {
-            Self::Make(error) => is_refusal(error),
-            Self::Log(OpenError::Io(error)) => is_refusal(error),
+            Self::Make(error) => is_resource_exhausted(error),
+            Self::Log(OpenError::Io(error)) => is_resource_exhausted(error),
             _ => false,
         }
     }
@@ -109,10 +109,10 @@ impl fmt::Display for FailedLogs {
 }
 
 /// The number of logs that are opened before their files are synced together.
-const TOGETHER: usize = 256;
+const OPEN_BATCH_SIZE: usize = 256;
 
 /// An opened log that may be used once these files are synced.
-pub(super) struct Opened {
+pub(super) struct OpenedLog {
     name: String,
     pub(super) log: Arc<Log>,
     pub(super) unsynced: Vec<Arc<dyn DiskFile>>,
@@ -147,36 +147,40 @@ impl LogDir {
             })
             .collect();
         // A new log's directory must be durable before any record in it can be.
-        let made = self.make_missing(&names).map_err(Arc::new);
+        let created = self.create_missing(&names).map_err(Arc::new);
         let mut opened = Vec::with_capacity(checked.len());
         let mut checked = checked.into_iter();
         loop {
-            let some: Vec<_> = checked.by_ref().take(TOGETHER).collect();
-            if some.is_empty() {
+            let chunk: Vec<_> = checked.by_ref().take(OPEN_BATCH_SIZE).collect();
+            if chunk.is_empty() {
                 return opened;
             }
-            let some = parallel::map(self.recovery_threads, some, |request| {
+            let chunk = parallel::map(self.recovery_threads, chunk, |request| {
                 let (name, request) = request?;
-                made.as_ref().map_err(|error| OpenLogError::Make(error.clone()))?;
-                let remembered = self.checkpoints.remembered(&name);
-                self.open_one(name, request, now_ms, remembered)
+                created.as_ref().map_err(|error| OpenLogError::Make(error.clone()))?;
+                let offsets = self.checkpoints.offsets(&name);
+                self.open_one(name, request, now_ms, offsets)
             });
-            opened.extend(self.sync_opened(some));
+            opened.extend(self.sync_opened(chunk));
         }
     }
 
     /// Syncs the files that recovery left unsynced, for all these logs together, then registers the logs.
-    pub(super) fn sync_opened(&self, opened: Vec<Result<Opened, OpenLogError>>) -> Vec<Result<Arc<Log>, OpenLogError>> {
-        let of = |(at, opened): (usize, &Result<Opened, OpenLogError>)| {
+    pub(super) fn sync_opened(
+        &self,
+        opened: Vec<Result<OpenedLog, OpenLogError>>,
+    ) -> Vec<Result<Arc<Log>, OpenLogError>> {
+        let unsynced_files = |(at, opened): (usize, &Result<OpenedLog, OpenLogError>)| {
             let unsynced = opened.as_ref().map_or(&[][..], |opened| &opened.unsynced);
             unsynced.iter().map(|file| (at, file.clone())).collect::<Vec<_>>()
         };
-        let (owners, files): (Vec<usize>, Vec<Arc<dyn DiskFile>>) = opened.iter().enumerate().flat_map(of).unzip();
+        let (owners, files): (Vec<usize>, Vec<Arc<dyn DiskFile>>) =
+            opened.iter().enumerate().flat_map(unsynced_files).unzip();
         let synced = owners.into_iter().zip(parallel::sync_all(&files));
         let mut failed: BTreeMap<usize, io::Error> =
             synced.filter_map(|(at, synced)| Some((at, synced.err()?))).collect();
-        let count_in = |(at, opened): (usize, Result<Opened, OpenLogError>)| {
-            let Opened { name, log, .. } = opened?;
+        let register = |(at, opened): (usize, Result<OpenedLog, OpenLogError>)| {
+            let OpenedLog { name, log, .. } = opened?;
             if let Some(error) = failed.remove(&at) {
                 self.health.poison(&format!("failed to sync {name} after recovery: {error}"));
                 return Err(OpenLogError::Log(error.into()));
@@ -185,13 +189,13 @@ impl LogDir {
             self.logs.lock().insert(name, log.clone());
             Ok(log)
         };
-        opened.into_iter().enumerate().map(count_in).collect()
+        opened.into_iter().enumerate().map(register).collect()
     }
 
     pub(super) fn check_name(&self, request: &LogRequest) -> Result<String, OpenLogError> {
         let name = partition_dir(&request.topic, request.partition);
-        let plain = !request.topic.contains(['/', '\0']) && name.len() <= 255;
-        if !plain || parse_partition_dir(&name) != Some((&request.topic, request.partition)) {
+        let is_valid = !request.topic.contains(['/', '\0']) && name.len() <= 255;
+        if !is_valid || parse_partition_dir(&name) != Some((&request.topic, request.partition)) {
             return Err(OpenLogError::UnusableName(name));
         }
         if self.health.is_poisoned() {
@@ -200,7 +204,7 @@ impl LogDir {
         if self.logs.lock().contains_key(&name) { Err(OpenLogError::AlreadyOpen(name)) } else { Ok(name) }
     }
 
-    fn make_missing(&self, names: &BTreeSet<String>) -> io::Result<()> {
+    fn create_missing(&self, names: &BTreeSet<String>) -> io::Result<()> {
         let mut missing = Vec::new();
         for name in names {
             if self.checkpoints.has_predecessor(name) || !self.disk.exists(&self.path.join(name))? {
@@ -209,10 +213,10 @@ impl LogDir {
         }
         if missing.is_empty() {
             // An interrupted earlier attempt may have created the directories without syncing them.
-            return if self.unsynced_names.load(Ordering::SeqCst) { self.sync_names() } else { Ok(()) };
+            return if self.unsynced_entries.load(Ordering::SeqCst) { self.sync_entries() } else { Ok(()) };
         }
-        self.void_journal(&missing)?;
-        self.unsynced_names.store(true, Ordering::SeqCst);
+        self.invalidate_journal(&missing)?;
+        self.unsynced_entries.store(true, Ordering::SeqCst);
         for name in &missing {
             let path = self.path.join(name);
             self.disk.create_dir_all(&path)?;
@@ -221,33 +225,33 @@ impl LogDir {
                 Loss { until: Some(end) }.write(&*self.disk, &path)?;
             }
         }
-        self.sync_names()?;
+        self.sync_entries()?;
         // Do this last, because the checkpoint entries are the evidence of vanished logs. A failure here or earlier is
         // retried.
-        self.checkpoints.make_unknown(&missing)
+        self.checkpoints.remove_durably(&missing)
     }
 
     /// Durably removes the checkpoint and journal entries of earlier logs with these names.
     pub(super) fn forget_predecessors(&self, names: &[String]) -> io::Result<()> {
-        self.checkpoints.make_unknown(names)?;
-        self.void_journal(names)
+        self.checkpoints.remove_durably(names)?;
+        self.invalidate_journal(names)
     }
 
     /// Durably invalidates the journal entries of earlier logs with these names.
-    fn void_journal(&self, names: &[String]) -> io::Result<()> {
-        self.commit.void_journal(names.iter().map(String::as_str)).inspect_err(|error| {
-            if !is_refusal(error) {
+    fn invalidate_journal(&self, names: &[String]) -> io::Result<()> {
+        self.commit.invalidate_journal(names.iter().map(String::as_str)).inspect_err(|error| {
+            if !is_resource_exhausted(error) {
                 self.health.poison(&format!("failed to write the journal head file: {error}"));
             }
         })
     }
 
     /// Syncs the directory's entries. A failure poisons the directory, unless file descriptors ran out.
-    pub(super) fn sync_names(&self) -> io::Result<()> {
+    pub(super) fn sync_entries(&self) -> io::Result<()> {
         // Clear the flag first, because the sync does not cover concurrent changes.
-        self.unsynced_names.store(false, Ordering::SeqCst);
+        self.unsynced_entries.store(false, Ordering::SeqCst);
         self.disk.sync_dir(&self.path).inspect_err(|error| {
-            self.unsynced_names.store(true, Ordering::SeqCst);
+            self.unsynced_entries.store(true, Ordering::SeqCst);
             if !is_out_of_descriptors(error) {
                 self.health.poison(&format!("failed to sync the log directory: {error}"));
             }
@@ -259,24 +263,24 @@ impl LogDir {
         name: String,
         request: LogRequest,
         now_ms: i64,
-        remembered: Remembered,
-    ) -> Result<Opened, OpenLogError> {
+        offsets: CheckpointedOffsets,
+    ) -> Result<OpenedLog, OpenLogError> {
         let untouched = self.unopened.lock().contains(&name);
-        let known = if untouched { self.known(&name, &request) } else { Known::default() };
+        let hints = if untouched { self.open_hints(&name, &request) } else { OpenHints::default() };
         let options = OpenOptions {
             dir: self.path.join(&name),
             topic_id: request.topic_id,
             config: request.config,
             clean: self.last_shutdown != LastShutdown::Unclean && untouched,
-            recovery_point: remembered.recovery_point,
-            log_start_offset: remembered.log_start_offset,
-            first_dirty_offset: remembered.first_dirty_offset,
+            recovery_point: offsets.recovery_point,
+            log_start_offset: offsets.log_start_offset,
+            first_dirty_offset: offsets.first_dirty_offset,
         };
         let (resources, checkpoints) = (&self.resources, self.checkpoints.clone());
         let opened =
-            Log::open_unsynced(resources, &self.commit, checkpoints, request.listener, options, &known, now_ms);
+            Log::open_unsynced(resources, &self.commit, checkpoints, request.listener, options, &hints, now_ms);
         let (log, unsynced) = opened?;
-        Ok(Opened { name, log, unsynced })
+        Ok(OpenedLog { name, log, unsynced })
     }
 
     /// Returns a log's checkpointed high watermark, or `None` if [`LogDir::set_high_watermarks`] never recorded one.
@@ -294,12 +298,12 @@ impl LogDir {
     }
 
     /// Returns the facts established at startup about a log that has not been touched since.
-    fn known(&self, name: &str, request: &LogRequest) -> Known {
+    fn open_hints(&self, name: &str, request: &LogRequest) -> OpenHints {
         let order =
             |found: &FoundPartition| (found.topic.as_str(), found.partition).cmp(&(&request.topic, request.partition));
         let found = self.found.binary_search_by(order).ok().and_then(|at| self.found.get(at));
         let topic_id = found.and_then(|found| found.topic_id);
-        Known {
+        OpenHints {
             topic_id: topic_id.is_some() && topic_id == request.topic_id,
             synced: self.commit.journal().map(|journal| journal.take_synced(name)).unwrap_or_default(),
         }
@@ -311,10 +315,10 @@ impl LogDir {
         let Some(_running) = self.maintenance.try_lock() else { return Ok(()) };
         self.resources.ahead.expire(now_ms);
         self.prepare_journal();
-        self.commit.upkeep();
+        self.commit.maintain();
         self.health.check_space()?;
         // Delete before writing anything, so that a full disk cannot prevent freeing space.
-        let removed = self.remove_doomed(now_ms);
+        let removed = self.purge_deleted_logs(now_ms);
         if !self.health.is_poisoned() {
             self.checkpoint_logs(now_ms, false)?;
         }
@@ -339,17 +343,17 @@ impl LogDir {
         let logs = self.logs.lock().clone();
         let stamp = self.checkpoints.begin_round();
         let mut failed = FailedLogs::default();
-        let (crowded, waiting) = (crowded(&logs, self.unproven_bytes), waiting(&logs, now_ms));
-        let is_due = |name: &String| all || waiting.contains(name) || crowded.contains(name);
+        let (over_limit, scheduled) = (logs_over_limit(&logs, self.max_uncheckpointed_bytes), logs_due(&logs, now_ms));
+        let is_due = |name: &String| all || scheduled.contains(name) || over_limit.contains(name);
         let (due, others): (BTreeMap<_, _>, _) = logs.into_iter().partition(|(name, _)| is_due(name));
-        let proven = self.prove(due, |log| log.checkpoint(now_ms));
+        let checkpointed = self.checkpoint_in_parallel(due, |log| log.checkpoint(now_ms));
         let untouched = others.into_iter().map(|(name, log): (String, Arc<Log>)| {
             let point = log.recovery_point();
             (name, log, Ok(point))
         });
-        for (name, log, point) in proven.into_iter().chain(untouched) {
+        for (name, log, point) in checkpointed.into_iter().chain(untouched) {
             match point {
-                Ok(point) => self.checkpoints.propose(&name, stamp, remember(&log, point)),
+                Ok(point) => self.checkpoints.propose(&name, stamp, offsets_of(&log, point)),
                 // The log was deleted meanwhile.
                 Err(LogError::Closed) => {}
                 Err(error) => failed.add(name, error),
@@ -362,13 +366,13 @@ impl LogDir {
 
     /// Checkpoints logs in parallel, so that their syncs share file system commits. Returns each log with its recovery
     /// point.
-    fn prove(
+    fn checkpoint_in_parallel(
         &self,
         logs: BTreeMap<String, Arc<Log>>,
-        prove: impl Fn(&Log) -> Result<i64, LogError> + Sync,
+        checkpoint: impl Fn(&Log) -> Result<i64, LogError> + Sync,
     ) -> Vec<(String, Arc<Log>, Result<i64, LogError>)> {
         parallel::map(self.recovery_threads, logs.into_iter().collect(), |(name, log)| {
-            let point = prove(&log);
+            let point = checkpoint(&log);
             (name, log, point)
         })
     }
@@ -381,9 +385,9 @@ impl LogDir {
         let logs: BTreeMap<String, Arc<Log>> = std::mem::take(&mut *self.logs.lock());
         let stamp = self.checkpoints.begin_round();
         let mut failed = FailedLogs::default();
-        for (name, log, point) in self.prove(logs, |log| log.close(now_ms)) {
+        for (name, log, point) in self.checkpoint_in_parallel(logs, |log| log.close(now_ms)) {
             match point {
-                Ok(point) => self.checkpoints.propose(&name, stamp, remember(&log, point)),
+                Ok(point) => self.checkpoints.propose(&name, stamp, offsets_of(&log, point)),
                 Err(error) => failed.add(name, error),
             }
         }
@@ -396,7 +400,7 @@ impl LogDir {
         // Logs that were opened separately may still have data in the journal.
         let closed = self.commit.journal().map_or(Ok(()), |journal| journal.close());
         closed.inspect_err(|error| {
-            if !is_refusal(error) {
+            if !is_resource_exhausted(error) {
                 self.health.poison(&format!("failed to close the journal: {error}"));
             }
         })?;
@@ -413,31 +417,40 @@ impl LogDir {
 }
 
 /// Returns the logs whose checkpoints are due, up to the per-round limit.
-fn waiting(logs: &BTreeMap<String, Arc<Log>>, now_ms: i64) -> BTreeSet<String> {
+fn logs_due(logs: &BTreeMap<String, Arc<Log>>, now_ms: i64) -> BTreeSet<String> {
     let due = logs.iter().filter_map(|(name, log)| Some((log.checkpoint_due(now_ms)?, name)));
     let mut due: Vec<(i64, &String)> = due.collect();
     due.sort_unstable();
-    due.into_iter().take(CHECKPOINTS_OF_A_ROUND).map(|(_, name)| name.clone()).collect()
+    due.into_iter().take(MAX_CHECKPOINTS_PER_ROUND).map(|(_, name)| name.clone()).collect()
 }
 
 /// Returns the logs with the most uncheckpointed data, as many as needed to bring the total of the others within
 /// `limit`.
-fn crowded(logs: &BTreeMap<String, Arc<Log>>, limit: u64) -> BTreeSet<String> {
-    let mut unproven: Vec<(u64, &String)> = logs.iter().map(|(name, log)| (log.unproven_bytes(), name)).collect();
-    unproven.sort_unstable_by(|a, b| b.cmp(a));
-    let mut total: u64 = unproven.iter().map(|(bytes, _)| bytes).sum();
-    let too_much = unproven.into_iter().take_while(|(bytes, _)| {
+fn logs_over_limit(logs: &BTreeMap<String, Arc<Log>>, limit: u64) -> BTreeSet<String> {
+    let mut uncheckpointed: Vec<(u64, &String)> =
+        logs.iter().map(|(name, log)| (log.uncheckpointed_bytes(), name)).collect();
+    uncheckpointed.sort_unstable_by(|a, b| b.cmp(a));
+    let mut total: u64 = uncheckpointed.iter().map(|(bytes, _)| bytes).sum();
+    let excess = uncheckpointed.into_iter().take_while(|(bytes, _)| {
         let above = total > limit;
         total = total.saturating_sub(*bytes);
         above
     });
-    too_much.map(|(_, name)| name.clone()).collect()
+    excess.map(|(_, name)| name.clone()).collect()
 }
 
-fn remember(log: &Log, recovery_point: i64) -> Remembered {
-    Remembered {
+fn offsets_of(log: &Log, recovery_point: i64) -> CheckpointedOffsets {
+    CheckpointedOffsets {
         recovery_point: Some(recovery_point),
         log_start_offset: log.log_start_offset(),
         first_dirty_offset: log.first_dirty_offset(),
+    }
+}
+
+// Names of the last release.
+#[doc(hidden)]
+impl OpenLogError {
+    pub fn may_pass(&self) -> bool {
+        self.is_transient()
     }
 }

@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kafkas_file_is_read() {
+    fn parses_a_file_written_by_kafka() {
         let file = b"#\n#Sat Nov 21 11:48:22 UTC 2026\nnode.id=1\ndirectory.id=rGEy-fKaQXzR7Q-7pLFgkQ\nversion=1\n\
                      cluster.id=MkU3OEVBNTcwNTJENDM2Qg\n";
         let meta = MetaProperties::parse(file).unwrap();
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn unusable_files_say_why() {
+    fn invalid_files_are_rejected_with_a_reason() {
         for (content, reason) in [
             (&b""[..], "no version"),
             (b"version=0\nbroker.id=1\n", "ZooKeeper"),

@@ -29,8 +29,8 @@ pub fn partition_dir(topic: &str, partition: i32) -> String {
 pub fn parse_partition_dir(name: &str) -> Option<(&str, i32)> {
     let (topic, partition) = name.rsplit_once('-')?;
     let digits = !partition.is_empty() && partition.bytes().all(|byte| byte.is_ascii_digit());
-    let plain = partition == "0" || !partition.starts_with('0');
-    (!topic.is_empty() && digits && plain).then(|| partition.parse().ok().map(|partition| (topic, partition)))?
+    let canonical = partition == "0" || !partition.starts_with('0');
+    (!topic.is_empty() && digits && canonical).then(|| partition.parse().ok().map(|partition| (topic, partition)))?
 }
 
 /// Returns the directory name of a deleted partition, `<topic>-<partition>.<unique>-delete`. As in Kafka, it is
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn partition_directories_are_told_from_others() {
+    fn only_partition_directory_names_parse() {
         for (name, expected) in [
             ("a-0", Some(("a", 0))),
             ("a.b-c_1-12", Some(("a.b-c_1", 12))),
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn deleted_directories_have_kafkas_form_and_fit() {
+    fn deleted_directory_names_match_kafka_and_fit_the_limit() {
         let unique = Uuid([0x6a; 16]);
         let name = deleted_dir("gone-0", unique);
         assert_eq!(name, "gone-0.6a6a6a6a6a6a6a6a6a6a6a6a6a6a6a6a-delete");

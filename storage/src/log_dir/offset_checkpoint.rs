@@ -22,7 +22,7 @@ use super::{
     names::{parse_partition_dir, partition_dir},
 };
 use crate::{
-    io::{Disk, is_refusal, read_small_file, replace_file},
+    io::{Disk, is_resource_exhausted, read_small_file, replace_file},
     log::Checkpoints,
 };
 
@@ -90,14 +90,14 @@ pub(super) fn encode(offsets: &Offsets) -> String {
 #[derive(Debug)]
 struct Table {
     file: &'static str,
-    now: Offsets,
+    current: Offsets,
     on_disk: Offsets,
 }
 
 impl Table {
     /// Loads a checkpoint file, and returns whether it existed and was intact. Losing it costs time, never data.
     fn load(disk: &dyn Disk, dir: &Path, file: &'static str) -> io::Result<(Table, bool)> {
-        let (now, intact) = match read_small_file(disk, &dir.join(file), MAX_LEN) {
+        let (current, intact) = match read_small_file(disk, &dir.join(file), MAX_LEN) {
             Ok(content) => match parse(&content) {
                 Ok(offsets) => (offsets, true),
                 Err(reason) => {
@@ -108,7 +108,7 @@ impl Table {
             Err(error) if error.kind() == io::ErrorKind::NotFound => (Offsets::new(), false),
             Err(error) => return Err(error),
         };
-        Ok((Table { file, on_disk: now.clone(), now }, intact))
+        Ok((Table { file, on_disk: current.clone(), current }, intact))
     }
 }
 
@@ -144,7 +144,7 @@ impl Tables {
     }
 
     /// Returns the tables whose offsets the logs themselves report.
-    fn of_logs(&mut self) -> [&mut Table; 3] {
+    fn log_tables(&mut self) -> [&mut Table; 3] {
         [&mut self.recovery, &mut self.start, &mut self.cleaner]
     }
 
@@ -156,7 +156,7 @@ impl Tables {
 
 /// The checkpointed offsets of one log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Remembered {
+pub(super) struct CheckpointedOffsets {
     /// `None` if the recovery point was lost.
     pub(super) recovery_point: Option<i64>,
     pub(super) log_start_offset: i64,
@@ -176,15 +176,15 @@ impl OffsetCheckpoints {
         let lost = if intact { BTreeSet::new() } else { logs.clone() };
         let (start, cleaner) = (load(LOG_START_OFFSETS)?.0, load(CLEANER_OFFSETS)?.0);
         let high_watermarks = load(HIGH_WATERMARKS)?.0;
-        let remembered = recovery.now.iter().chain(&high_watermarks.now);
+        let entries = recovery.current.iter().chain(&high_watermarks.current);
         let is_gone = |(name, end): &(&String, &i64)| **end > 0 && !logs.contains(*name);
-        let vanished: BTreeSet<String> = remembered.filter(is_gone).map(|(name, _)| name.clone()).collect();
+        let vanished: BTreeSet<String> = entries.filter(is_gone).map(|(name, _)| name.clone()).collect();
         let lowered = BTreeMap::new();
         let mut tables =
             Tables { recovery, start, cleaner, high_watermarks, lost, vanished: BTreeSet::new(), clock: 0, lowered };
         // Keep the entries of vanished logs until the logs are recreated or deleted.
         let is_known = |name: &String| logs.contains(name) || vanished.contains(name);
-        tables.all().into_iter().for_each(|table| table.now.retain(|name, _| is_known(name)));
+        tables.all().into_iter().for_each(|table| table.current.retain(|name, _| is_known(name)));
         tables.vanished = vanished;
         let checkpoints = OffsetCheckpoints { disk, dir: dir.to_owned(), health, tables: Mutex::new(tables) };
         if !intact && logs.is_empty() {
@@ -194,21 +194,21 @@ impl OffsetCheckpoints {
         Ok(checkpoints)
     }
 
-    pub(super) fn remembered(&self, name: &str) -> Remembered {
+    pub(super) fn offsets(&self, name: &str) -> CheckpointedOffsets {
         let tables = self.tables.lock();
-        let is_there = !tables.vanished.contains(name);
-        let of = |table: &Table| table.now.get(name).copied().filter(|_| is_there).unwrap_or(0);
-        Remembered {
-            recovery_point: (!tables.lost.contains(name)).then(|| of(&tables.recovery)),
-            log_start_offset: of(&tables.start),
-            first_dirty_offset: of(&tables.cleaner),
+        let exists = !tables.vanished.contains(name);
+        let lookup = |table: &Table| table.current.get(name).copied().filter(|_| exists).unwrap_or(0);
+        CheckpointedOffsets {
+            recovery_point: (!tables.lost.contains(name)).then(|| lookup(&tables.recovery)),
+            log_start_offset: lookup(&tables.start),
+            first_dirty_offset: lookup(&tables.cleaner),
         }
     }
 
     /// Returns a lower bound on the end offset of a log whose directory was removed externally before startup.
     pub(super) fn vanished(&self, name: &str) -> Option<i64> {
         let tables = self.tables.lock();
-        let end = |table: &Table| table.now.get(name).copied();
+        let end = |table: &Table| table.current.get(name).copied();
         tables.vanished.contains(name).then(|| end(&tables.recovery).max(end(&tables.high_watermarks)))?
     }
 
@@ -225,10 +225,10 @@ impl OffsetCheckpoints {
     }
 
     /// Returns whether the files still have entries of an earlier log with this name, because
-    /// [`OffsetCheckpoints::make_unknown`] has not succeeded yet.
+    /// [`OffsetCheckpoints::remove_durably`] has not succeeded yet.
     pub(super) fn has_predecessor(&self, name: &str) -> bool {
         let mut tables = self.tables.lock();
-        let is_stale = |table: &mut Table| table.on_disk.contains_key(name) && !table.now.contains_key(name);
+        let is_stale = |table: &mut Table| table.on_disk.contains_key(name) && !table.current.contains_key(name);
         tables.vanished.contains(name) || tables.all().into_iter().any(is_stale)
     }
 
@@ -242,7 +242,7 @@ impl OffsetCheckpoints {
 
     /// Stores the offsets that a log reported. Ignores them as possibly stale if its recovery point was lowered or
     /// removed after `stamp`.
-    pub(super) fn propose(&self, name: &str, stamp: u64, values: Remembered) {
+    pub(super) fn propose(&self, name: &str, stamp: u64, values: CheckpointedOffsets) {
         let mut tables = self.tables.lock();
         if tables.lowered.get(name).is_some_and(|lowered| *lowered > stamp) {
             return;
@@ -250,36 +250,36 @@ impl OffsetCheckpoints {
         let recovery_point = values.recovery_point.unwrap_or(0);
         tables.lost.remove(name);
         let values = [recovery_point, values.log_start_offset, values.first_dirty_offset];
-        for (table, value) in tables.of_logs().into_iter().zip(values) {
-            if value > 0 || table.now.contains_key(name) {
-                table.now.insert(name.to_owned(), value);
+        for (table, value) in tables.log_tables().into_iter().zip(values) {
+            if value > 0 || table.current.contains_key(name) {
+                table.current.insert(name.to_owned(), value);
             }
         }
     }
 
     /// Stores the offsets of a newly opened log, overriding any round in progress.
-    pub(super) fn know(&self, name: &str, values: Remembered) {
+    pub(super) fn insert(&self, name: &str, values: CheckpointedOffsets) {
         let mut tables = self.tables.lock();
         // Reports from a round that started earlier do not apply to this log.
         tables.lower(name);
         let values = [values.recovery_point.unwrap_or(0), values.log_start_offset, values.first_dirty_offset];
-        for (table, value) in tables.of_logs().into_iter().zip(values).filter(|(_, value)| *value > 0) {
-            table.now.insert(name.to_owned(), value);
+        for (table, value) in tables.log_tables().into_iter().zip(values).filter(|(_, value)| *value > 0) {
+            table.current.insert(name.to_owned(), value);
         }
     }
 
     /// Returns the recorded high watermark of a log.
     pub(super) fn high_watermark(&self, name: &str) -> Option<i64> {
-        self.tables.lock().high_watermarks.now.get(name).copied()
+        self.tables.lock().high_watermarks.current.get(name).copied()
     }
 
     /// Records high watermarks. The next [`OffsetCheckpoints::write`] persists them.
     pub(super) fn set_high_watermarks<'a>(&self, offsets: impl Iterator<Item = (&'a str, i64)>) {
         let mut tables = self.tables.lock();
         for (name, offset) in offsets {
-            match tables.high_watermarks.now.get_mut(name) {
-                Some(known) => *known = offset,
-                None => drop(tables.high_watermarks.now.insert(name.to_owned(), offset)),
+            match tables.high_watermarks.current.get_mut(name) {
+                Some(stored) => *stored = offset,
+                None => drop(tables.high_watermarks.current.insert(name.to_owned(), offset)),
             }
         }
     }
@@ -291,13 +291,13 @@ impl OffsetCheckpoints {
         tables.lost.remove(name);
         tables.vanished.remove(name);
         for table in tables.all() {
-            table.now.remove(name);
+            table.current.remove(name);
         }
     }
 
     /// Durably removes the entries of these logs, before they are deleted or recreated. Stale entries would vouch for
     /// data that does not exist.
-    pub(super) fn make_unknown(&self, names: &[String]) -> io::Result<()> {
+    pub(super) fn remove_durably(&self, names: &[String]) -> io::Result<()> {
         names.iter().for_each(|name| self.forget(name));
         let mut tables = self.tables.lock();
         let stale = |table: &&mut Table| names.iter().any(|name| table.on_disk.contains_key(name));
@@ -308,19 +308,20 @@ impl OffsetCheckpoints {
     /// Writes the files whose content changed. Durable when it returns.
     pub(super) fn write(&self) -> io::Result<()> {
         let mut tables = self.tables.lock();
-        let whole = tables.lost.is_empty();
-        let changed = |table: &&mut Table| table.now != table.on_disk && (whole || table.file != RECOVERY_POINTS);
+        let none_lost = tables.lost.is_empty();
+        let changed =
+            |table: &&mut Table| table.current != table.on_disk && (none_lost || table.file != RECOVERY_POINTS);
         let all = tables.all();
         all.into_iter().filter(changed).try_for_each(|table| self.write_table(table))
     }
 
     fn write_table(&self, table: &mut Table) -> io::Result<()> {
-        let written = replace_file(&*self.disk, &self.dir.join(table.file), encode(&table.now).as_bytes());
+        let written = replace_file(&*self.disk, &self.dir.join(table.file), encode(&table.current).as_bytes());
         match written {
-            Ok(()) => table.on_disk.clone_from(&table.now),
+            Ok(()) => table.on_disk.clone_from(&table.current),
             // If disk space or descriptors ran out, the old file is still intact. Any other error means that the disk
             // is failing.
-            Err(error) if !is_refusal(&error) => {
+            Err(error) if !is_resource_exhausted(&error) => {
                 self.health.poison(&format!("failed to write {}: {error}", table.file));
                 return Err(error);
             }
@@ -334,7 +335,7 @@ impl Checkpoints for OffsetCheckpoints {
     fn lower_recovery_point(&self, log: &str, offset: i64) -> io::Result<()> {
         let mut tables = self.tables.lock();
         tables.lower(log);
-        if let Some(point) = tables.recovery.now.get_mut(log) {
+        if let Some(point) = tables.recovery.current.get_mut(log) {
             *point = (*point).min(offset);
         }
         if tables.recovery.on_disk.get(log).is_some_and(|point| *point > offset) {
@@ -345,10 +346,10 @@ impl Checkpoints for OffsetCheckpoints {
 
     fn lower_high_watermark(&self, log: &str, offset: i64) -> io::Result<()> {
         let table = &mut self.tables.lock().high_watermarks;
-        if let Some(known) = table.now.get_mut(log) {
-            *known = (*known).min(offset);
+        if let Some(stored) = table.current.get_mut(log) {
+            *stored = (*stored).min(offset);
         }
-        let is_above = table.on_disk.get(log).is_some_and(|known| *known > offset);
+        let is_above = table.on_disk.get(log).is_some_and(|stored| *stored > offset);
         if is_above { self.write_table(table) } else { Ok(()) }
     }
 }

@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kafkas_file_is_read_and_written() {
+    fn kafka_file_round_trips() {
         let file = "version: 0\ntopic_id: 5Bc7sS2lQZmaQVzSUcR8Zg";
         let id = parse(file.as_bytes()).unwrap();
         assert_eq!(encode(id), file);
@@ -41,7 +41,7 @@ mod tests {
     }
 
     #[test]
-    fn damaged_files_are_refused_with_a_reason() {
+    fn corrupt_files_are_rejected_with_a_reason() {
         for (content, reason) in [
             (&b""[..], "no version"),
             (b"version: 1\ntopic_id: 5Bc7sS2lQZmaQVzSUcR8Zg", "unknown version"),

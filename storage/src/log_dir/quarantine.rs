@@ -99,7 +99,7 @@ impl LogDir {
             self.unopened.lock().remove(&name);
         }
         self.quarantined.lock().push(LogFolder { path: path.clone(), ..folder.clone() });
-        self.sync_names().map(|()| path)
+        self.sync_entries().map(|()| path)
     }
 
     /// Gives a quarantined log its name back, durably; [`LogDir::open_logs`] then recovers it.
@@ -117,6 +117,6 @@ impl LogDir {
         self.disk.rename(&folder.path, &path)?;
         self.checkpoints.mark_recovery_point_lost(&name);
         self.quarantined.lock().retain(|other| other.path != folder.path);
-        self.sync_names()
+        self.sync_entries()
     }
 }

@@ -8,7 +8,7 @@ use super::*;
 use crate::{
     block_on::block_on,
     config::LogConfig,
-    group_commit::{NoListener, Syncable, What},
+    group_commit::{NoListener, Syncable, WriteScope},
     io::{Disk, OpenMode, sim::SimDisk},
     journal::JournalLimits,
     log::{AppendOptions, Origin},
@@ -43,7 +43,7 @@ fn write(disk: &SimDisk, name: &str, content: &str) {
 }
 
 #[track_caller]
-fn refusal(disk: &SimDisk, advice: &str) {
+fn assert_rejected(disk: &SimDisk, advice: &str) {
     let error = open(disk).expect_err("opening should fail").to_string();
     assert!(error.contains(DIR) && error.contains(advice), "{error}");
 }
@@ -65,24 +65,24 @@ fn a_new_directory_gets_an_identity_that_survives_any_crash() {
 fn one_process_at_a_time() {
     let disk = SimDisk::new(1);
     let dir = open(&disk).unwrap();
-    refusal(&disk, "stop that process");
+    assert_rejected(&disk, "stop that process");
     drop(dir);
     let _again = open(&disk).unwrap();
     open(&disk.restart()).unwrap();
 }
 
 #[test]
-fn a_directory_of_someone_else_is_refused_with_advice() {
+fn a_foreign_directory_is_rejected_with_advice() {
     let disk = SimDisk::new(1);
     write(&disk, "meta.properties", &META.replace("cluster.id=cluster", "cluster.id=other"));
-    refusal(&disk, "belongs to cluster other");
+    assert_rejected(&disk, "belongs to cluster other");
     write(&disk, "meta.properties", &META.replace("node.id=1", "node.id=2"));
-    refusal(&disk, "set node.id=2");
+    assert_rejected(&disk, "set node.id=2");
     write(&disk, "meta.properties", "version=1\n");
-    refusal(&disk, "has no node.id");
+    assert_rejected(&disk, "has no node.id");
     disk.remove_file(&Path::new(DIR).join("meta.properties")).unwrap();
     disk.create_dir_all(&Path::new(DIR).join("orders-0")).unwrap();
-    refusal(&disk, "restore that file");
+    assert_rejected(&disk, "restore that file");
     assert!(LogDir::identity(&disk, Path::new(DIR)).unwrap().is_none());
     write(&disk, "meta.properties", META);
     open(&disk).unwrap();
@@ -99,24 +99,24 @@ fn a_directory_without_an_id_of_its_own_gets_one() {
 }
 
 #[test]
-fn a_directory_that_failed_is_refused_until_someone_decides() {
+fn a_failed_directory_is_rejected_until_the_marker_is_removed() {
     let disk = SimDisk::new(1);
     let dir = open(&disk).unwrap();
     dir.health().poison("a sync failed: EIO");
     dir.commit().close();
     tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(dir.run(()));
     drop(dir);
-    refusal(&disk, "a sync failed: EIO");
-    refusal(&disk, "remove the file .goatq-poisoned");
+    assert_rejected(&disk, "a sync failed: EIO");
+    assert_rejected(&disk, "remove the file .goatq-poisoned");
     disk.remove_file(&Path::new(DIR).join(POISON_MARKER)).unwrap();
     open(&disk).unwrap();
     // An unreadable marker also counts.
     disk.create_dir_all(&Path::new(DIR).join(POISON_MARKER)).unwrap();
-    refusal(&disk, "Repair or replace");
+    assert_rejected(&disk, "Repair or replace");
 }
 
 #[test]
-fn a_directory_of_kafka_is_understood() {
+fn opens_a_directory_written_by_kafka() {
     let disk = SimDisk::new(1);
     write(&disk, "meta.properties", META);
     write(&disk, ".kafka_cleanshutdown", "{\"version\":0,\"brokerEpoch\":17}");
@@ -145,7 +145,7 @@ fn a_directory_of_kafka_is_understood() {
 }
 
 #[test]
-fn a_clean_end_counts_for_one_start_only() {
+fn a_clean_shutdown_marker_applies_to_one_startup() {
     for seed in 0..20 {
         let disk = SimDisk::new(seed);
         open(&disk).unwrap().close_clean(5, 0).unwrap();
@@ -161,30 +161,30 @@ fn a_clean_end_counts_for_one_start_only() {
 }
 
 #[test]
-fn a_directory_knows_the_processes_that_used_it() {
+fn a_directory_records_its_incarnations() {
     let disk = SimDisk::new(3);
     let first = open(&disk).unwrap();
-    assert!(first.is_new() && first.lives().is_empty());
-    first.begin_life(Uuid([1; 16])).unwrap();
+    assert!(first.is_new() && first.incarnations().is_empty());
+    first.record_incarnation(Uuid([1; 16])).unwrap();
     drop(first);
     let disk = disk.crash();
     let second = open(&disk).unwrap();
     assert!(!second.is_new());
-    assert_eq!(second.lives(), [Uuid([1; 16])]);
-    second.begin_life(Uuid([2; 16])).unwrap();
+    assert_eq!(second.incarnations(), [Uuid([1; 16])]);
+    second.record_incarnation(Uuid([2; 16])).unwrap();
     drop(second);
-    for life in 3..100 {
+    for incarnation in 3..100 {
         let next = open(&disk).unwrap();
-        assert_eq!(next.lives().last(), Some(&Uuid([life - 1; 16])));
-        assert!(next.lives().len() <= 64);
-        next.begin_life(Uuid([life; 16])).unwrap();
+        assert_eq!(next.incarnations().last(), Some(&Uuid([incarnation - 1; 16])));
+        assert!(next.incarnations().len() <= 64);
+        next.record_incarnation(Uuid([incarnation; 16])).unwrap();
     }
     write(&disk, ".goatq-lives", "nonsense");
-    assert!(open(&disk).unwrap().lives().is_empty());
+    assert!(open(&disk).unwrap().incarnations().is_empty());
 }
 
 #[test]
-fn a_directory_that_failed_ends_without_the_marker_of_a_clean_end() {
+fn a_failed_directory_gets_no_clean_shutdown_marker() {
     let disk = SimDisk::new(1);
     let dir = open(&disk).unwrap();
     dir.health().poison("a write failed");
@@ -193,10 +193,10 @@ fn a_directory_that_failed_ends_without_the_marker_of_a_clean_end() {
 }
 
 #[test]
-fn what_a_start_has_to_read_is_bounded_for_all_logs_together() {
+fn uncheckpointed_bytes_are_bounded_across_logs() {
     let disk = SimDisk::new(1);
     let mut dir = open(&disk).unwrap();
-    Arc::get_mut(&mut dir).unwrap().unproven_bytes = 10_000;
+    Arc::get_mut(&mut dir).unwrap().max_uncheckpointed_bytes = 10_000;
     let logs: Vec<Arc<Log>> = (0..10).map(|partition| dir.open_log(request(partition), 0).unwrap()).collect();
     let mut now_ms = 0;
     for round in 1..30 {
@@ -205,11 +205,14 @@ fn what_a_start_has_to_read_is_bounded_for_all_logs_together() {
         }
         now_ms += 10;
         dir.maintain(now_ms).unwrap();
-        let unproven: u64 = logs.iter().map(|log| log.unproven_bytes()).sum();
-        assert!(unproven <= 10_000, "{unproven} bytes in round {round}");
+        let uncheckpointed: u64 = logs.iter().map(|log| log.uncheckpointed_bytes()).sum();
+        assert!(uncheckpointed <= 10_000, "{uncheckpointed} bytes in round {round}");
     }
-    let never = logs.iter().filter(|log| log.recovery_point() == 0).count();
-    assert!((1..9).contains(&never), "logs with the most data are checkpointed first: {never}");
+    let never_checkpointed = logs.iter().filter(|log| log.recovery_point() == 0).count();
+    assert!(
+        (1..9).contains(&never_checkpointed),
+        "logs with the most data are checkpointed first: {never_checkpointed}"
+    );
 }
 
 fn request(partition: i32) -> LogRequest {
@@ -230,7 +233,7 @@ fn append(log: &Log, size: usize) {
 }
 
 #[test]
-fn what_is_in_no_file_and_not_in_the_journal_does_not_count() {
+fn unwritten_unjournaled_data_is_not_durable() {
     let disk = SimDisk::new(1);
     let journal = JournalLimits { slot_bytes: 1 << 20, patience: 1, ..JournalLimits::default() };
     let dir = LogDir::open(Arc::new(disk), Path::new(DIR), LogDirConfig { journal, ..config() }).unwrap();
@@ -249,18 +252,18 @@ fn what_is_in_no_file_and_not_in_the_journal_does_not_count() {
         log.append(vec![builder.build_batch().unwrap()], options).unwrap();
     };
     append(10);
-    block_on(dir.commit().turn());
+    block_on(dir.commit().commit_round());
     dir.maintain(0).unwrap();
     append(1_000);
-    let framed = log.begin_sync().unwrap();
-    assert_eq!(framed.staged.len(), 1, "the journal is ready");
-    log.complete_sync(&framed);
+    let journaled = log.begin_sync().unwrap();
+    assert_eq!(journaled.staged.len(), 1, "the journal is ready");
+    log.complete_sync(&journaled);
     // A write of both journaled and unjournaled data fails with a full disk. It is retried while the next round starts.
     append(2_000);
-    log.begin_write(What::All).unwrap().unwrap();
+    log.begin_write(WriteScope::All).unwrap().unwrap();
     append(3_000);
     log.complete_write(Err(io::ErrorKind::StorageFull.into())).unwrap_err();
-    log.begin_write(What::Journaled).unwrap().unwrap();
+    log.begin_write(WriteScope::Journaled).unwrap().unwrap();
     let next = log.begin_sync().unwrap();
     assert_eq!((next.staged.len(), next.end), (1, 1), "in-flight data is not durable until its write completes");
 }

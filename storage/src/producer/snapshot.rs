@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::state::{KNOWN_BATCHES, KnownBatch, Producer, ProducerState};
+use super::state::{BatchMetadata, Producer, ProducerState, RETAINED_BATCHES};
 
 const VERSION: i16 = 1;
 const HEADER_SIZE: usize = 10;
@@ -24,7 +24,7 @@ pub(crate) const MAX_SNAPSHOT_BYTES: usize = 64 << 20;
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum SnapshotError {
     #[error("snapshot is truncated")]
-    Short,
+    Truncated,
     #[error("unsupported snapshot version {0}")]
     Version(i16),
     #[error("snapshot CRC mismatch")]
@@ -60,7 +60,7 @@ fn put_count(bytes: &mut Vec<u8>, count: usize) {
     bytes.extend_from_slice(&count.to_be_bytes());
 }
 
-fn put_batch(bytes: &mut Vec<u8>, batch: &KnownBatch) {
+fn put_batch(bytes: &mut Vec<u8>, batch: &BatchMetadata) {
     bytes.extend_from_slice(&batch.last_sequence.to_be_bytes());
     bytes.extend_from_slice(&batch.last_offset.to_be_bytes());
     bytes.extend_from_slice(&batch.offset_delta.to_be_bytes());
@@ -68,7 +68,8 @@ fn put_batch(bytes: &mut Vec<u8>, batch: &KnownBatch) {
 }
 
 fn put_entry(bytes: &mut Vec<u8>, id: i64, producer: &Producer) {
-    let none = KnownBatch { last_sequence: -1, last_offset: -1, offset_delta: 0, timestamp: producer.last_timestamp };
+    let none =
+        BatchMetadata { last_sequence: -1, last_offset: -1, offset_delta: 0, timestamp: producer.last_timestamp };
     let mut last = producer.batches.back().copied().unwrap_or(none);
     // Transaction markers also update this timestamp.
     last.timestamp = producer.last_timestamp;
@@ -94,7 +95,7 @@ struct Cursor<'a> {
 
 impl Cursor<'_> {
     fn take<const N: usize>(&mut self) -> Result<[u8; N], SnapshotError> {
-        let (taken, rest) = self.rest.split_first_chunk::<N>().ok_or(SnapshotError::Short)?;
+        let (taken, rest) = self.rest.split_first_chunk::<N>().ok_or(SnapshotError::Truncated)?;
         self.rest = rest;
         Ok(*taken)
     }
@@ -115,15 +116,15 @@ impl Cursor<'_> {
     fn count(&mut self, size: usize) -> Result<usize, SnapshotError> {
         let count = usize::try_from(self.i32()?).map_err(|_| SnapshotError::Field("count"))?;
         if count > self.rest.len() / size {
-            return Err(SnapshotError::Short);
+            return Err(SnapshotError::Truncated);
         }
         Ok(count)
     }
 
-    fn batch(&mut self) -> Result<KnownBatch, SnapshotError> {
+    fn batch(&mut self) -> Result<BatchMetadata, SnapshotError> {
         let (last_sequence, last_offset) = (self.i32()?, self.i64()?);
         let (offset_delta, timestamp) = (self.i32()?, self.i64()?);
-        Ok(KnownBatch { last_sequence, last_offset, offset_delta, timestamp })
+        Ok(BatchMetadata { last_sequence, last_offset, offset_delta, timestamp })
     }
 
     fn entry(&mut self) -> Result<(i64, Producer), SnapshotError> {
@@ -135,8 +136,8 @@ impl Cursor<'_> {
         if id < 0 {
             return Err(SnapshotError::Field("producer id"));
         }
-        let known = last.last_offset >= 0;
-        if known
+        let has_batch = last.last_offset >= 0;
+        if has_batch
             && (last.last_sequence < -1 || last.offset_delta < 0 || last.last_offset < i64::from(last.offset_delta))
         {
             return Err(SnapshotError::Field("offset"));
@@ -146,7 +147,7 @@ impl Cursor<'_> {
             coordinator_epoch,
             last_timestamp: last.timestamp,
             txn_first_offset: (txn_first_offset >= 0).then_some(txn_first_offset),
-            batches: if known { VecDeque::from([last]) } else { VecDeque::new() },
+            batches: if has_batch { VecDeque::from([last]) } else { VecDeque::new() },
         };
         Ok((id, producer))
     }
@@ -179,7 +180,7 @@ fn earlier(cursor: &mut Cursor<'_>, producers: &mut BTreeMap<i64, Producer>) -> 
     for _ in 0..cursor.count(9)? {
         let id = cursor.i64()?;
         let [count] = cursor.take::<1>()?;
-        let mut batches = VecDeque::with_capacity(KNOWN_BATCHES);
+        let mut batches = VecDeque::with_capacity(RETAINED_BATCHES);
         for _ in 0..count {
             let batch = cursor.batch()?;
             if batch.last_sequence < -1 || batch.offset_delta < 0 || batch.last_offset < i64::from(batch.offset_delta) {
@@ -187,7 +188,7 @@ fn earlier(cursor: &mut Cursor<'_>, producers: &mut BTreeMap<i64, Producer>) -> 
             }
             batches.push_back(batch);
         }
-        if usize::from(count) >= KNOWN_BATCHES {
+        if usize::from(count) >= RETAINED_BATCHES {
             return Err(SnapshotError::Field("earlier batches"));
         }
         let Some(producer) = producers.get_mut(&id) else { continue };
@@ -204,16 +205,16 @@ mod tests {
 
     use super::*;
 
-    fn batches() -> impl Strategy<Value = VecDeque<KnownBatch>> {
+    fn batches() -> impl Strategy<Value = VecDeque<BatchMetadata>> {
         let batch = (-1..i32::MAX, 0..1000_i32, 0..1_i64 << 40, any::<i64>()).prop_map(
-            |(last_sequence, offset_delta, offset, timestamp)| KnownBatch {
+            |(last_sequence, offset_delta, offset, timestamp)| BatchMetadata {
                 last_sequence,
                 last_offset: offset + i64::from(offset_delta),
                 offset_delta,
                 timestamp,
             },
         );
-        proptest::collection::vec_deque(batch, 0..=KNOWN_BATCHES)
+        proptest::collection::vec_deque(batch, 0..=RETAINED_BATCHES)
     }
 
     fn producer() -> impl Strategy<Value = Producer> {
@@ -257,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn producers_without_sequences_are_known_again() {
+    fn producers_without_sequences_round_trip() {
         // Coordinators write transactional offset commits this way.
         let mut state = ProducerState::default();
         for base_offset in 0..3 {

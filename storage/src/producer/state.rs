@@ -19,14 +19,14 @@ use crate::{
 };
 
 /// The number of batches retained per producer for duplicate detection.
-pub(crate) const KNOWN_BATCHES: usize = 5;
+pub(crate) const RETAINED_BATCHES: usize = 5;
 
 /// Maximum number of producers per log. Above it, the longest-idle producers are evicted as if they had expired.
 pub(crate) const MAX_PRODUCERS: usize = 100_000;
 
 /// Metadata of one of a producer's recent batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct KnownBatch {
+pub(crate) struct BatchMetadata {
     /// -1 if the batch has no sequence, as in a coordinator's transactional offset commits.
     pub(crate) last_sequence: i32,
     pub(crate) last_offset: i64,
@@ -34,9 +34,9 @@ pub(crate) struct KnownBatch {
     pub(crate) timestamp: i64,
 }
 
-impl KnownBatch {
-    fn of(header: &BatchHeader) -> KnownBatch {
-        KnownBatch {
+impl BatchMetadata {
+    fn of(header: &BatchHeader) -> BatchMetadata {
+        BatchMetadata {
             last_sequence: header.last_sequence(),
             last_offset: header.last_offset(),
             offset_delta: header.last_offset_delta,
@@ -68,8 +68,8 @@ pub(crate) struct Producer {
     pub(crate) last_timestamp: i64,
     /// First offset of the open transaction.
     pub(crate) txn_first_offset: Option<i64>,
-    /// The producer's last batches, oldest first, up to [`KNOWN_BATCHES`].
-    pub(crate) batches: VecDeque<KnownBatch>,
+    /// The producer's last batches, oldest first, up to [`RETAINED_BATCHES`].
+    pub(crate) batches: VecDeque<BatchMetadata>,
 }
 
 impl Producer {
@@ -101,8 +101,8 @@ impl Producer {
         }
     }
 
-    fn push(&mut self, batch: KnownBatch) {
-        if self.batches.len() == KNOWN_BATCHES {
+    fn push(&mut self, batch: BatchMetadata) {
+        if self.batches.len() == RETAINED_BATCHES {
             self.batches.pop_front();
         }
         self.batches.push_back(batch);
@@ -175,21 +175,21 @@ pub(crate) struct ProducerState {
 }
 
 /// Validates batches against the state and collects their changes, without applying them.
-pub(crate) struct Stage<'a> {
+pub(crate) struct AppendValidator<'a> {
     state: &'a ProducerState,
     origin: Origin,
     changes: Changes,
 }
 
-impl Stage<'_> {
+impl AppendValidator<'_> {
     /// Returns the earlier batch that this one duplicates, if any.
-    pub(crate) fn duplicate(&self, header: &BatchHeader) -> Option<KnownBatch> {
+    pub(crate) fn duplicate(&self, header: &BatchHeader) -> Option<BatchMetadata> {
         let producer = self.state.producers.get(&header.producer_id)?;
         if producer.epoch != header.producer_epoch {
             return None;
         }
-        let same = |known: &&KnownBatch| {
-            known.base_sequence() == header.base_sequence && known.last_sequence == header.last_sequence()
+        let same = |batch: &&BatchMetadata| {
+            batch.base_sequence() == header.base_sequence && batch.last_sequence == header.last_sequence()
         };
         producer.batches.iter().find(same).copied()
     }
@@ -201,7 +201,7 @@ impl Stage<'_> {
             return Ok(());
         }
         let id = header.producer_id;
-        let known = match self.changes.producers.iter().position(|(staged, _)| *staged == id) {
+        let index = match self.changes.producers.iter().position(|(staged, _)| *staged == id) {
             Some(at) => at,
             None => {
                 let producer = self.state.producers.get(&id).cloned().unwrap_or_else(Producer::unknown);
@@ -209,7 +209,7 @@ impl Stage<'_> {
                 self.changes.producers.len() - 1
             }
         };
-        let (_, producer) = &mut self.changes.producers[known];
+        let (_, producer) = &mut self.changes.producers[index];
         match marker {
             Some(marker) => {
                 let completed = end_txn(producer, header, marker, self.origin)?;
@@ -246,7 +246,7 @@ fn add_data(producer: &mut Producer, header: &BatchHeader, origin: Origin) -> Re
         return Err(AppendError::InvalidTxnState { producer_id: header.producer_id });
     }
     producer.begin_epoch(header.producer_epoch);
-    producer.push(KnownBatch::of(header));
+    producer.push(BatchMetadata::of(header));
     if header.is_transactional() && producer.txn_first_offset.is_none() {
         producer.txn_first_offset = Some(header.base_offset);
     }
@@ -293,8 +293,8 @@ impl ProducerState {
     }
 
     /// Starts validating the batches of one append.
-    pub(crate) fn stage(&self, origin: Origin) -> Stage<'_> {
-        Stage { state: self, origin, changes: Changes::default() }
+    pub(crate) fn stage(&self, origin: Origin) -> AppendValidator<'_> {
+        AppendValidator { state: self, origin, changes: Changes::default() }
     }
 
     /// Returns the transactions that the pending changes abort, with their last stable offsets, for the transaction
@@ -333,7 +333,7 @@ impl ProducerState {
             self.open.remove(&txn.first_offset);
             self.unreplicated.insert(txn.first_offset, txn.last_offset);
         }
-        self.bound();
+        self.evict_excess();
     }
 
     /// Applies a batch from the log during recovery. Returns the transaction that it aborts, if any.
@@ -348,7 +348,7 @@ impl ProducerState {
     }
 
     /// Evicts the longest-idle tenth of the producers if there are too many. Producers with open transactions are kept.
-    fn bound(&mut self) {
+    fn evict_excess(&mut self) {
         if self.producers.len() <= MAX_PRODUCERS {
             return;
         }

@@ -11,7 +11,7 @@ use crate::io::DiskFile;
 pub(crate) const HEADER_WINDOW: usize = 16 << 10;
 
 /// Read size for scans that read every byte.
-pub(crate) const WHOLE_WINDOW: usize = 256 << 10;
+pub(crate) const FULL_SCAN_WINDOW: usize = 256 << 10;
 
 /// Position within a batch at which the CRC coverage starts.
 const CRC_START: u64 = 21;
@@ -20,13 +20,13 @@ const HEADER_LEN: u64 = BATCH_HEADER_LEN as u64;
 
 /// The header and position of a batch in a segment.
 #[derive(Clone, Debug)]
-pub(crate) struct Found {
+pub(crate) struct ScannedBatch {
     /// The batch's start position in the file.
     pub(crate) position: u64,
     pub(crate) header: BatchHeader,
 }
 
-impl Found {
+impl ScannedBatch {
     /// Returns the batch size, including the header.
     pub(crate) fn len(&self) -> u64 {
         self.header.size() as u64
@@ -40,7 +40,7 @@ impl Found {
 
 /// The reason a scan ended early.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum WalkError {
+pub(crate) enum ScanError {
     /// The data at the position is not a valid batch.
     #[error("position {position}: {reason}")]
     Invalid { position: u64, reason: String },
@@ -48,8 +48,8 @@ pub(crate) enum WalkError {
     Io(#[from] io::Error),
 }
 
-fn invalid(position: u64, reason: impl ToString) -> WalkError {
-    WalkError::Invalid { position, reason: reason.to_string() }
+fn invalid(position: u64, reason: impl ToString) -> ScanError {
+    ScanError::Invalid { position, reason: reason.to_string() }
 }
 
 /// A cursor over the batches between two positions of a segment.
@@ -111,7 +111,7 @@ impl Cursor {
     }
 
     /// Reads the next batch header, or returns `None` at the end. The cursor does not advance on error.
-    pub(crate) async fn next(&mut self) -> Result<Option<Found>, WalkError> {
+    pub(crate) async fn next(&mut self) -> Result<Option<ScannedBatch>, ScanError> {
         let left = self.end.saturating_sub(self.position);
         if left == 0 {
             return Ok(None);
@@ -122,26 +122,26 @@ impl Cursor {
         let position = self.position;
         let bytes = self.fill(position, HEADER_LEN).await?;
         let header = BatchHeader::parse(&bytes).map_err(|error| invalid(position, error))?;
-        let found = Found { position, header };
+        let found = ScannedBatch { position, header };
         self.check_header(&found)?;
         self.floor = found.header.next_offset();
         self.position = found.end();
         Ok(Some(found))
     }
 
-    fn check_header(&self, found: &Found) -> Result<(), WalkError> {
-        let Found { position, header } = found;
-        let refuse = |reason: String| Err(invalid(*position, reason));
+    fn check_header(&self, found: &ScannedBatch) -> Result<(), ScanError> {
+        let ScannedBatch { position, header } = found;
+        let reject = |reason: String| Err(invalid(*position, reason));
         if header.batch_length < 0 || found.len() < HEADER_LEN || found.len() > self.end - position {
-            return refuse(format!("invalid batch length {}", header.batch_length));
+            return reject(format!("invalid batch length {}", header.batch_length));
         }
         if header.base_offset < self.floor {
-            return refuse(format!("base offset {} is below the expected minimum {}", header.base_offset, self.floor));
+            return reject(format!("base offset {} is below the expected minimum {}", header.base_offset, self.floor));
         }
         let last = header.base_offset.checked_add(i64::from(header.last_offset_delta));
         let relative = last.and_then(|last| super::relative(self.base_offset, last));
         if header.last_offset_delta < 0 || relative.is_none() || last == Some(i64::MAX) {
-            return refuse(format!(
+            return reject(format!(
                 "base offset {} with last offset delta {} is out of range",
                 header.base_offset, header.last_offset_delta
             ));
@@ -150,7 +150,7 @@ impl Cursor {
     }
 
     /// Checks the CRC of a batch, reading it in pieces.
-    pub(crate) async fn check_crc(&mut self, found: &Found) -> Result<(), WalkError> {
+    pub(crate) async fn check_crc(&mut self, found: &ScannedBatch) -> Result<(), ScanError> {
         let mut at = found.position + CRC_START;
         let mut crc = 0;
         while at < found.end() {
@@ -163,7 +163,7 @@ impl Cursor {
     }
 
     /// Reads a whole batch and verifies its CRC.
-    pub(crate) async fn load(&mut self, found: &Found) -> Result<Bytes, WalkError> {
+    pub(crate) async fn load(&mut self, found: &ScannedBatch) -> Result<Bytes, ScanError> {
         let bytes = self.fill(found.position, found.len()).await?;
         if crc32c::crc32c(&bytes[CRC_START as usize..]) != found.header.crc {
             return Err(invalid(found.position, "CRC mismatch"));
@@ -180,19 +180,19 @@ impl Cursor {
     }
 
     /// Returns exactly `len` bytes at position `at`. The range must lie before the cursor's end.
-    async fn fill(&mut self, at: u64, len: u64) -> Result<Bytes, WalkError> {
+    async fn fill(&mut self, at: u64, len: u64) -> Result<Bytes, ScanError> {
         if let Some(bytes) = self.in_window(at, at + len) {
             return Ok(bytes);
         }
-        let wanted = len.max(self.window_len as u64).min(self.end.saturating_sub(at));
-        let wanted = usize::try_from(wanted).map_err(|_| invalid(at, "read size exceeds the address space"))?;
+        let read_len = len.max(self.window_len as u64).min(self.end.saturating_sub(at));
+        let read_len = usize::try_from(read_len).map_err(|_| invalid(at, "read size exceeds the address space"))?;
         let mut buffer = Vec::new();
-        self.window = match self.file.read_cached(&mut buffer, at, wanted)? {
-            read if read == wanted => Bytes::from(buffer),
+        self.window = match self.file.read_cached(&mut buffer, at, read_len)? {
+            read if read == read_len => Bytes::from(buffer),
             // The cached part is read again with the remainder; the driver checks the page cache first.
             _ => {
                 self.cold = true;
-                self.file.read(at, wanted).await?
+                self.file.read(at, read_len).await?
             }
         };
         self.window_at = at;
@@ -200,15 +200,15 @@ impl Cursor {
     }
 
     /// Returns whether the remaining bytes are zero padding up to a multiple of `block`.
-    pub(crate) async fn is_filled_up(&mut self, block: u64) -> io::Result<bool> {
+    pub(crate) async fn is_at_padding(&mut self, block: u64) -> io::Result<bool> {
         let left = self.end.saturating_sub(self.position);
         if left >= block || !self.end.is_multiple_of(block) {
             return Ok(false);
         }
         match self.fill(self.position, left).await {
             Ok(bytes) => Ok(bytes.iter().all(|byte| *byte == 0)),
-            Err(WalkError::Invalid { .. }) => Ok(false),
-            Err(WalkError::Io(error)) => Err(error),
+            Err(ScanError::Invalid { .. }) => Ok(false),
+            Err(ScanError::Io(error)) => Err(error),
         }
     }
 
@@ -225,15 +225,15 @@ impl Cursor {
 
     async fn resync_from(&mut self, mut at: u64) -> io::Result<bool> {
         while at + HEADER_LEN <= self.end {
-            let Ok(candidate) = self.plausible(at).await else { return Ok(false) };
+            let Ok(candidate) = self.plausible_header(at).await else { return Ok(false) };
             if let Some(found) = candidate {
                 match self.check_crc(&found).await {
                     Ok(()) => {
                         self.position = at;
                         return Ok(true);
                     }
-                    Err(WalkError::Invalid { .. }) => {}
-                    Err(WalkError::Io(error)) => return Err(error),
+                    Err(ScanError::Invalid { .. }) => {}
+                    Err(ScanError::Io(error)) => return Err(error),
                 }
             }
             at += 1;
@@ -241,10 +241,10 @@ impl Cursor {
         Ok(false)
     }
 
-    async fn plausible(&mut self, at: u64) -> Result<Option<Found>, WalkError> {
+    async fn plausible_header(&mut self, at: u64) -> Result<Option<ScannedBatch>, ScanError> {
         let bytes = self.fill(at, HEADER_LEN).await?;
         let Ok(header) = BatchHeader::parse(&bytes) else { return Ok(None) };
-        let found = Found { position: at, header };
+        let found = ScannedBatch { position: at, header };
         Ok(self.check_header(&found).is_ok().then_some(found))
     }
 }

@@ -10,7 +10,7 @@ use std::{
     path::PathBuf,
 };
 
-use super::{Segment, cursor::WHOLE_WINDOW};
+use super::{Segment, cursor::FULL_SCAN_WINDOW};
 use crate::io::{Disk, OpenMode};
 
 /// The part of a segment's file that sockets may reference.
@@ -52,9 +52,9 @@ impl Segment {
         if let Some(path) = &truncation.copy {
             let (source, copy) = (self.log.get()?, disk.open(path, OpenMode::Create)?);
             copy.truncate(0)?;
-            let mut buffer = vec![0; WHOLE_WINDOW];
-            for position in (0..len).step_by(WHOLE_WINDOW) {
-                let part = &mut buffer[..(len - position).min(WHOLE_WINDOW as u64) as usize];
+            let mut buffer = vec![0; FULL_SCAN_WINDOW];
+            for position in (0..len).step_by(FULL_SCAN_WINDOW) {
+                let part = &mut buffer[..(len - position).min(FULL_SCAN_WINDOW as u64) as usize];
                 if source.read_at(part, position)? < part.len() {
                     return Err(io::ErrorKind::UnexpectedEof.into());
                 }

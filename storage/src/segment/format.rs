@@ -19,7 +19,7 @@ pub(crate) enum FileKind {
     TimeIndex,
     TxnIndex,
     Snapshot,
-    Told,
+    BatchManifest,
 }
 
 impl FileKind {
@@ -29,7 +29,7 @@ impl FileKind {
         FileKind::TimeIndex,
         FileKind::TxnIndex,
         FileKind::Snapshot,
-        FileKind::Told,
+        FileKind::BatchManifest,
     ];
 
     fn extension(self) -> &'static str {
@@ -39,7 +39,7 @@ impl FileKind {
             FileKind::TimeIndex => ".timeindex",
             FileKind::TxnIndex => ".txnindex",
             FileKind::Snapshot => ".snapshot",
-            FileKind::Told => ".told",
+            FileKind::BatchManifest => ".told",
         }
     }
 }
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_kafkas() {
+    fn names_match_kafka() {
         let name = FileName::live(42, FileKind::TimeIndex);
         assert_eq!(name.to_string(), "00000000000000000042.timeindex");
         let swap = FileName { base_offset: i64::MAX, kind: FileKind::Log, suffix: Suffix::Swap };

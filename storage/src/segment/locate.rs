@@ -1,8 +1,8 @@
 //! Finds the file range of whole batches for zero-copy fetches, using the index instead of reading every batch.
 
 use super::{
-    cursor::{Cursor, Found, HEADER_WINDOW, WalkError},
-    reader::{Range, Reader, View, damage},
+    cursor::{Cursor, HEADER_WINDOW, ScanError, ScannedBatch},
+    reader::{Range, Reader, View, to_read_error},
 };
 use crate::{error::ReadError, index::offset::OffsetEntry};
 
@@ -15,7 +15,7 @@ pub(crate) struct Extent {
     pub(crate) start: u64,
     pub(crate) end: u64,
     /// Size of the first batch.
-    pub(crate) first: u64,
+    pub(crate) first_batch_len: u64,
     /// All records in the extent are below this offset, and the next batch starts at or after it.
     pub(crate) next_offset: i64,
     /// Locating the extent required a disk read, so the page cache no longer shows whether it was cached before.
@@ -43,7 +43,7 @@ impl Reader<'_> {
         end_offset: i64,
         hint: Option<u64>,
     ) -> Result<Located, ReadError> {
-        let failed = |error| damage(&view.segment, range.offset, error);
+        let failed = |error| to_read_error(&view.segment, range.offset, error);
         let mut cursor = match hint {
             Some(at) => Cursor::new(view.segment.log.get()?, view.segment.base_offset, at, view.end, 0),
             None => self.seek(view, range.offset, HEADER_WINDOW).await?,
@@ -65,13 +65,18 @@ impl Reader<'_> {
             return Ok(Located::Extent(Extent {
                 start,
                 end: view.end,
-                first: first.len(),
+                first_batch_len: first.len(),
                 next_offset: end_offset,
                 cold,
             }));
         }
-        let extent =
-            Extent { start, end: first.end(), first: first.len(), next_offset: first.header.next_offset(), cold };
+        let extent = Extent {
+            start,
+            end: first.end(),
+            first_batch_len: first.len(),
+            next_offset: first.header.next_offset(),
+            cold,
+        };
         Ok(Located::Extent(self.extend(view, range, cursor, extent, limit).await?))
     }
 
@@ -86,9 +91,9 @@ impl Reader<'_> {
         limit: u64,
     ) -> Result<Extent, ReadError> {
         let mut next = None;
-        if let Some((behind, found)) = self.jump(view, &extent, limit, range.upper_bound).await? {
+        if let Some((advanced, found)) = self.jump(view, &extent, limit, range.upper_bound).await? {
             (extent.end, extent.next_offset) = (found.position, found.header.base_offset);
-            cursor = behind;
+            cursor = advanced;
             next = Some(found);
         }
         loop {
@@ -100,8 +105,8 @@ impl Reader<'_> {
             let found = match found {
                 Ok(Some(found)) => found,
                 // The batches before the corruption can still be served.
-                Ok(None) | Err(WalkError::Invalid { .. }) => return Ok(extent),
-                Err(WalkError::Io(error)) => return Err(error.into()),
+                Ok(None) | Err(ScanError::Invalid { .. }) => return Ok(extent),
+                Err(ScanError::Io(error)) => return Err(error.into()),
             };
             if found.end() > limit || found.header.last_offset() >= range.upper_bound {
                 return Ok(extent);
@@ -118,7 +123,7 @@ impl Reader<'_> {
         extent: &Extent,
         limit: u64,
         upper: i64,
-    ) -> Result<Option<(Cursor, Found)>, ReadError> {
+    ) -> Result<Option<(Cursor, ScannedBatch)>, ReadError> {
         let Some(entry) = self.last_entry_before(view, limit, upper).await? else { return Ok(None) };
         if u64::try_from(entry.position).is_ok_and(|position| position <= extent.end) {
             return Ok(None);
@@ -126,8 +131,8 @@ impl Reader<'_> {
         let Some(mut cursor) = self.seek_entry(view, entry, STEP_WINDOW).await? else { return Ok(None) };
         match cursor.next().await {
             Ok(Some(found)) if found.header.base_offset >= extent.next_offset => Ok(Some((cursor, found))),
-            Ok(_) | Err(WalkError::Invalid { .. }) => Ok(None),
-            Err(WalkError::Io(error)) => Err(error.into()),
+            Ok(_) | Err(ScanError::Invalid { .. }) => Ok(None),
+            Err(ScanError::Io(error)) => Err(error.into()),
         }
     }
 

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use goatq_protocol::record::{BATCH_HEADER_LEN, Batch, Limits};
 
 use super::{
-    IndexFacts, Segment,
-    cursor::{Cursor, Found, HEADER_WINDOW, WalkError},
+    IndexSummary, Segment,
+    cursor::{Cursor, HEADER_WINDOW, ScanError, ScannedBatch},
     unindexed::{is_understated, yield_now},
     writer::IndexBuilder,
 };
@@ -40,7 +40,7 @@ pub(crate) struct View {
     /// Bytes of whole batches.
     pub(crate) end: u64,
     /// A summary of the index files.
-    pub(crate) facts: IndexFacts,
+    pub(crate) summary: IndexSummary,
     /// Index entries of the active segment that are not in the files yet.
     pub(crate) pending_offsets: Vec<OffsetEntry>,
     pub(crate) pending_times: Vec<TimeEntry>,
@@ -84,10 +84,10 @@ pub(crate) struct Reader<'a> {
 }
 
 /// Converts a scan error to a read error. Corruption is returned to the client and does not stop the broker.
-pub(crate) fn damage(segment: &Segment, offset: i64, error: WalkError) -> ReadError {
+pub(crate) fn to_read_error(segment: &Segment, offset: i64, error: ScanError) -> ReadError {
     match error {
-        WalkError::Io(error) => ReadError::Io(error),
-        WalkError::Invalid { position, reason } => {
+        ScanError::Io(error) => ReadError::Io(error),
+        ScanError::Invalid { position, reason } => {
             ReadError::Corrupt { offset, segment: segment.base_offset, position, reason }
         }
     }
@@ -98,7 +98,7 @@ impl<'a> Reader<'a> {
     where
         'a: 's,
     {
-        SparseIndex { slot: &view.segment.offset_index, blocks: self.blocks, entries: view.facts.offset_entries }
+        SparseIndex { slot: &view.segment.offset_index, blocks: self.blocks, entries: view.summary.offset_entries }
     }
 
     /// Returns the last index entry at or before `offset`.
@@ -144,8 +144,8 @@ impl<'a> Reader<'a> {
                 cursor.rewind(found.position, base);
                 Ok(Some(cursor))
             }
-            Ok(_) | Err(WalkError::Invalid { .. }) => Ok(None),
-            Err(WalkError::Io(error)) => Err(error.into()),
+            Ok(_) | Err(ScanError::Invalid { .. }) => Ok(None),
+            Err(ScanError::Io(error)) => Err(error.into()),
         }
     }
 
@@ -173,8 +173,8 @@ impl<'a> Reader<'a> {
                 Ok(Some(found)) => found,
                 Ok(None) => break,
                 // The batches before the corruption can still be served.
-                Err(WalkError::Invalid { .. }) if !batches.is_empty() => break,
-                Err(error) => return Err(damage(&view.segment, range.offset, error)),
+                Err(ScanError::Invalid { .. }) if !batches.is_empty() => break,
+                Err(error) => return Err(to_read_error(&view.segment, range.offset, error)),
             };
             if found.header.last_offset() < range.offset {
                 continue;
@@ -188,8 +188,8 @@ impl<'a> Reader<'a> {
             }
             match cursor.load(&found).await {
                 Ok(bytes) => batches.push(&cursor, &found, bytes),
-                Err(WalkError::Invalid { .. }) if !batches.is_empty() => break,
-                Err(error) => return Err(damage(&view.segment, range.offset, error)),
+                Err(ScanError::Invalid { .. }) if !batches.is_empty() => break,
+                Err(error) => return Err(to_read_error(&view.segment, range.offset, error)),
             }
         }
         Ok(batches.finish(exhausted))
@@ -208,24 +208,29 @@ impl<'a> Reader<'a> {
             view.pending_times.get(pending - 1).copied()
         } else {
             let times =
-                SparseIndex { slot: &view.segment.time_index, blocks: self.blocks, entries: view.facts.time_entries };
+                SparseIndex { slot: &view.segment.time_index, blocks: self.blocks, entries: view.summary.time_entries };
             times.last_where::<TimeEntry>(before).await?.map(|(_, entry)| entry)
         };
         let base = view.segment.base_offset;
-        let known = entry.map_or(base, |entry| base.saturating_add(i64::from(entry.relative_offset)));
-        let known = view.segment.unindexed.lock().search_start(timestamp).map_or(known, |offset| offset.min(known));
-        let mut cursor = self.seek(view, known.max(start), HEADER_WINDOW).await?;
+        let indexed_offset = entry.map_or(base, |entry| base.saturating_add(i64::from(entry.relative_offset)));
+        let indexed_offset = view
+            .segment
+            .unindexed
+            .lock()
+            .search_start(timestamp)
+            .map_or(indexed_offset, |offset| offset.min(indexed_offset));
+        let mut cursor = self.seek(view, indexed_offset.max(start), HEADER_WINDOW).await?;
         loop {
             let found = match cursor.next().await {
                 Ok(Some(found)) => found,
                 Ok(None) => return Ok(None),
-                Err(error) => return Err(damage(&view.segment, start, error)),
+                Err(error) => return Err(to_read_error(&view.segment, start, error)),
             };
             let older = found.header.max_timestamp < timestamp && !is_understated(&found.header);
             if older || found.header.last_offset() < start {
                 continue;
             }
-            let bytes = cursor.load(&found).await.map_err(|error| damage(&view.segment, start, error))?;
+            let bytes = cursor.load(&found).await.map_err(|error| to_read_error(&view.segment, start, error))?;
             if let Some(record) = self.first_record(view, &found, bytes, timestamp, start)? {
                 return Ok(Some(record));
             }
@@ -236,20 +241,20 @@ impl<'a> Reader<'a> {
     /// Returns the first record with the maximum timestamp from offset `start` on. Falls back to a scan if the indexed
     /// batch is below `start` or compaction has emptied it.
     pub(crate) async fn find_newest(&self, view: &View, start: i64) -> Result<Option<TimestampOffset>, ReadError> {
-        let found = self.find_time(view, view.facts.max_timestamp, start).await?;
+        let found = self.find_time(view, view.summary.max_timestamp, start).await?;
         if found.is_some() {
             return Ok(found);
         }
         let mut cursor = self.seek(view, start, HEADER_WINDOW).await?;
         let mut newest = None;
-        while let Some(found) = cursor.next().await.map_err(|error| damage(&view.segment, start, error))? {
+        while let Some(found) = cursor.next().await.map_err(|error| to_read_error(&view.segment, start, error))? {
             if found.header.record_count == 0 || found.header.last_offset() < start {
                 continue;
             }
             // The header's maximum timestamp also covers records below `start`.
             newest = newest.max(if found.header.base_offset < start || is_understated(&found.header) {
                 yield_now().await;
-                let bytes = cursor.load(&found).await.map_err(|error| damage(&view.segment, start, error))?;
+                let bytes = cursor.load(&found).await.map_err(|error| to_read_error(&view.segment, start, error))?;
                 self.newest_in(view, &found, bytes, start)?
             } else {
                 Some(found.header.max_timestamp)
@@ -265,7 +270,7 @@ impl<'a> Reader<'a> {
     fn first_record(
         &self,
         view: &View,
-        found: &Found,
+        found: &ScannedBatch,
         bytes: Bytes,
         timestamp: i64,
         start: i64,
@@ -280,7 +285,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns the maximum timestamp of a batch's records from offset `start` on.
-    fn newest_in(&self, view: &View, found: &Found, bytes: Bytes, start: i64) -> Result<Option<i64>, ReadError> {
+    fn newest_in(&self, view: &View, found: &ScannedBatch, bytes: Bytes, start: i64) -> Result<Option<i64>, ReadError> {
         let mut newest = None;
         self.visit_records(view, found, bytes, start, |record| newest = newest.max(Some(record.timestamp)))?;
         Ok(newest)
@@ -290,7 +295,7 @@ impl<'a> Reader<'a> {
     fn visit_records(
         &self,
         view: &View,
-        found: &Found,
+        found: &ScannedBatch,
         bytes: Bytes,
         start: i64,
         mut visit: impl FnMut(TimestampOffset),
@@ -326,58 +331,58 @@ impl<'a> Reader<'a> {
         let mut view = View {
             segment: segment.clone(),
             end: segment.size(),
-            facts: segment.facts().unwrap_or_default(),
+            summary: segment.summary().unwrap_or_default(),
             pending_offsets: Vec::new(),
             pending_times: Vec::new(),
             sealed: true,
         };
-        if segment.facts().is_none() {
-            view.facts = match self.verify(&mut view).await? {
-                Some(facts) => facts,
+        if segment.summary().is_none() {
+            view.summary = match self.verify(&mut view).await? {
+                Some(summary) => summary,
                 None => self.rebuild(&view).await?,
             };
-            segment.set_facts(Some(view.facts));
+            segment.set_summary(Some(view.summary));
         }
         Ok(view)
     }
 
     /// Returns the index summary, or `None` if the batches after the last entries contradict it.
-    async fn verify(&self, view: &mut View) -> Result<Option<IndexFacts>, ReadError> {
+    async fn verify(&self, view: &mut View) -> Result<Option<IndexSummary>, ReadError> {
         let segment = view.segment.clone();
         let counts = async {
             let offsets = count_entries::<OffsetEntry>(&segment.offset_index, self.blocks).await?;
             let times = count_entries::<TimeEntry>(&segment.time_index, self.blocks).await?;
             io::Result::Ok((offsets, times))
         };
-        (view.facts.offset_entries, view.facts.time_entries) = match counts.await {
+        (view.summary.offset_entries, view.summary.time_entries) = match counts.await {
             Ok(counts) => counts,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(error.into()),
         };
-        let times = SparseIndex { slot: &segment.time_index, blocks: self.blocks, entries: view.facts.time_entries };
-        let newest = match view.facts.time_entries.checked_sub(1) {
+        let times = SparseIndex { slot: &segment.time_index, blocks: self.blocks, entries: view.summary.time_entries };
+        let newest = match view.summary.time_entries.checked_sub(1) {
             Some(last) => times.get::<TimeEntry>(last).await?,
             None => None,
         };
         if newest.is_some_and(|newest| newest.timestamp < 0 || newest.relative_offset < 0) {
             return Ok(None);
         }
-        let known =
+        let indexed_offset =
             newest.map_or(segment.base_offset, |newest| segment.base_offset + i64::from(newest.relative_offset));
-        view.facts.max_timestamp = newest.map_or(-1, |newest| newest.timestamp);
-        view.facts.max_timestamp_offset = known;
-        let agrees = self.agrees_with_tail(view, known).await?;
-        Ok(agrees.then_some(view.facts))
+        view.summary.max_timestamp = newest.map_or(-1, |newest| newest.timestamp);
+        view.summary.max_timestamp_offset = indexed_offset;
+        let agrees = self.agrees_with_tail(view, indexed_offset).await?;
+        Ok(agrees.then_some(view.summary))
     }
 
     /// Returns whether the last time index entry is correct, no later batch is newer, and little data follows the last
     /// offset index entry.
-    async fn agrees_with_tail(&self, view: &View, known: i64) -> Result<bool, ReadError> {
-        let last = match view.facts.offset_entries.checked_sub(1) {
+    async fn agrees_with_tail(&self, view: &View, indexed_offset: i64) -> Result<bool, ReadError> {
+        let last = match view.summary.offset_entries.checked_sub(1) {
             Some(last) => self.offsets(view).get::<OffsetEntry>(last).await?,
             None => None,
         };
-        let mut cursor = match self.floor(view, known).await? {
+        let mut cursor = match self.floor(view, indexed_offset).await? {
             Some(entry) => match self.seek_entry(view, entry, HEADER_WINDOW).await? {
                 Some(cursor) => cursor,
                 None => return Ok(false),
@@ -386,30 +391,30 @@ impl<'a> Reader<'a> {
         };
         let indexed = last.map_or(0, |last| u64::try_from(last.position).unwrap_or(0));
         let (mut batches, mut bytes) = (0, 0);
-        let mut met = view.facts.time_entries == 0;
+        let mut entry_seen = view.summary.time_entries == 0;
         let mut jumped = false;
         loop {
             let found = match cursor.next().await {
                 Ok(Some(found)) => found,
                 // An entry for an offset that the segment lacks is invalid. Corruption is reported later, by the read
                 // that hits it.
-                Ok(None) | Err(WalkError::Invalid { .. }) => return Ok(met),
-                Err(WalkError::Io(error)) => return Err(error.into()),
+                Ok(None) | Err(ScanError::Invalid { .. }) => return Ok(entry_seen),
+                Err(ScanError::Io(error)) => return Err(error.into()),
             };
-            let named =
-                view.facts.time_entries > 0 && (found.header.base_offset..=found.header.last_offset()).contains(&known);
-            let newer = found.header.max_timestamp > view.facts.max_timestamp
-                || (named && found.header.max_timestamp != view.facts.max_timestamp);
-            met |= named;
+            let is_indexed_batch = view.summary.time_entries > 0
+                && (found.header.base_offset..=found.header.last_offset()).contains(&indexed_offset);
+            let newer = found.header.max_timestamp > view.summary.max_timestamp
+                || (is_indexed_batch && found.header.max_timestamp != view.summary.max_timestamp);
+            entry_seen |= is_indexed_batch;
             if found.position >= indexed {
                 (batches, bytes) = (batches + 1, bytes + found.len());
             }
             if newer || (batches > STALE_BATCHES && bytes > STALE_BYTES) {
                 return Ok(false);
             }
-            if met && !jumped && found.end() + STALE_BYTES < indexed {
+            if entry_seen && !jumped && found.end() + STALE_BYTES < indexed {
                 jumped = true;
-                let Some(tail) = self.probe(view, known).await? else { return Ok(false) };
+                let Some(tail) = self.probe(view, indexed_offset).await? else { return Ok(false) };
                 cursor = tail;
             }
         }
@@ -418,21 +423,21 @@ impl<'a> Reader<'a> {
     /// Verifies a sample of the offset index entries after an offset against their batches. This avoids scanning most
     /// of a segment whose timestamps do not increase. Returns a cursor before the last entry's batch, or `None` if a
     /// batch is missing or newer than the time index.
-    async fn probe(&self, view: &View, known: i64) -> Result<Option<Cursor>, ReadError> {
+    async fn probe(&self, view: &View, indexed_offset: i64) -> Result<Option<Cursor>, ReadError> {
         let offsets = self.offsets(view);
-        let relative = known.saturating_sub(view.segment.base_offset);
+        let relative = indexed_offset.saturating_sub(view.segment.base_offset);
         let before = offsets.last_where::<OffsetEntry>(|entry| i64::from(entry.relative_offset) <= relative).await?;
         let first = before.map_or(0, |(number, _)| number + 1);
-        let step = view.facts.offset_entries.saturating_sub(first) / PROBES;
+        let step = view.summary.offset_entries.saturating_sub(first) / PROBES;
         let mut tail = None;
-        for number in (first..view.facts.offset_entries).rev().step_by(usize::try_from(step.max(1)).unwrap_or(1)) {
+        for number in (first..view.summary.offset_entries).rev().step_by(usize::try_from(step.max(1)).unwrap_or(1)) {
             let Some(entry) = offsets.get::<OffsetEntry>(number).await? else { return Ok(None) };
             let window = if tail.is_none() { HEADER_WINDOW } else { BATCH_HEADER_LEN };
             let Some(mut cursor) = self.seek_entry(view, entry, window).await? else { return Ok(None) };
             let (position, floor) = (cursor.position(), cursor.floor());
             match cursor.next().await {
-                Ok(Some(found)) if found.header.max_timestamp <= view.facts.max_timestamp => {}
-                Err(WalkError::Io(error)) => return Err(error.into()),
+                Ok(Some(found)) if found.header.max_timestamp <= view.summary.max_timestamp => {}
+                Err(ScanError::Io(error)) => return Err(error.into()),
                 _ => return Ok(None),
             }
             cursor.rewind(position, floor);
@@ -442,7 +447,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Builds the indexes of a sealed segment from its batches and replaces the files.
-    async fn rebuild(&self, view: &View) -> Result<IndexFacts, ReadError> {
+    async fn rebuild(&self, view: &View) -> Result<IndexSummary, ReadError> {
         let segment = &view.segment;
         tracing::warn!(segment = %segment.log.path().display(), "rebuilding missing, stale or corrupt segment indexes");
         let mut cursor = Cursor::new(segment.log.get()?, segment.base_offset, 0, view.end, HEADER_WINDOW);
@@ -451,17 +456,17 @@ impl<'a> Reader<'a> {
             match cursor.next().await {
                 Ok(Some(found)) => builder.add(found.position, &found.header),
                 Ok(None) => break,
-                Err(WalkError::Invalid { .. }) => {
+                Err(ScanError::Invalid { .. }) => {
                     if !cursor.resync().await? {
                         break;
                     }
                 }
-                Err(WalkError::Io(error)) => return Err(error.into()),
+                Err(ScanError::Io(error)) => return Err(error.into()),
             }
         }
         builder.add_time();
         let (max_timestamp, max_timestamp_offset) = builder.max_timestamp();
-        let facts = IndexFacts {
+        let summary = IndexSummary {
             offset_entries: builder.offsets.len() as u64,
             time_entries: builder.times.len() as u64,
             max_timestamp,
@@ -469,8 +474,8 @@ impl<'a> Reader<'a> {
         };
         segment.offset_index.replace(&encode(&builder.offsets)).await?;
         segment.time_index.replace(&encode(&builder.times)).await?;
-        segment.set_facts(Some(facts));
-        Ok(facts)
+        segment.set_summary(Some(summary));
+        Ok(summary)
     }
 }
 
@@ -496,7 +501,7 @@ impl Collector {
         self.next.is_none()
     }
 
-    fn push(&mut self, cursor: &Cursor, found: &Found, bytes: Bytes) {
+    fn push(&mut self, cursor: &Cursor, found: &ScannedBatch, bytes: Bytes) {
         self.len += found.len();
         self.next = Some((found.header.next_offset(), found.end()));
         self.run = match self.run.take() {

@@ -9,7 +9,7 @@ use std::{future::poll_fn, task::Poll};
 use goatq_protocol::record::{Batch, BatchHeader, Compression, Limits, NO_TIMESTAMP, TimestampType};
 
 use super::{
-    cursor::{Cursor, Found, HEADER_WINDOW, WalkError},
+    cursor::{Cursor, HEADER_WINDOW, ScanError, ScannedBatch},
     reader::{Reader, View},
 };
 use crate::error::ReadError;
@@ -78,7 +78,7 @@ impl UnindexedTimes {
     }
 
     /// Adds a scanned batch. Concurrent scans may add the same batch twice.
-    fn add(&mut self, found: &Found, timestamp: Option<i64>) {
+    fn add(&mut self, found: &ScannedBatch, timestamp: Option<i64>) {
         self.scanned = self.scanned.max(found.end());
         self.unreadable |= timestamp.is_none();
         let Some(timestamp) = timestamp.filter(|timestamp| *timestamp > self.max_timestamp()) else { return };
@@ -95,7 +95,7 @@ impl Reader<'_> {
     /// last append. A segment that was appended to since the cutoff counts as older only after a full scan.
     pub(crate) async fn is_older(&self, view: &View, cutoff_ms: i64, now_ms: i64) -> Result<bool, ReadError> {
         let segment = &view.segment;
-        if view.facts.max_timestamp >= cutoff_ms.max(0) {
+        if view.summary.max_timestamp >= cutoff_ms.max(0) {
             return Ok(false);
         }
         match segment.modified_ms()? {
@@ -106,7 +106,7 @@ impl Reader<'_> {
         self.scan(view).await?;
         let times = segment.unindexed.lock();
         let complete = !times.unreadable && times.scanned >= times.understated_end.max(view.end);
-        Ok(complete && (0..cutoff_ms).contains(&view.facts.max_timestamp.max(times.max_timestamp())))
+        Ok(complete && (0..cutoff_ms).contains(&view.summary.max_timestamp.max(times.max_timestamp())))
     }
 
     /// Raises the view's largest timestamp by the understated batches, for a lookup of records from `timestamp` on.
@@ -123,7 +123,7 @@ impl Reader<'_> {
         {
             self.scan(view).await?;
         }
-        view.facts.max_timestamp = view.facts.max_timestamp.max(segment.unindexed.lock().max_timestamp());
+        view.summary.max_timestamp = view.summary.max_timestamp.max(segment.unindexed.lock().max_timestamp());
         Ok(())
     }
 
@@ -157,8 +157,8 @@ impl Reader<'_> {
             if is_understated(&found.header) {
                 timestamp = match cursor.load(&found).await {
                     Ok(bytes) => Batch::parse(bytes).ok().and_then(|batch| self.max_record_timestamp(&batch)),
-                    Err(WalkError::Invalid { .. }) => None,
-                    Err(WalkError::Io(error)) => return Err(error.into()),
+                    Err(ScanError::Invalid { .. }) => None,
+                    Err(ScanError::Io(error)) => return Err(error.into()),
                 };
             }
             update(view, content_id, |times| times.add(&found, timestamp));
@@ -185,12 +185,12 @@ fn update(view: &View, content_id: u64, change: impl FnOnce(&mut UnindexedTimes)
 }
 
 /// Returns the next batch, skipping corrupt bytes. Fetches report those.
-async fn next_batch(cursor: &mut Cursor) -> Result<Option<Found>, ReadError> {
+async fn next_batch(cursor: &mut Cursor) -> Result<Option<ScannedBatch>, ReadError> {
     loop {
         match cursor.next().await {
             Ok(found) => return Ok(found),
-            Err(WalkError::Io(error)) => return Err(error.into()),
-            Err(WalkError::Invalid { .. }) => {
+            Err(ScanError::Io(error)) => return Err(error.into()),
+            Err(ScanError::Invalid { .. }) => {
                 if !cursor.resync().await? {
                     return Ok(None);
                 }

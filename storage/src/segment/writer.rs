@@ -12,7 +12,7 @@ use std::{
 
 use goatq_protocol::record::{Batch, BatchHeader};
 
-use super::{IndexFacts, Segment, relative, unindexed::header_timestamp};
+use super::{IndexSummary, Segment, relative, unindexed::header_timestamp};
 use crate::{
     cache::files::FileSlot,
     config::LogConfig,
@@ -108,17 +108,17 @@ impl IndexBuilder {
 
 /// A summary of batches about to be appended to one segment.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Addition {
+pub(crate) struct AppendSummary {
     pub(crate) base_offset: i64,
     pub(crate) last_offset: i64,
     pub(crate) max_timestamp: i64,
     pub(crate) bytes: u64,
 }
 
-impl Addition {
+impl AppendSummary {
     /// Summarises one or more batches whose offsets are assigned.
-    pub(crate) fn of(batches: &[Batch]) -> Addition {
-        Addition {
+    pub(crate) fn of(batches: &[Batch]) -> AppendSummary {
+        AppendSummary {
             base_offset: batches.first().map_or(0, |batch| batch.header().base_offset),
             last_offset: batches.last().map_or(0, |batch| batch.header().last_offset()),
             max_timestamp: batches.iter().map(|batch| header_timestamp(batch.header())).max().unwrap_or(-1),
@@ -137,7 +137,7 @@ pub(crate) struct SegmentWriter {
     /// Maximum timestamp of the first batch, from which the segment's age is measured.
     pub(crate) first_timestamp: Option<i64>,
     /// The file may have zero padding after its batches, up to the end of the last block.
-    pub(crate) filled_up: bool,
+    pub(crate) padded: bool,
     builder: IndexBuilder,
     /// Bytes of all batches, written or staged.
     size: u64,
@@ -150,8 +150,8 @@ impl SegmentWriter {
     pub(crate) fn new(segment: Arc<Segment>, builder: IndexBuilder, written: (u64, u64), created_ms: i64) -> Self {
         let (offsets_written, times_written) = written;
         let size = segment.size();
-        let (first_timestamp, filled_up) = (None, false);
-        SegmentWriter { segment, created_ms, first_timestamp, filled_up, builder, size, offsets_written, times_written }
+        let (first_timestamp, padded) = (None, false);
+        SegmentWriter { segment, created_ms, first_timestamp, padded, builder, size, offsets_written, times_written }
     }
 
     /// Returns the size of all batches, including staged ones.
@@ -186,31 +186,31 @@ impl SegmentWriter {
     }
 
     /// Returns whether the append requires a new segment. `jitter_ms` is subtracted from the segment's lifetime.
-    pub(crate) fn must_roll(&self, config: &LogConfig, jitter_ms: i64, now_ms: i64, addition: &Addition) -> bool {
-        if relative(self.segment.base_offset, addition.last_offset).is_none() {
+    pub(crate) fn must_roll(&self, config: &LogConfig, jitter_ms: i64, now_ms: i64, append: &AppendSummary) -> bool {
+        if relative(self.segment.base_offset, append.last_offset).is_none() {
             return true;
         }
         if self.size() == 0 {
             return false;
         }
         let age = match self.first_timestamp {
-            Some(first) if first >= 0 && addition.max_timestamp >= 0 => addition.max_timestamp.saturating_sub(first),
+            Some(first) if first >= 0 && append.max_timestamp >= 0 => append.max_timestamp.saturating_sub(first),
             _ => now_ms.saturating_sub(self.created_ms),
         };
-        self.size().saturating_add(addition.bytes) > config.segment_limit()
+        self.size().saturating_add(append.bytes) > config.segment_limit()
             || age > config.segment_lifetime_ms().saturating_sub(jitter_ms)
             || self.index_full(config)
     }
 
     /// Records a batch written at `position`, at or after the current end. Writes the buffered index entries once there
     /// are enough.
-    pub(crate) fn added(&mut self, position: u64, header: &BatchHeader) -> io::Result<()> {
+    pub(crate) fn record_written(&mut self, position: u64, header: &BatchHeader) -> io::Result<()> {
         self.segment.set_size(position + header.size() as u64);
-        self.staged(position, header)
+        self.record_staged(position, header)
     }
 
     /// Records a staged batch, which is indexed now and written later.
-    pub(crate) fn staged(&mut self, position: u64, header: &BatchHeader) -> io::Result<()> {
+    pub(crate) fn record_staged(&mut self, position: u64, header: &BatchHeader) -> io::Result<()> {
         self.first_timestamp.get_or_insert(header_timestamp(header));
         self.segment.unindexed.lock().observe(position, header);
         self.builder.add(position, header);
@@ -232,22 +232,22 @@ impl SegmentWriter {
             return (offsets.len(), times.len());
         }
         let in_file = |entry: &OffsetEntry| u64::try_from(entry.position).is_ok_and(|at| at < self.segment.size());
-        let named = offsets.partition_point(in_file);
-        let last = offsets.get(named.wrapping_sub(1)).map_or(-1, |entry| entry.relative_offset);
-        (named, times.partition_point(|time| time.relative_offset <= last))
+        let offset_count = offsets.partition_point(in_file);
+        let last = offsets.get(offset_count.wrapping_sub(1)).map_or(-1, |entry| entry.relative_offset);
+        (offset_count, times.partition_point(|time| time.relative_offset <= last))
     }
 
     /// Returns the buffered entries that point to batches in the file.
     pub(crate) fn readable(&self) -> (&[OffsetEntry], &[TimeEntry]) {
-        let ((offsets, times), (named, timed)) = (self.pending(), self.written_entries());
-        (&offsets[..named], &times[..timed])
+        let ((offsets, times), (offset_count, time_count)) = (self.pending(), self.written_entries());
+        (&offsets[..offset_count], &times[..time_count])
     }
 
     /// Trims the zero padding. Returns whether the file changed and needs a sync.
     pub(crate) fn trim(&mut self) -> io::Result<bool> {
-        let longer = self.filled_up && self.segment.trim(&*self.segment.log.get()?)?;
-        self.filled_up = false;
-        Ok(longer)
+        let trimmed = self.padded && self.segment.trim(&*self.segment.log.get()?)?;
+        self.padded = false;
+        Ok(trimmed)
     }
 
     /// Seals the segment by completing its indexes.
@@ -257,7 +257,7 @@ impl SegmentWriter {
         write_entries(&self.segment.offset_index, &mut self.offsets_written, &mut self.builder.offsets, offsets)?;
         write_entries(&self.segment.time_index, &mut self.times_written, &mut self.builder.times, times)?;
         let (max_timestamp, max_timestamp_offset) = self.max_timestamp();
-        self.segment.set_facts(Some(IndexFacts {
+        self.segment.set_summary(Some(IndexSummary {
             offset_entries: self.offsets_written,
             time_entries: self.times_written,
             max_timestamp,

@@ -47,8 +47,8 @@ fn check_records(batches: &[Batch], model: &Model, start: i64, compacts: bool) {
             seen.insert(record.offset, ());
         }
     }
-    let stays = if compacts { model.must_stay() } else { expected.keys().copied().collect() };
-    for offset in stays.range(start..) {
+    let required = if compacts { model.required_offsets() } else { expected.keys().copied().collect() };
+    for offset in required.range(start..) {
         assert!(seen.contains_key(offset), "offset {offset} is missing, acknowledged below {}", model.acked);
     }
     if let Some(last) = batches.last() {
@@ -83,8 +83,8 @@ fn check_reads(bench: &Bench, batches: &[Batch], rng: &mut StdRng) {
 fn check_times(bench: &Bench, batches: &[Batch], start: i64, rng: &mut StdRng) {
     let records: Vec<Record> = batches.iter().flat_map(records_of).filter(|record| record.offset >= start).collect();
     for _ in 0..5 {
-        let Some(some) = records.get(rng.random_range(0..records.len().max(1))) else { break };
-        let timestamp = some.timestamp + rng.random_range(-1..=1);
+        let Some(sample) = records.get(rng.random_range(0..records.len().max(1))) else { break };
+        let timestamp = sample.timestamp + rng.random_range(-1..=1);
         let found = wait(bench.log.offset_for_timestamp(timestamp)).unwrap();
         let expected = records.iter().find(|record| record.timestamp >= timestamp);
         let found = found.map(|found| (found.offset, found.timestamp));
@@ -112,26 +112,26 @@ fn check_epochs(bench: &Bench, model: &Model, start: i64, compacts: bool) {
             assert!(known.is_some_and(|(_, begin)| *begin <= first), "epoch {epoch} from {first} in {expected:?}");
         }
     } else if start < model.end {
-        let known = by_batches(&bench.log.epochs(), model, start);
-        assert_eq!(known, by_batches(&expected, model, start), "epochs from {start}");
+        let known = normalize_epochs(&bench.log.epochs(), model, start);
+        assert_eq!(known, normalize_epochs(&expected, model, start), "epochs from {start}");
     }
 }
 
 /// Normalises each epoch's start to the base offset of its first batch, because an offset gap allows several equivalent
 /// starts.
-fn by_batches(epochs: &[(i32, i64)], model: &Model, start: i64) -> Vec<(i32, i64)> {
+fn normalize_epochs(epochs: &[(i32, i64)], model: &Model, start: i64) -> Vec<(i32, i64)> {
     let readable = |entry: &Entry| entry.last_offset >= start;
-    let mut named: Vec<(i32, i64)> = Vec::new();
+    let mut normalized: Vec<(i32, i64)> = Vec::new();
     for (epoch, first) in epochs {
         let begins = |(base, entry): &(&i64, &Entry)| readable(entry) && (*first <= start || **base >= *first);
         let begin = model.batches.iter().find(begins).map_or(model.end, |(base, _)| *base);
         // Ignore an epoch without batches.
-        if named.last().is_some_and(|(_, last)| *last == begin) {
-            named.pop();
+        if normalized.last().is_some_and(|(_, last)| *last == begin) {
+            normalized.pop();
         }
-        named.push((*epoch, begin));
+        normalized.push((*epoch, begin));
     }
-    named
+    normalized
 }
 
 fn check_producers(bench: &Bench, model: &Model) {
@@ -168,12 +168,12 @@ fn check_aborted(bench: &Bench, model: &Model, start: i64, compacts: bool) {
         let begins = |begin: i64| begin == *first || (begin < *first && (compacts || begin < start));
         assert!(known.is_some_and(|(_, begin, _)| begins(*begin)), "{producer}: {first}..{last} in {expected:?}");
     }
-    let told: BTreeSet<(i64, i64)> = found.iter().map(|(id, _, last)| (*id, *last)).collect();
-    assert_eq!(told.len(), found.len(), "duplicate transaction in {found:?}");
+    let reported: BTreeSet<(i64, i64)> = found.iter().map(|(id, _, last)| (*id, *last)).collect();
+    assert_eq!(reported.len(), found.len(), "duplicate transaction in {found:?}");
     expected.retain(|(id, first, last)| {
         *first >= start.max(model.compacted_to) || (!compacts && model.has_data(*id, start, *last))
     });
-    let all = expected.iter().all(|(id, _, last)| told.contains(&(*id, *last)));
+    let all = expected.iter().all(|(id, _, last)| reported.contains(&(*id, *last)));
     assert!(all, "aborted transactions from {start}: {found:?} instead of {expected:?}");
 }
 
@@ -192,15 +192,15 @@ fn number(bytes: &[u8]) -> i64 {
 /// Checks that segments consist entirely of batches, apart from the active segment's padding, and that every index
 /// entry points to a batch.
 fn check_indexes(bench: &Bench) {
-    let growing = bench.files().into_iter().map(|(name, _)| name).filter(|name| name.ends_with(".log")).max();
+    let active = bench.files().into_iter().map(|(name, _)| name).filter(|name| name.ends_with(".log")).max();
     for (name, _) in bench.files() {
         let Some(stem) = name.strip_suffix(".log") else { continue };
         let base: i64 = stem.parse().unwrap();
         let mut at = 0;
         let mut by_position = BTreeMap::new();
         let log = Bytes::from(content(bench, &name));
-        let fills = |at: usize| log.len() - at < ALIGNMENT && log[at..].iter().all(|byte| *byte == 0);
-        while at < log.len() && !(growing.as_ref() == Some(&name) && fills(at)) {
+        let is_padding = |at: usize| log.len() - at < ALIGNMENT && log[at..].iter().all(|byte| *byte == 0);
+        while at < log.len() && !(active.as_ref() == Some(&name) && is_padding(at)) {
             let header = BatchHeader::parse(&log[at..]).unwrap_or_else(|error| panic!("{name} at {at}: {error}"));
             by_position.insert(at as i64, header);
             at += header.size();
@@ -210,8 +210,8 @@ fn check_indexes(bench: &Bench) {
         let entries = if exists(&index) { content(bench, &index) } else { Vec::new() };
         for entry in entries.chunks(8) {
             let (offset, position) = (base + number(&entry[..4]), number(&entry[4..]));
-            let named = by_position.get(&position).map(BatchHeader::last_offset);
-            assert_eq!(named, Some(offset), "{index}: entry for position {position}");
+            let last_offset = by_position.get(&position).map(BatchHeader::last_offset);
+            assert_eq!(last_offset, Some(offset), "{index}: entry for position {position}");
         }
         let index = format!("{stem}.timeindex");
         let entries = if exists(&index) { content(bench, &index) } else { Vec::new() };

@@ -146,7 +146,7 @@ impl Model {
 
     /// Returns the offsets that compaction must retain: the latest committed value of each key, and everything past the
     /// compacted section.
-    pub(crate) fn must_stay(&self) -> BTreeSet<i64> {
+    pub(crate) fn required_offsets(&self) -> BTreeSet<i64> {
         let records = self.records();
         let mut newest = BTreeMap::new();
         for (offset, expected) in &records {
@@ -155,10 +155,10 @@ impl Model {
             }
         }
         let newest: BTreeSet<i64> = newest.into_values().collect();
-        let stays = |(offset, expected): &(&i64, &Expected<'_>)| {
+        let is_required = |(offset, expected): &(&i64, &Expected<'_>)| {
             **offset >= self.compacted_to || (newest.contains(offset) && expected.record.value.is_some())
         };
-        records.iter().filter(stays).map(|(offset, _)| *offset).collect()
+        records.iter().filter(is_required).map(|(offset, _)| *offset).collect()
     }
 
     /// Returns the last sequence number of every producer.

@@ -8,9 +8,9 @@ pub(crate) fn number(variable: &str) -> Option<u64> {
 }
 
 /// Returns the single seed `GOATQ_SEED`, else the first `GOATQ_SEEDS` seeds, else the first `default_count`.
-pub(crate) fn chosen(usual: u64) -> Range<u64> {
+pub(crate) fn chosen(default_count: u64) -> Range<u64> {
     match number("GOATQ_SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..number("GOATQ_SEEDS").unwrap_or(usual),
+        None => 0..number("GOATQ_SEEDS").unwrap_or(default_count),
     }
 }

@@ -26,7 +26,7 @@ use super::{
 /// Counts the scenarios exercised, so that the test fails if it stops covering one.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Coverage {
-    lives: u64,
+    restarts: u64,
     appends: u64,
     crashes: u64,
     lost_batches: u64,
@@ -36,7 +36,7 @@ pub(crate) struct Coverage {
     compacted: u64,
     truncated: u64,
     resent_duplicates: u64,
-    resent_anew: u64,
+    resent_lost: u64,
     aborted: u64,
     frames: u64,
     freed: u64,
@@ -48,7 +48,7 @@ pub(crate) struct Coverage {
 impl Coverage {
     pub(crate) fn add(&mut self, other: &Coverage) {
         let pairs = [
-            (&mut self.lives, other.lives),
+            (&mut self.restarts, other.restarts),
             (&mut self.appends, other.appends),
             (&mut self.crashes, other.crashes),
             (&mut self.lost_batches, other.lost_batches),
@@ -58,7 +58,7 @@ impl Coverage {
             (&mut self.compacted, other.compacted),
             (&mut self.truncated, other.truncated),
             (&mut self.resent_duplicates, other.resent_duplicates),
-            (&mut self.resent_anew, other.resent_anew),
+            (&mut self.resent_lost, other.resent_lost),
             (&mut self.aborted, other.aborted),
             (&mut self.frames, other.frames),
             (&mut self.freed, other.freed),
@@ -69,9 +69,9 @@ impl Coverage {
         pairs.into_iter().for_each(|(sum, more)| *sum += more);
     }
 
-    pub(crate) fn must_be_complete(&self) {
+    pub(crate) fn assert_complete(&self) {
         let all = [
-            self.lives,
+            self.restarts,
             self.appends,
             self.crashes,
             self.lost_batches,
@@ -81,7 +81,7 @@ impl Coverage {
             self.compacted,
             self.truncated,
             self.resent_duplicates,
-            self.resent_anew,
+            self.resent_lost,
             self.aborted,
             self.frames,
             self.freed,
@@ -101,14 +101,14 @@ struct Producer {
     in_flight: Vec<(Batch, i64)>,
 }
 
-struct Life {
+struct Simulation {
     bench: Option<Bench>,
     model: Model,
     producers: BTreeMap<i64, Producer>,
     epoch: i32,
     compacts: bool,
     /// The log is a follower: appends are replicated, offsets have gaps, and the tail may be truncated.
-    follows: bool,
+    is_follower: bool,
     /// Retention deletes segments as fast as they are rolled.
     churns: bool,
     rng: StdRng,
@@ -157,7 +157,7 @@ fn small_journal(rng: &mut StdRng) -> JournalLimits {
 
 /// Runs one seed, with or without a journal. With `big`, some batches span several blocks, and page-cache durability
 /// may be chosen. The disk acknowledges syncs early for files whose path contains `early_ack`.
-pub(crate) fn live(seed: u64, verbose: bool, (journaled, big): (bool, bool), hasty: Option<&str>) -> Coverage {
+pub(crate) fn run_seed(seed: u64, verbose: bool, (journaled, big): (bool, bool), early_ack: Option<&str>) -> Coverage {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut config = config(&mut rng);
     let mut big_rng = StdRng::seed_from_u64(seed ^ 0xB16);
@@ -186,16 +186,16 @@ pub(crate) fn live(seed: u64, verbose: bool, (journaled, big): (bool, bool), has
     let mut journal_rng = StdRng::seed_from_u64(!seed);
     let journal = if journaled { small_journal(&mut journal_rng) } else { JournalLimits::NONE };
     let bench = Bench::with_journal(rng.next_u64(), config, limits, journal);
-    if let Some(path_part) = hasty {
-        bench.disk.set_hasty(path_part);
+    if let Some(path_part) = early_ack {
+        bench.disk.set_early_ack(path_part);
     }
-    let mut life = Life {
+    let mut simulation = Simulation {
         bench: Some(bench),
         model: Model::default(),
         producers: (0..rng.random_range(1..4)).map(|id| (id, Producer::default())).collect(),
         epoch: 0,
         compacts,
-        follows: !compacts && rng.random_bool(0.3),
+        is_follower: !compacts && rng.random_bool(0.3),
         churns,
         rng,
         journal_rng: journaled.then_some(journal_rng),
@@ -204,21 +204,21 @@ pub(crate) fn live(seed: u64, verbose: bool, (journaled, big): (bool, bool), has
         coverage: Coverage::default(),
         verbose,
     };
-    let slowness = [0, 0, 3][life.rng.random_range(0..3)];
-    life.bench().disk.set_slowness(slowness);
-    for _ in 0..life.rng.random_range(2..6) {
+    let slowness = [0, 0, 3][simulation.rng.random_range(0..3)];
+    simulation.bench().disk.set_slowness(slowness);
+    for _ in 0..simulation.rng.random_range(2..6) {
         let steps = if churns { 50..200 } else { 5..60 };
-        for _ in 0..life.rng.random_range(steps) {
-            if !life.step() {
+        for _ in 0..simulation.rng.random_range(steps) {
+            if !simulation.step() {
                 break;
             }
         }
-        life.restart();
+        simulation.restart();
     }
-    life.coverage
+    simulation.coverage
 }
 
-impl Life {
+impl Simulation {
     fn syncs(&self) -> bool {
         self.bench.as_ref().is_some_and(|bench| bench.config.durability == Durability::Fsync)
     }
@@ -233,33 +233,33 @@ impl Life {
         let pause = if self.churns && self.rng.random_bool(0.02) { 700_000 } else { 0 };
         let advance = pause + self.rng.random_range(0..50);
         self.bench.as_mut().expect("the log is open except during a restart").now_ms += advance;
-        let (what, event): (&str, fn(&mut Life)) = match self.rng.random_range(0..100) {
-            0..45 => ("append", Life::append),
-            45..60 => ("commit", Life::turn),
-            60..65 => ("commit with appends", Life::turn_with_appends_meanwhile),
-            65..72 => ("checkpoint", Life::checkpoint),
-            72..77 => ("retain", Life::retain),
-            77..80 => ("delete records", Life::delete_records),
-            80..87 => ("compact", Life::compact),
-            87..90 => ("end transaction", Life::end_txn),
-            90..93 => ("truncate", Life::truncate),
-            93..95 => ("inject", Life::inject),
-            95..97 => ("epoch", |life| life.epoch += 1),
-            _ => ("verify", Life::look),
+        let (action, event): (&str, fn(&mut Simulation)) = match self.rng.random_range(0..100) {
+            0..45 => ("append", Simulation::append),
+            45..60 => ("commit", Simulation::commit_round),
+            60..65 => ("commit with appends", Simulation::commit_with_concurrent_appends),
+            65..72 => ("checkpoint", Simulation::checkpoint),
+            72..77 => ("retain", Simulation::retain),
+            77..80 => ("delete records", Simulation::delete_records),
+            80..87 => ("compact", Simulation::compact),
+            87..90 => ("end transaction", Simulation::end_txn),
+            90..93 => ("truncate", Simulation::truncate),
+            93..95 => ("inject", Simulation::inject),
+            95..97 => ("epoch", |simulation| simulation.epoch += 1),
+            _ => ("verify", Simulation::verify),
         };
         event(self);
-        self.say(what);
+        self.trace(action);
         !self.bench().commit.health().is_poisoned()
     }
 
-    fn say(&self, what: &str) {
+    fn trace(&self, action: &str) {
         if self.verbose {
             let bench = self.bench();
             println!(
-                "{what}: {:?} recovery {} of {:?}, poisoned {}, model {}..{} acked {}",
+                "{action}: {:?} recovery {} of {:?}, poisoned {}, model {}..{} acked {}",
                 bench.log,
                 bench.log.recovery_point(),
-                bench.remembered.recovery_points.lock().get("t-0"),
+                bench.checkpoints.recovery_points.lock().get("t-0"),
                 bench.commit.health().is_poisoned(),
                 self.model.max_start,
                 self.model.end,
@@ -295,12 +295,12 @@ impl Life {
     }
 
     fn append(&mut self) {
-        if self.follows {
+        if self.is_follower {
             return self.append_replicated();
         }
         if self.rng.random_bool(0.4) {
             let batch = self.new_batch(BatchOptions::default());
-            self.give(batch, None, false);
+            self.produce(batch, None, false);
             return;
         }
         let ids: Vec<i64> = self.producers.keys().copied().collect();
@@ -317,7 +317,7 @@ impl Life {
             ..BatchOptions::default()
         };
         let batch = self.new_batch(options);
-        self.give(batch, Some(id), transactional);
+        self.produce(batch, Some(id), transactional);
     }
 
     fn append_replicated(&mut self) {
@@ -334,7 +334,7 @@ impl Life {
         let done = self.bench().log.append(batches.clone(), options);
         self.coverage.appends += u64::from(done.is_ok());
         if self.bench().commit.health().is_poisoned() {
-            return self.note_possible(&batches);
+            return self.record_maybe_appended(&batches);
         }
         // If a roll failed, only the leading batches were appended.
         let end = self.bench().log.log_end_offset();
@@ -344,16 +344,16 @@ impl Life {
     }
 
     /// Records failed appends, which may still appear after the next restart.
-    fn note_possible(&mut self, batches: &[Batch]) {
+    fn record_maybe_appended(&mut self, batches: &[Batch]) {
         let mut next = self.model.end;
         for batch in batches {
-            let base = if self.follows { batch.header().base_offset } else { next };
+            let base = if self.is_follower { batch.header().base_offset } else { next };
             self.model.append(batch, base, self.epoch, Kind::Data { transactional: batch.header().is_transactional() });
             next = self.model.end;
         }
     }
 
-    fn give(&mut self, batch: Batch, producer: Option<i64>, transactional: bool) {
+    fn produce(&mut self, batch: Batch, producer: Option<i64>, transactional: bool) {
         if batch.size() > self.bench().config.segment_bytes as usize {
             return;
         }
@@ -373,7 +373,7 @@ impl Life {
             Err(error) => {
                 assert!(self.bench().commit.health().is_poisoned(), "{error}");
                 let base = self.model.end;
-                self.note_possible(std::slice::from_ref(&batch));
+                self.record_maybe_appended(std::slice::from_ref(&batch));
                 self.sent(batch, producer, base);
             }
         }
@@ -395,7 +395,7 @@ impl Life {
         }
     }
 
-    fn turn(&mut self) {
+    fn commit_round(&mut self) {
         self.bench().sync();
         self.acknowledge();
         if self.churns {
@@ -411,7 +411,7 @@ impl Life {
             let _ = self.bench().commit.journal().expect("the harness always has a journal").prepare();
         }
         if write {
-            wait(self.bench().commit.write_late());
+            wait(self.bench().commit.write_deferred());
         }
         if free {
             wait(self.bench().commit.free_journal());
@@ -419,19 +419,19 @@ impl Life {
     }
 
     /// Appends while a commit round or a background write is in flight, and may cancel it.
-    fn turn_with_appends_meanwhile(&mut self) {
+    fn commit_with_concurrent_appends(&mut self) {
         let commit = self.bench().commit.clone();
-        let what = self.journal_rng.as_mut().map_or(9, |rng| rng.random_range(0..4));
-        let mut turn = pin!(async move {
-            match what {
+        let action = self.journal_rng.as_mut().map_or(9, |rng| rng.random_range(0..4));
+        let mut operation = pin!(async move {
+            match action {
                 0 => commit.free_journal().await,
-                1 => commit.write_late().await,
-                _ => commit.turn().await,
+                1 => commit.write_deferred().await,
+                _ => commit.commit_round().await,
             }
         });
         let mut context = Context::from_waker(Waker::noop());
         for _ in 0..self.rng.random_range(1..6) {
-            let done = turn.as_mut().poll(&mut context).is_ready();
+            let done = operation.as_mut().poll(&mut context).is_ready();
             self.append();
             if done {
                 break;
@@ -446,7 +446,7 @@ impl Life {
             return;
         }
         if self.rng.random_bool(0.8) {
-            self.bench().remember();
+            self.bench().save_recovery_point();
         }
         let (start, first_dirty) = (self.bench().log.log_start_offset(), self.bench().log.first_dirty_offset());
         let bench = self.bench.as_mut().expect("the log is open except during a restart");
@@ -514,7 +514,7 @@ impl Life {
     }
 
     fn truncate(&mut self) {
-        if !self.follows || self.model.end <= self.bench().log.log_start_offset() {
+        if !self.is_follower || self.model.end <= self.bench().log.log_start_offset() {
             return;
         }
         let log = self.bench().log.clone();
@@ -537,10 +537,10 @@ impl Life {
             // before it.
             Err(_) => {
                 let kept = self.model.batches.values().filter(|entry| entry.last_offset < offset);
-                let cut = kept.map(|entry| entry.last_offset + 1).max().unwrap_or(0);
+                let surviving_end = kept.map(|entry| entry.last_offset + 1).max().unwrap_or(0);
                 // Truncating below the log start removes everything, and the start offset may be lost too.
-                let cut = if cut < log.log_start_offset() { 0 } else { cut };
-                self.model.acked = self.model.acked.min(cut);
+                let surviving_end = if surviving_end < log.log_start_offset() { 0 } else { surviving_end };
+                self.model.acked = self.model.acked.min(surviving_end);
             }
         }
     }
@@ -565,9 +565,9 @@ impl Life {
         self.coverage.faults += 1;
     }
 
-    fn look(&mut self) {
+    fn verify(&mut self) {
         // Clear the faults: reads could hit them too, and that is not under test here.
-        self.bench().disk.heal();
+        self.bench().disk.clear_faults();
         if self.rng.random_bool(0.5) {
             // A timestamp lookup writes out the staged data.
             drop(wait(self.bench().log.offset_for_timestamp(0)));
@@ -583,7 +583,7 @@ impl Life {
     fn restart(&mut self) {
         let syncs = self.syncs();
         let bench = self.bench.take().expect("the log is open except during a restart");
-        bench.disk.heal();
+        bench.disk.clear_faults();
         let poisoned = bench.commit.health().is_poisoned();
         let end = match self.rng.random_range(0..4) {
             0 if !poisoned => End::Clean,
@@ -591,14 +591,14 @@ impl Life {
             1 if !poisoned => End::Kill,
             // A power loss may drop records acknowledged without a sync, but no checkpointed ones.
             2 if self.churns => {
-                let proven = bench.remembered.recovery_points.lock().get("t-0").copied().unwrap_or(0);
-                self.model.acked = self.model.acked.min(proven);
+                let recovery_point = bench.checkpoints.recovery_points.lock().get("t-0").copied().unwrap_or(0);
+                self.model.acked = self.model.acked.min(recovery_point);
                 End::Crash
             }
             _ if !syncs => End::Kill,
             _ => End::Crash,
         };
-        self.coverage.lives += 1;
+        self.coverage.restarts += 1;
         self.coverage.crashes += u64::from(end == End::Crash);
         if end == End::Clean {
             self.model.acked = self.model.end;
@@ -622,9 +622,9 @@ impl Life {
         let empty = log_end == log_start;
         let ends = log_end <= self.model.end && (empty || self.model.is_boundary(log_end));
         assert!(ends, "the log ends at {log_end}");
-        let whole = log_end == self.model.end;
+        let nothing_lost = log_end == self.model.end;
         assert!(
-            whole || end == End::Crash || (end == End::Kill && staged > 0),
+            nothing_lost || end == End::Crash || (end == End::Kill && staged > 0),
             "only a power loss may drop written data"
         );
         assert!(log_start <= self.model.max_start, "the log begins at {log_start}, not {}", self.model.max_start);
@@ -641,10 +641,10 @@ impl Life {
             }
         }
         self.bench = Some(bench);
-        self.say(&format!("{end:?}"));
-        self.look();
+        self.trace(&format!("{end:?}"));
+        self.verify();
         self.resend();
-        self.look();
+        self.verify();
     }
 
     /// Resends each producer's unacknowledged batches, in order.
@@ -667,7 +667,7 @@ impl Life {
                 } else {
                     let transactional = batch.header().is_transactional();
                     self.model.append(&batch, done.base_offset, self.epoch, Kind::Data { transactional });
-                    self.coverage.resent_anew += 1;
+                    self.coverage.resent_lost += 1;
                 }
                 self.producers.get_mut(&id).expect("the producer exists").in_flight.push((batch, done.base_offset));
             }

@@ -29,7 +29,7 @@ fn abort(producer_id: i64) -> Batch {
 /// A follower appends many batches at once. A consumer that fetches from it up to the end of the inner transaction must
 /// also receive the outer aborted one.
 #[test]
-fn transactions_within_each_other_are_noted_alike_one_by_one_and_together() {
+fn nested_transactions_are_indexed_alike_in_single_and_bulk_appends() {
     let (outer, inner) = (7, 8);
     let batches = || [records(outer, "a"), records(inner, "b"), abort(inner), abort(outer)];
     for together in [false, true] {
@@ -59,7 +59,7 @@ fn transactions_within_each_other_are_noted_alike_one_by_one_and_together() {
 /// The disk allocates 4 KiB blocks. The index entry needs one and the marker another, since the first batch fills its
 /// own. If either allocation fails, the append must have no effect.
 #[test]
-fn a_marker_without_room_leaves_the_transaction_open() {
+fn a_marker_rejected_by_a_full_disk_leaves_the_transaction_open() {
     for blocks in 0..3 {
         let bench = Bench::new(blocks, LogConfig::default());
         bench.append(records(PRODUCER, &"v".repeat(4_000))).unwrap();

@@ -34,11 +34,11 @@ pub(crate) fn wait<F: Future>(future: F) -> F::Output {
 
 /// An always durable stand-in for the checkpoint files of a log directory.
 #[derive(Debug, Default)]
-pub(crate) struct Remembered {
+pub(crate) struct MemoryCheckpoints {
     pub(crate) recovery_points: Mutex<BTreeMap<String, i64>>,
 }
 
-impl Checkpoints for Remembered {
+impl Checkpoints for MemoryCheckpoints {
     fn lower_recovery_point(&self, log: &str, offset: i64) -> std::io::Result<()> {
         if let Some(point) = self.recovery_points.lock().get_mut(log) {
             *point = (*point).min(offset);
@@ -65,7 +65,7 @@ pub(crate) enum End {
 /// A log and its dependencies.
 pub(crate) struct Bench {
     pub(crate) disk: SimDisk,
-    pub(crate) remembered: Arc<Remembered>,
+    pub(crate) checkpoints: Arc<MemoryCheckpoints>,
     pub(crate) resources: Arc<LogResources>,
     pub(crate) commit: GroupCommit,
     pub(crate) log: Arc<Log>,
@@ -97,14 +97,14 @@ impl Bench {
         let disk = SimDisk::new(seed);
         disk.create_dir_all(Path::new("/logs")).unwrap();
         disk.sync_dir(Path::new("/")).unwrap();
-        let remembered = Arc::new(Remembered::default());
-        Bench::open(disk, remembered, config, (limits, journal), 0, true, 0, 1_000).unwrap()
+        let checkpoints = Arc::new(MemoryCheckpoints::default());
+        Bench::open(disk, checkpoints, config, (limits, journal), 0, true, 0, 1_000).unwrap()
     }
 
     #[expect(clippy::too_many_arguments, reason = "takes the fields of the previous harness individually")]
     fn open(
         disk: SimDisk,
-        remembered: Arc<Remembered>,
+        checkpoints: Arc<MemoryCheckpoints>,
         config: LogConfig,
         limits: (CacheLimits, JournalLimits),
         start: i64,
@@ -123,14 +123,14 @@ impl Bench {
             topic_id: None,
             config: config.clone(),
             clean,
-            recovery_point: remembered.recovery_points.lock().get("t-0").copied().or(Some(0)),
+            recovery_point: checkpoints.recovery_points.lock().get("t-0").copied().or(Some(0)),
             log_start_offset: start,
             first_dirty_offset: first_dirty,
         };
-        let log = Log::open(&resources, &commit, remembered.clone(), Arc::new(NoListener), options, now_ms)?;
+        let log = Log::open(&resources, &commit, checkpoints.clone(), Arc::new(NoListener), options, now_ms)?;
         Ok(Bench {
             disk,
-            remembered,
+            checkpoints,
             resources,
             commit,
             log,
@@ -148,30 +148,30 @@ impl Bench {
     pub(crate) fn reopen(self, end: End) -> Result<Bench, OpenError> {
         if end == End::Clean {
             self.log.close(self.now_ms).unwrap();
-            self.remember();
+            self.save_recovery_point();
             self.commit.journal().unwrap().close().unwrap();
         }
         let disk = match end {
             End::Crash => self.disk.crash(),
             End::Clean | End::Kill => self.disk.restart(),
         };
-        let Bench { remembered, config, limits, journal, start, first_dirty, now_ms, .. } = self;
-        Bench::open(disk, remembered, config, (limits, journal), start, end == End::Clean, first_dirty, now_ms)
+        let Bench { checkpoints, config, limits, journal, start, first_dirty, now_ms, .. } = self;
+        Bench::open(disk, checkpoints, config, (limits, journal), start, end == End::Clean, first_dirty, now_ms)
     }
 
     /// Saves the recovery point, as the log directory does after a checkpoint.
-    pub(crate) fn remember(&self) {
-        self.remembered.recovery_points.lock().insert("t-0".to_owned(), self.log.recovery_point());
+    pub(crate) fn save_recovery_point(&self) {
+        self.checkpoints.recovery_points.lock().insert("t-0".to_owned(), self.log.recovery_point());
     }
 
     pub(crate) fn checkpoint(&self) {
         self.log.checkpoint(self.now_ms).unwrap();
-        self.remember();
+        self.save_recovery_point();
     }
 
     /// Runs one commit round.
     pub(crate) fn sync(&self) -> usize {
-        wait(self.commit.turn())
+        wait(self.commit.commit_round())
     }
 
     pub(crate) fn append(&self, batch: Batch) -> Result<Appended, AppendError> {

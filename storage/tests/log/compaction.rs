@@ -17,7 +17,7 @@ use goatq_storage::{
 use proptest::prelude::*;
 
 use super::bench::{Bench, End, batch, batches_of, wait};
-use world::{Step, World};
+use world::{Simulation, Step};
 
 fn config() -> LogConfig {
     LogConfig {
@@ -62,7 +62,7 @@ proptest! {
 
     #[test]
     fn a_compacted_log_matches_the_model(seed: u64, steps in proptest::collection::vec(step(), 1..120)) {
-        let mut world = World::new(seed, config());
+        let mut world = Simulation::new(seed, config());
         for step in steps {
             world.step(step);
         }
@@ -77,7 +77,7 @@ proptest! {
 
     #[test]
     fn a_power_cut_at_any_operation_loses_nothing(seed: u64, steps in proptest::collection::vec(step(), 20..60)) {
-        let mut world = World::new(seed, config());
+        let mut world = Simulation::new(seed, config());
         for step in steps {
             world.step(step);
         }
@@ -90,15 +90,15 @@ proptest! {
 }
 
 #[test]
-fn a_deleted_log_ends_its_compaction() {
-    let mut world = World::new(1, config());
+fn deleting_a_log_aborts_its_compaction() {
+    let mut simulation = Simulation::new(1, config());
     for value in 0..60 {
-        world.step(Step::Append { records: vec![(Some(1), Some(value))], codec: 0, skew: 0 });
+        simulation.step(Step::Append { records: vec![(Some(1), Some(value))], codec: 0, skew: 0 });
     }
-    world.step(Step::Sync);
-    let log = world.log().clone();
+    simulation.step(Step::Sync);
+    let log = simulation.log().clone();
     let mut calls = 0;
-    let outcome = world.compact_raw(1 << 16, &mut |_| {
+    let outcome = simulation.compact_raw(1 << 16, &mut |_| {
         calls += 1;
         // Close the log only once. A deleting thread would block here until the run ends.
         if calls == 1 {
@@ -118,18 +118,18 @@ fn close(log: &Log) {
 /// After an unclean election, a follower may be truncated below its high watermark during a compaction. Superseded
 /// records then become the latest again.
 #[test]
-fn what_a_cut_brings_back_is_not_compacted_away() {
+fn a_record_made_latest_by_truncation_is_retained() {
     // Truncate at every step until the segment with offset 9 has been replaced.
     for calls in 1..=65 {
-        let mut world = World::new(1, config());
+        let mut simulation = Simulation::new(1, config());
         for offset in 0..60 {
             let key = if offset == 30 { 9 } else { offset };
-            world.step(Step::Append { records: vec![(Some(key), Some(1))], codec: 0, skew: 0 });
+            simulation.step(Step::Append { records: vec![(Some(key), Some(1))], codec: 0, skew: 0 });
         }
-        world.step(Step::Sync);
-        let log = world.log().clone();
+        simulation.step(Step::Sync);
+        let log = simulation.log().clone();
         let mut left = calls;
-        let _stopped = world.compact_raw(1 << 16, &mut |_| {
+        let _stopped = simulation.compact_raw(1 << 16, &mut |_| {
             left -= 1;
             if left == 0 {
                 log.truncate_to(12).unwrap();
@@ -172,37 +172,37 @@ fn a_copy_of_a_compacted_log_knows_its_epochs() {
 
 /// Regression test: the header of a batch that straddles the log start offset also covers deleted records.
 #[test]
-fn the_newest_record_is_one_that_the_log_still_has() {
-    let mut world = World::new(0, config());
+fn max_timestamp_ignores_deleted_records() {
+    let mut simulation = Simulation::new(0, config());
     let record = |key, value| (Some(key), Some(value));
     let first = vec![record(2, 3), (Some(0), None), record(5, 10), record(0, 110)];
     let second = vec![record(5, 0), record(0, 0), record(0, 10), record(0, 0), record(0, 0)];
     let third = vec![record(0, 0), record(0, 0), record(0, 10)];
     for (records, skew) in [(first, 0), (second, -5), (third, -4)] {
-        world.step(Step::Append { records, codec: 0, skew });
+        simulation.step(Step::Append { records, codec: 0, skew });
     }
-    world.step(Step::Compact { map_bytes: 1 << 16, stop_after: None });
-    world.step(Step::AdvanceStart(25));
-    world.step(Step::Sync);
-    world.step(Step::Compact { map_bytes: 1 << 16, stop_after: None });
-    world.step(Step::Reopen { end: End::Crash, lose_snapshots: true });
+    simulation.step(Step::Compact { map_bytes: 1 << 16, stop_after: None });
+    simulation.step(Step::AdvanceStart(25));
+    simulation.step(Step::Sync);
+    simulation.step(Step::Compact { map_bytes: 1 << 16, stop_after: None });
+    simulation.step(Step::Reopen { end: End::Crash, lose_snapshots: true });
 }
 
 /// Regression test: a marker batch that compaction has emptied still restores its producer's state.
 #[test]
-fn an_emptied_marker_tells_of_its_producer() {
-    let mut world = World::new(0, config());
+fn an_emptied_marker_restores_producer_state() {
+    let mut simulation = Simulation::new(0, config());
     let record = |value| vec![(Some(0), Some(value))];
-    world.step(Step::Produce { id: 0, records: record(0), txn: false, skew: 0 });
-    world.step(Step::End { id: 0, commit: false, bump: true });
+    simulation.step(Step::Produce { id: 0, records: record(0), txn: false, skew: 0 });
+    simulation.step(Step::End { id: 0, commit: false, bump: true });
     for value in 0..6 {
-        world.step(Step::Append { records: vec![(Some(0), Some(value)); 5], codec: 0, skew: 0 });
-        world.step(Step::Sync);
-        world.step(Step::Wait(30));
-        world.step(Step::Compact { map_bytes: 1 << 16, stop_after: None });
-        world.step(Step::Checkpoint);
+        simulation.step(Step::Append { records: vec![(Some(0), Some(value)); 5], codec: 0, skew: 0 });
+        simulation.step(Step::Sync);
+        simulation.step(Step::Wait(30));
+        simulation.step(Step::Compact { map_bytes: 1 << 16, stop_after: None });
+        simulation.step(Step::Checkpoint);
     }
-    world.step(Step::Reopen { end: End::Crash, lose_snapshots: true });
+    simulation.step(Step::Reopen { end: End::Crash, lose_snapshots: true });
 }
 
 /// Regression test: rebuilding producer state from the batches must not rewrite durable transaction index entries,
@@ -210,12 +210,12 @@ fn an_emptied_marker_tells_of_its_producer() {
 #[test]
 fn an_aborted_transaction_stays_aborted_when_snapshots_are_lost_twice() {
     for seed in 0..30 {
-        let mut world = World::new(seed, config());
+        let mut simulation = Simulation::new(seed, config());
         let record = |key| vec![(Some(key), Some(0))];
-        world.step(Step::Produce { id: 2, records: record(1), txn: true, skew: 0 });
-        world.step(Step::End { id: 2, commit: false, bump: false });
-        world.step(Step::Append { records: record(3), codec: 0, skew: 0 });
-        world.step(Step::Reopen { end: End::Clean, lose_snapshots: true });
-        world.step(Step::Reopen { end: End::Crash, lose_snapshots: true });
+        simulation.step(Step::Produce { id: 2, records: record(1), txn: true, skew: 0 });
+        simulation.step(Step::End { id: 2, commit: false, bump: false });
+        simulation.step(Step::Append { records: record(3), codec: 0, skew: 0 });
+        simulation.step(Step::Reopen { end: End::Clean, lose_snapshots: true });
+        simulation.step(Step::Reopen { end: End::Crash, lose_snapshots: true });
     }
 }

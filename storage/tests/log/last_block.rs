@@ -32,7 +32,7 @@ pub(crate) const JOURNAL: JournalLimits = JournalLimits {
 };
 
 /// Creates a log with one batch and a ready journal.
-fn begin(config: LogConfig) -> Bench {
+fn setup(config: LogConfig) -> Bench {
     let bench = Bench::with_journal(1, config, LIMITS, JOURNAL);
     append(&bench, 10);
     bench.commit.journal().unwrap().prepare().unwrap();
@@ -56,7 +56,7 @@ fn lengths(bench: &Bench) -> (Vec<u64>, u64) {
 
 #[test]
 fn a_long_run_is_durable_with_one_operation_of_whole_blocks() {
-    let bench = begin(LogConfig::default());
+    let bench = setup(LogConfig::default());
     // This append continues a block that was written through the page cache, so it needs a sync.
     append(&bench, 6_000);
     for _ in 0..3 {
@@ -71,8 +71,8 @@ fn a_long_run_is_durable_with_one_operation_of_whole_blocks() {
 }
 
 #[test]
-fn a_clean_end_leaves_batches_only() {
-    let bench = begin(LogConfig::default());
+fn a_clean_shutdown_trims_the_padding() {
+    let bench = setup(LogConfig::default());
     append(&bench, 6_000);
     let bench = bench.reopen(End::Clean).unwrap();
     let (files, batches) = lengths(&bench);
@@ -80,22 +80,22 @@ fn a_clean_end_leaves_batches_only() {
 }
 
 #[test]
-fn sealed_segments_have_batches_only() {
-    let bench = begin(LogConfig { segment_bytes: 10_000, ..LogConfig::default() });
+fn sealed_segments_have_no_padding() {
+    let bench = setup(LogConfig { segment_bytes: 10_000, ..LogConfig::default() });
     for _ in 0..3 {
         append(&bench, 6_000);
     }
     let (files, batches) = lengths(&bench);
-    let (growing, sealed) = files.split_last().unwrap();
+    let (active, sealed) = files.split_last().unwrap();
     assert_eq!(sealed.len(), 2);
-    let rest = batches - sealed.iter().sum::<u64>();
-    assert_eq!(*growing, rest.next_multiple_of(ALIGNMENT as u64));
+    let active_bytes = batches - sealed.iter().sum::<u64>();
+    assert_eq!(*active, active_bytes.next_multiple_of(ALIGNMENT as u64));
 }
 
 #[test]
-fn a_start_takes_what_fills_the_last_block_for_the_end_and_goes_on_there() {
+fn recovery_treats_padding_as_the_log_end() {
     for end in [End::Kill, End::Crash] {
-        let bench = begin(LogConfig::default());
+        let bench = setup(LogConfig::default());
         append(&bench, 6_000);
         let before = lengths(&bench);
         let bench = bench.reopen(end).unwrap();
@@ -112,26 +112,26 @@ fn a_start_takes_what_fills_the_last_block_for_the_end_and_goes_on_there() {
 /// The segment is sealed during a direct write, leaving two more runs to write through the page cache. The file must be
 /// trimmed only after both are written.
 #[test]
-fn a_segment_that_was_sealed_during_a_write_keeps_all_of_its_end() {
+fn a_segment_sealed_during_a_write_loses_no_data() {
     for end in [End::Clean, End::Kill] {
-        let bench = begin(LogConfig { segment_bytes: 30_000, ..LogConfig::default() });
+        let bench = setup(LogConfig { segment_bytes: 30_000, ..LogConfig::default() });
         bench.disk.set_slowness(50);
-        let give = |len: usize| {
+        let append_unsynced = |len: usize| {
             let value = "x".repeat(len);
             bench.append(batch(BatchOptions::default(), 1_000, &[(Some("k"), Some(value.as_str()))])).unwrap();
         };
-        give(6_000);
+        append_unsynced(6_000);
         {
-            let mut writing = pin!(bench.commit.turn());
+            let mut writing = pin!(bench.commit.commit_round());
             assert!(writing.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
-            assert!(bench.log.is_written_late());
-            give(2_000);
+            assert!(bench.log.has_write_in_flight());
+            append_unsynced(2_000);
             // This journals the current run, so the next append starts a new one.
             bench.sync();
-            give(2_000);
-            give(25_000);
+            append_unsynced(2_000);
+            append_unsynced(25_000);
             assert_eq!(bench.log.segment_count(), 2);
-            assert!(bench.log.is_written_late());
+            assert!(bench.log.has_write_in_flight());
             wait(writing);
         }
         bench.checkpoint();

@@ -40,19 +40,19 @@ fn bytes_of(slice: LogSlice) -> Result<(Vec<Bytes>, Option<i64>), ReadError> {
     match wait(slice.locate())? {
         Located::Memory(chunks) => Ok((chunks, None)),
         Located::Cold(slice) => {
-            let most = slice.max_len();
+            let max_len = slice.max_len();
             let chunks = wait(slice.load())?;
-            assert!(chunks.iter().map(Bytes::len).sum::<usize>() <= most);
+            assert!(chunks.iter().map(Bytes::len).sum::<usize>() <= max_len);
             Ok((chunks, None))
         }
         Located::Cached { range, end_offset } => {
             assert!(!range.is_empty(), "a range has at least one batch");
             let len = range.len();
             let mut pieces = Vec::new();
-            let mut rest = range;
-            while !rest.is_empty() {
-                pieces.push(wait(rest.first(700).load()).unwrap());
-                rest.advance(700);
+            let mut remaining = range;
+            while !remaining.is_empty() {
+                pieces.push(wait(remaining.first(700).load()).unwrap());
+                remaining.advance(700);
             }
             assert_eq!(pieces.iter().map(|piece| piece.len() as u64).sum::<u64>(), len);
             Ok((pieces, Some(end_offset)))
@@ -71,7 +71,7 @@ fn batches() -> impl Strategy<Value = Vec<(usize, usize, i64)>> {
 }
 
 /// Generates read requests, with offsets in thousandths of the log end offset.
-fn question() -> impl Strategy<Value = (i64, usize, i64, bool)> {
+fn read_request() -> impl Strategy<Value = (i64, usize, i64, bool)> {
     (0..1_000_i64, prop_oneof![0..300_usize, 0..10_000_usize], 0..1_200_i64, any::<bool>())
 }
 
@@ -81,7 +81,7 @@ proptest! {
     #[test]
     fn a_range_matches_its_batches(
         written in batches(),
-        requests in prop::collection::vec(question(), 1..30),
+        requests in prop::collection::vec(read_request(), 1..30),
         (seed, uncached, slowness) in (any::<u64>(), prop_oneof![Just(0), 0..100_u32], 0..4_u32),
     ) {
         let bench = bench(seed, &written, config(), LIMITS);
@@ -147,7 +147,7 @@ proptest! {
     fn a_corrupt_index_never_yields_wrong_batches(
         written in batches(),
         flips in prop::collection::vec((0..30_u64, 0..16_u64, 0..8_u8), 1..10),
-        requests in prop::collection::vec(question(), 1..10),
+        requests in prop::collection::vec(read_request(), 1..10),
     ) {
         let bench = bench(1, &written, config(), CacheLimits { index_bytes: 0, ..LIMITS });
         let all = bench.read_all(1 << 20);
@@ -249,7 +249,7 @@ fn consumers_at_the_tail_touch_no_file() {
 }
 
 #[test]
-fn rot_of_cold_data_is_noticed() {
+fn corruption_in_cold_data_is_detected() {
     let bench = bench(1, &[(1_000, 1, 0); 5], LogConfig { segment_bytes: 1 << 20, ..config() }, LIMITS);
     let path = super::bench::dir().join("00000000000000000000.log");
     bench.disk.flip_bit(&path, 500, 3).unwrap();
@@ -263,19 +263,19 @@ fn rot_of_cold_data_is_noticed() {
 
 /// Locating a range pulls its start into the page cache. With small batches, that can be the whole range.
 #[test]
-fn rot_of_what_was_cold_a_moment_ago_is_noticed() {
+fn corruption_in_data_cached_by_the_lookup_is_detected() {
     let bench = bench(1, &[(1_000, 1, 0); 5], LogConfig { segment_bytes: 1 << 20, ..config() }, LIMITS);
     bench.disk.flip_bit(&super::bench::dir().join("00000000000000000000.log"), 500, 3).unwrap();
     let mut waited = 0;
     for _ in 0..20 {
         bench.disk.set_uncached(100);
         bench.disk.set_slowness(4);
-        let mut looking = pin!(bench.log.read(0, 1 << 20, i64::MAX, true).unwrap().locate());
-        let now = looking.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+        let mut locating = pin!(bench.log.read(0, 1 << 20, i64::MAX, true).unwrap().locate());
+        let now = locating.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         bench.disk.set_uncached(0);
         if now.is_pending() {
             waited += 1;
-            let Located::Cold(slice) = wait(looking).unwrap() else {
+            let Located::Cold(slice) = wait(locating).unwrap() else {
                 panic!("expected a cold read, since locating went to disk")
             };
             assert!(matches!(wait(slice.load()), Err(ReadError::Corrupt { offset: 0, position: 0, .. })));
@@ -285,7 +285,7 @@ fn rot_of_what_was_cold_a_moment_ago_is_noticed() {
 }
 
 #[test]
-fn batches_longer_than_what_is_read_ahead_come_whole() {
+fn batches_larger_than_the_read_ahead_are_returned_whole() {
     let config = LogConfig { segment_bytes: 100 << 20, ..LogConfig::default() };
     let bench = bench(11, &[(1_500_000, 2, 0); 5], config, LIMITS);
     bench.disk.set_uncached(100);

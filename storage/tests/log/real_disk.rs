@@ -18,7 +18,7 @@ use goatq_storage::{
 };
 
 use super::{
-    bench::{Remembered, batch, batches_of, wait},
+    bench::{MemoryCheckpoints, batch, batches_of, wait},
     last_block::JOURNAL,
     timestamps::{compact, retain},
 };
@@ -55,7 +55,8 @@ impl RealLog {
             log_start_offset: 0,
             first_dirty_offset: 0,
         };
-        let log = Log::open(&resources, &commit, Arc::new(Remembered::default()), Arc::new(NoListener), options, NOW);
+        let log =
+            Log::open(&resources, &commit, Arc::new(MemoryCheckpoints::default()), Arc::new(NoListener), options, NOW);
         Self { disk, commit, log: log.unwrap() }
     }
 
@@ -65,7 +66,7 @@ impl RealLog {
             let batch = batch(BatchOptions::default(), -1, &[(Some("k"), Some(&letter.repeat(len)))]);
             let options = AppendOptions { leader_epoch: 0, origin: Origin::Coordinator, now_ms: NOW };
             self.log.append(vec![batch], options).unwrap();
-            wait(self.commit.turn());
+            wait(self.commit.commit_round());
             self.commit.journal().unwrap().prepare().unwrap();
         }
         self.log.checkpoint(NOW).unwrap();
@@ -73,7 +74,7 @@ impl RealLog {
 
     fn repair_first_segment(&self) {
         let stored = self.log.read(0, 1 << 20, i64::MAX, true).unwrap().load_now().unwrap();
-        let mut repair = self.log.heal(0, NOW).unwrap().unwrap();
+        let mut repair = self.log.begin_repair(0, NOW).unwrap().unwrap();
         repair.add(&batches_of(&stored)).unwrap();
         assert!(repair.finish(NOW).unwrap());
     }

@@ -37,7 +37,7 @@ fn only_batches_in_both_the_file_and_the_manifest_are_recovered() {
         let mut bench = Bench::new(seed, LogConfig::default());
         bench.append(batch(BatchOptions::default(), 1_000, &[(None, Some("first"))])).unwrap();
         bench.checkpoint();
-        bench.remembered.recovery_points.lock().insert("t-0".to_owned(), recovery_point);
+        bench.checkpoints.recovery_points.lock().insert("t-0".to_owned(), recovery_point);
         write(&bench, "log.recycled", batches(&stored).iter().flat_map(Batch::to_bytes));
         let own = batches(&["new"; 4]);
         if let Some(listed) = listed {

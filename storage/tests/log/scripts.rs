@@ -230,13 +230,13 @@ impl Script {
                         Ok(slice) => slice,
                         Err(error) => return format!("error: {error}\n"),
                     };
-                let place = if slice.in_memory().is_some() { "memory" } else { "disk" };
+                let source = if slice.in_memory().is_some() { "memory" } else { "disk" };
                 match wait(slice.load()) {
                     Ok(chunks) => {
                         let batches: String = batches_of(&chunks).iter().map(describe_batch).collect();
-                        format!("{place}\n{batches}")
+                        format!("{source}\n{batches}")
                     }
-                    Err(error) => format!("{place}\nerror: {error}\n"),
+                    Err(error) => format!("{source}\nerror: {error}\n"),
                 }
             }
             "read-all" => {

@@ -24,26 +24,26 @@ fn gated_disk(gate: Arc<Mutex<Option<Gate>>>) -> HookedDisk {
     HookedDisk::new(SimDisk::new(1), move |change, path| {
         let is_log = path.extension().is_some_and(|extension| extension == "log");
         let gate = if change == Change::Sync && is_log { gate.lock().take() } else { None };
-        if let Some((begun, go_on)) = gate {
-            begun.send(()).unwrap();
-            go_on.recv().unwrap();
+        if let Some((started_tx, resume)) = gate {
+            started_tx.send(()).unwrap();
+            resume.recv().unwrap();
         }
     })
 }
 
 #[test]
-fn a_deletion_waits_for_a_checkpoint_and_never_takes_its_files_away() {
+fn deletion_waits_for_a_running_checkpoint() {
     let gate = Arc::default();
     let disk = gated_disk(Arc::clone(&gate));
     let dir = LogDir::open(Arc::new(disk), Path::new(DIR), config()).unwrap();
     append(&dir.open_log(request("t", 0), 0).unwrap(), b"value");
 
-    let (begun, has_begun) = mpsc::channel();
-    let (go_on, may_go_on) = mpsc::channel();
-    *gate.lock() = Some((begun, may_go_on));
+    let (started_tx, started_rx) = mpsc::channel();
+    let (resume, resume_rx) = mpsc::channel();
+    *gate.lock() = Some((started_tx, resume_rx));
     std::thread::scope(|scope| {
         scope.spawn(|| dir.checkpoint(0));
-        has_begun.recv().unwrap();
+        started_rx.recv().unwrap();
         let (deleted, is_deleted) = mpsc::channel();
         let dir = &dir;
         scope.spawn(move || {
@@ -52,7 +52,7 @@ fn a_deletion_waits_for_a_checkpoint_and_never_takes_its_files_away() {
         });
         // This is long enough for the deletion to finish if it did not wait.
         is_deleted.recv_timeout(Duration::from_millis(100)).unwrap_err();
-        go_on.send(()).unwrap();
+        resume.send(()).unwrap();
         is_deleted.recv().unwrap();
     });
     assert_eq!(dir.health().poison_reason(), None);

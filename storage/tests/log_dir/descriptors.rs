@@ -9,19 +9,19 @@ fn small() -> LogRequest {
 }
 
 #[test]
-fn appends_that_need_a_file_are_refused_and_go_on() {
+fn appends_that_need_a_descriptor_fail_and_later_succeed() {
     let disk = SimDisk::new(1);
     let dir = open(&disk);
     let log = dir.open_log(small(), 0).unwrap();
     append(&log, &[1; 900]);
     commit(&dir);
     disk.set_out_of_descriptors(true);
-    let mut refused = 0;
+    let mut rejected = 0;
     for _ in 0..20 {
-        refused += usize::from(append_as(&log, &[1; 900], Origin::Client).is_err());
+        rejected += usize::from(append_as(&log, &[1; 900], Origin::Client).is_err());
         commit(&dir);
     }
-    assert!(refused > 10, "a segment holds four batches");
+    assert!(rejected > 10, "a segment holds four batches");
     let end = log.log_end_offset();
     assert_eq!(log.durable_end(), end, "accepted appends become durable");
     // Maintenance fails harmlessly.
@@ -45,7 +45,7 @@ fn appends_that_need_a_file_are_refused_and_go_on() {
 
 /// A log whose creation first failed for lack of descriptors is durable once a retry succeeds.
 #[test]
-fn a_log_that_was_half_made_is_there_after_a_crash() {
+fn a_log_created_on_retry_survives_a_crash() {
     for seed in 0..20 {
         let disk = SimDisk::new(seed);
         let dir = open(&disk);
@@ -63,7 +63,7 @@ fn a_log_that_was_half_made_is_there_after_a_crash() {
 }
 
 #[test]
-fn a_clean_end_without_descriptors_leaves_no_failed_directory() {
+fn shutdown_without_descriptors_does_not_poison_the_directory() {
     let disk = SimDisk::new(1);
     let journal = JournalLimits { slot_bytes: 512 << 10, patience: 1, ..JournalLimits::default() };
     let dir = LogDir::open(Arc::new(disk.clone()), Path::new(DIR), LogDirConfig { journal, ..config() }).unwrap();

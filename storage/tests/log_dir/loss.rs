@@ -35,7 +35,7 @@ fn reopen(disk: &SimDisk) -> (Arc<LogDir>, Arc<Log>) {
 }
 
 #[test]
-fn a_flipped_bit_behind_the_recovery_point_is_told_until_somebody_knows() {
+fn a_bit_flip_past_the_recovery_point_is_reported_until_cleared() {
     let disk = SimDisk::new(1);
     let segments = acknowledged(&disk);
     disk.flip_bit(&segments[1], 100, 3).unwrap();
@@ -54,7 +54,7 @@ fn a_flipped_bit_behind_the_recovery_point_is_told_until_somebody_knows() {
 }
 
 #[test]
-fn a_flipped_bit_in_the_growing_segment_is_told_where_whole_batches_follow() {
+fn a_bit_flip_in_the_active_segment_is_reported_if_valid_batches_follow() {
     let disk = SimDisk::new(1);
     let segments = acknowledged(&disk);
     disk.flip_bit(segments.last().unwrap(), 100, 3).unwrap();
@@ -62,7 +62,7 @@ fn a_flipped_bit_in_the_growing_segment_is_told_where_whole_batches_follow() {
 }
 
 #[test]
-fn what_the_recovery_point_proves_is_lacked_for_certain() {
+fn missing_data_below_the_recovery_point_is_a_certain_loss() {
     let disk = SimDisk::new(1);
     let segments = acknowledged(&disk);
     let (dir, log) = reopen(&disk.restart());
@@ -78,7 +78,7 @@ fn what_the_recovery_point_proves_is_lacked_for_certain() {
 }
 
 #[test]
-fn nothing_is_told_where_nothing_was_acknowledged() {
+fn losing_unacknowledged_data_is_not_reported() {
     for seed in 0..50 {
         let disk = SimDisk::new(seed);
         acknowledged(&disk);
@@ -93,7 +93,7 @@ fn nothing_is_told_where_nothing_was_acknowledged() {
 }
 
 #[test]
-fn what_is_given_up_is_not_looked_for() {
+fn discarding_committed_records_lowers_the_checkpointed_high_watermark() {
     let disk = SimDisk::new(1);
     let dir = open(&disk);
     let log = dir.open_log(small("t"), 0).unwrap();
@@ -106,7 +106,7 @@ fn what_is_given_up_is_not_looked_for() {
 }
 
 #[test]
-fn a_directory_that_was_taken_away_is_told() {
+fn a_missing_partition_directory_is_reported() {
     let disk = SimDisk::new(1);
     acknowledged(&disk);
     let (dir, log) = reopen(&disk.restart());
@@ -124,7 +124,7 @@ fn a_directory_that_was_taken_away_is_told() {
 }
 
 #[test]
-fn a_vanished_log_is_remembered_until_it_is_made_anew() {
+fn a_vanished_log_is_tracked_until_it_is_recreated() {
     let disk = SimDisk::new(1);
     acknowledged(&disk);
     let (dir, log) = reopen(&disk.restart());
@@ -147,13 +147,13 @@ fn a_vanished_log_is_remembered_until_it_is_made_anew() {
 }
 
 #[test]
-fn damage_at_the_proven_end_is_told_and_met_by_readers() {
-    for in_order in [false, true] {
+fn a_corrupt_checkpointed_tail_is_reported_and_fails_reads() {
+    for clean in [false, true] {
         let disk = SimDisk::new(1);
         let segments = acknowledged(&disk);
         let (dir, log) = reopen(&disk.restart());
         dir.checkpoint(0).unwrap();
-        if in_order {
+        if clean {
             dir.close_clean(-1, 0).unwrap();
         }
         drop((dir, log));
@@ -163,17 +163,13 @@ fn damage_at_the_proven_end_is_told_and_met_by_readers() {
         let position = file.len().unwrap() - batch(0, &[1; 900]).size() as u64;
         file.write_at(&[IoSlice::new(&[0; 61])], position).unwrap();
         let (_dir, log) = reopen(&disk);
-        assert_eq!(
-            (log.log_end_offset(), log.loss()),
-            (20, Some(Loss { until: Some(20) })),
-            "clean shutdown: {in_order}"
-        );
-        assert!(log.read(19, 1 << 20, 20, true).unwrap().load_now().is_err(), "clean shutdown: {in_order}");
+        assert_eq!((log.log_end_offset(), log.loss()), (20, Some(Loss { until: Some(20) })), "clean shutdown: {clean}");
+        assert!(log.read(19, 1 << 20, 20, true).unwrap().load_now().is_err(), "clean shutdown: {clean}");
     }
 }
 
 #[test]
-fn nobody_misses_a_log_that_was_deleted() {
+fn a_deleted_log_is_not_reported_as_lost() {
     let disk = SimDisk::new(1);
     acknowledged(&disk);
     let (dir, log) = reopen(&disk.restart());

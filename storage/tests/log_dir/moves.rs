@@ -49,27 +49,27 @@ fn move_log(from: &LogDir, to: &LogDir) -> (Arc<Log>, Vec<u8>) {
     let log = from.log("t", 0).unwrap();
     let future = to.begin_future(request("t", 0), Uuid([5; 16]), 0).unwrap();
     copy(&log, future.log());
-    let moved = to.take_over(&future, from.moves("t", 0) + 1, request("t", 0), 0).unwrap();
+    let moved = to.promote_future(&future, from.moves("t", 0) + 1, request("t", 0), 0).unwrap();
     from.delete_logs(&[("t", 0)], 0, || Uuid([6; 16])).unwrap();
-    to.remember_arrivals().unwrap();
+    to.write_checkpoint_files().unwrap();
     let bytes = bytes_of(&moved);
     (moved, bytes)
 }
 
 /// Returns the directory with the authoritative copy: the one with the higher move count.
-fn home(dirs: &[Arc<LogDir>; 2]) -> &Arc<LogDir> {
+fn current_dir(dirs: &[Arc<LogDir>; 2]) -> &Arc<LogDir> {
     let has = |dir: &&Arc<LogDir>| dir.found().iter().any(|found| found.topic == "t" && found.partition == 0);
     dirs.iter().filter(has).max_by_key(|dir| dir.moves("t", 0)).expect("the log is gone")
 }
 
 #[test]
-fn a_crash_at_any_moment_leaves_the_log_whole() {
+fn a_crash_at_any_point_leaves_the_log_intact() {
     let sim = SimDisk::new(11);
     let (images, armed) = (Arc::new(Mutex::new(Vec::new())), Arc::new(AtomicBool::new(false)));
-    let (taken, is_armed, camera) = (images.clone(), armed.clone(), sim.clone());
+    let (captured, is_armed, source) = (images.clone(), armed.clone(), sim.clone());
     let hook = move |_, _: &Path| {
         if is_armed.load(Ordering::Relaxed) {
-            taken.lock().push(camera.crash_image());
+            captured.lock().push(source.crash_image());
         }
     };
     let disk: Arc<dyn Disk> = Arc::new(HookedDisk::new(sim, hook));
@@ -79,10 +79,10 @@ fn a_crash_at_any_moment_leaves_the_log_whole() {
     dirs[0].checkpoint(0).unwrap();
     let before = bytes_of(&log);
     armed.store(true, Ordering::Relaxed);
-    let (_, there) = move_log(&dirs[0], &dirs[1]);
+    let (_, moved) = move_log(&dirs[0], &dirs[1]);
     let (log, back) = move_log(&dirs[1], &dirs[0]);
     armed.store(false, Ordering::Relaxed);
-    assert!(there == before && back == before);
+    assert!(moved == before && back == before);
     append_many(&log, 1, b"where it is now");
     assert_eq!(log.log_end_offset(), i64::try_from(RECORDS).unwrap() + 1);
 
@@ -91,13 +91,13 @@ fn a_crash_at_any_moment_leaves_the_log_whole() {
     for (at, image) in images.into_iter().enumerate() {
         let disk: Arc<dyn Disk> = Arc::new(image);
         let dirs = open_both(&disk);
-        let log = home(&dirs).open_log(request("t", 0), 0).unwrap();
+        let log = current_dir(&dirs).open_log(request("t", 0), 0).unwrap();
         assert!(bytes_of(&log) == before, "crash {at}: {log:?}");
     }
 }
 
 #[test]
-fn what_comes_after_a_move_is_never_lost_to_the_copy_it_left() {
+fn appends_after_a_move_are_not_lost_to_the_old_copy() {
     for seed in 0..50 {
         let sim = SimDisk::new(seed);
         let disk: Arc<dyn Disk> = Arc::new(sim.clone());
@@ -115,7 +115,7 @@ fn what_comes_after_a_move_is_never_lost_to_the_copy_it_left() {
 }
 
 #[test]
-fn a_copy_that_is_not_finished_counts_for_nothing() {
+fn an_unfinished_future_log_is_ignored() {
     let sim = SimDisk::new(1);
     let disk: Arc<dyn Disk> = Arc::new(sim.clone());
     let dirs = open_both(&disk);

@@ -16,15 +16,15 @@ use super::{DIR, append, append_as, commit, config, open, request};
 const MIB: u64 = 1 << 20;
 
 /// Appends until space runs out, and returns the number of successful appends.
-fn until_refused(log: &Log, origin: Origin) -> i64 {
+fn append_until_full(log: &Log, origin: Origin) -> i64 {
     let mut appended = 0;
-    let refusal = loop {
+    let rejection = loop {
         match append_as(log, &[1; 100_000], origin) {
             Ok(_) => appended += 1,
             Err(error) => break error,
         }
     };
-    assert!(matches!(refusal, AppendError::OutOfSpace), "{refusal}");
+    assert!(matches!(rejection, AppendError::OutOfSpace), "{rejection}");
     appended
 }
 
@@ -34,7 +34,7 @@ fn below_the_reserve_clients_are_refused_and_coordinators_are_not() {
     disk.set_capacity(40 * MIB);
     let dir = open(&disk);
     let log = dir.open_log(request("t", 0), 0).unwrap();
-    let appended = until_refused(&log, Origin::Client);
+    let appended = append_until_full(&log, Origin::Client);
     let free = disk.space(Path::new(DIR)).unwrap().available;
     assert!((MIB..2 * MIB).contains(&free), "{free} of the 2 MiB are left");
     append_as(&log, b"offsets", Origin::Coordinator).unwrap();
@@ -54,14 +54,14 @@ fn open_log(dir: &LogDir, preallocate: bool, durability: Durability) -> Arc<Log>
 }
 
 /// Returns whether a full disk accepts an append to a log that is new, truncated, or reopened after a kill.
-fn taken_when_full(preallocate: bool, durability: Durability) -> [bool; 3] {
+fn accepted_when_full(preallocate: bool, durability: Durability) -> [bool; 3] {
     let disk = SimDisk::new(1);
     let dir = open(&disk);
     let log = open_log(&dir, preallocate, durability);
-    let one = [1; 100_000];
-    let takes = |disk: &SimDisk, dir: &LogDir, log: &Log| {
+    let value = [1; 100_000];
+    let accepts = |disk: &SimDisk, dir: &LogDir, log: &Log| {
         disk.set_capacity(disk.used());
-        let appended = append_as(log, &one, Origin::Coordinator);
+        let appended = append_as(log, &value, Origin::Coordinator);
         commit(dir);
         // Journaled data needs space when it is written to its segment. There is no space for the checkpoint's own
         // files.
@@ -74,18 +74,18 @@ fn taken_when_full(preallocate: bool, durability: Durability) -> [bool; 3] {
     append(&log, b"x");
     append(&log, b"y");
     commit(&dir);
-    let new = takes(&disk, &dir, &log);
+    let new = accepts(&disk, &dir, &log);
     log.truncate_to(1).unwrap();
-    let cut = takes(&disk, &dir, &log);
+    let truncated = accepts(&disk, &dir, &log);
     drop((dir, log));
     let disk = disk.restart();
     let dir = open(&disk);
     let log = open_log(&dir, preallocate, durability);
-    [new, cut, takes(&disk, &dir, &log)]
+    [new, truncated, accepts(&disk, &dir, &log)]
 }
 
 #[test]
-fn a_log_that_finds_no_room_in_advance_begins_rolls_and_is_cut_all_the_same() {
+fn a_log_works_when_preallocation_fails() {
     let disk = SimDisk::new(1);
     let dir = open(&disk);
     disk.set_capacity(disk.used() + MIB / 2);
@@ -95,22 +95,22 @@ fn a_log_that_finds_no_room_in_advance_begins_rolls_and_is_cut_all_the_same() {
     assert_eq!(append(&log, b"y"), 7);
     log.truncate_to(7).unwrap();
     assert_eq!(append(&log, b"z"), 7);
-    let taken = until_refused(&log, Origin::Coordinator);
-    assert!((1..6).contains(&taken), "{taken}");
+    let accepted = append_until_full(&log, Origin::Coordinator);
+    assert!((1..6).contains(&accepted), "{accepted}");
     assert!(!dir.health().is_poisoned());
 }
 
 #[test]
-fn room_that_was_taken_in_advance_is_there_when_the_disk_is_full() {
+fn preallocated_space_is_usable_on_a_full_disk() {
     for durability in [Durability::PageCache, Durability::Fsync] {
-        assert_eq!(taken_when_full(true, durability), [true; 3], "{durability:?}");
-        assert_eq!(taken_when_full(false, durability), [false; 3], "{durability:?}");
+        assert_eq!(accepted_when_full(true, durability), [true; 3], "{durability:?}");
+        assert_eq!(accepted_when_full(false, durability), [false; 3], "{durability:?}");
     }
 }
 
 /// Records that are only in the journal are followed by records for which the segment has no space.
 #[test]
-fn the_journal_keeps_what_has_found_no_room_in_its_segment() {
+fn the_journal_keeps_data_that_a_full_disk_kept_from_its_segment() {
     let disk = SimDisk::new(1);
     let journal = JournalLimits {
         slot_bytes: 64 << 10,

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use goatq_protocol::record::{BATCH_HEADER_LEN, BatchHeader};
 
 struct Chunks<'a> {
-    rest: std::slice::Iter<'a, Bytes>,
+    remaining: std::slice::Iter<'a, Bytes>,
     current: &'a [u8],
 }
 
@@ -17,9 +17,9 @@ impl Chunks<'_> {
             }
             let len = out.len().min(self.current.len());
             let (now, later) = out.split_at_mut(len);
-            let (taken, rest) = self.current.split_at(len);
+            let (taken, remaining) = self.current.split_at(len);
             now.copy_from_slice(taken);
-            (out, self.current) = (later, rest);
+            (out, self.current) = (later, remaining);
         }
         true
     }
@@ -37,7 +37,7 @@ impl Chunks<'_> {
     }
 
     fn next(&mut self) -> bool {
-        match self.rest.next() {
+        match self.remaining.next() {
             Some(chunk) => {
                 self.current = chunk;
                 true
@@ -62,7 +62,7 @@ pub(in crate::api) struct Span {
 
 /// Returns the spans of all complete batches.
 pub(in crate::api) fn spans(chunks: &[Bytes]) -> Vec<Span> {
-    let mut chunks = Chunks { rest: chunks.iter(), current: &[] };
+    let mut chunks = Chunks { remaining: chunks.iter(), current: &[] };
     let (mut spans, mut position) = (Vec::new(), 0);
     let mut head = [0; BATCH_HEADER_LEN];
     while chunks.read(&mut head) {
@@ -88,23 +88,23 @@ pub(in crate::api) fn spans(chunks: &[Bytes]) -> Vec<Span> {
 
 /// Returns the chunks covering the batches that contain offsets `first` through `last`, without copying.
 pub(in crate::api) fn slice(chunks: &[Bytes], spans: &[Span], first: i64, last: i64) -> Vec<Bytes> {
-    let mut wanted = spans.iter().filter(|span| span.last >= first && span.first <= last);
-    let Some(begin) = wanted.next() else { return Vec::new() };
-    let end = wanted.next_back().unwrap_or(begin);
+    let mut overlapping = spans.iter().filter(|span| span.last >= first && span.first <= last);
+    let Some(begin) = overlapping.next() else { return Vec::new() };
+    let end = overlapping.next_back().unwrap_or(begin);
     let (begin, end) = (begin.position, end.position + end.len);
     let mut position = 0;
-    let cut = |chunk: &Bytes| {
+    let trim = |chunk: &Bytes| {
         let start = position;
         position += chunk.len();
         let (from, to) = (begin.max(start), end.min(position));
         (from < to).then(|| chunk.slice(from - start..to - start))
     };
-    chunks.iter().filter_map(cut).collect()
+    chunks.iter().filter_map(trim).collect()
 }
 
 /// Returns the offset following the last batch.
-pub(super) fn end_of(chunks: &[Bytes]) -> Option<i64> {
-    let mut chunks = Chunks { rest: chunks.iter(), current: &[] };
+pub(super) fn next_offset_after(chunks: &[Bytes]) -> Option<i64> {
+    let mut chunks = Chunks { remaining: chunks.iter(), current: &[] };
     let mut end = None;
     let mut head = [0; BATCH_HEADER_LEN];
     while chunks.read(&mut head) {
@@ -140,9 +140,9 @@ mod tests {
     }
 
     #[test]
-    fn nothing_has_no_end() {
-        assert_eq!(end_of(&[]), None);
-        assert_eq!(end_of(&[Bytes::from_static(b"short")]), None);
+    fn empty_or_short_input_has_no_next_offset() {
+        assert_eq!(next_offset_after(&[]), None);
+        assert_eq!(next_offset_after(&[Bytes::from_static(b"short")]), None);
     }
 
     proptest! {
@@ -158,7 +158,7 @@ mod tests {
                 chunks.push(rest.split_to(cut.min(rest.len())));
             }
             chunks.push(rest);
-            prop_assert_eq!(end_of(&chunks), Some(end));
+            prop_assert_eq!(next_offset_after(&chunks), Some(end));
             let all = spans(&chunks);
             prop_assert_eq!(all.len(), sizes.len());
             let middle = all[all.len() / 2];

@@ -12,12 +12,12 @@ use goatq_protocol::ErrorCode;
 use goatq_storage::log::{AbortedTxn, FileRange, Located, LogSlice};
 use tokio::time::Instant;
 
-use super::super::partition_error::damage_code;
-use super::answer::Answer;
-use super::batches::end_of;
-use super::read::{Reading, Target};
+use super::super::partition_error::report_read_error;
+use super::answer::PartitionResult;
+use super::batches::next_offset_after;
+use super::read::{FetchOperation, Target};
 use crate::fetch::planner::Isolation;
-use crate::fetch::session::{Asked, Kind};
+use crate::fetch::session::{Kind, SessionPartition};
 use crate::net::budget::{Charge, MemoryBudget};
 use crate::node::Node;
 use crate::partition::{Partition, PartitionRead, PartitionReadError};
@@ -27,28 +27,28 @@ use crate::purgatory::Watch;
 const MEMORY_WAIT: Duration = Duration::from_millis(500);
 
 /// File ranges up to this size are copied into the response.
-const COPY_BYTES: u64 = 8 << 10;
+const MAX_COPY_BYTES: u64 = 8 << 10;
 
 /// Maximum bytes one response reads from disk, unless its first batch is larger. Catch-up consumers get smaller
 /// responses, leaving the disk and memory to other clients while they process each one.
-const COLD_BYTES: usize = 1 << 20;
+const MAX_DISK_READ_BYTES: usize = 1 << 20;
 
 /// Records of one partition.
 #[derive(Debug)]
-pub(super) enum Found {
+pub(super) enum FetchedRecords {
     Memory(Vec<Bytes>),
     File(FileRange),
     /// Read from disk into memory.
     Disk(Vec<Bytes>),
 }
 
-impl Default for Found {
+impl Default for FetchedRecords {
     fn default() -> Self {
         Self::Memory(Vec::new())
     }
 }
 
-impl Found {
+impl FetchedRecords {
     pub(super) fn len(&self) -> u64 {
         match self {
             Self::Memory(chunks) | Self::Disk(chunks) => chunks.iter().map(|chunk| chunk.len() as u64).sum(),
@@ -72,10 +72,10 @@ enum Source {
 }
 
 impl Source {
-    const NOTHING: Self = Self::Memory(Vec::new());
+    const EMPTY: Self = Self::Memory(Vec::new());
 
     /// Returns the bytes of memory the records occupy until they are sent.
-    fn held(&self) -> usize {
+    fn memory_bytes(&self) -> usize {
         match self {
             Self::Memory(chunks) => chunks.iter().map(Bytes::len).sum(),
             Self::File(..) => 0,
@@ -85,7 +85,7 @@ impl Source {
     }
 }
 
-impl Reading<'_> {
+impl FetchOperation<'_> {
     /// Leaves all records out of the response. Offsets and errors remain.
     pub(super) fn withhold_records(&mut self) {
         for read in self.targets.iter_mut().flat_map(|target| &mut target.read) {
@@ -95,53 +95,55 @@ impl Reading<'_> {
 
     /// Locates the records and loads those that cannot be sent in place. Also returns their charge against the response
     /// memory budget.
-    pub(super) async fn load(self) -> (Vec<(Asked, Answer)>, Watch, Option<Charge>) {
-        let Self { cx, wanted, deadline, targets, mut watch, kind, .. } = self;
+    pub(super) async fn load(self) -> (Vec<(SessionPartition, PartitionResult)>, Watch, Option<Charge>) {
+        let Self { cx, params, deadline, targets, mut watch, kind, .. } = self;
         let mut sources = Vec::with_capacity(targets.len());
         let mut parts = Vec::with_capacity(targets.len());
         let mut cold = 0;
         for target in targets {
             // A follower's partitions never go idle, because each fetch must report its progress on all of them.
-            let may_rest = kind != Kind::Sessionless && wanted.follower.is_none();
-            let watched = may_rest && target.is_quiet(cx, wanted.isolation, &mut watch);
-            let Target { asked, partition, read, diverging, nearer, .. } = target;
+            let may_idle = kind != Kind::Sessionless && params.follower.is_none();
+            let watched = may_idle && target.is_idle(cx, params.isolation, &mut watch);
+            let Target { requested, partition, read, diverging, preferred_replica, .. } = target;
             let log_start = match (&partition, &read) {
                 // A follower that has fallen out of range resumes from this log's start offset.
-                (Ok(partition), Err(ErrorCode::OffsetOutOfRange)) if wanted.follower.is_some() => {
+                (Ok(partition), Err(ErrorCode::OffsetOutOfRange)) if params.follower.is_some() => {
                     partition.log_start_offset()
                 }
                 _ => -1,
             };
             // Records sent to a follower are always verified, even when they come from the page cache.
-            let verified = wanted.follower.is_some();
-            let place = (asked.position.fetch_offset, verified);
-            let (part, mut source) = locate(partition, read, place, diverging, watched).await;
+            let verified = params.follower.is_some();
+            let read_options = (requested.position.fetch_offset, verified);
+            let (part, mut source) = locate(partition, read, read_options, diverging, watched).await;
             if let Source::Cold(slice) = &source {
                 let before = cold;
                 cold += slice.max_len();
-                if before > 0 && cold > COLD_BYTES {
-                    source = Source::NOTHING;
+                if before > 0 && cold > MAX_DISK_READ_BYTES {
+                    source = Source::EMPTY;
                 }
             }
-            parts.push((asked, log_start, nearer, part));
+            parts.push((requested, log_start, preferred_replica, part));
             sources.push(source);
         }
-        let charge = pay(&cx.node.fetch.budget, deadline, &mut sources).await;
-        copy(&mut sources);
-        let mut answers = Vec::with_capacity(parts.len());
-        for ((asked, log_start_offset, nearer, part), source) in parts.into_iter().zip(sources) {
-            let answer = match part {
-                Ok(part) => Answer { nearer, ..part.answer(&cx.node, source, wanted.isolation).await },
-                Err(error) => Answer { log_start_offset, ..Answer::failed(error) },
+        let charge = reserve_memory(&cx.node.fetch.budget, deadline, &mut sources).await;
+        copy_small_ranges(&mut sources);
+        let mut results = Vec::with_capacity(parts.len());
+        for ((requested, log_start_offset, preferred_replica, part), source) in parts.into_iter().zip(sources) {
+            let result = match part {
+                Ok(part) => {
+                    PartitionResult { preferred_replica, ..part.into_result(&cx.node, source, params.isolation).await }
+                }
+                Err(error) => PartitionResult { log_start_offset, ..PartitionResult::failed(error) },
             };
-            answers.push((asked, answer));
+            results.push((requested, result));
         }
-        (answers, watch, charge)
+        (results, watch, charge)
     }
 }
 
 /// Records bytes sent to a follower in the metrics and the replication throttle.
-fn count_copied(node: &Node, partition: &Partition, bytes: u64) {
+fn record_replicated_bytes(node: &Node, partition: &Partition, bytes: u64) {
     let counts = &node.metrics.replication;
     counts.bytes_out.add(bytes);
     if partition.is_moving() {
@@ -153,7 +155,7 @@ fn count_copied(node: &Node, partition: &Partition, bytes: u64) {
 }
 
 /// A partition whose read succeeded.
-struct Part {
+struct LocatedPartition {
     partition: Arc<Partition>,
     fetch_offset: i64,
     watched: bool,
@@ -169,26 +171,35 @@ async fn locate(
     (fetch_offset, verified): (i64, bool),
     diverging: Option<(i32, i64)>,
     watched: bool,
-) -> (Result<Part, ErrorCode>, Source) {
+) -> (Result<LocatedPartition, ErrorCode>, Source) {
     let (partition, read) = match (partition, read) {
         (Ok(partition), Ok(read)) => (partition, read),
-        (Err(error), _) | (_, Err(error)) => return (Err(error), Source::NOTHING),
+        (Err(error), _) | (_, Err(error)) => return (Err(error), Source::EMPTY),
     };
     let PartitionRead { high_watermark, last_stable_offset, log_start_offset, slice, .. } = read;
-    let part =
-        Part { partition, fetch_offset, watched, diverging, high_watermark, last_stable_offset, log_start_offset };
+    let part = LocatedPartition {
+        partition,
+        fetch_offset,
+        watched,
+        diverging,
+        high_watermark,
+        last_stable_offset,
+        log_start_offset,
+    };
     let source = match slice.map(|slice| if verified { Err(slice) } else { Ok(slice.locate()) }) {
-        None => Source::NOTHING,
+        None => Source::EMPTY,
         Some(Err(slice)) => match slice.in_memory() {
             Some(chunks) => Source::Memory(chunks.to_vec()),
             None => Source::Cold(slice),
         },
         Some(Ok(located)) => match located.await {
             Ok(Located::Memory(chunks)) => Source::Memory(chunks),
-            Ok(Located::Cached { range, end_offset }) if range.len() <= COPY_BYTES => Source::Copy(range, end_offset),
+            Ok(Located::Cached { range, end_offset }) if range.len() <= MAX_COPY_BYTES => {
+                Source::Copy(range, end_offset)
+            }
             Ok(Located::Cached { range, end_offset }) => Source::File(range, end_offset),
             Ok(Located::Cold(slice)) => Source::Cold(slice),
-            Err(error) => return (Err(part.failed(&error.into())), Source::NOTHING),
+            Err(error) => return (Err(part.record_failure(&error.into())), Source::EMPTY),
         },
     };
     (Ok(part), source)
@@ -196,50 +207,50 @@ async fn locate(
 
 /// Reserves memory for the records from the response budget. If only some is available, the response shrinks. If none
 /// becomes available in time, it keeps only the records sent directly from files.
-async fn pay(budget: &MemoryBudget, deadline: Instant, sources: &mut [Source]) -> Option<Charge> {
+async fn reserve_memory(budget: &MemoryBudget, deadline: Instant, sources: &mut [Source]) -> Option<Charge> {
     let (mut total, mut first) = (0_usize, 0);
-    for held in sources.iter().map(Source::held) {
-        total += held;
+    for memory_bytes in sources.iter().map(Source::memory_bytes) {
+        total += memory_bytes;
         if first == 0 {
-            first = held;
+            first = memory_bytes;
         }
     }
     if total == 0 {
         return None;
     }
-    let paid = match budget.try_charge_between(first, total) {
-        Some(paid) => Some(paid),
+    let reserved = match budget.try_charge_between(first, total) {
+        Some(reserved) => Some(reserved),
         None => {
             let deadline = deadline.max(Instant::now() + MEMORY_WAIT);
             tokio::time::timeout_at(deadline, budget.charge(first)).await.ok().map(|charge| (first, charge))
         }
     };
-    let granted = paid.as_ref().map_or(0, |(bytes, _)| *bytes);
+    let granted = reserved.as_ref().map_or(0, |(bytes, _)| *bytes);
     if granted < total {
-        cut(sources, granted, paid.is_some());
+        trim_to_budget(sources, granted, reserved.is_some());
     }
-    paid.map(|(_, charge)| charge)
+    reserved.map(|(_, charge)| charge)
 }
 
 /// Keeps the first source that needs memory, plus as many others as fit in `bytes`.
-fn cut(sources: &mut [Source], bytes: usize, mut first: bool) {
-    let mut left = bytes;
+fn trim_to_budget(sources: &mut [Source], bytes: usize, mut first: bool) {
+    let mut remaining = bytes;
     for source in sources {
-        let held = source.held();
-        if held == 0 {
+        let memory_bytes = source.memory_bytes();
+        if memory_bytes == 0 {
             continue;
         }
-        if first || held <= left {
-            left = left.saturating_sub(held);
+        if first || memory_bytes <= remaining {
+            remaining = remaining.saturating_sub(memory_bytes);
             first = false;
         } else {
-            *source = Source::NOTHING;
+            *source = Source::EMPTY;
         }
     }
 }
 
 /// Copies the small file ranges into one buffer. A range that has left the page cache remains a file range.
-fn copy(sources: &mut [Source]) {
+fn copy_small_ranges(sources: &mut [Source]) {
     let small = |source: &Source| if let Source::Copy(range, _) = source { range.len() } else { 0 };
     let total: u64 = sources.iter().map(small).sum();
     if total == 0 {
@@ -264,29 +275,29 @@ fn copy(sources: &mut [Source]) {
     }
 }
 
-impl Part {
-    async fn answer(self, node: &Node, source: Source, isolation: Isolation) -> Answer {
+impl LocatedPartition {
+    async fn into_result(self, node: &Node, source: Source, isolation: Isolation) -> PartitionResult {
         match self.load(source, isolation).await {
             Ok((records, aborted)) => {
                 let counts = self.partition.counts();
                 counts.fetch_requests.add(1);
                 match isolation {
-                    Isolation::LogEnd => count_copied(node, &self.partition, records.len()),
+                    Isolation::LogEnd => record_replicated_bytes(node, &self.partition, records.len()),
                     _ => counts.bytes_out.add(records.len()),
                 }
-                Answer {
+                PartitionResult {
                     error: ErrorCode::None,
                     high_watermark: self.high_watermark,
                     last_stable_offset: self.last_stable_offset,
                     log_start_offset: self.log_start_offset,
                     diverging: self.diverging,
-                    nearer: None,
+                    preferred_replica: None,
                     aborted,
                     records,
                     watched: self.watched,
                 }
             }
-            Err(error) => Answer::failed(self.failed(&error)),
+            Err(error) => PartitionResult::failed(self.record_failure(&error)),
         }
     }
 
@@ -294,18 +305,18 @@ impl Part {
         &self,
         source: Source,
         isolation: Isolation,
-    ) -> Result<(Found, Option<Vec<AbortedTxn>>), PartitionReadError> {
+    ) -> Result<(FetchedRecords, Option<Vec<AbortedTxn>>), PartitionReadError> {
         let (records, end) = match source {
-            Source::File(range, end) | Source::Copy(range, end) => (Found::File(range), Some(end)),
-            Source::Memory(chunks) => (Found::Memory(chunks), None),
-            Source::Cold(slice) => (Found::Disk(slice.load().await?), None),
+            Source::File(range, end) | Source::Copy(range, end) => (FetchedRecords::File(range), Some(end)),
+            Source::Memory(chunks) => (FetchedRecords::Memory(chunks), None),
+            Source::Cold(slice) => (FetchedRecords::Disk(slice.load().await?), None),
         };
         if isolation != Isolation::LastStableOffset {
             return Ok((records, None));
         }
         let end = match &records {
-            Found::Memory(chunks) | Found::Disk(chunks) => end_of(chunks),
-            Found::File(_) => end,
+            FetchedRecords::Memory(chunks) | FetchedRecords::Disk(chunks) => next_offset_after(chunks),
+            FetchedRecords::File(_) => end,
         };
         let aborted = match end {
             Some(end) => self.partition.aborted_transactions(self.fetch_offset, end).await?,
@@ -315,13 +326,13 @@ impl Part {
     }
 
     /// Logs and counts a read failure, and returns the error code for the client.
-    fn failed(&self, error: &PartitionReadError) -> ErrorCode {
+    fn record_failure(&self, error: &PartitionReadError) -> ErrorCode {
         let (partition, offset) = (&self.partition, self.fetch_offset);
         // Retention may have deleted the records since they were located, which is not a fault.
         if !matches!(error, PartitionReadError::OutOfRange { .. }) {
             tracing::error!(?partition, offset, %error, "failed to load records for Fetch; returning an error for the partition");
         }
         partition.counts().failed_fetch_requests.add(1);
-        damage_code(partition, error)
+        report_read_error(partition, error)
     }
 }

@@ -9,18 +9,18 @@ use goatq_protocol::ErrorCode;
 use tokio::time::Instant;
 
 use super::super::RequestContext;
-use super::super::partition_error::{damage_code, leader_code, missing, read_code};
-use super::rack::choose;
+use super::super::partition_error::{leader_code, not_hosted_code, read_code, report_read_error};
+use super::rack::select_replica;
 use crate::fetch::planner::{Isolation, Planner, ReadBounds};
-use crate::fetch::session::{Asked, Begun, Kind, PartitionKey, Position, TopicKey};
-use crate::in_sync::standing;
+use crate::fetch::session::{FetchContext, Kind, PartitionKey, Position, SessionPartition, TopicKey};
+use crate::in_sync::broker_status;
 use crate::partition::{Partition, PartitionRead, PartitionReadError, TopicPartitions};
 use crate::purgatory::{OffsetGate, Watch, Watched};
-use crate::replication::leader::{FollowerFetch, FollowerRefusal, Standing, has_diverged};
+use crate::replication::leader::{BrokerStatus, FollowerFetch, FollowerRefusal, has_diverged};
 
 /// Request-level fetch parameters.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Wanted {
+pub(super) struct FetchParams {
     pub(super) min_bytes: usize,
     pub(super) max_bytes: i32,
     pub(super) max_wait: Duration,
@@ -40,22 +40,22 @@ pub(super) struct Follower {
 
 /// One partition being fetched.
 pub(super) struct Target {
-    pub(super) asked: Asked,
+    pub(super) requested: SessionPartition,
     /// The local replica, or the lookup error.
     pub(super) partition: Result<Arc<Partition>, ErrorCode>,
     /// The result of the latest read.
     pub(super) read: Result<PartitionRead, ErrorCode>,
     pub(super) diverging: Option<(i32, i64)>,
     /// The follower to redirect the consumer to.
-    pub(super) nearer: Option<i32>,
+    pub(super) preferred_replica: Option<i32>,
     /// The last read found nothing, and the watch has not fired since.
-    settled: bool,
+    idle: bool,
 }
 
 /// A fetch in progress.
-pub(super) struct Reading<'a> {
+pub(super) struct FetchOperation<'a> {
     pub(super) cx: &'a RequestContext,
-    pub(super) wanted: Wanted,
+    pub(super) params: FetchParams,
     pub(super) deadline: Instant,
     /// Sorted by session index.
     pub(super) targets: Vec<Target>,
@@ -63,50 +63,66 @@ pub(super) struct Reading<'a> {
     pub(super) watch: Watch,
     pub(super) kind: Kind,
     /// Number of idle session partitions, which are not in `targets`.
-    quiet: usize,
+    idle_count: usize,
     /// The follower and its broker's status. Consumed by the first poll, which records the follower's fetch.
-    arriving: Option<(Follower, Option<Standing>)>,
+    pending_follower_fetch: Option<(Follower, Option<BrokerStatus>)>,
     /// The consumer's rack, if rack-aware replica selection applies.
     rack: Option<ByteString>,
 }
 
-impl<'a> Reading<'a> {
-    pub(super) fn new(cx: &'a RequestContext, wanted: Wanted, rack: Option<ByteString>, begun: Begun<Watch>) -> Self {
-        let Begun { partitions, quiet, watch, kind } = begun;
-        let targets = targets(cx, wanted.follower.is_some(), partitions);
-        let arriving = wanted.follower.map(|follower| (follower, standing(&cx.node.image(), follower.node)));
-        Self { cx, wanted, deadline: Instant::now() + wanted.max_wait, targets, watch, kind, quiet, arriving, rack }
+impl<'a> FetchOperation<'a> {
+    pub(super) fn new(
+        cx: &'a RequestContext,
+        params: FetchParams,
+        rack: Option<ByteString>,
+        session: FetchContext<Watch>,
+    ) -> Self {
+        let FetchContext { partitions, quiet: idle_count, watch, kind } = session;
+        let targets = targets(cx, params.follower.is_some(), partitions);
+        let pending_follower_fetch =
+            params.follower.map(|follower| (follower, broker_status(&cx.node.image(), follower.node)));
+        Self {
+            cx,
+            params,
+            deadline: Instant::now() + params.max_wait,
+            targets,
+            watch,
+            kind,
+            idle_count,
+            pending_follower_fetch,
+            rack,
+        }
     }
 
     /// Polls until enough bytes are available, something else needs an immediate response, or the wait expires.
-    pub(super) async fn until_enough(&mut self) {
-        let mut over = false;
+    pub(super) async fn wait_for_min_bytes(&mut self) {
+        let mut done = false;
         loop {
-            let (bytes, tell_now) = self.look();
-            over |= bytes >= self.wanted.min_bytes || tell_now || self.is_hopeless();
-            if over || Instant::now() >= self.deadline {
+            let (bytes, respond_now) = self.poll_partitions();
+            done |= bytes >= self.params.min_bytes || respond_now || self.is_unsatisfiable();
+            if done || Instant::now() >= self.deadline {
                 return;
             }
-            match self.take_places() {
+            match self.register_watches() {
                 Watched::Reached => {}
                 Watched::Refused => return,
-                Watched::Placed => over |= !self.woken().await,
+                Watched::Placed => done |= !self.wait_for_wakeup().await,
             }
-            over |= !self.hear();
+            done |= !self.process_wakeups();
         }
     }
 
     /// Returns whether waiting is pointless because none of the requested partitions is hosted here. For a follower,
     /// one missing partition is enough: this broker may not have learned yet that it is the leader, and the follower
     /// retries soon.
-    fn is_hopeless(&self) -> bool {
+    fn is_unsatisfiable(&self) -> bool {
         let mut targets = self.targets.iter();
         let missing = |target: &Target| target.partition.is_err();
-        if self.wanted.follower.is_some() { targets.any(missing) } else { self.quiet == 0 && targets.all(missing) }
+        if self.params.follower.is_some() { targets.any(missing) } else { self.idle_count == 0 && targets.all(missing) }
     }
 
     /// Waits until a watched partition advances. Returns false on timeout or shutdown.
-    async fn woken(&mut self) -> bool {
+    async fn wait_for_wakeup(&mut self) -> bool {
         let cx = self.cx;
         tokio::select! {
             woken = cx.connection.timer.limit(self.deadline, self.watch.signal().woken()) => woken.is_some(),
@@ -116,12 +132,12 @@ impl<'a> Reading<'a> {
 
     /// Marks the partitions whose watch fired for rereading. Returns false if the request must complete now, because
     /// one of them is gone or the request no longer owns the session.
-    fn hear(&mut self) -> bool {
+    fn process_wakeups(&mut self) -> bool {
         let mut others = Vec::new();
-        for turn in self.watch.take_woken() {
-            match self.targets.binary_search_by_key(&turn, |target| target.asked.turn) {
-                Ok(at) => self.targets[at].settled = false,
-                Err(_) => others.push(turn),
+        for session_index in self.watch.take_woken() {
+            match self.targets.binary_search_by_key(&session_index, |target| target.requested.turn) {
+                Ok(index) => self.targets[index].idle = false,
+                Err(_) => others.push(session_index),
             }
         }
         if others.is_empty() {
@@ -129,57 +145,59 @@ impl<'a> Reading<'a> {
         }
         others.sort_unstable();
         others.dedup();
-        let Some(woken) = self.cx.node.fetch.wake(self.kind, others) else { return false };
-        let woken = targets(self.cx, self.wanted.follower.is_some(), woken);
-        self.quiet = self.quiet.saturating_sub(woken.len());
-        let all_there = woken.iter().all(|target| target.partition.is_ok());
-        self.targets.extend(woken);
-        self.targets.sort_by_key(|target| target.asked.turn);
-        all_there
+        let Some(wait_for_wakeup) = self.cx.node.fetch.wake(self.kind, others) else { return false };
+        let wait_for_wakeup = targets(self.cx, self.params.follower.is_some(), wait_for_wakeup);
+        self.idle_count = self.idle_count.saturating_sub(wait_for_wakeup.len());
+        let all_present = wait_for_wakeup.iter().all(|target| target.partition.is_ok());
+        self.targets.extend(wait_for_wakeup);
+        self.targets.sort_by_key(|target| target.requested.turn);
+        all_present
     }
 
     /// Rereads every partition that may have changed. Returns the bytes available and whether to respond immediately.
-    fn look(&mut self) -> (usize, bool) {
-        let mut planner = Planner::new(self.wanted.max_bytes, self.cx.node.fetch.max_bytes);
-        let (mut bytes, mut tell_now, mut looks) = (0, false, 0);
-        let arriving = self.arriving.take();
-        let arrived = arriving.map(|(follower, standing)| (follower, standing, self.cx.node.clock.monotonic()));
-        let waits = self.throttled();
-        for target in self.targets.iter_mut().filter(|target| !target.settled) {
+    fn poll_partitions(&mut self) -> (usize, bool) {
+        let mut planner = Planner::new(self.params.max_bytes, self.cx.node.fetch.max_bytes);
+        let (mut bytes, mut respond_now, mut reads) = (0, false, 0);
+        let pending_follower_fetch = self.pending_follower_fetch.take();
+        let follower_fetch =
+            pending_follower_fetch.map(|(follower, standing)| (follower, standing, self.cx.node.clock.monotonic()));
+        let is_throttled = self.throttled();
+        for target in self.targets.iter_mut().filter(|target| !target.idle) {
             let partition = match &target.partition {
                 Ok(partition) => partition,
                 Err(error) => {
                     // Respond immediately so the client can find the new leader.
-                    tell_now |= *error == ErrorCode::NotLeaderOrFollower;
+                    respond_now |= *error == ErrorCode::NotLeaderOrFollower;
                     continue;
                 }
             };
-            looks += 1;
-            (target.diverging, target.nearer) = (None, None);
-            let position = &target.asked.position;
+            reads += 1;
+            (target.diverging, target.preferred_replica) = (None, None);
+            let position = &target.requested.position;
             if let Some(rack) = &self.rack {
-                target.nearer = nearer(self.cx, partition, position, rack);
+                target.preferred_replica = preferred_replica(self.cx, partition, position, rack);
             }
             // Redirected consumers and throttled followers get no records.
-            let none = target.nearer.is_some() || waits.as_ref().is_some_and(|waits| waits(partition));
-            let bounds = if none { None } else { Some(planner.next_read(position.max_bytes)) };
-            tell_now |= target.nearer.is_some();
-            let mut found = read(partition, position, bounds.flatten(), self.wanted);
-            if let (Ok(Found::Records(read)), Some(arrived)) = (&mut found, arrived) {
-                match arrive(partition, position, arrived) {
+            let skip_records = target.preferred_replica.is_some()
+                || is_throttled.as_ref().is_some_and(|is_throttled| is_throttled(partition));
+            let bounds = if skip_records { None } else { Some(planner.next_read(position.max_bytes)) };
+            respond_now |= target.preferred_replica.is_some();
+            let mut found = read(partition, position, bounds.flatten(), self.params);
+            if let (Ok(ReadOutcome::Records(read)), Some(follower_fetch)) = (&mut found, follower_fetch) {
+                match record_follower_fetch(partition, position, follower_fetch) {
                     Ok(()) => read.high_watermark = partition.high_watermark(),
                     Err(error) => found = Err(error),
                 }
             }
             target.read = match found {
-                Ok(Found::Records(read)) => Ok(read),
-                Ok(Found::Diverging(read, end)) => {
+                Ok(ReadOutcome::Records(read)) => Ok(read),
+                Ok(ReadOutcome::Diverging(read, end)) => {
                     target.diverging = Some(end);
-                    tell_now = true;
+                    respond_now = true;
                     Ok(read)
                 }
                 Err(error) => {
-                    tell_now = true;
+                    respond_now = true;
                     Err(error)
                 }
             };
@@ -188,13 +206,13 @@ impl<'a> Reading<'a> {
                 bytes += read.max_len();
             }
         }
-        self.cx.node.fetch.looked(looks);
-        (bytes, tell_now)
+        self.cx.node.fetch.record_polls(reads);
+        (bytes, respond_now)
     }
 
     /// If the leader replication quota is exceeded, returns a predicate that selects the throttled partitions.
     fn throttled(&self) -> Option<impl Fn(&Partition) -> bool + use<>> {
-        let follower = self.wanted.follower?;
+        let follower = self.params.follower?;
         let node = &self.cx.node;
         let exceeded = node.throttles.leader().is_exceeded(node.clock.monotonic());
         let id = node.id;
@@ -204,10 +222,10 @@ impl<'a> Reading<'a> {
     }
 
     /// Registers a watch on each partition, to fire when it advances past the last read.
-    fn take_places(&mut self) -> Watched {
-        for target in self.targets.iter_mut().filter(|target| !target.settled) {
-            match target.watch(self.cx, self.wanted.isolation, &mut self.watch) {
-                Some(Watched::Placed) => target.settled = target.is_empty(self.wanted.isolation),
+    fn register_watches(&mut self) -> Watched {
+        for target in self.targets.iter_mut().filter(|target| !target.idle) {
+            match target.watch(self.cx, self.params.isolation, &mut self.watch) {
+                Some(Watched::Placed) => target.idle = target.is_empty(self.params.isolation),
                 Some(other) => return other,
                 None => {}
             }
@@ -216,40 +234,43 @@ impl<'a> Reading<'a> {
     }
 }
 
-fn targets(cx: &RequestContext, follows: bool, asked: Vec<Asked>) -> Vec<Target> {
-    let mut topics = Topics { cx, follows, last: None };
-    let target = |asked: Asked| Target {
-        partition: topics.find(&asked.key),
-        asked,
+fn targets(cx: &RequestContext, is_follower: bool, requested: Vec<SessionPartition>) -> Vec<Target> {
+    let mut topics = PartitionResolver { cx, is_follower, last: None };
+    let target = |requested: SessionPartition| Target {
+        partition: topics.find(&requested.key),
+        requested,
         read: Err(ErrorCode::None),
         diverging: None,
-        nearer: None,
-        settled: false,
+        preferred_replica: None,
+        idle: false,
     };
-    asked.into_iter().map(target).collect()
+    requested.into_iter().map(target).collect()
 }
 
 impl Target {
     /// Returns whether the partition had nothing to read and is being watched for new records.
-    pub(super) fn is_quiet(&self, cx: &RequestContext, isolation: Isolation, watch: &mut Watch) -> bool {
-        self.settled || self.is_empty(isolation) && self.watch(cx, isolation, watch) == Some(Watched::Placed)
+    pub(super) fn is_idle(&self, cx: &RequestContext, isolation: Isolation, watch: &mut Watch) -> bool {
+        self.idle || self.is_empty(isolation) && self.watch(cx, isolation, watch) == Some(Watched::Placed)
     }
 
     /// Registers a watch for records beyond the last read. Returns `None` if the partition failed.
     fn watch(&self, cx: &RequestContext, isolation: Isolation, watch: &mut Watch) -> Option<Watched> {
-        let (partition, seen) = (self.partition.as_ref().ok()?, self.seen(isolation)?);
-        let goal = seen.max(self.asked.position.fetch_offset).saturating_add(1);
-        Some(watch.place(self.asked.turn, gate(partition, isolation), goal, &cx.node.fetch.waiting))
+        let (partition, readable_end) = (self.partition.as_ref().ok()?, self.readable_end(isolation)?);
+        let goal = readable_end.max(self.requested.position.fetch_offset).saturating_add(1);
+        Some(watch.register(self.requested.turn, gate(partition, isolation), goal, &cx.node.fetch.purgatory))
     }
 
     /// Returns whether there was nothing to read, regardless of size limits.
     fn is_empty(&self, isolation: Isolation) -> bool {
-        let told = self.diverging.is_some() || self.nearer.is_some();
-        !told && self.seen(isolation).is_some_and(|seen| seen <= self.asked.position.fetch_offset)
+        let must_report = self.diverging.is_some() || self.preferred_replica.is_some();
+        !must_report
+            && self
+                .readable_end(isolation)
+                .is_some_and(|readable_end| readable_end <= self.requested.position.fetch_offset)
     }
 
     /// Returns the readable end offset as of the last read.
-    fn seen(&self, isolation: Isolation) -> Option<i64> {
+    fn readable_end(&self, isolation: Isolation) -> Option<i64> {
         let read = self.read.as_ref().ok()?;
         Some(match isolation {
             Isolation::LastStableOffset => read.last_stable_offset,
@@ -267,7 +288,7 @@ fn gate(partition: &Partition, isolation: Isolation) -> &Arc<OffsetGate> {
     }
 }
 
-enum Found {
+enum ReadOutcome {
     Records(PartitionRead),
     /// The fetcher's log diverges from this one at the given epoch and end offset.
     Diverging(PartitionRead, (i32, i64)),
@@ -277,8 +298,8 @@ fn read(
     partition: &Arc<Partition>,
     position: &Position,
     bounds: Option<ReadBounds>,
-    Wanted { isolation, any_replica, .. }: Wanted,
-) -> Result<Found, ErrorCode> {
+    FetchParams { isolation, any_replica, .. }: FetchParams,
+) -> Result<ReadOutcome, ErrorCode> {
     let epoch = position.current_leader_epoch;
     let checked = if any_replica { partition.check_replica(epoch) } else { partition.check_leader(epoch) };
     checked.map_err(leader_code)?;
@@ -287,22 +308,22 @@ fn read(
         if has_diverged(position.fetch_offset, position.last_fetched_epoch, end) {
             let start = partition.log_start_offset();
             let read = partition.read(start, None, isolation).map_err(|error| read_code(&error))?;
-            return Ok(Found::Diverging(read, end));
+            return Ok(ReadOutcome::Diverging(read, end));
         }
     }
     match partition.read(position.fetch_offset, bounds, isolation) {
-        Ok(read) => Ok(Found::Records(read)),
+        Ok(read) => Ok(ReadOutcome::Records(read)),
         Err(error) => {
             if !matches!(error, PartitionReadError::OutOfRange { .. }) {
                 tracing::error!(?partition, offset = position.fetch_offset, %error, "failed to read the log for Fetch; returning an error for the partition");
             }
-            Err(damage_code(partition, &error))
+            Err(report_read_error(partition, &error))
         }
     }
 }
 
 /// Returns the follower to redirect a consumer in `rack` to, if any.
-fn nearer(cx: &RequestContext, partition: &Partition, position: &Position, rack: &str) -> Option<i32> {
+fn preferred_replica(cx: &RequestContext, partition: &Partition, position: &Position, rack: &str) -> Option<i32> {
     if !partition.is_leader() {
         return None;
     }
@@ -314,19 +335,19 @@ fn nearer(cx: &RequestContext, partition: &Partition, position: &Position, rack:
     let mut followers = partition.readable_followers(position.fetch_offset);
     followers.retain(|follower| reachable(follower.node).is_some());
     let rack_of = |node: i32| image.brokers.get(node)?.rack.as_deref();
-    choose(rack, cx.node.id, &followers, rack_of)
+    select_replica(rack, cx.node.id, &followers, rack_of)
 }
 
 /// Records a follower's fetch position on the leader, once its log is known not to diverge.
-fn arrive(
+fn record_follower_fetch(
     partition: &Partition,
     position: &Position,
-    (follower, standing, now): (Follower, Option<Standing>, Duration),
+    (follower, status, now): (Follower, Option<BrokerStatus>, Duration),
 ) -> Result<(), ErrorCode> {
     let Follower { node, broker_epoch } = follower;
     let (offset, log_start) = (position.fetch_offset, position.log_start_offset);
     let fetch = FollowerFetch { node, broker_epoch, offset, log_start };
-    partition.on_follower_fetch(fetch, standing, now).map_err(|refusal| match refusal {
+    partition.on_follower_fetch(fetch, status, now).map_err(|refusal| match refusal {
         // The follower may have seen a newer assignment than this broker.
         FollowerRefusal::NotAReplica if position.current_leader_epoch >= 0 => ErrorCode::UnknownLeaderEpoch,
         FollowerRefusal::NotAReplica | FollowerRefusal::StaleBroker => ErrorCode::NotLeaderOrFollower,
@@ -334,20 +355,20 @@ fn arrive(
 }
 
 /// A topic lookup: the local topic, if any, or an authorization error.
-type Visible = Result<Option<Arc<TopicPartitions>>, ErrorCode>;
+type TopicLookup = Result<Option<Arc<TopicPartitions>>, ErrorCode>;
 
 /// Looks up partitions, caching the last topic because consecutive partitions usually share it.
-struct Topics<'a> {
+struct PartitionResolver<'a> {
     cx: &'a RequestContext,
     /// Whether this is a follower fetch, which requires ClusterAction instead of Read.
-    follows: bool,
-    last: Option<(TopicKey, Visible)>,
+    is_follower: bool,
+    last: Option<(TopicKey, TopicLookup)>,
 }
 
-impl Topics<'_> {
+impl PartitionResolver<'_> {
     /// Authorizes reading a topic. Unknown topic ids pass, since they reveal nothing.
     fn check(&self, key: &TopicKey, found: Option<&TopicPartitions>) -> Result<(), ErrorCode> {
-        if self.follows {
+        if self.is_follower {
             let allowed = self.cx.check_cluster(AclOperation::ClusterAction);
             return allowed.map_err(|_| ErrorCode::TopicAuthorizationFailed);
         }
@@ -380,9 +401,9 @@ impl Topics<'_> {
         }
         let image = self.cx.node.image();
         match &key.topic {
-            TopicKey::Name(name) => Err(missing(&image, name, key.partition)),
+            TopicKey::Name(name) => Err(not_hosted_code(&image, name, key.partition)),
             TopicKey::Id(id) => match image.topics.by_id(id) {
-                Some(topic) => Err(missing(&image, &topic.name, key.partition)),
+                Some(topic) => Err(not_hosted_code(&image, &topic.name, key.partition)),
                 None => Err(ErrorCode::UnknownTopicId),
             },
         }

@@ -1,7 +1,7 @@
 //! Keeps decompression from stalling the other connections of a network thread.
 //!
 //! The first stage of Produce validates up to [`FIRST_STAGE_COST`] of a request's compressed batches. Later batches take
-//! turns with other connections. A batch that exceeds the limits of [`Pace::InPassing`] moves to a blocking thread.
+//! turns with other connections. A batch that exceeds the limits of [`ValidationMode::InPassing`] moves to a blocking thread.
 
 use std::sync::Arc;
 
@@ -11,9 +11,9 @@ use tokio::sync::oneshot;
 use tokio::task::JoinError;
 
 use super::super::RequestContext;
-use super::{append, takes_long};
+use super::{append, needs_offload};
 use crate::config::topic::TopicCompression;
-use crate::partition::validate::Pace;
+use crate::partition::validate::ValidationMode;
 use crate::partition::{AppendError, Appended, ClientAppend, Partition};
 
 /// The [`cost`] after which a request's remaining compressed batches wait. Covers the Java client's default request size.
@@ -39,37 +39,37 @@ pub(super) async fn append_later(
     cx: &RequestContext,
     log: &Arc<Partition>,
     records: Option<Records>,
-    how: ClientAppend,
+    options: ClientAppend,
     now_ms: i64,
 ) -> Result<Appended, AppendError> {
-    if how.pace == Pace::InPassing {
+    if options.pace == ValidationMode::InPassing {
         charge(cost(log, records.as_ref())).await;
-        match append(log, records.clone(), how, now_ms) {
-            Err(error) if takes_long(&error) => {}
+        match append(log, records.clone(), options, now_ms) {
+            Err(error) if needs_offload(&error) => {}
             appended => return appended,
         }
     }
-    append_apart(cx, log, records, how, now_ms).await
+    append_offloaded(cx, log, records, options, now_ms).await
 }
 
 /// Appends a batch on a blocking thread.
-async fn append_apart(
+async fn append_offloaded(
     cx: &RequestContext,
     log: &Arc<Partition>,
     records: Option<Records>,
-    how: ClientAppend,
+    options: ClientAppend,
     now_ms: i64,
 ) -> Result<Appended, AppendError> {
-    let (log, how) = (Arc::clone(log), ClientAppend { pace: Pace::Thorough, ..how });
-    let (inflating, offload) = (Arc::clone(&cx.node.inflating), cx.node.offload);
+    let (log, options) = (Arc::clone(log), ClientAppend { pace: ValidationMode::Thorough, ..options });
+    let (decompression_lock, offload) = (Arc::clone(&cx.node.decompression_lock), cx.node.offload);
     // By itself: a connection looks after a request once those before it are answered, and may go away. Others wait for the slot.
-    let (mut asked, _asking) = oneshot::channel::<()>();
+    let (mut cancel, _cancel_on_drop) = oneshot::channel::<()>();
     let work = tokio::spawn(async move {
         let _slot = tokio::select! {
-            slot = inflating.0.acquire() => slot,
-            () = asked.closed() => return None,
+            slot = decompression_lock.0.acquire() => slot,
+            () = cancel.closed() => return None,
         };
-        Some(offload.run(move || append(&log, records, how, now_ms)).await)
+        Some(offload.run(move || append(&log, records, options, now_ms)).await)
     });
     match work.await.map_err(JoinError::try_into_panic) {
         Ok(Some(appended)) => appended,

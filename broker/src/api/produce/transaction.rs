@@ -8,18 +8,18 @@ use goatq_protocol::message::produce::{ProduceRequest, TopicProduceResponse};
 use goatq_protocol::record::BatchHeader;
 
 use super::super::RequestContext;
-use super::super::enlist::enlist;
+use super::super::enlist::add_or_verify_partitions;
 use super::super::txn_error::code;
 use super::apart::append_later;
-use super::{Acks, Beginning, Failure, Pending, settle};
+use super::{Acks, Failure, PendingAck, UnverifiedAppend, record_append_result};
 use crate::coordinator::txn::error::TxnError;
 use crate::coordinator::txn::request::AddRequest;
-use crate::partition::{Admission, AppendError, ClientAppend};
+use crate::partition::{AppendError, ClientAppend, VerificationGuard};
 
 /// First version for which the broker adds partitions to the transaction implicitly (KIP-890).
-const ADDS: i16 = 12;
+const IMPLICIT_ADD_VERSION: i16 = 12;
 /// First version that supports TRANSACTION_ABORTABLE.
-const ABORTABLE: i16 = 11;
+const ABORTABLE_VERSION: i16 = 11;
 
 /// Checks a request's transactional batches before any batch is appended: they need a transactional id that the client
 /// may write to, and must all come from one producer. Without such batches the transactional id is ignored.
@@ -37,59 +37,60 @@ pub(super) fn check(cx: &RequestContext, request: &ProduceRequest) -> Result<(),
 
 /// Checks the partitions with the transaction coordinator and appends to those it accepts. Returns the acknowledgements
 /// to wait for.
-pub(super) async fn begin(
+pub(super) async fn verify_and_append(
     cx: &RequestContext,
     id: &ByteString,
     acks: Acks,
-    beginning: Vec<Beginning>,
+    unverified: Vec<UnverifiedAppend>,
     responses: &mut [TopicProduceResponse],
-) -> Vec<Pending> {
-    let Some(producer) = beginning.first().map(|first| first.producer) else { return Vec::new() };
-    let partitions = beginning.iter().map(|one| (ByteString::from(one.log.topic()), one.log.index())).collect();
-    let bumps = cx.api_version >= ADDS;
+) -> Vec<PendingAck> {
+    let Some(producer) = unverified.first().map(|first| first.producer) else { return Vec::new() };
+    let partitions = unverified.iter().map(|entry| (ByteString::from(entry.log.topic()), entry.log.index())).collect();
+    let bumps = cx.api_version >= IMPLICIT_ADD_VERSION;
     // A transaction with an epoch of its own starts at sequence 0.
     let first_sequence = |sequence| if bumps { 0 } else { sequence };
     // Taken before the coordinator is asked, so that a marker that overtakes its response revokes them.
-    let admissions: Vec<Admission> =
-        beginning.iter().map(|one| one.log.admit(producer, first_sequence(one.sequence))).collect();
-    let outcomes = enlist(cx, AddRequest { id: id.clone(), producer, partitions, bumps }).await;
+    let admissions: Vec<VerificationGuard> =
+        unverified.iter().map(|entry| entry.log.admit(producer, first_sequence(entry.sequence))).collect();
+    let outcomes =
+        add_or_verify_partitions(cx, AddRequest { id: id.clone(), producer, partitions, bumps_epoch: bumps }).await;
     let mut pending = Vec::new();
-    for (at, (one, admission)) in beginning.into_iter().zip(admissions).enumerate() {
-        let refused = match &outcomes {
-            Ok(outcomes) => outcomes.get(at).copied().flatten(),
+    for (index, (entry, admission)) in unverified.into_iter().zip(admissions).enumerate() {
+        let rejection = match &outcomes {
+            Ok(outcomes) => outcomes.get(index).copied().flatten(),
             Err(error) => Some(*error),
         };
-        let Beginning { place, log, records, now_ms, .. } = one;
-        let appended = match refused {
-            Some(error) => Err(refusal(error, cx.api_version)),
+        let UnverifiedAppend { response_index, log, records, now_ms, .. } = entry;
+        let appended = match rejection {
+            Some(error) => Err(to_failure(error, cx.api_version)),
             None => {
-                let how = ClientAppend { admission: Some(admission), ..acks.how(cx) };
-                let appended = append_later(cx, &log, records, how, now_ms).await;
+                let options = ClientAppend { admission: Some(admission), ..acks.append_options(cx) };
+                let appended = append_later(cx, &log, records, options, now_ms).await;
                 appended.map_err(|error| match error {
                     // A new leader epoch or a repeated marker revoked the admission. The transaction may well be
                     // open, so the producer retries; its later batches must not overtake this one meanwhile.
                     AppendError::NotInTransaction { sequence, .. } => {
                         log.admit(producer, first_sequence(sequence));
-                        refusal(TxnError::NotAvailable, cx.api_version)
+                        to_failure(TxnError::NotAvailable, cx.api_version)
                     }
                     error => error.into(),
                 })
             }
         };
-        pending.extend(settle(responses, place, log, appended));
+        pending.extend(record_append_result(responses, response_index, log, appended));
     }
     pending
 }
 
 /// Maps a coordinator error to a Produce error. Older producers do not expect coordinator errors from Produce and would
 /// not retry them.
-fn refusal(error: TxnError, version: i16) -> Failure {
+fn to_failure(error: TxnError, version: i16) -> Failure {
     let code = match error {
-        TxnError::Concurrent if version >= ADDS => ErrorCode::ConcurrentTransactions,
+        TxnError::Concurrent if version >= IMPLICIT_ADD_VERSION => ErrorCode::ConcurrentTransactions,
         TxnError::Concurrent | TxnError::Loading | TxnError::NotAvailable | TxnError::NotCoordinator => {
             ErrorCode::NotEnoughReplicas
         }
-        TxnError::NotInTransaction if version < ABORTABLE => ErrorCode::InvalidTxnState,
+        TxnError::NotInTransaction if version < ABORTABLE_VERSION => ErrorCode::InvalidTxnState,
         TxnError::Fenced => ErrorCode::InvalidProducerEpoch,
         error => code(error),
     };

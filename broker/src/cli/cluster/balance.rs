@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use goatq_controller::balance::{BrokerLoad, Load, PartitionLoad, ReplicaChange, Standing};
+use goatq_controller::balance::{BrokerLoad, Load, PartitionLoad, PlacementStatus, ReplicaChange};
 use goatq_protocol::message::alter_partition_reassignments::{ReassignablePartition, ReassignableTopic};
 use goatq_protocol::message::describe_log_dirs::DescribeLogDirsResult;
 use goatq_protocol::message::{
@@ -13,32 +13,35 @@ use super::TIMEOUT_MS;
 
 /// The admin responses that describe the cluster.
 #[derive(Debug, Default)]
-pub(super) struct Answers {
+pub(super) struct ClusterResponses {
     pub(super) cluster: DescribeClusterResponse,
     pub(super) metadata: MetadataResponse,
-    pub(super) moving: ListPartitionReassignmentsResponse,
+    pub(super) reassignments: ListPartitionReassignmentsResponse,
     /// Log directories of each reachable broker.
     pub(super) directories: BTreeMap<i32, Vec<DescribeLogDirsResult>>,
     /// Brokers being drained.
     pub(super) drained: BTreeSet<i32>,
 }
 
-impl Answers {
+impl ClusterResponses {
     /// Builds the balancer's view of the cluster. Fenced brokers keep their replicas.
     pub(super) fn load(&self) -> Load {
         let brokers = self.cluster.brokers.iter().map(|broker| {
             let directories = self.directories.get(&broker.broker_id);
-            let cordoned = directories.is_some_and(|all| !all.is_empty() && all.iter().all(|one| one.is_cordoned));
-            let standing = match () {
-                () if self.drained.contains(&broker.broker_id) => Standing::Drained,
-                () if broker.is_fenced => Standing::Away,
-                () if cordoned => Standing::Cordoned,
-                () => Standing::Serving,
+            let cordoned = directories.is_some_and(|all| !all.is_empty() && all.iter().all(|dir| dir.is_cordoned));
+            let status = match () {
+                () if self.drained.contains(&broker.broker_id) => PlacementStatus::Drained,
+                () if broker.is_fenced => PlacementStatus::Away,
+                () if cordoned => PlacementStatus::Cordoned,
+                () => PlacementStatus::Serving,
             };
             let usable = |all: &Vec<DescribeLogDirsResult>| {
-                all.iter().filter_map(|one| u64::try_from(one.usable_bytes).ok()).sum()
+                all.iter().filter_map(|dir| u64::try_from(dir.usable_bytes).ok()).sum()
             };
-            (broker.broker_id, BrokerLoad { rack: broker.rack.clone(), standing, free_bytes: directories.map(usable) })
+            (
+                broker.broker_id,
+                BrokerLoad { rack: broker.rack.clone(), standing: status, free_bytes: directories.map(usable) },
+            )
         });
         Load { brokers: brokers.collect(), partitions: self.partitions() }
     }
@@ -51,9 +54,9 @@ impl Answers {
                 *size = (*size).max(u64::try_from(partition.partition_size).unwrap_or(0));
             }
         }
-        let mut moving = BTreeMap::new();
-        for topic in &self.moving.topics {
-            moving.extend(
+        let mut reassignments = BTreeMap::new();
+        for topic in &self.reassignments.topics {
+            reassignments.extend(
                 topic.partitions.iter().map(|partition| ((&*topic.name, partition.partition_index), partition)),
             );
         }
@@ -62,7 +65,7 @@ impl Answers {
             .flat_map(|(name, partitions)| partitions.iter().map(move |partition| (name, partition)))
             .map(|(name, partition)| {
                 let key = (&**name, partition.partition_index);
-                let moves = moving.get(&key);
+                let moves = reassignments.get(&key);
                 let stays = |replica: &i32| moves.is_none_or(|moves| !moves.removing_replicas.contains(replica));
                 PartitionLoad {
                     topic: name.clone(),
@@ -102,7 +105,7 @@ mod tests {
 
     use super::*;
 
-    fn answers(brokers: &[(i32, &str)], partitions: &[&[i32]]) -> Answers {
+    fn responses(brokers: &[(i32, &str)], partitions: &[&[i32]]) -> ClusterResponses {
         let brokers = brokers.iter().map(|(id, rack)| DescribeClusterBroker {
             broker_id: *id,
             rack: (!rack.is_empty()).then(|| (*rack).into()),
@@ -120,37 +123,38 @@ mod tests {
             partitions: partitions.collect(),
             ..MetadataResponseTopic::default()
         };
-        Answers {
+        ClusterResponses {
             cluster: DescribeClusterResponse { brokers: brokers.collect(), ..DescribeClusterResponse::default() },
             metadata: MetadataResponse { topics: vec![topic], ..MetadataResponse::default() },
-            ..Answers::default()
+            ..ClusterResponses::default()
         }
     }
 
-    fn drained(mut answers: Answers, broker: i32) -> (Vec<Vec<i32>>, usize) {
-        answers.drained.insert(broker);
-        let plan = plan(&answers.load(), Goals::Repair, &Limits::UNBOUNDED);
+    fn drained(mut responses: ClusterResponses, broker: i32) -> (Vec<Vec<i32>>, usize) {
+        responses.drained.insert(broker);
+        let plan = plan(&responses.load(), Goals::Repair, &Limits::UNBOUNDED);
         (plan.changes.into_iter().map(|change| change.to).collect(), plan.stuck.len())
     }
 
     #[test]
-    fn replicas_go_where_there_are_fewest_and_keep_their_place() {
-        let even = || answers(&[(1, ""), (2, ""), (3, ""), (4, "")], &[&[1, 2], &[2, 3], &[3, 1], &[1, 3], &[4, 2]]);
-        assert_eq!(drained(even(), 1), (vec![vec![4, 2], vec![3, 4], vec![2, 3]], 0));
-        assert_eq!(drained(even(), 9), (vec![], 0));
+    fn drain_picks_least_loaded_brokers_and_keeps_replica_order() {
+        let balanced =
+            || responses(&[(1, ""), (2, ""), (3, ""), (4, "")], &[&[1, 2], &[2, 3], &[3, 1], &[1, 3], &[4, 2]]);
+        assert_eq!(drained(balanced(), 1), (vec![vec![4, 2], vec![3, 4], vec![2, 3]], 0));
+        assert_eq!(drained(balanced(), 9), (vec![], 0));
     }
 
     #[test]
     fn replicas_stay_in_different_racks_where_they_can() {
-        let racks = answers(&[(1, "a"), (2, "b"), (3, "b"), (4, "a")], &[&[1, 2], &[4, 3], &[4], &[4], &[1, 4]]);
+        let racks = responses(&[(1, "a"), (2, "b"), (3, "b"), (4, "a")], &[&[1, 2], &[4, 3], &[4], &[4], &[1, 4]]);
         assert_eq!(drained(racks, 1), (vec![vec![4, 2], vec![2, 4]], 0));
-        let no_choice = answers(&[(1, "a"), (2, "b"), (3, "b")], &[&[1, 2]]);
+        let no_choice = responses(&[(1, "a"), (2, "b"), (3, "b")], &[&[1, 2]]);
         assert_eq!(drained(no_choice, 1), (vec![vec![3, 2]], 0));
     }
 
     #[test]
-    fn what_has_nowhere_to_go_is_told() {
-        let full = answers(&[(1, ""), (2, "")], &[&[1, 2], &[1]]);
+    fn unmovable_partitions_are_reported() {
+        let full = responses(&[(1, ""), (2, "")], &[&[1, 2], &[1]]);
         assert_eq!(drained(full, 1), (vec![vec![2]], 1));
     }
 }

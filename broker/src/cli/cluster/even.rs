@@ -13,12 +13,12 @@ use goatq_protocol::message::{
     DescribeConfigsRequest, DescribeLogDirsRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest,
 };
 
-use super::balance::{Answers, reassignment};
+use super::balance::{ClusterResponses, reassignment};
 use super::connection::Connection;
-use super::{Server, TIMEOUT_MS, brokers, metadata, moving, sound};
+use super::{Server, TIMEOUT_MS, brokers, check_error, metadata, reassignments};
 
 /// Interval between checks on reassignment progress.
-const PAUSE: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The broker config resource type.
 const BROKER: i8 = 4;
 /// IncrementalAlterConfigs operations on list values.
@@ -29,18 +29,18 @@ const SUBTRACT: i8 = 3;
 pub(super) async fn balance(server: &Server, dry_run: bool) -> anyhow::Result<ExitCode> {
     let mut connection = Connection::open(&server.bootstrap_server).await?;
     if dry_run {
-        let load = look(&mut connection, None).await?;
-        return Ok(would_change(&plan(&load, Goals::Even, &Limits::UNBOUNDED)));
+        let load = fetch_load(&mut connection, None).await?;
+        return Ok(print_plan(&plan(&load, Goals::Even, &Limits::UNBOUNDED)));
     }
-    let stuck = settle(&mut connection, Goals::Even).await?;
+    let stuck = rebalance_until_done(&mut connection, Goals::Even).await?;
     Ok(if stuck == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Prints the moves that draining a broker would make.
-pub(super) async fn would_drain(server: &Server, broker: i32) -> anyhow::Result<ExitCode> {
+pub(super) async fn drain_dry_run(server: &Server, broker: i32) -> anyhow::Result<ExitCode> {
     let mut connection = Connection::open(&server.bootstrap_server).await?;
-    let load = look(&mut connection, Some(broker)).await?;
-    Ok(would_change(&plan(&load, Goals::Repair, &Limits::UNBOUNDED)))
+    let load = fetch_load(&mut connection, Some(broker)).await?;
+    Ok(print_plan(&plan(&load, Goals::Repair, &Limits::UNBOUNDED)))
 }
 
 /// Drains a broker. It stops receiving new replicas immediately.
@@ -54,11 +54,11 @@ pub(super) async fn drain(server: &Server, broker: i32, wait: bool) -> anyhow::R
         );
         return Ok(ExitCode::SUCCESS);
     }
-    settle(&mut connection, Goals::Repair).await?;
-    let load = look(&mut connection, None).await?;
-    let left = load.partitions.iter().filter(|partition| partition.replicas.contains(&broker)).count();
-    println!("broker {broker} has {left} replicas");
-    Ok(if left == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    rebalance_until_done(&mut connection, Goals::Repair).await?;
+    let load = fetch_load(&mut connection, None).await?;
+    let remaining = load.partitions.iter().filter(|partition| partition.replicas.contains(&broker)).count();
+    println!("broker {broker} has {remaining} replicas");
+    Ok(if remaining == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Cancels a drain, so the broker can be assigned replicas again.
@@ -71,41 +71,41 @@ pub(super) async fn undo(server: &Server, broker: i32) -> anyhow::Result<ExitCod
 
 /// Plans and applies changes until none remain, allowing for concurrent reassignments from other sources. Returns the
 /// number of partitions that cannot be moved.
-async fn settle(connection: &mut Connection, goals: Goals) -> anyhow::Result<usize> {
-    let mut told = 0;
+async fn rebalance_until_done(connection: &mut Connection, goals: Goals) -> anyhow::Result<usize> {
+    let mut reassigned = 0;
     loop {
-        let load = look(connection, None).await?;
+        let load = fetch_load(connection, None).await?;
         let plan = plan(&load, goals, &Limits::default());
         if plan.changes.is_empty() && !load.is_moving() {
-            show_stuck(&plan);
-            println!("{told} partitions reassigned, {} cannot be moved", plan.stuck.len());
+            print_stuck(&plan);
+            println!("{reassigned} partitions reassigned, {} cannot be moved", plan.stuck.len());
             return Ok(plan.stuck.len());
         }
-        plan.changes.iter().for_each(show);
-        told += plan.changes.len();
+        plan.changes.iter().for_each(print_change);
+        reassigned += plan.changes.len();
         if !plan.changes.is_empty() {
             change(connection, &plan.changes).await?;
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Fetches the current cluster load, treating `drained` as an additional draining broker.
-async fn look(connection: &mut Connection, drained: Option<i32>) -> anyhow::Result<Load> {
+async fn fetch_load(connection: &mut Connection, drained: Option<i32>) -> anyhow::Result<Load> {
     let cluster = brokers(connection).await?;
     let mut directories = BTreeMap::new();
     for broker in cluster.brokers.iter().filter(|broker| !broker.is_fenced) {
         // Skip unreachable brokers: replica and leader counts can be balanced without partition sizes.
         let address = format!("{}:{}", broker.host, broker.port);
-        let Ok(mut one) = Connection::open(&address).await else { continue };
-        if let Ok(answer) = one.ask(&DescribeLogDirsRequest { topics: None }, 5).await {
-            directories.insert(broker.broker_id, answer.results);
+        let Ok(mut broker_connection) = Connection::open(&address).await else { continue };
+        if let Ok(response) = broker_connection.send(&DescribeLogDirsRequest { topics: None }, 5).await {
+            directories.insert(broker.broker_id, response.results);
         }
     }
     let mut all_drained = all_drained(connection).await?;
     all_drained.extend(drained);
-    let (moving, metadata) = (moving(connection).await?, metadata(connection).await?);
-    Ok(Answers { cluster, metadata, moving, directories, drained: all_drained }.load())
+    let (moving, metadata) = (reassignments(connection).await?, metadata(connection).await?);
+    Ok(ClusterResponses { cluster, metadata, reassignments: moving, directories, drained: all_drained }.load())
 }
 
 async fn all_drained(connection: &mut Connection) -> anyhow::Result<BTreeSet<i32>> {
@@ -115,10 +115,10 @@ async fn all_drained(connection: &mut Connection) -> anyhow::Result<BTreeSet<i32
         ..DescribeConfigsResource::default()
     };
     let request = DescribeConfigsRequest { resources: vec![resource], ..DescribeConfigsRequest::default() };
-    let answer = connection.ask(&request, 4).await?;
+    let response = connection.send(&request, 4).await?;
     let mut drained = BTreeSet::new();
-    for result in &answer.results {
-        sound(result.error_code, result.error_message.as_deref())?;
+    for result in &response.results {
+        check_error(result.error_code, result.error_message.as_deref())?;
         let values = result.configs.iter().filter_map(|config| config.value.as_deref());
         drained.extend(values.flat_map(|value| value.split(',')).filter_map(|id| id.trim().parse::<i32>().ok()));
     }
@@ -130,20 +130,20 @@ async fn set_drained(connection: &mut Connection, broker: i32, operation: i8) ->
         AlterableConfig { name: DRAIN.into(), config_operation: operation, value: Some(broker.to_string().into()) };
     let resource = AlterConfigsResource { resource_type: BROKER, resource_name: "".into(), configs: vec![config] };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    for response in connection.ask(&request, 1).await?.responses {
-        sound(response.error_code, response.error_message.as_deref())?;
+    for response in connection.send(&request, 1).await?.responses {
+        check_error(response.error_code, response.error_message.as_deref())?;
     }
     Ok(())
 }
 
 /// Submits the reassignments, and runs a preferred leader election for partitions whose replicas were only reordered.
 async fn change(connection: &mut Connection, changes: &[ReplicaChange]) -> anyhow::Result<()> {
-    let answer = connection.ask(&reassignment(changes), 1).await?;
-    sound(answer.error_code, answer.error_message.as_deref())?;
-    for topic in &answer.responses {
+    let response = connection.send(&reassignment(changes), 1).await?;
+    check_error(response.error_code, response.error_message.as_deref())?;
+    for topic in &response.responses {
         for partition in &topic.partitions {
-            let about = || format!("{}-{}", topic.name, partition.partition_index);
-            sound(partition.error_code, partition.error_message.as_deref()).with_context(about)?;
+            let partition_name = || format!("{}-{}", topic.name, partition.partition_index);
+            check_error(partition.error_code, partition.error_message.as_deref()).with_context(partition_name)?;
         }
     }
     let reordered = changes.iter().filter(|change| change.is_order());
@@ -153,15 +153,15 @@ async fn change(connection: &mut Connection, changes: &[ReplicaChange]) -> anyho
     if !partitions.is_empty() {
         let request =
             ElectLeadersRequest { election_type: 0, topic_partitions: Some(partitions), timeout_ms: TIMEOUT_MS };
-        let answer = connection.ask(&request, 2).await?;
-        sound(answer.error_code, None)?;
+        let response = connection.send(&request, 2).await?;
+        check_error(response.error_code, None)?;
     }
     Ok(())
 }
 
-fn would_change(plan: &Plan) -> ExitCode {
-    plan.changes.iter().for_each(show);
-    show_stuck(plan);
+fn print_plan(plan: &Plan) -> ExitCode {
+    plan.changes.iter().for_each(print_change);
+    print_stuck(plan);
     let moved = plan.changes.iter().filter(|change| !change.is_order());
     let bytes: u64 = moved.clone().map(|change| change.bytes).sum();
     let (changes, moves) = (plan.changes.len(), moved.count());
@@ -173,11 +173,11 @@ fn would_change(plan: &Plan) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn show(change: &ReplicaChange) {
+fn print_change(change: &ReplicaChange) {
     println!("{}-{}: {:?} -> {:?}, {}", change.topic, change.partition, change.from, change.to, change.reason);
 }
 
-fn show_stuck(plan: &Plan) {
+fn print_stuck(plan: &Plan) {
     for (topic, partition, reason) in &plan.stuck {
         println!(
             "{topic}-{partition}: stays in place although {reason}: no eligible broker is available, or the \

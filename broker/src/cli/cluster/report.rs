@@ -8,7 +8,7 @@ use goatq_protocol::message::{DescribeClusterResponse, ListPartitionReassignment
 use serde::Serialize;
 
 /// Maximum number of partitions listed in the text output.
-const NAMED: usize = 20;
+const MAX_LISTED_PARTITIONS: usize = 20;
 
 /// The cluster status.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -71,20 +71,20 @@ struct PartitionRow {
 }
 
 /// The admin responses that describe the cluster.
-pub(super) struct Answers<'a> {
+pub(super) struct StatusResponses<'a> {
     pub(super) cluster: &'a DescribeClusterResponse,
     pub(super) metadata: &'a MetadataResponse,
     pub(super) quorum: &'a DescribeQuorumPartition,
-    pub(super) moving: &'a ListPartitionReassignmentsResponse,
+    pub(super) reassignments: &'a ListPartitionReassignmentsResponse,
 }
 
 impl Report {
     /// Builds the report.
-    pub(super) fn of(answers: &Answers<'_>, problems: Vec<String>) -> Self {
-        let quorum = answers.quorum;
+    pub(super) fn from_responses(responses: &StatusResponses<'_>, problems: Vec<String>) -> Self {
+        let quorum = responses.quorum;
         let ids = |replicas: &[DescribeQuorumReplica]| replicas.iter().map(|replica| replica.replica_id).collect();
         let mut report = Report {
-            cluster_id: answers.cluster.cluster_id.to_string(),
+            cluster_id: responses.cluster.cluster_id.to_string(),
             quorum: Quorum {
                 leader: quorum.leader_id,
                 epoch: quorum.leader_epoch,
@@ -93,7 +93,7 @@ impl Report {
                 observers: ids(&quorum.observers),
             },
             nodes: Vec::new(),
-            topics: answers.metadata.topics.len(),
+            topics: responses.metadata.topics.len(),
             partitions: 0,
             leaderless: 0,
             under_replicated: 0,
@@ -101,27 +101,27 @@ impl Report {
             troubled: Vec::new(),
             problems,
         };
-        let mut nodes = nodes(answers);
-        report.count(answers, &mut nodes);
+        let mut nodes = nodes(responses);
+        report.count(responses, &mut nodes);
         report.nodes = nodes.into_values().collect();
         report
     }
 
-    fn count(&mut self, answers: &Answers<'_>, nodes: &mut BTreeMap<i32, NodeRow>) {
-        let mut moving = BTreeMap::new();
-        for topic in &answers.moving.topics {
+    fn count(&mut self, responses: &StatusResponses<'_>, nodes: &mut BTreeMap<i32, NodeRow>) {
+        let mut reassignments = BTreeMap::new();
+        for topic in &responses.reassignments.topics {
             for partition in &topic.partitions {
-                moving.insert((&*topic.name, partition.partition_index), partition);
+                reassignments.insert((&*topic.name, partition.partition_index), partition);
             }
         }
-        for topic in &answers.metadata.topics {
+        for topic in &responses.metadata.topics {
             let name = topic.name.as_deref().unwrap_or_default();
             for partition in &topic.partitions {
                 self.partitions += 1;
                 let (replicas, in_sync) = (&partition.replica_nodes, &partition.isr_nodes);
-                let (leaderless, short) = (partition.leader_id < 0, in_sync.len() < replicas.len());
+                let (leaderless, is_under_replicated) = (partition.leader_id < 0, in_sync.len() < replicas.len());
                 self.leaderless += usize::from(leaderless);
-                self.under_replicated += usize::from(short);
+                self.under_replicated += usize::from(is_under_replicated);
                 self.not_preferred += usize::from(!leaderless && replicas.first() != Some(&partition.leader_id));
                 if let Some(leader) = nodes.get_mut(&partition.leader_id) {
                     leader.leads += 1;
@@ -132,8 +132,8 @@ impl Report {
                         node.in_sync += usize::from(in_sync.contains(replica));
                     }
                 }
-                let moves = moving.get(&(name, partition.partition_index));
-                if leaderless || short || moves.is_some() {
+                let moves = reassignments.get(&(name, partition.partition_index));
+                if leaderless || is_under_replicated || moves.is_some() {
                     self.troubled.push(PartitionRow {
                         topic: name.to_owned(),
                         partition: partition.partition_index,
@@ -149,9 +149,9 @@ impl Report {
     }
 }
 
-fn nodes(answers: &Answers<'_>) -> BTreeMap<i32, NodeRow> {
+fn nodes(responses: &StatusResponses<'_>) -> BTreeMap<i32, NodeRow> {
     let mut nodes: BTreeMap<i32, NodeRow> = BTreeMap::new();
-    for broker in &answers.cluster.brokers {
+    for broker in &responses.cluster.brokers {
         let row = NodeRow {
             id: broker.broker_id,
             address: Some(format!("{}:{}", broker.host, broker.port)),
@@ -161,7 +161,7 @@ fn nodes(answers: &Answers<'_>) -> BTreeMap<i32, NodeRow> {
         };
         nodes.insert(broker.broker_id, row);
     }
-    let quorum = answers.quorum;
+    let quorum = responses.quorum;
     for (role, replicas) in [("voter", &quorum.current_voters), ("observer", &quorum.observers)] {
         for replica in replicas {
             let id = replica.replica_id;
@@ -199,8 +199,8 @@ impl fmt::Display for Report {
         )?;
         let width =
             self.nodes.iter().filter_map(|node| node.address.as_ref()).map(String::len).max().unwrap_or(0).max(7);
-        let heads = ("node", "address", "rack", "state", "leads", "replicas", "in sync", "quorum", "lag");
-        let (id, address, rack, state, leads, replicas, in_sync, quorum, lag) = heads;
+        let headers = ("node", "address", "rack", "state", "leads", "replicas", "in sync", "quorum", "lag");
+        let (id, address, rack, state, leads, replicas, in_sync, quorum, lag) = headers;
         writeln!(
             f,
             "{id:>6}  {address:<width$}  {rack:<10}  {state:<6}  {leads:>7}  {replicas:>8}  {in_sync:>7}  {quorum:<8}  {lag:>5}"
@@ -220,8 +220,8 @@ impl fmt::Display for Report {
                 "{id:>6}  {address:<width$}  {rack:<10}  {state:<6}  {leads:>7}  {replicas:>8}  {in_sync:>7}  {quorum:<8}  {lag:>5}"
             )?;
         }
-        for (at, row) in self.troubled.iter().take(NAMED).enumerate() {
-            if at == 0 {
+        for (index, row) in self.troubled.iter().take(MAX_LISTED_PARTITIONS).enumerate() {
+            if index == 0 {
                 writeln!(f, "\nPartitions that need attention:")?;
             }
             let leader = if row.leader < 0 { "none".to_owned() } else { row.leader.to_string() };
@@ -232,7 +232,7 @@ impl fmt::Display for Report {
             }
             writeln!(f)?;
         }
-        match self.troubled.len().checked_sub(NAMED) {
+        match self.troubled.len().checked_sub(MAX_LISTED_PARTITIONS) {
             Some(more) if more > 0 => writeln!(f, "  and {more} more (use --json to list all)"),
             _ => Ok(()),
         }

@@ -13,8 +13,8 @@ use goatq_storage::log_dir::health::Reserve;
 use tokio::time::timeout;
 
 use super::connection::Connection;
-use super::report::{Answers, Report};
-use super::{Server, brokers, metadata, moving, quorum, sound};
+use super::report::{Report, StatusResponses};
+use super::{Server, brokers, check_error, metadata, quorum, reassignments};
 
 /// How long a node may take to respond; several election timeouts.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
@@ -33,7 +33,7 @@ pub(super) async fn run(server: &Server, json: bool) -> anyhow::Result<ExitCode>
         "the node accepts connections but does not respond: it has no metadata quorum or is still starting. Its \
          /readyz endpoint gives the reason",
     )??;
-    let moving = moving(&mut connection).await?;
+    let moving = reassignments(&mut connection).await?;
     let metadata = metadata(&mut connection).await?;
     let (quorum, mut problems) =
         tokio::join!(timeout(RESPONSE_TIMEOUT, quorum(&mut connection)), disk_problems(&cluster));
@@ -46,8 +46,8 @@ pub(super) async fn run(server: &Server, json: bool) -> anyhow::Result<ExitCode>
                        them, or run `goatq cluster recover` if their disks are lost";
         problems.insert(0, problem.to_owned());
     }
-    let answers = Answers { cluster: &cluster, metadata: &metadata, quorum: &quorum, moving: &moving };
-    let report = Report::of(&answers, problems);
+    let answers = StatusResponses { cluster: &cluster, metadata: &metadata, quorum: &quorum, reassignments: &moving };
+    let report = Report::from_responses(&answers, problems);
     match json {
         true => println!("{}", serde_json::to_string_pretty(&report)?),
         false => print!("{report}"),
@@ -74,16 +74,16 @@ async fn disk_problems(cluster: &DescribeClusterResponse) -> Vec<String> {
 async fn check_disks(id: i32, address: &str) -> anyhow::Result<Vec<String>> {
     let mut connection = Connection::open(address).await?;
     let reserve = reserve(&mut connection, id).await?;
-    let dirs = connection.ask(&DescribeLogDirsRequest { topics: Some(Vec::new()) }, 4).await?;
-    sound(dirs.error_code, None)?;
+    let dirs = connection.send(&DescribeLogDirsRequest { topics: Some(Vec::new()) }, 4).await?;
+    check_error(dirs.error_code, None)?;
     let problems = dirs.results.iter().filter_map(|dir| {
         let path = dir.log_dir.escape_debug();
         if dir.error_code != 0 {
             return Some(format!("node {id}: log directory {path} is offline; replace its disk"));
         }
         let space = Space { total: dir.total_bytes.try_into().ok()?, available: dir.usable_bytes.try_into().ok()? };
-        let state = if reserve.room(space, true) { "disk nearly full" } else { "disk full" };
-        (!reserve.room(space, false)).then(|| {
+        let state = if reserve.leaves_space(space, true) { "disk nearly full" } else { "disk full" };
+        (!reserve.leaves_space(space, false)).then(|| {
             format!(
                 "node {id}: {state}: {path} has {} bytes free, and produce requests fail below {}. Add space or lower retention",
                 space.available,
@@ -101,9 +101,9 @@ async fn reserve(connection: &mut Connection, id: i32) -> anyhow::Result<Reserve
         configuration_keys: Some(RESERVE_KEYS.map(Into::into).into()),
     };
     let response =
-        connection.ask(&DescribeConfigsRequest { resources: vec![resource], ..Default::default() }, 4).await?;
+        connection.send(&DescribeConfigsRequest { resources: vec![resource], ..Default::default() }, 4).await?;
     let result = response.results.first().context("empty DescribeConfigs response")?;
-    sound(result.error_code, result.error_message.as_deref())?;
+    check_error(result.error_code, result.error_message.as_deref())?;
     let [bytes, percent] = RESERVE_KEYS.map(|key| {
         let config = result.configs.iter().find(|config| config.name == key);
         config.and_then(|config| config.value.as_deref()).with_context(|| format!("the broker does not report {key}"))

@@ -9,7 +9,7 @@ use goatq_protocol::message::update_features::FeatureUpdateKey;
 use goatq_protocol::message::{ApiVersionsRequest, UpdateFeaturesRequest};
 
 use super::connection::Connection;
-use super::{Server, TIMEOUT_MS, sound};
+use super::{Server, TIMEOUT_MS, check_error};
 
 /// Kafka's number for the upgrade type "upgrade".
 const UPGRADE: i8 = 1;
@@ -47,8 +47,8 @@ pub(super) async fn run(arguments: &Upgrade) -> anyhow::Result<ExitCode> {
         feature_updates: vec![update],
         validate_only: arguments.dry_run,
     };
-    let response = connection.ask(&request, 2).await?;
-    sound(response.error_code, response.error_message.as_deref())
+    let response = connection.send(&request, 2).await?;
+    check_error(response.error_code, response.error_message.as_deref())
         .with_context(|| format!("cannot raise the format level from {current} to {level}"))?;
     match arguments.dry_run {
         true => println!("The cluster is at format level {current}. All nodes support level {level}."),
@@ -64,8 +64,8 @@ async fn levels(connection: &mut Connection) -> anyhow::Result<(i16, i16)> {
         client_software_version: env!("CARGO_PKG_VERSION").into(),
         ..ApiVersionsRequest::default()
     };
-    let response = connection.ask(&request, 3).await?;
-    sound(response.error_code, None)?;
+    let response = connection.send(&request, 3).await?;
+    check_error(response.error_code, None)?;
     let supported = response.supported_features.iter().find(|feature| feature.name == FORMAT_FEATURE);
     let supported = supported.context("the contacted broker supports format level 1 only: upgrade every node first")?;
     let finalized = response.finalized_features.iter().find(|feature| feature.name == FORMAT_FEATURE);

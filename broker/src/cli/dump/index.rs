@@ -26,8 +26,8 @@ fn entries<K: PartialOrd + Default>(
 ) -> anyhow::Result<bool> {
     let content = read_all(file, MAX_INDEX)?;
     let entries = content.chunks_exact(size);
-    let rest = entries.remainder().len();
-    let (mut sound, mut last) = (true, None);
+    let trailing = entries.remainder().len();
+    let (mut intact, mut last) = (true, None);
     for entry in entries {
         // A preallocated index ends in zeros.
         if last.is_some() && entry.iter().all(|byte| *byte == 0) {
@@ -35,27 +35,27 @@ fn entries<K: PartialOrd + Default>(
         }
         let (text, key) = show(entry);
         let ordered = last.as_ref().is_none_or(|last| *last <= key);
-        sound &= ordered;
+        intact &= ordered;
         writeln!(out, "{text}{}", if ordered { "" } else { " out of order" })?;
         last = Some(key);
     }
-    if rest > 0 {
-        writeln!(out, "{rest} unexpected bytes at the end")?;
+    if trailing > 0 {
+        writeln!(out, "{trailing} unexpected bytes at the end")?;
     }
-    Ok(sound && rest == 0)
+    Ok(intact && trailing == 0)
 }
 
-pub(super) fn offsets(file: &dyn DiskFile, start: i64, out: &mut dyn Write) -> anyhow::Result<bool> {
+pub(super) fn offsets(file: &dyn DiskFile, base_offset: i64, out: &mut dyn Write) -> anyhow::Result<bool> {
     entries(file, 8, out, |entry| {
         let (relative, position) = (i32_at(entry, 0), i32_at(entry, 4));
-        (format!("offset: {} position: {position}", start.wrapping_add(relative.into())), relative)
+        (format!("offset: {} position: {position}", base_offset.wrapping_add(relative.into())), relative)
     })
 }
 
-pub(super) fn times(file: &dyn DiskFile, start: i64, out: &mut dyn Write) -> anyhow::Result<bool> {
+pub(super) fn times(file: &dyn DiskFile, base_offset: i64, out: &mut dyn Write) -> anyhow::Result<bool> {
     entries(file, 12, out, |entry| {
         let (timestamp, relative) = (i64_at(entry, 0), i32_at(entry, 8));
-        (format!("timestamp: {timestamp} offset: {}", start.wrapping_add(relative.into())), (timestamp, relative))
+        (format!("timestamp: {timestamp} offset: {}", base_offset.wrapping_add(relative.into())), (timestamp, relative))
     })
 }
 

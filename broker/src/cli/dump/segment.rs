@@ -13,21 +13,21 @@ const MAX_BATCH: usize = 1 << 30;
 pub(super) fn dump(file: &dyn DiskFile, start: i64, records: bool, out: &mut dyn Write) -> anyhow::Result<bool> {
     writeln!(out, "Log starting offset: {start}")?;
     let len = file.len()?;
-    let (mut position, mut sound) = (0_u64, true);
+    let (mut position, mut intact) = (0_u64, true);
     while position < len {
         let Some(batch) = read_batch(file, position, len)? else {
             writeln!(out, "{} bytes of truncated or corrupt data at position {position}", len - position)?;
             return Ok(false);
         };
         let valid = batch.verify_crc().is_ok();
-        sound &= valid;
+        intact &= valid;
         describe(&batch, position, valid, out)?;
         if records && valid {
-            sound &= describe_records(&batch, out)?;
+            intact &= describe_records(&batch, out)?;
         }
         position += batch.size() as u64;
     }
-    Ok(sound)
+    Ok(intact)
 }
 
 /// Reads the batch at `position`. Returns `None` if there is no complete batch.
@@ -92,14 +92,14 @@ fn describe_records(batch: &Batch, out: &mut dyn Write) -> std::io::Result<bool>
     Ok(true)
 }
 
-fn shown(bytes: Option<&Bytes>) -> String {
+fn display_bytes(bytes: Option<&Bytes>) -> String {
     bytes.map_or("null".to_owned(), |bytes| String::from_utf8_lossy(bytes).escape_debug().to_string())
 }
 
 fn describe_record(batch: &Batch, record: &Record, out: &mut dyn Write) -> std::io::Result<()> {
     let size =
         |bytes: &Option<Bytes>| bytes.as_ref().map_or(-1, |bytes| i64::try_from(bytes.len()).unwrap_or(i64::MAX));
-    let headers: Vec<_> = record.headers.iter().map(|header| shown(Some(&header.key))).collect();
+    let headers: Vec<_> = record.headers.iter().map(|header| display_bytes(Some(&header.key))).collect();
     write!(
         out,
         "| offset: {} {}: {} keySize: {} valueSize: {} sequence: {} headerKeys: [{}]",
@@ -115,5 +115,5 @@ fn describe_record(batch: &Batch, record: &Record, out: &mut dyn Write) -> std::
         let kind = control_record(batch).ok().flatten().map(|(kind, _)| format!("{kind:?}"));
         return writeln!(out, " control: {}", kind.unwrap_or_else(|| "unknown".to_owned()));
     }
-    writeln!(out, " key: {} payload: {}", shown(record.key.as_ref()), shown(record.value.as_ref()))
+    writeln!(out, " key: {} payload: {}", display_bytes(record.key.as_ref()), display_bytes(record.value.as_ref()))
 }

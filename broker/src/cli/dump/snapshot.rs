@@ -9,12 +9,12 @@ use super::read_all;
 
 const MAX_SNAPSHOT: u64 = 1 << 30;
 /// Header length: version, checksum and entry count.
-const HEAD: usize = 10;
-const ENTRY: usize = 46;
+const HEADER_LEN: usize = 10;
+const ENTRY_LEN: usize = 46;
 
 pub(super) fn dump(file: &dyn DiskFile, out: &mut dyn Write) -> anyhow::Result<bool> {
     let mut content = Bytes::from(read_all(file, MAX_SNAPSHOT)?);
-    if content.len() < HEAD {
+    if content.len() < HEADER_LEN {
         writeln!(out, "too short for a snapshot: {} bytes", content.len())?;
         return Ok(false);
     }
@@ -23,8 +23,8 @@ pub(super) fn dump(file: &dyn DiskFile, out: &mut dyn Write) -> anyhow::Result<b
     let valid = checksum == computed;
     writeln!(out, "version: {version} checksum: {checksum}{}", if valid { "" } else { " wrong checksum" })?;
     let count = content.get_i32();
-    let whole = content.len() / ENTRY;
-    for _ in 0..usize::try_from(count).unwrap_or(0).min(whole) {
+    let complete_entries = content.len() / ENTRY_LEN;
+    for _ in 0..usize::try_from(count).unwrap_or(0).min(complete_entries) {
         writeln!(
             out,
             "producerId: {} producerEpoch: {} lastSequence: {} lastOffset: {} offsetDelta: {} lastTimestamp: {} \

@@ -7,7 +7,7 @@ use super::{Entry, Origin, Problem};
 use crate::config::table;
 
 /// `GOATQ_` variables that are not config keys.
-const OURS: &[&str] = &["GOATQ_CONFIG", "GOATQ_LOG"];
+const RESERVED_VARIABLES: &[&str] = &["GOATQ_CONFIG", "GOATQ_LOG"];
 
 /// The settings found in the environment.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -42,7 +42,7 @@ pub fn read(variables: impl Iterator<Item = (String, String)>) -> Environment {
     for (prefix, strict) in [("KAFKA_", false), ("GOATQ_", true)] {
         for (variable, value) in &variables {
             let Some(name) = variable.strip_prefix(prefix) else { continue };
-            if OURS.contains(&variable.as_str()) || is_service_link(name) {
+            if RESERVED_VARIABLES.contains(&variable.as_str()) || is_service_link(name) {
                 continue;
             }
             let key = key_of(name);
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn variables_of_kubernetes_services_are_not_settings() {
+    fn ignores_kubernetes_service_variables() {
         let found = read_pairs(&[
             ("GOATQ_SERVICE_HOST", "10.0.0.1"),
             ("GOATQ_SERVICE_PORT_CLIENT", "9092"),

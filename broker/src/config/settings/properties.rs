@@ -22,7 +22,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_what_java_reads() {
+    fn parses_properties_like_java() {
         let cases = [
             ("a=b", Some(("a", "b"))),
             ("  a = b  ", Some(("a", "b"))),
@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn knows_the_line() {
+    fn records_line_numbers() {
         let entries = parse("# x\na=1,\\\n2\n\nb=2\n", Path::new("p"));
         let lines: Vec<_> = entries.iter().map(|e| (e.name.as_str(), e.value.as_str(), e.origin.to_string())).collect();
         assert_eq!(lines, [("a", "1,2", "p:2".to_owned()), ("b", "2", "p:5".to_owned())]);

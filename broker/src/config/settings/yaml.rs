@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_configuration_says_why() {
+    fn invalid_documents_report_the_reason() {
         assert_eq!(read("\n# nothing\n"), Ok(vec![]));
         assert!(read("a: [").unwrap_err().starts_with("not valid YAML"));
         assert!(read("- a").unwrap_err().contains("map of keys"));

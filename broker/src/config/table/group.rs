@@ -43,52 +43,52 @@ pub(crate) struct Bounds {
     /// The broker key for the default.
     pub(crate) default: &'static str,
     /// The broker key for the minimum.
-    pub(crate) least: &'static str,
+    pub(crate) min: &'static str,
     /// The broker key for the maximum.
-    pub(crate) most: &'static str,
+    pub(crate) max: &'static str,
 }
 
 pub(super) const BOUNDS: &[Bounds] = &[
     Bounds {
         group: "consumer.heartbeat.interval.ms",
         default: "group.consumer.heartbeat.interval.ms",
-        least: "group.consumer.min.heartbeat.interval.ms",
-        most: "group.consumer.max.heartbeat.interval.ms",
+        min: "group.consumer.min.heartbeat.interval.ms",
+        max: "group.consumer.max.heartbeat.interval.ms",
     },
     Bounds {
         group: "consumer.session.timeout.ms",
         default: "group.consumer.session.timeout.ms",
-        least: "group.consumer.min.session.timeout.ms",
-        most: "group.consumer.max.session.timeout.ms",
+        min: "group.consumer.min.session.timeout.ms",
+        max: "group.consumer.max.session.timeout.ms",
     },
     Bounds {
         group: "share.delivery.count.limit",
         default: "group.share.delivery.count.limit",
-        least: "group.share.min.delivery.count.limit",
-        most: "group.share.max.delivery.count.limit",
+        min: "group.share.min.delivery.count.limit",
+        max: "group.share.max.delivery.count.limit",
     },
     Bounds {
         group: "share.heartbeat.interval.ms",
         default: "group.share.heartbeat.interval.ms",
-        least: "group.share.min.heartbeat.interval.ms",
-        most: "group.share.max.heartbeat.interval.ms",
+        min: "group.share.min.heartbeat.interval.ms",
+        max: "group.share.max.heartbeat.interval.ms",
     },
     Bounds {
         group: "share.partition.max.record.locks",
         default: "group.share.partition.max.record.locks",
-        least: "group.share.min.partition.max.record.locks",
-        most: "group.share.max.partition.max.record.locks",
+        min: "group.share.min.partition.max.record.locks",
+        max: "group.share.max.partition.max.record.locks",
     },
     Bounds {
         group: "share.record.lock.duration.ms",
         default: "group.share.record.lock.duration.ms",
-        least: "group.share.min.record.lock.duration.ms",
-        most: "group.share.max.record.lock.duration.ms",
+        min: "group.share.min.record.lock.duration.ms",
+        max: "group.share.max.record.lock.duration.ms",
     },
     Bounds {
         group: "share.session.timeout.ms",
         default: "group.share.session.timeout.ms",
-        least: "group.share.min.session.timeout.ms",
-        most: "group.share.max.session.timeout.ms",
+        min: "group.share.min.session.timeout.ms",
+        max: "group.share.max.session.timeout.ms",
     },
 ];

@@ -1,7 +1,7 @@
 //! The newer group protocols: consumer (KIP-848), share (KIP-932), streams (KIP-1071).
 
 use super::{
-    NO_DLQ, NO_JAVA, NO_STREAMS, ONE_ASSIGNOR, OWN_ASSIGNMENT, OWN_BEGINNINGS, OWN_PURGATORY, OWN_RUNTIME, OWN_STATES,
+    NO_DLQ, NO_JAVA, NO_STREAMS, ONE_ASSIGNOR, OWN_ASSIGNMENT, OWN_PURGATORY, OWN_RUNTIME, OWN_SHARE_INIT, OWN_STATES,
     OWN_SUBSCRIPTIONS,
 };
 use crate::config::key::Valid::{Any, AtLeast, Between, ListOf, OneOfIgnoringCase};
@@ -46,7 +46,7 @@ keys! { pub(super) KEYS:
     "group.share.dlq.manager.class.name" Text None, Medium ReadOnly Any, Refused NO_JAVA;
     "group.share.heartbeat.interval.ms" Int Some("5000"), Medium ReadOnly AtLeast(1), Honoured
         "Default heartbeat interval for share group members.";
-    "group.share.initialize.retry.interval.ms" Int Some("30000"), Low ReadOnly AtLeast(1), Inert OWN_BEGINNINGS;
+    "group.share.initialize.retry.interval.ms" Int Some("30000"), Low ReadOnly AtLeast(1), Inert OWN_SHARE_INIT;
     "group.share.max.assignment.interval.ms" Int Some("15000"), Medium ReadOnly AtLeast(0), Inert OWN_ASSIGNMENT;
     "group.share.max.delivery.count.limit" Int Some("10"), Medium ReadOnly Between(5, 25), Honoured
         "Maximum value of the group config share.delivery.count.limit.";

@@ -1,6 +1,6 @@
 //! Topic config keys.
 
-use super::{BY_HAND, NO_DLQ, NO_TIERING};
+use super::{MANUAL_ELECTION_ONLY, NO_DLQ, NO_TIERING};
 use crate::config::key::Valid::{Any, AnyOf, AtLeast, Between, GzipLevel, OneOf, Ratio, ThrottledReplicas};
 use crate::config::key::keys;
 
@@ -78,7 +78,7 @@ keys! { pub(super) KEYS:
         "Maximum random jitter subtracted from segment.ms, so that segments do not all roll at once.";
     "segment.ms" Long Some("604800000"), Medium Cluster AtLeast(1), Honoured
         "Age at which the active segment rolls even if it is not full.";
-    "unclean.leader.election.enable" Boolean Some("false"), Medium Cluster Any, Refused BY_HAND;
+    "unclean.leader.election.enable" Boolean Some("false"), Medium Cluster Any, Refused MANUAL_ELECTION_ONLY;
 }
 
 /// The broker keys that supply each topic key's default, in order of precedence, with their unit conversion factors.

@@ -31,7 +31,7 @@ use bytestring::ByteString;
 use goatq_protocol::Uuid;
 
 use assignor::Assignor;
-pub(crate) use member::{Classic, Holding, Partitions, Subscriber, places};
+pub(crate) use member::{ClassicMetadata, CurrentAssignment, Partitions, Subscriber, iter_partitions};
 pub(crate) use records::Change;
 use subscription::CachedTopics;
 pub(super) use subscription::hash;
@@ -85,18 +85,18 @@ pub(super) struct ConsumerGroup {
     /// Hash of the subscribed topics' metadata at that epoch.
     topics_hash: i64,
     /// The epoch of the target assignment.
-    assigned_epoch: i32,
+    assignment_epoch: i32,
     members: BTreeMap<ByteString, Arc<Subscriber>>,
     targets: BTreeMap<ByteString, Partitions>,
-    holdings: BTreeMap<ByteString, Holding>,
+    current_assignments: BTreeMap<ByteString, CurrentAssignment>,
     /// Maps static instance ids to member ids.
-    statics: BTreeMap<ByteString, ByteString>,
+    static_members: BTreeMap<ByteString, ByteString>,
     /// Each partition's current owner, including owners that have yet to revoke it.
-    holders: BTreeMap<(Uuid, i32), ByteString>,
+    owners: BTreeMap<(Uuid, i32), ByteString>,
     /// When the subscriptions were last resolved against the metadata. Not durable.
     cached_topics: Option<CachedTopics>,
     /// Classic protocol members that must send JoinGroup or SyncGroup before their rebalance timer fires. Not durable.
-    awaited: BTreeSet<ByteString>,
+    pending_classic: BTreeSet<ByteString>,
 }
 
 impl ConsumerGroup {
@@ -104,57 +104,60 @@ impl ConsumerGroup {
     pub(super) fn replay(&mut self, change: Change) {
         match change {
             Change::Epoch(value) => (self.epoch, self.topics_hash) = value.unwrap_or_default(),
-            Change::AssignedEpoch(value) => self.assigned_epoch = value.unwrap_or_default(),
+            Change::AssignedEpoch(value) => self.assignment_epoch = value.unwrap_or_default(),
             Change::Member(id, Some(subscriber)) => {
-                self.forget(&id);
+                self.remove_member(&id);
                 if let Some(instance) = &subscriber.instance {
-                    self.statics.insert(instance.clone(), id.clone());
+                    self.static_members.insert(instance.clone(), id.clone());
                 }
                 self.members.insert(id, subscriber);
             }
             Change::Member(id, None) => {
-                self.forget(&id);
-                self.awaited.remove(&id);
+                self.remove_member(&id);
+                self.pending_classic.remove(&id);
                 if self.members.is_empty() {
                     self.cached_topics = None;
                 }
             }
             Change::Target(id, Some(target)) => drop(self.targets.insert(id, target)),
             Change::Target(id, None) => drop(self.targets.remove(&id)),
-            Change::Holding(id, holding) => self.hold(id, holding),
+            Change::CurrentAssignment(id, current_assignment) => self.set_current_assignment(id, current_assignment),
         }
     }
 
-    fn forget(&mut self, id: &ByteString) {
+    fn remove_member(&mut self, id: &ByteString) {
         let instance = self.members.remove(id).and_then(|gone| gone.instance.clone());
-        if let Some(instance) = instance.filter(|instance| self.statics.get(instance) == Some(id)) {
-            self.statics.remove(&instance);
+        if let Some(instance) = instance.filter(|instance| self.static_members.get(instance) == Some(id)) {
+            self.static_members.remove(&instance);
         }
     }
 
-    fn hold(&mut self, id: ByteString, holding: Option<Holding>) {
-        for place in self.holdings.remove(&id).iter().flat_map(Holding::all) {
-            if self.holders.get(&place) == Some(&id) {
-                self.holders.remove(&place);
+    fn set_current_assignment(&mut self, id: ByteString, current_assignment: Option<CurrentAssignment>) {
+        for partition in self.current_assignments.remove(&id).iter().flat_map(CurrentAssignment::owned) {
+            if self.owners.get(&partition) == Some(&id) {
+                self.owners.remove(&partition);
             }
         }
-        if let Some(holding) = holding {
-            self.holders.extend(holding.all().map(|place| (place, id.clone())));
-            self.holdings.insert(id, holding);
+        if let Some(current_assignment) = current_assignment {
+            self.owners.extend(current_assignment.owned().map(|partition| (partition, id.clone())));
+            self.current_assignments.insert(id, current_assignment);
         }
     }
 
     /// Returns only the durable state, for comparison with a replay of the log.
     pub(super) fn durable(&self) -> Self {
-        Self { cached_topics: None, awaited: BTreeSet::new(), ..self.clone() }
+        Self { cached_topics: None, pending_classic: BTreeSet::new(), ..self.clone() }
     }
 
     pub(super) fn state(&self) -> ConsumerState {
-        let reconciled =
-            |id: &ByteString| self.holdings.get(id).is_some_and(|holding| holding.is_reconciled(self.assigned_epoch));
+        let reconciled = |id: &ByteString| {
+            self.current_assignments
+                .get(id)
+                .is_some_and(|current_assignment| current_assignment.is_reconciled(self.assignment_epoch))
+        };
         if self.members.is_empty() {
             ConsumerState::Empty
-        } else if self.epoch > self.assigned_epoch {
+        } else if self.epoch > self.assignment_epoch {
             ConsumerState::Assigning
         } else if self.members.keys().all(reconciled) {
             ConsumerState::Stable
@@ -176,8 +179,8 @@ impl ConsumerGroup {
     }
 
     /// Returns a member's current assignment, or an empty one at epoch 0 if it has none.
-    fn holding(&self, id: &str) -> Holding {
-        self.holdings.get(id).cloned().unwrap_or_default()
+    fn current_assignment(&self, id: &str) -> CurrentAssignment {
+        self.current_assignments.get(id).cloned().unwrap_or_default()
     }
 
     fn target(&self, id: &str) -> Partitions {
@@ -185,15 +188,15 @@ impl ConsumerGroup {
     }
 
     /// Returns the tombstones that delete the group.
-    pub(super) fn end(&self) -> Vec<Change> {
+    pub(super) fn tombstones(&self) -> Vec<Change> {
         let ids: BTreeSet<&ByteString> =
-            self.members.keys().chain(self.targets.keys()).chain(self.holdings.keys()).collect();
-        let parts = ids.into_iter().flat_map(without);
+            self.members.keys().chain(self.targets.keys()).chain(self.current_assignments.keys()).collect();
+        let parts = ids.into_iter().flat_map(member_tombstones);
         parts.chain([Change::AssignedEpoch(None), Change::Epoch(None)]).collect()
     }
 }
 
 /// Returns the tombstones that delete a member.
-fn without(id: &ByteString) -> [Change; 3] {
-    [Change::Holding(id.clone(), None), Change::Target(id.clone(), None), Change::Member(id.clone(), None)]
+fn member_tombstones(id: &ByteString) -> [Change; 3] {
+    [Change::CurrentAssignment(id.clone(), None), Change::Target(id.clone(), None), Change::Member(id.clone(), None)]
 }

@@ -37,7 +37,7 @@ impl GroupShard {
 
     pub(super) fn list(&self, filter: &ListFilter) -> Vec<ListedGroup> {
         let passes = |allowed: &[ByteString], name: &str| {
-            allowed.is_empty() || allowed.iter().any(|one| one.trim().eq_ignore_ascii_case(name))
+            allowed.is_empty() || allowed.iter().any(|entry| entry.trim().eq_ignore_ascii_case(name))
         };
         let classic = self.groups.values().map(|group| ListedGroup {
             group: group.id.clone(),
@@ -57,8 +57,9 @@ impl GroupShard {
             state: group.state(),
             kind: SHARE,
         });
-        let wanted = |group: &ListedGroup| passes(&filter.types, group.kind) && passes(&filter.states, group.state);
-        classic.chain(consumers).chain(shares).filter(wanted).collect()
+        let matches_filter =
+            |group: &ListedGroup| passes(&filter.types, group.kind) && passes(&filter.states, group.state);
+        classic.chain(consumers).chain(shares).filter(matches_filter).collect()
     }
 
     /// Returns snapshots of up to `max` groups, for metrics.
@@ -67,7 +68,7 @@ impl GroupShard {
         let consumers = self.consumers.iter().map(|(id, group)| (id, group.state().name(), group.member_count()));
         let shares = self.shares.iter().map(|(id, group)| (id, group.state(), group.member_count()));
         let snapshot = |(id, state, members): (&ByteString, &'static str, usize)| {
-            let topics = self.offsets.of(id).into_iter().flatten();
+            let topics = self.offsets.for_group(id).into_iter().flatten();
             let offsets = topics.flat_map(|(topic, partitions)| {
                 partitions.iter().map(|(partition, offset)| (topic.to_string(), *partition, offset.value.offset))
             });

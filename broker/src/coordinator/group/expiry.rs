@@ -15,7 +15,7 @@ use super::request::GroupResponse;
 use super::shard::GroupShard;
 use super::share::ShareGroup;
 use super::state::{Group, GroupState};
-use super::turn::{GroupTimer, Turn};
+use super::turn::{EventContext, GroupTimer};
 use crate::coordinator::runtime::machine::CallId;
 
 /// Groups examined per pass, which bounds how long the shard lock is held.
@@ -24,7 +24,7 @@ const GROUPS_PER_PASS: usize = 500;
 const PASS_PAUSE: Duration = Duration::from_millis(20);
 
 /// The point from which offset retention is measured.
-enum Age {
+enum ExpiryBasis {
     /// From when the group became empty.
     SinceEmpty(i64),
     /// From each commit, for topics that the group does not consume.
@@ -33,20 +33,22 @@ enum Age {
 
 impl Group {
     /// Returns the basis for expiring the group's offsets, or `None` if they cannot currently expire (KIP-211).
-    fn age(&self) -> Option<Age> {
+    fn expiry_basis(&self) -> Option<ExpiryBasis> {
         match (&self.protocol_type, self.state) {
-            (None, _) => Some(Age::SinceCommit),
-            (Some(_), GroupState::Empty) => Some(self.since_ms.map_or(Age::SinceCommit, Age::SinceEmpty)),
+            (None, _) => Some(ExpiryBasis::SinceCommit),
+            (Some(_), GroupState::Empty) => {
+                Some(self.since_ms.map_or(ExpiryBasis::SinceCommit, ExpiryBasis::SinceEmpty))
+            }
             (Some(_), GroupState::Stable) if self.is_consumer_group() && self.topics.is_some() => {
-                Some(Age::SinceCommit)
+                Some(ExpiryBasis::SinceCommit)
             }
             _ => None,
         }
     }
 }
 
-impl Age {
-    fn is_over(&self, offset: &StoredOffset, now_ms: i64, retention_ms: i64) -> bool {
+impl ExpiryBasis {
+    fn is_expired(&self, offset: &StoredOffset, now_ms: i64, retention_ms: i64) -> bool {
         if let Some(expire_ms) = offset.expire_ms {
             return now_ms >= expire_ms;
         }
@@ -60,62 +62,71 @@ impl Age {
 
 impl GroupShard {
     /// Handles the expiry timer by continuing the current scan or starting a new one.
-    pub(super) fn expire(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn expire(&mut self, cx: &mut EventContext<'_>) {
         let start = self.expiry_cursor.take().map_or(Bound::Unbounded, Bound::Excluded);
-        let behind = (start, Bound::Unbounded);
-        let classic = self.groups.range(behind.clone()).map(|(id, _)| id).take(GROUPS_PER_PASS);
-        let consumers = self.consumers.range(behind).map(|(id, _)| id).take(GROUPS_PER_PASS);
+        let remaining = (start, Bound::Unbounded);
+        let classic = self.groups.range(remaining.clone()).map(|(id, _)| id).take(GROUPS_PER_PASS);
+        let consumers = self.consumers.range(remaining).map(|(id, _)| id).take(GROUPS_PER_PASS);
         let mut ids: Vec<ByteString> = classic.chain(consumers).cloned().collect();
         ids.sort_unstable();
         ids.truncate(GROUPS_PER_PASS);
         for id in &ids {
             if let Some(group) = self.groups.get(id) {
-                self.expire_group(turn, group);
+                self.expire_group(cx, group);
             } else {
-                self.expire_consumers(turn, id);
+                self.expire_consumers(cx, id);
             }
         }
         if ids.len() == GROUPS_PER_PASS {
             self.expiry_cursor = ids.last().cloned();
-            turn.set_timer(GroupTimer::Expiry, PASS_PAUSE);
+            cx.set_timer(GroupTimer::Expiry, PASS_PAUSE);
         } else {
-            turn.set_timer(GroupTimer::Expiry, turn.rules.expiry_interval);
+            cx.set_timer(GroupTimer::Expiry, cx.rules.expiry_interval);
         }
-        turn.out.divisible = true;
+        cx.effects.divisible = true;
     }
 
-    fn expire_group(&self, turn: &mut Turn<'_>, group: &Group) {
-        let has_offsets = self.offsets.of(&group.id).is_some();
-        let kept = match group.age() {
+    fn expire_group(&self, cx: &mut EventContext<'_>, group: &Group) {
+        let has_offsets = self.offsets.for_group(&group.id).is_some();
+        let kept = match group.expiry_basis() {
             None if has_offsets => return,
-            age => self
-                .expire_offsets(turn, &group.id, &age.unwrap_or(Age::SinceCommit), |topic| group.is_subscribed(topic)),
+            expiry_basis => {
+                self.expire_offsets(cx, &group.id, &expiry_basis.unwrap_or(ExpiryBasis::SinceCommit), |topic| {
+                    group.is_subscribed(topic)
+                })
+            }
         };
         // Keep the group if a pending member is about to join.
         if !kept && group.state == GroupState::Empty && group.pending_joins.is_empty() {
-            turn.write(GroupRecord::no_group(&group.id));
+            cx.write(GroupRecord::group_tombstone(&group.id));
         }
     }
 
-    fn expire_consumers(&self, turn: &mut Turn<'_>, id: &ByteString) {
+    fn expire_consumers(&self, cx: &mut EventContext<'_>, id: &ByteString) {
         let Some(group) = self.consumers.get(id) else { return };
-        let kept = self.expire_offsets(turn, id, &Age::SinceCommit, group.subscribes());
+        let kept = self.expire_offsets(cx, id, &ExpiryBasis::SinceCommit, group.subscribes());
         if !kept && group.is_empty() {
-            turn.write_all(id, group.end());
+            cx.write_consumer_changes(id, group.tombstones());
         }
     }
 
     /// Deletes expired offsets that are not in use. Returns whether any offsets remain.
-    fn expire_offsets(&self, turn: &mut Turn<'_>, id: &ByteString, age: &Age, is_used: impl Fn(&str) -> bool) -> bool {
-        let mut kept = self.offsets.has_open(id);
-        let now_ms = turn.now.wall_ms;
-        for (topic, partitions) in self.offsets.of(id).into_iter().flatten() {
+    fn expire_offsets(
+        &self,
+        cx: &mut EventContext<'_>,
+        id: &ByteString,
+        expiry_basis: &ExpiryBasis,
+        is_used: impl Fn(&str) -> bool,
+    ) -> bool {
+        let mut kept = self.offsets.has_pending(id);
+        let now_ms = cx.now.wall_ms;
+        for (topic, partitions) in self.offsets.for_group(id).into_iter().flatten() {
             let used = is_used(topic);
             for (partition, offset) in partitions {
-                let over = age.is_over(&offset.value, now_ms, turn.rules.offsets_retention_ms);
-                if over && !used && !self.offsets.is_open(id, topic, *partition) {
-                    turn.counts.expirations = turn.counts.expirations.saturating_add(1);
-                    turn.write(GroupRecord::no_offset(id, topic, *partition));
+                let expired = expiry_basis.is_expired(&offset.value, now_ms, cx.rules.offsets_retention_ms);
+                if expired && !used && !self.offsets.is_pending(id, topic, *partition) {
+                    cx.counts.expirations = cx.counts.expirations.saturating_add(1);
+                    cx.write(GroupRecord::offset_tombstone(id, topic, *partition));
                 } else {
                     kept = true;
                 }
@@ -125,25 +136,25 @@ impl GroupShard {
     }
 
     /// Handles DeleteGroups, returning one result per group.
-    pub(super) fn delete_groups(&self, turn: &mut Turn<'_>, call: CallId, ids: &[ByteString]) {
+    pub(super) fn delete_groups(&self, cx: &mut EventContext<'_>, call: CallId, ids: &[ByteString]) {
         let distinct: BTreeSet<&ByteString> = ids.iter().collect();
-        for id in distinct.into_iter().filter(|id| self.refuse_delete(id).is_none()) {
+        for id in distinct.into_iter().filter(|id| self.deletion_error(id).is_none()) {
             for (topic, partition) in self.offsets.partitions_of(id) {
-                turn.counts.deletions = turn.counts.deletions.saturating_add(1);
-                turn.write(GroupRecord::no_offset(&own(id), &topic, partition));
+                cx.counts.deletions = cx.counts.deletions.saturating_add(1);
+                cx.write(GroupRecord::offset_tombstone(&own(id), &topic, partition));
             }
             match (self.consumers.get(id), self.shares.get(id)) {
-                (Some(group), _) => turn.write_all(&own(id), group.end()),
-                (None, Some(group)) => turn.write_shares(&own(id), group.end()),
-                (None, None) => turn.write(GroupRecord::no_group(&own(id))),
+                (Some(group), _) => cx.write_consumer_changes(&own(id), group.tombstones()),
+                (None, Some(group)) => cx.write_share_changes(&own(id), group.tombstones()),
+                (None, None) => cx.write(GroupRecord::group_tombstone(&own(id))),
             }
         }
-        turn.out.divisible = true;
-        let outcomes = ids.iter().map(|id| self.refuse_delete(id)).collect();
-        turn.reply_committed(call, GroupResponse::DeleteGroups(outcomes));
+        cx.effects.divisible = true;
+        let outcomes = ids.iter().map(|id| self.deletion_error(id)).collect();
+        cx.reply_committed(call, GroupResponse::DeleteGroups(outcomes));
     }
 
-    fn refuse_delete(&self, id: &ByteString) -> Option<GroupError> {
+    fn deletion_error(&self, id: &ByteString) -> Option<GroupError> {
         let consumers = self.consumers.get(id).map(ConsumerGroup::is_empty);
         let shares = self.shares.get(id).map(ShareGroup::is_empty);
         let classic = self.groups.get(id).map(|group| group.state == GroupState::Empty);
@@ -152,19 +163,19 @@ impl GroupShard {
     }
 
     /// Deletes the offsets of deleted topics, except those already committed for a recreated topic of the same name.
-    pub(super) fn delete_topics(&self, turn: &mut Turn<'_>, call: CallId, deleted: &[(ByteString, Uuid)]) {
-        self.delete_shared_topics(turn, &deleted.iter().map(|(_, id)| *id).collect());
+    pub(super) fn delete_topics(&self, cx: &mut EventContext<'_>, call: CallId, deleted: &[(ByteString, Uuid)]) {
+        self.delete_shared_topics(cx, &deleted.iter().map(|(_, id)| *id).collect());
         let deleted: BTreeMap<&ByteString, Uuid> = deleted.iter().map(|(topic, id)| (topic, *id)).collect();
         let groups: BTreeSet<&ByteString> = self.offsets.groups().collect();
         for group in groups {
             for (topic, partition) in self.offsets.partitions_of(group) {
-                let newer = |id: &Uuid| !self.offsets.may_be_of(group, &topic, partition, *id);
+                let newer = |id: &Uuid| !self.offsets.may_belong_to(group, &topic, partition, *id);
                 if deleted.get(&topic).is_some_and(|id| !newer(id)) {
-                    turn.write(GroupRecord::no_offset(group, &topic, partition));
+                    cx.write(GroupRecord::offset_tombstone(group, &topic, partition));
                 }
             }
         }
-        turn.out.divisible = true;
-        turn.reply_committed(call, GroupResponse::TopicsDeleted);
+        cx.effects.divisible = true;
+        cx.reply_committed(call, GroupResponse::TopicsDeleted);
     }
 }

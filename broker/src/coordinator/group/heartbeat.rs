@@ -5,11 +5,11 @@ use bytestring::ByteString;
 use super::error::GroupError;
 use super::request::HeartbeatRequest;
 use super::state::{Group, GroupState};
-use super::turn::Turn;
+use super::turn::EventContext;
 
 impl Group {
     /// Handles Heartbeat. During the join phase it returns REBALANCE_IN_PROGRESS, but still renews the session.
-    pub(super) fn heartbeat(&self, turn: &mut Turn<'_>, request: &HeartbeatRequest) -> Result<(), GroupError> {
+    pub(super) fn heartbeat(&self, cx: &mut EventContext<'_>, request: &HeartbeatRequest) -> Result<(), GroupError> {
         self.check_member(&request.member, request.instance.as_ref())?;
         if request.generation != self.generation {
             return Err(GroupError::IllegalGeneration);
@@ -18,20 +18,20 @@ impl Group {
         match self.state {
             GroupState::Empty | GroupState::Dead => Err(GroupError::UnknownMember),
             GroupState::PreparingRebalance => {
-                turn.keep_alive(&self.id, member);
+                cx.keep_alive(&self.id, member);
                 Err(GroupError::RebalanceInProgress)
             }
             GroupState::CompletingRebalance | GroupState::Stable => {
-                turn.keep_alive(&self.id, member);
+                cx.keep_alive(&self.id, member);
                 Ok(())
             }
         }
     }
 
     /// Handles the session timeout of a member, or of a pending member that never joined.
-    pub(super) fn on_session_timer(&mut self, turn: &mut Turn<'_>, id: &ByteString) {
+    pub(super) fn on_session_timer(&mut self, cx: &mut EventContext<'_>, id: &ByteString) {
         if self.pending_joins.remove(id) {
-            self.go_on(turn);
+            self.try_complete_join(cx);
             return;
         }
         let Some(member) = self.member(id) else { return };
@@ -39,15 +39,15 @@ impl Group {
             return;
         }
         tracing::info!(group = %self.id, member = %id, "session timeout expired; removing member from group");
-        self.drop_member(turn, id);
-        self.after_removal(turn, "member session timed out");
+        self.drop_member(cx, id);
+        self.after_removal(cx, "member session timed out");
     }
 
     /// Starts or advances a rebalance to redistribute the partitions of removed members.
-    pub(super) fn after_removal(&mut self, turn: &mut Turn<'_>, reason: &str) {
+    pub(super) fn after_removal(&mut self, cx: &mut EventContext<'_>, reason: &str) {
         match self.state {
-            GroupState::CompletingRebalance | GroupState::Stable => self.prepare_rebalance(turn, reason),
-            GroupState::PreparingRebalance => self.go_on(turn),
+            GroupState::CompletingRebalance | GroupState::Stable => self.prepare_rebalance(cx, reason),
+            GroupState::PreparingRebalance => self.try_complete_join(cx),
             GroupState::Empty | GroupState::Dead => {}
         }
     }

@@ -3,19 +3,19 @@
 use super::error::GroupError;
 use super::request::LeavingMember;
 use super::state::Group;
-use super::turn::Turn;
+use super::turn::EventContext;
 
 impl Group {
     /// Handles LeaveGroup, returning one result per member.
-    pub(super) fn leave(&mut self, turn: &mut Turn<'_>, members: &[LeavingMember]) -> Vec<Option<GroupError>> {
-        let outcomes: Vec<_> = members.iter().map(|leaving| self.leave_one(turn, leaving).err()).collect();
+    pub(super) fn leave(&mut self, cx: &mut EventContext<'_>, members: &[LeavingMember]) -> Vec<Option<GroupError>> {
+        let outcomes: Vec<_> = members.iter().map(|leaving| self.leave_one(cx, leaving).err()).collect();
         if outcomes.iter().any(Option::is_none) {
-            self.after_removal(turn, "members left");
+            self.after_removal(cx, "members left");
         }
         outcomes
     }
 
-    fn leave_one(&mut self, turn: &mut Turn<'_>, leaving: &LeavingMember) -> Result<(), GroupError> {
+    fn leave_one(&mut self, cx: &mut EventContext<'_>, leaving: &LeavingMember) -> Result<(), GroupError> {
         let id = if leaving.member.is_empty() {
             let instance = leaving.instance.as_ref().ok_or(GroupError::UnknownMember)?;
             self.static_member(instance).ok_or(GroupError::UnknownMember)?.clone()
@@ -27,7 +27,7 @@ impl Group {
         };
         let reason = leaving.reason.as_deref().unwrap_or("not given");
         tracing::info!(group = %self.id, member = %id, reason, "member left the group");
-        self.drop_member(turn, &id);
+        self.drop_member(cx, &id);
         Ok(())
     }
 }

@@ -53,7 +53,7 @@ impl Member {
     }
 
     /// Returns whether `protocols` equals the member's current protocols.
-    pub(super) fn offers(&self, protocols: &[Protocol]) -> bool {
+    pub(super) fn has_same_protocols(&self, protocols: &[Protocol]) -> bool {
         self.protocols == protocols
     }
 

@@ -14,7 +14,7 @@ use super::request::{
 };
 use super::shard::GroupShard;
 use super::state::{Group, GroupState};
-use super::turn::Turn;
+use super::turn::EventContext;
 use super::unsettled::OffsetKey;
 use crate::coordinator::runtime::machine::{CallId, Position};
 
@@ -22,7 +22,7 @@ use crate::coordinator::runtime::machine::{CallId, Position};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Committed {
     pub(super) value: StoredOffset,
-    record: i64,
+    record_offset: i64,
 }
 
 /// Whether a group consumes a topic.
@@ -36,12 +36,12 @@ pub(super) type TopicOffsets = BTreeMap<ByteString, BTreeMap<i32, Committed>>;
 pub(super) struct OffsetStore {
     groups: BTreeMap<ByteString, TopicOffsets>,
     /// Pending transactional offsets, by producer id.
-    open: BTreeMap<i64, BTreeMap<ByteString, TopicOffsets>>,
+    pending_txns: BTreeMap<i64, BTreeMap<ByteString, TopicOffsets>>,
 }
 
 impl OffsetStore {
     /// Returns a group's offsets, if it has any.
-    pub(super) fn of(&self, group: &str) -> Option<&TopicOffsets> {
+    pub(super) fn for_group(&self, group: &str) -> Option<&TopicOffsets> {
         self.groups.get(group)
     }
 
@@ -55,35 +55,38 @@ impl OffsetStore {
     }
 
     /// Returns the keys written by a producer's open transaction.
-    pub(super) fn open_of(&self, producer: i64) -> Vec<OffsetKey> {
-        let groups = self.open.get(&producer).into_iter().flatten();
-        let topics = groups.flat_map(|(group, topics)| topics.iter().map(move |(topic, of)| (group, topic, of)));
-        let keys = topics.flat_map(|(group, topic, of)| of.keys().map(|at| (group.clone(), topic.clone(), *at)));
+    pub(super) fn pending_keys(&self, producer: i64) -> Vec<OffsetKey> {
+        let groups = self.pending_txns.get(&producer).into_iter().flatten();
+        let topics =
+            groups.flat_map(|(group, topics)| topics.iter().map(move |(topic, partitions)| (group, topic, partitions)));
+        let keys = topics.flat_map(|(group, topic, partitions)| {
+            partitions.keys().map(|partition| (group.clone(), topic.clone(), *partition))
+        });
         keys.collect()
     }
 
     /// Returns whether the stored offset, if any, could belong to the topic with this id.
-    pub(super) fn may_be_of(&self, group: &str, topic: &str, partition: i32, id: Uuid) -> bool {
+    pub(super) fn may_belong_to(&self, group: &str, topic: &str, partition: i32, id: Uuid) -> bool {
         self.get(group, topic, partition).is_none_or(|offset| is_same_topic(offset.value.topic_id, id))
     }
 
     /// Returns whether an open transaction has a pending offset for the partition.
-    pub(super) fn is_open(&self, group: &str, topic: &str, partition: i32) -> bool {
+    pub(super) fn is_pending(&self, group: &str, topic: &str, partition: i32) -> bool {
         let holds = |groups: &BTreeMap<ByteString, TopicOffsets>| {
             groups.get(group).and_then(|topics| topics.get(topic)).is_some_and(|parts| parts.contains_key(&partition))
         };
-        self.open.values().any(holds)
+        self.pending_txns.values().any(holds)
     }
 
     /// Returns whether an open transaction has pending offsets for the group.
-    pub(super) fn has_open(&self, group: &str) -> bool {
-        self.open.values().any(|groups| groups.contains_key(group))
+    pub(super) fn has_pending(&self, group: &str) -> bool {
+        self.pending_txns.values().any(|groups| groups.contains_key(group))
     }
 
     /// Returns every partition for which the group has a committed or pending transactional offset.
     pub(super) fn partitions_of(&self, group: &str) -> Vec<(ByteString, i32)> {
-        let open = self.open.values().filter_map(|groups| groups.get(group));
-        let all = self.groups.get(group).into_iter().chain(open);
+        let pending_txns = self.pending_txns.values().filter_map(|groups| groups.get(group));
+        let all = self.groups.get(group).into_iter().chain(pending_txns);
         let mut found: Vec<_> = all
             .flat_map(|topics| topics.iter())
             .flat_map(|(topic, parts)| parts.keys().map(move |partition| (topic.clone(), *partition)))
@@ -95,24 +98,24 @@ impl OffsetStore {
 
     /// Returns the groups with committed or pending transactional offsets.
     pub(super) fn groups(&self) -> impl Iterator<Item = &ByteString> {
-        self.groups.keys().chain(self.open.values().flat_map(BTreeMap::keys))
+        self.groups.keys().chain(self.pending_txns.values().flat_map(BTreeMap::keys))
     }
 
     /// Applies an offset record.
     pub(super) fn replay(
         &mut self,
-        at: Position,
+        position: Position,
         (group, topic, partition): (ByteString, ByteString, i32),
         value: Option<StoredOffset>,
     ) {
         let Some(value) = value else {
             remove(&mut self.groups, &group, &topic, partition);
-            self.open.values_mut().for_each(|groups| remove(groups, &group, &topic, partition));
+            self.pending_txns.values_mut().for_each(|groups| remove(groups, &group, &topic, partition));
             return;
         };
-        let committed = Committed { value, record: at.offset };
-        let groups = match at.producer_id {
-            Some(producer) => self.open.entry(producer).or_default(),
+        let committed = Committed { value, record_offset: position.offset };
+        let groups = match position.producer_id {
+            Some(producer) => self.pending_txns.entry(producer).or_default(),
             None => &mut self.groups,
         };
         groups.entry(group).or_default().entry(topic).or_default().insert(partition, committed);
@@ -121,14 +124,14 @@ impl OffsetStore {
     /// Applies a transaction marker and returns the groups whose offsets it committed. If an offset was also committed
     /// outside the transaction, the later record wins.
     pub(super) fn replay_transaction_end(&mut self, producer: i64, committed: bool) -> Vec<ByteString> {
-        let Some(groups) = self.open.remove(&producer).filter(|_| committed) else { return Vec::new() };
+        let Some(groups) = self.pending_txns.remove(&producer).filter(|_| committed) else { return Vec::new() };
         let names = groups.keys().cloned().collect();
         for (group, topics) in groups {
             let offsets = self.groups.entry(group).or_default();
             for (topic, partitions) in topics {
                 let known = offsets.entry(topic).or_default();
                 for (partition, offset) in partitions {
-                    if known.get(&partition).is_none_or(|before| before.record < offset.record) {
+                    if known.get(&partition).is_none_or(|before| before.record_offset < offset.record_offset) {
                         known.insert(partition, offset);
                     }
                 }
@@ -156,11 +159,11 @@ impl Group {
     /// is empty. Transactional commits are also allowed from non-members and during a rebalance, because producer
     /// fencing excludes zombies.
     fn check_commit(&self, request: &CommitRequest) -> Result<(), GroupError> {
-        let outside = request.generation < 0 && request.member.is_empty() && request.instance.is_none();
+        let is_non_member = request.generation < 0 && request.member.is_empty() && request.instance.is_none();
         if request.generation < 0 && self.state == GroupState::Empty {
             return Ok(());
         }
-        if outside {
+        if is_non_member {
             return request.transaction.map(|_| ()).ok_or(GroupError::UnknownMember);
         }
         self.check_member(&request.member, request.instance.as_ref())?;
@@ -185,17 +188,17 @@ impl Group {
 }
 
 impl GroupShard {
-    pub(super) fn commit(&mut self, turn: &mut Turn<'_>, call: CallId, request: &CommitRequest) {
-        let outcomes = self.check_commit(request).map(|()| self.write_offsets(turn, request));
-        turn.out.transaction = request.transaction;
+    pub(super) fn commit(&mut self, cx: &mut EventContext<'_>, call: CallId, request: &CommitRequest) {
+        let outcomes = self.check_commit(request).map(|()| self.write_offsets(cx, request));
+        cx.effects.transaction = request.transaction;
         if outcomes.is_ok()
             && let Some(group) = self.groups.get(&request.group)
             && matches!(group.state, GroupState::Stable | GroupState::PreparingRebalance)
             && let Some(member) = group.member(&request.member)
         {
-            turn.keep_alive(&group.id, member);
+            cx.keep_alive(&group.id, member);
         }
-        turn.reply_committed(call, GroupResponse::Commit(outcomes));
+        cx.reply_committed(call, GroupResponse::Commit(outcomes));
     }
 
     fn check_commit(&self, request: &CommitRequest) -> Result<(), GroupError> {
@@ -209,18 +212,18 @@ impl GroupShard {
             Some(group) => group.check_commit(request),
             None if request.generation < 0 && self.groups.len() < self.rules.max_groups => Ok(()),
             None if request.generation < 0 => Err(GroupError::GroupFull),
-            None if request.knows_group_not_found => Err(GroupError::GroupNotFound),
+            None if request.supports_group_not_found => Err(GroupError::GroupNotFound),
             None => Err(GroupError::IllegalGeneration),
         }
     }
 
-    fn write_offsets(&self, turn: &mut Turn<'_>, request: &CommitRequest) -> TopicOutcomes {
+    fn write_offsets(&self, cx: &mut EventContext<'_>, request: &CommitRequest) -> TopicOutcomes {
         let group = own(&request.group);
-        let retention = request.retention_ms.map(|ms| turn.now.wall_ms.saturating_add(ms));
+        let retention = request.retention_ms.map(|ms| cx.now.wall_ms.saturating_add(ms));
         let outcomes = request.topics.iter().map(|topic| {
             let name = own(&topic.topic);
             let write = |offset: &OffsetToCommit| {
-                let error = self.write_offset(turn, (&group, &name), topic, offset, retention).err();
+                let error = self.write_offset(cx, (&group, &name), topic, offset, retention).err();
                 (offset.partition, error)
             };
             (topic.topic.clone(), topic.offsets.iter().map(write).collect())
@@ -230,7 +233,7 @@ impl GroupShard {
 
     fn write_offset(
         &self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         (group, name): (&ByteString, &ByteString),
         topic: &TopicToCommit,
         offset: &OffsetToCommit,
@@ -238,7 +241,7 @@ impl GroupShard {
     ) -> Result<(), GroupError> {
         let metadata = offset.metadata.as_ref().map(own).unwrap_or_default();
         // Kafka measures the length in UTF-16 code units.
-        let max = turn.rules.max_offset_metadata;
+        let max = cx.rules.max_offset_metadata;
         if metadata.len() > max && metadata.encode_utf16().count() > max {
             return Err(GroupError::OffsetMetadataTooLarge);
         }
@@ -246,13 +249,13 @@ impl GroupShard {
             offset: offset.offset,
             leader_epoch: offset.leader_epoch,
             metadata,
-            commit_ms: turn.now.wall_ms,
+            commit_ms: cx.now.wall_ms,
             expire_ms,
             topic_id: topic.topic_id,
         };
         let (group, topic) = (group.clone(), name.clone());
-        turn.counts.commits = turn.counts.commits.saturating_add(1);
-        turn.write(GroupRecord::Offset { group, topic, partition: offset.partition, value: Some(value) });
+        cx.counts.commits = cx.counts.commits.saturating_add(1);
+        cx.write(GroupRecord::Offset { group, topic, partition: offset.partition, value: Some(value) });
         Ok(())
     }
 
@@ -262,7 +265,7 @@ impl GroupShard {
         let Some(topics) = &request.topics else { return Ok(self.fetch_all(request)) };
         let fetch = |(topic, topic_id, partitions): &(ByteString, Uuid, Vec<i32>)| {
             let offsets = partitions.iter().map(|partition| {
-                let known = self.told(request, topic, *partition);
+                let known = self.visible_offset(request, topic, *partition);
                 // A topic recreated under the same name does not inherit the old offsets.
                 let known = known.filter(|offset| is_same_topic(offset.topic_id, *topic_id));
                 self.fetch_offset(request, topic, *partition, known)
@@ -273,12 +276,13 @@ impl GroupShard {
     }
 
     fn fetch_all(&self, request: &FetchRequest) -> Vec<FetchedTopic> {
-        let now = self.offsets.of(&request.group).into_iter().flatten();
-        let now = now.flat_map(|(topic, partitions)| partitions.keys().map(move |partition| (topic, *partition)));
-        let all: BTreeSet<(&ByteString, i32)> = now.chain(self.unsettled.of(&request.group)).collect();
+        let latest = self.offsets.for_group(&request.group).into_iter().flatten();
+        let latest = latest.flat_map(|(topic, partitions)| partitions.keys().map(move |partition| (topic, *partition)));
+        let all: BTreeSet<(&ByteString, i32)> =
+            latest.chain(self.uncommitted.changed_partitions(&request.group)).collect();
         let mut topics: Vec<FetchedTopic> = Vec::new();
         for (topic, partition) in all {
-            let Some(known) = self.told(request, topic, partition) else { continue };
+            let Some(known) = self.visible_offset(request, topic, partition) else { continue };
             let offset = self.fetch_offset(request, topic, partition, Some(known));
             match topics.last_mut().filter(|last| last.topic == *topic) {
                 Some(last) => last.offsets.push(offset),
@@ -293,9 +297,9 @@ impl GroupShard {
 
     /// Returns the offset to report: the value as of the high watermark or, with `require_stable`, the latest one
     /// written.
-    fn told(&self, request: &FetchRequest, topic: &ByteString, partition: i32) -> Option<&StoredOffset> {
+    fn visible_offset(&self, request: &FetchRequest, topic: &ByteString, partition: i32) -> Option<&StoredOffset> {
         let key = (request.group.clone(), topic.clone(), partition);
-        let committed = if request.require_stable { None } else { self.unsettled.committed(&key) };
+        let committed = if request.require_stable { None } else { self.uncommitted.committed(&key) };
         committed.unwrap_or_else(|| self.offsets.value(&key))
     }
 
@@ -306,7 +310,7 @@ impl GroupShard {
         partition: i32,
         known: Option<&StoredOffset>,
     ) -> FetchedOffset {
-        let unstable = request.require_stable && self.offsets.is_open(&request.group, topic, partition);
+        let unstable = request.require_stable && self.offsets.is_pending(&request.group, topic, partition);
         let error = unstable.then_some(GroupError::UnstableOffset);
         match known.filter(|_| !unstable) {
             Some(known) => FetchedOffset {
@@ -332,7 +336,7 @@ impl GroupShard {
 
     pub(super) fn delete_offsets(
         &self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         call: CallId,
         id: &ByteString,
         topics: &[(ByteString, Vec<i32>)],
@@ -342,17 +346,17 @@ impl GroupShard {
                 let used = in_use(topic).then_some(GroupError::SubscribedToTopic);
                 for partition in partitions.iter().filter(|_| used.is_none()) {
                     let known = self.offsets.get(id, topic, *partition).is_some();
-                    if known || self.offsets.is_open(id, topic, *partition) {
-                        turn.counts.deletions = turn.counts.deletions.saturating_add(1);
-                        turn.write(GroupRecord::no_offset(&own(id), topic, *partition));
+                    if known || self.offsets.is_pending(id, topic, *partition) {
+                        cx.counts.deletions = cx.counts.deletions.saturating_add(1);
+                        cx.write(GroupRecord::offset_tombstone(&own(id), topic, *partition));
                     }
                 }
                 (topic.clone(), partitions.iter().map(|partition| (*partition, used)).collect())
             };
             topics.iter().map(delete).collect()
         });
-        turn.out.divisible = true;
-        turn.reply_committed(call, GroupResponse::DeleteOffsets(outcomes));
+        cx.effects.divisible = true;
+        cx.reply_committed(call, GroupResponse::DeleteOffsets(outcomes));
     }
 }
 

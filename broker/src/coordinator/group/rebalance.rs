@@ -10,87 +10,87 @@ use super::member::Member;
 use super::records::GroupRecord;
 use super::request::{GroupResponse, Joined, Synced};
 use super::state::{Group, GroupState, JoinPhase};
-use super::turn::{Assignments, GroupTimer, Turn, Written};
+use super::turn::{Assignments, EventContext, GroupTimer, Written};
 use crate::coordinator::runtime::log::WriteError;
 
 /// Delay before retrying a failed write of the group record.
-const STORE_AGAIN: Duration = Duration::from_secs(1);
+const STORE_RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// Minimum interval between checks for absent static members, whose rebalance timeout may be zero.
-const WAIT_AGAIN: Duration = Duration::from_secs(1);
+const MIN_STATIC_REJOIN_WAIT: Duration = Duration::from_secs(1);
 
 impl Group {
     /// Starts a rebalance, or tries to complete the join phase of the one in progress.
-    pub(super) fn rebalance_or_go_on(&mut self, turn: &mut Turn<'_>, reason: &str) {
+    pub(super) fn start_or_advance_rebalance(&mut self, cx: &mut EventContext<'_>, reason: &str) {
         if self.state == GroupState::PreparingRebalance {
-            self.go_on(turn);
+            self.try_complete_join(cx);
         } else {
-            self.prepare_rebalance(turn, reason);
+            self.prepare_rebalance(cx, reason);
         }
     }
 
     /// Completes the join phase if all members have joined. The initial rebalance delay always runs in full.
-    pub(super) fn go_on(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn try_complete_join(&mut self, cx: &mut EventContext<'_>) {
         let may_end = self.state == GroupState::PreparingRebalance && self.join_phase == JoinPhase::Rejoin;
         if may_end && self.all_joined() {
-            self.complete_join(turn);
+            self.complete_join(cx);
         }
     }
 
     /// Starts a rebalance, requiring all members to rejoin. An empty group first waits for more members.
-    pub(super) fn prepare_rebalance(&mut self, turn: &mut Turn<'_>, reason: &str) {
+    pub(super) fn prepare_rebalance(&mut self, cx: &mut EventContext<'_>, reason: &str) {
         tracing::info!(group = %self.id, generation = self.generation, state = self.state.name(), reason, "preparing to rebalance group");
         if self.state == GroupState::CompletingRebalance {
-            self.withdraw_assignment(turn, GroupError::RebalanceInProgress);
+            self.withdraw_assignment(cx, GroupError::RebalanceInProgress);
         }
         self.pending_syncs.clear();
-        turn.cancel_timer(GroupTimer::Sync(self.id.clone()));
+        cx.cancel_timer(GroupTimer::Sync(self.id.clone()));
         let initial = self.state == GroupState::Empty;
-        self.enter(GroupState::PreparingRebalance, turn.now.wall_ms);
+        self.enter(GroupState::PreparingRebalance, cx.now.wall_ms);
         if initial {
-            let delay = turn.rules.initial_rebalance_delay;
-            self.wait_for_more(turn, delay, self.rebalance_timeout().saturating_sub(delay));
+            let delay = cx.rules.initial_rebalance_delay;
+            self.schedule_initial_delay(cx, delay, self.rebalance_timeout().saturating_sub(delay));
             return;
         }
         self.join_phase = JoinPhase::Rejoin;
         if self.all_joined() {
-            self.complete_join(turn);
+            self.complete_join(cx);
         } else {
-            turn.set_timer(GroupTimer::Join(self.id.clone()), self.rebalance_timeout());
+            cx.set_timer(GroupTimer::Join(self.id.clone()), self.rebalance_timeout());
         }
     }
 
-    fn wait_for_more(&mut self, turn: &mut Turn<'_>, delay: Duration, remaining: Duration) {
-        self.prolong = false;
+    fn schedule_initial_delay(&mut self, cx: &mut EventContext<'_>, delay: Duration, remaining: Duration) {
+        self.new_member_added = false;
         self.join_phase = JoinPhase::Initial { delay, remaining };
-        turn.set_timer(GroupTimer::Join(self.id.clone()), delay);
+        cx.set_timer(GroupTimer::Join(self.id.clone()), delay);
     }
 
     /// Handles the join timer. The initial delay is extended while members keep arriving and time remains.
-    pub(super) fn on_join_timer(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn on_join_timer(&mut self, cx: &mut EventContext<'_>) {
         if self.state != GroupState::PreparingRebalance {
             return;
         }
         match self.join_phase {
-            JoinPhase::Initial { delay, remaining } if self.prolong && !remaining.is_zero() => {
-                let next = turn.rules.initial_rebalance_delay.min(remaining);
-                self.wait_for_more(turn, next, remaining.saturating_sub(delay));
+            JoinPhase::Initial { delay, remaining } if self.new_member_added && !remaining.is_zero() => {
+                let next = cx.rules.initial_rebalance_delay.min(remaining);
+                self.schedule_initial_delay(cx, next, remaining.saturating_sub(delay));
             }
-            JoinPhase::Initial { .. } | JoinPhase::Rejoin => self.complete_join(turn),
+            JoinPhase::Initial { .. } | JoinPhase::Rejoin => self.complete_join(cx),
         }
     }
 
     /// Forms the next generation from the members that joined. Absent static members are retained (KIP-345).
-    pub(super) fn complete_join(&mut self, turn: &mut Turn<'_>) {
-        turn.cancel_timer(GroupTimer::Join(self.id.clone()));
+    pub(super) fn complete_join(&mut self, cx: &mut EventContext<'_>) {
+        cx.cancel_timer(GroupTimer::Join(self.id.clone()));
         let absent = |member: &&Member| member.joining.is_none() && member.instance.is_none();
         let absent: Vec<ByteString> = self.members().filter(absent).map(|member| member.id.clone()).collect();
         for id in &absent {
-            self.drop_member(turn, id);
+            self.drop_member(cx, id);
         }
         if !self.elect_leader() && self.member_count() > 0 {
             // Only static members remain and none has rejoined. Wait until one does or their sessions expire.
             self.join_phase = JoinPhase::Rejoin;
-            turn.set_timer(GroupTimer::Join(self.id.clone()), self.rebalance_timeout().max(WAIT_AGAIN));
+            cx.set_timer(GroupTimer::Join(self.id.clone()), self.rebalance_timeout().max(MIN_STATIC_REJOIN_WAIT));
             return;
         }
         self.generation = self.generation.checked_add(1).unwrap_or(0);
@@ -98,60 +98,60 @@ impl Group {
         self.topics = self.read_topics();
         self.pending_syncs.clear();
         if self.member_count() == 0 {
-            self.enter(GroupState::Empty, turn.now.wall_ms);
-            self.store_empty(turn);
+            self.enter(GroupState::Empty, cx.now.wall_ms);
+            self.store_empty(cx);
         } else {
-            self.enter(GroupState::CompletingRebalance, turn.now.wall_ms);
-            self.announce_generation(turn);
+            self.enter(GroupState::CompletingRebalance, cx.now.wall_ms);
+            self.announce_generation(cx);
         }
         tracing::info!(group = %self.id, generation = self.generation, members = self.member_count(), "group formed a new generation");
     }
 
     /// Writes the record for an empty group. Until then the log holds the last non-empty generation, whose members
     /// would have to time out again after a reload.
-    pub(super) fn store_empty(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn store_empty(&mut self, cx: &mut EventContext<'_>) {
         if self.state == GroupState::Empty {
-            self.unstored = false;
-            turn.write(GroupRecord::group(self, |_| Bytes::new()));
-            turn.out.written = Some(Written::Emptied { group: self.id.clone() });
+            self.needs_store = false;
+            cx.write(GroupRecord::group(self, |_| Bytes::new()));
+            cx.effects.written = Some(Written::Emptied { group: self.id.clone() });
         }
     }
 
     /// Handles the write result for an empty group, retrying on failure. A timed-out write is already in the log.
-    pub(super) fn on_emptied(&mut self, turn: &mut Turn<'_>, result: Result<(), WriteError>) {
+    pub(super) fn on_emptied(&mut self, cx: &mut EventContext<'_>, result: Result<(), WriteError>) {
         if let Err(error) = result
             && error != WriteError::TimedOut
         {
-            self.unstored = true;
-            turn.set_timer(GroupTimer::Store(self.id.clone()), STORE_AGAIN);
+            self.needs_store = true;
+            cx.set_timer(GroupTimer::Store(self.id.clone()), STORE_RETRY_BACKOFF);
         }
     }
 
-    fn announce_generation(&mut self, turn: &mut Turn<'_>) {
+    fn announce_generation(&mut self, cx: &mut EventContext<'_>) {
         let group = self.id.clone();
         for id in self.member_ids() {
-            self.finish_join(turn, &id);
+            self.finish_join(cx, &id);
             if let Some(member) = self.member_mut(&id) {
                 member.is_new = false;
-                turn.keep_alive(&group, member);
+                cx.keep_alive(&group, member);
             }
             self.pending_syncs.insert(id);
         }
-        turn.set_timer(GroupTimer::Sync(self.id.clone()), self.rebalance_timeout());
+        cx.set_timer(GroupTimer::Sync(self.id.clone()), self.rebalance_timeout());
     }
 
     /// Responds to a member's pending JoinGroup with the current generation.
-    fn finish_join(&mut self, turn: &mut Turn<'_>, id: &ByteString) {
+    fn finish_join(&mut self, cx: &mut EventContext<'_>, id: &ByteString) {
         let Some(call) = self.member(id).and_then(|member| member.joining) else { return };
         let joined = self.joined(id, self.is_leader(id));
-        turn.reply_joined(call, joined);
+        cx.reply_joined(call, joined);
         self.update(id, |member| member.joining = None);
     }
 
     /// Builds a member's JoinGroup result, with the member list if `include_members` is set.
-    pub(super) fn joined(&self, member: &ByteString, listing: bool) -> Joined {
-        let members = if listing {
-            self.members().map(|one| one.as_joined(self.protocol.as_ref())).collect()
+    pub(super) fn joined(&self, member: &ByteString, include_members: bool) -> Joined {
+        let members = if include_members {
+            self.members().map(|entry| entry.as_joined(self.protocol.as_ref())).collect()
         } else {
             Vec::new()
         };
@@ -167,7 +167,7 @@ impl Group {
     }
 
     /// Distributes the assignments and marks the group stable.
-    pub(super) fn assign(&mut self, turn: &mut Turn<'_>, assignments: &Assignments) {
+    pub(super) fn assign(&mut self, cx: &mut EventContext<'_>, assignments: &Assignments) {
         let group = self.id.clone();
         let (protocol_type, protocol) = (self.protocol_type.clone(), self.protocol.clone());
         for id in self.member_ids() {
@@ -176,49 +176,49 @@ impl Group {
             if let Some(call) = member.syncing.take() {
                 let assignment = member.assignment.clone();
                 let synced = Synced { protocol_type: protocol_type.clone(), protocol: protocol.clone(), assignment };
-                turn.reply(call, GroupResponse::Sync(Ok(synced)));
+                cx.reply(call, GroupResponse::Sync(Ok(synced)));
                 // Restart the session timer, which may have fired and been ignored while the call was pending.
-                turn.keep_alive(&group, member);
+                cx.keep_alive(&group, member);
             }
         }
-        self.enter(GroupState::Stable, turn.now.wall_ms);
-        turn.counts.rebalances = turn.counts.rebalances.saturating_add(1);
+        self.enter(GroupState::Stable, cx.now.wall_ms);
+        cx.counts.rebalances = cx.counts.rebalances.saturating_add(1);
     }
 
     /// Clears this generation's assignments and fails pending SyncGroup calls with `error`.
-    pub(super) fn withdraw_assignment(&mut self, turn: &mut Turn<'_>, error: GroupError) {
+    pub(super) fn withdraw_assignment(&mut self, cx: &mut EventContext<'_>, error: GroupError) {
         let group = self.id.clone();
         for id in self.member_ids() {
             let Some(member) = self.member_mut(&id) else { continue };
             member.assignment = Bytes::new();
             if let Some(call) = member.syncing.take() {
-                turn.refuse_sync(call, error);
-                turn.keep_alive(&group, member);
+                cx.reject_sync(call, error);
+                cx.keep_alive(&group, member);
             }
         }
     }
 
     /// Removes the members that did not send SyncGroup in time.
-    pub(super) fn on_sync_timer(&mut self, turn: &mut Turn<'_>) {
+    pub(super) fn on_sync_timer(&mut self, cx: &mut EventContext<'_>) {
         let waiting = matches!(self.state, GroupState::CompletingRebalance | GroupState::Stable);
         if !waiting || self.pending_syncs.is_empty() {
             return;
         }
         for id in std::mem::take(&mut self.pending_syncs) {
-            self.drop_member(turn, &id);
+            self.drop_member(cx, &id);
         }
-        self.prepare_rebalance(turn, "members did not send SyncGroup within the rebalance timeout");
+        self.prepare_rebalance(cx, "members did not send SyncGroup within the rebalance timeout");
     }
 
     /// Removes a member and its session timer. Its pending calls fail with UNKNOWN_MEMBER_ID.
-    pub(super) fn drop_member(&mut self, turn: &mut Turn<'_>, id: &ByteString) {
-        turn.forget_session(&self.id, id);
+    pub(super) fn drop_member(&mut self, cx: &mut EventContext<'_>, id: &ByteString) {
+        cx.cancel_session(&self.id, id);
         let Some(member) = self.remove(id) else { return };
         if let Some(call) = member.joining {
-            turn.refuse_join(call, GroupError::UnknownMember, &ByteString::new());
+            cx.reject_join(call, GroupError::UnknownMember, &ByteString::new());
         }
         if let Some(call) = member.syncing {
-            turn.refuse_sync(call, GroupError::UnknownMember);
+            cx.reject_sync(call, GroupError::UnknownMember);
         }
     }
 }

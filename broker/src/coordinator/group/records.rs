@@ -27,7 +27,7 @@ const EXPIRING_OFFSET_VALUE: i16 = 1;
 /// Key version of group metadata.
 const GROUP_KEY: i16 = 2;
 /// First key version used by share groups and later protocols.
-const FIRST_OF_SHARES: i16 = 10;
+const FIRST_SHARE_KEY: i16 = 10;
 /// Value version of group metadata.
 const GROUP_VALUE: i16 = 3;
 
@@ -100,12 +100,12 @@ impl GroupRecord {
     }
 
     /// Builds a group tombstone.
-    pub(super) fn no_group(group: &ByteString) -> Self {
+    pub(super) fn group_tombstone(group: &ByteString) -> Self {
         Self::Group { group: group.clone(), value: None }
     }
 
     /// Builds an offset tombstone.
-    pub(super) fn no_offset(group: &ByteString, topic: &ByteString, partition: i32) -> Self {
+    pub(super) fn offset_tombstone(group: &ByteString, topic: &ByteString, partition: i32) -> Self {
         Self::Offset { group: group.clone(), topic: topic.clone(), partition, value: None }
     }
 
@@ -131,20 +131,20 @@ impl GroupRecord {
 
     /// Decodes a log record into owned data. Returns `None` for unknown record types.
     pub(super) fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Self>, RecordError> {
-        let (version, body) = split_version(key.clone()).map_err(unreadable("key"))?;
+        let (version, body) = split_version(key.clone()).map_err(decode_error("key"))?;
         match version {
             0 | OFFSET_KEY => {
-                let key = OffsetCommitKey::from_bytes(body, version).map_err(unreadable("offset key"))?;
+                let key = OffsetCommitKey::from_bytes(body, version).map_err(decode_error("offset key"))?;
                 let value = value.map(read_offset).transpose()?;
                 let (group, topic) = (own(&key.group), own(&key.topic));
                 Ok(Some(Self::Offset { group, topic, partition: key.partition, value }))
             }
             GROUP_KEY => {
-                let key = GroupMetadataKey::from_bytes(body, version).map_err(unreadable("group key"))?;
+                let key = GroupMetadataKey::from_bytes(body, version).map_err(decode_error("group key"))?;
                 let value = value.map(read_group).transpose()?.map(Arc::new);
                 Ok(Some(Self::Group { group: own(&key.group), value }))
             }
-            FIRST_OF_SHARES.. => share::Change::decode(version, body, value),
+            FIRST_SHARE_KEY.. => share::Change::decode(version, body, value),
             _ => Change::decode(version, body, value),
         }
     }
@@ -166,7 +166,7 @@ impl StoredOffset {
 }
 
 fn read_offset(bytes: &Bytes) -> Result<StoredOffset, RecordError> {
-    let (_, value): (_, OffsetCommitValue) = decode_versioned(bytes.clone()).map_err(unreadable("offset"))?;
+    let (_, value): (_, OffsetCommitValue) = decode_versioned(bytes.clone()).map_err(decode_error("offset"))?;
     Ok(StoredOffset {
         offset: value.offset,
         leader_epoch: value.leader_epoch,
@@ -201,7 +201,7 @@ impl StoredGroup {
 }
 
 fn read_group(bytes: &Bytes) -> Result<StoredGroup, RecordError> {
-    let (_, value): (_, GroupMetadataValue) = decode_versioned(bytes.clone()).map_err(unreadable("group"))?;
+    let (_, value): (_, GroupMetadataValue) = decode_versioned(bytes.clone()).map_err(decode_error("group"))?;
     let members = value.members.iter().map(|member| StoredMember {
         id: own(&member.member_id),
         instance: member.group_instance_id.as_ref().map(own),
@@ -230,7 +230,7 @@ pub(super) fn write<M: Versioned>(what: &'static str, message: &M, version: i16)
     encode_versioned(message, version).map_err(|error: EncodeError| RecordError { what, why: error.to_string() })
 }
 
-pub(super) fn unreadable(what: &'static str) -> impl Fn(DecodeError) -> RecordError {
+pub(super) fn decode_error(what: &'static str) -> impl Fn(DecodeError) -> RecordError {
     move |error| RecordError { what, why: error.to_string() }
 }
 
@@ -245,12 +245,12 @@ pub(super) fn part_key(group: &ByteString, member: Option<&ByteString>, version:
 
 /// Decodes a per-group key into the group id.
 pub(super) fn read_part_key(key: Bytes, version: i16) -> Result<ByteString, RecordError> {
-    let key = GroupPartKey::from_bytes(key, version).map_err(unreadable("group part key"))?;
+    let key = GroupPartKey::from_bytes(key, version).map_err(decode_error("group part key"))?;
     Ok(own(&key.group_id))
 }
 
 /// Decodes a per-member key into the group id and member id.
 pub(super) fn read_member_key(key: Bytes, version: i16) -> Result<(ByteString, ByteString), RecordError> {
-    let key = GroupMemberKey::from_bytes(key, version).map_err(unreadable("group member key"))?;
+    let key = GroupMemberKey::from_bytes(key, version).map_err(decode_error("group member key"))?;
     Ok((own(&key.group_id), own(&key.member_id)))
 }

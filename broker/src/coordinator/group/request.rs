@@ -7,9 +7,9 @@ use bytestring::ByteString;
 use goatq_controller::image::MetadataImage;
 use goatq_protocol::Uuid;
 
-use super::consumer::{Classic, ConsumerState, Holding, Partitions, Subscriber};
+use super::consumer::{ClassicMetadata, ConsumerState, CurrentAssignment, Partitions, Subscriber};
 use super::error::GroupError;
-use super::share::request::{ShareGroupAnswer, ShareGroupRequest};
+use super::share::request::{ShareGroupRequest, ShareGroupResult};
 use super::state::GroupState;
 use crate::config::group::MemberTimes;
 use crate::partition::TxnWriter;
@@ -40,9 +40,9 @@ pub(crate) struct JoinRequest {
     /// The id to assign if the member has none.
     pub(crate) new_member: ByteString,
     /// Whether a new member must rejoin with its assigned id (KIP-394).
-    pub(crate) two_steps: bool,
+    pub(crate) requires_known_member_id: bool,
     /// Whether the client supports `skip_assignment` (KIP-814).
-    pub(crate) skips_assignment: bool,
+    pub(crate) supports_skip_assignment: bool,
     /// The current metadata image.
     pub(crate) image: Arc<MetadataImage>,
 }
@@ -152,7 +152,7 @@ pub(crate) struct CommitRequest {
     /// Overrides the configured offset retention, in milliseconds.
     pub(crate) retention_ms: Option<i64>,
     /// Whether the client supports GROUP_ID_NOT_FOUND (version 9). Older clients get ILLEGAL_GENERATION.
-    pub(crate) knows_group_not_found: bool,
+    pub(crate) supports_group_not_found: bool,
     /// The transactional producer, if any. Its offsets take effect when the transaction commits.
     pub(crate) transaction: Option<TxnWriter>,
     pub(crate) topics: Vec<TopicToCommit>,
@@ -269,11 +269,11 @@ pub(crate) struct ConsumerHeartbeat {
     /// The name of a supported assignor.
     pub(crate) assignor: Option<ByteString>,
     /// Set if this heartbeat was translated from a JoinGroup.
-    pub(crate) classic: Option<Classic>,
+    pub(crate) classic: Option<ClassicMetadata>,
     /// The partitions the member reports owning.
-    pub(crate) held: Option<Partitions>,
+    pub(crate) owned: Option<Partitions>,
     /// The group's session timeout and heartbeat interval.
-    pub(crate) times: MemberTimes,
+    pub(crate) timeouts: MemberTimes,
     /// The current metadata image.
     pub(crate) image: Arc<MetadataImage>,
 }
@@ -285,12 +285,12 @@ pub(crate) struct ConsumerLeave {
     pub(crate) member: ByteString,
     pub(crate) instance: Option<ByteString>,
     /// Whether this is a static member leaving temporarily.
-    pub(crate) returns: bool,
+    pub(crate) is_temporary: bool,
 }
 
 /// The result of a consumer or share group heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Heard {
+pub(crate) struct HeartbeatResult {
     pub(crate) epoch: i32,
     pub(crate) interval_ms: i32,
     /// The member's assignment, if it needs to be sent.
@@ -301,8 +301,8 @@ pub(crate) struct Heard {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct DescribedConsumer {
     pub(crate) id: ByteString,
-    pub(crate) about: Arc<Subscriber>,
-    pub(crate) holding: Holding,
+    pub(crate) subscriber: Arc<Subscriber>,
+    pub(crate) current: CurrentAssignment,
     pub(crate) target: Partitions,
 }
 
@@ -311,7 +311,7 @@ pub(crate) struct DescribedConsumer {
 pub(crate) struct DescribedConsumers {
     pub(crate) state: ConsumerState,
     pub(crate) epoch: i32,
-    pub(crate) assigned_epoch: i32,
+    pub(crate) assignment_epoch: i32,
     pub(crate) assignor: &'static str,
     pub(crate) members: Vec<DescribedConsumer>,
 }
@@ -359,9 +359,9 @@ pub(crate) enum GroupResponse {
     Sync(Result<Synced, GroupError>),
     Heartbeat(Result<(), GroupError>),
     /// Also the response to [`GroupRequest::ConsumerLeave`].
-    ConsumerHeartbeat(Result<Heard, GroupError>),
+    ConsumerHeartbeat(Result<HeartbeatResult, GroupError>),
     DescribeConsumers(Result<DescribedConsumers, GroupError>),
-    Share(ShareGroupAnswer),
+    Share(ShareGroupResult),
     /// One outcome per member of the request.
     Leave(Result<Vec<Option<GroupError>>, GroupError>),
     Commit(Result<TopicOutcomes, GroupError>),

@@ -26,7 +26,7 @@ pub(crate) const ASSIGNOR: &str = "simple";
 
 /// A member's metadata and subscription.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Sharer {
+pub(crate) struct ShareMember {
     pub(crate) rack: Option<ByteString>,
     pub(crate) client_id: ByteString,
     pub(crate) client_host: ByteString,
@@ -35,7 +35,7 @@ pub(crate) struct Sharer {
 
 /// A member's current assignment.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Share {
+pub(crate) struct ShareAssignment {
     /// The member epoch that its requests must carry.
     pub(crate) epoch: i32,
     /// The previous epoch, kept because the response carrying the new one may have been lost.
@@ -45,11 +45,11 @@ pub(crate) struct Share {
 
 /// Tracks which of the group's partitions have state on the share coordinator, with their topic names.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct States {
+pub(crate) struct StatePartitions {
     /// Initialized partitions.
-    pub(crate) begun: BTreeMap<Uuid, (ByteString, BTreeSet<i32>)>,
+    pub(crate) initialized: BTreeMap<Uuid, (ByteString, BTreeSet<i32>)>,
     /// Topics whose state deletion was requested but not yet confirmed.
-    pub(crate) forgetting: BTreeMap<Uuid, ByteString>,
+    pub(crate) deleting: BTreeMap<Uuid, ByteString>,
 }
 
 /// A share group. Everything except `last_refresh` is durable and changes only through [`ShareGroup::replay`].
@@ -59,11 +59,11 @@ pub(super) struct ShareGroup {
     epoch: i32,
     /// Hash of the assignable partitions at that epoch.
     partitions_hash: i64,
-    members: BTreeMap<ByteString, Arc<Sharer>>,
-    shares: BTreeMap<ByteString, Share>,
-    states: States,
+    members: BTreeMap<ByteString, Arc<ShareMember>>,
+    assignments: BTreeMap<ByteString, ShareAssignment>,
+    states: StatePartitions,
     /// The metadata index and group epoch at which the group was last up to date. Not durable.
-    looked: Option<(i64, i32)>,
+    last_refresh: Option<(i64, i32)>,
 }
 
 impl ShareGroup {
@@ -73,18 +73,18 @@ impl ShareGroup {
             Change::Epoch(value) => (self.epoch, self.partitions_hash) = value.unwrap_or_default(),
             Change::Member(id, Some(member)) => drop(self.members.insert(id, member)),
             Change::Member(id, None) => drop(self.members.remove(&id)),
-            Change::Share(id, Some(share)) => drop(self.shares.insert(id, share)),
-            Change::Share(id, None) => drop(self.shares.remove(&id)),
-            Change::States(states) => {
+            Change::Assignment(id, Some(share)) => drop(self.assignments.insert(id, share)),
+            Change::Assignment(id, None) => drop(self.assignments.remove(&id)),
+            Change::StatePartitions(states) => {
                 self.states = states.unwrap_or_default();
-                self.looked = None;
+                self.last_refresh = None;
             }
         }
     }
 
     /// Returns only the durable state, for comparison with a replay of the log.
     pub(super) fn durable(&self) -> Self {
-        Self { looked: None, ..self.clone() }
+        Self { last_refresh: None, ..self.clone() }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -101,14 +101,14 @@ impl ShareGroup {
     }
 
     /// Returns the tombstones that delete the group, which must be empty.
-    pub(super) fn end(&self) -> Vec<Change> {
-        let ids: BTreeSet<&ByteString> = self.members.keys().chain(self.shares.keys()).collect();
-        let parts = ids.into_iter().flat_map(without);
-        parts.chain([Change::States(None), Change::Epoch(None)]).collect()
+    pub(super) fn tombstones(&self) -> Vec<Change> {
+        let ids: BTreeSet<&ByteString> = self.members.keys().chain(self.assignments.keys()).collect();
+        let parts = ids.into_iter().flat_map(member_tombstones);
+        parts.chain([Change::StatePartitions(None), Change::Epoch(None)]).collect()
     }
 }
 
 /// Returns the tombstones that delete a member.
-fn without(id: &ByteString) -> [Change; 2] {
-    [Change::Share(id.clone(), None), Change::Member(id.clone(), None)]
+fn member_tombstones(id: &ByteString) -> [Change; 2] {
+    [Change::Assignment(id.clone(), None), Change::Member(id.clone(), None)]
 }

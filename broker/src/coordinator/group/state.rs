@@ -64,7 +64,7 @@ pub(super) struct Group {
     /// Set in [`GroupState::PreparingRebalance`] after [`GroupState::Empty`].
     pub(super) join_phase: JoinPhase,
     /// Whether a member has joined since the initial delay was last extended.
-    pub(super) prolong: bool,
+    pub(super) new_member_added: bool,
     pub(super) generation: i32,
     /// `None` until the first member joins. A group used only for offset commits is a "simple" group.
     pub(super) protocol_type: Option<ByteString>,
@@ -73,7 +73,7 @@ pub(super) struct Group {
     pub(super) leader: Option<ByteString>,
     members: BTreeMap<ByteString, Member>,
     /// Maps static instance ids to member ids.
-    statics: BTreeMap<ByteString, ByteString>,
+    static_members: BTreeMap<ByteString, ByteString>,
     /// Member ids that have been issued but not yet used to join.
     pub(super) pending_joins: BTreeSet<ByteString>,
     /// Members of this generation that have not sent SyncGroup yet.
@@ -89,7 +89,7 @@ pub(super) struct Group {
     /// The group's latest record in the log.
     pub(super) stored: Option<Arc<StoredGroup>>,
     /// Whether the group became empty but writing that record failed.
-    pub(super) unstored: bool,
+    pub(super) needs_store: bool,
 }
 
 impl Group {
@@ -100,13 +100,13 @@ impl Group {
             state: GroupState::Empty,
             since_ms,
             join_phase: JoinPhase::Rejoin,
-            prolong: false,
+            new_member_added: false,
             generation: 0,
             protocol_type: None,
             protocol: None,
             leader: None,
             members: BTreeMap::new(),
-            statics: BTreeMap::new(),
+            static_members: BTreeMap::new(),
             pending_joins: BTreeSet::new(),
             pending_syncs: BTreeSet::new(),
             assigned: None,
@@ -114,7 +114,7 @@ impl Group {
             joining: 0,
             support: BTreeMap::new(),
             stored: None,
-            unstored: false,
+            needs_store: false,
         }
     }
 
@@ -190,7 +190,7 @@ impl Group {
 
     /// Returns the member id for a static instance id.
     pub(super) fn static_member(&self, instance: &str) -> Option<&ByteString> {
-        self.statics.get(instance)
+        self.static_members.get(instance)
     }
 
     pub(super) fn is_consumer_group(&self) -> bool {
@@ -203,7 +203,7 @@ impl Group {
     }
 
     /// Returns whether every member has received its assignment, as far as the coordinator knows.
-    pub(super) fn is_settled(&self) -> bool {
+    pub(super) fn is_fully_synced(&self) -> bool {
         self.state == GroupState::Stable && self.joining == 0 && self.pending_syncs.is_empty()
     }
 
@@ -211,12 +211,12 @@ impl Group {
     /// protocol type.
     pub(super) fn insert(&mut self, member: Member) {
         if let Some(instance) = &member.instance {
-            self.statics.insert(instance.clone(), member.id.clone());
+            self.static_members.insert(instance.clone(), member.id.clone());
         }
         if self.leader.is_none() {
             self.leader = Some(member.id.clone());
         }
-        self.count(&member, true);
+        self.update_counts(&member, true);
         self.pending_joins.remove(&member.id);
         self.members.insert(member.id.clone(), member);
     }
@@ -226,9 +226,9 @@ impl Group {
         self.pending_joins.remove(id);
         self.pending_syncs.remove(id);
         let member = self.members.remove(id)?;
-        self.count(&member, false);
+        self.update_counts(&member, false);
         if let Some(instance) = &member.instance {
-            self.statics.remove(instance);
+            self.static_members.remove(instance);
         }
         if self.is_leader(id) {
             self.leader = self.members.keys().next().cloned();
@@ -240,9 +240,9 @@ impl Group {
     /// replaces.
     pub(super) fn update(&mut self, id: &str, change: impl FnOnce(&mut Member)) {
         if let Some(mut member) = self.members.remove(id) {
-            self.count(&member, false);
+            self.update_counts(&member, false);
             change(&mut member);
-            self.count(&member, true);
+            self.update_counts(&member, true);
             self.members.insert(member.id.clone(), member);
         }
     }
@@ -252,7 +252,7 @@ impl Group {
         let Some(mut member) = self.members.remove(old) else { return };
         member.id = own(new);
         if let Some(instance) = &member.instance {
-            self.statics.insert(instance.clone(), member.id.clone());
+            self.static_members.insert(instance.clone(), member.id.clone());
         }
         if self.is_leader(old) {
             self.leader = Some(member.id.clone());
@@ -263,17 +263,19 @@ impl Group {
         self.members.insert(member.id.clone(), member);
     }
 
-    fn count(&mut self, member: &Member, present: bool) {
-        let step = |count: usize| if present { count.saturating_add(1) } else { count.saturating_sub(1) };
+    fn update_counts(&mut self, member: &Member, present: bool) {
+        let step = |update_counts: usize| {
+            if present { update_counts.saturating_add(1) } else { update_counts.saturating_sub(1) }
+        };
         if member.joining.is_some() {
             self.joining = step(self.joining);
         }
         for offer in &member.protocols {
-            let count = step(self.support.get(&offer.name).copied().unwrap_or(0));
-            if count == 0 {
+            let update_counts = step(self.support.get(&offer.name).copied().unwrap_or(0));
+            if update_counts == 0 {
                 self.support.remove(&offer.name);
             } else {
-                self.support.insert(offer.name.clone(), count);
+                self.support.insert(offer.name.clone(), update_counts);
             }
         }
     }
@@ -294,17 +296,17 @@ impl Group {
     /// Selects the next generation's protocol. Each member votes for its first choice that all members support. The
     /// most votes win, and the leader's preference breaks ties.
     pub(super) fn elect_protocol(&self) -> Option<ByteString> {
-        let everybody = self.members.len();
+        let member_total = self.members.len();
         let mut votes: BTreeMap<&ByteString, usize> = BTreeMap::new();
         for member in self.members.values() {
-            if let Some(choice) = member.protocols.iter().find(|offer| self.support_of(&offer.name) == everybody) {
+            if let Some(choice) = member.protocols.iter().find(|offer| self.support_of(&offer.name) == member_total) {
                 *votes.entry(&choice.name).or_default() += 1;
             }
         }
-        let most = votes.values().max().copied()?;
+        let max_votes = votes.values().max().copied()?;
         let leader = self.leader.as_ref().and_then(|id| self.members.get(id));
         let by_leader = leader.into_iter().flat_map(|member| &member.protocols).map(|offer| &offer.name);
-        by_leader.chain(votes.keys().copied()).find(|name| votes.get(name) == Some(&most)).cloned()
+        by_leader.chain(votes.keys().copied()).find(|name| votes.get(name) == Some(&max_votes)).cloned()
     }
 
     /// Selects a leader from the members that have joined, preferring the current one. Returns false if none has
@@ -325,7 +327,7 @@ impl Group {
     /// Validates a request's member id and instance id.
     pub(super) fn check_member(&self, member: &str, instance: Option<&ByteString>) -> Result<(), GroupError> {
         if let Some(instance) = instance {
-            match self.statics.get(instance) {
+            match self.static_members.get(instance) {
                 None => return Err(GroupError::UnknownMember),
                 Some(holder) if *holder != *member => return Err(GroupError::FencedInstance),
                 Some(_) => {}
@@ -394,7 +396,12 @@ pub(super) fn millis(ms: i32) -> Duration {
 }
 
 /// Updates a member's protocols and timeouts from a JoinGroup.
-pub(super) fn adopt(member: &mut Member, protocols: &[Protocol], rebalance_timeout_ms: i32, session_timeout_ms: i32) {
+pub(super) fn apply_join(
+    member: &mut Member,
+    protocols: &[Protocol],
+    rebalance_timeout_ms: i32,
+    session_timeout_ms: i32,
+) {
     member.protocols = own_protocols(protocols);
     member.rebalance_timeout_ms = rebalance_timeout_ms;
     member.session_timeout_ms = session_timeout_ms;

@@ -26,7 +26,7 @@ use crate::coordinator::runtime::testing::TestShard;
 use crate::metrics::coordinator::GroupMetrics;
 
 /// The session timeout and heartbeat interval of all test groups.
-const TIMES: MemberTimes = MemberTimes { session_timeout: Duration::from_secs(45), heartbeat_interval_ms: 5_000 };
+const TIMEOUTS: MemberTimes = MemberTimes { session_timeout: Duration::from_secs(45), heartbeat_interval_ms: 5_000 };
 
 fn rules() -> GroupRules {
     GroupRules {
@@ -40,10 +40,10 @@ fn rules() -> GroupRules {
         max_offset_metadata: 16,
         offsets_retention_ms: 86_400_000,
         expiry_interval: Duration::from_mins(10),
-        max_sharers: 3,
-        sharer_session_timeout: TIMES.session_timeout,
+        max_share_members: 3,
+        share_session_timeout: TIMEOUTS.session_timeout,
         consumers: ConsumerRules {
-            session_timeout: TIMES.session_timeout,
+            session_timeout: TIMEOUTS.session_timeout,
             max_members: 4,
             assignors: vec![Assignor::Uniform, Assignor::Range],
             upgrades: true,
@@ -91,17 +91,17 @@ fn check_replay(shard: &TestShard<GroupShard>) {
     assert_eq!(live.durable(), shard.replayed().durable(), "live state differs from a replay of the log");
     for group in live.groups.values() {
         let Some(stored) = &group.stored else { continue };
-        let at_rest = matches!(group.state, GroupState::Stable | GroupState::Empty) && group.joining_count() == 0;
-        if at_rest && !group.unstored {
-            let mut now = group.to_stored(|member| member.assignment.clone());
-            now.since_ms = stored.since_ms;
-            assert_eq!(now, **stored, "group {} differs from its stored record", group.id);
+        let idle = matches!(group.state, GroupState::Stable | GroupState::Empty) && group.joining_count() == 0;
+        if idle && !group.needs_store {
+            let mut current = group.to_stored(|member| member.assignment.clone());
+            current.since_ms = stored.since_ms;
+            assert_eq!(current, **stored, "group {} differs from its stored record", group.id);
         }
     }
 }
 
 #[test]
-fn groups_are_spread_as_kafka_does() {
+fn groups_map_to_the_same_partitions_as_in_kafka() {
     // In Java, "polygenelubricants" hashes to Integer.MIN_VALUE, which has no absolute value.
     assert_eq!(partition_of("", 50), 0);
     assert_eq!(partition_of("a", 50), 97 % 50);

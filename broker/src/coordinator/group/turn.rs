@@ -41,9 +41,9 @@ pub(crate) struct GroupRules {
     /// Consumer group limits.
     pub(crate) consumers: ConsumerRules,
     /// `group.share.max.size`.
-    pub(crate) max_sharers: usize,
+    pub(crate) max_share_members: usize,
     /// `group.share.session.timeout.ms`: applies to a member until its first heartbeat after the group is loaded.
-    pub(crate) sharer_session_timeout: Duration,
+    pub(crate) share_session_timeout: Duration,
 }
 
 /// Identifies a timer.
@@ -89,10 +89,10 @@ pub(crate) struct Replaced {
 }
 
 /// The context of the event being handled: its time, the group limits and the effects so far.
-pub(super) struct Turn<'a> {
+pub(super) struct EventContext<'a> {
     pub(super) rules: &'a GroupRules,
     pub(super) now: Now,
-    pub(super) out: Effects<GroupShard>,
+    pub(super) effects: Effects<GroupShard>,
     pub(super) counts: Counts,
 }
 
@@ -109,48 +109,48 @@ pub(super) struct Counts {
     pub(super) deletions: u64,
 }
 
-impl<'a> Turn<'a> {
+impl<'a> EventContext<'a> {
     pub(super) fn new(rules: &'a GroupRules, now: Now) -> Self {
-        Self { rules, now, out: Effects::default(), counts: Counts::default() }
+        Self { rules, now, effects: Effects::default(), counts: Counts::default() }
     }
 
     /// Responds to a call immediately.
     pub(super) fn reply(&mut self, call: CallId, response: GroupResponse) {
-        self.out.replies.push((call, response, Release::Now));
+        self.effects.replies.push((call, response, Release::Now));
     }
 
     /// Responds to a call once this event's records are appended.
     pub(super) fn reply_appended(&mut self, call: CallId, response: GroupResponse) {
-        self.out.replies.push((call, response, Release::Appended));
+        self.effects.replies.push((call, response, Release::Appended));
     }
 
     /// Responds to a call once all records appended so far are committed.
     pub(super) fn reply_committed(&mut self, call: CallId, response: GroupResponse) {
-        self.out.replies.push((call, response, Release::Committed));
+        self.effects.replies.push((call, response, Release::Committed));
     }
 
     pub(super) fn reply_joined(&mut self, call: CallId, joined: Joined) {
         self.reply(call, GroupResponse::Join(Ok(joined)));
     }
 
-    pub(super) fn refuse_join(&mut self, call: CallId, error: GroupError, member: &ByteString) {
+    pub(super) fn reject_join(&mut self, call: CallId, error: GroupError, member: &ByteString) {
         self.reply(call, GroupResponse::Join(Err(JoinRefused { error, member: member.clone() })));
     }
 
-    pub(super) fn refuse_sync(&mut self, call: CallId, error: GroupError) {
+    pub(super) fn reject_sync(&mut self, call: CallId, error: GroupError) {
         self.reply(call, GroupResponse::Sync(Err(error)));
     }
 
     pub(super) fn write(&mut self, record: GroupRecord) {
-        self.out.records.push(record);
+        self.effects.records.push(record);
     }
 
     pub(super) fn set_timer(&mut self, timer: GroupTimer, after: Duration) {
-        self.out.timers.push(TimerChange::Set(timer, self.now.monotonic.saturating_add(after)));
+        self.effects.timers.push(TimerChange::Set(timer, self.now.monotonic.saturating_add(after)));
     }
 
     pub(super) fn cancel_timer(&mut self, timer: GroupTimer) {
-        self.out.timers.push(TimerChange::Cancel(timer));
+        self.effects.timers.push(TimerChange::Cancel(timer));
     }
 
     /// Restarts a member's session timer.
@@ -159,7 +159,7 @@ impl<'a> Turn<'a> {
         self.set_timer(timer, millis(member.session_timeout_ms));
     }
 
-    pub(super) fn forget_session(&mut self, group: &ByteString, member: &ByteString) {
+    pub(super) fn cancel_session(&mut self, group: &ByteString, member: &ByteString) {
         self.cancel_timer(GroupTimer::Session(group.clone(), member.clone()));
     }
 }

@@ -13,57 +13,61 @@ use super::records::StoredOffset;
 pub(super) type OffsetKey = (ByteString, ByteString, i32);
 
 /// Previous values, oldest first, each with the log offset of the record that replaced it.
-type Before = VecDeque<(i64, Option<StoredOffset>)>;
+type History = VecDeque<(i64, Option<StoredOffset>)>;
 
 /// Changes above the high watermark.
 #[derive(Debug, Default)]
-pub(super) struct Unsettled {
+pub(super) struct UncommittedOffsets {
     high_watermark: i64,
-    changes: BTreeMap<OffsetKey, Before>,
+    changes: BTreeMap<OffsetKey, History>,
     /// The log offset following the latest change.
     end: i64,
     /// The high watermark at which to prune next.
     next_sweep: i64,
 }
 
-impl Unsettled {
+impl UncommittedOffsets {
     /// Advances the high watermark and prunes committed changes.
     pub(super) fn on_committed(&mut self, high_watermark: i64) {
         self.high_watermark = high_watermark;
         if self.changes.is_empty() || high_watermark < self.next_sweep {
             return;
         }
-        self.changes.retain(|_, before| before.back().is_some_and(|(at, _)| *at >= high_watermark));
+        self.changes
+            .retain(|_, before| before.back().is_some_and(|(record_offset, _)| *record_offset >= high_watermark));
         self.next_sweep = self.end;
     }
 
     /// Returns whether the record at this log offset is still uncommitted.
-    pub(super) fn is_above(&self, offset: i64) -> bool {
+    pub(super) fn is_uncommitted(&self, offset: i64) -> bool {
         offset >= self.high_watermark
     }
 
     /// Records that the uncommitted record at `record_offset` replaced the value `before`.
-    pub(super) fn changed(&mut self, at: i64, key: OffsetKey, before: Option<StoredOffset>) {
+    pub(super) fn record_change(&mut self, record_offset: i64, key: OffsetKey, before: Option<StoredOffset>) {
         let high_watermark = self.high_watermark;
         let known = self.changes.entry(key).or_default();
-        while known.front().is_some_and(|(at, _)| *at < high_watermark) {
+        while known.front().is_some_and(|(record_offset, _)| *record_offset < high_watermark) {
             known.pop_front();
         }
-        known.push_back((at, before));
-        self.end = at.saturating_add(1);
+        known.push_back((record_offset, before));
+        self.end = record_offset.saturating_add(1);
     }
 
     /// Returns an offset's value as of the high watermark, or `Some(None)` if it had none. Returns `None` if the key
     /// has no uncommitted changes.
     pub(super) fn committed(&self, key: &OffsetKey) -> Option<Option<&StoredOffset>> {
         let mut before = self.changes.get(key)?.iter();
-        before.find(|(at, _)| *at >= self.high_watermark).map(|(_, value)| value.as_ref())
+        before.find(|(record_offset, _)| *record_offset >= self.high_watermark).map(|(_, value)| value.as_ref())
     }
 
     /// Returns the group's partitions that have tracked changes.
-    pub(super) fn of<'a>(&'a self, group: &'a ByteString) -> impl Iterator<Item = (&'a ByteString, i32)> {
+    pub(super) fn changed_partitions<'a>(
+        &'a self,
+        group: &'a ByteString,
+    ) -> impl Iterator<Item = (&'a ByteString, i32)> {
         let first = (group.clone(), ByteString::new(), i32::MIN);
-        let all = self.changes.range(first..).take_while(move |((of, _, _), _)| of == group);
+        let all = self.changes.range(first..).take_while(move |((key_group, _, _), _)| key_group == group);
         all.map(|((_, topic, partition), _)| (topic, *partition))
     }
 }
@@ -77,24 +81,24 @@ mod tests {
     }
 
     #[test]
-    fn each_change_counts_when_it_is_committed() {
+    fn changes_become_visible_as_the_high_watermark_advances() {
         let key = |partition| (ByteString::from("g"), ByteString::from("t"), partition);
-        let mut unsettled = Unsettled::default();
-        unsettled.on_committed(10);
-        assert!(unsettled.is_above(10) && !unsettled.is_above(9));
-        unsettled.changed(10, key(0), None);
-        unsettled.changed(11, key(0), value(1));
-        unsettled.changed(12, key(1), value(7));
-        let offset = |unsettled: &Unsettled, partition| {
-            unsettled.committed(&key(partition)).map(|before| before.map(|before| before.offset))
+        let mut uncommitted = UncommittedOffsets::default();
+        uncommitted.on_committed(10);
+        assert!(uncommitted.is_uncommitted(10) && !uncommitted.is_uncommitted(9));
+        uncommitted.record_change(10, key(0), None);
+        uncommitted.record_change(11, key(0), value(1));
+        uncommitted.record_change(12, key(1), value(7));
+        let offset = |uncommitted: &UncommittedOffsets, partition| {
+            uncommitted.committed(&key(partition)).map(|before| before.map(|before| before.offset))
         };
-        assert_eq!((offset(&unsettled, 0), offset(&unsettled, 1)), (Some(None), Some(Some(7))));
-        unsettled.on_committed(11);
-        assert_eq!((offset(&unsettled, 0), offset(&unsettled, 1)), (Some(Some(1)), Some(Some(7))));
-        assert_eq!(unsettled.of(&"g".into()).count(), 2);
-        unsettled.on_committed(12);
-        assert_eq!((offset(&unsettled, 0), offset(&unsettled, 1)), (None, Some(Some(7))));
-        unsettled.on_committed(13);
-        assert!(unsettled.changes.is_empty());
+        assert_eq!((offset(&uncommitted, 0), offset(&uncommitted, 1)), (Some(None), Some(Some(7))));
+        uncommitted.on_committed(11);
+        assert_eq!((offset(&uncommitted, 0), offset(&uncommitted, 1)), (Some(Some(1)), Some(Some(7))));
+        assert_eq!(uncommitted.changed_partitions(&"g".into()).count(), 2);
+        uncommitted.on_committed(12);
+        assert_eq!((offset(&uncommitted, 0), offset(&uncommitted, 1)), (None, Some(Some(7))));
+        uncommitted.on_committed(13);
+        assert!(uncommitted.changes.is_empty());
     }
 }

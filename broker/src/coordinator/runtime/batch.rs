@@ -13,7 +13,7 @@ const BATCH_OVERHEAD: usize = 61;
 
 /// Groups records into one batch or, if `divisible`, into as many as needed to stay within `max_bytes`. An oversized
 /// record gets its own batch. Empty input yields no batches.
-pub(super) fn cut(records: &[EncodedRecord], divisible: bool, max_bytes: usize) -> Vec<&[EncodedRecord]> {
+pub(super) fn split(records: &[EncodedRecord], divisible: bool, max_bytes: usize) -> Vec<&[EncodedRecord]> {
     if !divisible {
         return if records.is_empty() { Vec::new() } else { vec![records] };
     }
@@ -58,18 +58,18 @@ mod tests {
     }
 
     #[test]
-    fn cuts_what_may_be_cut() {
+    fn splits_only_divisible_records() {
         let records: Vec<_> = [100, 100, 5_000, 100].into_iter().map(record).collect();
-        let lens = |divisible| cut(&records, divisible, 400).iter().map(|part| part.len()).collect::<Vec<_>>();
+        let lens = |divisible| split(&records, divisible, 400).iter().map(|part| part.len()).collect::<Vec<_>>();
         assert_eq!(lens(true), [2, 1, 1]);
         assert_eq!(lens(false), [4]);
-        assert!(cut(&[], false, 400).is_empty() && cut(&[], true, 400).is_empty());
+        assert!(split(&[], false, 400).is_empty() && split(&[], true, 400).is_empty());
     }
 
     #[test]
-    fn what_is_cut_fits_when_built() {
+    fn split_batches_fit_the_size_limit() {
         let records: Vec<_> = (0..200).map(|n| record(n % 37)).collect();
-        for part in cut(&records, true, 700) {
+        for part in split(&records, true, 700) {
             assert!(build(part, None, 1).is_some_and(|batch| batch.len() <= 700));
         }
     }

@@ -6,15 +6,15 @@ use std::time::Duration;
 use super::load::{LoadError, Loaded};
 use super::log::{CoordinatorLog, WriteError};
 use super::machine::StateMachine;
-use super::round::Loading;
-use super::shard::{Lost, ShardCore, ShardLimits, Waits};
+use super::round::LoadGuard;
+use super::shard::{LeadershipLost, ShardCore, ShardLimits, Wakeup};
 use super::{MakeMachine, Shard, load, now};
 use crate::backoff::ExponentialBackoff;
 use crate::clock::Clock;
 
-/// Initial backoff after a failed log read. It doubles up to [`LONGEST_PAUSE`].
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+/// Initial backoff after a failed log read. It doubles up to [`MAX_BACKOFF`].
+const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
 pub(super) struct Driver<M: StateMachine> {
     pub(super) name: &'static str,
@@ -33,15 +33,15 @@ enum DriveError {
     Lost,
 }
 
-impl From<Lost> for DriveError {
-    fn from(_: Lost) -> Self {
+impl From<LeadershipLost> for DriveError {
+    fn from(_: LeadershipLost) -> Self {
         Self::Lost
     }
 }
 
 impl<M: StateMachine> Driver<M> {
     /// Runs until the shard is closed. Closes it if the log fails or leadership is lost.
-    pub(super) async fn run(self, loading: Loading) {
+    pub(super) async fn run(self, loading: LoadGuard) {
         let cancel = self.shard.cancel.clone();
         let ended = cancel.run_until_cancelled(self.drive(loading)).await;
         let (name, partition, epoch) = (self.name, self.shard.partition, self.shard.epoch);
@@ -55,7 +55,7 @@ impl<M: StateMachine> Driver<M> {
         self.shard.close();
     }
 
-    async fn drive(&self, loading: Loading) -> DriveError {
+    async fn drive(&self, loading: LoadGuard) -> DriveError {
         match self.try_drive(loading).await {
             Ok(never) => match never {},
             Err(error) => error,
@@ -65,7 +65,7 @@ impl<M: StateMachine> Driver<M> {
     /// Replays the log, retrying read errors because a corrupt segment may be repaired.
     async fn load(&self) -> Result<(M, Loaded), WriteError> {
         let (name, partition, epoch) = (self.name, self.shard.partition, self.shard.epoch);
-        let mut backoff = ExponentialBackoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+        let mut backoff = ExponentialBackoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
         loop {
             let empty = (self.make)(partition, epoch);
             match load::load(empty, &*self.log, self.limits.load_bytes).await {
@@ -79,31 +79,31 @@ impl<M: StateMachine> Driver<M> {
         }
     }
 
-    async fn try_drive(&self, loading: Loading) -> Result<std::convert::Infallible, DriveError> {
+    async fn try_drive(&self, loading: LoadGuard) -> Result<std::convert::Infallible, DriveError> {
         let started = self.clock.monotonic();
         let (machine, loaded) = self.load().await?;
         let took_ms = u64::try_from(self.clock.monotonic().saturating_sub(started).as_millis()).unwrap_or(u64::MAX);
         let (name, partition, epoch) = (self.name, self.shard.partition, self.shard.epoch);
-        let (records, damaged) = (loaded.records, loaded.damaged);
-        tracing::debug!(name, partition, epoch, records, damaged, took_ms, "loaded coordinator partition");
+        let (records, corrupt) = (loaded.records, loaded.corrupt);
+        tracing::debug!(name, partition, epoch, records, corrupt, took_ms, "loaded coordinator partition");
         loading.done(&loaded);
         let core = ShardCore::new(machine, self.log.clone(), self.limits, loaded.end);
         self.shard.activate(core, now(&*self.clock))?;
         loop {
-            let waits = self.shard.turn(now(&*self.clock))?;
-            self.wait(waits).await?;
+            let wakeup = self.shard.tick(now(&*self.clock))?;
+            self.wait(wakeup).await?;
         }
     }
 
-    async fn wait(&self, waits: Waits) -> Result<(), WriteError> {
+    async fn wait(&self, wakeup: Wakeup) -> Result<(), WriteError> {
         let sleep = async {
-            match waits.deadline {
+            match wakeup.deadline {
                 Some(at) => tokio::time::sleep(at.saturating_sub(self.clock.monotonic())).await,
                 None => std::future::pending().await,
             }
         };
         let committed = async {
-            match waits.commit {
+            match wakeup.commit {
                 Some(end) => self.log.committed(end).await,
                 None => std::future::pending().await,
             }

@@ -23,7 +23,7 @@ pub(super) struct Loaded {
     /// Number of records replayed.
     pub(super) records: u64,
     /// Number of records skipped because they could not be decoded.
-    pub(super) damaged: u64,
+    pub(super) corrupt: u64,
     /// The log end offset.
     pub(super) end: i64,
 }
@@ -38,12 +38,12 @@ pub(super) async fn load<M: StateMachine>(
     let end = log.end_offset();
     log.committed(end).await?;
     machine.on_committed(end);
-    let mut loader = Loader { machine, loaded: Loaded { records: 0, damaged: 0, end }, position: log.start_offset() };
+    let mut loader = Loader { machine, loaded: Loaded { records: 0, corrupt: 0, end }, position: log.start_offset() };
     while loader.position < end {
         let chunks = log.read(loader.position, max_bytes).await?;
         let before = loader.position;
         for chunk in chunks {
-            loader.take_chunk(&chunk)?;
+            loader.replay_chunk(&chunk)?;
         }
         if loader.position == before {
             // Compaction left nothing between here and the end.
@@ -63,19 +63,19 @@ struct Loader<M> {
 }
 
 impl<M: StateMachine> Loader<M> {
-    fn take_chunk(&mut self, chunk: &Bytes) -> Result<(), LogReadError> {
+    fn replay_chunk(&mut self, chunk: &Bytes) -> Result<(), LogReadError> {
         for batch in record::split(chunk) {
             let batch = batch.map_err(|error| LogReadError(error.to_string()))?;
             if batch.header().last_offset() < self.position {
                 continue;
             }
-            self.take_batch(&batch).map_err(|error| LogReadError(error.to_string()))?;
+            self.replay_batch(&batch).map_err(|error| LogReadError(error.to_string()))?;
             self.position = batch.header().next_offset();
         }
         Ok(())
     }
 
-    fn take_batch(&mut self, batch: &Batch) -> Result<(), record::BatchError> {
+    fn replay_batch(&mut self, batch: &Batch) -> Result<(), record::BatchError> {
         batch.verify_crc()?;
         let header = batch.header();
         if header.is_control() {
@@ -101,7 +101,7 @@ impl<M: StateMachine> Loader<M> {
                 Ok(None) => {}
                 Err(error) => {
                     tracing::warn!(offset = record.offset, %error, "skipping corrupt record while loading coordinator state");
-                    self.loaded.damaged = self.loaded.damaged.saturating_add(1);
+                    self.loaded.corrupt = self.loaded.corrupt.saturating_add(1);
                 }
             }
         }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
-use crate::partition::{Admission, TxnEnd};
+use crate::partition::{TxnEnd, VerificationGuard};
 
 /// The reason records were not committed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -40,7 +40,7 @@ pub(crate) trait CoordinatorLog: Send + Sync + 'static {
     ///
     /// # Errors
     /// See [`WriteError`]. Nothing is appended on error.
-    fn append(&self, batch: Bytes, admission: Option<Admission>, now_ms: i64) -> Result<i64, WriteError>;
+    fn append(&self, batch: Bytes, admission: Option<VerificationGuard>, now_ms: i64) -> Result<i64, WriteError>;
 
     /// Synchronously appends a transaction marker and returns its offset.
     ///

@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
 use super::log::{CoordinatorLog, LogReadError, WriteError};
-use crate::partition::{Admission, CommitError, InternalAppendError, Partition, PartitionReadError, TxnEnd};
+use crate::partition::{CommitError, InternalAppendError, Partition, PartitionReadError, TxnEnd, VerificationGuard};
 
 /// Kafka's default of `max.message.bytes`, which internal topics keep.
 const MAX_BATCH_BYTES: usize = 1_048_588;
@@ -26,8 +26,8 @@ impl PartitionLog {
     }
 
     fn check_leader(&self) -> Result<(), WriteError> {
-        let leads = self.partition.is_leader() && self.partition.leader_epoch() == self.epoch;
-        if leads { Ok(()) } else { Err(WriteError::NotLeader) }
+        let is_leader = self.partition.is_leader() && self.partition.leader_epoch() == self.epoch;
+        if is_leader { Ok(()) } else { Err(WriteError::NotLeader) }
     }
 }
 
@@ -44,7 +44,7 @@ impl From<InternalAppendError> for WriteError {
 }
 
 impl CoordinatorLog for PartitionLog {
-    fn append(&self, batch: Bytes, admission: Option<Admission>, now_ms: i64) -> Result<i64, WriteError> {
+    fn append(&self, batch: Bytes, admission: Option<VerificationGuard>, now_ms: i64) -> Result<i64, WriteError> {
         self.check_leader()?;
         Ok(self.partition.append_internal(batch, admission, now_ms)?.base_offset)
     }
@@ -83,7 +83,7 @@ impl CoordinatorLog for PartitionLog {
             let read = self.partition.read_committed_batches(offset, max_bytes).await;
             read.map_err(|error| {
                 if let PartitionReadError::Corrupt { segment, .. } = &error {
-                    self.partition.report_damage(*segment);
+                    self.partition.report_corruption(*segment);
                 }
                 LogReadError(error.to_string())
             })

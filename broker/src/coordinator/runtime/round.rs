@@ -10,7 +10,7 @@ use crate::clock::Clock;
 
 /// Tracks a set of overlapping shard loads. Clones share the same state.
 #[derive(Clone)]
-pub(super) struct LoadRound {
+pub(super) struct LoadTracker {
     name: &'static str,
     clock: Arc<dyn Clock>,
     state: Arc<Mutex<State>>,
@@ -20,32 +20,32 @@ pub(super) struct LoadRound {
 struct State {
     loading: usize,
     since: Duration,
-    sums: Sums,
+    totals: Totals,
 }
 
 /// Totals across the overlapping loads.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Sums {
+struct Totals {
     partitions: u64,
     records: u64,
-    damaged: u64,
+    corrupt: u64,
 }
 
 /// Guard for one shard load. Dropping it without calling [`Self::done`] counts the load as failed.
-pub(super) struct Loading {
-    round: LoadRound,
+pub(super) struct LoadGuard {
+    tracker: LoadTracker,
     loaded: Option<(u64, u64)>,
 }
 
-impl LoadRound {
+impl LoadTracker {
     pub(super) fn new(name: &'static str, clock: Arc<dyn Clock>) -> Self {
         Self { name, clock, state: Arc::default() }
     }
 
     /// Registers the start of a shard load.
-    pub(super) fn begin(&self) -> Loading {
+    pub(super) fn begin(&self) -> LoadGuard {
         self.state.lock().begin(self.clock.monotonic());
-        Loading { round: self.clone(), loaded: None }
+        LoadGuard { tracker: self.clone(), loaded: None }
     }
 }
 
@@ -59,34 +59,34 @@ impl State {
 
     /// Records a finished load as `(records, corrupt)`, or `None` on failure. Returns the totals and elapsed time if it
     /// was the last one.
-    fn end(&mut self, loaded: Option<(u64, u64)>, now: Duration) -> Option<(Sums, Duration)> {
-        if let Some((records, damaged)) = loaded {
-            self.sums.partitions += 1;
-            self.sums.records = self.sums.records.saturating_add(records);
-            self.sums.damaged = self.sums.damaged.saturating_add(damaged);
+    fn end(&mut self, loaded: Option<(u64, u64)>, now: Duration) -> Option<(Totals, Duration)> {
+        if let Some((records, corrupt)) = loaded {
+            self.totals.partitions += 1;
+            self.totals.records = self.totals.records.saturating_add(records);
+            self.totals.corrupt = self.totals.corrupt.saturating_add(corrupt);
         }
         self.loading = self.loading.saturating_sub(1);
         if self.loading > 0 {
             return None;
         }
-        let sums = std::mem::take(&mut self.sums);
-        (sums.partitions > 0).then(|| (sums, now.saturating_sub(self.since)))
+        let totals = std::mem::take(&mut self.totals);
+        (totals.partitions > 0).then(|| (totals, now.saturating_sub(self.since)))
     }
 }
 
-impl Loading {
+impl LoadGuard {
     pub(super) fn done(mut self, loaded: &Loaded) {
-        self.loaded = Some((loaded.records, loaded.damaged));
+        self.loaded = Some((loaded.records, loaded.corrupt));
     }
 }
 
-impl Drop for Loading {
+impl Drop for LoadGuard {
     fn drop(&mut self) {
-        let LoadRound { name, clock, state } = &self.round;
+        let LoadTracker { name, clock, state } = &self.tracker;
         let ended = state.lock().end(self.loaded, clock.monotonic());
-        if let Some((Sums { partitions, records, damaged }, took)) = ended {
+        if let Some((Totals { partitions, records, corrupt }, took)) = ended {
             let took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
-            tracing::info!(name, partitions, records, damaged, took_ms, "finished loading coordinator partitions");
+            tracing::info!(name, partitions, records, corrupt, took_ms, "finished loading coordinator partitions");
         }
     }
 }
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn loads_that_overlap_are_summed_up_by_the_last() {
+    fn last_overlapping_load_reports_the_totals() {
         let mut state = State::default();
         let at = Duration::from_millis;
         state.begin(at(10));
@@ -104,11 +104,11 @@ mod tests {
         assert_eq!(state.end(Some((5, 1)), at(30)), None);
         state.begin(at(35));
         assert_eq!(state.end(None, at(40)), None);
-        let sums = Sums { partitions: 2, records: 12, damaged: 1 };
-        assert_eq!(state.end(Some((7, 0)), at(60)), Some((sums, at(50))));
+        let totals = Totals { partitions: 2, records: 12, corrupt: 1 };
+        assert_eq!(state.end(Some((7, 0)), at(60)), Some((totals, at(50))));
         state.begin(at(70));
         assert_eq!(state.end(None, at(80)), None);
         state.begin(at(90));
-        assert_eq!(state.end(Some((1, 0)), at(95)), Some((Sums { partitions: 1, records: 1, damaged: 0 }, at(5))));
+        assert_eq!(state.end(Some((1, 0)), at(95)), Some((Totals { partitions: 1, records: 1, corrupt: 0 }, at(5))));
     }
 }

@@ -36,7 +36,7 @@ pub(crate) enum CallError {
 
 /// Classifies a [`CallError`] by what the caller should do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Trouble {
+pub(crate) enum CallErrorKind {
     /// Find the new coordinator.
     NotCoordinator,
     /// Retry shortly.
@@ -48,14 +48,16 @@ pub(crate) enum Trouble {
 }
 
 impl CallError {
-    /// Classifies the error; see [`Trouble`].
-    pub(crate) fn trouble(self) -> Trouble {
+    /// Classifies the error; see [`CallErrorKind`].
+    pub(crate) fn kind(self) -> CallErrorKind {
         match self {
-            Self::NotCoordinator | Self::Write(WriteError::NotLeader | WriteError::Storage) => Trouble::NotCoordinator,
-            Self::Loading | Self::Overloaded => Trouble::Loading,
-            Self::Write(WriteError::TimedOut) => Trouble::NotAvailable,
+            Self::NotCoordinator | Self::Write(WriteError::NotLeader | WriteError::Storage) => {
+                CallErrorKind::NotCoordinator
+            }
+            Self::Loading | Self::Overloaded => CallErrorKind::Loading,
+            Self::Write(WriteError::TimedOut) => CallErrorKind::NotAvailable,
             Self::Write(WriteError::TooLarge | WriteError::ProducerFenced | WriteError::CoordinatorFenced) => {
-                Trouble::Unexpected
+                CallErrorKind::Unexpected
             }
         }
     }
@@ -73,7 +75,7 @@ pub(crate) struct ShardLimits {
 }
 
 /// Receives the response to a call.
-pub(super) type Answer<M> = oneshot::Receiver<Result<<M as StateMachine>::Response, CallError>>;
+pub(super) type ResponseReceiver<M> = oneshot::Receiver<Result<<M as StateMachine>::Response, CallError>>;
 
 /// Responses and a write token waiting for the log to commit up to `end`.
 struct InFlight<M: StateMachine> {
@@ -85,14 +87,14 @@ struct InFlight<M: StateMachine> {
 
 /// The conditions on which the shard's driver must wake.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct Waits {
+pub(super) struct Wakeup {
     /// The earliest timer or write deadline.
     pub(super) deadline: Option<Duration>,
     /// The next high watermark that a pending write is waiting for.
     pub(super) commit: Option<i64>,
 }
 
-impl Waits {
+impl Wakeup {
     /// Returns whether a driver waiting on `before` would wake too late for `self`.
     pub(super) fn sooner_than(&self, before: &Self) -> bool {
         let earlier = match (self.deadline, before.deadline) {
@@ -106,7 +108,7 @@ impl Waits {
 
 /// This node no longer leads the partition in the shard's epoch, so the shard must be dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Lost;
+pub(super) struct LeadershipLost;
 
 /// A loaded shard.
 pub(super) struct ShardCore<M: StateMachine> {
@@ -137,13 +139,13 @@ impl<M: StateMachine> ShardCore<M> {
     }
 
     /// Lets the machine set its first timers.
-    pub(super) fn start(&mut self, now: Now) -> Result<(), Lost> {
+    pub(super) fn start(&mut self, now: Now) -> Result<(), LeadershipLost> {
         let effects = self.machine.on_loaded(now);
         self.run(effects, now)
     }
 
     /// Passes a request to the machine.
-    pub(super) fn call(&mut self, request: M::Request, now: Now) -> (Answer<M>, Result<(), Lost>) {
+    pub(super) fn call(&mut self, request: M::Request, now: Now) -> (ResponseReceiver<M>, Result<(), LeadershipLost>) {
         let (sender, receiver) = oneshot::channel();
         if self.calls.len() >= self.limits.max_calls {
             let _ = sender.send(Err(CallError::Overloaded));
@@ -169,7 +171,7 @@ impl<M: StateMachine> ShardCore<M> {
     }
 
     /// Processes commits, due timers and write timeouts.
-    pub(super) fn turn(&mut self, now: Now) -> Result<(), Lost> {
+    pub(super) fn tick(&mut self, now: Now) -> Result<(), LeadershipLost> {
         self.run(Effects::default(), now)?;
         // Bound the loop so that a timer that keeps rescheduling itself for now cannot starve other work.
         for _ in 0..self.timers.len() {
@@ -178,11 +180,11 @@ impl<M: StateMachine> ShardCore<M> {
             self.run(effects, now)?;
         }
         while self.in_flight.front().is_some_and(|waiting| waiting.deadline <= now.monotonic) {
-            let Some(late) = self.in_flight.pop_front() else { break };
-            for (call, _) in late.replies {
-                self.answer(call, Err(WriteError::TimedOut.into()));
+            let Some(expired) = self.in_flight.pop_front() else { break };
+            for (call, _) in expired.replies {
+                self.respond(call, Err(WriteError::TimedOut.into()));
             }
-            if let Some(token) = late.written {
+            if let Some(token) = expired.written {
                 let effects = self.machine.on_written(token, Err(WriteError::TimedOut), now);
                 self.run(effects, now)?;
             }
@@ -190,11 +192,11 @@ impl<M: StateMachine> ShardCore<M> {
         Ok(())
     }
 
-    /// Returns what to wait for before the next [`Self::turn`].
-    pub(super) fn waits(&self) -> Waits {
+    /// Returns what to wait for before the next [`Self::tick`].
+    pub(super) fn next_wakeup(&self) -> Wakeup {
         let write = self.in_flight.front();
         let deadline = self.timers.next().into_iter().chain(write.map(|waiting| waiting.deadline)).min();
-        Waits { deadline, commit: write.map(|waiting| waiting.end) }
+        Wakeup { deadline, commit: write.map(|waiting| waiting.end) }
     }
 
     /// Returns the state machine.
@@ -225,7 +227,7 @@ impl<M: StateMachine> ShardCore<M> {
         }
     }
 
-    fn run(&mut self, first: Effects<M>, now: Now) -> Result<(), Lost> {
+    fn run(&mut self, first: Effects<M>, now: Now) -> Result<(), LeadershipLost> {
         let mut queue = VecDeque::from([first]);
         loop {
             while let Some(effects) = queue.pop_front() {
@@ -235,7 +237,7 @@ impl<M: StateMachine> ShardCore<M> {
             while self.in_flight.front().is_some_and(|waiting| waiting.end <= high_watermark) {
                 let Some(done) = self.in_flight.pop_front() else { break };
                 for (call, response) in done.replies {
-                    self.answer(call, Ok(response));
+                    self.respond(call, Ok(response));
                 }
                 if let Some(token) = done.written {
                     queue.push_back(self.machine.on_written(token, Ok(()), now));
@@ -247,7 +249,7 @@ impl<M: StateMachine> ShardCore<M> {
         }
     }
 
-    fn apply(&mut self, effects: Effects<M>, now: Now, queue: &mut VecDeque<Effects<M>>) -> Result<(), Lost> {
+    fn apply(&mut self, effects: Effects<M>, now: Now, queue: &mut VecDeque<Effects<M>>) -> Result<(), LeadershipLost> {
         for change in effects.timers {
             match change {
                 TimerChange::Set(key, at) => self.timers.set(key, at),
@@ -256,14 +258,14 @@ impl<M: StateMachine> ShardCore<M> {
         }
         let written = match self.append(effects.records, (effects.divisible, effects.transaction), now) {
             Ok(()) => effects.written,
-            Err(WriteError::NotLeader) => return Err(Lost),
+            Err(WriteError::NotLeader) => return Err(LeadershipLost),
             Err(error) => {
                 if let Some(token) = effects.written {
                     queue.push_back(self.machine.on_written(token, Err(error), now));
                 }
                 for (call, response, release) in effects.replies {
-                    let answer = if release == Release::Now { Ok(response) } else { Err(error.into()) };
-                    self.answer(call, answer);
+                    let respond = if release == Release::Now { Ok(response) } else { Err(error.into()) };
+                    self.respond(call, respond);
                 }
                 return Ok(());
             }
@@ -271,7 +273,7 @@ impl<M: StateMachine> ShardCore<M> {
         let mut parked = Vec::new();
         for (call, response, release) in effects.replies {
             match release {
-                Release::Now | Release::Appended => self.answer(call, Ok(response)),
+                Release::Now | Release::Appended => self.respond(call, Ok(response)),
                 Release::Committed => parked.push((call, response)),
             }
         }
@@ -298,7 +300,7 @@ impl<M: StateMachine> ShardCore<M> {
         }
         let producer = transaction.map(|transaction| transaction.producer);
         let admission = transaction.and_then(|transaction| transaction.admission);
-        for part in batch::cut(&encoded, divisible, self.log.max_batch_bytes()) {
+        for part in batch::split(&encoded, divisible, self.log.max_batch_bytes()) {
             let bytes = batch::build(part, producer, now.wall_ms).ok_or(WriteError::TooLarge)?;
             let mut offset = self.log.append(bytes, admission, now.wall_ms)?;
             self.machine.on_committed(self.log.high_watermark());
@@ -311,10 +313,10 @@ impl<M: StateMachine> ShardCore<M> {
         Ok(())
     }
 
-    fn answer(&mut self, call: CallId, answer: Result<M::Response, CallError>) {
+    fn respond(&mut self, call: CallId, respond: Result<M::Response, CallError>) {
         if let Some(sender) = self.calls.remove(&call) {
             // The client may have disconnected.
-            let _ = sender.send(answer);
+            let _ = sender.send(respond);
         }
     }
 }

@@ -16,7 +16,7 @@ use super::load::load;
 use super::log::{CoordinatorLog, LogReadError, WriteError};
 use super::machine::{Now, StateMachine};
 use super::shard::{CallError, ShardCore, ShardLimits};
-use crate::partition::{Admission, TxnEnd};
+use crate::partition::{TxnEnd, VerificationGuard};
 
 /// Wall-clock time at monotonic time 0.
 pub(crate) const WALL_START_MS: i64 = 1_000_000;
@@ -31,8 +31,8 @@ pub(crate) struct MemoryLog {
 struct State {
     batches: Vec<Bytes>,
     end: i64,
-    held: bool,
-    refusal: Option<WriteError>,
+    stalled: bool,
+    append_error: Option<WriteError>,
 }
 
 impl MemoryLog {
@@ -48,17 +48,17 @@ impl MemoryLog {
     }
 
     /// Stalls (`true`) or resumes (`false`) commits.
-    pub(crate) fn hold(&self, held: bool) {
+    pub(crate) fn stall_commits(&self, stalled: bool) {
         let mut state = self.state.lock();
-        state.held = held;
-        if !held {
+        state.stalled = stalled;
+        if !stalled {
             self.high_watermark.send_replace(state.end);
         }
     }
 
     /// Makes every append fail with this error, or succeed again if `None`.
-    pub(crate) fn refuse(&self, refusal: Option<WriteError>) {
-        self.state.lock().refusal = refusal;
+    pub(crate) fn fail_appends(&self, append_error: Option<WriteError>) {
+        self.state.lock().append_error = append_error;
         self.high_watermark.send_modify(|_| {});
     }
 
@@ -75,10 +75,10 @@ impl CoordinatorLog for MemoryLog {
         self.append(batch.to_bytes(), None, now_ms)
     }
 
-    fn append(&self, batch: Bytes, _admission: Option<Admission>, _now_ms: i64) -> Result<i64, WriteError> {
+    fn append(&self, batch: Bytes, _admission: Option<VerificationGuard>, _now_ms: i64) -> Result<i64, WriteError> {
         let mut state = self.state.lock();
-        if let Some(refusal) = state.refusal {
-            return Err(refusal);
+        if let Some(append_error) = state.append_error {
+            return Err(append_error);
         }
         if batch.len() > self.max_batch_bytes() {
             return Err(WriteError::TooLarge);
@@ -88,7 +88,7 @@ impl CoordinatorLog for MemoryLog {
         batch.assign(base, 0).map_err(|_| WriteError::Storage)?;
         state.end = batch.header().next_offset();
         state.batches.push(batch.to_bytes());
-        if !state.held {
+        if !state.stalled {
             self.high_watermark.send_replace(state.end);
         }
         Ok(base)
@@ -110,7 +110,7 @@ impl CoordinatorLog for MemoryLog {
         let mut changes = self.high_watermark.subscribe();
         async move {
             loop {
-                if self.state.lock().refusal == Some(WriteError::NotLeader) {
+                if self.state.lock().append_error == Some(WriteError::NotLeader) {
                     return Err(WriteError::NotLeader);
                 }
                 if *changes.borrow_and_update() >= end {
@@ -124,7 +124,7 @@ impl CoordinatorLog for MemoryLog {
 
     fn read(&self, offset: i64, max_bytes: usize) -> BoxFuture<'_, Result<Vec<Bytes>, LogReadError>> {
         let high_watermark = self.high_watermark();
-        let mut left = max_bytes;
+        let mut remaining = max_bytes;
         let mut chunks = Vec::new();
         for batch in &self.state.lock().batches {
             let header = Batch::parse(batch.clone()).map(|batch| *batch.header());
@@ -132,10 +132,10 @@ impl CoordinatorLog for MemoryLog {
             if header.last_offset() < offset {
                 continue;
             }
-            if header.base_offset >= high_watermark || (left < batch.len() && !chunks.is_empty()) {
+            if header.base_offset >= high_watermark || (remaining < batch.len() && !chunks.is_empty()) {
                 break;
             }
-            left = left.saturating_sub(batch.len());
+            remaining = remaining.saturating_sub(batch.len());
             chunks.push(batch.clone());
         }
         async move { Ok(chunks) }.boxed()
@@ -155,7 +155,7 @@ pub(crate) struct TestShard<M: StateMachine> {
 }
 
 /// Receives the response to a call.
-pub(crate) type TestAnswer<R> = oneshot::Receiver<Result<R, CallError>>;
+pub(crate) type PendingResponse<R> = oneshot::Receiver<Result<R, CallError>>;
 
 const LIMITS: ShardLimits =
     ShardLimits { write_timeout: Duration::from_secs(5), max_calls: 10_000, load_bytes: 10_000 };
@@ -174,10 +174,10 @@ impl<M: StateMachine> TestShard<M> {
         self.core.machine()
     }
 
-    pub(crate) fn call(&mut self, request: M::Request) -> TestAnswer<M::Response> {
-        let (answer, result) = self.core.call(request, self.now);
+    pub(crate) fn call(&mut self, request: M::Request) -> PendingResponse<M::Response> {
+        let (receiver, result) = self.core.call(request, self.now);
         result.expect("the test shard keeps its leadership");
-        answer
+        receiver
     }
 
     /// Writes a transaction marker.
@@ -188,18 +188,18 @@ impl<M: StateMachine> TestShard<M> {
     /// Advances the clock, firing each timer at its own deadline.
     pub(crate) fn advance(&mut self, by: Duration) {
         let until = self.now.monotonic + by;
-        self.turn();
-        while let Some(next) = self.core.waits().deadline.filter(|next| *next <= until) {
+        self.tick();
+        while let Some(next) = self.core.next_wakeup().deadline.filter(|next| *next <= until) {
             self.set_time(next.max(self.now.monotonic));
-            self.turn();
+            self.tick();
         }
         self.set_time(until);
-        self.turn();
+        self.tick();
     }
 
     /// Processes commits and due timers.
-    pub(crate) fn turn(&mut self) {
-        self.core.turn(self.now).expect("the test shard keeps its leadership");
+    pub(crate) fn tick(&mut self) {
+        self.core.tick(self.now).expect("the test shard keeps its leadership");
     }
 
     fn set_time(&mut self, monotonic: Duration) {
@@ -221,6 +221,6 @@ impl<M: StateMachine> TestShard<M> {
         let machine = self.replayed();
         self.core = ShardCore::new(machine, self.log.clone(), LIMITS, self.log.end_offset());
         self.core.start(self.now).expect("the test shard keeps its leadership");
-        self.turn();
+        self.tick();
     }
 }

@@ -22,7 +22,7 @@ struct Adder {
     waiting: Option<CallId>,
 }
 
-enum Ask {
+enum AdderRequest {
     Add(u64),
     Sum,
     /// Responds when a timer fires.
@@ -30,21 +30,21 @@ enum Ask {
 }
 
 impl StateMachine for Adder {
-    type Request = Ask;
+    type Request = AdderRequest;
     type Response = u64;
     type Record = u64;
     type Timer = ();
     type Written = ();
 
-    fn on_request(&mut self, call: CallId, request: Ask, now: Now) -> Effects<Self> {
+    fn on_request(&mut self, call: CallId, request: AdderRequest, now: Now) -> Effects<Self> {
         let mut effects = Effects::default();
         match request {
-            Ask::Add(number) => {
+            AdderRequest::Add(number) => {
                 effects.records.push(number);
                 effects.replies.push((call, self.sum + number, Release::Committed));
             }
-            Ask::Sum => effects.replies.push((call, self.sum, Release::Committed)),
-            Ask::Later => {
+            AdderRequest::Sum => effects.replies.push((call, self.sum, Release::Committed)),
+            AdderRequest::Later => {
                 self.waiting = Some(call);
                 effects.timers.push(TimerChange::Set((), now.monotonic + Duration::from_millis(5)));
             }
@@ -93,7 +93,7 @@ fn runtime() -> Runtime<Adder> {
 }
 
 /// Sends a request, retrying while the shard is loading.
-async fn ask(runtime: &Runtime<Adder>, request: impl Fn() -> Ask) -> Result<u64, CallError> {
+async fn send(runtime: &Runtime<Adder>, request: impl Fn() -> AdderRequest) -> Result<u64, CallError> {
     loop {
         match runtime.call(0, request()).await {
             Err(CallError::Loading) => tokio::task::yield_now().await,
@@ -111,39 +111,40 @@ fn run(test: impl Future<Output = ()>) {
 }
 
 #[test]
-fn a_shard_is_what_its_log_says_whoever_loads_it() {
+fn reloaded_shard_matches_its_log() {
     run(async {
         let (runtime, log) = (runtime(), MemoryLog::new());
-        assert_eq!(runtime.call(0, Ask::Sum).await, Err(CallError::NotCoordinator));
+        assert_eq!(runtime.call(0, AdderRequest::Sum).await, Err(CallError::NotCoordinator));
         runtime.elected(0, 3, log.clone());
-        assert_eq!(runtime.call(0, Ask::Sum).await, Err(CallError::Loading));
+        assert_eq!(runtime.call(0, AdderRequest::Sum).await, Err(CallError::Loading));
         for number in 1..=100 {
-            assert_eq!(ask(&runtime, || Ask::Add(number)).await, Ok(number * (number + 1) / 2));
+            assert_eq!(send(&runtime, || AdderRequest::Add(number)).await, Ok(number * (number + 1) / 2));
         }
         // Older epochs are ignored, and a newer one reloads the shard.
         runtime.elected(0, 2, MemoryLog::new());
         runtime.resigned(0, 2);
         assert_eq!(runtime.partitions(), [(0, 3)]);
-        assert_eq!(ask(&runtime, || Ask::Sum).await, Ok(5050));
+        assert_eq!(send(&runtime, || AdderRequest::Sum).await, Ok(5050));
         runtime.elected(0, 4, log.clone());
-        assert_eq!(ask(&runtime, || Ask::Sum).await, Ok(5050));
+        assert_eq!(send(&runtime, || AdderRequest::Sum).await, Ok(5050));
         runtime.resigned(0, 4);
-        assert_eq!(ask(&runtime, || Ask::Sum).await, Err(CallError::NotCoordinator));
+        assert_eq!(send(&runtime, || AdderRequest::Sum).await, Err(CallError::NotCoordinator));
     });
 }
 
 #[test]
-fn timers_and_commits_wake_who_waits() {
+fn timers_and_commits_complete_pending_calls() {
     run(async {
         let (runtime, log) = (runtime(), MemoryLog::new());
         runtime.elected(0, 0, log.clone());
-        assert_eq!(ask(&runtime, || Ask::Later).await, Ok(0));
-        log.hold(true);
-        let (added, read, ()) = tokio::join!(ask(&runtime, || Ask::Add(7)), ask(&runtime, || Ask::Sum), async {
-            tokio::task::yield_now().await;
-            assert_eq!((log.end_offset(), log.high_watermark()), (1, 0));
-            log.hold(false);
-        });
+        assert_eq!(send(&runtime, || AdderRequest::Later).await, Ok(0));
+        log.stall_commits(true);
+        let (added, read, ()) =
+            tokio::join!(send(&runtime, || AdderRequest::Add(7)), send(&runtime, || AdderRequest::Sum), async {
+                tokio::task::yield_now().await;
+                assert_eq!((log.end_offset(), log.high_watermark()), (1, 0));
+                log.stall_commits(false);
+            });
         assert_eq!((added, read), (Ok(7), Ok(7)));
     });
 }
@@ -153,55 +154,55 @@ fn a_load_waits_until_all_of_the_log_is_committed() {
     run(async {
         let (runtime, log) = (runtime(), MemoryLog::new());
         runtime.elected(0, 0, log.clone());
-        assert_eq!(ask(&runtime, || Ask::Add(1)).await, Ok(1));
-        log.hold(true);
+        assert_eq!(send(&runtime, || AdderRequest::Add(1)).await, Ok(1));
+        log.stall_commits(true);
         let (lost, (), ()) = tokio::join!(
-            ask(&runtime, || Ask::Add(2)),
+            send(&runtime, || AdderRequest::Add(2)),
             async {
                 tokio::task::yield_now().await;
                 runtime.elected(0, 1, log.clone());
                 tokio::time::sleep(Duration::from_millis(20)).await;
-                assert_eq!(runtime.call(0, Ask::Sum).await, Err(CallError::Loading));
-                log.hold(false);
+                assert_eq!(runtime.call(0, AdderRequest::Sum).await, Err(CallError::Loading));
+                log.stall_commits(false);
             },
             async {}
         );
         // The client sees an error, but the write takes effect.
         assert_eq!(lost, Err(CallError::NotCoordinator));
-        assert_eq!(ask(&runtime, || Ask::Sum).await, Ok(3));
+        assert_eq!(send(&runtime, || AdderRequest::Sum).await, Ok(3));
     });
 }
 
 #[test]
-fn a_lost_leadership_ends_what_waits() {
+fn leadership_loss_fails_pending_calls() {
     run(async {
         let (runtime, log) = (runtime(), MemoryLog::new());
         runtime.elected(0, 0, log.clone());
-        assert_eq!(ask(&runtime, || Ask::Add(1)).await, Ok(1));
-        log.hold(true);
-        let (lost, ()) = tokio::join!(ask(&runtime, || Ask::Add(2)), async {
+        assert_eq!(send(&runtime, || AdderRequest::Add(1)).await, Ok(1));
+        log.stall_commits(true);
+        let (lost, ()) = tokio::join!(send(&runtime, || AdderRequest::Add(2)), async {
             tokio::task::yield_now().await;
-            log.refuse(Some(WriteError::NotLeader));
+            log.fail_appends(Some(WriteError::NotLeader));
         });
         assert_eq!(lost, Err(CallError::NotCoordinator));
-        assert_eq!(ask(&runtime, || Ask::Sum).await, Err(CallError::NotCoordinator));
+        assert_eq!(send(&runtime, || AdderRequest::Sum).await, Err(CallError::NotCoordinator));
         // The same happens when an append discovers the lost leadership.
         let log = MemoryLog::new();
         runtime.elected(0, 1, log.clone());
-        assert_eq!(ask(&runtime, || Ask::Sum).await, Ok(0));
-        log.refuse(Some(WriteError::NotLeader));
-        assert_eq!(ask(&runtime, || Ask::Add(1)).await, Err(CallError::NotCoordinator));
+        assert_eq!(send(&runtime, || AdderRequest::Sum).await, Ok(0));
+        log.fail_appends(Some(WriteError::NotLeader));
+        assert_eq!(send(&runtime, || AdderRequest::Add(1)).await, Err(CallError::NotCoordinator));
     });
 }
 
 #[test]
-fn calls_are_bounded_and_end_with_the_runtime() {
+fn pending_calls_are_bounded_and_fail_on_shutdown() {
     run(async {
         let (runtime, log) = (runtime(), MemoryLog::new());
         runtime.elected(0, 0, log.clone());
-        assert_eq!(ask(&runtime, || Ask::Sum).await, Ok(0));
-        log.hold(true);
-        let waiting = || ask(&runtime, || Ask::Add(1));
+        assert_eq!(send(&runtime, || AdderRequest::Sum).await, Ok(0));
+        log.stall_commits(true);
+        let waiting = || send(&runtime, || AdderRequest::Add(1));
         let (one, two, three, four, ()) = tokio::join!(waiting(), waiting(), waiting(), waiting(), async {
             tokio::task::yield_now().await;
             runtime.shut_down();

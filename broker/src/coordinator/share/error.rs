@@ -1,13 +1,13 @@
 //! Share coordinator errors.
 
-use crate::coordinator::runtime::shard::{CallError, Trouble};
+use crate::coordinator::runtime::shard::{CallError, CallErrorKind};
 
 /// The reason a share state request failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ShareStateError {
     /// The group coordinator has not initialized the share partition.
     #[error("The share partition is not initialized.")]
-    NotBegun,
+    NotInitialized,
     /// The request's leader epoch is stale.
     #[error("The leader epoch is fenced by a newer partition leader.")]
     FencedLeader,
@@ -19,7 +19,7 @@ pub(crate) enum ShareStateError {
     UnknownPartition,
     /// The state has more batches than a leader can have in flight, or an invalid batch.
     #[error("The share partition's state batches are invalid or exceed the limit.")]
-    TooMuch,
+    TooManyBatches,
     /// The request names a partition below 0.
     #[error("The partition index must not be negative.")]
     NegativePartition,
@@ -45,11 +45,11 @@ pub(crate) enum ShareStateError {
 
 impl From<CallError> for ShareStateError {
     fn from(error: CallError) -> Self {
-        match error.trouble() {
-            Trouble::NotCoordinator => Self::NotCoordinator,
-            Trouble::Loading => Self::Loading,
-            Trouble::NotAvailable => Self::NotAvailable,
-            Trouble::Unexpected => Self::Unexpected,
+        match error.kind() {
+            CallErrorKind::NotCoordinator => Self::NotCoordinator,
+            CallErrorKind::Loading => Self::Loading,
+            CallErrorKind::NotAvailable => Self::NotAvailable,
+            CallErrorKind::Unexpected => Self::Unexpected,
         }
     }
 }

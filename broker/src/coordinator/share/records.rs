@@ -11,7 +11,7 @@ use goatq_protocol::message::internal::{
 use goatq_protocol::message::write_share_group_state::StateBatch;
 use goatq_protocol::wire::{EncodeError, Versioned};
 
-use super::state::{Delivery, Fate, ShareKey, ShareState, Standing, StateChange};
+use super::state::{Delivery, DeliveryState, ShareKey, ShareProgress, ShareState, StateChange};
 use crate::coordinator::own::own;
 use crate::coordinator::runtime::machine::{EncodedRecord, RecordError};
 use crate::share::runs::Run;
@@ -20,7 +20,7 @@ use crate::share::runs::Run;
 const SNAPSHOT: i16 = 0;
 const UPDATE: i16 = 1;
 /// The only version of each value.
-const VALUE: i16 = 0;
+const VALUE_VERSION: i16 = 0;
 
 /// A record for one share partition.
 #[derive(Debug, Clone)]
@@ -41,12 +41,12 @@ pub(crate) enum ShareValue {
 impl ShareRecord {
     /// Encodes the record for the log.
     pub(super) fn encode(&self) -> Result<EncodedRecord, RecordError> {
-        let unwritten = |error: EncodeError| RecordError { what: "share state", why: error.to_string() };
+        let encode_error = |error: EncodeError| RecordError { what: "share state", why: error.to_string() };
         let ShareKey { group, topic, partition } = &self.key;
         let key = ShareStateKey { group_id: group.clone(), topic_id: *topic, partition: *partition };
-        let key = encode_versioned(&key, SNAPSHOT).map_err(unwritten)?;
+        let key = encode_versioned(&key, SNAPSHOT).map_err(encode_error)?;
         let value = match &self.value {
-            ShareValue::State(state) => state.as_ref().map(|state| encode_versioned(&to_message(state), VALUE)),
+            ShareValue::State(state) => state.as_ref().map(|state| encode_versioned(&to_message(state), VALUE_VERSION)),
             ShareValue::Change(_) => {
                 return Err(RecordError {
                     what: "share state",
@@ -54,30 +54,30 @@ impl ShareRecord {
                 });
             }
         };
-        Ok(EncodedRecord { key, value: value.transpose().map_err(unwritten)? })
+        Ok(EncodedRecord { key, value: value.transpose().map_err(encode_error)? })
     }
 
     /// Decodes a log record into owned data. Returns `None` for unknown record types.
     pub(super) fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Self>, RecordError> {
-        let unreadable = |why: String| RecordError { what: "share state", why };
-        let (version, body) = split_version(key.clone()).map_err(|error| unreadable(error.to_string()))?;
+        let decode_error = |why: String| RecordError { what: "share state", why };
+        let (version, body) = split_version(key.clone()).map_err(|error| decode_error(error.to_string()))?;
         if version != SNAPSHOT && version != UPDATE {
             return Ok(None);
         }
-        let key = ShareStateKey::from_bytes(body, version).map_err(|error| unreadable(error.to_string()))?;
+        let key = ShareStateKey::from_bytes(body, version).map_err(|error| decode_error(error.to_string()))?;
         let key = ShareKey { group: own(&key.group_id), topic: key.topic_id, partition: key.partition };
         let value = match value {
             None if version == UPDATE => return Ok(None),
             None => ShareValue::State(None),
             Some(value) if version == UPDATE => {
                 let (_, read) = decode_versioned::<ShareUpdateValue>(value.clone())
-                    .map_err(|error| unreadable(error.to_string()))?;
-                ShareValue::Change(change(read).ok_or_else(|| unreadable("unknown delivery state".to_owned()))?)
+                    .map_err(|error| decode_error(error.to_string()))?;
+                ShareValue::Change(change(read).ok_or_else(|| decode_error("unknown delivery state".to_owned()))?)
             }
             Some(value) => {
                 let (_, read) = decode_versioned::<ShareSnapshotValue>(value.clone())
-                    .map_err(|error| unreadable(error.to_string()))?;
-                let state = from_message(read).ok_or_else(|| unreadable("unknown delivery state".to_owned()))?;
+                    .map_err(|error| decode_error(error.to_string()))?;
+                let state = from_message(read).ok_or_else(|| decode_error("unknown delivery state".to_owned()))?;
                 ShareValue::State(Some(Box::new(state)))
             }
         };
@@ -86,29 +86,29 @@ impl ShareRecord {
 }
 
 fn to_message(state: &ShareState) -> ShareSnapshotValue {
-    let standing = &state.standing;
+    let progress = &state.progress;
     ShareSnapshotValue {
         snapshot_epoch: state.snapshot_epoch,
-        state_epoch: standing.state_epoch,
-        leader_epoch: standing.leader_epoch,
-        start_offset: standing.start_offset,
+        state_epoch: progress.state_epoch,
+        leader_epoch: progress.leader_epoch,
+        start_offset: progress.start_offset,
         create_timestamp: state.created_ms,
         write_timestamp: state.written_ms,
-        state_batches: standing.records.iter().map(to_batch).collect(),
-        delivery_complete_count: standing.done,
+        state_batches: progress.records.iter().map(to_batch).collect(),
+        delivery_complete_count: progress.delivery_complete_count,
     }
 }
 
 fn from_message(read: ShareSnapshotValue) -> Option<ShareState> {
-    let standing = Standing {
+    let progress = ShareProgress {
         state_epoch: read.state_epoch,
         leader_epoch: read.leader_epoch,
         start_offset: read.start_offset,
-        done: read.delivery_complete_count,
+        delivery_complete_count: read.delivery_complete_count,
         records: from_batches(read.state_batches)?.into_iter().collect(),
     };
     let ShareSnapshotValue { snapshot_epoch, create_timestamp, write_timestamp, .. } = read;
-    Some(ShareState { standing, snapshot_epoch, created_ms: create_timestamp, written_ms: write_timestamp })
+    Some(ShareState { progress, snapshot_epoch, created_ms: create_timestamp, written_ms: write_timestamp })
 }
 
 fn change(read: ShareUpdateValue) -> Option<StateChange> {
@@ -116,7 +116,7 @@ fn change(read: ShareUpdateValue) -> Option<StateChange> {
         state_epoch: -1,
         leader_epoch: read.leader_epoch,
         start_offset: read.start_offset,
-        done: read.delivery_complete_count,
+        delivery_complete_count: read.delivery_complete_count,
         records: from_batches(read.state_batches)?,
     })
 }
@@ -126,7 +126,7 @@ pub(crate) fn to_batch(run: Run<&Delivery>) -> StateBatch {
     StateBatch {
         first_offset: run.first,
         last_offset: run.last,
-        delivery_state: run.value.fate as i8,
+        delivery_state: run.value.state as i8,
         delivery_count: run.value.count,
     }
 }
@@ -134,7 +134,7 @@ pub(crate) fn to_batch(run: Run<&Delivery>) -> StateBatch {
 /// Converts state batches to offset ranges. Returns `None` if any has a delivery state that is never persisted.
 pub(crate) fn from_batches(batches: Vec<StateBatch>) -> Option<Vec<Run<Delivery>>> {
     let run = |batch: StateBatch| {
-        let value = Delivery { count: batch.delivery_count, fate: Fate::from_id(batch.delivery_state)? };
+        let value = Delivery { count: batch.delivery_count, state: DeliveryState::from_id(batch.delivery_state)? };
         Some(Run { first: batch.first_offset, last: batch.last_offset, value })
     };
     batches.into_iter().map(run).collect()

@@ -21,14 +21,14 @@ use goatq_protocol::wire::Request;
 
 use super::error::ShareStateError;
 use super::records::{from_batches, to_batch};
-use super::shard::{ShareAnswer, ShareRequest};
-use super::state::{NOT_BEGUN, ShareKey, Standing, StateChange};
-use crate::coordinator::txn::colleagues::Colleagues;
+use super::shard::{ShareRequest, ShareStateResult};
+use super::state::{ShareKey, ShareProgress, StateChange, UNINITIALIZED_START_OFFSET};
+use crate::coordinator::txn::colleagues::InterBrokerClient;
 use crate::share::runs::{Run, Runs};
 
 const CODES: [(ShareStateError, ErrorCode); 9] = [
     (ShareStateError::Denied, ErrorCode::ClusterAuthorizationFailed),
-    (ShareStateError::NotBegun, ErrorCode::InvalidRequest),
+    (ShareStateError::NotInitialized, ErrorCode::InvalidRequest),
     (ShareStateError::FencedLeader, ErrorCode::FencedLeaderEpoch),
     (ShareStateError::FencedState, ErrorCode::FencedStateEpoch),
     (ShareStateError::UnknownPartition, ErrorCode::UnknownTopicOrPartition),
@@ -54,35 +54,35 @@ fn check(code: i16) -> Result<(), ShareStateError> {
 }
 
 /// Forwards a request to the broker believed to be the coordinator.
-pub(super) async fn ask(colleagues: &Colleagues, broker: i32, request: ShareRequest) -> ShareAnswer {
+pub(super) async fn forward(client: &InterBrokerClient, broker: i32, request: ShareRequest) -> ShareStateResult {
     match request {
-        ShareRequest::Begin { key, state_epoch, start_offset } => {
+        ShareRequest::Initialize { key, state_epoch, start_offset } => {
             let partitions = vec![InitializeStatePartition { partition: key.partition, state_epoch, start_offset }];
             let topics = vec![InitializeStateTopic { topic_id: key.topic, partitions }];
             let request = InitializeShareGroupStateRequest { group_id: key.group, topics };
-            outcome(send(colleagues, broker, request).await?.results)
+            outcome(send(client, broker, request).await?.results)
         }
         ShareRequest::Write { key, change } => {
             let request =
                 WriteShareGroupStateRequest { group_id: key.group.clone(), topics: vec![write(&key, change)] };
-            outcome(send(colleagues, broker, request).await?.results)
+            outcome(send(client, broker, request).await?.results)
         }
-        ShareRequest::Forget(key) => {
+        ShareRequest::Delete(key) => {
             let partitions = vec![DeleteStatePartition { partition: key.partition }];
             let topics = vec![DeleteStateTopic { topic_id: key.topic, partitions }];
             let request = DeleteShareGroupStateRequest { group_id: key.group, topics };
-            outcome(send(colleagues, broker, request).await?.results)
+            outcome(send(client, broker, request).await?.results)
         }
-        ShareRequest::Lead { key, leader_epoch } => {
+        ShareRequest::Read { key, leader_epoch } => {
             let (group_id, topics) = read(key, leader_epoch);
-            let results = send(colleagues, broker, ReadShareGroupStateRequest { group_id, topics }).await?.results;
+            let results = send(client, broker, ReadShareGroupStateRequest { group_id, topics }).await?.results;
             let found = results.into_iter().flat_map(|topic| topic.partitions).next();
-            standing(found.ok_or(ShareStateError::Unexpected)?, leader_epoch)
+            decode_state(found.ok_or(ShareStateError::Unexpected)?, leader_epoch)
         }
-        ShareRequest::Look(key) => {
+        ShareRequest::ReadSummary(key) => {
             let (group_id, topics) = read(key, -1);
             let request = ReadShareGroupStateSummaryRequest { group_id, topics };
-            let results = send(colleagues, broker, request).await?.results;
+            let results = send(client, broker, request).await?.results;
             let found = results.into_iter().flat_map(|topic| topic.partitions).next();
             summary(&found.ok_or(ShareStateError::Unexpected)?)
         }
@@ -91,9 +91,9 @@ pub(super) async fn ask(colleagues: &Colleagues, broker: i32, request: ShareRequ
     }
 }
 
-async fn send<R: Request>(colleagues: &Colleagues, broker: i32, request: R) -> Result<R::Response, ShareStateError> {
-    let answer = colleagues.ask(broker, &request, R::VERSIONS.max).await;
-    answer.map_err(|error| {
+async fn send<R: Request>(client: &InterBrokerClient, broker: i32, request: R) -> Result<R::Response, ShareStateError> {
+    let response = client.send(broker, &request, R::VERSIONS.max).await;
+    response.map_err(|error| {
         tracing::debug!(broker, %error, "failed to reach the share coordinator");
         ShareStateError::NotAvailable
     })
@@ -111,40 +111,40 @@ fn write(key: &ShareKey, change: StateChange) -> WriteStateTopic {
         state_epoch: change.state_epoch,
         leader_epoch: change.leader_epoch,
         start_offset: change.start_offset,
-        delivery_complete_count: change.done,
+        delivery_complete_count: change.delivery_complete_count,
         state_batches: change.records.iter().map(batch).collect(),
     };
     WriteStateTopic { topic_id: key.topic, partitions: vec![partition] }
 }
 
-fn outcome(results: Vec<StateResult>) -> ShareAnswer {
+fn outcome(results: Vec<StateResult>) -> ShareStateResult {
     let found = results.into_iter().flat_map(|topic| topic.partitions).next();
     check(found.ok_or(ShareStateError::Unexpected)?.error_code)?;
     Ok(None)
 }
 
-fn standing(found: PartitionState, leader_epoch: i32) -> ShareAnswer {
+fn decode_state(found: PartitionState, leader_epoch: i32) -> ShareStateResult {
     check(found.error_code)?;
     let records = from_batches(found.state_batches).ok_or(ShareStateError::Unexpected)?;
-    Ok(Some(Box::new(Standing {
+    Ok(Some(Box::new(ShareProgress {
         state_epoch: found.state_epoch,
         leader_epoch,
         start_offset: found.start_offset,
-        done: -1,
+        delivery_complete_count: -1,
         records: records.into_iter().collect(),
     })))
 }
 
-fn summary(found: &PartitionStateSummary) -> ShareAnswer {
+fn summary(found: &PartitionStateSummary) -> ShareStateResult {
     check(found.error_code)?;
-    let standing = Standing {
+    let progress = ShareProgress {
         state_epoch: found.state_epoch,
         leader_epoch: found.leader_epoch,
         start_offset: found.start_offset,
-        done: found.delivery_complete_count,
+        delivery_complete_count: found.delivery_complete_count,
         records: Runs::default(),
     };
-    Ok((found.start_offset != NOT_BEGUN).then(|| Box::new(standing)))
+    Ok((found.start_offset != UNINITIALIZED_START_OFFSET).then(|| Box::new(progress)))
 }
 
 #[cfg(test)]
@@ -152,11 +152,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn codes_mean_the_same_both_ways() {
+    fn error_codes_round_trip() {
         for (error, _) in CODES {
             assert_eq!(check(code(error).code()), Err(error));
         }
         assert_eq!(check(0), Ok(()));
-        assert_eq!(code(ShareStateError::TooMuch), ErrorCode::InvalidRequest);
+        assert_eq!(code(ShareStateError::TooManyBatches), ErrorCode::InvalidRequest);
     }
 }

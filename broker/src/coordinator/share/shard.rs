@@ -8,7 +8,7 @@ use goatq_protocol::Uuid;
 
 use super::error::ShareStateError;
 use super::records::{ShareRecord, ShareValue};
-use super::state::{ShareKey, ShareState, Standing, StateChange};
+use super::state::{ShareKey, ShareProgress, ShareState, StateChange};
 use crate::coordinator::own::own;
 use crate::coordinator::runtime::log::WriteError;
 use crate::coordinator::runtime::machine::{
@@ -22,21 +22,21 @@ const MAX_STATES: usize = 1_000_000;
 #[derive(Debug, Clone)]
 pub(crate) enum ShareRequest {
     /// The group coordinator initializes a share partition.
-    Begin { key: ShareKey, state_epoch: i32, start_offset: i64 },
+    Initialize { key: ShareKey, state_epoch: i32, start_offset: i64 },
     /// A partition leader reads the state, fencing earlier leaders.
-    Lead { key: ShareKey, leader_epoch: i32 },
+    Read { key: ShareKey, leader_epoch: i32 },
     /// A partition leader writes a state change.
     Write { key: ShareKey, change: StateChange },
     /// Reads the group's progress without fencing.
-    Look(ShareKey),
+    ReadSummary(ShareKey),
     /// The group coordinator deletes a share partition.
-    Forget(ShareKey),
+    Delete(ShareKey),
     /// Topics were deleted.
     TopicsDeleted(Vec<Uuid>),
 }
 
 /// The result of a request. Reads return the state, if there is any.
-pub(crate) type ShareAnswer = Result<Option<Box<Standing>>, ShareStateError>;
+pub(crate) type ShareStateResult = Result<Option<Box<ShareProgress>>, ShareStateError>;
 
 /// The share partitions stored in one partition of the state topic. All of this state is durable.
 #[derive(Debug, Default)]
@@ -55,36 +55,36 @@ impl ShareShard {
         &self,
         request: ShareRequest,
         now_ms: i64,
-    ) -> Result<(Vec<ShareRecord>, Option<Box<Standing>>), ShareStateError> {
+    ) -> Result<(Vec<ShareRecord>, Option<Box<ShareProgress>>), ShareStateError> {
         let record = |key: &ShareKey, state: ShareState| {
             let key = ShareKey { group: own(&key.group), ..key.clone() };
             vec![ShareRecord { key, value: ShareValue::State(Some(Box::new(state))) }]
         };
-        let forget = |key: &ShareKey| ShareRecord { key: key.clone(), value: ShareValue::State(None) };
-        let known = |key: &ShareKey| self.states.get(key).ok_or(ShareStateError::NotBegun);
+        let tombstone = |key: &ShareKey| ShareRecord { key: key.clone(), value: ShareValue::State(None) };
+        let known = |key: &ShareKey| self.states.get(key).ok_or(ShareStateError::NotInitialized);
         Ok(match request {
-            ShareRequest::Begin { key, state_epoch, start_offset } => {
+            ShareRequest::Initialize { key, state_epoch, start_offset } => {
                 let before = self.states.get(&key);
                 if before.is_none() && self.states.len() >= MAX_STATES {
                     return Err(ShareStateError::NotAvailable);
                 }
-                let begun = ShareState::begin(before, state_epoch, start_offset, now_ms)?;
-                (begun.map(|state| record(&key, state)).unwrap_or_default(), None)
+                let initialized = ShareState::initialize(before, state_epoch, start_offset, now_ms)?;
+                (initialized.map(|state| record(&key, state)).unwrap_or_default(), None)
             }
-            ShareRequest::Lead { key, leader_epoch } => {
+            ShareRequest::Read { key, leader_epoch } => {
                 let before = known(&key)?;
-                let led = before.lead(leader_epoch, now_ms)?;
-                let answer = Some(Box::new(led.as_ref().unwrap_or(before).standing.clone()));
-                (led.map(|state| record(&key, state)).unwrap_or_default(), answer)
+                let updated = before.update_leader_epoch(leader_epoch, now_ms)?;
+                let response = Some(Box::new(updated.as_ref().unwrap_or(before).progress.clone()));
+                (updated.map(|state| record(&key, state)).unwrap_or_default(), response)
             }
             ShareRequest::Write { key, change } => (record(&key, known(&key)?.write(&change, now_ms)?), None),
-            ShareRequest::Look(key) => {
-                (Vec::new(), self.states.get(&key).map(|known| Box::new(known.standing.clone())))
+            ShareRequest::ReadSummary(key) => {
+                (Vec::new(), self.states.get(&key).map(|known| Box::new(known.progress.clone())))
             }
-            ShareRequest::Forget(key) => (self.states.get(&key).map(|_| forget(&key)).into_iter().collect(), None),
+            ShareRequest::Delete(key) => (self.states.get(&key).map(|_| tombstone(&key)).into_iter().collect(), None),
             ShareRequest::TopicsDeleted(topics) => {
                 let gone = self.states.keys().filter(|key| topics.contains(&key.topic));
-                (gone.map(forget).collect(), None)
+                (gone.map(tombstone).collect(), None)
             }
         })
     }
@@ -92,18 +92,18 @@ impl ShareShard {
 
 impl StateMachine for ShareShard {
     type Request = ShareRequest;
-    type Response = ShareAnswer;
+    type Response = ShareStateResult;
     type Record = ShareRecord;
     type Timer = Infallible;
     type Written = Infallible;
 
     fn on_request(&mut self, call: CallId, request: ShareRequest, now: Now) -> Effects<Self> {
         let divisible = matches!(request, ShareRequest::TopicsDeleted(_));
-        let (records, answer) = match self.decide(request, now.wall_ms) {
-            Ok((records, standing)) => (records, Ok(standing)),
+        let (records, response) = match self.decide(request, now.wall_ms) {
+            Ok((records, progress)) => (records, Ok(progress)),
             Err(error) => (Vec::new(), Err(error)),
         };
-        Effects { records, divisible, replies: vec![(call, answer, Release::Committed)], ..Effects::default() }
+        Effects { records, divisible, replies: vec![(call, response, Release::Committed)], ..Effects::default() }
     }
 
     fn on_timer(&mut self, timer: Infallible, _now: Now) -> Effects<Self> {
@@ -124,7 +124,7 @@ impl StateMachine for ShareShard {
             ShareValue::State(None) => drop(self.states.remove(&key)),
             ShareValue::Change(change) => {
                 if let Some(state) = self.states.get_mut(&key) {
-                    state.standing.apply(&change);
+                    state.progress.apply(&change);
                 }
             }
         }

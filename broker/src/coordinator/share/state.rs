@@ -7,11 +7,11 @@ use super::error::ShareStateError;
 use crate::share::runs::{Run, Runs};
 
 /// Maximum state batches per share partition: the most a leader can have in flight, plus headroom.
-const MAX_RUNS: usize = 20_000;
+const MAX_STATE_BATCHES: usize = 20_000;
 /// Start offset that the leader resolves from the group's offset reset config on first use.
-pub(crate) const NOT_BEGUN: i64 = -1;
+pub(crate) const UNINITIALIZED_START_OFFSET: i64 = -1;
 /// Marks a start offset that a request leaves unchanged.
-const AS_IT_WAS: i64 = -1;
+const UNCHANGED: i64 = -1;
 
 /// Identifies a share partition.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,7 +30,7 @@ impl ShareKey {
 
 /// The persisted state of a record that is not currently acquired, with Kafka's codes. Later variants are more final.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Fate {
+pub(crate) enum DeliveryState {
     /// Can be acquired.
     Available = 0,
     /// Accepted by a member.
@@ -39,10 +39,10 @@ pub(crate) enum Fate {
     Archived = 4,
 }
 
-impl Fate {
+impl DeliveryState {
     /// Parses Kafka's code. Returns `None` for states that are never persisted.
     pub(crate) fn from_id(id: i8) -> Option<Self> {
-        [Self::Available, Self::Acknowledged, Self::Archived].into_iter().find(|fate| *fate as i8 == id)
+        [Self::Available, Self::Acknowledged, Self::Archived].into_iter().find(|state| *state as i8 == id)
     }
 }
 
@@ -50,20 +50,20 @@ impl Fate {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Delivery {
     pub(crate) count: i16,
-    pub(crate) fate: Fate,
+    pub(crate) state: DeliveryState,
 }
 
 /// A share group's progress on one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Standing {
+pub(crate) struct ShareProgress {
     /// Increases when the group's offsets are reset.
     pub(crate) state_epoch: i32,
     /// The highest leader epoch that has read or written this state.
     pub(crate) leader_epoch: i32,
-    /// The share-partition start offset (SPSO): the first record not yet completed, or [`NOT_BEGUN`].
+    /// The share-partition start offset (SPSO): the first record not yet completed, or [`UNINITIALIZED_START_OFFSET`].
     pub(crate) start_offset: i64,
     /// Number of completed records after `start_offset`, or -1 if unknown.
-    pub(crate) done: i32,
+    pub(crate) delivery_complete_count: i32,
     /// Delivery states from `start_offset` onwards. Gaps have no recorded state.
     pub(crate) records: Runs<Delivery>,
 }
@@ -71,7 +71,7 @@ pub(crate) struct Standing {
 /// A share partition snapshot, as stored in the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ShareState {
-    pub(crate) standing: Standing,
+    pub(crate) progress: ShareProgress,
     /// Incremented for each snapshot written.
     pub(crate) snapshot_epoch: i32,
     /// Milliseconds since 1970-01-01 UTC.
@@ -89,7 +89,7 @@ pub(crate) struct StateChange {
     pub(crate) leader_epoch: i32,
     /// The new start offset, or -1 if unchanged.
     pub(crate) start_offset: i64,
-    pub(crate) done: i32,
+    pub(crate) delivery_complete_count: i32,
     pub(crate) records: Vec<Run<Delivery>>,
 }
 
@@ -98,40 +98,40 @@ impl ShareState {
     ///
     /// # Errors
     /// Fails if the stored state epoch is newer.
-    pub(super) fn begin(
+    pub(super) fn initialize(
         before: Option<&Self>,
         state_epoch: i32,
         start_offset: i64,
         now_ms: i64,
     ) -> Result<Option<Self>, ShareStateError> {
-        let known = before.map(|before| &before.standing);
+        let known = before.map(|before| &before.progress);
         if state_epoch != -1 && known.is_some_and(|known| known.state_epoch > state_epoch) {
             return Err(ShareStateError::FencedState);
         }
         // Members that join together each initialize the partition, under different group epochs. Resetting it the second
         // time would skip or repeat the records delivered in between.
-        if start_offset == NOT_BEGUN && known.is_some() {
+        if start_offset == UNINITIALIZED_START_OFFSET && known.is_some() {
             return Ok(None);
         }
-        let standing = Standing {
+        let progress = ShareProgress {
             state_epoch,
             leader_epoch: known.map_or(0, |known| known.leader_epoch),
             start_offset,
-            done: if start_offset == NOT_BEGUN { -1 } else { 0 },
+            delivery_complete_count: if start_offset == UNINITIALIZED_START_OFFSET { -1 } else { 0 },
             records: Runs::default(),
         };
         let snapshot_epoch = before.map_or(0, |before| before.snapshot_epoch.saturating_add(1));
-        Ok(Some(Self { standing, snapshot_epoch, created_ms: now_ms, written_ms: now_ms }))
+        Ok(Some(Self { progress, snapshot_epoch, created_ms: now_ms, written_ms: now_ms }))
     }
 
     /// Records a reading leader's epoch, which fences earlier leaders. Returns `None` if the epoch is unchanged.
     ///
     /// # Errors
     /// Fails if a newer leader has read or written the state.
-    pub(super) fn lead(&self, leader_epoch: i32, now_ms: i64) -> Result<Option<Self>, ShareStateError> {
-        self.standing.check_leader(leader_epoch)?;
-        let is_new = leader_epoch > self.standing.leader_epoch;
-        Ok(is_new.then(|| self.next(Standing { leader_epoch, ..self.standing.clone() }, now_ms)))
+    pub(super) fn update_leader_epoch(&self, leader_epoch: i32, now_ms: i64) -> Result<Option<Self>, ShareStateError> {
+        self.progress.check_leader(leader_epoch)?;
+        let is_new = leader_epoch > self.progress.leader_epoch;
+        Ok(is_new.then(|| self.next(ShareProgress { leader_epoch, ..self.progress.clone() }, now_ms)))
     }
 
     /// Applies a leader's update.
@@ -139,31 +139,31 @@ impl ShareState {
     /// # Errors
     /// Fails if the leader epoch or state epoch is stale, or the result has too many state batches.
     pub(super) fn write(&self, change: &StateChange, now_ms: i64) -> Result<Self, ShareStateError> {
-        self.standing.check_leader(change.leader_epoch)?;
-        if change.state_epoch >= 0 && change.state_epoch < self.standing.state_epoch {
+        self.progress.check_leader(change.leader_epoch)?;
+        if change.state_epoch >= 0 && change.state_epoch < self.progress.state_epoch {
             return Err(ShareStateError::FencedState);
         }
-        let mut standing = self.standing.clone();
-        standing.apply(change);
-        if standing.records.len() > MAX_RUNS {
-            return Err(ShareStateError::TooMuch);
+        let mut progress = self.progress.clone();
+        progress.apply(change);
+        if progress.records.len() > MAX_STATE_BATCHES {
+            return Err(ShareStateError::TooManyBatches);
         }
-        Ok(self.next(standing, now_ms))
+        Ok(self.next(progress, now_ms))
     }
 
-    fn next(&self, standing: Standing, now_ms: i64) -> Self {
+    fn next(&self, progress: ShareProgress, now_ms: i64) -> Self {
         let snapshot_epoch = self.snapshot_epoch.saturating_add(1);
-        Self { standing, snapshot_epoch, created_ms: self.created_ms, written_ms: now_ms }
+        Self { progress, snapshot_epoch, created_ms: self.created_ms, written_ms: now_ms }
     }
 }
 
-impl Standing {
+impl ShareProgress {
     /// Merges an update. Requests can arrive out of order, so values older than the stored ones are ignored.
     pub(crate) fn apply(&mut self, change: &StateChange) {
         self.leader_epoch = self.leader_epoch.max(change.leader_epoch);
-        if change.start_offset == AS_IT_WAS || change.start_offset >= self.start_offset {
+        if change.start_offset == UNCHANGED || change.start_offset >= self.start_offset {
             self.start_offset = self.start_offset.max(change.start_offset);
-            self.done = change.done;
+            self.delivery_complete_count = change.delivery_complete_count;
         }
         for run in &change.records {
             let older: Vec<(i64, i64)> = self
@@ -176,7 +176,7 @@ impl Standing {
                 self.records.set(first, last, run.value);
             }
         }
-        self.records.forget_below(self.start_offset);
+        self.records.remove_below(self.start_offset);
     }
 
     fn check_leader(&self, leader_epoch: i32) -> Result<(), ShareStateError> {

@@ -11,8 +11,8 @@ use goatq_protocol::message::write_share_group_state::StateBatch;
 use goatq_protocol::record::{Batch, Limits};
 
 use super::records::{ShareRecord, ShareValue};
-use super::shard::{ShareAnswer, ShareRequest, ShareShard};
-use super::state::{Delivery, Fate, ShareKey, Standing, StateChange};
+use super::shard::{ShareRequest, ShareShard, ShareStateResult};
+use super::state::{Delivery, DeliveryState, ShareKey, ShareProgress, StateChange};
 use crate::coordinator::runtime::log::WriteError;
 use crate::coordinator::runtime::shard::CallError;
 use crate::coordinator::runtime::testing::TestShard;
@@ -32,7 +32,7 @@ fn scripts() {
 
 /// Kafka writes update records between snapshots, and goatQ must be able to read them.
 #[test]
-fn changes_of_kafka_are_read() {
+fn decodes_kafka_update_records() {
     let key = ShareStateKey { group_id: "g".into(), topic_id: super::Uuid::from_u128(1), partition: 0 };
     let key = encode_versioned(&key, 1).expect("a short key");
     let batch = |delivery_state| StateBatch { first_offset: 5, last_offset: 6, delivery_state, delivery_count: 1 };
@@ -60,16 +60,16 @@ impl Script {
     /// Runs one script line and returns its output.
     fn line(&mut self, line: &str) -> Vec<String> {
         let (directive, args) = Args::parse(line);
-        let mut answer = None;
+        let mut response = None;
         match directive.as_str() {
             "advance" => self.shard.advance(Duration::from_millis(args.or("ms", 0))),
             "reload" => self.shard.reload(),
-            "refuse" => self.shard.log.refuse(Some(WriteError::TimedOut)),
-            "accept" => self.shard.log.refuse(None),
-            _ => answer = Some(self.shard.call(request(&directive, &args))),
+            "refuse" => self.shard.log.fail_appends(Some(WriteError::TimedOut)),
+            "accept" => self.shard.log.fail_appends(None),
+            _ => response = Some(self.shard.call(request(&directive, &args))),
         }
-        assert!(args.left_over().is_empty(), "unused arguments: {:?}", args.left_over());
-        self.shard.turn();
+        assert!(args.unused().is_empty(), "unused arguments: {:?}", args.unused());
+        self.shard.tick();
         assert_eq!(
             self.shard.machine().durable(),
             self.shard.replayed().durable(),
@@ -80,8 +80,8 @@ impl Script {
             lines.extend(show_batch(batch));
             self.shown += 1;
         }
-        let answer = answer.map(|mut answer| show_answer(answer.try_recv().expect("a response")));
-        lines.extend(answer.map(|answer| format!("{directive}: {answer}")));
+        let response = response.map(|mut response| show_response(response.try_recv().expect("a response")));
+        lines.extend(response.map(|response| format!("{directive}: {response}")));
         lines
     }
 }
@@ -90,20 +90,20 @@ fn request(directive: &str, args: &Args) -> ShareRequest {
     let topic = super::Uuid::from_u128(args.or("topic", 1));
     let key = ShareKey { group: args.or("group", "g".to_owned()).into(), topic, partition: args.or("partition", 0) };
     match directive {
-        "begin" => ShareRequest::Begin { key, state_epoch: args.or("epoch", 1), start_offset: args.or("at", -1) },
-        "lead" => ShareRequest::Lead { key, leader_epoch: args.or("leader", 0) },
+        "begin" => ShareRequest::Initialize { key, state_epoch: args.or("epoch", 1), start_offset: args.or("at", -1) },
+        "lead" => ShareRequest::Read { key, leader_epoch: args.or("leader", 0) },
         "write" => {
             let change = StateChange {
                 state_epoch: args.or("epoch", 1),
                 leader_epoch: args.or("leader", 0),
                 start_offset: args.or("start", -1),
-                done: args.or("done", 0),
+                delivery_complete_count: args.or("done", 0),
                 records: args.list::<String>("records").iter().map(|text| record(text)).collect(),
             };
             ShareRequest::Write { key, change }
         }
-        "look" => ShareRequest::Look(key),
-        "forget" => ShareRequest::Forget(key),
+        "look" => ShareRequest::ReadSummary(key),
+        "forget" => ShareRequest::Delete(key),
         "topics-deleted" => ShareRequest::TopicsDeleted(vec![topic]),
         other => panic!("no such directive: {other}"),
     }
@@ -113,32 +113,32 @@ fn request(directive: &str, args: &Args) -> ShareRequest {
 fn record(text: &str) -> Run<Delivery> {
     let (offsets, rest) = text.split_once(':').expect("offsets:state*count");
     let (first, last) = offsets.split_once('-').unwrap_or((offsets, offsets));
-    let (fate, count) = rest.split_once('*').unwrap_or((rest, "1"));
-    let fate = match fate {
-        "free" => Fate::Available,
-        "accepted" => Fate::Acknowledged,
-        "archived" => Fate::Archived,
+    let (state, count) = rest.split_once('*').unwrap_or((rest, "1"));
+    let state = match state {
+        "free" => DeliveryState::Available,
+        "accepted" => DeliveryState::Acknowledged,
+        "archived" => DeliveryState::Archived,
         other => panic!("unknown delivery state: {other}"),
     };
-    let value = Delivery { count: count.parse().expect("a number"), fate };
+    let value = Delivery { count: count.parse().expect("a number"), state };
     Run { first: first.parse().expect("an offset"), last: last.parse().expect("an offset"), value }
 }
 
 /// Formats state batches in the script syntax.
 pub(crate) fn show_records(records: &Runs<Delivery>) -> String {
     let records = records.iter().map(|run| {
-        let fate = match run.value.fate {
-            Fate::Available => "free",
-            Fate::Acknowledged => "accepted",
-            Fate::Archived => "archived",
+        let state = match run.value.state {
+            DeliveryState::Available => "free",
+            DeliveryState::Acknowledged => "accepted",
+            DeliveryState::Archived => "archived",
         };
-        format!("{}-{}:{fate}*{}", run.first, run.last, run.value.count)
+        format!("{}-{}:{state}*{}", run.first, run.last, run.value.count)
     });
     records.collect::<Vec<_>>().join(" ")
 }
 
-fn show(standing: &Standing) -> String {
-    let Standing { state_epoch, leader_epoch, start_offset, done, records } = standing;
+fn show(progress: &ShareProgress) -> String {
+    let ShareProgress { state_epoch, leader_epoch, start_offset, delivery_complete_count: done, records } = progress;
     format!("epoch {state_epoch} leader {leader_epoch} start {start_offset} done {done} [{}]", show_records(records))
 }
 
@@ -150,17 +150,17 @@ fn show_batch(batch: Bytes) -> Vec<String> {
         let ShareRecord { key, value } =
             ShareRecord::decode(&key, record.value.as_ref()).expect("readable").expect("a known record type");
         let ShareValue::State(state) = value else { panic!("update records are never written") };
-        let state = state.map_or("ends".to_owned(), |state| show(&state.standing));
+        let state = state.map_or("ends".to_owned(), |state| show(&state.progress));
         format!("record: {}/{} {state}", key.group, key.partition)
     });
     records.collect()
 }
 
-fn show_answer(answer: Result<ShareAnswer, CallError>) -> String {
-    match answer {
+fn show_response(response: Result<ShareStateResult, CallError>) -> String {
+    match response {
         Err(error) => format!("{error:?}"),
         Ok(Err(error)) => format!("{error:?}"),
         Ok(Ok(None)) => "ok".to_owned(),
-        Ok(Ok(Some(standing))) => show(&standing),
+        Ok(Ok(Some(progress))) => show(&progress),
     }
 }

@@ -11,32 +11,32 @@ use tokio::time::timeout;
 use crate::fetcher::peers::{PeerError, TcpConnection, TcpPeers};
 
 /// Maximum concurrent requests per broker, each on its own connection.
-const AT_A_TIME: usize = 256;
+const MAX_IN_FLIGHT: usize = 256;
 /// Maximum idle connections kept per broker.
-const IDLE: usize = 8;
+const MAX_IDLE_CONNECTIONS: usize = 8;
 
 /// The connection pool for one broker.
-struct Way {
-    room: Arc<Semaphore>,
+struct Pool {
+    permits: Arc<Semaphore>,
     idle: Vec<TcpConnection>,
 }
 
-impl Default for Way {
+impl Default for Pool {
     fn default() -> Self {
-        Self { room: Arc::new(Semaphore::new(AT_A_TIME)), idle: Vec::new() }
+        Self { permits: Arc::new(Semaphore::new(MAX_IN_FLIGHT)), idle: Vec::new() }
     }
 }
 
 /// Sends requests to other brokers. Each request gets its own connection, which avoids head-of-line blocking.
-pub(crate) struct Colleagues {
+pub(crate) struct InterBrokerClient {
     peers: TcpPeers,
-    ways: Mutex<BTreeMap<i32, Way>>,
+    pools: Mutex<BTreeMap<i32, Pool>>,
 }
 
-impl Colleagues {
+impl InterBrokerClient {
     /// Creates a client that connects through `peers`.
     pub(crate) fn new(peers: TcpPeers) -> Self {
-        Self { peers, ways: Mutex::default() }
+        Self { peers, pools: Mutex::default() }
     }
 
     /// Sends a request and waits for the response. The request may be delivered twice, because it is retried if a
@@ -44,20 +44,20 @@ impl Colleagues {
     ///
     /// # Errors
     /// See [`PeerError`].
-    pub(crate) async fn ask<R: Request>(
+    pub(crate) async fn send<R: Request>(
         &self,
         broker: i32,
         request: &R,
         version: i16,
     ) -> Result<R::Response, PeerError> {
-        let room = self.ways.lock().entry(broker).or_default().room.clone();
-        let waited = timeout(self.peers.config.timeout, room.acquire()).await;
-        let _place = waited.map_err(|_| PeerError::Timeout)?;
-        let idle = self.ways.lock().get_mut(&broker).and_then(|way| way.idle.pop());
+        let permits = self.pools.lock().entry(broker).or_default().permits.clone();
+        let acquired = timeout(self.peers.config.timeout, permits.acquire()).await;
+        let _permit = acquired.map_err(|_| PeerError::Timeout)?;
+        let idle = self.pools.lock().get_mut(&broker).and_then(|pool| pool.idle.pop());
         if let Some(mut connection) = idle {
-            match connection.ask(request, version).await {
+            match connection.send(request, version).await {
                 Ok(response) => {
-                    self.keep(broker, connection);
+                    self.return_to_pool(broker, connection);
                     return Ok(response);
                 }
                 Err(PeerError::Io(_)) => {}
@@ -65,14 +65,14 @@ impl Colleagues {
             }
         }
         let mut connection = self.peers.dial(broker).await?;
-        let response = connection.ask(request, version).await?;
-        self.keep(broker, connection);
+        let response = connection.send(request, version).await?;
+        self.return_to_pool(broker, connection);
         Ok(response)
     }
 
-    fn keep(&self, broker: i32, connection: TcpConnection) {
-        if let Some(way) = self.ways.lock().get_mut(&broker).filter(|way| way.idle.len() < IDLE) {
-            way.idle.push(connection);
+    fn return_to_pool(&self, broker: i32, connection: TcpConnection) {
+        if let Some(pool) = self.pools.lock().get_mut(&broker).filter(|pool| pool.idle.len() < MAX_IDLE_CONNECTIONS) {
+            pool.idle.push(connection);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Transaction coordinator errors.
 
-use crate::coordinator::runtime::shard::{CallError, Trouble};
+use crate::coordinator::runtime::shard::{CallError, CallErrorKind};
 
 /// The reason a transactional request failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -45,11 +45,11 @@ pub(crate) enum TxnError {
 
 impl From<CallError> for TxnError {
     fn from(error: CallError) -> Self {
-        match error.trouble() {
-            Trouble::NotCoordinator => Self::NotCoordinator,
-            Trouble::Loading => Self::Loading,
-            Trouble::NotAvailable => Self::NotAvailable,
-            Trouble::Unexpected => Self::Unexpected,
+        match error.kind() {
+            CallErrorKind::NotCoordinator => Self::NotCoordinator,
+            CallErrorKind::Loading => Self::Loading,
+            CallErrorKind::NotAvailable => Self::NotAvailable,
+            CallErrorKind::Unexpected => Self::Unexpected,
         }
     }
 }

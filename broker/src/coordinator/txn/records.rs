@@ -13,11 +13,11 @@ use crate::coordinator::runtime::machine::{EncodedRecord, RecordError};
 use crate::partition::ProducerEpoch;
 
 /// Version of the key.
-const KEY: i16 = 0;
+const KEY_VERSION: i16 = 0;
 /// Value version: the first with the previous and next producer ids.
-const VALUE: i16 = 1;
+const VALUE_VERSION: i16 = 1;
 /// First client transaction version that bumps the producer epoch on every transaction.
-const BUMPS: i16 = 2;
+const EPOCH_BUMP_TXN_VERSION: i16 = 2;
 
 /// The state of a transactional id. A `None` value is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,28 +29,29 @@ pub(crate) struct TxnRecord {
 impl TxnRecord {
     /// Encodes the record for the log.
     pub(super) fn encode(&self) -> Result<EncodedRecord, RecordError> {
-        let unwritten = |error: EncodeError| RecordError { what: "transactional id", why: error.to_string() };
-        let key = encode_versioned(&TransactionLogKey { transactional_id: self.id.clone() }, KEY).map_err(unwritten)?;
-        let value = self.txn.as_ref().map(|txn| encode_versioned(&to_message(txn), VALUE));
-        Ok(EncodedRecord { key, value: value.transpose().map_err(unwritten)? })
+        let encode_error = |error: EncodeError| RecordError { what: "transactional id", why: error.to_string() };
+        let key = encode_versioned(&TransactionLogKey { transactional_id: self.id.clone() }, KEY_VERSION)
+            .map_err(encode_error)?;
+        let value = self.txn.as_ref().map(|txn| encode_versioned(&to_message(txn), VALUE_VERSION));
+        Ok(EncodedRecord { key, value: value.transpose().map_err(encode_error)? })
     }
 
     /// Decodes a log record into owned data. Returns `None` for unknown record types.
     pub(super) fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Self>, RecordError> {
-        let unreadable = |why: String| RecordError { what: "transactional id", why };
-        let (version, body) = split_version(key.clone()).map_err(|error| unreadable(error.to_string()))?;
-        if version != KEY {
+        let decode_error = |why: String| RecordError { what: "transactional id", why };
+        let (version, body) = split_version(key.clone()).map_err(|error| decode_error(error.to_string()))?;
+        if version != KEY_VERSION {
             return Ok(None);
         }
-        let key = TransactionLogKey::from_bytes(body, version).map_err(|error| unreadable(error.to_string()))?;
+        let key = TransactionLogKey::from_bytes(body, version).map_err(|error| decode_error(error.to_string()))?;
         let txn = match value {
             None => None,
             Some(value) => {
-                let (_, message) = decode_versioned(value.clone()).map_err(|error| unreadable(error.to_string()))?;
+                let (_, message) = decode_versioned(value.clone()).map_err(|error| decode_error(error.to_string()))?;
                 let txn = from_message(&message);
-                Some(Box::new(
-                    txn.ok_or_else(|| unreadable(format!("unknown transaction state {}", message.transaction_status)))?,
-                ))
+                Some(Box::new(txn.ok_or_else(|| {
+                    decode_error(format!("unknown transaction state {}", message.transaction_status))
+                })?))
             }
         };
         Ok(Some(Self { id: own(&key.transactional_id), txn }))
@@ -71,7 +72,7 @@ fn to_message(txn: &Txn) -> TransactionLogValue {
         transaction_partitions: (txn.state != TxnState::Empty).then(|| partitions.collect()),
         transaction_last_update_timestamp_ms: txn.updated_ms,
         transaction_start_timestamp_ms: txn.started_ms,
-        client_transaction_version: if txn.bumps { BUMPS } else { 0 },
+        client_transaction_version: if txn.bumps_epoch { EPOCH_BUMP_TXN_VERSION } else { 0 },
     }
 }
 
@@ -92,6 +93,6 @@ fn from_message(message: &TransactionLogValue) -> Option<Txn> {
         partitions: partitions.collect(),
         updated_ms: message.transaction_last_update_timestamp_ms,
         started_ms: message.transaction_start_timestamp_ms,
-        bumps: message.client_transaction_version >= BUMPS,
+        bumps_epoch: message.client_transaction_version >= EPOCH_BUMP_TXN_VERSION,
     })
 }

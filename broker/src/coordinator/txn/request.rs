@@ -15,9 +15,9 @@ pub(crate) struct InitRequest {
     pub(crate) id: ByteString,
     pub(crate) timeout_ms: i32,
     /// The id and epoch of a recovering producer.
-    pub(crate) was: Option<ProducerEpoch>,
+    pub(crate) previous: Option<ProducerEpoch>,
     /// A newly allocated producer id, if the shard requested one.
-    pub(crate) fresh: Option<i64>,
+    pub(crate) new_producer_id: Option<i64>,
 }
 
 /// Partitions to add to, or verify in, a producer's transaction.
@@ -27,7 +27,7 @@ pub(crate) struct AddRequest {
     pub(crate) producer: ProducerEpoch,
     pub(crate) partitions: Vec<TopicPartition>,
     /// Whether the producer bumps its epoch on every transaction (transaction version 2).
-    pub(crate) bumps: bool,
+    pub(crate) bumps_epoch: bool,
 }
 
 /// The ListTransactions filter.
@@ -57,14 +57,14 @@ pub(crate) enum TxnRequest {
     /// ListTransactions.
     List(TxnFilter),
     /// The marker sender for `epoch` waits for prepared transactions with a sequence number above `after`.
-    NextEndings { epoch: i32, after: u64 },
+    NextPrepared { epoch: i32, after: u64 },
     /// All markers have been written for the transaction with this sequence number.
-    Ended { id: ByteString, number: u64 },
+    MarkersWritten { id: ByteString, number: u64 },
 }
 
 /// A transaction in PrepareCommit or PrepareAbort, awaiting its markers.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Ending {
+pub(crate) struct PreparedTxn {
     /// Sequence number, increasing for as long as the shard stays loaded.
     pub(crate) number: u64,
     pub(crate) id: ByteString,
@@ -94,6 +94,6 @@ pub(crate) enum TxnResponse {
     Described(Option<Box<Txn>>),
     Listed(Vec<ListedTxn>),
     /// Empty only if the requesting marker sender has been superseded.
-    Endings(Vec<Ending>),
-    Ended,
+    Prepared(Vec<PreparedTxn>),
+    Completed,
 }

@@ -10,8 +10,8 @@ use bytestring::ByteString;
 
 use super::error::TxnError;
 use super::records::TxnRecord;
-use super::request::{AddRequest, Ending, InitRequest, ListedTxn, TxnFilter, TxnRequest, TxnResponse};
-use super::state::{EndRequest, Step, Txn, TxnState};
+use super::request::{AddRequest, InitRequest, ListedTxn, PreparedTxn, TxnFilter, TxnRequest, TxnResponse};
+use super::state::{EndRequest, Transition, Txn, TxnState};
 use crate::coordinator::own::own;
 use crate::coordinator::runtime::log::WriteError;
 use crate::coordinator::runtime::machine::{
@@ -24,9 +24,9 @@ const IDS_PER_PASS: usize = 1_000;
 /// Delay between the passes of one expiry scan.
 const PASS_PAUSE: Duration = Duration::from_millis(20);
 /// Delay before retrying an abort whose write failed.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 /// Maximum prepared transactions handed to the marker sender at once.
-const ENDINGS: usize = 1_000;
+const MAX_PREPARED_PER_RESPONSE: usize = 1_000;
 
 /// Transaction limits.
 #[derive(Debug, Clone)]
@@ -50,13 +50,13 @@ pub(crate) enum TxnTimer {
 
 /// Write token for a prepare record. Markers are sent once it commits.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct HasEnded;
+pub(crate) struct PrepareWritten;
 
 /// A transactional id's state, and its sequence number if it is awaiting markers.
 #[derive(Debug)]
-struct Known {
+struct TxnEntry {
     txn: Txn,
-    ending: Option<u64>,
+    prepared_number: Option<u64>,
 }
 
 /// The transactional ids of one partition. The ids are the durable state, and the queue of prepared transactions is
@@ -65,17 +65,17 @@ pub(crate) struct TxnShard {
     rules: Arc<TxnRules>,
     /// Leader epoch of the partition.
     epoch: i32,
-    ids: BTreeMap<ByteString, Known>,
+    ids: BTreeMap<ByteString, TxnEntry>,
     /// Transactions awaiting markers, in the order they were prepared.
-    endings: BTreeMap<u64, ByteString>,
-    endings_so_far: u64,
+    prepared: BTreeMap<u64, ByteString>,
+    last_prepared_number: u64,
     /// The marker sender's pending call, and the last sequence number it has seen.
-    courier: Option<(CallId, u64)>,
+    marker_sender: Option<(CallId, u64)>,
     /// The last id examined by the current expiry scan.
     expiry_cursor: Option<ByteString>,
 }
 
-fn answer(call: CallId, response: TxnResponse) -> Effects<TxnShard> {
+fn respond(call: CallId, response: TxnResponse) -> Effects<TxnShard> {
     Effects { replies: vec![(call, response, Release::Committed)], ..Effects::default() }
 }
 
@@ -90,142 +90,146 @@ impl TxnShard {
             rules,
             epoch,
             ids: BTreeMap::new(),
-            endings: BTreeMap::new(),
-            endings_so_far: 0,
-            courier: None,
+            prepared: BTreeMap::new(),
+            last_prepared_number: 0,
+            marker_sender: None,
             expiry_cursor: None,
         }
     }
 
     fn get(&self, id: &str) -> Option<&Txn> {
-        self.ids.get(id).map(|known| &known.txn)
+        self.ids.get(id).map(|entry| &entry.txn)
     }
 
     fn init(&self, call: CallId, request: &InitRequest, now: Now) -> Effects<Self> {
-        let InitRequest { id, timeout_ms, was, fresh } = request;
+        let InitRequest { id, timeout_ms, previous, new_producer_id } = request;
         let (step, was_ongoing) = match self.get(id) {
-            Some(txn) => (txn.init(*timeout_ms, *was, *fresh, now.wall_ms), txn.state == TxnState::Ongoing),
+            Some(txn) => {
+                (txn.init(*timeout_ms, *previous, *new_producer_id, now.wall_ms), txn.state == TxnState::Ongoing)
+            }
             None if self.ids.len() >= self.rules.max_ids => (Err(TxnError::NotAvailable), false),
             None => {
-                let new = fresh.map(|fresh| Step::To(Box::new(Txn::new(fresh, *timeout_ms, now.wall_ms))));
-                (Ok(new.unwrap_or(Step::NeedsProducerId)), false)
+                let new = new_producer_id.map(|new_producer_id| {
+                    Transition::To(Box::new(Txn::new(new_producer_id, *timeout_ms, now.wall_ms)))
+                });
+                (Ok(new.unwrap_or(Transition::NeedsProducerId)), false)
             }
         };
         match step {
             // The ongoing transaction must finish aborting first.
-            Ok(Step::To(txn)) if was_ongoing => {
+            Ok(Transition::To(txn)) if was_ongoing => {
                 self.change(call, id, *txn, TxnResponse::Producer(Err(TxnError::Concurrent)))
             }
-            Ok(Step::To(txn)) => {
+            Ok(Transition::To(txn)) => {
                 let producer = txn.producer;
                 self.change(call, id, *txn, TxnResponse::Producer(Ok(producer)))
             }
-            Ok(Step::Stay) => {
+            Ok(Transition::Unchanged) => {
                 let producer = self.get(id).map(|txn| txn.producer).ok_or(TxnError::NotFound);
-                answer(call, TxnResponse::Producer(producer))
+                respond(call, TxnResponse::Producer(producer))
             }
-            Ok(Step::NeedsProducerId) => answer(call, TxnResponse::NeedsProducerId),
-            Err(error) => answer(call, TxnResponse::Producer(Err(error))),
+            Ok(Transition::NeedsProducerId) => respond(call, TxnResponse::NeedsProducerId),
+            Err(error) => respond(call, TxnResponse::Producer(Err(error))),
         }
     }
 
     fn add(&self, call: CallId, request: &AddRequest, now: Now) -> Effects<Self> {
-        let AddRequest { id, producer, partitions, bumps } = request;
+        let AddRequest { id, producer, partitions, bumps_epoch } = request;
         let txn = self.get(id).ok_or(TxnError::UnknownProducer);
-        match txn.and_then(|txn| txn.add(*producer, partitions, *bumps, now.wall_ms)) {
-            Ok(Step::To(next)) => {
+        match txn.and_then(|txn| txn.add(*producer, partitions, *bumps_epoch, now.wall_ms)) {
+            Ok(Transition::To(next)) => {
                 let begins = txn.is_ok_and(|txn| txn.state != TxnState::Ongoing);
                 let timeout = begins.then(|| timeout(id, &next, now));
                 let mut effects = self.change(call, id, *next, TxnResponse::Added(Ok(())));
                 effects.timers.extend(timeout);
                 effects
             }
-            Ok(Step::Stay | Step::NeedsProducerId) => answer(call, TxnResponse::Added(Ok(()))),
-            Err(error) => answer(call, TxnResponse::Added(Err(error))),
+            Ok(Transition::Unchanged | Transition::NeedsProducerId) => respond(call, TxnResponse::Added(Ok(()))),
+            Err(error) => respond(call, TxnResponse::Added(Err(error))),
         }
     }
 
     fn verify(&self, call: CallId, request: &AddRequest) -> Effects<Self> {
         let txn = self.get(&request.id).ok_or(TxnError::UnknownProducer);
-        answer(call, TxnResponse::Verified(txn.and_then(|txn| txn.verify(request.producer, &request.partitions))))
+        respond(call, TxnResponse::Verified(txn.and_then(|txn| txn.verify(request.producer, &request.partitions))))
     }
 
     fn end(&self, call: CallId, id: &ByteString, end: EndRequest, now: Now) -> Effects<Self> {
         let txn = self.get(id).ok_or(TxnError::UnknownProducer);
         let producer = match txn.and_then(|txn| txn.end(end, now.wall_ms)) {
-            Ok(Step::To(next)) => {
+            Ok(Transition::To(next)) => {
                 let producer = next.next_producer();
                 // Leave the timeout timer running, in case the write fails.
                 return self.change(call, id, *next, TxnResponse::Producer(Ok(producer)));
             }
-            Ok(Step::NeedsProducerId) => return answer(call, TxnResponse::NeedsProducerId),
-            Ok(Step::Stay) => txn.map(Txn::next_producer),
+            Ok(Transition::NeedsProducerId) => return respond(call, TxnResponse::NeedsProducerId),
+            Ok(Transition::Unchanged) => txn.map(Txn::next_producer),
             Err(error) => Err(error),
         };
-        answer(call, TxnResponse::Producer(producer))
+        respond(call, TxnResponse::Producer(producer))
     }
 
     /// Writes the id's new state and responds once it is committed.
     fn change(&self, call: CallId, id: &ByteString, txn: Txn, response: TxnResponse) -> Effects<Self> {
-        let written = txn.state.is_ending().then_some(HasEnded);
-        Effects { records: vec![record(id, txn)], written, ..answer(call, response) }
+        let written = txn.state.is_prepared().then_some(PrepareWritten);
+        Effects { records: vec![record(id, txn)], written, ..respond(call, response) }
     }
 
     fn list(&self, filter: &TxnFilter, now: Now) -> Vec<ListedTxn> {
-        let is_wanted = |txn: &Txn| {
-            let has_run = now.wall_ms.saturating_sub(txn.started_ms);
+        let matches_filter = |txn: &Txn| {
+            let elapsed_ms = now.wall_ms.saturating_sub(txn.started_ms);
             (filter.states.is_empty() || filter.states.contains(&txn.state))
                 && (filter.producers.is_empty() || filter.producers.contains(&txn.producer.id))
-                && filter.longer_than_ms.is_none_or(|longer| has_run > longer)
+                && filter.longer_than_ms.is_none_or(|longer| elapsed_ms > longer)
         };
-        let wanted = self.ids.iter().filter(|(_, known)| is_wanted(&known.txn));
-        let listed = |(id, Known { txn, .. }): (&ByteString, &Known)| ListedTxn {
+        let matching = self.ids.iter().filter(|(_, entry)| matches_filter(&entry.txn));
+        let listed = |(id, TxnEntry { txn, .. }): (&ByteString, &TxnEntry)| ListedTxn {
             id: id.clone(),
             producer_id: txn.producer.id,
             state: txn.state,
         };
-        wanted.map(listed).collect()
+        matching.map(listed).collect()
     }
 
     /// Hands newly prepared transactions to the marker sender, or leaves its call pending if there are none.
-    fn tell_courier(&mut self) -> Effects<Self> {
-        let Some((call, after)) = self.courier.take() else { return Effects::default() };
-        let endings = self.endings.range((Bound::Excluded(after), Bound::Unbounded)).take(ENDINGS);
-        let endings: Vec<Ending> = endings.filter_map(|(number, id)| self.ending(*number, id)).collect();
-        if endings.is_empty() {
-            self.courier = Some((call, after));
+    fn notify_marker_sender(&mut self) -> Effects<Self> {
+        let Some((call, after)) = self.marker_sender.take() else { return Effects::default() };
+        let prepared = self.prepared.range((Bound::Excluded(after), Bound::Unbounded)).take(MAX_PREPARED_PER_RESPONSE);
+        let prepared: Vec<PreparedTxn> = prepared.filter_map(|(number, id)| self.prepared_txn(*number, id)).collect();
+        if prepared.is_empty() {
+            self.marker_sender = Some((call, after));
             return Effects::default();
         }
-        answer(call, TxnResponse::Endings(endings))
+        respond(call, TxnResponse::Prepared(prepared))
     }
 
-    fn ending(&self, number: u64, id: &ByteString) -> Option<Ending> {
+    fn prepared_txn(&self, number: u64, id: &ByteString) -> Option<PreparedTxn> {
         let txn = self.get(id)?;
         let end = TxnEnd {
             producer: txn.producer,
             committed: txn.state == TxnState::PrepareCommit,
             coordinator_epoch: self.epoch,
-            has_later_epoch: txn.bumps,
+            has_later_epoch: txn.bumps_epoch,
         };
-        Some(Ending { number, id: id.clone(), end, partitions: txn.partitions.iter().cloned().collect() })
+        Some(PreparedTxn { number, id: id.clone(), end, partitions: txn.partitions.iter().cloned().collect() })
     }
 
-    fn next_endings(&mut self, call: CallId, epoch: i32, after: u64) -> Effects<Self> {
-        let nothing = |call| (call, TxnResponse::Endings(Vec::new()), Release::Now);
+    fn next_prepared(&mut self, call: CallId, epoch: i32, after: u64) -> Effects<Self> {
+        let nothing = |call| (call, TxnResponse::Prepared(Vec::new()), Release::Now);
         if epoch != self.epoch {
             // The sender belongs to a shard from another epoch.
             return Effects { replies: vec![nothing(call)], ..Effects::default() };
         }
-        let before = self.courier.replace((call, after));
-        let mut effects = self.tell_courier();
+        let before = self.marker_sender.replace((call, after));
+        let mut effects = self.notify_marker_sender();
         effects.replies.extend(before.map(|(before, _)| nothing(before)));
         effects
     }
 
-    fn ended(&self, call: CallId, id: &ByteString, number: u64, now: Now) -> Effects<Self> {
-        let known = self.ids.get(id).filter(|known| known.ending == Some(number));
-        let records = known.map(|known| record(id, known.txn.complete(now.wall_ms)));
-        Effects { records: records.into_iter().collect(), ..answer(call, TxnResponse::Ended) }
+    fn on_markers_written(&self, call: CallId, id: &ByteString, number: u64, now: Now) -> Effects<Self> {
+        let entry = self.ids.get(id).filter(|entry| entry.prepared_number == Some(number));
+        let records = entry.map(|entry| record(id, entry.txn.complete(now.wall_ms)));
+        Effects { records: records.into_iter().collect(), ..respond(call, TxnResponse::Completed) }
     }
 
     /// Deletes expired transactional ids.
@@ -235,15 +239,15 @@ impl TxnShard {
         let pass = self.ids.range((start, Bound::Unbounded)).take(IDS_PER_PASS);
         let mut seen = (0, None);
         let mut records = Vec::new();
-        for (id, known) in pass {
+        for (id, entry) in pass {
             seen = (seen.0 + 1, Some(id));
-            if known.txn.is_expired(before) {
+            if entry.txn.is_expired(before) {
                 records.push(TxnRecord { id: id.clone(), txn: None });
             }
         }
-        let is_over = seen.0 < IDS_PER_PASS;
-        self.expiry_cursor = seen.1.filter(|_| !is_over).cloned();
-        let pause = if is_over { self.rules.expiry_interval } else { PASS_PAUSE };
+        let scan_done = seen.0 < IDS_PER_PASS;
+        self.expiry_cursor = seen.1.filter(|_| !scan_done).cloned();
+        let pause = if scan_done { self.rules.expiry_interval } else { PASS_PAUSE };
         let timers = vec![TimerChange::Set(TxnTimer::Expiry, now.monotonic.saturating_add(pause))];
         Effects { records, divisible: true, timers, ..Effects::default() }
     }
@@ -251,7 +255,7 @@ impl TxnShard {
     /// Returns only the durable state, for comparison with a replay of the log.
     pub(super) fn durable(&self) -> BTreeMap<ByteString, Txn> {
         // `last_epoch` is not persisted.
-        self.ids.iter().map(|(id, known)| (id.clone(), Txn { last_epoch: -1, ..known.txn.clone() })).collect()
+        self.ids.iter().map(|(id, entry)| (id.clone(), Txn { last_epoch: -1, ..entry.txn.clone() })).collect()
     }
 }
 
@@ -268,7 +272,7 @@ impl StateMachine for TxnShard {
     type Response = TxnResponse;
     type Record = TxnRecord;
     type Timer = TxnTimer;
-    type Written = HasEnded;
+    type Written = PrepareWritten;
 
     fn on_request(&mut self, call: CallId, request: TxnRequest, now: Now) -> Effects<Self> {
         match request {
@@ -276,10 +280,10 @@ impl StateMachine for TxnShard {
             TxnRequest::Add(request) => self.add(call, &request, now),
             TxnRequest::Verify(request) => self.verify(call, &request),
             TxnRequest::End { id, end } => self.end(call, &id, end, now),
-            TxnRequest::Describe(id) => answer(call, TxnResponse::Described(self.get(&id).cloned().map(Box::new))),
-            TxnRequest::List(filter) => answer(call, TxnResponse::Listed(self.list(&filter, now))),
-            TxnRequest::NextEndings { epoch, after } => self.next_endings(call, epoch, after),
-            TxnRequest::Ended { id, number } => self.ended(call, &id, number, now),
+            TxnRequest::Describe(id) => respond(call, TxnResponse::Described(self.get(&id).cloned().map(Box::new))),
+            TxnRequest::List(filter) => respond(call, TxnResponse::Listed(self.list(&filter, now))),
+            TxnRequest::NextPrepared { epoch, after } => self.next_prepared(call, epoch, after),
+            TxnRequest::MarkersWritten { id, number } => self.on_markers_written(call, &id, number, now),
         }
     }
 
@@ -295,39 +299,44 @@ impl StateMachine for TxnShard {
         tracing::info!(transactional_id = &*id, producer, timeout_ms, "transaction timed out; aborting it");
         let fenced = txn.fence(now.wall_ms);
         // This timer retries the abort if the write fails.
-        let again = TimerChange::Set(TxnTimer::Timeout(id.clone()), now.monotonic.saturating_add(RETRY));
+        let retry = TimerChange::Set(TxnTimer::Timeout(id.clone()), now.monotonic.saturating_add(RETRY_BACKOFF));
         Effects {
             records: vec![record(&id, fenced)],
-            written: Some(HasEnded),
-            timers: vec![again],
+            written: Some(PrepareWritten),
+            timers: vec![retry],
             ..Effects::default()
         }
     }
 
-    fn on_written(&mut self, HasEnded: HasEnded, _result: Result<(), WriteError>, _now: Now) -> Effects<Self> {
+    fn on_written(
+        &mut self,
+        PrepareWritten: PrepareWritten,
+        _result: Result<(), WriteError>,
+        _now: Now,
+    ) -> Effects<Self> {
         // The result can be ignored: a failed append was never replayed, and the response itself waits for commit.
-        self.tell_courier()
+        self.notify_marker_sender()
     }
 
     fn on_loaded(&mut self, now: Now) -> Effects<Self> {
-        let ongoing = self.ids.iter().filter(|(_, known)| known.txn.state == TxnState::Ongoing);
-        let mut timers: Vec<_> = ongoing.map(|(id, known)| timeout(id, &known.txn, now)).collect();
+        let ongoing = self.ids.iter().filter(|(_, entry)| entry.txn.state == TxnState::Ongoing);
+        let mut timers: Vec<_> = ongoing.map(|(id, entry)| timeout(id, &entry.txn, now)).collect();
         let expiry = now.monotonic.saturating_add(self.rules.expiry_interval);
         timers.push(TimerChange::Set(TxnTimer::Expiry, expiry));
         Effects { timers, ..Effects::default() }
     }
 
     fn replay(&mut self, _at: Position, TxnRecord { id, txn }: TxnRecord) {
-        if let Some(before) = self.ids.remove(&id).and_then(|known| known.ending) {
-            self.endings.remove(&before);
+        if let Some(before) = self.ids.remove(&id).and_then(|entry| entry.prepared_number) {
+            self.prepared.remove(&before);
         }
         let Some(txn) = txn else { return };
-        let ending = txn.state.is_ending().then(|| {
-            self.endings_so_far += 1;
-            self.endings.insert(self.endings_so_far, id.clone());
-            self.endings_so_far
+        let prepared_txn = txn.state.is_prepared().then(|| {
+            self.last_prepared_number += 1;
+            self.prepared.insert(self.last_prepared_number, id.clone());
+            self.last_prepared_number
         });
-        self.ids.insert(id, Known { txn: *txn, ending });
+        self.ids.insert(id, TxnEntry { txn: *txn, prepared_number: prepared_txn });
     }
 
     fn replay_transaction_end(&mut self, _at: i64, _producer_id: i64, _committed: bool) {

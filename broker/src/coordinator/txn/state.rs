@@ -15,10 +15,10 @@ use crate::partition::ProducerEpoch;
 pub(crate) type TopicPartition = (ByteString, i32);
 
 /// No producer id, or no epoch.
-const NONE: i64 = -1;
+const NO_PRODUCER_ID: i64 = -1;
 const NO_EPOCH: i16 = -1;
 /// The highest epoch issued to a producer. One more is reserved for fencing it.
-const LAST_EPOCH: i16 = i16::MAX - 1;
+const MAX_EPOCH: i16 = i16::MAX - 1;
 
 /// Groups partitions by topic.
 pub(crate) fn by_topic<'a>(
@@ -81,7 +81,7 @@ impl TxnState {
     }
 
     /// Returns whether markers are being written.
-    pub(super) fn is_ending(self) -> bool {
+    pub(super) fn is_prepared(self) -> bool {
         matches!(self, Self::PrepareCommit | Self::PrepareAbort)
     }
 }
@@ -104,14 +104,14 @@ pub(crate) struct Txn {
     /// Wall-clock start time, or -1 if no transaction has started.
     pub(crate) started_ms: i64,
     /// Whether the producer bumps its epoch on every transaction (transaction version 2).
-    pub(super) bumps: bool,
+    pub(super) bumps_epoch: bool,
 }
 
 /// The effect of a request on a transactional id.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum Transition {
     /// No change, because the request was already applied.
-    Stay,
+    Unchanged,
     /// Move to this state.
     To(Box<Txn>),
     /// The caller must allocate a producer id and resend the request.
@@ -125,9 +125,9 @@ pub(crate) struct EndRequest {
     /// True to commit, false to abort.
     pub(crate) committed: bool,
     /// Whether the client expects a bumped epoch in the response.
-    pub(crate) bumps: bool,
+    pub(crate) bumps_epoch: bool,
     /// A newly allocated producer id, if the shard requested one.
-    pub(crate) fresh: Option<i64>,
+    pub(crate) new_producer_id: Option<i64>,
 }
 
 impl Txn {
@@ -135,21 +135,21 @@ impl Txn {
     pub(super) fn new(producer_id: i64, timeout_ms: i32, now_ms: i64) -> Self {
         Self {
             producer: ProducerEpoch { id: producer_id, epoch: 0 },
-            previous_id: NONE,
-            next_id: NONE,
+            previous_id: NO_PRODUCER_ID,
+            next_id: NO_PRODUCER_ID,
             last_epoch: NO_EPOCH,
             timeout_ms,
             state: TxnState::Empty,
             partitions: BTreeSet::new(),
             updated_ms: now_ms,
             started_ms: -1,
-            bumps: false,
+            bumps_epoch: false,
         }
     }
 
     /// Returns the producer id and epoch that apply once the transaction completes.
     pub(super) fn next_producer(&self) -> ProducerEpoch {
-        if self.next_id == NONE { self.producer } else { ProducerEpoch { id: self.next_id, epoch: 0 } }
+        if self.next_id == NO_PRODUCER_ID { self.producer } else { ProducerEpoch { id: self.next_id, epoch: 0 } }
     }
 
     /// Handles InitProducerId. A producer recovering from an error passes its `previous` id and epoch. Any ongoing
@@ -157,48 +157,55 @@ impl Txn {
     pub(super) fn init(
         &self,
         timeout_ms: i32,
-        was: Option<ProducerEpoch>,
-        fresh: Option<i64>,
+        previous: Option<ProducerEpoch>,
+        new_producer_id: Option<i64>,
         now_ms: i64,
-    ) -> Result<Step, TxnError> {
-        let is_known =
-            |was: ProducerEpoch| was.id == self.producer.id || (was.id == self.previous_id && was.epoch >= LAST_EPOCH);
-        if !was.is_none_or(is_known) {
+    ) -> Result<Transition, TxnError> {
+        let is_known = |previous: ProducerEpoch| {
+            previous.id == self.producer.id || (previous.id == self.previous_id && previous.epoch >= MAX_EPOCH)
+        };
+        if !previous.is_none_or(is_known) {
             return Err(TxnError::Fenced);
         }
-        if self.state.is_ending() {
+        if self.state.is_prepared() {
             return Err(TxnError::Concurrent);
         }
         let epoch = self.producer.epoch;
         if self.state == TxnState::Ongoing {
             // A fenced producer must not abort its successor's transaction.
-            let is_older = was.is_some_and(|was| was.id != self.producer.id || was.epoch < epoch);
-            return if is_older { Err(TxnError::Fenced) } else { Ok(Step::To(Box::new(self.fence(now_ms)))) };
+            let is_older = previous.is_some_and(|previous| previous.id != self.producer.id || previous.epoch < epoch);
+            return if is_older { Err(TxnError::Fenced) } else { Ok(Transition::To(Box::new(self.fence(now_ms)))) };
         }
-        if let Some(was) = was.filter(|was| was.epoch != epoch) {
+        if let Some(previous) = previous.filter(|previous| previous.epoch != epoch) {
             // The previous epoch is valid after a lost response or a transaction timeout. A new producer instance
             // clears `last_epoch`, which fences it.
-            if was.epoch != self.last_epoch {
+            if previous.epoch != self.last_epoch {
                 return Err(TxnError::Fenced);
             }
-            if epoch <= LAST_EPOCH {
+            if epoch <= MAX_EPOCH {
                 let is_unchanged = self.state == TxnState::Empty && self.timeout_ms == timeout_ms;
-                return Ok(if is_unchanged { Step::Stay } else { self.clone().reset(timeout_ms, now_ms) });
+                return Ok(if is_unchanged { Transition::Unchanged } else { self.clone().reset(timeout_ms, now_ms) });
             }
         }
-        let mut next = Self { last_epoch: was.map_or(NO_EPOCH, |was| was.epoch), ..self.clone() };
-        if epoch < LAST_EPOCH {
+        let mut next = Self { last_epoch: previous.map_or(NO_EPOCH, |previous| previous.epoch), ..self.clone() };
+        if epoch < MAX_EPOCH {
             next.producer.epoch += 1;
         } else {
-            let Some(id) = fresh else { return Ok(Step::NeedsProducerId) };
+            let Some(id) = new_producer_id else { return Ok(Transition::NeedsProducerId) };
             (next.previous_id, next.producer) = (self.producer.id, ProducerEpoch { id, epoch: 0 });
         }
         Ok(next.reset(timeout_ms, now_ms))
     }
 
     /// The state after InitProducerId: no transaction, and the requested timeout.
-    fn reset(self, timeout_ms: i32, now_ms: i64) -> Step {
-        Step::To(Box::new(Self { state: TxnState::Empty, started_ms: -1, updated_ms: now_ms, timeout_ms, ..self }))
+    fn reset(self, timeout_ms: i32, now_ms: i64) -> Transition {
+        Transition::To(Box::new(Self {
+            state: TxnState::Empty,
+            started_ms: -1,
+            updated_ms: now_ms,
+            timeout_ms,
+            ..self
+        }))
     }
 
     /// Aborts the transaction and bumps the epoch to fence the producer. That producer learns the new epoch when it
@@ -208,11 +215,18 @@ impl Txn {
         let producer = ProducerEpoch { epoch: last_epoch.saturating_add(1), ..self.producer };
         // Whatever the client's version, the markers have a later epoch than the records. Saying so keeps a repeated
         // marker from aborting the producer's next transaction.
-        Self { state: TxnState::PrepareAbort, bumps: true, producer, last_epoch, updated_ms: now_ms, ..self.clone() }
+        Self {
+            state: TxnState::PrepareAbort,
+            bumps_epoch: true,
+            producer,
+            last_epoch,
+            updated_ms: now_ms,
+            ..self.clone()
+        }
     }
 
     fn check_producer(&self, producer: ProducerEpoch) -> Result<(), TxnError> {
-        if self.state.is_ending() && producer == self.next_producer() {
+        if self.state.is_prepared() && producer == self.next_producer() {
             return Err(TxnError::Concurrent);
         }
         if producer.id != self.producer.id {
@@ -221,7 +235,7 @@ impl Txn {
         if producer.epoch != self.producer.epoch {
             return Err(TxnError::Fenced);
         }
-        if self.state.is_ending() { Err(TxnError::Concurrent) } else { Ok(()) }
+        if self.state.is_prepared() { Err(TxnError::Concurrent) } else { Ok(()) }
     }
 
     /// Adds partitions to the transaction, starting one if necessary.
@@ -229,20 +243,20 @@ impl Txn {
         &self,
         producer: ProducerEpoch,
         partitions: &[TopicPartition],
-        bumps: bool,
+        bumps_epoch: bool,
         now_ms: i64,
-    ) -> Result<Step, TxnError> {
+    ) -> Result<Transition, TxnError> {
         self.check_producer(producer)?;
         let is_ongoing = self.state == TxnState::Ongoing;
         if is_ongoing && partitions.iter().all(|partition| self.partitions.contains(partition)) {
-            return Ok(Step::Stay);
+            return Ok(Transition::Unchanged);
         }
-        let mut next = Self { state: TxnState::Ongoing, updated_ms: now_ms, bumps, ..self.clone() };
+        let mut next = Self { state: TxnState::Ongoing, updated_ms: now_ms, bumps_epoch, ..self.clone() };
         if !is_ongoing {
             next.started_ms = now_ms;
         }
         next.partitions.extend(partitions.iter().map(|(topic, partition)| (own(topic), *partition)));
-        Ok(Step::To(Box::new(next)))
+        Ok(Transition::To(Box::new(next)))
     }
 
     /// Returns whether each partition is in the transaction.
@@ -252,31 +266,33 @@ impl Txn {
     }
 
     /// Handles EndTxn.
-    pub(super) fn end(&self, request: EndRequest, now_ms: i64) -> Result<Step, TxnError> {
+    pub(super) fn end(&self, request: EndRequest, now_ms: i64) -> Result<Transition, TxnError> {
         use TxnState::{CompleteAbort, CompleteCommit, Empty, Ongoing, PrepareAbort, PrepareCommit};
-        let EndRequest { producer, committed, bumps, .. } = request;
-        if bumps && self.state.is_ending() && producer == self.next_producer() {
+        let EndRequest { producer, committed, bumps_epoch, .. } = request;
+        if bumps_epoch && self.state.is_prepared() && producer == self.next_producer() {
             return Err(TxnError::Concurrent);
         }
-        let is_again = bumps && self.was_ended_by(producer);
-        if producer.id != self.producer.id && !is_again {
+        let is_retry = bumps_epoch && self.was_ended_by(producer);
+        if producer.id != self.producer.id && !is_retry {
             return Err(TxnError::UnknownProducer);
         }
         let is_current = producer.epoch == self.producer.epoch;
-        if !is_again && !is_current {
+        if !is_retry && !is_current {
             return Err(TxnError::Fenced);
         }
         match (self.state, committed) {
             (Ongoing, _) if is_current => self.prepare(request, now_ms),
             (PrepareCommit, true) | (PrepareAbort, false) => Err(TxnError::Concurrent),
             // The coordinator aborted it in the last epoch, so the producer continues under a new id.
-            (CompleteAbort, false) if is_again && self.producer.epoch > LAST_EPOCH => {
+            (CompleteAbort, false) if is_retry && self.producer.epoch > MAX_EPOCH => {
                 Self { producer, ..self.clone() }.prepare(request, now_ms)
             }
-            (CompleteCommit, true) | (CompleteAbort, false) if is_again || !bumps => Ok(Step::Stay),
+            (CompleteCommit, true) | (CompleteAbort, false) if is_retry || !bumps_epoch => Ok(Transition::Unchanged),
             // With transaction version 2, Produce adds the partitions, so a client can abort a transaction the
             // coordinator never saw.
-            (Empty | CompleteCommit | CompleteAbort, false) if bumps && !is_again => self.prepare(request, now_ms),
+            (Empty | CompleteCommit | CompleteAbort, false) if bumps_epoch && !is_retry => {
+                self.prepare(request, now_ms)
+            }
             _ => Err(TxnError::InvalidState),
         }
     }
@@ -286,17 +302,17 @@ impl Txn {
     fn was_ended_by(&self, producer: ProducerEpoch) -> bool {
         let ProducerEpoch { id, epoch } = self.producer;
         let has_next = producer.id == id && producer.epoch.checked_add(1) == Some(epoch);
-        let has_next_id = producer.id == self.previous_id && producer.epoch == LAST_EPOCH && epoch == 0;
+        let has_next_id = producer.id == self.previous_id && producer.epoch == MAX_EPOCH && epoch == 0;
         let has_ended = !matches!(self.state, TxnState::Ongoing | TxnState::Empty);
-        has_ended && self.bumps && (has_next || has_next_id)
+        has_ended && self.bumps_epoch && (has_next || has_next_id)
     }
 
-    fn prepare(&self, request: EndRequest, now_ms: i64) -> Result<Step, TxnError> {
+    fn prepare(&self, request: EndRequest, now_ms: i64) -> Result<Transition, TxnError> {
         let state = if request.committed { TxnState::PrepareCommit } else { TxnState::PrepareAbort };
-        let mut next = Self { state, updated_ms: now_ms, bumps: request.bumps, ..self.clone() };
-        if request.bumps {
-            if self.producer.epoch >= LAST_EPOCH {
-                let Some(id) = request.fresh else { return Ok(Step::NeedsProducerId) };
+        let mut next = Self { state, updated_ms: now_ms, bumps_epoch: request.bumps_epoch, ..self.clone() };
+        if request.bumps_epoch {
+            if self.producer.epoch >= MAX_EPOCH {
+                let Some(id) = request.new_producer_id else { return Ok(Transition::NeedsProducerId) };
                 next.next_id = id;
             }
             next.last_epoch = self.producer.epoch;
@@ -306,7 +322,7 @@ impl Txn {
             next.started_ms = now_ms;
             next = next.complete(now_ms);
         }
-        Ok(Step::To(Box::new(next)))
+        Ok(Transition::To(Box::new(next)))
     }
 
     /// Completes the transaction once all markers are written.
@@ -315,11 +331,11 @@ impl Txn {
             TxnState::PrepareCommit => TxnState::CompleteCommit,
             _ => TxnState::CompleteAbort,
         };
-        let previous_id = if self.next_id == NONE { self.previous_id } else { self.producer.id };
+        let previous_id = if self.next_id == NO_PRODUCER_ID { self.previous_id } else { self.producer.id };
         Self {
             producer: self.next_producer(),
             previous_id,
-            next_id: NONE,
+            next_id: NO_PRODUCER_ID,
             state,
             partitions: BTreeSet::new(),
             updated_ms: now_ms,
@@ -329,6 +345,6 @@ impl Txn {
 
     /// Returns whether the id has no active transaction and has been unused since `before_ms`.
     pub(super) fn is_expired(&self, before_ms: i64) -> bool {
-        !self.state.is_ending() && self.state != TxnState::Ongoing && self.updated_ms <= before_ms
+        !self.state.is_prepared() && self.state != TxnState::Ongoing && self.updated_ms <= before_ms
     }
 }

@@ -14,10 +14,10 @@ use super::error::TxnError;
 use super::records::TxnRecord;
 use super::request::{AddRequest, InitRequest, TxnFilter, TxnRequest, TxnResponse};
 use super::shard::{TxnRules, TxnShard};
-use super::state::{EndRequest, Step, TopicPartition, Txn, TxnState};
+use super::state::{EndRequest, TopicPartition, Transition, Txn, TxnState};
 use crate::coordinator::runtime::log::WriteError;
 use crate::coordinator::runtime::shard::CallError;
-use crate::coordinator::runtime::testing::{TestAnswer, TestShard};
+use crate::coordinator::runtime::testing::{PendingResponse, TestShard};
 use crate::partition::ProducerEpoch;
 use crate::script_args::Args;
 
@@ -32,50 +32,54 @@ fn scripts() {
     });
 }
 
-fn next(step: Result<Step, TxnError>) -> Txn {
+fn next(step: Result<Transition, TxnError>) -> Txn {
     match step {
-        Ok(Step::To(txn)) => *txn,
+        Ok(Transition::To(txn)) => *txn,
         other => panic!("expected a state transition, got {other:?}"),
     }
 }
 
 #[test]
-fn a_producer_that_has_used_up_its_epochs_gets_another_id() {
-    let was = ProducerEpoch { id: 7, epoch: i16::MAX - 1 };
-    let last = Txn { producer: was, ..Txn::new(7, 60_000, 0) };
-    assert_eq!(last.init(60_000, Some(was), None, 1), Ok(Step::NeedsProducerId));
-    let fresh = next(last.init(60_000, Some(was), Some(8), 1));
+fn epoch_exhaustion_allocates_a_new_producer_id() {
+    let previous = ProducerEpoch { id: 7, epoch: i16::MAX - 1 };
+    let last = Txn { producer: previous, ..Txn::new(7, 60_000, 0) };
+    assert_eq!(last.init(60_000, Some(previous), None, 1), Ok(Transition::NeedsProducerId));
+    let fresh = next(last.init(60_000, Some(previous), Some(8), 1));
     assert_eq!((fresh.producer, fresh.state), (ProducerEpoch { id: 8, epoch: 0 }, TxnState::Empty));
-    assert_eq!(fresh.init(60_000, Some(was), None, 2), Ok(Step::Stay), "a retry after a lost response is idempotent");
+    assert_eq!(
+        fresh.init(60_000, Some(previous), None, 2),
+        Ok(Transition::Unchanged),
+        "a retry after a lost response is idempotent"
+    );
 
     let partitions = [("a".into(), 0)];
-    let ongoing = next(last.add(was, &partitions, true, 1));
-    let end = EndRequest { producer: was, committed: true, bumps: true, fresh: None };
-    assert_eq!(ongoing.end(end, 2), Ok(Step::NeedsProducerId));
-    let ending = next(ongoing.end(EndRequest { fresh: Some(8), ..end }, 2));
-    assert_eq!((ending.producer.id, ending.next_producer()), (7, ProducerEpoch { id: 8, epoch: 0 }));
-    assert_eq!(ending.add(ending.next_producer(), &partitions, true, 3), Err(TxnError::Concurrent));
-    assert_eq!(ending.end(end, 3), Err(TxnError::Concurrent));
-    let ended = ending.complete(3);
+    let ongoing = next(last.add(previous, &partitions, true, 1));
+    let end = EndRequest { producer: previous, committed: true, bumps_epoch: true, new_producer_id: None };
+    assert_eq!(ongoing.end(end, 2), Ok(Transition::NeedsProducerId));
+    let prepared = next(ongoing.end(EndRequest { new_producer_id: Some(8), ..end }, 2));
+    assert_eq!((prepared.producer.id, prepared.next_producer()), (7, ProducerEpoch { id: 8, epoch: 0 }));
+    assert_eq!(prepared.add(prepared.next_producer(), &partitions, true, 3), Err(TxnError::Concurrent));
+    assert_eq!(prepared.end(end, 3), Err(TxnError::Concurrent));
+    let ended = prepared.complete(3);
     assert_eq!(ended.producer, ProducerEpoch { id: 8, epoch: 0 });
-    assert_eq!(ended.end(end, 4), Ok(Step::Stay), "a retry after a lost response is idempotent");
+    assert_eq!(ended.end(end, 4), Ok(Transition::Unchanged), "a retry after a lost response is idempotent");
 
-    let too_long = ongoing.fence(2).complete(3);
+    let timed_out = ongoing.fence(2).complete(3);
     let abort = EndRequest { committed: false, ..end };
-    assert_eq!(too_long.end(end, 4), Err(TxnError::InvalidState));
-    assert_eq!(too_long.end(abort, 4), Ok(Step::NeedsProducerId));
-    let aborted = next(too_long.end(EndRequest { fresh: Some(8), ..abort }, 4));
+    assert_eq!(timed_out.end(end, 4), Err(TxnError::InvalidState));
+    assert_eq!(timed_out.end(abort, 4), Ok(Transition::NeedsProducerId));
+    let aborted = next(timed_out.end(EndRequest { new_producer_id: Some(8), ..abort }, 4));
     assert_eq!((aborted.producer, aborted.state), (ProducerEpoch { id: 8, epoch: 0 }, TxnState::CompleteAbort));
-    assert_eq!(aborted.end(abort, 5), Ok(Step::Stay), "a retry");
+    assert_eq!(aborted.end(abort, 5), Ok(Transition::Unchanged), "a retry");
     let successor = next(aborted.add(aborted.producer, &partitions, true, 5));
-    assert_eq!(successor.init(60_000, Some(was), None, 6), Err(TxnError::Fenced));
-    assert_eq!(too_long.init(60_000, Some(was), None, 4), Ok(Step::NeedsProducerId));
-    assert_eq!(next(too_long.init(60_000, Some(was), Some(8), 4)).producer, ProducerEpoch { id: 8, epoch: 0 });
+    assert_eq!(successor.init(60_000, Some(previous), None, 6), Err(TxnError::Fenced));
+    assert_eq!(timed_out.init(60_000, Some(previous), None, 4), Ok(Transition::NeedsProducerId));
+    assert_eq!(next(timed_out.init(60_000, Some(previous), Some(8), 4)).producer, ProducerEpoch { id: 8, epoch: 0 });
 }
 
 struct Script {
     shard: TestShard<TxnShard>,
-    waiting: VecDeque<(String, TestAnswer<TxnResponse>)>,
+    waiting: VecDeque<(String, PendingResponse<TxnResponse>)>,
     shown: usize,
 }
 
@@ -108,8 +112,8 @@ impl Script {
     fn line(&mut self, line: &str) -> Vec<String> {
         let (directive, args) = Args::parse(line);
         self.step(&directive, &args);
-        assert!(args.left_over().is_empty(), "unused arguments: {:?}", args.left_over());
-        self.shard.turn();
+        assert!(args.unused().is_empty(), "unused arguments: {:?}", args.unused());
+        self.shard.tick();
         assert_eq!(
             self.shard.machine().durable(),
             self.shard.replayed().durable(),
@@ -120,10 +124,10 @@ impl Script {
             lines.extend(show_batch(batch));
             self.shown += 1;
         }
-        for (name, mut answer) in std::mem::take(&mut self.waiting) {
-            match answer.try_recv() {
-                Ok(answer) => lines.push(format!("{name}: {}", show_answer(answer))),
-                Err(_) => self.waiting.push_back((name, answer)),
+        for (name, mut response) in std::mem::take(&mut self.waiting) {
+            match response.try_recv() {
+                Ok(response) => lines.push(format!("{name}: {}", show_response(response))),
+                Err(_) => self.waiting.push_back((name, response)),
             }
         }
         lines
@@ -133,10 +137,10 @@ impl Script {
         match directive {
             "advance" => self.shard.advance(Duration::from_millis(args.or("ms", 0))),
             "reload" => self.shard.reload(),
-            "hold" => self.shard.log.hold(true),
-            "release" => self.shard.log.hold(false),
-            "refuse" => self.shard.log.refuse(Some(WriteError::Storage)),
-            "accept" => self.shard.log.refuse(None),
+            "hold" => self.shard.log.stall_commits(true),
+            "release" => self.shard.log.stall_commits(false),
+            "refuse" => self.shard.log.fail_appends(Some(WriteError::Storage)),
+            "accept" => self.shard.log.fail_appends(None),
             _ => {
                 let request = request(directive, args);
                 self.waiting.push_back((args.or("as", directive.to_owned()), self.shard.call(request)));
@@ -147,28 +151,33 @@ impl Script {
 
 fn request(directive: &str, args: &Args) -> TxnRequest {
     let id = ByteString::from(args.or("id", "t".to_owned()));
-    let of = |name| args.get::<String>(name).map(|text| producer(&text));
+    let producer_arg = |name| args.get::<String>(name).map(|text| producer(&text));
     let add = |id| AddRequest {
         id,
-        producer: of("producer").expect("a producer"),
+        producer: producer_arg("producer").expect("a producer"),
         partitions: partitions(args),
-        bumps: args.has("bumps"),
+        bumps_epoch: args.has("bumps"),
     };
     match directive {
         "init" => TxnRequest::Init(InitRequest {
             id,
             timeout_ms: args.or("timeout", 60_000),
-            was: of("was"),
-            fresh: args.get("fresh"),
+            previous: producer_arg("was"),
+            new_producer_id: args.get("fresh"),
         }),
         "add" => TxnRequest::Add(add(id)),
         "verify" => TxnRequest::Verify(add(id)),
         "commit" | "abort" => {
-            let producer = of("producer").expect("a producer");
+            let producer = producer_arg("producer").expect("a producer");
             let committed = directive == "commit";
             TxnRequest::End {
                 id,
-                end: EndRequest { producer, committed, bumps: args.has("bumps"), fresh: args.get("fresh") },
+                end: EndRequest {
+                    producer,
+                    committed,
+                    bumps_epoch: args.has("bumps"),
+                    new_producer_id: args.get("fresh"),
+                },
             }
         }
         "describe" => TxnRequest::Describe(id),
@@ -177,8 +186,8 @@ fn request(directive: &str, args: &Args) -> TxnRequest {
             producers: Arc::new(args.list("producers").iter().map(|id: &String| id.parse().expect("an id")).collect()),
             longer_than_ms: args.get("longer"),
         }),
-        "courier" => TxnRequest::NextEndings { epoch: args.or("epoch", 5), after: args.or("after", 0) },
-        "ended" => TxnRequest::Ended { id, number: args.or("number", 1) },
+        "courier" => TxnRequest::NextPrepared { epoch: args.or("epoch", 5), after: args.or("after", 0) },
+        "ended" => TxnRequest::MarkersWritten { id, number: args.or("number", 1) },
         other => panic!("no such directive: {other}"),
     }
 }
@@ -205,9 +214,9 @@ fn show(txn: &Txn) -> String {
     format!("{id}/{epoch}{next} {} [{}]", txn.state.name(), partitions.join(","))
 }
 
-fn show_answer(answer: Result<TxnResponse, CallError>) -> String {
+fn show_response(response: Result<TxnResponse, CallError>) -> String {
     let result = |result: Result<String, TxnError>| result.unwrap_or_else(|error| format!("{error:?}"));
-    match answer {
+    match response {
         Err(error) => format!("{error:?}"),
         Ok(TxnResponse::Producer(one)) => result(one.map(|ProducerEpoch { id, epoch }| format!("{id}/{epoch}"))),
         Ok(TxnResponse::NeedsProducerId) => "needs a producer id".to_owned(),
@@ -218,16 +227,16 @@ fn show_answer(answer: Result<TxnResponse, CallError>) -> String {
             let txns = txns.iter().map(|txn| format!("{}({},{})", txn.id, txn.producer_id, txn.state.name()));
             txns.collect::<Vec<_>>().join(" ")
         }
-        Ok(TxnResponse::Endings(endings)) => {
-            let endings = endings.iter().map(|ending| {
-                let ProducerEpoch { id, epoch } = ending.end.producer;
-                let what = if ending.end.committed { "commit" } else { "abort" };
-                let later = if ending.end.has_later_epoch { " later" } else { "" };
-                let places: Vec<_> = ending.partitions.iter().map(|(topic, one)| format!("{topic}/{one}")).collect();
-                format!("{}: {} {what} {id}/{epoch}{later} [{}]", ending.number, ending.id, places.join(","))
+        Ok(TxnResponse::Prepared(prepared_txns)) => {
+            let prepared_txns = prepared_txns.iter().map(|prepared| {
+                let ProducerEpoch { id, epoch } = prepared.end.producer;
+                let what = if prepared.end.committed { "commit" } else { "abort" };
+                let later = if prepared.end.has_later_epoch { " later" } else { "" };
+                let names: Vec<_> = prepared.partitions.iter().map(|(topic, one)| format!("{topic}/{one}")).collect();
+                format!("{}: {} {what} {id}/{epoch}{later} [{}]", prepared.number, prepared.id, names.join(","))
             });
-            format!("{{{}}}", endings.collect::<Vec<_>>().join("; "))
+            format!("{{{}}}", prepared_txns.collect::<Vec<_>>().join("; "))
         }
-        Ok(TxnResponse::Ended) => "ok".to_owned(),
+        Ok(TxnResponse::Completed) => "ok".to_owned(),
     }
 }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::{
-    Asked, Begun, Cached, FINAL_EPOCH, Finished, INITIAL_EPOCH, Kind, NO_SESSION, PartitionKey, Position, Session,
-    SessionError, SessionRequest, Told, Watches, next_epoch,
+    CachedPartition, FINAL_EPOCH, FetchContext, Finished, INITIAL_EPOCH, Kind, NO_SESSION, PartitionKey, Position,
+    ReadSummary, Session, SessionError, SessionPartition, SessionRequest, Watches, next_epoch,
 };
 
 /// Limits of the cache.
@@ -44,7 +44,7 @@ pub struct SessionCache<W> {
     config: SessionConfig,
     sessions: BTreeMap<i32, Session<W>>,
     /// By last use, least recent first.
-    used: BTreeMap<(Duration, i32), ()>,
+    by_last_use: BTreeMap<(Duration, i32), ()>,
     partitions: usize,
     evictions: u64,
 }
@@ -52,7 +52,7 @@ pub struct SessionCache<W> {
 impl<W: Watches> SessionCache<W> {
     /// Creates an empty cache.
     pub fn new(config: SessionConfig) -> Self {
-        Self { config, sessions: BTreeMap::new(), used: BTreeMap::new(), partitions: 0, evictions: 0 }
+        Self { config, sessions: BTreeMap::new(), by_last_use: BTreeMap::new(), partitions: 0, evictions: 0 }
     }
 
     /// Returns statistics for metrics.
@@ -64,7 +64,7 @@ impl<W: Watches> SessionCache<W> {
     ///
     /// # Errors
     /// See [`SessionError`]; the client then starts a new session.
-    pub fn begin(&mut self, request: SessionRequest, now: Duration) -> Result<Begun<W>, SessionError> {
+    pub fn begin(&mut self, request: SessionRequest, now: Duration) -> Result<FetchContext<W>, SessionError> {
         let SessionRequest { id, epoch, uses_ids, privileged, isolation, partitions, forgotten } = request;
         if epoch == INITIAL_EPOCH || epoch == FINAL_EPOCH {
             if id != NO_SESSION {
@@ -72,7 +72,7 @@ impl<W: Watches> SessionCache<W> {
             }
             let new = epoch == INITIAL_EPOCH;
             let kind = if new { Kind::New { uses_ids, privileged, isolation } } else { Kind::Sessionless };
-            return Ok(Begun { partitions: distinct(partitions), quiet: 0, watch: W::default(), kind });
+            return Ok(FetchContext { partitions: distinct(partitions), quiet: 0, watch: W::default(), kind });
         }
         let session = self.sessions.get_mut(&id).ok_or(SessionError::NotFound)?;
         if session.epoch != epoch {
@@ -90,28 +90,28 @@ impl<W: Watches> SessionCache<W> {
         }
         let after = session.len();
         session.epoch = next_epoch(epoch);
-        self.used.remove(&(session.last_used, id));
+        self.by_last_use.remove(&(session.last_used, id));
         session.last_used = now;
-        self.used.insert((now, id), ());
+        self.by_last_use.insert((now, id), ());
         self.partitions = self.partitions - before + after;
         if after == 0 || self.partitions > self.config.max_partitions {
             // The response carries no session id, so the client falls back to a full request.
-            let partitions = session.asked(session.order.keys().copied());
+            let partitions = session.partitions_at(session.order.keys().copied());
             self.remove(id);
-            return Ok(Begun { partitions, quiet: 0, watch: W::default(), kind: Kind::Sessionless });
+            return Ok(FetchContext { partitions, quiet: 0, watch: W::default(), kind: Kind::Sessionless });
         }
-        let (watch, partitions) = session.lend(isolation);
+        let (watch, partitions) = session.lend_watch(isolation);
         let quiet = after - partitions.len();
-        Ok(Begun { partitions, quiet, watch, kind: Kind::Incremental { id, epoch: next_epoch(epoch) } })
+        Ok(FetchContext { partitions, quiet, watch, kind: Kind::Incremental { id, epoch: next_epoch(epoch) } })
     }
 
     /// Returns the partitions at these session indexes, which the borrowed watch woke during the request. Returns
     /// `None` if the session was evicted or has moved to another epoch.
-    pub fn wake(&mut self, kind: Kind, turns: Vec<u64>) -> Option<Vec<Asked>> {
+    pub fn wake(&mut self, kind: Kind, indexes: Vec<u64>) -> Option<Vec<SessionPartition>> {
         let Kind::Incremental { id, epoch } = kind else { return None };
         let session = self.sessions.get_mut(&id).filter(|session| session.epoch == epoch)?;
-        let turns = session.wake(turns);
-        Some(session.asked(turns.into_iter()))
+        let indexes = session.wake(indexes);
+        Some(session.partitions_at(indexes.into_iter()))
     }
 
     /// Takes the read result of each partition and the borrowed watch, and returns which results to include in the
@@ -122,29 +122,30 @@ impl<W: Watches> SessionCache<W> {
     pub fn finish(
         &mut self,
         kind: Kind,
-        told: &[(&Asked, Told)],
+        results: &[(&SessionPartition, ReadSummary)],
         watch: W,
         now: Duration,
         fresh_id: impl FnMut() -> i32,
     ) -> Result<Finished, SessionError> {
-        let everything = || vec![true; told.len()];
+        let include_all = || vec![true; results.len()];
         match kind {
-            Kind::Sessionless => Ok(Finished { session_id: NO_SESSION, include: everything() }),
+            Kind::Sessionless => Ok(Finished { session_id: NO_SESSION, include: include_all() }),
             Kind::New { .. } => {
-                let session_id = self.create(kind, told, watch, now, fresh_id);
-                Ok(Finished { session_id, include: everything() })
+                let session_id = self.create(kind, results, watch, now, fresh_id);
+                Ok(Finished { session_id, include: include_all() })
             }
             Kind::Incremental { id, epoch } => {
                 // If the session was evicted in the meantime, this response is still valid; the next request will not
                 // find the session.
                 let Some(session) = self.sessions.get_mut(&id) else {
-                    return Ok(Finished { session_id: id, include: everything() });
+                    return Ok(Finished { session_id: id, include: include_all() });
                 };
                 if session.epoch != epoch {
                     return Err(SessionError::InvalidEpoch);
                 }
-                let told: Vec<(u64, Told)> = told.iter().map(|(asked, told)| (asked.turn, *told)).collect();
-                Ok(Finished { session_id: id, include: session.tell(&told, watch) })
+                let results: Vec<(u64, ReadSummary)> =
+                    results.iter().map(|(partition, results)| (partition.turn, *results)).collect();
+                Ok(Finished { session_id: id, include: session.apply_results(&results, watch) })
             }
         }
     }
@@ -152,15 +153,15 @@ impl<W: Watches> SessionCache<W> {
     fn create(
         &mut self,
         kind: Kind,
-        told: &[(&Asked, Told)],
+        results: &[(&SessionPartition, ReadSummary)],
         watch: W,
         now: Duration,
         mut fresh_id: impl FnMut() -> i32,
     ) -> i32 {
         let Kind::New { uses_ids, privileged, isolation } = kind else { return NO_SESSION };
-        let size = told.len();
+        let size = results.len();
         let fits = self.partitions.saturating_add(size) <= self.config.max_partitions;
-        if size == 0 || !fits || !self.make_room(privileged, size, now) {
+        if size == 0 || !fits || !self.try_free_slot(privileged, size, now) {
             return NO_SESSION;
         }
         let mut id = fresh_id().checked_abs().unwrap_or(1).max(1);
@@ -177,30 +178,31 @@ impl<W: Watches> SessionCache<W> {
             created: now,
             last_used: now,
             order: BTreeMap::new(),
-            turns: BTreeMap::new(),
-            next_turn: 0,
+            indexes: BTreeMap::new(),
+            next_index: 0,
             ready: BTreeSet::new(),
             watch: None,
         };
-        for (asked, _) in told {
+        for (partition, _) in results {
             // Keep the request's session indexes: watchers are already registered under them.
-            session.next_turn = asked.turn;
-            session.append(Cached::new(asked.key.clone(), asked.position));
+            session.next_index = partition.turn;
+            session.append(CachedPartition::new(partition.key.clone(), partition.position));
         }
-        let told: Vec<(u64, Told)> = told.iter().map(|(asked, told)| (asked.turn, *told)).collect();
-        session.tell(&told, watch);
+        let results: Vec<(u64, ReadSummary)> =
+            results.iter().map(|(partition, results)| (partition.turn, *results)).collect();
+        session.apply_results(&results, watch);
         self.partitions += session.len();
-        self.used.insert((now, id), ());
+        self.by_last_use.insert((now, id), ());
         self.sessions.insert(id, session);
         id
     }
 
     /// Returns whether a slot is free for a session of `size` partitions, evicting another session if allowed.
-    fn make_room(&mut self, privileged: bool, size: usize, now: Duration) -> bool {
+    fn try_free_slot(&mut self, privileged: bool, size: usize, now: Duration) -> bool {
         if self.sessions.len() < self.config.slots {
             return true;
         }
-        let Some(&(last_used, oldest)) = self.used.keys().next() else { return false };
+        let Some(&(last_used, oldest)) = self.by_last_use.keys().next() else { return false };
         let victim = if now.saturating_sub(last_used) > self.config.eviction {
             Some(oldest)
         } else {
@@ -218,21 +220,21 @@ impl<W: Watches> SessionCache<W> {
     fn remove(&mut self, id: i32) {
         if let Some(session) = self.sessions.remove(&id) {
             self.partitions -= session.len();
-            self.used.remove(&(session.last_used, id));
+            self.by_last_use.remove(&(session.last_used, id));
         }
     }
 }
 
 /// Removes duplicates. A repeated partition keeps its first position in the order and its last parameters.
-fn distinct(partitions: Vec<(PartitionKey, Position)>) -> Vec<Asked> {
-    let mut places: BTreeMap<PartitionKey, usize> = BTreeMap::new();
-    let mut distinct: Vec<Asked> = Vec::with_capacity(partitions.len());
+fn distinct(partitions: Vec<(PartitionKey, Position)>) -> Vec<SessionPartition> {
+    let mut indexes: BTreeMap<PartitionKey, usize> = BTreeMap::new();
+    let mut distinct: Vec<SessionPartition> = Vec::with_capacity(partitions.len());
     for (key, position) in partitions {
-        match places.get(&key) {
-            Some(&place) => distinct[place].position = position,
+        match indexes.get(&key) {
+            Some(&index) => distinct[index].position = position,
             None => {
-                places.insert(key.clone(), distinct.len());
-                distinct.push(Asked { turn: distinct.len() as u64, key, position });
+                indexes.insert(key.clone(), distinct.len());
+                distinct.push(SessionPartition { turn: distinct.len() as u64, key, position });
             }
         }
     }

@@ -6,42 +6,47 @@ const NOW: Duration = Duration::from_secs(1);
 
 /// Wakes the session indexes that the test sets, and records those that are no longer watched.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-struct Named {
+struct MockWatch {
     woken: Vec<u64>,
     left: Vec<u64>,
 }
 
-impl Watches for Named {
+impl Watches for MockWatch {
     fn take_woken(&mut self) -> Vec<u64> {
         std::mem::take(&mut self.woken)
     }
 
-    fn leave(&mut self, turn: u64) {
-        self.left.push(turn);
+    fn leave(&mut self, index: u64) {
+        self.left.push(index);
     }
 }
 
-type Cache = SessionCache<Named>;
+type Cache = SessionCache<MockWatch>;
 
 fn finish_at(
     cache: &mut Cache,
-    begun: &Begun<Named>,
-    told: &[Told],
+    context: &FetchContext<MockWatch>,
+    results: &[ReadSummary],
     now: Duration,
     id: i32,
 ) -> Result<Finished, SessionError> {
-    let told: Vec<_> = begun.partitions.iter().zip(told.iter().copied()).collect();
-    cache.finish(begun.kind, &told, begun.watch.clone(), now, || id)
+    let results: Vec<_> = context.partitions.iter().zip(results.iter().copied()).collect();
+    cache.finish(context.kind, &results, context.watch.clone(), now, || id)
 }
 
 /// Finishes a request with the given read results, in partition order.
-fn finish(cache: &mut Cache, begun: &Begun<Named>, told: &[Told], id: i32) -> Result<Finished, SessionError> {
-    finish_at(cache, begun, told, NOW, id)
+fn finish(
+    cache: &mut Cache,
+    context: &FetchContext<MockWatch>,
+    results: &[ReadSummary],
+    id: i32,
+) -> Result<Finished, SessionError> {
+    finish_at(cache, context, results, NOW, id)
 }
 
 /// Returns the keys and positions of the partitions to read.
-fn read(begun: &Begun<Named>) -> Vec<(PartitionKey, Position)> {
-    begun.partitions.iter().map(|asked| (asked.key.clone(), asked.position)).collect()
+fn read(context: &FetchContext<MockWatch>) -> Vec<(PartitionKey, Position)> {
+    context.partitions.iter().map(|partition| (partition.key.clone(), partition.position)).collect()
 }
 
 fn cache(slots: usize) -> Cache {
@@ -68,15 +73,15 @@ fn request(id: i32, epoch: i32, partitions: &[(&str, i32, i64)]) -> SessionReque
     }
 }
 
-fn quiet(high_watermark: i64) -> Told {
-    Told { records: false, high_watermark, log_start_offset: 0, error: false, notable: false, watched: false }
+fn quiet(high_watermark: i64) -> ReadSummary {
+    ReadSummary { records: false, high_watermark, log_start_offset: 0, error: false, notable: false, watched: false }
 }
 
 /// Opens session `id` for these partitions, reporting a high watermark of 10 for each.
 fn open(cache: &mut Cache, id: i32, partitions: &[(&str, i32, i64)], now: Duration) -> i32 {
-    let begun = cache.begin(request(0, 0, partitions), now).expect("new");
-    let told = vec![quiet(10); partitions.len()];
-    finish_at(cache, &begun, &told, now, id).expect("new").session_id
+    let context = cache.begin(request(0, 0, partitions), now).expect("new");
+    let results = vec![quiet(10); partitions.len()];
+    finish_at(cache, &context, &results, now, id).expect("new").session_id
 }
 
 #[test]
@@ -87,55 +92,55 @@ fn epochs_wrap_around_their_special_values() {
 }
 
 #[test]
-fn incremental_requests_name_what_changed_and_replies_tell_what_is_new() {
+fn incremental_requests_and_responses_carry_only_changes() {
     let mut cache = cache(10);
     assert_eq!(open(&mut cache, 42, &[("a", 0, 5), ("a", 1, 6), ("b", 0, 7)], NOW), 42);
 
     // An empty request reads every partition but returns only changes.
-    let begun = cache.begin(request(42, 1, &[]), NOW).expect("next epoch");
-    assert_eq!(begun.partitions.len(), 3);
-    let told = [quiet(10), quiet(11), Told { log_start_offset: 3, ..quiet(10) }];
-    let finished = finish(&mut cache, &begun, &told, 0).expect("same epoch");
+    let context = cache.begin(request(42, 1, &[]), NOW).expect("next epoch");
+    assert_eq!(context.partitions.len(), 3);
+    let results = [quiet(10), quiet(11), ReadSummary { log_start_offset: 3, ..quiet(10) }];
+    let finished = finish(&mut cache, &context, &results, 0).expect("same epoch");
     assert_eq!(finished, Finished { session_id: 42, include: vec![false, true, true] });
 
     // One partition advances, one is forgotten and one is added.
     let mut changed = request(42, 2, &[("a", 0, 9), ("c", 0, 1)]);
     changed.forgotten = vec![key("a", 1)];
-    let begun = cache.begin(changed, NOW).expect("next epoch");
+    let context = cache.begin(changed, NOW).expect("next epoch");
     let expected = vec![(key("a", 0), position(9)), (key("b", 0), position(7)), (key("c", 0), position(1))];
-    assert_eq!(read(&begun), expected);
+    assert_eq!(read(&context), expected);
     assert_eq!(cache.stats().partitions, 3);
 }
 
 #[test]
-fn whoever_got_records_goes_last() {
+fn partition_with_records_moves_to_end() {
     let mut cache = cache(10);
     open(&mut cache, 42, &[("a", 0, 0), ("b", 0, 0)], NOW);
-    let begun = cache.begin(request(42, 1, &[]), NOW).expect("next epoch");
-    let told = [Told { records: true, ..quiet(10) }, quiet(10)];
-    assert_eq!(finish(&mut cache, &begun, &told, 0).expect("fresh").include, [true, false]);
-    let begun = cache.begin(request(42, 2, &[]), NOW).expect("next epoch");
-    assert_eq!(read(&begun), [(key("b", 0), position(0)), (key("a", 0), position(0))]);
+    let context = cache.begin(request(42, 1, &[]), NOW).expect("next epoch");
+    let results = [ReadSummary { records: true, ..quiet(10) }, quiet(10)];
+    assert_eq!(finish(&mut cache, &context, &results, 0).expect("fresh").include, [true, false]);
+    let context = cache.begin(request(42, 2, &[]), NOW).expect("next epoch");
+    assert_eq!(read(&context), [(key("b", 0), position(0)), (key("a", 0), position(0))]);
 }
 
 #[test]
-fn errors_are_told_every_time_and_once_more_when_they_end() {
+fn partition_is_returned_during_error_and_once_after() {
     let mut cache = cache(10);
     open(&mut cache, 42, &[("a", 0, 0)], NOW);
-    let mut include = |epoch, told| {
-        let begun = cache.begin(request(42, epoch, &[]), NOW).expect("next epoch");
-        finish(&mut cache, &begun, &[told], 0).expect("fresh").include[0]
+    let mut include = |epoch, results| {
+        let context = cache.begin(request(42, epoch, &[]), NOW).expect("next epoch");
+        finish(&mut cache, &context, &[results], 0).expect("fresh").include[0]
     };
-    let failed = Told { error: true, ..quiet(-1) };
+    let failed = ReadSummary { error: true, ..quiet(-1) };
     assert!(include(1, failed));
     assert!(include(2, failed));
     assert!(include(3, quiet(10)));
     assert!(!include(4, quiet(10)));
-    assert!(include(5, Told { notable: true, ..quiet(10) }));
+    assert!(include(5, ReadSummary { notable: true, ..quiet(10) }));
 }
 
 #[test]
-fn what_does_not_fit_a_session_is_refused() {
+fn mismatched_requests_are_rejected() {
     let mut cache = cache(10);
     assert_eq!(cache.begin(request(42, 1, &[]), NOW), Err(SessionError::NotFound));
     open(&mut cache, 42, &[("a", 0, 0)], NOW);
@@ -153,27 +158,27 @@ fn what_does_not_fit_a_session_is_refused() {
 fn final_epoch_and_emptying_end_a_session() {
     let mut cache = cache(10);
     open(&mut cache, 42, &[("a", 0, 0)], NOW);
-    let begun = cache.begin(request(42, FINAL_EPOCH, &[("a", 0, 0)]), NOW).expect("closing");
-    assert_eq!(finish(&mut cache, &begun, &[quiet(1)], 0).expect("fresh").session_id, NO_SESSION);
+    let context = cache.begin(request(42, FINAL_EPOCH, &[("a", 0, 0)]), NOW).expect("closing");
+    assert_eq!(finish(&mut cache, &context, &[quiet(1)], 0).expect("fresh").session_id, NO_SESSION);
     assert_eq!(cache.stats().sessions, 0);
 
     open(&mut cache, 43, &[("a", 0, 0)], NOW);
-    let begun =
+    let context =
         cache.begin(SessionRequest { forgotten: vec![key("a", 0)], ..request(43, 1, &[]) }, NOW).expect("known");
-    assert!(begun.partitions.is_empty());
-    assert_eq!(finish(&mut cache, &begun, &[], 0).expect("fresh").session_id, NO_SESSION);
+    assert!(context.partitions.is_empty());
+    assert_eq!(finish(&mut cache, &context, &[], 0).expect("fresh").session_id, NO_SESSION);
     assert_eq!(cache.stats(), SessionStats::default());
 }
 
 #[test]
 fn a_partition_named_twice_counts_once() {
     let mut cache = cache(10);
-    let begun = cache.begin(request(0, 0, &[("a", 0, 1), ("b", 0, 2), ("a", 0, 3)]), NOW).expect("new");
-    assert_eq!(read(&begun), [(key("a", 0), position(3)), (key("b", 0), position(2))]);
+    let context = cache.begin(request(0, 0, &[("a", 0, 1), ("b", 0, 2), ("a", 0, 3)]), NOW).expect("new");
+    assert_eq!(read(&context), [(key("a", 0), position(3)), (key("b", 0), position(2))]);
 }
 
 #[test]
-fn full_cache_keeps_young_sessions_and_displaces_old_or_small_ones() {
+fn full_cache_keeps_young_sessions_and_evicts_old_or_small_ones() {
     let mut cache = cache(2);
     let old = NOW + Duration::from_secs(121);
     assert_eq!(open(&mut cache, 1, &[("a", 0, 0)], NOW), 1);
@@ -194,12 +199,12 @@ fn full_cache_keeps_young_sessions_and_displaces_old_or_small_ones() {
 }
 
 #[test]
-fn followers_displace_consumers() {
+fn followers_evict_consumers() {
     let mut cache = cache(1);
     assert_eq!(open(&mut cache, 1, &[("a", 0, 0), ("b", 0, 0)], NOW), 1);
     let follower = SessionRequest { privileged: true, ..request(0, 0, &[("a", 0, 0)]) };
-    let begun = cache.begin(follower, NOW).expect("new");
-    assert_eq!(finish(&mut cache, &begun, &[quiet(1)], 2).expect("fresh").session_id, 2);
+    let context = cache.begin(follower, NOW).expect("new");
+    assert_eq!(finish(&mut cache, &context, &[quiet(1)], 2).expect("fresh").session_id, 2);
     assert_eq!(open(&mut cache, 3, &[("a", 0, 0), ("b", 0, 0)], NOW), NO_SESSION);
 }
 
@@ -211,10 +216,10 @@ fn partitions_in_all_sessions_are_bounded() {
     assert_eq!(open(&mut cache, 2, &many, NOW), NO_SESSION);
     // A session that grows past the limit is closed, and its request is served without a session.
     let more: Vec<_> = (0..60).map(|index| ("b", index, 0)).collect();
-    let begun = cache.begin(request(1, 1, &more), NOW).expect("known");
-    assert_eq!(begun.partitions.len(), 120);
-    let told = vec![quiet(1); 120];
-    assert_eq!(finish(&mut cache, &begun, &told, 0).expect("fresh").session_id, NO_SESSION);
+    let context = cache.begin(request(1, 1, &more), NOW).expect("known");
+    assert_eq!(context.partitions.len(), 120);
+    let results = vec![quiet(1); 120];
+    assert_eq!(finish(&mut cache, &context, &results, 0).expect("fresh").session_id, NO_SESSION);
     assert_eq!(cache.stats(), SessionStats::default());
 }
 
@@ -232,46 +237,46 @@ fn fresh_ids_are_positive_and_unused() {
 fn a_thousand_quiet_partitions_cost_nothing() {
     let mut cache = Cache::new(SessionConfig::default());
     let many: Vec<_> = (0..1_000).map(|index| ("a", index, 10)).collect();
-    let watched = Told { watched: true, ..quiet(10) };
-    let begun = cache.begin(request(0, 0, &many), NOW).expect("new");
-    finish(&mut cache, &begun, &[watched; 1_000], 42).expect("new");
+    let watched = ReadSummary { watched: true, ..quiet(10) };
+    let context = cache.begin(request(0, 0, &many), NOW).expect("new");
+    finish(&mut cache, &context, &[watched; 1_000], 42).expect("new");
     for epoch in 1..50 {
-        let mut begun = cache.begin(request(42, epoch, &[("a", 5, 10)]), NOW).expect("next epoch");
-        assert_eq!(read(&begun), [(key("a", 5), position(10))], "only the requested partition");
-        assert_eq!(begun.quiet, 999);
-        begun.partitions.extend(cache.wake(begun.kind, vec![700, 5_000]).expect("session is current"));
-        assert_eq!(begun.partitions.len(), 2, "the requested and the woken partition");
-        let finished = finish(&mut cache, &begun, &[watched, watched], 0).expect("fresh");
+        let mut context = cache.begin(request(42, epoch, &[("a", 5, 10)]), NOW).expect("next epoch");
+        assert_eq!(read(&context), [(key("a", 5), position(10))], "only the requested partition");
+        assert_eq!(context.quiet, 999);
+        context.partitions.extend(cache.wake(context.kind, vec![700, 5_000]).expect("session is current"));
+        assert_eq!(context.partitions.len(), 2, "the requested and the woken partition");
+        let finished = finish(&mut cache, &context, &[watched, watched], 0).expect("fresh");
         assert_eq!(finished.include, [false, false]);
     }
     // The watch wakes partitions between two requests.
-    let mut begun = cache.begin(request(42, 50, &[]), NOW).expect("next epoch");
-    assert!(begun.partitions.is_empty() && begun.quiet == 1_000);
-    begun.watch.woken = vec![3, 999];
-    finish(&mut cache, &begun, &[], 0).expect("fresh");
-    let begun = cache.begin(request(42, 51, &[]), NOW).expect("next epoch");
-    assert_eq!(read(&begun), [(key("a", 3), position(10)), (key("a", 999), position(10))]);
-    finish(&mut cache, &begun, &[watched, watched], 0).expect("fresh");
+    let mut context = cache.begin(request(42, 50, &[]), NOW).expect("next epoch");
+    assert!(context.partitions.is_empty() && context.quiet == 1_000);
+    context.watch.woken = vec![3, 999];
+    finish(&mut cache, &context, &[], 0).expect("fresh");
+    let context = cache.begin(request(42, 51, &[]), NOW).expect("next epoch");
+    assert_eq!(read(&context), [(key("a", 3), position(10)), (key("a", 999), position(10))]);
+    finish(&mut cache, &context, &[watched, watched], 0).expect("fresh");
 
     // Changing the isolation level or losing the watch causes every partition to be read.
-    let decided = SessionRequest { isolation: Isolation::LastStableOffset, ..request(42, 52, &[]) };
-    assert_eq!(cache.begin(decided, NOW).expect("next epoch").partitions.len(), 1_000);
+    let read_committed = SessionRequest { isolation: Isolation::LastStableOffset, ..request(42, 52, &[]) };
+    assert_eq!(cache.begin(read_committed, NOW).expect("next epoch").partitions.len(), 1_000);
     assert_eq!(cache.begin(request(42, 53, &[]), NOW).expect("next epoch").partitions.len(), 1_000);
 }
 
 #[test]
-fn what_is_forgotten_or_served_is_not_watched_any_more() {
+fn forgotten_or_served_partitions_are_unwatched() {
     let mut cache = cache(10);
-    let begun = cache.begin(request(0, 0, &[("a", 0, 0), ("a", 1, 0), ("a", 2, 0)]), NOW).expect("new");
-    finish(&mut cache, &begun, &[Told { watched: true, ..quiet(0) }; 3], 42).expect("new");
+    let context = cache.begin(request(0, 0, &[("a", 0, 0), ("a", 1, 0), ("a", 2, 0)]), NOW).expect("new");
+    finish(&mut cache, &context, &[ReadSummary { watched: true, ..quiet(0) }; 3], 42).expect("new");
     let mut forgetting = request(42, 1, &[("a", 0, 0)]);
     forgetting.forgotten = vec![key("a", 1)];
-    let begun = cache.begin(forgetting, NOW).expect("next epoch");
-    assert_eq!((begun.watch.left.as_slice(), begun.quiet), ([1].as_slice(), 1));
-    finish(&mut cache, &begun, &[Told { records: true, watched: true, ..quiet(5) }], 0).expect("fresh");
-    let begun = cache.begin(request(42, 2, &[]), NOW).expect("next epoch");
-    assert_eq!(begun.watch.left, [1, 0]);
-    assert_eq!(read(&begun), [(key("a", 0), position(0))], "a partition that returned records is read again");
+    let context = cache.begin(forgetting, NOW).expect("next epoch");
+    assert_eq!((context.watch.left.as_slice(), context.quiet), ([1].as_slice(), 1));
+    finish(&mut cache, &context, &[ReadSummary { records: true, watched: true, ..quiet(5) }], 0).expect("fresh");
+    let context = cache.begin(request(42, 2, &[]), NOW).expect("next epoch");
+    assert_eq!(context.watch.left, [1, 0]);
+    assert_eq!(read(&context), [(key("a", 0), position(0))], "a partition that returned records is read again");
 }
 
 /// One step: log growth, consumer progress and an optional failing partition.
@@ -333,7 +338,7 @@ proptest! {
                     if watched {
                         places.insert(asked.turn, (at, ends[at].max(asked.position.fetch_offset) + 1));
                     }
-                    Told { records, high_watermark: if error { -1 } else { ends[at] }, error, watched, ..quiet(0) }
+                    ReadSummary { records, high_watermark: if error { -1 } else { ends[at] }, error, watched, ..quiet(0) }
                 }).collect();
                 let finished = finish(cache, &begun, &told, 0).expect("fresh");
                 let heard = begun.partitions.iter().zip(&finished.include).filter(|(_, include)| **include);

@@ -10,79 +10,79 @@ use std::time::Duration;
 use goatq_protocol::Uuid;
 
 /// Maximum samples per partition. Beyond this, every other sample is dropped, so older history is coarser.
-const NOTES: usize = 64;
+const MAX_SAMPLES: usize = 64;
 /// More frequent scrapes replace the last sample instead of adding one.
-const GAP: Duration = Duration::from_secs(1);
+const MIN_SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A partition of a topic.
 pub(crate) type PartitionKey = (Uuid, i32);
 
 #[derive(Debug, Clone, Copy, PartialEq)]
-struct Note {
+struct Sample {
     offset: i64,
     at: Duration,
 }
 
-/// Samples for the partitions in the latest scrape. The caller of [`Self::note`] bounds their number.
+/// Samples for the partitions in the latest scrape. The caller of [`Self::sample`] bounds their number.
 #[derive(Debug, Default)]
 pub(crate) struct LagHistory {
-    notes: BTreeMap<PartitionKey, VecDeque<Note>>,
+    samples: BTreeMap<PartitionKey, VecDeque<Sample>>,
 }
 
 impl LagHistory {
     /// Records high watermarks at a monotonic time, and drops partitions that are not listed.
-    pub(crate) fn note(&mut self, now: Duration, watermarks: impl IntoIterator<Item = (PartitionKey, i64)>) {
-        let mut known = std::mem::take(&mut self.notes);
+    pub(crate) fn sample(&mut self, now: Duration, watermarks: impl IntoIterator<Item = (PartitionKey, i64)>) {
+        let mut known = std::mem::take(&mut self.samples);
         for (key, offset) in watermarks {
-            let mut notes = known.remove(&key).unwrap_or_default();
-            add(&mut notes, Note { offset, at: now });
-            self.notes.insert(key, notes);
+            let mut samples = known.remove(&key).unwrap_or_default();
+            add(&mut samples, Sample { offset, at: now });
+            self.samples.insert(key, samples);
         }
     }
 
     /// Returns the seconds since the high watermark passed `committed`, or `None` until two distinct values have been
     /// sampled.
     pub(crate) fn seconds_behind(&self, key: PartitionKey, committed: i64, now: Duration) -> Option<f64> {
-        let notes = self.notes.get(&key)?;
-        let (first, last) = (notes.front()?, notes.back()?);
+        let samples = self.samples.get(&key)?;
+        let (first, last) = (samples.front()?, samples.back()?);
         if committed >= last.offset {
             return Some(0.0);
         }
-        let later = notes.partition_point(|note| note.offset <= committed);
+        let later = samples.partition_point(|sample| sample.offset <= committed);
         let (from, to) = match later.checked_sub(1) {
-            Some(earlier) => (notes.get(earlier)?, notes.get(later)?),
+            Some(earlier) => (samples.get(earlier)?, samples.get(later)?),
             None => (first, last),
         };
         if from.offset == to.offset {
             return None;
         }
-        let share = (committed - from.offset) as f64 / (to.offset - from.offset) as f64;
-        let passed = from.at.as_secs_f64() + share * (to.at.as_secs_f64() - from.at.as_secs_f64());
+        let fraction = (committed - from.offset) as f64 / (to.offset - from.offset) as f64;
+        let passed = from.at.as_secs_f64() + fraction * (to.at.as_secs_f64() - from.at.as_secs_f64());
         Some((now.as_secs_f64() - passed).max(0.0))
     }
 }
 
 /// Adds a sample, keeping the samples ordered by time and offset.
-fn add(notes: &mut VecDeque<Note>, note: Note) {
+fn add(samples: &mut VecDeque<Sample>, sample: Sample) {
     // Reset the history if the log was truncated or recreated under the same id.
-    if notes.back().is_some_and(|last| last.offset > note.offset) {
-        notes.clear();
+    if samples.back().is_some_and(|last| last.offset > sample.offset) {
+        samples.clear();
     }
-    let before = notes.len().checked_sub(2).and_then(|at| notes.get(at).copied());
-    if let (Some(before), Some(last)) = (before, notes.back_mut()) {
+    let before = samples.len().checked_sub(2).and_then(|at| samples.get(at).copied());
+    if let (Some(before), Some(last)) = (before, samples.back_mut()) {
         // If nothing was written since the second-to-last sample, keep that one: it shows when the watermark reached
         // this offset.
-        if before.offset == note.offset || note.at.saturating_sub(before.at) < GAP {
-            *last = note;
+        if before.offset == sample.offset || sample.at.saturating_sub(before.at) < MIN_SAMPLE_INTERVAL {
+            *last = sample;
             return;
         }
     }
-    notes.push_back(note);
-    if notes.len() > NOTES {
+    samples.push_back(sample);
+    if samples.len() > MAX_SAMPLES {
         let mut at = 0;
-        notes.retain(|_| {
+        samples.retain(|_| {
             at += 1;
-            at % 2 == 1 || at > NOTES
+            at % 2 == 1 || at > MAX_SAMPLES
         });
     }
 }
@@ -97,16 +97,16 @@ mod tests {
         Duration::from_secs(seconds)
     }
 
-    fn history(notes: &[(u64, i64)]) -> LagHistory {
+    fn history(samples: &[(u64, i64)]) -> LagHistory {
         let mut history = LagHistory::default();
-        for (seconds, offset) in notes {
-            history.note(at(*seconds), [(KEY, *offset)]);
+        for (seconds, offset) in samples {
+            history.sample(at(*seconds), [(KEY, *offset)]);
         }
         history
     }
 
     #[test]
-    fn an_offset_between_two_notes_has_a_time_between_them() {
+    fn offsets_between_samples_are_interpolated() {
         let history = history(&[(100, 1000), (110, 2000), (120, 2500)]);
         assert_eq!(history.seconds_behind(KEY, 1500, at(120)), Some(15.0));
         assert_eq!(history.seconds_behind(KEY, 2250, at(121)), Some(6.0));
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn without_two_watermarks_nothing_is_known_but_that_all_is_read() {
+    fn nonzero_lag_needs_two_distinct_watermarks() {
         let history = history(&[(100, 1000), (110, 1000), (500, 1000)]);
         assert_eq!(history.seconds_behind(KEY, 999, at(500)), None);
         assert_eq!(history.seconds_behind(KEY, 1000, at(500)), Some(0.0));
@@ -130,21 +130,21 @@ mod tests {
     }
 
     #[test]
-    fn memory_is_bounded_and_a_partition_nobody_asks_for_is_forgotten() {
+    fn memory_is_bounded_and_unsampled_partitions_are_dropped() {
         let mut history = LagHistory::default();
         for second in 0..10_000 {
-            history.note(at(second), [(KEY, i64::try_from(second).unwrap() * 10)]);
-            history.note(at(second) + Duration::from_millis(200), [(KEY, i64::try_from(second).unwrap() * 10 + 2)]);
+            history.sample(at(second), [(KEY, i64::try_from(second).unwrap() * 10)]);
+            history.sample(at(second) + Duration::from_millis(200), [(KEY, i64::try_from(second).unwrap() * 10 + 2)]);
         }
-        assert!(history.notes[&KEY].len() <= NOTES);
+        assert!(history.samples[&KEY].len() <= MAX_SAMPLES);
         let behind = history.seconds_behind(KEY, 50_000, at(10_000)).unwrap();
         assert!((behind - 5_000.0).abs() < 2.0, "{behind}");
-        history.note(at(10_001), []);
+        history.sample(at(10_001), []);
         assert_eq!(history.seconds_behind(KEY, 50_000, at(10_001)), None);
     }
 
     #[test]
-    fn a_watermark_that_went_back_begins_anew() {
+    fn decreasing_watermark_resets_history() {
         let history = history(&[(100, 1000), (110, 2000), (120, 10)]);
         assert_eq!(history.seconds_behind(KEY, 5, at(120)), None);
     }

@@ -9,22 +9,22 @@ fn framed(body: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn an_announced_size_takes_no_room_before_its_bytes_arrive() {
+fn declared_size_is_not_allocated_before_data_arrives() {
     let mut frames = Frames::new(104_857_600);
     frames.buffer_for_read().extend_from_slice(&104_857_600_i32.to_be_bytes());
     assert_eq!(frames.next_frame(), Ok(None));
-    let room = frames.buffer_for_read().capacity();
-    assert!(room <= FIRST_STEP, "{room}");
+    let capacity = frames.buffer_for_read().capacity();
+    assert!(capacity <= FIRST_STEP, "{capacity}");
 }
 
 #[test]
-fn the_second_large_frame_gets_its_room_at_once() {
+fn second_large_frame_is_allocated_up_front() {
     let mut frames = Frames::new(1 << 20);
     let large = framed(&vec![7; 200_000]);
     frames.buffer_for_read().extend_from_slice(&large);
     assert_eq!(frames.next_frame().expect("valid").expect("whole").len(), 200_000);
     frames.buffer_for_read().extend_from_slice(&large[..10]);
-    assert_eq!(frames.wanted(), large.len() + WORTH_READING);
+    assert_eq!(frames.required_capacity(), large.len() + MIN_READ_BYTES);
 }
 
 #[test]
@@ -35,8 +35,8 @@ fn one_read_takes_a_large_frame_that_follows_another() {
     frames.buffer_for_read().extend_from_slice(&large);
     let first = frames.next_frame().expect("valid").expect("whole");
     assert!(frames.is_released(), "the buffer must not pin the first frame's memory");
-    let room = frames.ahead().expect("preallocates after a large frame");
-    frames.make_room(room);
+    let capacity = frames.ahead().expect("preallocates after a large frame");
+    frames.preallocate(capacity);
     let buffer = frames.buffer_for_read();
     assert!(buffer.capacity() > large.len() && buffer.capacity() < large.len() + 1024, "{}", buffer.capacity());
     let at = buffer.as_ptr();
@@ -53,7 +53,7 @@ fn one_read_takes_a_large_frame_that_follows_another() {
 }
 
 #[test]
-fn small_frames_share_room_until_the_connection_idles() {
+fn small_frames_share_a_buffer_until_idle() {
     let mut frames = Frames::new(1 << 20);
     assert!(frames.is_released());
     let mut kept = Vec::new();
@@ -61,8 +61,8 @@ fn small_frames_share_room_until_the_connection_idles() {
         frames.buffer_for_read().extend_from_slice(&framed(b"abcdefghij"));
         kept.push(frames.next_frame().expect("valid").expect("whole"));
     }
-    let room = frames.buffer.capacity();
-    assert!((1..=Frames::FIRST_READ).contains(&room), "{room}");
+    let capacity = frames.buffer.capacity();
+    assert!((1..=Frames::FIRST_READ).contains(&capacity), "{capacity}");
     frames.release();
     assert!(frames.is_released());
 }
@@ -74,11 +74,11 @@ fn small_frames_that_are_dropped_need_one_small_buffer() {
         frames.buffer_for_read().extend_from_slice(&framed(b"abcdefghij"));
         assert!(frames.next_frame().expect("valid").is_some());
     }
-    assert_eq!(frames.shared, 2 * SMALLEST);
+    assert_eq!(frames.shared, 2 * INITIAL_CAPACITY);
 }
 
 #[test]
-fn frames_that_wait_in_the_socket_come_together() {
+fn queued_frames_are_read_together() {
     let mut frames = Frames::new(1 << 20);
     let stream = framed(&[7; 1_150]).repeat(500);
     let (mut rest, mut reads) = (&stream[..], 0);
@@ -124,7 +124,7 @@ proptest! {
             let buffer = frames.buffer_for_read();
             let room = buffer.capacity() - buffer.len();
             prop_assert!(room > 0);
-            prop_assert!(buffer.capacity() <= Frames::FIRST_READ.max(2 * buffer.len()).max(2 * 20_004) + WORTH_READING);
+            prop_assert!(buffer.capacity() <= Frames::FIRST_READ.max(2 * buffer.len()).max(2 * 20_004) + MIN_READ_BYTES);
             let n = rest.len().min(*cuts.next().expect("cycle")).min(room);
             buffer.extend_from_slice(&rest[..n]);
             rest = &rest[n..];

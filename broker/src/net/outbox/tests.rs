@@ -49,11 +49,11 @@ async fn drain(mut outbox: Outbox) -> (Vec<u8>, io::Result<()>) {
         let mut received = Vec::new();
         client.read_to_end(&mut received).await.map(|_| received)
     });
-    let mut ended = Ok(());
+    let mut result = Ok(());
     {
         let (_, mut side) = stream.split();
-        while !outbox.is_empty() && ended.is_ok() {
-            ended = tokio::select! {
+        while !outbox.is_empty() && result.is_ok() {
+            result = tokio::select! {
                 biased;
                 written = outbox.write(&mut side, false) => written.map(drop),
                 // Cancel and restart the write, as a connection does when another event arrives.
@@ -62,7 +62,7 @@ async fn drain(mut outbox: Outbox) -> (Vec<u8>, io::Result<()>) {
         }
     }
     drop(stream);
-    (reader.await.unwrap().unwrap(), ended)
+    (reader.await.unwrap().unwrap(), result)
 }
 
 fn content(len: usize) -> Vec<u8> {
@@ -119,7 +119,7 @@ proptest! {
 }
 
 #[tokio::test]
-async fn a_file_that_was_cut_ends_the_connection() {
+async fn truncated_file_closes_the_connection() {
     let dir = tempfile::tempdir().unwrap();
     let disk = BlockingDisk::new(1);
     let real = file_on(&disk, &dir.path().join("segment"), &content(100_000));
@@ -133,14 +133,14 @@ async fn a_file_that_was_cut_ends_the_connection() {
             cold: false,
         });
         file.truncate(40_000).unwrap();
-        let (received, ended) = drain(outbox).await;
-        assert_eq!(ended.map_err(|error| error.kind()), Err(io::ErrorKind::UnexpectedEof));
+        let (received, result) = drain(outbox).await;
+        assert_eq!(result.map_err(|error| error.kind()), Err(io::ErrorKind::UnexpectedEof));
         assert!(received.len() <= 40_004, "no bytes past the end of the file are sent");
     }
 }
 
 #[tokio::test]
-async fn a_removed_file_is_sent_all_the_same() {
+async fn deleted_file_is_still_sent() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("segment");
     let disk = BlockingDisk::new(1);
@@ -148,36 +148,36 @@ async fn a_removed_file_is_sent_all_the_same() {
     let mut outbox = Outbox::default();
     outbox.push(Reply { chunks: vec![Chunk::File(FileRange::new(file, 1_000, 299_000))], charge: None, cold: false });
     disk.remove_file(&path).unwrap();
-    let (received, ended) = drain(outbox).await;
-    assert!(ended.is_ok());
+    let (received, result) = drain(outbox).await;
+    assert!(result.is_ok());
     assert_eq!(received, content(300_000)[1_000..]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn cold_replies_are_paced_beside_others() {
-    for (lively, cold) in [(true, true), (true, false), (false, true)] {
-        let (mut outbox, begun) = (Outbox::default(), Instant::now());
+async fn cold_responses_are_paced_when_other_clients_are_active() {
+    for (pace_cold, cold) in [(true, true), (true, false), (false, true)] {
+        let (mut outbox, start) = (Outbox::default(), Instant::now());
         for byte in [1, 2, 3] {
             outbox.push(Reply { chunks: vec![Bytes::from(vec![byte; 1_000]).into()], charge: None, cold });
         }
         let (mut stream, _client) = pair().await;
         let (_, mut side) = stream.split();
         while !outbox.is_empty() {
-            outbox.write(&mut side, lively).await.unwrap();
+            outbox.write(&mut side, pace_cold).await.unwrap();
         }
         let due = Duration::from_secs_f64(2_000.0 / COLD_RATE);
-        assert_eq!(begun.elapsed() >= due, lively && cold, "after {:?}", begun.elapsed());
+        assert_eq!(start.elapsed() >= due, pace_cold && cold, "after {:?}", start.elapsed());
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_read_quickly_while_alone_is_not_held_up_for_it() {
-    let (mut outbox, begun) = (Outbox::default(), Instant::now());
+async fn unpaced_reads_do_not_delay_later_responses() {
+    let (mut outbox, start) = (Outbox::default(), Instant::now());
     let (mut stream, _client) = pair().await;
     let (_, mut side) = stream.split();
-    for others in [false, false, true] {
+    for pace_cold in [false, false, true] {
         outbox.push(Reply { chunks: vec![Bytes::from(vec![0; 1_000]).into()], charge: None, cold: true });
-        outbox.write(&mut side, others).await.unwrap();
+        outbox.write(&mut side, pace_cold).await.unwrap();
     }
-    assert_eq!(begun.elapsed(), Duration::ZERO);
+    assert_eq!(start.elapsed(), Duration::ZERO);
 }

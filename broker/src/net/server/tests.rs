@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 
 use super::*;
 use crate::net::service::{Outcome, Reply, Started};
-use crate::net::transport::{Door, Network, Pipe};
+use crate::net::transport::{Network, NetworkListener, Pipe};
 
 /// Echoes each frame. Frames starting with `w` wait until the gate opens.
 #[derive(Default)]
@@ -67,12 +67,13 @@ async fn expect(stream: &mut (impl AsyncRead + Unpin), text: &str) {
 }
 
 #[tokio::test]
-async fn a_connection_moves_with_what_it_has_read_started_and_not_sent() {
+async fn migration_keeps_buffered_and_in_flight_requests() {
     let (workers, threads) = Workers::start(2).unwrap();
     let service = Arc::new(Echo::default());
     let mut listeners = BoundListeners::default();
-    let address =
-        listeners.bind("A", "127.0.0.1:0".parse().unwrap(), &SocketConfig::default(), &Entrance::default()).unwrap();
+    let address = listeners
+        .bind("A", "127.0.0.1:0".parse().unwrap(), &SocketConfig::default(), &ListenerSecurity::default())
+        .unwrap();
     let server = listeners.serve(config(), Arc::new(workers), Arc::clone(&service) as _, Arc::default());
     let mut streams = Vec::new();
     for _ in 0..4 {
@@ -89,8 +90,8 @@ async fn a_connection_moves_with_what_it_has_read_started_and_not_sent() {
     assert_eq!(*service.threads.lock(), BTreeSet::from(["net-0".to_owned()]));
     // The first thread is saturated, so two of the four connections migrate on their next event.
     for _ in 0..3 {
-        server.state.seats.tick(0.1, &[1.0, 0.0], 2.0);
-        server.state.seats.touch();
+        server.state.assignments.tick(0.1, &[1.0, 0.0], 2.0);
+        server.state.assignments.touch();
     }
     for stream in &mut streams {
         stream.write_all(&frame("is not whole yet")[9..]).await.unwrap();
@@ -115,18 +116,18 @@ async fn a_connection_moves_with_what_it_has_read_started_and_not_sent() {
 
 /// Echoes each frame and signals when it receives "the first one".
 #[derive(Default)]
-struct Nudge {
-    asked: Notify,
+struct SignalingEcho {
+    received: Notify,
 }
 
-impl Service for Nudge {
+impl Service for SignalingEcho {
     fn is_pipelined(&self, _: &[u8]) -> bool {
         true
     }
 
     fn call(&self, _: &Arc<ConnectionInfo>, frame: Bytes) -> Started {
         if &frame[..] == b"the first one" {
-            self.asked.notify_one();
+            self.received.notify_one();
         }
         Started::Done(reply(&frame))
     }
@@ -137,8 +138,8 @@ impl Service for Nudge {
 struct OneConnection(Mutex<Option<DuplexStream>>);
 
 impl Network for OneConnection {
-    fn bind(&self, address: SocketAddr) -> io::Result<Box<dyn Door>> {
-        Ok(Box::new(OneDoor { address, waiting: Mutex::new(self.0.lock().take()) }))
+    fn bind(&self, address: SocketAddr) -> io::Result<Box<dyn NetworkListener>> {
+        Ok(Box::new(OneShotListener { address, waiting: Mutex::new(self.0.lock().take()) }))
     }
 
     fn connect<'a>(&'a self, _: &'a str, _: u16) -> BoxFuture<'a, io::Result<Pipe>> {
@@ -147,12 +148,12 @@ impl Network for OneConnection {
 }
 
 #[derive(Debug)]
-struct OneDoor {
+struct OneShotListener {
     address: SocketAddr,
     waiting: Mutex<Option<DuplexStream>>,
 }
 
-impl Door for OneDoor {
+impl NetworkListener for OneShotListener {
     fn address(&self) -> SocketAddr {
         self.address
     }
@@ -169,12 +170,14 @@ impl Door for OneDoor {
 }
 
 #[tokio::test]
-async fn in_a_crowd_what_comes_meanwhile_is_answered_with_the_same_write() {
-    let service = Arc::new(Nudge::default());
+async fn responses_are_coalesced_under_load() {
+    let service = Arc::new(SignalingEcho::default());
     let (mut stream, other_end) = tokio::io::duplex(4096);
     let network = OneConnection(Mutex::new(Some(other_end)));
     let mut listeners = BoundListeners::of(Transport::StandIn(Arc::new(network)));
-    listeners.bind("A", "127.0.0.1:9092".parse().unwrap(), &SocketConfig::default(), &Entrance::default()).unwrap();
+    listeners
+        .bind("A", "127.0.0.1:9092".parse().unwrap(), &SocketConfig::default(), &ListenerSecurity::default())
+        .unwrap();
     let server = listeners.serve(config(), Arc::new(Workers::current()), Arc::clone(&service) as _, Arc::default());
     let client = async move {
         for _ in 0..100 {
@@ -182,7 +185,7 @@ async fn in_a_crowd_what_comes_meanwhile_is_answered_with_the_same_write() {
             expect(&mut stream, "nobody waits for more").await;
         }
         stream.write_all(&frame("the first one")).await.unwrap();
-        service.asked.notified().await;
+        service.received.notified().await;
         stream.write_all(&frame("the second one")).await.unwrap();
         let mut bytes = [0; 100];
         let read = stream.read(&mut bytes).await.unwrap();

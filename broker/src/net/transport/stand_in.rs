@@ -16,14 +16,14 @@ pub trait Network: Send + Sync + fmt::Debug + 'static {
     ///
     /// # Errors
     /// Fails in the same cases as binding a socket.
-    fn bind(&self, address: SocketAddr) -> io::Result<Box<dyn Door>>;
+    fn bind(&self, address: SocketAddr) -> io::Result<Box<dyn NetworkListener>>;
 
     /// Connects to a host.
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Pipe>>;
 }
 
 /// A listener on a simulated network.
-pub trait Door: Send + Sync + fmt::Debug + 'static {
+pub trait NetworkListener: Send + Sync + fmt::Debug + 'static {
     /// Returns the bound address, including the port chosen for port 0.
     fn address(&self) -> SocketAddr;
 

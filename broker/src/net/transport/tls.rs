@@ -14,14 +14,14 @@ use tokio::io::Interest;
 use tokio::net::TcpStream;
 
 /// Maximum encrypted bytes buffered ahead of the socket.
-const AHEAD: usize = 256 << 10;
+const WRITE_BUFFER_LIMIT: usize = 256 << 10;
 
 /// TLS session state, without the socket.
 #[derive(Debug)]
 pub(super) struct Session {
     tls: ServerConnection,
     /// Bytes accepted for writing but not yet reported to the caller, whose write may have been cancelled.
-    taken: usize,
+    unreported: usize,
 }
 
 /// A socket with a session.
@@ -32,15 +32,15 @@ pub(super) struct TlsSocket {
 }
 
 /// Adapts the socket to non-blocking `Read` and `Write`.
-struct Now<'a>(&'a TcpStream);
+struct NonBlocking<'a>(&'a TcpStream);
 
-impl Read for Now<'_> {
+impl Read for NonBlocking<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.0.try_read(buffer)
     }
 }
 
-impl Write for Now<'_> {
+impl Write for NonBlocking<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.try_write(bytes)
     }
@@ -55,7 +55,7 @@ impl Write for Now<'_> {
 }
 
 /// Maps `WouldBlock` to `None`.
-fn at_once<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+fn none_if_blocked<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(None),
         result => result.map(Some),
@@ -65,14 +65,14 @@ fn at_once<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 impl Session {
     pub(super) fn new(config: Arc<ServerConfig>) -> io::Result<Box<Self>> {
         let mut tls = ServerConnection::new(config).map_err(io::Error::other)?;
-        tls.set_buffer_limit(Some(AHEAD));
-        Ok(Box::new(Self { tls, taken: 0 }))
+        tls.set_buffer_limit(Some(WRITE_BUFFER_LIMIT));
+        Ok(Box::new(Self { tls, unreported: 0 }))
     }
 
     /// Writes pending TLS records. Returns whether all were written.
     fn flush(&mut self, socket: &TcpStream) -> io::Result<bool> {
         while self.tls.wants_write() {
-            if at_once(self.tls.write_tls(&mut Now(socket)))?.is_none() {
+            if none_if_blocked(self.tls.write_tls(&mut NonBlocking(socket)))?.is_none() {
                 return Ok(false);
             }
         }
@@ -81,7 +81,7 @@ impl Session {
 
     /// Reads and processes the available TLS records.
     fn receive(&mut self, socket: &TcpStream) -> io::Result<()> {
-        if at_once(self.tls.read_tls(&mut Now(socket)))?.is_none() {
+        if none_if_blocked(self.tls.read_tls(&mut NonBlocking(socket)))?.is_none() {
             return Ok(());
         }
         if let Err(error) = self.tls.process_new_packets() {
@@ -93,8 +93,8 @@ impl Session {
     }
 
     /// Returns the number of decrypted, unread bytes: 0 at EOF, or `None` if no data is available yet.
-    fn plain(&mut self) -> io::Result<Option<usize>> {
-        match at_once(self.tls.reader().fill_buf().map(<[u8]>::len)) {
+    fn plaintext_len(&mut self) -> io::Result<Option<usize>> {
+        match none_if_blocked(self.tls.reader().fill_buf().map(<[u8]>::len)) {
             // Treat a missing close_notify as EOF. Frames are length-prefixed, so a truncation attack is still
             // detected.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(Some(0)),
@@ -103,14 +103,14 @@ impl Session {
     }
 
     fn read(&mut self, buffer: &mut BytesMut) -> io::Result<Option<usize>> {
-        let Some(there) = self.plain()? else { return Ok(None) };
-        let room = (buffer.capacity() - buffer.len()).min(there);
-        if room > 0 {
+        let Some(available) = self.plaintext_len()? else { return Ok(None) };
+        let len = (buffer.capacity() - buffer.len()).min(available);
+        if len > 0 {
             let mut reader = self.tls.reader();
-            buffer.extend_from_slice(&reader.fill_buf()?[..room]);
-            reader.consume(room);
+            buffer.extend_from_slice(&reader.fill_buf()?[..len]);
+            reader.consume(len);
         }
-        Ok(Some(room))
+        Ok(Some(len))
     }
 }
 
@@ -125,8 +125,8 @@ impl TlsSocket {
 
     /// See [`ReadSide::readable`](super::ReadSide::readable).
     pub(super) async fn readable(&self) -> io::Result<()> {
-        while self.session.lock().plain()?.is_none() {
-            self.more().await?;
+        while self.session.lock().plaintext_len()?.is_none() {
+            self.wait_for_input().await?;
         }
         Ok(())
     }
@@ -137,14 +137,14 @@ impl TlsSocket {
             if let Some(read) = self.session.lock().read(buffer)? {
                 return Ok(read);
             }
-            self.more().await?;
+            self.wait_for_input().await?;
         }
     }
 
     /// Waits for incoming data, flushing pending TLS protocol messages in the meantime.
-    async fn more(&self) -> io::Result<()> {
-        let has_to_say = !self.session.lock().flush(&self.socket)?;
-        let interest = if has_to_say { Interest::READABLE | Interest::WRITABLE } else { Interest::READABLE };
+    async fn wait_for_input(&self) -> io::Result<()> {
+        let has_pending_output = !self.session.lock().flush(&self.socket)?;
+        let interest = if has_pending_output { Interest::READABLE | Interest::WRITABLE } else { Interest::READABLE };
         let ready = self.socket.ready(interest).await?;
         if ready.is_readable() {
             self.session.lock().receive(&self.socket)?;
@@ -158,11 +158,11 @@ impl TlsSocket {
         loop {
             {
                 let mut session = self.session.lock();
-                if session.taken == 0 {
-                    session.taken = session.tls.writer().write_vectored(slices)?;
+                if session.unreported == 0 {
+                    session.unreported = session.tls.writer().write_vectored(slices)?;
                 }
-                if session.flush(&self.socket)? && session.taken > 0 {
-                    return Ok(std::mem::take(&mut session.taken));
+                if session.flush(&self.socket)? && session.unreported > 0 {
+                    return Ok(std::mem::take(&mut session.unreported));
                 }
             }
             self.socket.writable().await?;
@@ -189,7 +189,7 @@ mod tests {
 
     use super::super::{SocketConfig, Stream, Transport};
     use super::*;
-    use crate::security::tls::{KeyStore, Shown};
+    use crate::security::tls::{CertResolver, KeyStore};
 
     const PEM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/localhost.pem");
     /// More than the socket and session buffers hold.
@@ -238,8 +238,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn bytes_come_and_go_also_when_the_connection_moves() {
-        let tls = Shown::read(KeyStore::File(PEM.into())).unwrap().server_config().unwrap();
+    async fn tls_session_survives_migration() {
+        let tls = CertResolver::read(KeyStore::File(PEM.into())).unwrap().server_config().unwrap();
         let listener = Transport::System.bind("127.0.0.1:0".parse().unwrap(), &SocketConfig::default()).unwrap();
         let listener = listener.with_tls(Some(tls));
         let address = listener.address();
@@ -252,8 +252,8 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_no_tls_is_an_error_and_is_told_so() {
-        let tls = Shown::read(KeyStore::File(PEM.into())).unwrap().server_config().unwrap();
+    async fn plaintext_input_fails_with_an_alert() {
+        let tls = CertResolver::read(KeyStore::File(PEM.into())).unwrap().server_config().unwrap();
         let listener = Transport::System.bind("127.0.0.1:0".parse().unwrap(), &SocketConfig::default()).unwrap();
         let listener = listener.with_tls(Some(tls));
         let mut client = std::net::TcpStream::connect(listener.address()).unwrap();
@@ -262,9 +262,9 @@ mod tests {
         let error = stream.split().0.readable().await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{error}");
         drop(stream);
-        let mut told = Vec::new();
+        let mut received = Vec::new();
         // Closing a socket with unread data may reset the connection.
-        let _ = client.read_to_end(&mut told);
-        assert!(told.is_empty() || told[0] == 21, "an alert: {told:?}");
+        let _ = client.read_to_end(&mut received);
+        assert!(received.is_empty() || received[0] == 21, "an alert: {received:?}");
     }
 }

@@ -8,8 +8,13 @@ fn producer(epoch: i16) -> ProducerEpoch {
     ProducerEpoch { id: 7, epoch }
 }
 
-impl World {
-    fn append_admitted(&self, epoch: i16, base_sequence: i32, admission: Admission) -> Result<Appended, AppendError> {
+impl Fixture {
+    fn append_admitted(
+        &self,
+        epoch: i16,
+        base_sequence: i32,
+        admission: VerificationGuard,
+    ) -> Result<Appended, AppendError> {
         let options = BatchOptions {
             producer_id: 7,
             producer_epoch: epoch,
@@ -19,7 +24,7 @@ impl World {
         };
         let mut builder = BatchBuilder::new(options);
         builder.push(NewRecord { timestamp: NOW, value: Some(b"v"), ..NewRecord::default() }).unwrap();
-        let how = ClientAppend { admission: Some(admission), ..produced(true) };
+        let how = ClientAppend { admission: Some(admission), ..append_options(true) };
         self.partition.append_client(Some(builder.build().unwrap().into()), how, NOW)
     }
 
@@ -33,7 +38,7 @@ impl World {
     }
 }
 
-fn leader() -> World {
+fn leader() -> Fixture {
     leading(goatq_storage::config::LogConfig::default().durability)
 }
 

@@ -6,7 +6,7 @@ use super::*;
 const NOW: i64 = 1_700_000_000_000;
 
 fn validate(batch: Batch, config: &TopicConfig, now_ms: i64) -> Result<Accepted, Refusal> {
-    super::validate(batch, config, Pace::Thorough, now_ms)
+    super::validate(batch, config, ValidationMode::Thorough, now_ms)
 }
 
 fn config() -> TopicConfig {
@@ -96,7 +96,7 @@ fn a_plain_batch_is_accepted_untouched() {
 }
 
 #[test]
-fn headers_that_lie() {
+fn inconsistent_headers_are_rejected() {
     let good = batch(&[(NOW, None, "a"), (NOW, None, "b")]);
     let cases: [(&str, usize, Vec<u8>); 7] = [
         ("base offset", 0, 1_i64.to_be_bytes().to_vec()),
@@ -120,7 +120,7 @@ fn headers_that_lie() {
 }
 
 #[test]
-fn size_counts_before_anything_else_in_the_batch() {
+fn size_is_checked_before_crc() {
     let config = TopicConfig { max_message_bytes: 100, ..config() };
     let large = batch(&[(NOW, None, &"x".repeat(100))]);
     let mut broken = large.to_bytes().to_vec();
@@ -129,7 +129,7 @@ fn size_counts_before_anything_else_in_the_batch() {
 }
 
 #[test]
-fn time_stamps_far_from_now() {
+fn out_of_range_timestamps_are_rejected() {
     let refused = validate(batch(&[(NOW, None, "a"), (NOW + 3_600_001, None, "b")]), &config(), NOW);
     let refused = refused.expect_err("an hour ahead");
     assert_eq!((refused.kind, refused.records[0].0), (RefusalKind::Timestamp, 1));
@@ -139,8 +139,8 @@ fn time_stamps_far_from_now() {
     let hidden = compressed(Compression::Gzip, &[(NOW, None, "a"), (NOW - 1001, None, "b")]);
     assert_eq!(kind(validate(hidden, &strict, NOW)), RefusalKind::Timestamp);
     // With LogAppendTime, record timestamps are not checked.
-    let own = TopicConfig { log_append_time: true, ..strict };
-    assert!(validate(batch(&[(NOW + 9_999_999, None, "a")]), &own, NOW).is_ok());
+    let append_time = TopicConfig { log_append_time: true, ..strict };
+    assert!(validate(batch(&[(NOW + 9_999_999, None, "a")]), &append_time, NOW).is_ok());
 }
 
 #[test]
@@ -232,12 +232,12 @@ fn log_append_time_is_the_brokers() {
 }
 
 #[test]
-fn only_the_broker_may_say_that_time_is_its_own() {
+fn only_the_broker_may_set_log_append_time() {
     let good = batch(&[(NOW, None, "a"), (NOW + 5, None, "b")]);
     let flagged = forged(&good, 21, &8_i16.to_be_bytes());
     assert_eq!(validate(flagged.clone(), &config(), NOW).expect("accepted").batch, good);
-    let own = TopicConfig { log_append_time: true, ..config() };
-    assert_eq!(kind(validate(flagged, &own, NOW)), RefusalKind::Timestamp);
+    let append_time = TopicConfig { log_append_time: true, ..config() };
+    assert_eq!(kind(validate(flagged, &append_time, NOW)), RefusalKind::Timestamp);
 }
 
 #[test]
@@ -301,8 +301,9 @@ fn a_batch_may_not_outgrow_its_limit_by_conversion() {
 }
 
 #[test]
-fn what_inflates_to_much_is_left_to_a_thread_that_has_time() {
-    let inline = |batch: &Batch, config: &TopicConfig| super::validate(batch.clone(), config, Pace::InPassing, NOW);
+fn large_decompression_is_deferred() {
+    let inline =
+        |batch: &Batch, config: &TopicConfig| super::validate(batch.clone(), config, ValidationMode::InPassing, NOW);
     let zeros = |codec, len| compressed(codec, &[(NOW, None, &"0".repeat(len))]);
     assert!(inline(&zeros(Compression::Snappy, 1 << 20), &config()).is_ok());
     // The first exceeds the size, the second the ratio.
@@ -315,7 +316,7 @@ fn what_inflates_to_much_is_left_to_a_thread_that_has_time() {
 }
 
 #[test]
-fn what_is_compressed_again_has_to_fit_into_memory() {
+fn recompression_memory_is_bounded() {
     let zeros = "0".repeat(1 << 20);
     let batch = compressed(Compression::Zstd, &[(NOW, None, &zeros)]);
     let small = TopicConfig {

@@ -36,12 +36,12 @@ proptest! {
             let parted = parted.filter(|(epoch, end)| *epoch < asked.last_epoch || *end < asked.offset);
             match parted {
                 Some((epoch, end_offset)) => {
-                    let objection = Objection::Diverging { epoch, end_offset };
-                    match follower.on_objection(&asked, objection, &mine, Duration::ZERO) {
+                    let objection = FetchRejection::Diverging { epoch, end_offset };
+                    match follower.on_rejection(&asked, objection, &mine, Duration::ZERO) {
                         Step::Truncate(end) => {
                             prop_assert!(end < mine.end());
                             prop_assert!(end >= i64::try_from(common).unwrap_or(0).min(theirs.end()));
-                            mine.cut(end);
+                            mine.truncate(end);
                         }
                         other => prop_assert!(false, "{other:?}"),
                     }

@@ -25,7 +25,7 @@ pub struct IsrProposal {
 
 /// The outcome of a proposal.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum IsrAnswer {
+pub enum IsrResponse {
     /// The controller applied the proposal.
     Altered {
         /// The new partition epoch.
@@ -97,7 +97,7 @@ impl IsrState {
 
     /// Applies a committed ISR if its partition epoch is newer, discarding any pending proposal. Returns whether it was
     /// newer.
-    pub(super) fn decided(&mut self, partition_epoch: i32, isr: &[i32]) -> bool {
+    pub(super) fn on_committed(&mut self, partition_epoch: i32, isr: &[i32]) -> bool {
         if partition_epoch <= self.partition_epoch {
             return false;
         }
@@ -106,33 +106,33 @@ impl IsrState {
     }
 
     /// Handles the response to a proposal and returns the next proposal to send, if any.
-    pub(super) fn answered(
+    pub(super) fn on_response(
         &mut self,
         leader_epoch: i32,
-        asked: &IsrProposal,
-        answer: IsrAnswer,
+        sent: &IsrProposal,
+        response: IsrResponse,
     ) -> Option<IsrProposal> {
-        if let IsrAnswer::Altered { partition_epoch, isr } = &answer {
-            self.decided(*partition_epoch, isr);
+        if let IsrResponse::Altered { partition_epoch, isr } = &response {
+            self.on_committed(*partition_epoch, isr);
             return None;
         }
         let pending = self.pending.clone()?;
-        let is_about_it = asked.partition_epoch == self.partition_epoch && asked.isr == pending.isr;
-        if !is_about_it || asked.attempt != pending.attempt {
+        let matches_pending = sent.partition_epoch == self.partition_epoch && sent.isr == pending.isr;
+        if !matches_pending || sent.attempt != pending.attempt {
             return None;
         }
-        let again = |isr| Pending { isr, attempt: pending.attempt.saturating_add(1), added: pending.added };
-        match answer {
-            IsrAnswer::Unanswered => Some(self.propose(leader_epoch, again(pending.isr.clone()))),
-            IsrAnswer::Ineligible if pending.attempt > 1 => {
-                let decided = self.committed.iter().map(|id| (*id, super::UNKNOWN_EPOCH)).collect();
-                Some(self.propose(leader_epoch, again(decided)))
+        let retry = |isr| Pending { isr, attempt: pending.attempt.saturating_add(1), added: pending.added };
+        match response {
+            IsrResponse::Unanswered => Some(self.propose(leader_epoch, retry(pending.isr.clone()))),
+            IsrResponse::Ineligible if pending.attempt > 1 => {
+                let committed = self.committed.iter().map(|id| (*id, super::UNKNOWN_EPOCH)).collect();
+                Some(self.propose(leader_epoch, retry(committed)))
             }
-            IsrAnswer::Ineligible => {
+            IsrResponse::Ineligible => {
                 self.pending = None;
                 None
             }
-            IsrAnswer::Superseded | IsrAnswer::Altered { .. } => None,
+            IsrResponse::Superseded | IsrResponse::Altered { .. } => None,
         }
     }
 }

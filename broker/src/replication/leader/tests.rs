@@ -21,10 +21,10 @@ fn fetch(node: i32, offset: i64) -> FollowerFetch {
     FollowerFetch { node, broker_epoch: 5, offset, log_start: 0 }
 }
 
-const KNOWN: Option<Standing> = Some(Standing { epoch: 5, may_join: true });
+const KNOWN: Option<BrokerStatus> = Some(BrokerStatus { epoch: 5, may_join: true });
 
 #[test]
-fn alone_the_durable_end_is_the_high_watermark() {
+fn sole_isr_member_commits_at_its_durable_end() {
     let mut leader = leader(&[1]);
     assert_eq!(leader.on_durable(12), Some(12));
     assert_eq!(leader.on_durable(12), None);
@@ -34,7 +34,7 @@ fn alone_the_durable_end_is_the_high_watermark() {
 }
 
 #[test]
-fn a_leader_whose_disk_is_slow_leaves_it_to_the_others() {
+fn leader_with_slow_disk_leaves_the_isr() {
     let mut leader = leader(&[1, 2, 3]);
     let at = |seconds| NOW + Duration::from_secs(seconds);
     let synced = |leader: &mut Leader, id, offset, now| drop(leader.on_fetch(fetch(id, offset), 20, KNOWN, now));
@@ -48,8 +48,8 @@ fn a_leader_whose_disk_is_slow_leaves_it_to_the_others() {
     assert_eq!(leader.on_tick(20, |_| KNOWN, at(20)).proposal, None);
     leader.on_durable(16);
     assert_eq!(leader.on_tick(20, |_| KNOWN, at(25)).proposal, None);
-    let asked = leader.on_tick(20, |_| KNOWN, at(28)).proposal.expect("7.5 seconds have passed");
-    assert_eq!(asked.isr, [(2, 5), (3, 5)]);
+    let sent = leader.on_tick(20, |_| KNOWN, at(28)).proposal.expect("7.5 seconds have passed");
+    assert_eq!(sent.isr, [(2, 5), (3, 5)]);
     // The leader still counts toward the high watermark until the controller agrees.
     assert_eq!(leader.high_watermark(), 16);
     assert_eq!(leader.on_tick(20, |_| KNOWN, at(29)).proposal, None);
@@ -70,11 +70,11 @@ fn a_follower_whose_disk_is_slow_does_not_hold_up_the_others() {
     drop(leader.on_fetch(fetch(2, 30), 30, KNOWN, at(11)));
     assert_eq!(leader.on_tick(30, |_| KNOWN, at(12)).proposal, None);
     assert_eq!(leader.on_tick(30, |_| KNOWN, at(19)).proposal, None);
-    let asked = leader.on_tick(30, |_| KNOWN, at(20)).proposal.expect("7.5 seconds have passed");
-    assert_eq!(asked.isr, [(1, UNKNOWN_EPOCH), (2, 5)]);
+    let sent = leader.on_tick(30, |_| KNOWN, at(20)).proposal.expect("7.5 seconds have passed");
+    assert_eq!(sent.isr, [(1, UNKNOWN_EPOCH), (2, 5)]);
     assert_eq!(leader.high_watermark(), 20);
-    let left = IsrAnswer::Altered { partition_epoch: 1, isr: vec![1, 2] };
-    assert_eq!(leader.on_isr_answer(&asked, left).high_watermark, Some(30));
+    let shrunk = IsrResponse::Altered { partition_epoch: 1, isr: vec![1, 2] };
+    assert_eq!(leader.on_isr_response(&sent, shrunk).high_watermark, Some(30));
     // The high watermark does not wait for a slow replica: this one needs eight seconds to reach the log end of its
     // previous fetch.
     leader.on_durable(40);
@@ -103,7 +103,7 @@ fn a_slow_leader_stays_where_others_are_too_few() {
     let _ = leader.on_min_insync(2);
     assert_eq!(leader.on_tick(20, |_| KNOWN, at(20)).proposal, None);
     // The leader also stays if a follower is not eligible to lead.
-    let stopping = Some(Standing { epoch: 5, may_join: false });
+    let stopping = Some(BrokerStatus { epoch: 5, may_join: false });
     assert_eq!(leader.on_tick(20, |_| stopping, at(30)).proposal, None);
     assert!(leader.on_tick(20, |_| KNOWN, at(30)).proposal.is_some());
 }
@@ -126,8 +126,8 @@ proptest! {
                     Some(proposal) => {
                         let isr = proposal.isr.iter().map(|(id, _)| *id).collect();
                         let partition_epoch = proposal.partition_epoch + 1;
-                        let answers = [IsrAnswer::Ineligible, IsrAnswer::Altered { partition_epoch, isr }];
-                        leader.on_isr_answer(&proposal, answers[usize::from(event - 4)].clone())
+                        let answers = [IsrResponse::Ineligible, IsrResponse::Altered { partition_epoch, isr }];
+                        leader.on_isr_response(&proposal, answers[usize::from(event - 4)].clone())
                     }
                 },
             };
@@ -148,15 +148,15 @@ proptest! {
 }
 
 #[test]
-fn records_are_gone_when_no_living_replica_has_them() {
+fn low_watermark_covers_only_live_replicas() {
     let mut leader = leader(&[1, 2, 3]);
-    let lives = |_| true;
-    assert_eq!(leader.low_watermark(8, lives), -1, "no follower has reported its log start offset");
+    let is_alive = |_| true;
+    assert_eq!(leader.low_watermark(8, is_alive), -1, "no follower has reported its log start offset");
     for (node, log_start) in [(2, 8), (3, 5)] {
         let fetch = FollowerFetch { log_start, ..fetch(node, 10) };
         let _ = leader.on_fetch(fetch, 10, KNOWN, NOW).unwrap();
     }
-    assert_eq!(leader.low_watermark(8, lives), 5);
+    assert_eq!(leader.low_watermark(8, is_alive), 5);
     assert_eq!(leader.low_watermark(8, |node| node != 3), 8, "dead brokers are ignored");
     assert_eq!((leader.log_start_of(3), leader.log_start_of(9)), (Some(5), None));
 }

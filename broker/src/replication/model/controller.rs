@@ -1,12 +1,12 @@
 //! The model's controller: one partition and its brokers, driven by the real controller logic.
 
 use goatq_controller::decide::alter_partition::{AlterPartitionError, NewIsr, check_isr};
-use goatq_controller::election::{Change, Returning};
+use goatq_controller::election::{Change, RestartState};
 use goatq_controller::image::PartitionImage;
 use goatq_controller::record::NO_LEADER_CHANGE;
 use goatq_protocol::Uuid;
 
-use super::super::leader::{IsrAnswer, IsrProposal};
+use super::super::leader::{IsrProposal, IsrResponse};
 use super::world::{Fault, Scope};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -78,7 +78,7 @@ impl Metadata {
     pub(super) fn fence(&mut self, id: i32, scope: &Scope) {
         self.brokers[index(id)].fenced = true;
         let alive = self.alive();
-        self.change(scope, |change| change.gone(id, alive));
+        self.change(scope, |change| change.offline(id, alive));
     }
 
     pub(super) fn unfence(&mut self, id: i32, scope: &Scope) {
@@ -94,12 +94,12 @@ impl Metadata {
         let alive = self.alive();
         let others = |other| other != id && alive(other);
         let trusted = scope.fault == Some(Fault::LossyStaysEligible);
-        let returning = if trusted { Returning::Complete } else { scope.disks.returning() };
+        let returning = if trusted { RestartState::Complete } else { scope.disks.returning() };
         self.change(scope, |change| change.restarted(id, returning, others).ready(&alive));
     }
 
     /// Handles a leader's ISR proposal.
-    pub(super) fn alter(&mut self, from: i32, proposal: &IsrProposal, scope: &Scope) -> IsrAnswer {
+    pub(super) fn alter(&mut self, from: i32, proposal: &IsrProposal, scope: &Scope) -> IsrResponse {
         let mut new = NewIsr {
             topic_id: Uuid::ZERO,
             partition: 0,
@@ -122,10 +122,10 @@ impl Metadata {
                 let alive = self.alive();
                 self.change(scope, |change| change.in_sync(isr.clone(), alive));
                 self.partition_epoch = before + 1;
-                IsrAnswer::Altered { partition_epoch: self.partition_epoch, isr }
+                IsrResponse::Altered { partition_epoch: self.partition_epoch, isr }
             }
-            Err(AlterPartitionError::Ineligible(_)) => IsrAnswer::Ineligible,
-            Err(_) => IsrAnswer::Superseded,
+            Err(AlterPartitionError::Ineligible(_)) => IsrResponse::Ineligible,
+            Err(_) => IsrResponse::Superseded,
         }
     }
 }

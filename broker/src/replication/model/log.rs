@@ -25,7 +25,7 @@ fn len(offset: i64) -> usize {
 }
 
 impl ModelLog {
-    pub(in super::super) fn cut(&mut self, end: i64) {
+    pub(in super::super) fn truncate(&mut self, end: i64) {
         self.records.truncate(len(end - self.start));
         self.durable = self.records.len();
     }
@@ -64,12 +64,12 @@ impl ReplicaLog for ModelLog {
     }
 
     fn end_of_epoch(&self, epoch: i32) -> Option<(i32, i64)> {
-        let behind = self.records.iter().position(|record| record.epoch > epoch);
-        let Some(behind) = behind else {
+        let next_epoch_start = self.records.iter().position(|record| record.epoch > epoch);
+        let Some(next_epoch_start) = next_epoch_start else {
             return (self.last_epoch() == Some(epoch)).then(|| (epoch, self.end()));
         };
-        let known = behind.checked_sub(1).map_or(epoch, |before| self.records[before].epoch);
-        Some((known, self.start + offset(behind)))
+        let known = next_epoch_start.checked_sub(1).map_or(epoch, |before| self.records[before].epoch);
+        Some((known, self.start + offset(next_epoch_start)))
     }
 }
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::super::follower::{FetchPosition, Follower, Objection, ReplicaLog, Step};
+use super::super::follower::{FetchPosition, FetchRejection, Follower, ReplicaLog, Step};
 use super::super::leader::{
-    Effects, FollowerFetch, IsrAnswer, IsrProposal, Leader, LeaderStart, Replicas, Standing, has_diverged,
+    BrokerStatus, Effects, FollowerFetch, IsrProposal, IsrResponse, Leader, LeaderStart, Replicas, has_diverged,
 };
 use super::controller::{Broker, Metadata, index};
 use super::log::{ModelLog, Record, spans};
@@ -14,7 +14,7 @@ use super::world::{Fault, Scope};
 pub(super) const NOW: Duration = Duration::from_secs(1);
 pub(super) const LATE: Duration = Duration::from_secs(100);
 const MAX_LAG: Duration = Duration::from_secs(10);
-const NO_PAUSE: Duration = Duration::ZERO;
+const NO_BACKOFF: Duration = Duration::ZERO;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) enum Role {
@@ -24,7 +24,7 @@ pub(super) enum Role {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(super) enum Answer {
+pub(super) enum Response {
     Records { records: Vec<Record>, high_watermark: i64 },
     Diverging { epoch: i32, end_offset: i64 },
 }
@@ -42,14 +42,14 @@ pub(super) struct Node {
     pub(super) high_watermark: i64,
     pub(super) role: Role,
     /// The in-flight proposal.
-    pub(super) asked: Option<IsrProposal>,
+    pub(super) sent: Option<IsrProposal>,
     /// Why the node halted the partition.
     pub(super) halted: Option<String>,
 }
 
-fn standing(brokers: &[Broker], id: i32) -> Option<Standing> {
+fn broker_status(brokers: &[Broker], id: i32) -> Option<BrokerStatus> {
     let broker = brokers.get(index(id))?;
-    Some(Standing { epoch: broker.epoch, may_join: !broker.fenced })
+    Some(BrokerStatus { epoch: broker.epoch, may_join: !broker.fenced })
 }
 
 impl Node {
@@ -64,22 +64,22 @@ impl Node {
             log: ModelLog::default(),
             high_watermark: 0,
             role: Role::Idle,
-            asked: None,
+            sent: None,
             halted: None,
         }
     }
 
     /// Applies effects and returns the proposal to send, if any.
-    pub(super) fn take(&mut self, effects: Effects, scope: &Scope) -> Option<IsrProposal> {
+    pub(super) fn apply_effects(&mut self, effects: Effects, scope: &Scope) -> Option<IsrProposal> {
         if let Some(high_watermark) = effects.high_watermark {
             self.high_watermark = high_watermark;
         }
         let proposal = effects.proposal?;
-        self.asked = Some(proposal.clone());
+        self.sent = Some(proposal.clone());
         if scope.fault == Some(Fault::PendingIsrIgnored)
             && let Role::Leads(leader) = &mut self.role
         {
-            let forgotten = leader.on_isr_answer(&proposal, IsrAnswer::Ineligible);
+            let forgotten = leader.on_isr_response(&proposal, IsrResponse::Ineligible);
             self.high_watermark = forgotten.high_watermark.unwrap_or(self.high_watermark);
         }
         Some(proposal)
@@ -90,7 +90,7 @@ impl Node {
         if scope.fault == Some(Fault::LeaderCountsUnsynced) { self.log.end() } else { self.log.durable_end() }
     }
 
-    pub(super) fn learn(&mut self, metadata: &Metadata, version: usize, scope: &Scope) -> Option<IsrProposal> {
+    pub(super) fn apply_metadata(&mut self, metadata: &Metadata, version: usize, scope: &Scope) -> Option<IsrProposal> {
         self.seen = version;
         self.brokers.clone_from(&metadata.brokers);
         let replicas = metadata.replicas();
@@ -109,7 +109,7 @@ impl Node {
                 Effects::default()
             }
         };
-        self.take(effects, scope)
+        self.apply_effects(effects, scope)
     }
 
     fn lead(&mut self, replicas: Replicas<'_>, scope: &Scope) -> Effects {
@@ -123,40 +123,40 @@ impl Node {
             max_lag: MAX_LAG,
         };
         let (leader, effects) = Leader::new(start, replicas, NOW);
-        (self.role, self.asked) = (Role::Leads(leader), None);
+        (self.role, self.sent) = (Role::Leads(leader), None);
         effects
     }
 
     fn follow(&mut self, metadata: &Metadata, scope: &Scope) {
         if scope.fault == Some(Fault::TruncationToHighWatermark) {
-            self.log.cut(self.high_watermark.min(self.log.end()));
+            self.log.truncate(self.high_watermark.min(self.log.end()));
         }
-        let follower = Follower::new(metadata.leader_epoch, self.high_watermark, NO_PAUSE);
+        let follower = Follower::new(metadata.leader_epoch, self.high_watermark, NO_BACKOFF);
         let follows = metadata.leader >= 0;
         self.role = if follows { Role::Follows(follower, metadata.leader) } else { Role::Idle };
-        self.asked = None;
+        self.sent = None;
     }
 
     pub(super) fn append(&mut self, value: u8, scope: &Scope) {
         let Role::Leads(leader) = &self.role else { return };
         self.log.records.push(Record { epoch: leader.epoch(), value });
-        self.grown(scope);
+        self.on_appended(scope);
     }
 
     /// Runs after an append, marking the records durable if the disk mode needs no sync.
-    fn grown(&mut self, scope: &Scope) {
-        if scope.disks.count_at_once() {
+    fn on_appended(&mut self, scope: &Scope) {
+        if scope.disks.acks_before_sync() {
             self.log.durable = self.log.records.len();
         }
-        self.tell_durable(scope);
+        self.notify_durable(scope);
     }
 
     pub(super) fn sync(&mut self, scope: &Scope) {
         self.log.durable = self.log.records.len();
-        self.tell_durable(scope);
+        self.notify_durable(scope);
     }
 
-    fn tell_durable(&mut self, scope: &Scope) {
+    fn notify_durable(&mut self, scope: &Scope) {
         let durable = self.durable_end(scope);
         if let Role::Leads(leader) = &mut self.role
             && let Some(high_watermark) = leader.on_durable(durable)
@@ -170,23 +170,28 @@ impl Node {
         let brokers = self.brokers.clone();
         let log_end = self.log.end();
         let Role::Leads(leader) = &mut self.role else { return None };
-        let effects = leader.on_tick(log_end, |id| standing(&brokers, id), LATE);
-        self.take(effects, scope)
+        let effects = leader.on_tick(log_end, |id| broker_status(&brokers, id), LATE);
+        self.apply_effects(effects, scope)
     }
 
     /// Handles the controller's response to a proposal.
-    pub(super) fn altered(&mut self, asked: &IsrProposal, answer: IsrAnswer, scope: &Scope) -> Option<IsrProposal> {
+    pub(super) fn on_isr_response(
+        &mut self,
+        sent: &IsrProposal,
+        response: IsrResponse,
+        scope: &Scope,
+    ) -> Option<IsrProposal> {
         let Role::Leads(leader) = &mut self.role else { return None };
-        let effects = leader.on_isr_answer(asked, answer);
-        self.asked = None;
-        self.take(effects, scope)
+        let effects = leader.on_isr_response(sent, response);
+        self.sent = None;
+        self.apply_effects(effects, scope)
     }
 
     /// Returns this follower's leader and next fetch position.
     pub(super) fn next_fetch(&self, scope: &Scope) -> Option<(i32, FetchPosition)> {
         let Role::Follows(follower, leader) = &self.role else { return None };
         let mut log = self.log.clone();
-        if scope.fault == Some(Fault::FollowerVouchesForUnsynced) {
+        if scope.fault == Some(Fault::FollowerAcksUnsynced) {
             log.durable = log.records.len();
         }
         let mut position = follower.next_fetch(&log, NOW)?;
@@ -201,50 +206,50 @@ impl Node {
         &mut self,
         from: i32,
         broker_epoch: i64,
-        asked: &FetchPosition,
+        sent: &FetchPosition,
         scope: &Scope,
-    ) -> (Option<Answer>, Option<IsrProposal>) {
-        let standing = standing(&self.brokers, from);
+    ) -> (Option<Response>, Option<IsrProposal>) {
+        let broker_status = broker_status(&self.brokers, from);
         let Role::Leads(leader) = &mut self.role else { return (None, None) };
-        if leader.epoch() != asked.leader_epoch {
+        if leader.epoch() != sent.leader_epoch {
             return (None, None);
         }
-        if asked.last_epoch >= 0 {
-            let Some(end) = leader.end_of_epoch(asked.last_epoch, &self.log) else { return (None, None) };
-            if has_diverged(asked.offset, asked.last_epoch, end) {
-                return (Some(Answer::Diverging { epoch: end.0, end_offset: end.1 }), None);
+        if sent.last_epoch >= 0 {
+            let Some(end) = leader.end_of_epoch(sent.last_epoch, &self.log) else { return (None, None) };
+            if has_diverged(sent.offset, sent.last_epoch, end) {
+                return (Some(Response::Diverging { epoch: end.0, end_offset: end.1 }), None);
             }
         }
-        if asked.offset > self.log.end() {
+        if sent.offset > self.log.end() {
             return (None, None);
         }
-        let fetch = FollowerFetch { node: from, broker_epoch, offset: asked.offset, log_start: 0 };
-        let Ok(effects) = leader.on_fetch(fetch, self.log.end(), standing, NOW) else { return (None, None) };
-        let proposal = self.take(effects, scope);
-        let records = self.log.from(asked.offset);
-        (Some(Answer::Records { records, high_watermark: self.high_watermark }), proposal)
+        let fetch = FollowerFetch { node: from, broker_epoch, offset: sent.offset, log_start: 0 };
+        let Ok(effects) = leader.on_fetch(fetch, self.log.end(), broker_status, NOW) else { return (None, None) };
+        let proposal = self.apply_effects(effects, scope);
+        let records = self.log.from(sent.offset);
+        (Some(Response::Records { records, high_watermark: self.high_watermark }), proposal)
     }
 
     /// Handles the leader's fetch response.
-    pub(super) fn on_answer(&mut self, asked: &FetchPosition, answer: &Answer, scope: &Scope) {
+    pub(super) fn on_response(&mut self, sent: &FetchPosition, response: &Response, scope: &Scope) {
         let Role::Follows(follower, _) = &mut self.role else { return };
-        let mut asked = *asked;
+        let mut sent = *sent;
         if scope.fault == Some(Fault::EpochsNotCompared) {
-            asked.last_epoch = self.log.last_epoch().unwrap_or(-1);
+            sent.last_epoch = self.log.last_epoch().unwrap_or(-1);
         }
-        match answer {
-            Answer::Records { records, high_watermark } => {
-                let step = follower.on_records(&asked, &spans(asked.offset, records), &self.log);
-                let Step::Append(taken) = step else { return };
-                self.log.records.extend_from_slice(&records[taken]);
+        match response {
+            Response::Records { records, high_watermark } => {
+                let step = follower.on_records(&sent, &spans(sent.offset, records), &self.log);
+                let Step::Append(range) = step else { return };
+                self.log.records.extend_from_slice(&records[range]);
                 let progress = follower.on_appended(*high_watermark, 0, &self.log);
                 self.high_watermark = progress.high_watermark.unwrap_or(self.high_watermark);
-                self.grown(scope);
+                self.on_appended(scope);
             }
-            Answer::Diverging { epoch, end_offset } => {
-                let objection = Objection::Diverging { epoch: *epoch, end_offset: *end_offset };
-                match follower.on_objection(&asked, objection, &self.log, NOW) {
-                    Step::Truncate(end) | Step::CutAfterUnclean { offset: end, .. } => self.log.cut(end),
+            Response::Diverging { epoch, end_offset } => {
+                let rejection = FetchRejection::Diverging { epoch: *epoch, end_offset: *end_offset };
+                match follower.on_rejection(&sent, rejection, &self.log, NOW) {
+                    Step::Truncate(end) | Step::CutAfterUnclean { offset: end, .. } => self.log.truncate(end),
                     Step::Stop(halt) => self.halted = Some(halt.to_string()),
                     Step::Nothing | Step::Append(_) | Step::StartOver(_) => {}
                 }
@@ -256,8 +261,8 @@ impl Node {
     pub(super) fn crash(&mut self, kept: usize, scope: &Scope) {
         self.up = false;
         self.log.crash(kept);
-        let known = if scope.remembers { self.high_watermark.min(self.log.end()) } else { 0 };
-        (self.role, self.asked, self.high_watermark) = (Role::Idle, None, known);
+        let known = if scope.checkpoints { self.high_watermark.min(self.log.end()) } else { 0 };
+        (self.role, self.sent, self.high_watermark) = (Role::Idle, None, known);
         if scope.fault == Some(Fault::OldEpochAfterRestart) {
             (self.seen, self.leader_epoch) = (self.seen.saturating_sub(1), 0);
         }

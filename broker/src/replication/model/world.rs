@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use goatq_controller::election::Returning;
+use goatq_controller::election::RestartState;
 
 use super::super::follower::FetchPosition;
-use super::super::leader::{IsrAnswer, IsrProposal};
+use super::super::leader::{IsrProposal, IsrResponse};
 use super::controller::{Metadata, index};
 use super::log::Record;
-use super::node::{Answer, Node, Role};
+use super::node::{Node, Response, Role};
 
 /// Maximum in-flight fetch requests and responses per follower.
 const MAX_FETCHES: usize = 2;
@@ -32,9 +32,9 @@ pub(super) struct Budget {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Fetches {
     /// The request and the response are one event.
-    AtOnce,
+    Immediate,
     /// Responses may be delayed.
-    LateAnswers,
+    LateResponses,
     /// Requests and responses may be delayed.
     Late,
 }
@@ -52,16 +52,16 @@ pub(super) enum Disks {
 
 impl Disks {
     /// Returns whether records are acknowledged before they are synced.
-    pub(super) fn count_at_once(self) -> bool {
+    pub(super) fn acks_before_sync(self) -> bool {
         self == Self::Cached
     }
 
     /// Returns how the controller classifies a restarted replica.
-    pub(super) fn returning(self) -> Returning {
+    pub(super) fn returning(self) -> RestartState {
         match self {
-            Self::Synced => Returning::Complete,
-            Self::Cached => Returning::Torn,
-            Self::Replaced => Returning::Unknown,
+            Self::Synced => RestartState::Complete,
+            Self::Cached => RestartState::Torn,
+            Self::Replaced => RestartState::Unknown,
         }
     }
 }
@@ -80,7 +80,7 @@ pub(super) enum Fault {
     /// A leader acknowledges before its own sync.
     LeaderCountsUnsynced,
     /// A follower sends its next fetch before syncing.
-    FollowerVouchesForUnsynced,
+    FollowerAcksUnsynced,
     /// A follower omits its last epoch, so divergence goes undetected.
     EpochsNotCompared,
     /// The high watermark passes a replica that is about to join (before KIP-497).
@@ -100,7 +100,7 @@ impl Fault {
         Self::BrokerEpochNotChecked,
         Self::TruncationToHighWatermark,
         Self::LeaderCountsUnsynced,
-        Self::FollowerVouchesForUnsynced,
+        Self::FollowerAcksUnsynced,
         Self::EpochsNotCompared,
         Self::PendingIsrIgnored,
         Self::MinInsyncIgnored,
@@ -116,9 +116,7 @@ impl Fault {
             Self::PartitionEpochNotChecked => (1, Budget { ticks: 2, retries: 1, ..none }),
             Self::BrokerEpochNotChecked => (1, Budget { crashes: 2, ..none }),
             Self::TruncationToHighWatermark => (2, Budget { fences: 2, ..none }),
-            Self::LeaderCountsUnsynced | Self::FollowerVouchesForUnsynced => {
-                (1, Budget { fences: 1, crashes: 1, ..none })
-            }
+            Self::LeaderCountsUnsynced | Self::FollowerAcksUnsynced => (1, Budget { fences: 1, crashes: 1, ..none }),
             Self::EpochsNotCompared => (1, Budget { appends: 2, fences: 1, ..none }),
             Self::PendingIsrIgnored => (1, Budget { appends: 2, ticks: 2, ..none }),
             Self::MinInsyncIgnored => (2, Budget { ticks: 1, fences: 1, ..none }),
@@ -128,8 +126,8 @@ impl Fault {
         let cached = matches!(self, Self::BrokerEpochNotChecked | Self::LossyStaysEligible);
         let disks = if cached { Disks::Cached } else { Disks::Synced };
         let late = self == Self::TruncationToHighWatermark;
-        let fetches = if late { Fetches::LateAnswers } else { Fetches::AtOnce };
-        Scope { nodes: 2, min_insync, disks, fetches, budget, remembers: false, fault: Some(self) }
+        let fetches = if late { Fetches::LateResponses } else { Fetches::Immediate };
+        Scope { nodes: 2, min_insync, disks, fetches, budget, checkpoints: false, fault: Some(self) }
     }
 }
 
@@ -142,16 +140,16 @@ pub(super) struct Scope {
     pub(super) fetches: Fetches,
     pub(super) budget: Budget,
     /// Whether high watermarks survive a crash.
-    pub(super) remembers: bool,
+    pub(super) checkpoints: bool,
     pub(super) fault: Option<Fault>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) enum Message {
-    Fetch { from: i32, to: i32, broker_epoch: i64, asked: FetchPosition },
-    Answer { to: i32, asked: FetchPosition, answer: Answer },
+    Fetch { from: i32, to: i32, broker_epoch: i64, sent: FetchPosition },
+    Response { to: i32, sent: FetchPosition, response: Response },
     Alter { from: i32, proposal: IsrProposal },
-    Altered { to: i32, proposal: IsrProposal, answer: IsrAnswer },
+    Altered { to: i32, proposal: IsrProposal, response: IsrResponse },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -160,7 +158,7 @@ pub(super) enum Event {
     Append { node: usize },
     Sync { node: usize },
     Fetch { node: usize },
-    Deliver { message: Message, again: bool },
+    Deliver { message: Message, duplicate: bool },
     Tick { node: usize },
     Retry { node: usize },
     Crash { node: usize, kept: usize },
@@ -173,7 +171,7 @@ pub(super) enum Event {
 pub(super) type Violation = String;
 
 #[derive(Clone, PartialEq, Eq, Hash)]
-pub(super) struct World {
+pub(super) struct Simulation {
     scope: Scope,
     nodes: Vec<Node>,
     /// Metadata versions, from the oldest that a node still needs to the newest.
@@ -184,7 +182,7 @@ pub(super) struct World {
     appended: u8,
 }
 
-impl fmt::Debug for World {
+impl fmt::Debug for Simulation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for node in &self.nodes {
             writeln!(f, "    {node:?}")?;
@@ -194,15 +192,16 @@ impl fmt::Debug for World {
     }
 }
 
-impl World {
+impl Simulation {
     pub(super) fn new(scope: Scope) -> Self {
         let metadata = vec![(1, Metadata::new(scope.nodes))];
         let nodes = (0..scope.nodes).map(Node::new).collect();
-        let mut world = Self { scope, nodes, metadata, network: BTreeSet::new(), committed: Vec::new(), appended: 0 };
-        for node in 0..world.nodes.len() {
-            world.learn(node, 1);
+        let mut simulation =
+            Self { scope, nodes, metadata, network: BTreeSet::new(), committed: Vec::new(), appended: 0 };
+        for node in 0..simulation.nodes.len() {
+            simulation.learn(node, 1);
         }
-        world
+        simulation
     }
 
     fn newest(&self) -> &Metadata {
@@ -228,9 +227,9 @@ impl World {
             self.events_of(at, node, &mut events);
         }
         for message in &self.network {
-            events.push(Event::Deliver { message: message.clone(), again: false });
+            events.push(Event::Deliver { message: message.clone(), duplicate: false });
             if budget.repeats > 0 && !matches!(message, Message::Alter { .. }) {
-                events.push(Event::Deliver { message: message.clone(), again: true });
+                events.push(Event::Deliver { message: message.clone(), duplicate: true });
             }
         }
         events
@@ -254,15 +253,15 @@ impl World {
             if budget.ticks > 0 {
                 events.push(Event::Tick { node: at });
             }
-            if budget.retries > 0 && node.asked.is_some() {
+            if budget.retries > 0 && node.sent.is_some() {
                 events.push(Event::Retry { node: at });
             }
         }
-        if let Some((to, asked)) = node.next_fetch(&self.scope) {
-            let message = Message::Fetch { from: node.id, to, broker_epoch: node.broker_epoch, asked };
+        if let Some((to, sent)) = node.next_fetch(&self.scope) {
+            let message = Message::Fetch { from: node.id, to, broker_epoch: node.broker_epoch, sent };
             let concerns = |message: &&Message| match message {
                 Message::Fetch { from, .. } => *from == node.id,
-                Message::Answer { to, .. } => *to == node.id,
+                Message::Response { to, .. } => *to == node.id,
                 Message::Alter { .. } | Message::Altered { .. } => false,
             };
             if !self.network.contains(&message) && self.network.iter().filter(concerns).count() < MAX_FETCHES {
@@ -274,17 +273,17 @@ impl World {
     /// Applies an event and checks the invariants.
     pub(super) fn apply(&mut self, event: &Event) -> Result<(), Violation> {
         let before: Vec<(bool, i64)> = self.nodes.iter().map(|node| (node.up, node.high_watermark)).collect();
-        self.happen(event);
+        self.execute(event);
         if self.scope.budget.crashes == 0 {
             // With no crashes left, syncing immediately makes no observable difference.
             let scope = self.scope;
             self.nodes.iter_mut().for_each(|node| node.sync(&scope));
         }
-        self.forget();
+        self.prune();
         self.check(&before)
     }
 
-    fn happen(&mut self, event: &Event) {
+    fn execute(&mut self, event: &Event) {
         match event {
             Event::Learn { node, version } => self.learn(*node, *version),
             Event::Append { node } => {
@@ -294,8 +293,8 @@ impl World {
             }
             Event::Sync { node } => self.nodes[*node].sync(&self.scope),
             Event::Fetch { node } => self.fetch(*node),
-            Event::Deliver { message, again } => {
-                if *again {
+            Event::Deliver { message, duplicate } => {
+                if *duplicate {
                     self.scope.budget.repeats -= 1;
                 } else {
                     self.network.remove(message);
@@ -308,8 +307,8 @@ impl World {
             }
             Event::Retry { node } => {
                 self.scope.budget.retries -= 1;
-                if let Some(asked) = self.nodes[*node].asked.clone() {
-                    self.altered(*node, &asked, IsrAnswer::Unanswered);
+                if let Some(sent) = self.nodes[*node].sent.clone() {
+                    self.altered(*node, &sent, IsrResponse::Unanswered);
                 }
             }
             Event::Crash { node, kept } => self.crash(*node, *kept),
@@ -328,19 +327,19 @@ impl World {
 
     fn fetch(&mut self, node: usize) {
         let node = &self.nodes[node];
-        let Some((to, asked)) = node.next_fetch(&self.scope) else { return };
-        let request = Message::Fetch { from: node.id, to, broker_epoch: node.broker_epoch, asked };
+        let Some((to, sent)) = node.next_fetch(&self.scope) else { return };
+        let request = Message::Fetch { from: node.id, to, broker_epoch: node.broker_epoch, sent };
         if self.scope.fetches == Fetches::Late {
             self.network.insert(request);
             return;
         }
         self.deliver(&request);
-        let mut answers = self.network.iter().filter(|message| matches!(message, Message::Answer { .. }));
-        if self.scope.fetches == Fetches::AtOnce
-            && let Some(answer) = answers.next().cloned()
+        let mut responses = self.network.iter().filter(|message| matches!(message, Message::Response { .. }));
+        if self.scope.fetches == Fetches::Immediate
+            && let Some(response) = responses.next().cloned()
         {
-            self.network.remove(&answer);
-            self.deliver(&answer);
+            self.network.remove(&response);
+            self.deliver(&response);
         }
     }
 
@@ -359,7 +358,7 @@ impl World {
     fn learn(&mut self, node: usize, version: usize) {
         let found = self.metadata.iter().find(|(known, _)| *known == version);
         let Some((_, metadata)) = found else { return };
-        let proposal = self.nodes[node].learn(metadata, version, &self.scope);
+        let proposal = self.nodes[node].apply_metadata(metadata, version, &self.scope);
         self.propose(node, proposal);
     }
 
@@ -373,7 +372,7 @@ impl World {
         let id = self.nodes[node].id;
         self.nodes[node].crash(kept, &self.scope);
         self.network.retain(|message| match message {
-            Message::Fetch { to, .. } | Message::Answer { to, .. } | Message::Altered { to, .. } => *to != id,
+            Message::Fetch { to, .. } | Message::Response { to, .. } | Message::Altered { to, .. } => *to != id,
             Message::Alter { .. } => true,
         });
     }
@@ -390,43 +389,43 @@ impl World {
 
     fn deliver(&mut self, message: &Message) {
         match message {
-            Message::Fetch { from, to, broker_epoch, asked } => {
+            Message::Fetch { from, to, broker_epoch, sent } => {
                 let at = index(*to);
                 if !self.nodes[at].up {
                     return;
                 }
-                let (answer, proposal) = self.nodes[at].on_fetch(*from, *broker_epoch, asked, &self.scope);
-                self.network.extend(answer.map(|answer| Message::Answer { to: *from, asked: *asked, answer }));
+                let (response, proposal) = self.nodes[at].on_fetch(*from, *broker_epoch, sent, &self.scope);
+                self.network.extend(response.map(|response| Message::Response { to: *from, sent: *sent, response }));
                 self.propose(at, proposal);
             }
-            Message::Answer { to, asked, answer } => self.nodes[index(*to)].on_answer(asked, answer, &self.scope),
+            Message::Response { to, sent, response } => self.nodes[index(*to)].on_response(sent, response, &self.scope),
             Message::Alter { from, proposal } => {
                 let scope = self.scope;
-                let answer = self.decide(|metadata| metadata.alter(*from, proposal, &scope));
-                if !matches!(answer, IsrAnswer::Altered { .. }) {
+                let response = self.decide(|metadata| metadata.alter(*from, proposal, &scope));
+                if !matches!(response, IsrResponse::Altered { .. }) {
                     self.metadata.pop();
                 }
-                self.network.insert(Message::Altered { to: *from, proposal: proposal.clone(), answer });
+                self.network.insert(Message::Altered { to: *from, proposal: proposal.clone(), response });
             }
-            Message::Altered { to, proposal, answer } => self.altered(index(*to), proposal, answer.clone()),
+            Message::Altered { to, proposal, response } => self.altered(index(*to), proposal, response.clone()),
         }
     }
 
-    fn altered(&mut self, node: usize, proposal: &IsrProposal, answer: IsrAnswer) {
-        let proposal = self.nodes[node].altered(proposal, answer, &self.scope);
+    fn altered(&mut self, node: usize, proposal: &IsrProposal, response: IsrResponse) {
+        let proposal = self.nodes[node].on_isr_response(proposal, response, &self.scope);
         self.propose(node, proposal);
     }
 
     /// Drops messages and metadata that can no longer have an effect, to reduce the state space.
-    fn forget(&mut self) {
+    fn prune(&mut self) {
         let known: Vec<i32> = self.nodes.iter().map(|node| node.leader_epoch).collect();
         let newest = self.newest().leader_epoch;
         self.network.retain(|message| match message {
-            Message::Fetch { to, asked, .. } | Message::Answer { to, asked, .. } => {
-                asked.leader_epoch >= known[index(*to)]
+            Message::Fetch { to, sent, .. } | Message::Response { to, sent, .. } => {
+                sent.leader_epoch >= known[index(*to)]
             }
             Message::Alter { proposal, .. } => proposal.leader_epoch >= newest,
-            Message::Altered { answer: IsrAnswer::Superseded, .. } => false,
+            Message::Altered { response: IsrResponse::Superseded, .. } => false,
             Message::Altered { to, proposal, .. } => proposal.leader_epoch >= known[index(*to)],
         });
         let slowest = self.nodes.iter().map(|node| node.seen).min().unwrap_or(0);

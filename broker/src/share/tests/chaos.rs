@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytestring::ByteString;
 use proptest::prelude::*;
 
-use super::{Batch, RULES, Run, Verdict, World, counts};
-use crate::coordinator::share::state::Fate;
+use super::{AcknowledgeType, Batch, RULES, Run, Simulation, counts};
+use crate::coordinator::share::state::DeliveryState;
 
 #[derive(Debug, Clone)]
 enum Step {
@@ -19,18 +19,18 @@ enum Step {
         exact: bool,
     },
     /// The member acknowledges up to `limit` of its records.
-    Say {
+    Acknowledge {
         member: u8,
-        of: usize,
-        verdict: u8,
+        limit: usize,
+        ack_type: u8,
     },
-    Gone(u8),
+    Leave(u8),
     Pause(u64),
     Save,
     /// Completes a save: whether the share coordinator persisted it, and whether its response arrived.
     Saved {
-        reached: bool,
-        told: bool,
+        persisted: bool,
+        confirmed: bool,
     },
     Elect,
 }
@@ -41,12 +41,12 @@ fn step() -> impl Strategy<Value = Step> {
         2 => (0_i64..5).prop_map(Step::Append),
         5 => (member.clone(), 1_i64..8, any::<bool>())
             .prop_map(|(member, records, exact)| Step::Fetch { member, records, exact }),
-        5 => (member.clone(), 1_usize..8, 0_u8..4).prop_map(|(member, of, verdict)| Step::Say { member, of, verdict }),
-        1 => member.prop_map(Step::Gone),
+        5 => (member.clone(), 1_usize..8, 0_u8..4).prop_map(|(member, of, verdict)| Step::Acknowledge { member, limit: of, ack_type: verdict }),
+        1 => member.prop_map(Step::Leave),
         1 => (1_u64..40).prop_map(Step::Pause),
         4 => Just(Step::Save),
         4 => (any::<bool>(), any::<bool>())
-            .prop_map(|(reached, told)| Step::Saved { reached: reached || told, told }),
+            .prop_map(|(reached, told)| Step::Saved { persisted: reached || told, confirmed: told }),
         1 => Just(Step::Elect),
     ]
 }
@@ -55,53 +55,55 @@ fn step() -> impl Strategy<Value = Step> {
 #[derive(Default)]
 struct Model {
     held: BTreeMap<i64, (ByteString, Duration)>,
-    settling: BTreeMap<i64, (Fate, ByteString, Duration)>,
+    acknowledging: BTreeMap<i64, (DeliveryState, ByteString, Duration)>,
     done: BTreeSet<i64>,
     readable: BTreeSet<i64>,
 }
 
 impl Model {
-    fn check_given(&mut self, world: &World, member: &ByteString, given: &BTreeMap<i64, i16>) {
-        for (offset, count) in given {
+    fn check_delivered(&mut self, sim: &Simulation, member: &ByteString, delivered: &BTreeMap<i64, i16>) {
+        for (offset, count) in delivered {
             assert!(self.readable.contains(offset), "{offset} is not a deliverable record");
             assert!(!self.done.contains(offset), "{offset} was redelivered after being accepted or rejected");
             assert!(
-                !self.settling.contains_key(offset),
+                !self.acknowledging.contains_key(offset),
                 "{offset} was delivered while its acknowledgement was pending"
             );
             assert!(
-                *count >= 1 && *count <= world.rules.max_deliveries,
+                *count >= 1 && *count <= sim.rules.max_deliveries,
                 "{offset} has an invalid delivery count of {count}"
             );
-            let before = self.held.insert(*offset, (member.clone(), world.now + world.rules.lock));
-            assert!(before.is_none_or(|(_, until)| until <= world.now), "{offset} has two holders");
+            let before = self.held.insert(*offset, (member.clone(), sim.now + sim.rules.lock));
+            assert!(before.is_none_or(|(_, until)| until <= sim.now), "{offset} has two holders");
         }
     }
 
-    fn say(&mut self, world: &mut World, member: &ByteString, of: usize, verdict: u8) {
-        let own = |(_, (holder, until)): &(&i64, &(ByteString, Duration))| holder == member && *until > world.now;
-        let offsets: Vec<i64> = self.held.iter().filter(own).map(|(offset, _)| *offset).take(of).collect();
-        let fate = [Some(Fate::Acknowledged), Some(Fate::Available), Some(Fate::Archived), None][usize::from(verdict)];
-        let value = fate.map_or(Verdict::Renew, Verdict::Settle);
-        let verdicts: Vec<_> = offsets.iter().map(|offset| Run { first: *offset, last: *offset, value }).collect();
-        world.settle(member, &verdicts).expect("the member holds the records");
+    fn acknowledge(&mut self, sim: &mut Simulation, member: &ByteString, limit: usize, ack_type: u8) {
+        let own = |(_, (holder, until)): &(&i64, &(ByteString, Duration))| holder == member && *until > sim.now;
+        let offsets: Vec<i64> = self.held.iter().filter(own).map(|(offset, _)| *offset).take(limit).collect();
+        let outcome =
+            [Some(DeliveryState::Acknowledged), Some(DeliveryState::Available), Some(DeliveryState::Archived), None]
+                [usize::from(ack_type)];
+        let value = outcome.map_or(AcknowledgeType::Renew, AcknowledgeType::Resolve);
+        let acks: Vec<_> = offsets.iter().map(|offset| Run { first: *offset, last: *offset, value }).collect();
+        sim.acknowledge(member, &acks).expect("the member holds the records");
         for offset in offsets {
             let (holder, until) = self.held.remove(&offset).expect("the record is held");
-            match fate {
-                Some(fate) => drop(self.settling.insert(offset, (fate, holder, until))),
-                None => drop(self.held.insert(offset, (holder, world.now + world.rules.lock))),
+            match outcome {
+                Some(outcome) => drop(self.acknowledging.insert(offset, (outcome, holder, until))),
+                None => drop(self.held.insert(offset, (holder, sim.now + sim.rules.lock))),
             }
         }
     }
 }
 
 /// Resolves the acknowledgements made before the save started.
-fn on_saved(model: &mut Model, world: &mut World, asked: &BTreeSet<i64>, (reached, told): (bool, bool)) {
-    world.saved(reached, told);
-    for offset in asked {
-        let Some((fate, holder, until)) = model.settling.remove(offset) else { continue };
-        match (told, fate) {
-            (true, Fate::Available) => {}
+fn on_saved(model: &mut Model, sim: &mut Simulation, in_save: &BTreeSet<i64>, (persisted, confirmed): (bool, bool)) {
+    sim.saved(persisted, confirmed);
+    for offset in in_save {
+        let Some((outcome, holder, until)) = model.acknowledging.remove(offset) else { continue };
+        match (confirmed, outcome) {
+            (true, DeliveryState::Available) => {}
             (true, _) => drop(model.done.insert(*offset)),
             (false, _) => drop(model.held.insert(*offset, (holder, until))),
         }
@@ -109,74 +111,76 @@ fn on_saved(model: &mut Model, world: &mut World, asked: &BTreeSet<i64>, (reache
 }
 
 fn play(steps: Vec<Step>) {
-    let mut world = World::new(RULES);
+    let mut sim = Simulation::new(RULES);
     let mut model = Model::default();
-    let mut asked = BTreeSet::new();
+    let mut in_save = BTreeSet::new();
     for step in steps {
         match step {
             Step::Append(size) => {
-                let first = world.log_end();
+                let first = sim.log_end();
                 let last = first + (size - 1).max(0);
-                world.log.push(Batch { first, last, is_readable: size > 0 });
+                sim.log.push(Batch { first, last, is_readable: size > 0 });
                 if size > 0 {
                     model.readable.extend(first..=last);
                 }
             }
             Step::Fetch { member, records, exact } => {
                 let member = member.to_string().into();
-                let given = counts(&world.fetch(&member, records, exact));
-                assert!(!exact || i64::try_from(given.len()).expect("few") <= records);
-                model.check_given(&world, &member, &given);
+                let delivered = counts(&sim.fetch(&member, records, exact));
+                assert!(!exact || i64::try_from(delivered.len()).expect("few") <= records);
+                model.check_delivered(&sim, &member, &delivered);
             }
-            Step::Say { member, of, verdict } => model.say(&mut world, &member.to_string().into(), of, verdict),
-            Step::Gone(member) => {
+            Step::Acknowledge { member, limit, ack_type } => {
+                model.acknowledge(&mut sim, &member.to_string().into(), limit, ack_type)
+            }
+            Step::Leave(member) => {
                 let member: ByteString = member.to_string().into();
-                world.partition.release(&member, &world.rules);
+                sim.partition.release(&member, &sim.rules);
                 model.held.retain(|_, (holder, _)| *holder != member);
             }
-            Step::Pause(seconds) => world.now += Duration::from_secs(seconds),
+            Step::Pause(seconds) => sim.now += Duration::from_secs(seconds),
             Step::Save => {
-                if world.saving.is_none() && world.save().is_some() {
-                    asked = model.settling.keys().copied().collect();
+                if sim.saving.is_none() && sim.save().is_some() {
+                    in_save = model.acknowledging.keys().copied().collect();
                 }
             }
-            Step::Saved { reached, told } => {
-                if world.saving.is_some() {
-                    on_saved(&mut model, &mut world, &std::mem::take(&mut asked), (reached, told));
+            Step::Saved { persisted, confirmed } => {
+                if sim.saving.is_some() {
+                    on_saved(&mut model, &mut sim, &std::mem::take(&mut in_save), (persisted, confirmed));
                 }
             }
             Step::Elect => {
-                world.elect();
-                (model.held, model.settling) = Default::default();
-                asked.clear();
+                sim.elect();
+                (model.held, model.acknowledging) = Default::default();
+                in_save.clear();
             }
         }
     }
-    finish(&mut world, &mut model);
+    finish(&mut sim, &mut model);
 }
 
 /// After any history, one healthy member can consume all remaining records.
-fn finish(world: &mut World, model: &mut Model) {
-    world.now += RULES.lock * 2;
-    world.saved(true, true);
-    world.save();
-    world.saved(true, true);
-    (model.held, model.settling) = Default::default();
+fn finish(sim: &mut Simulation, model: &mut Model) {
+    sim.now += RULES.lock * 2;
+    sim.saved(true, true);
+    sim.save();
+    sim.saved(true, true);
+    (model.held, model.acknowledging) = Default::default();
     let member = "last".into();
     for _ in 0..2_000 {
-        let given = world.fetch(&member, 100, false);
-        model.check_given(world, &member, &counts(&given));
-        let accept = Verdict::Settle(Fate::Acknowledged);
-        let verdicts: Vec<_> =
-            given.iter().map(|run| Run { first: run.first, last: run.last, value: accept }).collect();
-        world.settle(&member, &verdicts).expect("the member holds the records");
-        world.save();
-        world.saved(true, true);
-        if world.known.start_offset == world.log_end() {
+        let delivered = sim.fetch(&member, 100, false);
+        model.check_delivered(sim, &member, &counts(&delivered));
+        let accept = AcknowledgeType::Resolve(DeliveryState::Acknowledged);
+        let acks: Vec<_> =
+            delivered.iter().map(|run| Run { first: run.first, last: run.last, value: accept }).collect();
+        sim.acknowledge(&member, &acks).expect("the member holds the records");
+        sim.save();
+        sim.saved(true, true);
+        if sim.stored.start_offset == sim.log_end() {
             return;
         }
     }
-    panic!("the group is stuck at {} of {}", world.known.start_offset, world.log_end());
+    panic!("the group is stuck at {} of {}", sim.stored.start_offset, sim.log_end());
 }
 
 proptest! {

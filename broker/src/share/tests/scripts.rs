@@ -4,25 +4,25 @@
 
 use std::time::Duration;
 
-use super::{Batch, RULES, Run, StateChange, Verdict, World};
+use super::{AcknowledgeType, Batch, RULES, Run, Simulation, StateChange};
 use crate::config::group::ShareRules;
-use crate::coordinator::share::state::Fate;
+use crate::coordinator::share::state::DeliveryState;
 use crate::coordinator::share::tests::show_records;
 use crate::script_args::Args;
 
 #[test]
 fn scripts() {
     datadriven::walk("testdata/shares", |file| {
-        let mut world = World::new(RULES);
+        let mut sim = Simulation::new(RULES);
         file.run(|case| match case.directive.as_str() {
-            "run" => run(&mut world, &case.input),
+            "run" => run(&mut sim, &case.input),
             other => panic!("no such directive: {other}"),
         });
     });
 }
 
-fn run(world: &mut World, input: &str) -> String {
-    input.lines().filter_map(|line| step(world, line)).map(|line| line + "\n").collect()
+fn run(sim: &mut Simulation, input: &str) -> String {
+    input.lines().filter_map(|line| step(sim, line)).map(|line| line + "\n").collect()
 }
 
 fn offsets(text: &str) -> (i64, i64) {
@@ -38,26 +38,26 @@ fn batch(text: &str) -> Batch {
 }
 
 /// Parses an acknowledgement such as `5-9:accept`.
-fn verdict(text: &str) -> Run<Verdict> {
-    let (text, said) = text.split_once(':').expect("offsets:type");
+fn parse_ack(text: &str) -> Run<AcknowledgeType> {
+    let (text, ack_type) = text.split_once(':').expect("offsets:type");
     let (first, last) = offsets(text);
-    let value = match said {
-        "accept" => Verdict::Settle(Fate::Acknowledged),
-        "release" => Verdict::Settle(Fate::Available),
-        "reject" => Verdict::Settle(Fate::Archived),
-        "renew" => Verdict::Renew,
+    let value = match ack_type {
+        "accept" => AcknowledgeType::Resolve(DeliveryState::Acknowledged),
+        "release" => AcknowledgeType::Resolve(DeliveryState::Available),
+        "reject" => AcknowledgeType::Resolve(DeliveryState::Archived),
+        "renew" => AcknowledgeType::Renew,
         other => panic!("unknown acknowledge type: {other}"),
     };
     Run { first, last, value }
 }
 
 /// Runs one script line and returns its output, if any.
-fn step(world: &mut World, line: &str) -> Option<String> {
+fn step(sim: &mut Simulation, line: &str) -> Option<String> {
     let (directive, args) = Args::parse(line);
     let member = args.or("member", "a".to_owned()).into();
-    let said = match directive.as_str() {
+    let output = match directive.as_str() {
         "rules" => {
-            world.rules = ShareRules {
+            sim.rules = ShareRules {
                 max_deliveries: args.or("deliveries", RULES.max_deliveries),
                 max_records: args.or("records", RULES.max_records),
                 renews: !args.has("no-renewal"),
@@ -66,48 +66,48 @@ fn step(world: &mut World, line: &str) -> Option<String> {
             None
         }
         "log" => {
-            world.log.extend(args.list::<String>("batches").iter().map(|text| batch(text)));
+            sim.log.extend(args.list::<String>("batches").iter().map(|text| batch(text)));
             None
         }
         "trim" => {
-            world.log_start = args.or("start", 0);
+            sim.log_start = args.or("start", 0);
             None
         }
         "advance" => {
-            world.now += Duration::from_millis(args.or("ms", 0));
+            sim.now += Duration::from_millis(args.or("ms", 0));
             None
         }
         "fetch" => {
-            let got = world.fetch(&member, args.or("records", 500), args.has("exact"));
-            let got: Vec<_> =
-                got.iter().map(|run| format!("{}-{} (time {})", run.first, run.last, run.value)).collect();
-            Some(if got.is_empty() { "nothing".to_owned() } else { got.join(", ") })
+            let acquired = sim.fetch(&member, args.or("records", 500), args.has("exact"));
+            let acquired: Vec<_> =
+                acquired.iter().map(|run| format!("{}-{} (time {})", run.first, run.last, run.value)).collect();
+            Some(if acquired.is_empty() { "nothing".to_owned() } else { acquired.join(", ") })
         }
         "say" => {
-            let verdicts: Vec<_> = args.list::<String>("of").iter().map(|text| verdict(text)).collect();
-            Some(match world.settle(&member, &verdicts) {
+            let acks: Vec<_> = args.list::<String>("of").iter().map(|text| parse_ack(text)).collect();
+            Some(match sim.acknowledge(&member, &acks) {
                 Ok(Some(save)) => format!("once save {save} is done"),
                 Ok(None) => "ok".to_owned(),
                 Err(error) => format!("{error:?}"),
             })
         }
-        "gone" => Some(if world.partition.release(&member, &world.rules) { "had some" } else { "had none" }.to_owned()),
-        "save" => Some(world.save().map_or("nothing".to_owned(), show)),
+        "gone" => Some(if sim.partition.release(&member, &sim.rules) { "had some" } else { "had none" }.to_owned()),
+        "save" => Some(sim.save().map_or("nothing".to_owned(), show)),
         "saved" => {
-            world.saved(!args.has("not"), !args.has("not"));
+            sim.saved(!args.has("not"), !args.has("not"));
             None
         }
         "elect" => {
-            world.elect();
+            sim.elect();
             None
         }
         other => panic!("no such directive: {other}"),
     };
-    assert!(args.left_over().is_empty(), "unused arguments: {:?}", args.left_over());
-    said.map(|said| format!("{line}: {said}"))
+    assert!(args.unused().is_empty(), "unused arguments: {:?}", args.unused());
+    output.map(|output| format!("{line}: {output}"))
 }
 
 fn show(change: &StateChange) -> String {
     let records = show_records(&change.records.iter().copied().collect());
-    format!("start {} done {} [{records}]", change.start_offset, change.done)
+    format!("start {} done {} [{records}]", change.start_offset, change.delivery_complete_count)
 }

@@ -68,7 +68,7 @@ proptest! {
 }
 
 #[test]
-fn comparing_versions_looks_only_at_what_is_not_shared() {
+fn diff_skips_shared_chunks() {
     let before: OrderedMap<u32, u32> = (0..100_000).map(|key| (key, key)).collect();
     let mut after = before.clone();
     after.insert(50_000, 0);

@@ -47,7 +47,7 @@ proptest! {
 }
 
 #[test]
-fn what_does_not_fit_is_refused() {
+fn out_of_range_ids_and_multi_record_batches_are_rejected() {
     let far = Entry::new(log_id(1, u64::MAX), EntryPayload::Blank);
     assert!(matches!(encode(&far), Err(EntryError::Position { .. })));
     let late = Entry::new(log_id(1 << 31, 1), EntryPayload::Blank);

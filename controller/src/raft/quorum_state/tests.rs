@@ -52,14 +52,14 @@ proptest! {
     }
 
     #[test]
-    fn corrupt_slots_are_detected(at in 0..USED, bit in 0..8u8) {
+    fn corrupt_slots_are_detected(at in 0..USED_BYTES, bit in 0..8u8) {
         let mut slot = encode(5, &state(4));
         slot[at] ^= 1 << bit;
         prop_assert_eq!(decode(&slot), None);
     }
 
     #[test]
-    fn arbitrary_bytes_are_rejected(bytes in proptest::collection::vec(any::<u8>(), 0..2 * SLOT)) {
+    fn arbitrary_bytes_are_rejected(bytes in proptest::collection::vec(any::<u8>(), 0..2 * SLOT_BYTES)) {
         prop_assert_eq!(decode(&bytes), None);
     }
 
@@ -89,7 +89,7 @@ proptest! {
 }
 
 #[test]
-fn a_new_file_is_there_whole_or_not_at_all() {
+fn file_creation_is_atomic() {
     for seed in 0..200 {
         let disk = disk(seed);
         disk.set_slowness(2);
@@ -108,28 +108,28 @@ fn a_failed_sync_is_reported() {
 }
 
 #[test]
-fn a_damaged_copy_does_not_bring_an_old_vote_back() {
+fn corrupt_slot_does_not_restore_an_old_vote() {
     for slot in 0..2u64 {
         let disk = disk(1);
         let mut file = open(&disk).unwrap();
         save(&mut file, state(1)).unwrap();
         save(&mut file, state(2)).unwrap();
         drop(file);
-        disk.flip_bit(&dir().join(FILE_NAME), slot * SLOT as u64 + 20, 3).unwrap();
+        disk.flip_bit(&dir().join(FILE_NAME), slot * SLOT_BYTES as u64 + 20, 3).unwrap();
         assert_eq!(open(&disk.restart()).unwrap().state().vote, state(2).vote, "slot {slot}");
     }
 }
 
 #[test]
-fn damage_and_foreign_disks_are_refused() {
+fn corruption_and_foreign_disks_are_rejected() {
     let disk = disk(1);
     save(&mut open(&disk).unwrap(), state(1)).unwrap();
     let other = QuorumStateFile::open(&disk, &dir(), NODE + 1, DIRECTORY).unwrap_err();
     assert!(other.to_string().contains("belongs to node 3"), "{other}");
     QuorumStateFile::open(&disk, &dir(), NODE, Uuid::from_u128(501)).unwrap_err();
     for slot in 0..2 {
-        disk.flip_bit(&dir().join(FILE_NAME), slot * SLOT as u64, 0).unwrap();
+        disk.flip_bit(&dir().join(FILE_NAME), slot * SLOT_BYTES as u64, 0).unwrap();
     }
-    let damaged = open(&disk).unwrap_err();
-    assert!(damaged.to_string().contains("corrupt"), "{damaged}");
+    let corrupt = open(&disk).unwrap_err();
+    assert!(corrupt.to_string().contains("corrupt"), "{corrupt}");
 }

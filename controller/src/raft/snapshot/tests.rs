@@ -51,7 +51,7 @@ fn run<F: Future>(future: F) -> F::Output {
 }
 
 #[test]
-fn a_snapshot_gives_everything_back() {
+fn snapshot_round_trips() {
     for topics in [0, 1, 2_000] {
         let content = content(topics);
         let found = decode(run(encode(&content)).unwrap()).unwrap();
@@ -61,7 +61,7 @@ fn a_snapshot_gives_everything_back() {
 }
 
 #[test]
-fn a_snapshot_that_was_cut_is_noticed_wherever() {
+fn truncation_is_detected_at_any_length() {
     let bytes = run(encode(&content(20))).unwrap();
     for len in 0..bytes.len() {
         decode(bytes.slice(..len)).unwrap_err();
@@ -107,7 +107,7 @@ fn power_cuts_leave_the_old_or_the_new_snapshot() {
         let (store, found) = SnapshotStore::open(Arc::new(disk.clone()), &dir).unwrap();
         assert_eq!(found.unwrap().last, Some(log_id(1, 30)), "seed {seed}");
         let names: Vec<String> = disk.list(&dir).unwrap().into_iter().map(|entry| entry.name).collect();
-        assert!(names.iter().all(|name| name.ends_with(SUFFIX)) && names.len() <= KEPT + 1, "{names:?}");
+        assert!(names.iter().all(|name| name.ends_with(SUFFIX)) && names.len() <= RETAINED_SNAPSHOTS + 1, "{names:?}");
         let (meta, data) = store.current().unwrap().unwrap();
         assert_eq!(meta.last_log_id, Some(log_id(1, 30)));
         let bytes = run(data.read(0, usize::try_from(data.len()).unwrap())).unwrap();
@@ -117,7 +117,7 @@ fn power_cuts_leave_the_old_or_the_new_snapshot() {
 
 /// A local snapshot can finish after a newer one was received from the leader.
 #[test]
-fn the_newest_snapshot_counts_whichever_is_saved_last() {
+fn newest_snapshot_wins_regardless_of_save_order() {
     let (disk, dir) = (SimDisk::new(1), Path::new("/s"));
     disk.create_dir_all(dir).unwrap();
     let (mut store, _) = SnapshotStore::open(Arc::new(disk), dir).unwrap();

@@ -33,7 +33,7 @@ pub(super) struct EntryPart {
 
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
-pub(super) struct AppendAnswer {
+pub(super) struct AppendResponseValue {
     /// 0: success, 1: appended up to `last`, 2: log conflict, 3: higher vote seen.
     pub(super) outcome: i8,
     pub(super) last: Option<LogIdPart>,
@@ -50,7 +50,7 @@ pub(super) struct VoteValue {
 
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
-pub(super) struct VoteAnswer {
+pub(super) struct VoteResponseValue {
     pub(super) vote: VotePart,
     pub(super) granted: bool,
     pub(super) last: Option<LogIdPart>,
@@ -66,7 +66,7 @@ pub(super) struct TransferValue {
 
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
-pub(super) struct TransferAnswer {
+pub(super) struct TransferResponseValue {
     /// 0: success, 1: the vote changed, 2: the log is not flushed yet.
     pub(super) outcome: i8,
     pub(super) expected_vote: Option<VotePart>,
@@ -89,7 +89,7 @@ pub(super) struct PieceValue {
 
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
-pub(super) struct PieceAnswerValue {
+pub(super) struct PieceResponseValue {
     pub(super) next: i64,
     pub(super) vote: Option<VotePart>,
 }
@@ -105,7 +105,7 @@ pub(super) struct CallValue {
 
 #[derive(Debug, Clone, PartialEq, Message)]
 #[message(versions = "0", flexible = "0+")]
-pub(super) struct CallAnswerValue {
+pub(super) struct CallResponseValue {
     pub(super) body: Bytes,
     /// The error as JSON, if the call failed.
     pub(super) error: Option<ByteString>,

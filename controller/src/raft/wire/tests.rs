@@ -61,7 +61,7 @@ fn piece() -> Piece {
 }
 
 #[test]
-fn requests_survive_the_wire() {
+fn requests_round_trip() {
     for request in requests() {
         let (kind, bytes) = encode_request(&request).unwrap();
         assert_eq!(RequestKind::from_id(kind.id()), Some(kind));
@@ -76,7 +76,7 @@ fn requests_survive_the_wire() {
 }
 
 #[test]
-fn answers_survive_the_wire() {
+fn responses_round_trip() {
     let votes = (Vote::new(1, 2), Vote::new_committed(3, 4));
     let transfer = |error| QuorumResponse::TransferLeader(Err(error));
     let not_leader = SubmitError::NotLeader { leader: Some(3) };
@@ -92,11 +92,11 @@ fn answers_survive_the_wire() {
         (RequestKind::TransferLeader, QuorumResponse::TransferLeader(Ok(()))),
         (RequestKind::TransferLeader, transfer(changed)),
         (RequestKind::TransferLeader, transfer(behind)),
-        (RequestKind::Call, QuorumResponse::Call(CallAnswer { result: Ok(Bytes::from_static(b"[]")), applied: 7 })),
-        (RequestKind::Call, QuorumResponse::Call(CallAnswer { result: Err(not_leader), applied: -1 })),
+        (RequestKind::Call, QuorumResponse::Call(CallResponse { result: Ok(Bytes::from_static(b"[]")), applied: 7 })),
+        (RequestKind::Call, QuorumResponse::Call(CallResponse { result: Err(not_leader), applied: -1 })),
     ];
     let whole = whole.into_iter().map(|(kind, response)| (kind, WireResponse::Whole(response)));
-    let piece = (RequestKind::SnapshotPiece, WireResponse::Piece(PieceAnswer::Next(99)));
+    let piece = (RequestKind::SnapshotPiece, WireResponse::Piece(PieceResponse::Next(99)));
     for (kind, response) in whole.chain([piece]) {
         let read = decode_response(kind, encode_response(&response).unwrap()).unwrap();
         assert_eq!(format!("{read:?}"), format!("{response:?}"));
@@ -107,9 +107,9 @@ fn answers_survive_the_wire() {
 fn a_flipped_bit_of_an_entry_is_found() {
     let (kind, bytes) = encode_request(&append()).unwrap();
     let at = bytes.windows(7).position(|window| window == b"records").unwrap();
-    let mut damaged = bytes.to_vec();
-    damaged[at] ^= 1;
-    let fault = decode_request(kind, damaged.into()).unwrap_err();
+    let mut corrupt = bytes.to_vec();
+    corrupt[at] ^= 1;
+    let fault = decode_request(kind, corrupt.into()).unwrap_err();
     assert!(matches!(fault, WireFault::Entry(EntryError::Batch { offset: 10, .. })), "{fault}");
 }
 

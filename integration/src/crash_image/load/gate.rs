@@ -6,16 +6,16 @@ use std::time::Duration;
 use anyhow::ensure;
 
 /// Timeout for in-flight requests to complete when pausing.
-const PATIENCE: Duration = Duration::from_secs(60);
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The requested state of all workers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Mode {
     /// Keep working.
-    Go,
+    Run,
     /// Send no new requests.
     #[default]
-    Rest,
+    Pause,
     /// Exit.
     Stop,
 }
@@ -24,7 +24,7 @@ pub(crate) enum Mode {
 struct State {
     mode: Mode,
     members: usize,
-    resting: usize,
+    paused: usize,
     failure: Option<String>,
 }
 
@@ -80,30 +80,30 @@ impl Gate {
     }
 
     /// If paused, runs `before_pause` and blocks until the mode changes. Returns whether to continue.
-    pub(crate) fn pass(&self, before_rest: impl FnOnce() -> anyhow::Result<()>) -> anyhow::Result<bool> {
-        if self.mode() == Mode::Rest {
-            before_rest()?;
+    pub(crate) fn pass(&self, before_pause: impl FnOnce() -> anyhow::Result<()>) -> anyhow::Result<bool> {
+        if self.mode() == Mode::Pause {
+            before_pause()?;
         }
         let mut state = self.state();
-        state.resting += 1;
+        state.paused += 1;
         self.0.1.notify_all();
-        while state.mode == Mode::Rest {
+        while state.mode == Mode::Pause {
             state = self.0.1.wait(state).unwrap_or_else(PoisonError::into_inner);
         }
-        state.resting -= 1;
-        Ok(state.mode == Mode::Go)
+        state.paused -= 1;
+        Ok(state.mode == Mode::Run)
     }
 
     /// Waits until all workers are paused.
-    pub(crate) fn settled(&self) -> anyhow::Result<()> {
-        let busy = |state: &mut State| state.failure.is_none() && state.resting < state.members;
-        let waited = self.0.1.wait_timeout_while(self.state(), PATIENCE, busy);
+    pub(crate) fn wait_paused(&self) -> anyhow::Result<()> {
+        let busy = |state: &mut State| state.failure.is_none() && state.paused < state.members;
+        let waited = self.0.1.wait_timeout_while(self.state(), PAUSE_TIMEOUT, busy);
         let (state, waited) = waited.unwrap_or_else(PoisonError::into_inner);
         ensure!(state.failure.is_none(), "the workload failed: {}", state.failure.as_deref().unwrap_or_default());
         ensure!(
             !waited.timed_out(),
             "{} of {} workers are still waiting for responses",
-            state.members - state.resting,
+            state.members - state.paused,
             state.members
         );
         Ok(())

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::Fault;
-use crate::faults::field::Field;
-use crate::faults::site::Site;
+use crate::faults::field::Testbed;
+use crate::faults::site::TestNode;
 
 /// Candidate paths of libfaketime.
 const LIBRARIES: &[&str] = &[
@@ -19,44 +19,44 @@ fn library() -> Option<&'static str> {
 
 /// Moves wall clocks an hour forward, an hour back or a day forward.
 #[derive(Debug, Default)]
-pub struct Jump;
+pub struct ClockJump;
 
-fn set(site: &Site, offset: &str) -> anyhow::Result<()> {
-    std::fs::create_dir_all(&site.folder)?;
-    Ok(std::fs::write(site.folder.join("clock"), format!("{offset}\n"))?)
+fn set(node: &TestNode, offset: &str) -> anyhow::Result<()> {
+    std::fs::create_dir_all(&node.folder)?;
+    Ok(std::fs::write(node.folder.join("clock"), format!("{offset}\n"))?)
 }
 
-impl Fault for Jump {
-    fn prepare(&mut self, sites: &mut [Site]) -> anyhow::Result<()> {
-        for site in sites {
-            set(site, "+0")?;
-            let clock = site.folder.join("clock").display().to_string();
+impl Fault for ClockJump {
+    fn prepare(&mut self, nodes: &mut [TestNode]) -> anyhow::Result<()> {
+        for node in nodes {
+            set(node, "+0")?;
+            let clock = node.folder.join("clock").display().to_string();
             let variables = [
                 ("LD_PRELOAD", library().unwrap_or_default()),
                 ("FAKETIME_TIMESTAMP_FILE", &clock),
                 ("FAKETIME_NO_CACHE", "1"),
                 ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
             ];
-            site.environment = variables.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
+            node.environment = variables.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
             // To a clock that is an hour slow, all records have future timestamps.
-            site.settings.push(format!("log.message.timestamp.after.max.ms={}", i64::MAX));
+            node.settings.push(format!("log.message.timestamp.after.max.ms={}", i64::MAX));
         }
         Ok(())
     }
 
-    fn strike(&mut self, field: &mut Field, round: usize) -> anyhow::Result<String> {
+    fn inject(&mut self, testbed: &mut Testbed, round: usize) -> anyhow::Result<String> {
         let offset = ["+3600", "-3600", "+86400"][round % 3];
-        let jumping = if round.is_multiple_of(2) { vec![field.leader(0)?] } else { field.brokers() };
-        let (_, term) = field.controller()?;
-        jumping.iter().try_for_each(|id| set(field.site(*id), offset))?;
-        field.hold(Duration::from_secs(8));
-        let (_, now) = field.controller()?;
-        anyhow::ensure!(now == term, "the clock jump caused an election: term {term}, then {now}");
+        let jumping = if round.is_multiple_of(2) { vec![testbed.leader(0)?] } else { testbed.brokers() };
+        let (_, term) = testbed.controller()?;
+        jumping.iter().try_for_each(|id| set(testbed.node(*id), offset))?;
+        testbed.hold(Duration::from_secs(8));
+        let (_, new_term) = testbed.controller()?;
+        anyhow::ensure!(new_term == term, "the clock jump caused an election: term {term}, then {new_term}");
         Ok(format!("the clocks of {jumping:?} jump by {offset} s"))
     }
 
-    fn heal(&mut self, field: &mut Field) -> anyhow::Result<()> {
-        field.sites.iter().try_for_each(|site| set(site, "+0"))
+    fn heal(&mut self, testbed: &mut Testbed) -> anyhow::Result<()> {
+        testbed.nodes.iter().try_for_each(|node| set(node, "+0"))
     }
 }
 

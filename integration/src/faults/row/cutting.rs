@@ -3,52 +3,52 @@
 use std::time::Duration;
 
 use super::Fault;
-use crate::faults::field::Field;
+use crate::faults::field::Testbed;
 
 /// Duration of a network partition; longer than the broker session timeout.
-const LASTS: Duration = Duration::from_secs(12);
+const PARTITION_DURATION: Duration = Duration::from_secs(12);
 /// Maximum quorum terms that one network partition may consume.
-const TERMS: i32 = 3;
+const MAX_TERMS: i32 = 3;
 
 /// A two-way partition: a node from its peers, a node from peers and clients, or two nodes from each other (an open
 /// ring of three).
 #[derive(Debug, Default)]
-pub struct Cut;
+pub struct NetworkPartition;
 
-impl Fault for Cut {
-    fn strike(&mut self, field: &mut Field, round: usize) -> anyhow::Result<String> {
-        let (leader, controller) = (field.leader(0)?, field.controller()?.0);
-        let what = match round % 5 {
+impl Fault for NetworkPartition {
+    fn inject(&mut self, testbed: &mut Testbed, round: usize) -> anyhow::Result<String> {
+        let (leader, controller) = (testbed.leader(0)?, testbed.controller()?.0);
+        let description = match round % 5 {
             0 => {
-                field.ground.cut_off(leader)?;
+                testbed.network.partition_from_peers(leader)?;
                 format!("partitioned leader {leader} from the other nodes")
             }
             1 => {
-                field.ground.isolate(controller)?;
+                testbed.network.isolate(controller)?;
                 format!("isolated active controller {controller}")
             }
             2 => {
-                let other = field.follower(0)?;
-                field.ground.cut(leader, other)?;
+                let other = testbed.follower(0)?;
+                testbed.network.partition(leader, other)?;
                 format!("partitioned leader {leader} from node {other}")
             }
             3 => {
-                field.ground.isolate(leader)?;
+                testbed.network.isolate(leader)?;
                 format!("isolated leader {leader}")
             }
             _ => {
-                for id in field.brokers() {
-                    field.ground.cut_off(id)?;
+                for id in testbed.brokers() {
+                    testbed.network.partition_from_peers(id)?;
                 }
                 "partitioned all nodes from each other".to_owned()
             }
         };
-        field.hold(LASTS);
-        Ok(what)
+        testbed.hold(PARTITION_DURATION);
+        Ok(description)
     }
 
-    fn heal(&mut self, field: &mut Field) -> anyhow::Result<()> {
-        field.ground.heal()
+    fn heal(&mut self, testbed: &mut Testbed) -> anyhow::Result<()> {
+        testbed.network.heal()
     }
 }
 
@@ -60,63 +60,65 @@ pub struct OneWay {
 }
 
 impl Fault for OneWay {
-    fn strike(&mut self, field: &mut Field, round: usize) -> anyhow::Result<String> {
-        let (leader, (controller, term)) = (field.leader(0)?, field.controller()?);
+    fn inject(&mut self, testbed: &mut Testbed, round: usize) -> anyhow::Result<String> {
+        let (leader, (controller, term)) = (testbed.leader(0)?, testbed.controller()?);
         self.term = term;
-        let deaf = |id: i32| field.ground.others(id).try_for_each(|other| field.ground.deafen(id, other));
-        let mute = |id: i32| field.ground.others(id).try_for_each(|other| field.ground.deafen(other, id));
-        let what = match round % 5 {
+        let drop_inbound =
+            |id: i32| testbed.network.others(id).try_for_each(|other| testbed.network.drop_from(id, other));
+        let drop_outbound =
+            |id: i32| testbed.network.others(id).try_for_each(|other| testbed.network.drop_from(other, id));
+        let description = match round % 5 {
             0 => {
-                deaf(leader)?;
+                drop_inbound(leader)?;
                 format!("dropped packets from other nodes to leader {leader}")
             }
             1 => {
-                mute(controller)?;
+                drop_outbound(controller)?;
                 format!("dropped packets from active controller {controller} to other nodes")
             }
             2 => {
-                mute(leader)?;
+                drop_outbound(leader)?;
                 format!("dropped packets from leader {leader} to other nodes")
             }
             3 => {
-                deaf(controller)?;
+                drop_inbound(controller)?;
                 format!("dropped packets from other nodes to active controller {controller}")
             }
             _ => {
-                let follower = field.follower(0)?;
-                field.ground.deafen(follower, leader)?;
+                let follower = testbed.follower(0)?;
+                testbed.network.drop_from(follower, leader)?;
                 format!("dropped packets from leader {leader} to follower {follower}")
             }
         };
-        field.hold(LASTS);
-        Ok(what)
+        testbed.hold(PARTITION_DURATION);
+        Ok(description)
     }
 
-    fn heal(&mut self, field: &mut Field) -> anyhow::Result<()> {
-        field.ground.heal()
+    fn heal(&mut self, testbed: &mut Testbed) -> anyhow::Result<()> {
+        testbed.network.heal()
     }
 
-    fn look(&mut self, field: &mut Field) -> anyhow::Result<()> {
-        let terms = field.controller()?.1 - self.term;
-        anyhow::ensure!(terms <= TERMS, "an election storm: {terms} terms");
+    fn verify(&mut self, testbed: &mut Testbed) -> anyhow::Result<()> {
+        let terms = testbed.controller()?.1 - self.term;
+        anyhow::ensure!(terms <= MAX_TERMS, "an election storm: {terms} terms");
         Ok(())
     }
 }
 
 /// Blackholes a node's loopback address: it can connect to others, but cannot be reached.
 #[derive(Debug, Default)]
-pub struct DropTo;
+pub struct Blackhole;
 
-impl Fault for DropTo {
-    fn strike(&mut self, field: &mut Field, round: usize) -> anyhow::Result<String> {
-        let id = if round.is_multiple_of(2) { field.leader(0)? } else { field.controller()?.0 };
-        field.ground.drop_to(id)?;
-        field.hold(LASTS);
+impl Fault for Blackhole {
+    fn inject(&mut self, testbed: &mut Testbed, round: usize) -> anyhow::Result<String> {
+        let id = if round.is_multiple_of(2) { testbed.leader(0)? } else { testbed.controller()?.0 };
+        testbed.network.drop_to(id)?;
+        testbed.hold(PARTITION_DURATION);
         Ok(format!("blackholed the address of node {id}"))
     }
 
-    fn heal(&mut self, field: &mut Field) -> anyhow::Result<()> {
-        field.ground.heal()
+    fn heal(&mut self, testbed: &mut Testbed) -> anyhow::Result<()> {
+        testbed.network.heal()
     }
 }
 
@@ -125,15 +127,15 @@ impl Fault for DropTo {
 pub struct Reset;
 
 impl Fault for Reset {
-    fn strike(&mut self, field: &mut Field, round: usize) -> anyhow::Result<String> {
-        let id = if round.is_multiple_of(2) { field.leader(0)? } else { field.controller()?.0 };
-        field.ground.reset(id)?;
-        field.hold(Duration::from_secs(6));
+    fn inject(&mut self, testbed: &mut Testbed, round: usize) -> anyhow::Result<String> {
+        let id = if round.is_multiple_of(2) { testbed.leader(0)? } else { testbed.controller()?.0 };
+        testbed.network.reset(id)?;
+        testbed.hold(Duration::from_secs(6));
         Ok(format!("connections of {id} are reset"))
     }
 
-    fn heal(&mut self, field: &mut Field) -> anyhow::Result<()> {
-        field.ground.heal()
+    fn heal(&mut self, testbed: &mut Testbed) -> anyhow::Result<()> {
+        testbed.network.heal()
     }
 }
 
@@ -144,19 +146,19 @@ pub struct Flap {
 }
 
 impl Fault for Flap {
-    fn strike(&mut self, field: &mut Field, round: usize) -> anyhow::Result<String> {
-        let id = if round.is_multiple_of(2) { field.leader(0)? } else { field.controller()?.0 };
+    fn inject(&mut self, testbed: &mut Testbed, round: usize) -> anyhow::Result<String> {
+        let id = if round.is_multiple_of(2) { testbed.leader(0)? } else { testbed.controller()?.0 };
         self.down = Some(id);
         for pause_ms in [200, 500, 1_000, 100, 2_000] {
-            field.ground.wire(id, false)?;
-            field.hold(Duration::from_millis(pause_ms));
-            field.ground.wire(id, true)?;
-            field.hold(Duration::from_millis(pause_ms / 2));
+            testbed.network.set_link(id, false)?;
+            testbed.hold(Duration::from_millis(pause_ms));
+            testbed.network.set_link(id, true)?;
+            testbed.hold(Duration::from_millis(pause_ms / 2));
         }
         Ok(format!("flapped the link of node {id}"))
     }
 
-    fn heal(&mut self, field: &mut Field) -> anyhow::Result<()> {
-        self.down.take().map_or(Ok(()), |id| field.ground.wire(id, true))
+    fn heal(&mut self, testbed: &mut Testbed) -> anyhow::Result<()> {
+        self.down.take().map_or(Ok(()), |id| testbed.network.set_link(id, true))
     }
 }

@@ -6,10 +6,10 @@ use rand::RngExt;
 use rustix::process::Signal;
 
 use super::Fault;
-use crate::faults::field::Field;
+use crate::faults::field::Testbed;
 
 /// Time allowed for the cluster to recover within a round.
-const WHOLE: Duration = Duration::from_secs(60);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Sends SIGKILL to a leader, a follower, the active controller or all nodes.
 #[derive(Debug, Default)]
@@ -18,23 +18,25 @@ pub struct Kill {
 }
 
 impl Fault for Kill {
-    fn strike(&mut self, field: &mut Field, round: usize) -> anyhow::Result<String> {
-        let what = ["leader", "follower", "active controller", "all"][round % 4];
+    fn inject(&mut self, testbed: &mut Testbed, round: usize) -> anyhow::Result<String> {
+        let role = ["leader", "follower", "active controller", "all"][round % 4];
         self.killed = match round % 4 {
-            0 => vec![field.leader(0)?],
-            1 => vec![field.follower(0)?],
-            2 => vec![field.controller()?.0],
-            _ => field.sites.iter().map(|site| site.id).collect(),
+            0 => vec![testbed.leader(0)?],
+            1 => vec![testbed.follower(0)?],
+            2 => vec![testbed.controller()?.0],
+            _ => testbed.nodes.iter().map(|node| node.id).collect(),
         };
-        self.killed.clone().into_iter().try_for_each(|id| field.site(id).kill())?;
-        let lasts = Duration::from_millis(field.rng.random_range(100..4_000));
-        field.hold(lasts);
-        Ok(format!("killed {what}: {:?}", self.killed))
+        self.killed.clone().into_iter().try_for_each(|id| testbed.node(id).kill())?;
+        let duration = Duration::from_millis(testbed.rng.random_range(100..4_000));
+        testbed.hold(duration);
+        Ok(format!("killed {role}: {:?}", self.killed))
     }
 
-    fn heal(&mut self, field: &mut Field) -> anyhow::Result<()> {
-        self.killed.iter().try_for_each(|id| field.site(*id).spawn())?;
-        std::mem::take(&mut self.killed).into_iter().try_for_each(|id| field.site(id).until_open(WHOLE))
+    fn heal(&mut self, testbed: &mut Testbed) -> anyhow::Result<()> {
+        self.killed.iter().try_for_each(|id| testbed.node(*id).spawn())?;
+        std::mem::take(&mut self.killed)
+            .into_iter()
+            .try_for_each(|id| testbed.node(id).wait_listening(RECOVERY_TIMEOUT))
     }
 }
 
@@ -45,25 +47,25 @@ pub struct Stop {
 }
 
 impl Fault for Stop {
-    fn strike(&mut self, field: &mut Field, round: usize) -> anyhow::Result<String> {
+    fn inject(&mut self, testbed: &mut Testbed, round: usize) -> anyhow::Result<String> {
         if round.is_multiple_of(2) {
-            let id = field.leader(0)?;
-            field.site(id).terminate()?;
+            let id = testbed.leader(0)?;
+            testbed.node(id).terminate()?;
             self.stopped = Some(id);
-            field.hold(Duration::from_secs(1));
+            testbed.hold(Duration::from_secs(1));
             return Ok(format!("stopped {id}"));
         }
-        let all: Vec<_> = field.sites.iter().map(|site| site.id).collect();
+        let all: Vec<_> = testbed.nodes.iter().map(|node| node.id).collect();
         for id in all {
-            field.site(id).terminate()?;
-            field.site(id).start()?;
-            field.until_whole(WHOLE)?;
+            testbed.node(id).terminate()?;
+            testbed.node(id).start()?;
+            testbed.wait_fully_replicated(RECOVERY_TIMEOUT)?;
         }
         Ok("rolling restart".to_owned())
     }
 
-    fn heal(&mut self, field: &mut Field) -> anyhow::Result<()> {
-        self.stopped.take().map_or(Ok(()), |id| field.site(id).start())
+    fn heal(&mut self, testbed: &mut Testbed) -> anyhow::Result<()> {
+        self.stopped.take().map_or(Ok(()), |id| testbed.node(id).start())
     }
 }
 
@@ -74,8 +76,8 @@ pub struct Pause {
 }
 
 impl Fault for Pause {
-    fn strike(&mut self, field: &mut Field, round: usize) -> anyhow::Result<String> {
-        let (what, seconds) = match round % 6 {
+    fn inject(&mut self, testbed: &mut Testbed, round: usize) -> anyhow::Result<String> {
+        let (role, seconds) = match round % 6 {
             0 => ("leader", 5),
             1 => ("active controller", 5),
             2 => ("leader", 14),
@@ -83,25 +85,25 @@ impl Fault for Pause {
             4 => ("active controller", 14),
             _ => ("majority", 5),
         };
-        let leader = field.leader(0)?;
-        self.paused = match what {
+        let leader = testbed.leader(0)?;
+        self.paused = match role {
             "leader" => vec![leader],
-            "follower" => vec![field.follower(0)?],
-            "majority" => vec![leader, field.follower(0)?],
-            _ => vec![field.controller()?.0],
+            "follower" => vec![testbed.follower(0)?],
+            "majority" => vec![leader, testbed.follower(0)?],
+            _ => vec![testbed.controller()?.0],
         };
-        self.paused.iter().try_for_each(|id| field.site(*id).signal(Signal::STOP))?;
+        self.paused.iter().try_for_each(|id| testbed.node(*id).signal(Signal::STOP))?;
         // One 60-second pause, if the row is long enough.
-        let seconds = if round == 2 && field.lasts >= Duration::from_secs(100) { 60 } else { seconds };
+        let seconds = if round == 2 && testbed.duration >= Duration::from_secs(100) { 60 } else { seconds };
         if seconds == 60 {
             std::thread::sleep(Duration::from_secs(60))
         } else {
-            field.hold(Duration::from_secs(seconds))
+            testbed.hold(Duration::from_secs(seconds))
         }
-        Ok(format!("paused the {what} for up to {seconds} s: {:?}", self.paused))
+        Ok(format!("paused the {role} for up to {seconds} s: {:?}", self.paused))
     }
 
-    fn heal(&mut self, field: &mut Field) -> anyhow::Result<()> {
-        self.paused.drain(..).try_for_each(|id| field.site(id).signal(Signal::CONT))
+    fn heal(&mut self, testbed: &mut Testbed) -> anyhow::Result<()> {
+        self.paused.drain(..).try_for_each(|id| testbed.node(id).signal(Signal::CONT))
     }
 }

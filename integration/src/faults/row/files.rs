@@ -7,11 +7,11 @@ use std::time::Duration;
 use anyhow::ensure;
 
 use super::Fault;
-use crate::faults::field::Field;
-use crate::faults::site::Site;
+use crate::faults::field::Testbed;
+use crate::faults::site::TestNode;
 
 /// Time allowed for a node to start or refuse to start.
-const START: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Extensions of files that can be rebuilt from the log.
 const DERIVED: &[&str] = &["index", "timeindex", "snapshot"];
 /// Checkpoint files and the clean shutdown marker.
@@ -25,28 +25,28 @@ const CHECKPOINTS: &[&str] = &[
 
 /// Deletes, pads or rolls back indexes, snapshots and checkpoints.
 #[derive(Debug, Default)]
-pub struct Derived {
+pub struct BadDerivedFiles {
     old: BTreeMap<PathBuf, Vec<u8>>,
     stopped: Option<i32>,
 }
 
-impl Fault for Derived {
-    fn prepare(&mut self, sites: &mut [Site]) -> anyhow::Result<()> {
+impl Fault for BadDerivedFiles {
+    fn prepare(&mut self, nodes: &mut [TestNode]) -> anyhow::Result<()> {
         // Force many segments.
-        sites.iter_mut().for_each(|site| site.settings.push("log.segment.bytes=1048576".to_owned()));
+        nodes.iter_mut().for_each(|node| node.settings.push("log.segment.bytes=1048576".to_owned()));
         Ok(())
     }
 
-    fn strike(&mut self, field: &mut Field, round: usize) -> anyhow::Result<String> {
-        let id = field.leader(0)?;
+    fn inject(&mut self, testbed: &mut Testbed, round: usize) -> anyhow::Result<String> {
+        let id = testbed.leader(0)?;
         if round.is_multiple_of(2) {
-            field.site(id).kill()?
+            testbed.node(id).kill()?
         } else {
-            field.site(id).terminate()?
+            testbed.node(id).terminate()?
         }
         self.stopped = Some(id);
         let (mut derived, mut checkpoints) = (Vec::new(), Vec::new());
-        for path in files(&field.site(id).data.clone())? {
+        for path in files(&testbed.node(id).data.clone())? {
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             // Leave the metadata log alone: Raft requires it to keep what it acknowledged.
             let is_quorum = path.components().any(|part| part.as_os_str() == "__cluster_metadata-0");
@@ -56,7 +56,7 @@ impl Fault for Derived {
                 derived.push(path);
             }
         }
-        let what = match round % 4 {
+        let description = match round % 4 {
             0 => {
                 derived.iter().try_for_each(std::fs::remove_file)?;
                 format!("deleted {} indexes and snapshots", derived.len())
@@ -84,13 +84,13 @@ impl Fault for Derived {
                 self.old.insert(path.clone(), std::fs::read(path)?);
             }
         }
-        Ok(format!("{what} on node {id}"))
+        Ok(format!("{description} on node {id}"))
     }
 
-    fn heal(&mut self, field: &mut Field) -> anyhow::Result<()> {
+    fn heal(&mut self, testbed: &mut Testbed) -> anyhow::Result<()> {
         let Some(id) = self.stopped.take() else { return Ok(()) };
-        field.site(id).spawn()?;
-        field.site(id).until_open(START)
+        testbed.node(id).spawn()?;
+        testbed.node(id).wait_listening(START_TIMEOUT)
     }
 }
 
@@ -106,45 +106,45 @@ fn files(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
 
 /// Gives a broker another broker's disk, an empty disk or an older copy of its own.
 #[derive(Debug, Default)]
-pub struct Wrong {
+pub struct WrongDisk {
     swapped: Option<(i32, i32)>,
     stopped: Vec<i32>,
 }
 
-impl Fault for Wrong {
-    fn strike(&mut self, field: &mut Field, round: usize) -> anyhow::Result<String> {
-        let (id, other) = (field.leader(0)?, field.follower(0)?);
+impl Fault for WrongDisk {
+    fn inject(&mut self, testbed: &mut Testbed, round: usize) -> anyhow::Result<String> {
+        let (id, other) = (testbed.leader(0)?, testbed.follower(0)?);
         match round % 3 {
             0 => {
                 self.stopped = vec![id, other];
                 for id in [id, other] {
-                    field.site(id).terminate()?;
+                    testbed.node(id).terminate()?;
                 }
                 self.swapped = Some((id, other));
-                swap(field, id, other)?;
+                swap(testbed, id, other)?;
                 for id in [id, other] {
-                    field.site(id).spawn()?;
-                    let refused = field.site(id).until_ended(START);
+                    testbed.node(id).spawn()?;
+                    let refused = testbed.node(id).wait_exited(START_TIMEOUT);
                     ensure!(refused.is_ok(), "node {id} started with another node's disk: {refused:?}");
                 }
                 Ok(format!("{id} and {other} have each other's disk"))
             }
             1 => {
                 self.stopped = vec![id];
-                field.site(id).kill()?;
-                std::fs::remove_dir_all(&field.site(id).data)?;
+                testbed.node(id).kill()?;
+                std::fs::remove_dir_all(&testbed.node(id).data)?;
                 Ok(format!("{id} has an empty disk"))
             }
             _ => {
                 self.stopped = vec![id];
-                let data = field.site(id).data.clone();
+                let data = testbed.node(id).data.clone();
                 let copy = data.with_extension("copy");
-                field.site(id).terminate()?;
+                testbed.node(id).terminate()?;
                 crate::crash_image::disk::run(std::process::Command::new("cp").arg("-a").arg(&data).arg(&copy))?;
-                field.site(id).start()?;
-                field.until_whole(START)?;
-                field.hold(Duration::from_secs(4));
-                field.site(id).terminate()?;
+                testbed.node(id).start()?;
+                testbed.wait_fully_replicated(START_TIMEOUT)?;
+                testbed.hold(Duration::from_secs(4));
+                testbed.node(id).terminate()?;
                 std::fs::remove_dir_all(&data)?;
                 std::fs::rename(copy, data)?;
                 Ok(format!("{id} has an older copy of its disk"))
@@ -152,16 +152,16 @@ impl Fault for Wrong {
         }
     }
 
-    fn heal(&mut self, field: &mut Field) -> anyhow::Result<()> {
+    fn heal(&mut self, testbed: &mut Testbed) -> anyhow::Result<()> {
         if let Some((id, other)) = self.swapped.take() {
-            swap(field, id, other)?;
+            swap(testbed, id, other)?;
         }
-        field.start_again(&std::mem::take(&mut self.stopped), START)
+        testbed.restart(&std::mem::take(&mut self.stopped), START_TIMEOUT)
     }
 }
 
-fn swap(field: &mut Field, one: i32, other: i32) -> anyhow::Result<()> {
-    let (one, other) = (field.site(one).data.clone(), field.site(other).data.clone());
+fn swap(testbed: &mut Testbed, one: i32, other: i32) -> anyhow::Result<()> {
+    let (one, other) = (testbed.node(one).data.clone(), testbed.node(other).data.clone());
     let aside = one.with_extension("aside");
     std::fs::rename(&one, &aside)?;
     std::fs::rename(&other, &one)?;

@@ -12,26 +12,26 @@ use goatq_protocol::message::fetch::{FetchPartition, FetchTopic};
 use super::Fault;
 use super::ending::Kill;
 use crate::crash_image::disk::run;
-use crate::faults::field::Field;
-use crate::faults::site::Site;
+use crate::faults::field::Testbed;
+use crate::faults::site::TestNode;
 use crate::peer::Peer;
 use crate::traffic::LOAD;
 
 /// Root of the memory cgroups.
-const MEMORY: &str = "/sys/fs/cgroup/memory";
+const MEMORY_CGROUP: &str = "/sys/fs/cgroup/memory";
 /// Memory limit per node, including page cache.
-const LIMIT: u64 = 192 << 20;
+const MEMORY_LIMIT: u64 = 192 << 20;
 /// Consumers that send fetches but never read the responses.
 const SLOW_CONSUMERS: usize = 500;
 /// File descriptor limit per node.
 const OPEN_FILES: usize = 512;
 /// Connections opened to exhaust the descriptors.
 const CONNECTIONS: usize = 1_000;
-const CONNECT_WITHIN: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Low memory with many slow consumers. As in a container, the limit applies from startup and is visible to the node.
 #[derive(Debug, Default)]
-pub struct Memory {
+pub struct MemoryLimit {
     groups: Vec<PathBuf>,
     slow: Vec<Peer>,
 }
@@ -39,50 +39,50 @@ pub struct Memory {
 /// Runs a program in a cgroup that is mounted as its cgroup root.
 const IN_GROUP: &str = "echo $$ > \"$0/cgroup.procs\"; mount --bind \"$0\" /sys/fs/cgroup/memory; exec \"$@\"";
 
-impl Fault for Memory {
-    fn prepare(&mut self, sites: &mut [Site]) -> anyhow::Result<()> {
-        for site in sites {
-            let name = site.folder.parent().and_then(Path::file_name).context("the directory has no name")?;
-            let group = Path::new(MEMORY).join(format!("{}-{}", name.display(), site.id));
+impl Fault for MemoryLimit {
+    fn prepare(&mut self, nodes: &mut [TestNode]) -> anyhow::Result<()> {
+        for node in nodes {
+            let name = node.folder.parent().and_then(Path::file_name).context("the directory has no name")?;
+            let group = Path::new(MEMORY_CGROUP).join(format!("{}-{}", name.display(), node.id));
             std::fs::create_dir_all(&group)?;
-            std::fs::write(group.join("memory.limit_in_bytes"), LIMIT.to_string())?;
-            site.wrapper = ["unshare", "--mount", "--", "sh", "-ec", IN_GROUP].map(str::to_owned).to_vec();
-            site.wrapper.push(group.display().to_string());
+            std::fs::write(group.join("memory.limit_in_bytes"), MEMORY_LIMIT.to_string())?;
+            node.wrapper = ["unshare", "--mount", "--", "sh", "-ec", IN_GROUP].map(str::to_owned).to_vec();
+            node.wrapper.push(group.display().to_string());
             self.groups.push(group);
         }
         Ok(())
     }
 
-    fn strike(&mut self, field: &mut Field, _: usize) -> anyhow::Result<String> {
-        let id = field.leader(0)?;
-        let site = field.site(id);
+    fn inject(&mut self, testbed: &mut Testbed, _: usize) -> anyhow::Result<String> {
+        let id = testbed.leader(0)?;
+        let node = testbed.node(id);
         let partition = FetchPartition { partition_max_bytes: 64 << 20, ..FetchPartition::default() };
         let topic = FetchTopic { topic: LOAD.into(), partitions: vec![partition], ..FetchTopic::default() };
         let request =
             FetchRequest { min_bytes: 1, max_bytes: 64 << 20, topics: vec![topic], ..FetchRequest::default() };
         for _ in 0..SLOW_CONSUMERS {
-            let mut peer = Peer::connect_within(site.listener(), CONNECT_WITHIN)?;
+            let mut peer = Peer::connect_with_timeout(node.listener(), CONNECT_TIMEOUT)?;
             for correlation in 0..8 {
                 peer.send(correlation, &request, 12)?;
             }
             self.slow.push(peer);
         }
-        field.hold(Duration::from_secs(10));
+        testbed.hold(Duration::from_secs(10));
         ensure!(
-            field.site(id).is_running(),
-            "node {id} exited under a memory limit of {LIMIT} bytes:\n{}",
-            field.site(id).log()
+            testbed.node(id).is_running(),
+            "node {id} exited under a memory limit of {MEMORY_LIMIT} bytes:\n{}",
+            testbed.node(id).log()
         );
-        Ok(format!("{id} has {LIMIT} bytes of memory, and {SLOW_CONSUMERS} slow consumers"))
+        Ok(format!("{id} has {MEMORY_LIMIT} bytes of memory, and {SLOW_CONSUMERS} slow consumers"))
     }
 
-    fn heal(&mut self, _: &mut Field) -> anyhow::Result<()> {
+    fn heal(&mut self, _: &mut Testbed) -> anyhow::Result<()> {
         self.slow.clear();
         Ok(())
     }
 }
 
-impl Drop for Memory {
+impl Drop for MemoryLimit {
     fn drop(&mut self) {
         for group in &self.groups {
             let _ = std::fs::remove_dir(group);
@@ -95,41 +95,41 @@ impl Drop for Memory {
 /// # Errors
 /// Fails if there is no memory cgroup.
 pub fn can_limit_memory() -> anyhow::Result<()> {
-    ensure!(Path::new(MEMORY).join("memory.limit_in_bytes").exists(), "no memory cgroup (v1)");
+    ensure!(Path::new(MEMORY_CGROUP).join("memory.limit_in_bytes").exists(), "no memory cgroup (v1)");
     Ok(())
 }
 
 /// A low file descriptor limit with many connections.
 #[derive(Debug, Default)]
-pub struct Files {
+pub struct FileLimit {
     connections: Vec<TcpStream>,
 }
 
-impl Fault for Files {
-    fn prepare(&mut self, sites: &mut [Site]) -> anyhow::Result<()> {
-        for site in sites {
-            site.wrapper = vec!["prlimit".to_owned(), format!("--nofile={OPEN_FILES}:{OPEN_FILES}")];
+impl Fault for FileLimit {
+    fn prepare(&mut self, nodes: &mut [TestNode]) -> anyhow::Result<()> {
+        for node in nodes {
+            node.wrapper = vec!["prlimit".to_owned(), format!("--nofile={OPEN_FILES}:{OPEN_FILES}")];
             // All connections come from one address.
-            site.settings.push("max.connections.per.ip=10000".to_owned());
+            node.settings.push("max.connections.per.ip=10000".to_owned());
         }
         Ok(())
     }
 
-    fn strike(&mut self, field: &mut Field, _: usize) -> anyhow::Result<String> {
-        let id = field.leader(0)?;
+    fn inject(&mut self, testbed: &mut Testbed, _: usize) -> anyhow::Result<String> {
+        let id = testbed.leader(0)?;
         for _ in 0..CONNECTIONS {
-            self.connections.push(TcpStream::connect_timeout(&field.site(id).listener(), CONNECT_WITHIN)?);
+            self.connections.push(TcpStream::connect_timeout(&testbed.node(id).listener(), CONNECT_TIMEOUT)?);
         }
-        field.hold(Duration::from_secs(10));
+        testbed.hold(Duration::from_secs(10));
         ensure!(
-            field.site(id).is_running(),
+            testbed.node(id).is_running(),
             "node {id} exited after running out of file descriptors:\n{}",
-            field.site(id).log()
+            testbed.node(id).log()
         );
         Ok(format!("{CONNECTIONS} connections to {id}, which may open {OPEN_FILES} files"))
     }
 
-    fn heal(&mut self, _: &mut Field) -> anyhow::Result<()> {
+    fn heal(&mut self, _: &mut Testbed) -> anyhow::Result<()> {
         self.connections.clear();
         Ok(())
     }
@@ -137,28 +137,28 @@ impl Fault for Files {
 
 /// Denies io_uring from startup and kills processes.
 #[derive(Debug, Default)]
-pub struct NoRing(Kill);
+pub struct NoIoUring(Kill);
 
-impl Fault for NoRing {
-    fn prepare(&mut self, sites: &mut [Site]) -> anyhow::Result<()> {
-        let words = ["strace", "-D", "-f", "--seccomp-bpf", "-qqq", "-o", "/dev/null", "-e", "trace=io_uring_setup"];
-        for site in sites {
-            site.wrapper = words.map(str::to_owned).to_vec();
-            site.wrapper.extend(["-e", "inject=io_uring_setup:error=EPERM"].map(str::to_owned));
+impl Fault for NoIoUring {
+    fn prepare(&mut self, nodes: &mut [TestNode]) -> anyhow::Result<()> {
+        let args = ["strace", "-D", "-f", "--seccomp-bpf", "-qqq", "-o", "/dev/null", "-e", "trace=io_uring_setup"];
+        for node in nodes {
+            node.wrapper = args.map(str::to_owned).to_vec();
+            node.wrapper.extend(["-e", "inject=io_uring_setup:error=EPERM"].map(str::to_owned));
         }
         Ok(())
     }
 
-    fn strike(&mut self, field: &mut Field, round: usize) -> anyhow::Result<String> {
-        self.0.strike(field, round)
+    fn inject(&mut self, testbed: &mut Testbed, round: usize) -> anyhow::Result<String> {
+        self.0.inject(testbed, round)
     }
 
-    fn heal(&mut self, field: &mut Field) -> anyhow::Result<()> {
-        self.0.heal(field)
+    fn heal(&mut self, testbed: &mut Testbed) -> anyhow::Result<()> {
+        self.0.heal(testbed)
     }
 
-    fn look(&mut self, field: &mut Field) -> anyhow::Result<()> {
-        let silent = field.sites.iter().find(|site| !site.whole_log().contains("io_uring"));
+    fn verify(&mut self, testbed: &mut Testbed) -> anyhow::Result<()> {
+        let silent = testbed.nodes.iter().find(|node| !node.full_log().contains("io_uring"));
         ensure!(silent.is_none(), "a node did not log that io_uring is unavailable: {:?}", silent.map(|site| site.id));
         Ok(())
     }

@@ -13,35 +13,35 @@ use goatq_protocol::message::{RemoveRaftVoterRequest, UnregisterBrokerRequest};
 use goatq_protocol::{ErrorCode, Uuid};
 
 use super::Fault;
-use crate::faults::field::{self, Field, GUEST, until};
-use crate::faults::site::{Role, Site};
+use crate::faults::field::{self, GUEST, Testbed, wait_until};
+use crate::faults::site::{Role, TestNode};
 use crate::traffic::{LOAD, PARTITIONS};
 
 /// How long each step may take.
-const STEP: Duration = Duration::from_secs(60);
+const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout of a voter change request.
-const ANSWER: Duration = Duration::from_secs(15);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// Duration of a network partition.
-const CUT: Duration = Duration::from_secs(3);
-const AGAIN: Duration = Duration::from_millis(200);
+const PARTITION_DURATION: Duration = Duration::from_secs(3);
+const ELECTION_DELAY: Duration = Duration::from_millis(200);
 
 /// Adds, removes and replaces brokers and voters.
 #[derive(Debug, Default)]
 pub struct Members {
-    guest: Option<Site>,
+    guest: Option<TestNode>,
 }
 
 impl Fault for Members {
-    fn strike(&mut self, field: &mut Field, round: usize) -> anyhow::Result<String> {
+    fn inject(&mut self, testbed: &mut Testbed, round: usize) -> anyhow::Result<String> {
         match round % 3 {
-            0 => self.broker_for_a_while(field),
-            1 => self.voter_for_a_while(field),
-            _ => replace(field),
+            0 => self.temporary_broker(testbed),
+            1 => self.temporary_voter(testbed),
+            _ => replace(testbed),
         }
     }
 
-    fn heal(&mut self, field: &mut Field) -> anyhow::Result<()> {
-        field.ground.heal()?;
+    fn heal(&mut self, testbed: &mut Testbed) -> anyhow::Result<()> {
+        testbed.network.heal()?;
         if let Some(mut guest) = self.guest.take() {
             guest.kill()?;
         }
@@ -50,87 +50,90 @@ impl Fault for Members {
 }
 
 impl Members {
-    fn start(&mut self, field: &mut Field, role: Role) -> anyhow::Result<()> {
-        let mut guest = field.guest(role)?;
+    fn start(&mut self, testbed: &mut Testbed, role: Role) -> anyhow::Result<()> {
+        let mut guest = testbed.guest(role)?;
         // Each guest starts with an empty disk.
         wipe(&guest.data)?;
         guest.start()?;
         self.guest = Some(guest);
-        until("the guest to appear in metadata", STEP, || shows(field, GUEST).then_some(()))
+        wait_until("the guest to appear in metadata", STEP_TIMEOUT, || is_advertised(testbed, GUEST).then_some(()))
     }
 
     /// Shuts the guest down cleanly and unregisters it.
-    fn end(&mut self, field: &Field) -> anyhow::Result<()> {
+    fn remove_guest(&mut self, testbed: &Testbed) -> anyhow::Result<()> {
         let mut guest = self.guest.take().context("no guest")?;
         if guest.is_running() {
             guest.terminate()?;
         }
         let request = UnregisterBrokerRequest { broker_id: GUEST };
-        until("the guest to be unregistered", STEP, || {
-            field.ask_any(&request, 0, ANSWER).is_some_and(|answer| answer.error_code == 0).then_some(())
+        wait_until("the guest to be unregistered", STEP_TIMEOUT, || {
+            testbed
+                .request_any(&request, 0, REQUEST_TIMEOUT)
+                .is_some_and(|response| response.error_code == 0)
+                .then_some(())
         })
     }
 
-    fn broker_for_a_while(&mut self, field: &mut Field) -> anyhow::Result<String> {
-        self.start(field, Role::Broker)?;
+    fn temporary_broker(&mut self, testbed: &mut Testbed) -> anyhow::Result<String> {
+        self.start(testbed, Role::Broker)?;
         for partition in 0..PARTITIONS {
             let others = [1, 2, 3].into_iter().filter(|id| *id != 1 + partition % 3);
-            reassign(field, partition, &[GUEST].into_iter().chain(others).collect::<Vec<_>>())?;
+            reassign(testbed, partition, &[GUEST].into_iter().chain(others).collect::<Vec<_>>())?;
         }
-        let killed = kill_controller(field)?;
-        field.site(killed).start()?;
-        until_settled(field)?;
-        elect_preferred(field);
-        until("the guest to become leader", STEP, || (field.leader(0).ok()? == GUEST).then_some(()))?;
-        let since = field.watch.now();
-        field.until_acked(since, STEP).context("writes to the guest failed")?;
+        let killed = kill_controller(testbed)?;
+        testbed.node(killed).start()?;
+        wait_for_reassignments(testbed)?;
+        elect_preferred(testbed);
+        wait_until("the guest to become leader", STEP_TIMEOUT, || (testbed.leader(0).ok()? == GUEST).then_some(()))?;
+        let since = testbed.traffic.now();
+        testbed.wait_acked(since, STEP_TIMEOUT).context("writes to the guest failed")?;
         for partition in 0..PARTITIONS {
-            reassign(field, partition, &[1, 2, 3])?;
+            reassign(testbed, partition, &[1, 2, 3])?;
         }
-        until_settled(field)?;
-        self.end(field)?;
+        wait_for_reassignments(testbed)?;
+        self.remove_guest(testbed)?;
         Ok(format!("broker {GUEST} joined, led and left; active controller {killed} was killed meanwhile"))
     }
 
-    fn voter_for_a_while(&mut self, field: &mut Field) -> anyhow::Result<String> {
-        self.start(field, Role::Both)?;
-        let directory = until_voter(field, GUEST)?;
-        let killed = kill_controller(field)?;
-        field
-            .until_acked(field.watch.now(), STEP)
+    fn temporary_voter(&mut self, testbed: &mut Testbed) -> anyhow::Result<String> {
+        self.start(testbed, Role::Both)?;
+        let directory = wait_for_voter(testbed, GUEST)?;
+        let killed = kill_controller(testbed)?;
+        testbed
+            .wait_acked(testbed.traffic.now(), STEP_TIMEOUT)
             .context("writes did not resume after the active controller was killed")?;
-        field.site(killed).start()?;
-        let cut = field.any_broker();
-        for other in field.brokers().into_iter().chain([GUEST]).filter(|other| *other != cut) {
-            field.ground.cut(cut, other)?;
+        testbed.node(killed).start()?;
+        let partitioned = testbed.any_broker();
+        for other in testbed.brokers().into_iter().chain([GUEST]).filter(|other| *other != partitioned) {
+            testbed.network.partition(partitioned, other)?;
         }
-        std::thread::sleep(CUT);
-        field.ground.heal()?;
+        std::thread::sleep(PARTITION_DURATION);
+        testbed.network.heal()?;
         // Stop it first: a running node with auto-join would add itself again.
         self.guest.as_mut().context("no guest")?.terminate()?;
-        remove_voter(field, GUEST, directory)?;
-        self.end(field)?;
+        remove_voter(testbed, GUEST, directory)?;
+        self.remove_guest(testbed)?;
         Ok(format!(
-            "voter {GUEST} joined and left; active controller {killed} was killed and node {cut} was partitioned"
+            "voter {GUEST} joined and left; active controller {killed} was killed and node {partitioned} was partitioned"
         ))
     }
 }
 
 /// Kills a voter, removes it from the quorum, wipes its disk and lets it rejoin.
-fn replace(field: &mut Field) -> anyhow::Result<String> {
-    let id = field.any_broker();
-    let directory = until_voter(field, id)?;
-    field.site(id).kill()?;
-    remove_voter(field, id, directory)?;
-    let site = field.site(id);
-    wipe(&site.data)?;
+fn replace(testbed: &mut Testbed) -> anyhow::Result<String> {
+    let id = testbed.any_broker();
+    let directory = wait_for_voter(testbed, id)?;
+    testbed.node(id).kill()?;
+    remove_voter(testbed, id, directory)?;
+    let node = testbed.node(id);
+    wipe(&node.data)?;
     // From now on it uses bootstrap servers and auto-join.
-    site.joins = true;
-    site.start()?;
-    let begun = Instant::now();
-    let now = until_voter(field, id)?;
-    ensure!(now != directory, "node {id} is still a voter with its old directory id");
-    Ok(format!("node {id} was replaced and became a voter again after {:.1?}", begun.elapsed()))
+    node.joins = true;
+    node.start()?;
+    let start = Instant::now();
+    let new_directory = wait_for_voter(testbed, id)?;
+    ensure!(new_directory != directory, "node {id} is still a voter with its old directory id");
+    Ok(format!("node {id} was replaced and became a voter again after {:.1?}", start.elapsed()))
 }
 
 fn wipe(data: &PathBuf) -> anyhow::Result<()> {
@@ -140,41 +143,41 @@ fn wipe(data: &PathBuf) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn kill_controller(field: &mut Field) -> anyhow::Result<i32> {
+fn kill_controller(testbed: &mut Testbed) -> anyhow::Result<i32> {
     // Never kill the guest: it may be the only node that knows about the pending change.
-    let id = until("an active controller other than the guest", STEP, || {
-        field.controller().ok().map(|(id, _)| id).filter(|id| field.brokers().contains(id))
+    let id = wait_until("an active controller other than the guest", STEP_TIMEOUT, || {
+        testbed.controller().ok().map(|(id, _)| id).filter(|id| testbed.brokers().contains(id))
     })?;
-    field.site(id).kill()?;
+    testbed.node(id).kill()?;
     Ok(id)
 }
 
-fn shows(field: &Field, broker: i32) -> bool {
-    let shown = |site: &Site| {
-        field::metadata(site).is_ok_and(|answer| answer.brokers.iter().any(|known| known.node_id == broker))
+fn is_advertised(testbed: &Testbed, broker: i32) -> bool {
+    let shown = |node: &TestNode| {
+        field::metadata(node).is_ok_and(|response| response.brokers.iter().any(|known| known.node_id == broker))
     };
-    field.sites.iter().filter(|site| site.pid().is_some()).all(shown)
+    testbed.nodes.iter().filter(|node| node.pid().is_some()).all(shown)
 }
 
 /// Waits until a node is a voter and returns its directory id.
-fn until_voter(field: &Field, id: i32) -> anyhow::Result<Uuid> {
-    until(&format!("node {id} to become a voter"), STEP, || {
-        let quorum = field.sites.iter().find_map(|site| field::describe_quorum(site).ok())?;
+fn wait_for_voter(testbed: &Testbed, id: i32) -> anyhow::Result<Uuid> {
+    wait_until(&format!("node {id} to become a voter"), STEP_TIMEOUT, || {
+        let quorum = testbed.nodes.iter().find_map(|node| field::describe_quorum(node).ok())?;
         let voter = quorum.current_voters.into_iter().find(|voter| voter.replica_id == id)?;
         Some(voter.replica_directory_id).filter(|directory| !directory.is_zero())
     })
 }
 
-fn remove_voter(field: &Field, id: i32, directory: Uuid) -> anyhow::Result<()> {
+fn remove_voter(testbed: &Testbed, id: i32, directory: Uuid) -> anyhow::Result<()> {
     let request = RemoveRaftVoterRequest { cluster_id: None, voter_id: id, voter_directory_id: directory };
     let done = [ErrorCode::None.code(), ErrorCode::VoterNotFound.code()];
-    until(&format!("voter {id} to be removed"), STEP, || {
-        let answer = field.ask_any(&request, 0, ANSWER);
-        answer.is_some_and(|answer| done.contains(&answer.error_code)).then_some(())
+    wait_until(&format!("voter {id} to be removed"), STEP_TIMEOUT, || {
+        let response = testbed.request_any(&request, 0, REQUEST_TIMEOUT);
+        response.is_some_and(|response| done.contains(&response.error_code)).then_some(())
     })
 }
 
-fn reassign(field: &Field, partition: i32, replicas: &[i32]) -> anyhow::Result<()> {
+fn reassign(testbed: &Testbed, partition: i32, replicas: &[i32]) -> anyhow::Result<()> {
     let part = ReassignablePartition { partition_index: partition, replicas: Some(replicas.to_vec()) };
     let topic = ReassignableTopic { name: LOAD.into(), partitions: vec![part] };
     let request = AlterPartitionReassignmentsRequest {
@@ -182,29 +185,29 @@ fn reassign(field: &Field, partition: i32, replicas: &[i32]) -> anyhow::Result<(
         topics: vec![topic],
         ..AlterPartitionReassignmentsRequest::default()
     };
-    until("the reassignment to start", STEP, || {
-        let answer = field.ask_any(&request, 1, ANSWER).filter(|answer| answer.error_code == 0)?;
-        let mut parts = answer.responses.iter().flat_map(|topic| &topic.partitions);
+    wait_until("the reassignment to start", STEP_TIMEOUT, || {
+        let response = testbed.request_any(&request, 1, REQUEST_TIMEOUT).filter(|response| response.error_code == 0)?;
+        let mut parts = response.responses.iter().flat_map(|topic| &topic.partitions);
         parts.all(|part| part.error_code == 0).then_some(())
     })
 }
 
 /// Waits until all nodes report no reassignments and full ISRs.
-fn until_settled(field: &Field) -> anyhow::Result<()> {
-    until("reassignments to complete", STEP, || {
-        let settled = |site: &Site| {
-            let Ok(answer) = field::metadata(site) else { return false };
-            let load = answer.topics.iter().filter(|topic| topic.name.as_deref() == Some(LOAD));
+fn wait_for_reassignments(testbed: &Testbed) -> anyhow::Result<()> {
+    wait_until("reassignments to complete", STEP_TIMEOUT, || {
+        let settled = |node: &TestNode| {
+            let Ok(response) = field::metadata(node) else { return false };
+            let load = response.topics.iter().filter(|topic| topic.name.as_deref() == Some(LOAD));
             let mut parts = load.flat_map(|topic| &topic.partitions);
             parts.all(|part| part.replica_nodes.len() == 3 && part.isr_nodes.len() == 3)
         };
-        field.sites.iter().all(settled).then_some(())
+        testbed.nodes.iter().all(settled).then_some(())
     })
 }
 
-fn elect_preferred(field: &Field) {
+fn elect_preferred(testbed: &Testbed) {
     let request = ElectLeadersRequest { timeout_ms: 5_000, ..ElectLeadersRequest::default() };
     // The caller checks the outcome.
-    let _ = field.ask_any(&request, 2, ANSWER);
-    std::thread::sleep(AGAIN);
+    let _ = testbed.request_any(&request, 2, REQUEST_TIMEOUT);
+    std::thread::sleep(ELECTION_DELAY);
 }

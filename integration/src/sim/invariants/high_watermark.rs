@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use goatq_broker::partition::Partition;
 use goatq_protocol::Uuid;
 
-use super::{Invariant, Sight};
+use super::{Invariant, NodeView};
 
 /// The last observed state of each replica.
 #[derive(Debug, Default)]
@@ -18,32 +18,33 @@ pub struct HighWatermark {
 struct Seen {
     /// Identifies the replica instance: one that was moved away and back starts over.
     replica: Weak<Partition>,
-    life: u32,
+    incarnation: u32,
     high_watermark: i64,
     epoch: i32,
 }
 
 impl Invariant for HighWatermark {
-    fn look(&mut self, nodes: &[Sight]) -> Result<(), String> {
-        for sight in nodes {
-            for partition in sight.node.partitions().all() {
+    fn check(&mut self, nodes: &[NodeView]) -> Result<(), String> {
+        for view in nodes {
+            for partition in view.node.partitions().all() {
                 let now = Seen {
                     replica: Arc::downgrade(&partition),
-                    life: sight.life,
+                    incarnation: view.incarnation,
                     high_watermark: partition.high_watermark(),
                     epoch: partition.leader_epoch(),
                 };
                 let (high_watermark, epoch) = (now.high_watermark, now.epoch);
-                let before = self.seen.insert((sight.id, partition.topic_id(), partition.index()), now);
-                let same =
-                    |before: &Seen| before.life == sight.life && before.replica.as_ptr() == Arc::as_ptr(&partition);
+                let before = self.seen.insert((view.id, partition.topic_id(), partition.index()), now);
+                let same = |before: &Seen| {
+                    before.incarnation == view.incarnation && before.replica.as_ptr() == Arc::as_ptr(&partition)
+                };
                 let Some(before) = before.filter(same) else { continue };
                 if high_watermark < before.high_watermark || epoch < before.epoch {
-                    let what = format!(
+                    let detail = format!(
                         "{partition:?} on node {}: from {} in epoch {} to {high_watermark} in epoch {epoch}",
-                        sight.id, before.high_watermark, before.epoch
+                        view.id, before.high_watermark, before.epoch
                     );
-                    return Err(format!("high watermark or leader epoch decreased: {what}"));
+                    return Err(format!("high watermark or leader epoch decreased: {detail}"));
                 }
             }
         }

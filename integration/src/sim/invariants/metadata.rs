@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use goatq_controller::image::MetadataImage;
 
-use super::{Invariant, Sight};
+use super::{Invariant, NodeView};
 
 /// Number of images to retain.
-const IMAGES: usize = 64;
+const MAX_IMAGES: usize = 64;
 
 /// The newest images, by index, and the index that each node had.
 #[derive(Debug, Default)]
@@ -18,20 +18,20 @@ pub struct SameMetadata {
 }
 
 impl Invariant for SameMetadata {
-    fn look(&mut self, nodes: &[Sight]) -> Result<(), String> {
-        for sight in nodes {
-            let image = sight.node.image();
+    fn check(&mut self, nodes: &[NodeView]) -> Result<(), String> {
+        for view in nodes {
+            let image = view.node.image();
             let index = image.applied_index;
-            let before = self.applied.insert(sight.id, (sight.life, index));
-            if before.is_some_and(|(life, before)| life == sight.life && before > index) {
-                return Err(format!("metadata index decreased: node {} went from {before:?} to {index}", sight.id));
+            let before = self.applied.insert(view.id, (view.incarnation, index));
+            if before.is_some_and(|(incarnation, before)| incarnation == view.incarnation && before > index) {
+                return Err(format!("metadata index decreased: node {} went from {before:?} to {index}", view.id));
             }
             let known = self.images.entry(index).or_insert_with(|| image.clone());
             if **known != *image {
-                return Err(format!("metadata diverged: node {} has a different image at index {index}", sight.id));
+                return Err(format!("metadata diverged: node {} has a different image at index {index}", view.id));
             }
         }
-        while self.images.len() > IMAGES {
+        while self.images.len() > MAX_IMAGES {
             self.images.pop_first();
         }
         Ok(())

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use goatq_protocol::Uuid;
 
-use super::{Invariant, Sight};
+use super::{Invariant, NodeView};
 
 /// The observed leader of each partition and epoch.
 #[derive(Debug, Default)]
@@ -13,13 +13,13 @@ pub struct OneLeader {
 }
 
 impl Invariant for OneLeader {
-    fn look(&mut self, nodes: &[Sight]) -> Result<(), String> {
-        for sight in nodes {
-            for partition in sight.node.partitions().all().iter().filter(|partition| partition.is_leader()) {
+    fn check(&mut self, nodes: &[NodeView]) -> Result<(), String> {
+        for view in nodes {
+            for partition in view.node.partitions().all().iter().filter(|partition| partition.is_leader()) {
                 let (_, epoch) = partition.leader();
-                let known = self.leaders.entry((partition.topic_id(), partition.index(), epoch)).or_insert(sight.id);
-                if *known != sight.id {
-                    return Err(format!("two leaders for {partition:?} in epoch {epoch}: {known} and {}", sight.id));
+                let known = self.leaders.entry((partition.topic_id(), partition.index(), epoch)).or_insert(view.id);
+                if *known != view.id {
+                    return Err(format!("two leaders for {partition:?} in epoch {epoch}: {known} and {}", view.id));
                 }
             }
         }

@@ -77,7 +77,7 @@ fn values(disk: &SimDisk, folder: &Path) -> io::Result<BTreeSet<Value>> {
     for file in list(disk, folder)?.into_iter().filter(|file| file.name.ends_with(".log")) {
         let mut segment = Replica::default();
         // A torn tail ends the segment, as it does in recovery.
-        segment.take(&read_small_file(disk, &folder.join(file.name), MAX_FILE_BYTES)?.into()).ok();
+        segment.add_batches(&read_small_file(disk, &folder.join(file.name), MAX_FILE_BYTES)?.into()).ok();
         values.extend(segment.records.values().filter_map(|record| record.value));
     }
     Ok(values)

@@ -88,7 +88,7 @@ impl Mistake {
 
     pub(super) fn apply(self, machine: &Machine, backup: &SimDisk) -> io::Result<()> {
         let mut state = machine.state.lock();
-        let (disk, unique) = (state.disk.clone(), state.life);
+        let (disk, unique) = (state.disk.clone(), state.incarnation);
         let wipe = |dir: &str| match disk.exists(Path::new(dir))? {
             true => disk.remove_dir_all(Path::new(dir)).and_then(|()| disk.sync_dir(Path::new("/"))),
             false => Ok(()),

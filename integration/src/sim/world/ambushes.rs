@@ -4,43 +4,43 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use super::super::ambush::{Ambush, Move};
-use super::super::invariants::Sight;
-use super::super::machine::{End, host};
-use super::super::worn::Worn;
-use super::World;
+use super::super::ambush::{IsrRace, RaceAction};
+use super::super::invariants::NodeView;
+use super::super::machine::{CrashKind, host};
+use super::super::worn::CrashBudget;
+use super::Simulation;
 use crate::traffic::Stage;
 
-impl World {
+impl Simulation {
     /// Starts the scenario when conditions allow, or advances it.
-    pub(super) fn lie_in_wait(&mut self, nodes: &[Sight], now: Duration) {
-        let Some(ambush) = &mut self.ambush else {
-            let may = self.page_cache
-                && self.worn == Worn::Not
-                && self.broken.is_none()
+    pub(super) fn drive_isr_race(&mut self, nodes: &[NodeView], now: Duration) {
+        let Some(race) = &mut self.isr_race else {
+            let allowed = self.page_cache
+                && self.crash_budget == CrashBudget::Unused
+                && self.network_fault.is_none()
                 && self.shared.stage.get() == Stage::Load;
-            if may && let Some((ambush, first)) = Ambush::lay(nodes, now) {
+            if allowed && let Some((race, first)) = IsrRace::try_start(nodes, now) {
                 self.note("ISR race started");
-                self.ambush = Some(ambush);
-                self.make(first);
+                self.isr_race = Some(race);
+                self.perform(first);
             }
             return;
         };
-        let moves = ambush.next(nodes, now);
-        if ambush.is_over() {
-            self.ambush = None;
+        let actions = race.next(nodes, now);
+        if race.is_over() {
+            self.isr_race = None;
         }
-        moves.into_iter().for_each(|next| self.make(next));
+        actions.into_iter().for_each(|action| self.perform(action));
     }
 
-    pub(super) fn make(&mut self, next: Move) {
-        self.note(&format!("ISR race: {next:?}"));
-        match next {
-            Move::Hold(one, other) => self.sim.hold(host(one), host(other)),
-            Move::Release(one, other) => self.sim.release(host(one), host(other)),
-            Move::Cut(id) => {
+    pub(super) fn perform(&mut self, action: RaceAction) {
+        self.note(&format!("ISR race: {action:?}"));
+        match action {
+            RaceAction::Hold(one, other) => self.sim.hold(host(one), host(other)),
+            RaceAction::Release(one, other) => self.sim.release(host(one), host(other)),
+            RaceAction::PowerCut(id) => {
                 let until = self.sim.elapsed() + Duration::from_millis(self.rng.random_range(20..150));
-                self.crash(id, End::PowerCut, until);
+                self.crash(id, CrashKind::PowerCut, until);
             }
         }
     }

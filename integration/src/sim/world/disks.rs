@@ -5,47 +5,47 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use super::super::machine::{Disks, Machine};
-use super::super::nemesis::Illness;
-use super::super::worn::Worn;
-use super::World;
+use super::super::machine::{DiskMode, Machine};
+use super::super::nemesis::DiskFault;
+use super::super::worn::CrashBudget;
+use super::Simulation;
 
 /// How long a node may take to notice that its disk has failed.
-const NOTICE: Duration = Duration::from_millis(2_500);
+const DETECTION_TIMEOUT: Duration = Duration::from_millis(2_500);
 
 /// The simulation's disk fault state.
 #[derive(Debug)]
-pub(super) struct Ward {
-    kind: Disks,
+pub(super) struct DiskFaultState {
+    kind: DiskMode,
     /// The active fault: node, kind and end time.
-    ill: Option<(i32, Illness, Duration)>,
+    active: Option<(i32, DiskFault, Duration)>,
     /// The node that lost its disk since the cluster was last fully replicated. With `min.insync.replicas=2`, no other
     /// node may.
     lost: Option<i32>,
     /// A node that keeps running after a disk failure, and since when.
-    spared: Option<(i32, Duration)>,
+    survivor: Option<(i32, Duration)>,
     /// Steps so far.
     steps: u32,
     /// Whether bit rot was injected.
-    has_rotted: bool,
+    has_corruption: bool,
 }
 
-impl Ward {
-    pub(super) fn of(kind: Disks) -> Self {
-        Self { kind, ill: None, lost: None, spared: None, steps: 0, has_rotted: false }
+impl DiskFaultState {
+    pub(super) fn of(kind: DiskMode) -> Self {
+        Self { kind, active: None, lost: None, survivor: None, steps: 0, has_corruption: false }
     }
 
     /// Returns the node whose disk may hold corrupt data.
-    pub(super) fn rotten(&self) -> Option<i32> {
+    pub(super) fn corrupt_node(&self) -> Option<i32> {
         match self.kind {
-            Disks::Rotten(id) if self.has_rotted => Some(id),
+            DiskMode::Corrupting(id) if self.has_corruption => Some(id),
             _ => None,
         }
     }
 
     /// Whether a disk read may block.
     pub(super) fn is_any_slow(&self) -> bool {
-        matches!(self.ill, Some((_, Illness::Slow(_), _)))
+        matches!(self.active, Some((_, DiskFault::Slow(_), _)))
     }
 
     pub(super) fn has_lost(&self) -> bool {
@@ -53,82 +53,82 @@ impl Ward {
     }
 
     /// Allows another disk loss, once all replicas are in sync.
-    pub(super) fn whole(&mut self) {
+    pub(super) fn clear_lost(&mut self) {
         self.lost = None;
     }
 }
 
-impl World {
+impl Simulation {
     /// Injects a disk fault if allowed, and returns whether it did.
-    pub(super) fn fall_ill(&mut self, id: i32, illness: Illness, until: Duration) -> bool {
-        let fails = matches!(illness, Illness::FailSync | Illness::FailWrite);
-        if self.disks.ill.is_some() || (fails && !self.may_lose(id)) {
+    pub(super) fn inject_disk_fault(&mut self, id: i32, fault: DiskFault, until: Duration) -> bool {
+        let fails = matches!(fault, DiskFault::FailSync | DiskFault::FailWrite);
+        if self.disks.active.is_some() || (fails && !self.may_lose(id)) {
             return false;
         }
-        if self.is_down(id) || !self.machine(id).fall_ill(illness, &mut self.rng) {
+        if self.is_down(id) || !self.machine(id).inject_disk_fault(fault, &mut self.rng) {
             return false;
         }
-        self.note(&format!("disk fault on node {id}: {illness:?}"));
-        if illness == Illness::Rot {
-            self.disks.has_rotted = true;
+        self.note(&format!("disk fault on node {id}: {fault:?}"));
+        if fault == DiskFault::BitRot {
+            self.disks.has_corruption = true;
             return true;
         }
         if fails {
             self.disks.lost = Some(id);
-            self.worn = if self.page_cache { Worn::Torn(id) } else { self.worn };
+            self.crash_budget = if self.page_cache { CrashBudget::CacheLost(id) } else { self.crash_budget };
         }
-        self.disks.ill = Some((id, illness, until));
+        self.disks.active = Some((id, fault, until));
         true
     }
 
     /// Whether a node may lose its disk. Page-cache durability holds only while fewer than `min.insync.replicas` caches
     /// are lost, and a killed node counts as possibly lost.
     fn may_lose(&self, id: i32) -> bool {
-        self.disks.lost.is_none_or(|lost| lost == id) && (!self.page_cache || self.worn == Worn::Not)
+        self.disks.lost.is_none_or(|lost| lost == id) && (!self.page_cache || self.crash_budget == CrashBudget::Unused)
     }
 
     /// Advances or ends the active disk fault.
-    pub(super) fn visit_disks(&mut self, now: Duration) {
-        self.spare(now);
-        let Some((id, illness, until)) = self.disks.ill else { return };
+    pub(super) fn step_disk_faults(&mut self, now: Duration) {
+        self.check_survivor(now);
+        let Some((id, fault, until)) = self.disks.active else { return };
         if now >= until {
-            return self.cure();
+            return self.clear_disk_fault();
         }
         self.disks.steps += 1;
-        if let Illness::Slow(steps) = illness
+        if let DiskFault::Slow(steps) = fault
             && self.disks.steps.checked_rem(steps) == Some(0)
         {
-            self.machine(id).drag();
+            self.machine(id).step_slow_disk();
         }
     }
 
     /// Marks a disk healthy again if its node survives because nothing depended on the failed I/O. The usual durability
     /// checks apply to its later writes.
-    fn spare(&mut self, now: Duration) {
-        let goes_on = |machine: &Machine| machine.has_failed_disk() && machine.is_serving() && !machine.is_marked();
-        let Some(machine) = self.machines.iter().find(|machine| goes_on(machine)).cloned() else {
-            self.disks.spared = None;
+    fn check_survivor(&mut self, now: Duration) {
+        let survives = |machine: &Machine| machine.has_failed_disk() && machine.is_serving() && !machine.is_poisoned();
+        let Some(machine) = self.machines.iter().find(|machine| survives(machine)).cloned() else {
+            self.disks.survivor = None;
             return;
         };
-        let (id, since) = *self.disks.spared.get_or_insert((machine.id, now));
-        if id == machine.id && now >= since + NOTICE {
+        let (id, since) = *self.disks.survivor.get_or_insert((machine.id, now));
+        if id == machine.id && now >= since + DETECTION_TIMEOUT {
             self.note(&format!("{} keeps running: nothing depended on the failed I/O", machine.host));
-            machine.forgive();
-            self.disks.spared = None;
+            machine.mark_disk_healthy();
+            self.disks.survivor = None;
         }
     }
 
     /// Ends the active disk fault. A failed disk stays failed.
-    pub(super) fn cure(&mut self) {
-        if let Some((id, illness, _)) = self.disks.ill.take() {
-            self.note(&format!("fault ended: {illness:?} on node {id}"));
-            self.machine(id).recover();
+    pub(super) fn clear_disk_fault(&mut self) {
+        if let Some((id, fault, _)) = self.disks.active.take() {
+            self.note(&format!("fault ended: {fault:?} on node {id}"));
+            self.machine(id).clear_disk_fault();
         }
     }
 
     /// Replaces a failed disk, sometimes only after another start attempt on it.
-    pub(super) fn look_after_failed_disk(&mut self, machine: &Arc<Machine>) {
-        if !machine.has_failed_disk() || (machine.is_marked() && self.rng.random_bool(0.3)) {
+    pub(super) fn replace_failed_disk(&mut self, machine: &Arc<Machine>) {
+        if !machine.has_failed_disk() || (machine.is_poisoned() && self.rng.random_bool(0.3)) {
             return;
         }
         self.note(&format!("{} gets an empty disk", machine.host));

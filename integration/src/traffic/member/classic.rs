@@ -50,9 +50,9 @@ impl Member {
     }
 
     async fn join(&self, client: &mut Client) -> Option<JoinGroupResponse> {
-        let said =
+        let subscription =
             ConsumerProtocolSubscription { topics: vec![LOAD.into()], ..ConsumerProtocolSubscription::default() };
-        let metadata = encode_versioned(&said, 0).ok()?;
+        let metadata = encode_versioned(&subscription, 0).ok()?;
         let request = JoinGroupRequest {
             group_id: GROUP.into(),
             session_timeout_ms: SESSION_MS,
@@ -62,13 +62,15 @@ impl Member {
             protocols: vec![JoinGroupRequestProtocol { name: PROTOCOL.into(), metadata }],
             ..JoinGroupRequest::default()
         };
-        client.ask(self.node, &request, JOIN_GROUP).await.ok()
+        client.request(self.node, &request, JOIN_GROUP).await.ok()
     }
 
     async fn sync(&mut self, client: &mut Client, joined: &JoinGroupResponse) -> Option<Vec<i32>> {
-        let others = joined.members.len();
-        let assignment =
-            |(at, member): (usize, _)| SyncGroupRequestAssignment { member_id: member, assignment: share(at, others) };
+        let member_count = joined.members.len();
+        let assignment = |(index, member): (usize, _)| SyncGroupRequestAssignment {
+            member_id: member,
+            assignment: assign(index, member_count),
+        };
         let members = joined.members.iter().map(|member| member.member_id.clone());
         let request = SyncGroupRequest {
             group_id: GROUP.into(),
@@ -79,15 +81,15 @@ impl Member {
             assignments: members.enumerate().map(assignment).collect(),
             ..SyncGroupRequest::default()
         };
-        let answer = client.ask(self.node, &request, SYNC_GROUP).await.ok()?;
-        if ErrorCode::from_code(answer.error_code) == Some(ErrorCode::UnknownMemberId) {
+        let response = client.request(self.node, &request, SYNC_GROUP).await.ok()?;
+        if ErrorCode::from_code(response.error_code) == Some(ErrorCode::UnknownMemberId) {
             self.id = ByteString::new();
         }
-        if answer.error_code != 0 || answer.assignment.is_empty() {
-            return (answer.error_code == 0).then(Vec::new);
+        if response.error_code != 0 || response.assignment.is_empty() {
+            return (response.error_code == 0).then(Vec::new);
         }
-        let (_, mine) = decode_versioned::<ConsumerProtocolAssignment>(answer.assignment).ok()?;
-        Some(mine.assigned_partitions.into_iter().flat_map(|topic| topic.partitions).collect())
+        let (_, assigned) = decode_versioned::<ConsumerProtocolAssignment>(response.assignment).ok()?;
+        Some(assigned.assigned_partitions.into_iter().flat_map(|topic| topic.partitions).collect())
     }
 
     pub(super) async fn classic_heartbeat(&mut self, client: &mut Client) -> bool {
@@ -97,8 +99,8 @@ impl Member {
             member_id: self.id.clone(),
             ..HeartbeatRequest::default()
         };
-        let answer = client.ask(self.node, &request, HEARTBEAT).await.ok();
-        let code = answer.and_then(|answer| ErrorCode::from_code(answer.error_code));
+        let response = client.request(self.node, &request, HEARTBEAT).await.ok();
+        let code = response.and_then(|response| ErrorCode::from_code(response.error_code));
         if code == Some(ErrorCode::UnknownMemberId) {
             self.id = ByteString::new();
         }
@@ -109,14 +111,14 @@ impl Member {
         let identity = MemberIdentity { member_id: self.id.clone(), ..MemberIdentity::default() };
         let request =
             LeaveGroupRequest { group_id: GROUP.into(), members: vec![identity], ..LeaveGroupRequest::default() };
-        let _ = client.ask(self.node, &request, LEAVE_GROUP).await;
+        let _ = client.request(self.node, &request, LEAVE_GROUP).await;
     }
 }
 
 /// Encodes the round-robin assignment of one member.
-fn share(at: usize, members: usize) -> Bytes {
-    let mine = |partition: &i32| usize::try_from(*partition).is_ok_and(|number| number % members == at);
-    let all = AssignedPartition { topic: LOAD.into(), partitions: (0..PARTITIONS).filter(mine).collect() };
+fn assign(index: usize, members: usize) -> Bytes {
+    let assigned = |partition: &i32| usize::try_from(*partition).is_ok_and(|number| number % members == index);
+    let all = AssignedPartition { topic: LOAD.into(), partitions: (0..PARTITIONS).filter(assigned).collect() };
     let assignment = ConsumerProtocolAssignment { assigned_partitions: vec![all], user_data: None };
     encode_versioned(&assignment, 0).unwrap_or_default()
 }

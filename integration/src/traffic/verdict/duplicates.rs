@@ -2,27 +2,29 @@
 
 use std::collections::BTreeMap;
 
-use super::{Replicas, Stored};
+use super::{Replicas, StoredRecord};
 use crate::traffic::history::History;
 
 /// Returns the violations at the end of a run.
 pub fn check(history: &History, replicas: &Replicas) -> Vec<String> {
-    let mut wrong = Vec::new();
-    for (place, sent) in &history.sent {
-        let Some(of) = replicas.get(place) else { continue };
-        for (node, replica) in of {
+    let mut violations = Vec::new();
+    for (partition, sent) in &history.sent {
+        let Some(by_node) = replicas.get(partition) else { continue };
+        for (node, replica) in by_node {
             let mut next: BTreeMap<u32, u32> = BTreeMap::new();
             for (offset, stored) in &replica.records {
                 let Some(value) = stored.value.filter(|value| sent.contains(value)) else {
-                    wrong.push(format!("record was never sent: {place:?} offset {offset} on node {node}: {stored:?}"));
+                    violations.push(format!(
+                        "record was never sent: {partition:?} offset {offset} on node {node}: {stored:?}"
+                    ));
                     continue;
                 };
-                let may_begin_later = history.deleted.contains_key(place);
-                let first = if may_begin_later { value.number } else { 0 };
+                let prefix_deleted = history.deleted.contains_key(partition);
+                let first = if prefix_deleted { value.number } else { 0 };
                 let expected = next.entry(value.producer).or_insert(first);
                 if value.number != *expected {
-                    wrong.push(format!(
-                        "duplicate or out-of-order record: {place:?} offset {offset} on node {node}: {value:?}, \
+                    violations.push(format!(
+                        "duplicate or out-of-order record: {partition:?} offset {offset} on node {node}: {value:?}, \
                          expected {expected}"
                     ));
                 }
@@ -30,14 +32,14 @@ pub fn check(history: &History, replicas: &Replicas) -> Vec<String> {
             }
         }
     }
-    for (place, sent) in &history.careless {
-        for (node, replica) in replicas.get(place).into_iter().flatten() {
-            let strange = |stored: &Stored| stored.value.is_none_or(|value| !sent.contains(&value));
-            let strange = replica.records.iter().filter(|(_, stored)| strange(stored));
-            wrong.extend(strange.map(|(offset, stored)| {
-                format!("record was never sent: {place:?} offset {offset} on node {node}: {stored:?}")
+    for (partition, sent) in &history.best_effort {
+        for (node, replica) in replicas.get(partition).into_iter().flatten() {
+            let unsent = |stored: &StoredRecord| stored.value.is_none_or(|value| !sent.contains(&value));
+            let unsent = replica.records.iter().filter(|(_, stored)| unsent(stored));
+            violations.extend(unsent.map(|(offset, stored)| {
+                format!("record was never sent: {partition:?} offset {offset} on node {node}: {stored:?}")
             }));
         }
     }
-    wrong
+    violations
 }

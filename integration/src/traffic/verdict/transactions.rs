@@ -2,35 +2,37 @@
 
 use std::collections::BTreeMap;
 
-use super::{Part, Replica, Replicas};
-use crate::traffic::history::{Fate, History, Value};
-use crate::traffic::{ATOMIC, places_of};
+use super::{Replica, Replicas, TxnRole};
+use crate::traffic::history::{History, TxnOutcome, Value};
+use crate::traffic::{TXN_TOPIC, partitions_of};
 
 /// Returns the violations at the end of a run.
 pub fn check(history: &History, replicas: &Replicas) -> Vec<String> {
-    let mut wrong = Vec::new();
+    let mut violations = Vec::new();
     let mut found: BTreeMap<Value, Vec<i32>> = BTreeMap::new();
-    for place in places_of(ATOMIC) {
-        let longest = replicas.get(&place).and_then(|of| of.values().max_by_key(|replica| replica.high_watermark));
+    for partition in partitions_of(TXN_TOPIC) {
+        let longest =
+            replicas.get(&partition).and_then(|by_node| by_node.values().max_by_key(|replica| replica.high_watermark));
         let Some(replica) = longest else { continue };
         let (visible, open) = read_committed(replica);
-        visible.into_iter().for_each(|value| found.entry(value).or_default().push(place.1));
-        wrong.extend(open.map(|offset| format!("hanging transaction in {place:?} at offset {offset}")));
+        visible.into_iter().for_each(|value| found.entry(value).or_default().push(partition.1));
+        violations.extend(open.map(|offset| format!("hanging transaction in {partition:?} at offset {offset}")));
     }
-    for (value, (partitions, fate)) in &history.transactions {
+    for (value, (partitions, outcome)) in &history.transactions {
         let found = found.remove(value).unwrap_or_default();
         let (whole, none) = (found == *partitions, found.is_empty());
-        let right = match fate {
-            Fate::Committed => whole,
-            Fate::Aborted => none,
-            Fate::Doubtful => whole || none,
+        let consistent = match outcome {
+            TxnOutcome::Committed => whole,
+            TxnOutcome::Aborted => none,
+            TxnOutcome::InDoubt => whole || none,
         };
-        if !right {
-            wrong
-                .push(format!("atomicity violated: {value:?} is {fate:?} in {partitions:?}, but visible in {found:?}"));
+        if !consistent {
+            violations.push(format!(
+                "atomicity violated: {value:?} is {outcome:?} in {partitions:?}, but visible in {found:?}"
+            ));
         }
     }
-    wrong
+    violations
 }
 
 /// Returns the committed values and the first offset of any open transaction.
@@ -38,12 +40,12 @@ fn read_committed(replica: &Replica) -> (Vec<Value>, Option<i64>) {
     let mut visible = Vec::new();
     let mut open: BTreeMap<i64, Vec<(i64, Value)>> = BTreeMap::new();
     for (offset, stored) in &replica.records {
-        match (stored.part, stored.value) {
-            (Some(Part::Of(producer)), Some(value)) => open.entry(producer).or_default().push((*offset, value)),
-            (Some(Part::Commit(producer)), _) => {
+        match (stored.txn_role, stored.value) {
+            (Some(TxnRole::Data(producer)), Some(value)) => open.entry(producer).or_default().push((*offset, value)),
+            (Some(TxnRole::Commit(producer)), _) => {
                 visible.extend(open.remove(&producer).into_iter().flatten().map(|(_, value)| value));
             }
-            (Some(Part::Abort(producer)), _) => {
+            (Some(TxnRole::Abort(producer)), _) => {
                 open.remove(&producer);
             }
             _ => {}

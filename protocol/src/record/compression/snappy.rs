@@ -48,8 +48,8 @@ impl Reader {
         }
         self.budget = self.budget.checked_sub(claimed as u64).ok_or(ErrorKind::FileTooLarge)?;
         self.block.resize(claimed, 0);
-        let inflated = Decoder::new().decompress(&chunk, &mut self.block).map_err(io::Error::other)?;
-        self.block.truncate(inflated);
+        let decompressed = Decoder::new().decompress(&chunk, &mut self.block).map_err(io::Error::other)?;
+        self.block.truncate(decompressed);
         self.position = 0;
         Ok(())
     }

@@ -12,7 +12,7 @@ use crate::record::{
 
 const MIB: u64 = 1 << 20;
 
-fn refusal(batch: &Batch) -> BatchError {
+fn expect_rejected(batch: &Batch) -> BatchError {
     let validated = batch.validate_records(Validation::default()).unwrap_err();
     let read = batch.records(Limits::default()).find_map(Result::err);
     // The iterator also reads compacted batches, so it accepts offset gaps that validation rejects.
@@ -21,7 +21,7 @@ fn refusal(batch: &Batch) -> BatchError {
 }
 
 fn kind(batch: &Batch) -> BatchErrorKind {
-    refusal(batch).kind()
+    expect_rejected(batch).kind()
 }
 
 /// Encodes a record without its length prefix.
@@ -45,13 +45,13 @@ fn with_length(record: &[u8]) -> Vec<u8> {
 }
 
 /// Compresses `body` with every codec, asserts that all are rejected with the same fault, and returns it.
-fn refused_everywhere(record_count: i32, body: &[u8]) -> RecordFault {
+fn fault_for_all_codecs(record_count: i32, body: &[u8]) -> RecordFault {
     let mut faults = Vec::new();
     for codec in Compression::ALL {
         let template = batch_of(codec, &[b"v"]);
-        let mut packed = Vec::new();
-        codec.compress(None, body, &mut packed).unwrap();
-        match refusal(&with_body(&template, record_count, packed)) {
+        let mut compressed = Vec::new();
+        codec.compress(None, body, &mut compressed).unwrap();
+        match expect_rejected(&with_body(&template, record_count, compressed)) {
             BatchError::InvalidRecord { fault, .. } => faults.push(fault),
             BatchError::InvalidHeader(HeaderFault::RecordCountTooLarge) if codec == Compression::None => {}
             error => panic!("{codec}: {error}"),
@@ -65,18 +65,18 @@ fn refused_everywhere(record_count: i32, body: &[u8]) -> RecordFault {
 fn record_counts() {
     let one = with_length(&record(0, 0, 1, 1, 0));
     for codec in Compression::ALL {
-        let mut packed = Vec::new();
-        codec.compress(None, &one, &mut packed).unwrap();
-        let endless = refusal(&with_body(&batch_of(codec, &[b"v"]), i32::MAX, packed));
-        assert_eq!(endless, BatchError::InvalidHeader(HeaderFault::RecordCountTooLarge), "{codec}");
+        let mut compressed = Vec::new();
+        codec.compress(None, &one, &mut compressed).unwrap();
+        let oversized = expect_rejected(&with_body(&batch_of(codec, &[b"v"]), i32::MAX, compressed));
+        assert_eq!(oversized, BatchError::InvalidHeader(HeaderFault::RecordCountTooLarge), "{codec}");
     }
-    assert_eq!(refused_everywhere(2, &one), RecordFault::Truncated);
+    assert_eq!(fault_for_all_codecs(2, &one), RecordFault::Truncated);
     let two = [one.clone(), with_length(&record(0, 1, 1, 1, 0))].concat();
-    assert_eq!(refused_everywhere(1, &two), RecordFault::TrailingData);
+    assert_eq!(fault_for_all_codecs(1, &two), RecordFault::TrailingData);
     for codec in Compression::ALL {
         let template = batch_of(codec, &[b"v"]);
         let negative = with_body(&template, -1, template.body().to_vec());
-        assert_eq!(refusal(&negative), BatchError::InvalidHeader(HeaderFault::RecordCount));
+        assert_eq!(expect_rejected(&negative), BatchError::InvalidHeader(HeaderFault::RecordCount));
         let none = with_body(&template, 0, template.body().to_vec());
         assert_eq!(kind(&none), BatchErrorKind::Invalid);
     }
@@ -84,23 +84,23 @@ fn record_counts() {
 
 #[test]
 fn record_fields() {
-    let refused = |record: &[u8]| refused_everywhere(1, &with_length(record));
-    assert_eq!(refused(&record(0, 0, 1, 1, i32::MAX)), RecordFault::HeaderCount);
-    assert_eq!(refused(&record(0, 0, 1, 1, -1)), RecordFault::HeaderCount);
-    assert_eq!(refused(&record(0, 0, 1, 1, 1)), RecordFault::HeaderCount);
-    assert_eq!(refused(&record(0, 0, i32::MAX, 1, 0)), RecordFault::LengthTooLarge);
-    assert_eq!(refused(&record(0, 0, 1, i32::MAX, 0)), RecordFault::LengthTooLarge);
-    assert_eq!(refused(&record(0, 0, -2, 1, 0)), RecordFault::NegativeLength);
-    assert_eq!(refused(&record(0, 0, 1, i32::MIN, 0)), RecordFault::NegativeLength);
-    assert_eq!(refused(&record(0, 1, 1, 1, 0)), RecordFault::OffsetDelta);
-    assert_eq!(refused(&record(0, -1, 1, 1, 0)), RecordFault::OffsetDelta);
+    let fault_of = |record: &[u8]| fault_for_all_codecs(1, &with_length(record));
+    assert_eq!(fault_of(&record(0, 0, 1, 1, i32::MAX)), RecordFault::HeaderCount);
+    assert_eq!(fault_of(&record(0, 0, 1, 1, -1)), RecordFault::HeaderCount);
+    assert_eq!(fault_of(&record(0, 0, 1, 1, 1)), RecordFault::HeaderCount);
+    assert_eq!(fault_of(&record(0, 0, i32::MAX, 1, 0)), RecordFault::LengthTooLarge);
+    assert_eq!(fault_of(&record(0, 0, 1, i32::MAX, 0)), RecordFault::LengthTooLarge);
+    assert_eq!(fault_of(&record(0, 0, -2, 1, 0)), RecordFault::NegativeLength);
+    assert_eq!(fault_of(&record(0, 0, 1, i32::MIN, 0)), RecordFault::NegativeLength);
+    assert_eq!(fault_of(&record(0, 1, 1, 1, 0)), RecordFault::OffsetDelta);
+    assert_eq!(fault_of(&record(0, -1, 1, 1, 0)), RecordFault::OffsetDelta);
     let mut longer = record(0, 0, 1, 1, 0);
     longer.push(0);
-    assert_eq!(refused(&longer), RecordFault::LengthMismatch);
+    assert_eq!(fault_of(&longer), RecordFault::LengthMismatch);
     let mut nameless = record(0, 0, 1, 1, 1);
     put_varint(&mut nameless, -1);
     put_varint(&mut nameless, -1);
-    assert_eq!(refused(&nameless), RecordFault::NegativeLength);
+    assert_eq!(fault_of(&nameless), RecordFault::NegativeLength);
 }
 
 #[test]
@@ -109,20 +109,20 @@ fn record_lengths_and_varints() {
     put_varint(&mut body, i32::MAX);
     body.extend_from_slice(&record(0, 0, 1, 1, 0));
     for codec in Compression::ALL {
-        let mut packed = Vec::new();
-        codec.compress(None, &body, &mut packed).unwrap();
-        assert_eq!(kind(&with_body(&batch_of(codec, &[b"v"]), 1, packed)), BatchErrorKind::Invalid);
+        let mut compressed = Vec::new();
+        codec.compress(None, &body, &mut compressed).unwrap();
+        assert_eq!(kind(&with_body(&batch_of(codec, &[b"v"]), 1, compressed)), BatchErrorKind::Invalid);
     }
     let mut body = Vec::new();
     put_varint(&mut body, -5);
     body.resize(20, 0);
-    assert_eq!(refused_everywhere(1, &body), RecordFault::NegativeLength);
-    assert_eq!(refused_everywhere(1, &[0xff; 32]), RecordFault::Varint);
+    assert_eq!(fault_for_all_codecs(1, &body), RecordFault::NegativeLength);
+    assert_eq!(fault_for_all_codecs(1, &[0xff; 32]), RecordFault::Varint);
     // Five bytes, but more than 32 bits.
-    assert_eq!(refused_everywhere(1, &[0xff, 0xff, 0xff, 0xff, 0x1f, 0, 0, 0]), RecordFault::Varint);
+    assert_eq!(fault_for_all_codecs(1, &[0xff, 0xff, 0xff, 0xff, 0x1f, 0, 0, 0]), RecordFault::Varint);
     let mut record = vec![0];
     record.extend_from_slice(&[0xff; 11]);
-    assert_eq!(refused_everywhere(1, &with_length(&record)), RecordFault::Varint);
+    assert_eq!(fault_for_all_codecs(1, &with_length(&record)), RecordFault::Varint);
 }
 
 #[test]
@@ -209,10 +209,10 @@ fn snappy_that_claims_four_gigabytes() {
     let mut framed = template.body()[..16].to_vec();
     framed.extend_from_slice(&(raw.len() as u32).to_be_bytes());
     framed.extend_from_slice(&raw);
-    let mut endless = template.body()[..16].to_vec();
-    endless.extend_from_slice(&u32::MAX.to_be_bytes());
-    for body in [raw, framed, endless] {
-        let error = refusal(&with_body(&template, 1, body));
+    let mut oversized = template.body()[..16].to_vec();
+    oversized.extend_from_slice(&u32::MAX.to_be_bytes());
+    for body in [raw, framed, oversized] {
+        let error = expect_rejected(&with_body(&template, 1, body));
         assert!(matches!(error, BatchError::Decompress { codec: Compression::Snappy, .. }), "{error}");
         assert_eq!(error.kind(), BatchErrorKind::Invalid);
     }
@@ -224,19 +224,19 @@ fn bombs_stop_at_the_limit() {
     plain.resize(8 * MIB as usize, 0);
     let limits = Limits { max_decompressed_bytes: MIB };
     for codec in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
-        let mut packed = Vec::new();
-        codec.compress(None, &plain, &mut packed).unwrap();
-        let mut inflate = codec.decompress(Bytes::from(packed), MIB).unwrap();
+        let mut compressed = Vec::new();
+        codec.compress(None, &plain, &mut compressed).unwrap();
+        let mut decompressor = codec.decompress(Bytes::from(compressed), MIB).unwrap();
         let mut part = vec![0; 10_000];
         let error = loop {
-            match inflate.read(&mut part) {
+            match decompressor.read(&mut part) {
                 Ok(count) => assert!(count > 0, "{codec} ended early"),
                 Err(error) => break error,
             }
         };
         assert_eq!(error, BatchError::TooLarge { limit: MIB });
         assert_eq!(error.kind(), BatchErrorKind::TooLarge);
-        assert!(inflate.produced() <= MIB);
+        assert!(decompressor.produced() <= MIB);
     }
     // With a single 8 MiB record, both validation and iteration hit the limit mid-record.
     let value = vec![0; 8 * MIB as usize];
@@ -283,7 +283,7 @@ fn exercise(bytes: &Bytes) {
 }
 
 #[test]
-fn cut_anywhere_nothing_panics() {
+fn truncated_batches_never_panic() {
     for codec in Compression::ALL {
         let value = b"abcdefgh".repeat(20);
         let batch = batch_of(codec, &[&value, b"", &value]);

@@ -67,14 +67,14 @@ fn reads_every_codec_of_librdkafka() {
 /// Snappy output can vary between encoders, so this compares the framing: the header and each block's decompressed
 /// size.
 #[test]
-fn snappy_is_framed_as_snappy_java_does() {
+fn snappy_framing_matches_snappy_java() {
     let java = batches(captured!("java-snappy")).remove(0);
     let mut ours = Vec::new();
     let mut plain = Vec::new();
-    let mut inflate = Compression::Snappy.decompress(java.body().clone(), 1 << 20).unwrap();
+    let mut decompressor = Compression::Snappy.decompress(java.body().clone(), 1 << 20).unwrap();
     let mut part = [0; 8192];
     loop {
-        match inflate.read(&mut part).unwrap() {
+        match decompressor.read(&mut part).unwrap() {
             0 => break,
             count => plain.extend_from_slice(&part[..count]),
         }
@@ -136,31 +136,31 @@ fn uncompressed_batches_are_rebuilt_byte_for_byte() {
 #[test]
 fn markers_are_built_byte_for_byte() {
     for (index, committed) in [(1, true), (3, false)] {
-        let kafkas = batches(captured!("transactions")).remove(index);
-        let header = *kafkas.header();
+        let kafka_batch = batches(captured!("transactions")).remove(index);
+        let header = *kafka_batch.header();
         let marker = EndTxnMarker { committed, coordinator_epoch: 0 };
         let mut ours = marker.to_batch(header.producer_id, header.producer_epoch, header.base_timestamp).unwrap();
         ours.assign(header.base_offset, header.partition_leader_epoch).unwrap();
-        assert_eq!(ours.to_bytes(), kafkas.to_bytes());
+        assert_eq!(ours.to_bytes(), kafka_batch.to_bytes());
     }
 }
 
 #[test]
-fn log_append_time_is_every_records_time() {
-    let kafkas = batches(captured!("log-append-time")).remove(0);
-    let header = *kafkas.header();
+fn log_append_time_applies_to_every_record() {
+    let kafka_batch = batches(captured!("log-append-time")).remove(0);
+    let header = *kafka_batch.header();
     assert_eq!(header.timestamp_type(), TimestampType::LogAppendTime);
     assert!(header.base_timestamp < header.max_timestamp);
-    let times: Vec<i64> = kafkas.records(Limits::default()).map(|record| record.unwrap().timestamp).collect();
+    let times: Vec<i64> = kafka_batch.records(Limits::default()).map(|record| record.unwrap().timestamp).collect();
     assert_eq!(times, [header.max_timestamp; 3]);
-    let stats = kafkas.validate_records(Validation::default()).unwrap();
+    let stats = kafka_batch.validate_records(Validation::default()).unwrap();
     assert_eq!((stats.min_timestamp, stats.max_timestamp), (header.max_timestamp, header.max_timestamp));
 
     // The same change on a producer's batch gives Kafka's bytes.
-    let mut sent = kafkas.clone();
+    let mut sent = kafka_batch.clone();
     sent.set_max_timestamp(header.base_timestamp);
     assert_eq!(sent.header().timestamp_type(), TimestampType::CreateTime);
-    assert_ne!(sent.to_bytes(), kafkas.to_bytes());
+    assert_ne!(sent.to_bytes(), kafka_batch.to_bytes());
     sent.set_log_append_time(header.max_timestamp);
-    assert_eq!(sent.to_bytes(), kafkas.to_bytes());
+    assert_eq!(sent.to_bytes(), kafka_batch.to_bytes());
 }

@@ -90,8 +90,8 @@ impl Deref for OpenFile {
 
 impl Drop for OpenFile {
     fn drop(&mut self) {
-        let nameless = |file: &mut File| rustix::fs::fstat(file).is_ok_and(|stat| stat.st_nlink == 0);
-        if let Some(file) = self.file.take_if(nameless) {
+        let is_unlinked = |file: &mut File| rustix::fs::fstat(file).is_ok_and(|stat| stat.st_nlink == 0);
+        if let Some(file) = self.file.take_if(is_unlinked) {
             self.closer.close(file);
         }
     }
@@ -115,7 +115,7 @@ mod tests {
             let (file, path) = tempfile::NamedTempFile::new().unwrap().into_parts();
             (OpenFile::new(file, &closer), path)
         });
-        let was = removed.to_string_lossy().into_owned();
+        let removed_path = removed.to_string_lossy().into_owned();
         removed.close().unwrap();
         drop(first);
         assert!(closer.thread.lock().is_none(), "a linked file needs no thread");
@@ -124,7 +124,7 @@ mod tests {
         assert!(closer.thread.lock().is_some());
         drop(closer);
         assert!(
-            !open_files().iter().any(|link| link.starts_with(&was)),
+            !open_files().iter().any(|link| link.starts_with(&removed_path)),
             "dropping the closer waits for pending closes"
         );
     }

@@ -5,11 +5,11 @@ use std::{fs::File, io, os::fd::AsFd, os::unix::fs::OpenOptionsExt, path::Path, 
 use parking_lot::{Condvar, Mutex};
 use rustix::{fs::OFlags, io::Errno};
 
-use super::{DirectRead, DirectWrite, Driver, MAX_CALL, OpenFile, OsDisk, SyncKind, options, retry, sync_file};
+use super::{DirectRead, DirectWrite, Driver, MAX_IO_BYTES, OpenFile, OsDisk, SyncKind, options, retry, sync_file};
 use crate::io::{AlignedBuffer, DirectFile, DirectMode, IoFuture, OpenMode, syscall};
 
 /// A write that takes longer than this is considered hung.
-const LONGEST_WRITE: Duration = Duration::from_secs(30);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The flag for direct I/O. Other systems use buffered I/O.
 #[cfg(target_os = "linux")]
@@ -19,16 +19,16 @@ const DIRECT: OFlags = OFlags::empty();
 
 /// Counts the in-flight writes of a file.
 #[derive(Debug, Default)]
-struct Writes {
+struct InFlightWrites {
     count: Mutex<usize>,
     ended: Condvar,
 }
 
-impl Writes {
+impl InFlightWrites {
     fn wait_until_none(&self) -> io::Result<()> {
         let mut count = self.count.lock();
         while *count > 0 {
-            if self.ended.wait_for(&mut count, LONGEST_WRITE).timed_out() {
+            if self.ended.wait_for(&mut count, WRITE_TIMEOUT).timed_out() {
                 return Err(io::Error::new(
                     io::ErrorKind::TimedOut,
                     "timed out waiting for a direct write to complete",
@@ -41,16 +41,16 @@ impl Writes {
 
 /// Counts one write as in flight until dropped. The operation owns it.
 #[derive(Debug)]
-pub(in crate::io) struct UnderWay(Arc<Writes>);
+pub(in crate::io) struct InFlightGuard(Arc<InFlightWrites>);
 
-impl UnderWay {
-    fn begin(writes: &Arc<Writes>) -> UnderWay {
+impl InFlightGuard {
+    fn begin(writes: &Arc<InFlightWrites>) -> InFlightGuard {
         *writes.count.lock() += 1;
-        UnderWay(writes.clone())
+        InFlightGuard(writes.clone())
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for InFlightGuard {
     fn drop(&mut self) {
         *self.0.count.lock() -= 1;
         self.0.ended.notify_all();
@@ -62,7 +62,7 @@ pub(super) struct OsDirect<D> {
     file: Arc<OpenFile>,
     driver: Arc<D>,
     direct: bool,
-    writes: Arc<Writes>,
+    writes: Arc<InFlightWrites>,
 }
 
 impl<D: Driver> OsDirect<D> {
@@ -89,8 +89,8 @@ impl<D: Driver> DirectFile for OsDirect<D> {
     }
 
     fn write(&self, buffer: AlignedBuffer, offset: u64, mode: DirectMode) -> IoFuture<AlignedBuffer> {
-        let _under_way = UnderWay::begin(&self.writes);
-        self.driver.write(self.file.clone(), DirectWrite { buffer, offset, done: 0, mode, _under_way })
+        let _in_flight = InFlightGuard::begin(&self.writes);
+        self.driver.write(self.file.clone(), DirectWrite { buffer, offset, done: 0, mode, _in_flight })
     }
 
     fn wait_until_idle(&self) -> io::Result<()> {
@@ -112,11 +112,11 @@ pub(super) fn open_cold(file: &OpenFile, offset: u64, len: usize) -> io::Result<
 }
 
 /// Reads the remaining bytes. Blocks.
-pub(in crate::io) fn read_past_cache(file: &File, read: &mut DirectRead) -> io::Result<()> {
+pub(in crate::io) fn read_direct(file: &File, read: &mut DirectRead) -> io::Result<()> {
     loop {
         let (at, missing) = (read.offset + read.buffer.len() as u64, read.len - read.buffer.len());
         let count = retry(|| rustix::io::pread(file, &mut *read.buffer.spare(missing), at))?;
-        if !read.goes_on(count) {
+        if !read.record_read(count) {
             return Ok(());
         }
     }
@@ -125,9 +125,9 @@ pub(in crate::io) fn read_past_cache(file: &File, read: &mut DirectRead) -> io::
 /// Writes the remaining bytes, and syncs them if the write must be durable. Blocks.
 pub(in crate::io) fn write_fully(file: &File, write: &mut DirectWrite) -> io::Result<()> {
     while write.done < write.buffer.len() {
-        let end = write.buffer.len().min(write.done + MAX_CALL);
-        let rest = &write.buffer[write.done..end];
-        match retry(|| rustix::io::pwrite(file, rest, write.offset + write.done as u64))? {
+        let end = write.buffer.len().min(write.done + MAX_IO_BYTES);
+        let remaining = &write.buffer[write.done..end];
+        match retry(|| rustix::io::pwrite(file, remaining, write.offset + write.done as u64))? {
             0 => return Err(io::ErrorKind::WriteZero.into()),
             count => write.done += count,
         }

@@ -16,55 +16,55 @@ use parking_lot::Mutex;
 use crate::io::is_out_of_descriptors;
 
 /// Size of the reserve: enough for a few segment rolls while the node is out of descriptors.
-pub(super) const KEPT: usize = 32;
+pub(super) const RESERVE_SIZE: usize = 32;
 /// The file that the reserved descriptors refer to.
-const NOTHING: &str = "/dev/null";
+const PLACEHOLDER_PATH: &str = "/dev/null";
 /// A warning is logged once per this many uses of the reserve.
-const QUIET: usize = 1_000;
+const WARN_EVERY: usize = 1_000;
 
 /// The descriptor reserve; see the module documentation.
 #[derive(Debug)]
-pub(super) struct Spare {
-    kept: Mutex<Vec<File>>,
+pub(super) struct FdReserve {
+    reserved: Mutex<Vec<File>>,
     /// The number of reserved descriptors, readable without the lock.
     count: AtomicUsize,
     /// The number of times the reserve was needed.
     used: AtomicUsize,
 }
 
-impl Spare {
+impl FdReserve {
     /// Creates the reserve and fills it as far as possible.
-    pub(super) fn new() -> Spare {
-        let spare = Spare { kept: Mutex::default(), count: AtomicUsize::new(0), used: AtomicUsize::new(0) };
-        (0..KEPT).for_each(|_| spare.fill_up());
-        spare
+    pub(super) fn new() -> FdReserve {
+        let reserve = FdReserve { reserved: Mutex::default(), count: AtomicUsize::new(0), used: AtomicUsize::new(0) };
+        (0..RESERVE_SIZE).for_each(|_| reserve.refill_one());
+        reserve
     }
 
     /// Runs a call that needs a descriptor, drawing on the reserve if no other is free.
     pub(super) fn open<T>(&self, call: impl Fn() -> io::Result<T>) -> io::Result<T> {
         match call() {
-            Err(error) if is_out_of_descriptors(&error) => self.open_in_place(call, error),
+            Err(error) if is_out_of_descriptors(&error) => self.open_from_reserve(call, error),
             opened => {
-                self.fill_up();
+                self.refill_one();
                 opened
             }
         }
     }
 
-    fn open_in_place<T>(&self, call: impl Fn() -> io::Result<T>, mut error: io::Error) -> io::Result<T> {
-        let mut kept = self.kept.lock();
+    fn open_from_reserve<T>(&self, call: impl Fn() -> io::Result<T>, mut error: io::Error) -> io::Result<T> {
+        let mut reserved = self.reserved.lock();
         let times = self.used.fetch_add(1, Ordering::Relaxed);
-        if times.is_multiple_of(QUIET) {
-            let (left, times) = (kept.len(), times + 1);
+        if times.is_multiple_of(WARN_EVERY) {
+            let (left, times) = (reserved.len(), times + 1);
             tracing::warn!(%error, left, times, "too many open files; using reserved file descriptors for disk I/O. Raise the limit on open files \
              (ulimit -n)");
         }
-        while let Some(one) = kept.pop() {
-            self.count.store(kept.len(), Ordering::Relaxed);
-            drop(one);
+        while let Some(descriptor) = reserved.pop() {
+            self.count.store(reserved.len(), Ordering::Relaxed);
+            drop(descriptor);
             match call() {
                 // Another thread took the freed descriptor, or its number is above the current limit.
-                Err(again) if is_out_of_descriptors(&again) => error = again,
+                Err(retry_error) if is_out_of_descriptors(&retry_error) => error = retry_error,
                 opened => return opened,
             }
         }
@@ -72,16 +72,16 @@ impl Spare {
     }
 
     /// Adds one descriptor if the reserve is not full and one is free.
-    fn fill_up(&self) {
-        if self.count.load(Ordering::Relaxed) >= KEPT {
+    fn refill_one(&self) {
+        if self.count.load(Ordering::Relaxed) >= RESERVE_SIZE {
             return;
         }
-        let mut kept = self.kept.lock();
-        if kept.len() < KEPT
-            && let Ok(one) = OpenOptions::new().read(true).open(NOTHING)
+        let mut reserved = self.reserved.lock();
+        if reserved.len() < RESERVE_SIZE
+            && let Ok(descriptor) = OpenOptions::new().read(true).open(PLACEHOLDER_PATH)
         {
-            kept.push(one);
-            self.count.store(kept.len(), Ordering::Relaxed);
+            reserved.push(descriptor);
+            self.count.store(reserved.len(), Ordering::Relaxed);
         }
     }
 }
@@ -95,30 +95,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_finds_no_descriptor_takes_one_that_was_kept() {
-        let spare = Spare::new();
-        let left = || spare.kept.lock().len();
-        assert_eq!(left(), KEPT);
+    fn an_open_at_the_limit_uses_the_reserve() {
+        let reserve = FdReserve::new();
+        let left = || reserve.reserved.lock().len();
+        assert_eq!(left(), RESERVE_SIZE);
         let fails = Cell::new(3_u32);
         let call = || match fails.replace(fails.get().saturating_sub(1)) {
             0 => Ok(7),
             _ => Err(io::Error::from(Errno::MFILE)),
         };
-        assert_eq!(spare.open(call).unwrap(), 7);
-        assert_eq!(left(), KEPT - 3);
-        let error = spare.open(|| Err::<(), _>(io::Error::from(Errno::NFILE))).unwrap_err();
+        assert_eq!(reserve.open(call).unwrap(), 7);
+        assert_eq!(left(), RESERVE_SIZE - 3);
+        let error = reserve.open(|| Err::<(), _>(io::Error::from(Errno::NFILE))).unwrap_err();
         assert!(is_out_of_descriptors(&error));
         assert_eq!(left(), 0);
-        for _ in 0..2 * KEPT {
-            spare.open(|| Ok(())).unwrap();
+        for _ in 0..2 * RESERVE_SIZE {
+            reserve.open(|| Ok(())).unwrap();
         }
-        assert_eq!(left(), KEPT);
+        assert_eq!(left(), RESERVE_SIZE);
     }
 
     #[test]
-    fn other_errors_take_none() {
-        let spare = Spare::new();
-        let error = spare.open(|| Err::<(), _>(io::Error::from(Errno::NOENT))).unwrap_err();
-        assert_eq!((error.kind(), spare.kept.lock().len()), (io::ErrorKind::NotFound, KEPT));
+    fn other_errors_do_not_use_the_reserve() {
+        let reserve = FdReserve::new();
+        let error = reserve.open(|| Err::<(), _>(io::Error::from(Errno::NOENT))).unwrap_err();
+        assert_eq!((error.kind(), reserve.reserved.lock().len()), (io::ErrorKind::NotFound, RESERVE_SIZE));
     }
 }

@@ -19,7 +19,7 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
 }
 
 /// Polls an operation once and returns whether it is still pending.
-fn start<T>(future: &mut IoFuture<T>) -> bool {
+fn poll_once<T>(future: &mut IoFuture<T>) -> bool {
     Pin::new(future).poll(&mut Context::from_waker(Waker::noop())).is_pending()
 }
 
@@ -70,38 +70,38 @@ fn suite<D: Driver>(disk: OsDisk<D>) {
         assert_eq!(part.unwrap(), content[at * 100..][..100]);
     }
     for at in 0..MAX_WAITING as u64 + 100 {
-        start(&mut driver.read(file.clone(), partial(at * 10, 50_000, &[])));
-        start(&mut driver.sync(file.clone(), SyncKind::Data));
+        poll_once(&mut driver.read(file.clone(), partial(at * 10, 50_000, &[])));
+        poll_once(&mut driver.sync(file.clone(), SyncKind::Data));
     }
     assert_eq!(read(7, 9, &[]).unwrap(), content[7..16]);
 
     // Dropping the disk waits for in-flight operations. Afterwards only this test holds the file.
     let mut late = driver.sync(file.clone(), SyncKind::Data);
-    let under_way: Vec<_> = (0..50)
+    let in_flight: Vec<_> = (0..50)
         .filter_map(|_| {
             let mut operation = driver.sync(file.clone(), SyncKind::Data);
-            start(&mut operation).then_some(operation)
+            poll_once(&mut operation).then_some(operation)
         })
         .collect();
     let driver: Weak<D> = Arc::downgrade(driver);
     drop(disk);
     assert!(driver.upgrade().is_none());
     // Cancelled operations may still occupy most slots. An operation that was waiting for a slot finds the disk closed.
-    let (ended, refused): (Vec<_>, Vec<_>) = under_way.into_iter().map(block_on).partition(Result::is_ok);
-    assert!(refused.is_empty() || !ended.is_empty());
-    assert!(refused.into_iter().filter_map(Result::err).all(|error| error.kind() == io::ErrorKind::NotConnected));
+    let (completed, rejected): (Vec<_>, Vec<_>) = in_flight.into_iter().map(block_on).partition(Result::is_ok);
+    assert!(rejected.is_empty() || !completed.is_empty());
+    assert!(rejected.into_iter().filter_map(Result::err).all(|error| error.kind() == io::ErrorKind::NotConnected));
     assert_eq!(block_on(&mut late).unwrap_err().kind(), io::ErrorKind::NotConnected);
     drop(late);
     assert_eq!(Arc::strong_count(&file), 1);
 }
 
 #[test]
-fn threads_carry_operations_and_end_with_the_disk() {
+fn thread_pool_runs_operations_and_stops_on_drop() {
     suite(BlockingDisk::new(3));
 }
 
 #[test]
-fn a_ring_carries_operations_and_ends_with_the_disk() {
+fn io_uring_runs_operations_and_stops_on_drop() {
     match UringDisk::open() {
         Ok(disk) => suite(disk),
         // Without io_uring the broker falls back to threads, which are always tested.

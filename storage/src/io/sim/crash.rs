@@ -15,7 +15,7 @@ pub const SECTOR: u64 = 512;
 
 /// How a power loss treats unsynced changes. Drawn per crash, so that seeds also cover the extreme cases.
 #[derive(Clone, Copy, Debug)]
-enum Mood {
+enum CrashMode {
     /// Nothing unsynced survives.
     LoseAll,
     /// Everything survives, as if the kernel had just written it all back.
@@ -26,55 +26,55 @@ enum Mood {
 
 /// Returns the directory tree as the next startup finds it.
 pub(super) fn image(root: &DirNode, rng: &mut impl Rng) -> DirNode {
-    let mood = match rng.random_range(0..8u8) {
-        0 => Mood::LoseAll,
-        1 => Mood::KeepAll,
-        _ => Mood::Mixed { keep: rng.random_range(0.0..1.0), tear: rng.random_range(0.0..0.7) },
+    let mode = match rng.random_range(0..8u8) {
+        0 => CrashMode::LoseAll,
+        1 => CrashMode::KeepAll,
+        _ => CrashMode::Mixed { keep: rng.random_range(0.0..1.0), tear: rng.random_range(0.0..0.7) },
     };
-    image_of_dir(root, Path::new("/"), mood, rng)
+    image_of_dir(root, Path::new("/"), mode, rng)
 }
 
-fn image_of_dir(dir: &DirNode, path: &Path, mood: Mood, rng: &mut impl Rng) -> DirNode {
+fn image_of_dir(dir: &DirNode, path: &Path, mode: CrashMode, rng: &mut impl Rng) -> DirNode {
     let mut names = Names::new();
-    for (name, node) in surviving_names(dir, mood, rng) {
+    for (name, node) in surviving_names(dir, mode, rng) {
         let path = path.join(&name);
         let survivor = match node {
-            Node::Dir(inner) => Node::Dir(Arc::new(Mutex::new(image_of_dir(&inner.lock(), &path, mood, rng)))),
+            Node::Dir(inner) => Node::Dir(Arc::new(Mutex::new(image_of_dir(&inner.lock(), &path, mode, rng)))),
             Node::File(file) => {
-                let content = surviving_content(&file.lock(), mood, rng);
-                Node::File(Arc::new(Mutex::new(FileNode::settled(path, content))))
+                let content = surviving_content(&file.lock(), mode, rng);
+                Node::File(Arc::new(Mutex::new(FileNode::persisted(path, content))))
             }
         };
         names.insert(name, survivor);
     }
-    DirNode::settled(names)
+    DirNode::persisted(names)
 }
 
 /// Returns the surviving directory entries. Half of the mixed crashes keep a prefix of the changes, like a journaling
 /// file system. The others keep an arbitrary subset, which POSIX allows.
-fn surviving_names(dir: &DirNode, mood: Mood, rng: &mut impl Rng) -> Names {
+fn surviving_names(dir: &DirNode, mode: CrashMode, rng: &mut impl Rng) -> Names {
     let mut names = dir.durable.clone();
     let pending: Vec<&NameChange> = dir.pending().iter().collect();
-    match mood {
-        Mood::LoseAll => {}
-        Mood::KeepAll => pending.iter().for_each(|change| change.apply(&mut names)),
-        Mood::Mixed { .. } if rng.random_bool(0.5) => {
+    match mode {
+        CrashMode::LoseAll => {}
+        CrashMode::KeepAll => pending.iter().for_each(|change| change.apply(&mut names)),
+        CrashMode::Mixed { .. } if rng.random_bool(0.5) => {
             let kept = rng.random_range(0..=pending.len());
             pending[..kept].iter().for_each(|change| change.apply(&mut names));
         }
-        Mood::Mixed { keep, .. } => {
+        CrashMode::Mixed { keep, .. } => {
             pending.iter().filter(|_| rng.random_bool(keep)).for_each(|change| change.apply(&mut names));
         }
     }
     names
 }
 
-fn surviving_content(file: &FileNode, mood: Mood, rng: &mut impl Rng) -> SparseBytes {
+fn surviving_content(file: &FileNode, mode: CrashMode, rng: &mut impl Rng) -> SparseBytes {
     let mut content = file.durable.clone();
-    match mood {
-        Mood::LoseAll => {}
-        Mood::KeepAll => file.pending().for_each(|change| change.apply(&mut content)),
-        Mood::Mixed { keep, tear } => {
+    match mode {
+        CrashMode::LoseAll => {}
+        CrashMode::KeepAll => file.pending().for_each(|change| change.apply(&mut content)),
+        CrashMode::Mixed { keep, tear } => {
             let synced_len = file.durable.len();
             for change in file.pending() {
                 match change {
@@ -100,11 +100,11 @@ fn write_torn(content: &mut SparseBytes, synced_len: u64, offset: u64, data: &[u
     let prefix_only = rng.random_bool(0.5);
     let garbage = rng.random_ratio(1, 4);
     let end = offset + data.len() as u64;
-    let cut = rng.random_range(offset..=end);
+    let tear_at = rng.random_range(offset..=end);
     let mut at = offset;
     while at < end {
         let sector_end = ((at / SECTOR + 1) * SECTOR).min(end);
-        let kept = if prefix_only { sector_end <= cut } else { rng.random_bool(0.5) };
+        let kept = if prefix_only { sector_end <= tear_at } else { rng.random_bool(0.5) };
         let part = &data[(at - offset) as usize..(sector_end - offset) as usize];
         if kept {
             content.write(at, part);

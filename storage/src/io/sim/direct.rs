@@ -27,7 +27,7 @@ impl fmt::Debug for SimDirect {
 }
 
 impl SimDirect {
-    fn again(&self) -> SimDirect {
+    fn clone_handle(&self) -> SimDirect {
         SimDirect { disk: self.disk.clone(), node: self.node.clone(), _held: self._held.clone() }
     }
 
@@ -40,12 +40,12 @@ impl SimDirect {
         }
         let mut state = self.disk.state()?;
         let mut node = self.node.lock();
-        if state.faulty(&node.path, |fault| matches!(fault, Fault::FailWrite(_)), true) {
+        if state.trigger_fault(&node.path, |fault| matches!(fault, Fault::FailWrite(_)), true) {
             node.change(Change::Write { offset, data: buffer[..buffer.len() / 2].to_vec() });
             return Err(eio("simulated write error"));
         }
-        let room = state.capacity.saturating_sub(state.used) + node.unused_reservation();
-        if node.linked && node.live.affordable(offset, buffer.len() as u64, room) < buffer.len() as u64 {
+        let free_bytes = state.capacity.saturating_sub(state.used) + node.unused_reservation();
+        if node.linked && node.live.bytes_that_fit(offset, buffer.len() as u64, free_bytes) < buffer.len() as u64 {
             return Err(io::Error::from_raw_os_error(rustix::io::Errno::NOSPC.raw_os_error()));
         }
         state.counters.written_bytes += buffer.len() as u64;
@@ -62,12 +62,12 @@ impl SimDirect {
         if mode == DirectMode::Plain {
             return Ok(());
         }
-        let failed = state.faulty(&node.path, |fault| matches!(fault, Fault::FailSync(_)), true);
-        if state.is_hasty(&node.path) && !failed {
-            node.settle(number - 1, true);
+        let failed = state.trigger_fault(&node.path, |fault| matches!(fault, Fault::FailSync(_)), true);
+        if state.acks_early(&node.path) && !failed {
+            node.complete_sync(number - 1, true);
             return Ok(());
         }
-        node.settle_alone(number, !failed);
+        node.complete_direct_write(number, !failed);
         if failed { Err(eio("simulated sync error")) } else { Ok(()) }
     }
 }
@@ -79,13 +79,13 @@ impl DirectFile for SimDirect {
     }
 
     fn write(&self, buffer: AlignedBuffer, offset: u64, mode: DirectMode) -> IoFuture<AlignedBuffer> {
-        let (start, end, path) = (self.again(), self.again(), self.node.lock().path.clone());
+        let (start, end, path) = (self.clone_handle(), self.clone_handle(), self.node.lock().path.clone());
         Box::pin(SimOp::write(
             self.disk.clone(),
             path,
             move || start.begin(&buffer, offset).map(|number| (number, buffer)),
-            move |begun: io::Result<(u64, AlignedBuffer)>| {
-                let (number, buffer) = begun?;
+            move |started: io::Result<(u64, AlignedBuffer)>| {
+                let (number, buffer) = started?;
                 end.end(number, mode)?;
                 Ok(buffer)
             },

@@ -42,7 +42,7 @@ impl SimFile {
     fn read_now(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         let mut state = self.disk.state()?;
         let node = self.node.lock();
-        if state.faulty(&node.path, |fault| matches!(fault, Fault::FailReads(_)), false) {
+        if state.trigger_fault(&node.path, |fault| matches!(fault, Fault::FailReads(_)), false) {
             return Err(eio("simulated read error"));
         }
         let read = node.live.read(offset, buffer);
@@ -56,13 +56,13 @@ impl SimFile {
         let mut state = self.disk.state()?;
         let mut node = self.node.lock();
         state.counters.syncs += 1;
-        let failed = state.faulty(&node.path, |fault| matches!(fault, Fault::FailSync(_)), true);
-        if state.is_hasty(&node.path) && !failed {
-            let promised = std::mem::replace(&mut node.promised, upto);
-            node.settle(promised, true);
+        let failed = state.trigger_fault(&node.path, |fault| matches!(fault, Fault::FailSync(_)), true);
+        if state.acks_early(&node.path) && !failed {
+            let acknowledged = std::mem::replace(&mut node.acknowledged, upto);
+            node.complete_sync(acknowledged, true);
             return Ok(());
         }
-        node.settle(upto, !failed);
+        node.complete_sync(upto, !failed);
         if failed { Err(eio("simulated sync error")) } else { Ok(()) }
     }
 }
@@ -79,10 +79,13 @@ impl DiskFile for SimFile {
         let mut data = Vec::with_capacity(slices.iter().map(|slice| slice.len()).sum());
         slices.iter().for_each(|slice| data.extend_from_slice(slice));
         let mut node = self.node.lock();
-        let failed = state.faulty(&node.path, |fault| matches!(fault, Fault::FailWrite(_)), true);
-        let room = state.capacity.saturating_sub(state.used) + node.unused_reservation();
-        let fitting =
-            if node.linked { node.live.affordable(offset, data.len() as u64, room) as usize } else { data.len() };
+        let failed = state.trigger_fault(&node.path, |fault| matches!(fault, Fault::FailWrite(_)), true);
+        let free_bytes = state.capacity.saturating_sub(state.used) + node.unused_reservation();
+        let fitting = if node.linked {
+            node.live.bytes_that_fit(offset, data.len() as u64, free_bytes) as usize
+        } else {
+            data.len()
+        };
         let full = fitting < data.len();
         data.truncate(if failed { data.len() / 2 } else { fitting });
         state.counters.writes += 1;
@@ -104,13 +107,13 @@ impl DiskFile for SimFile {
     }
 
     fn read(&self, offset: u64, len: usize) -> IoFuture<Bytes> {
-        let file = self.again();
+        let file = self.clone_handle();
         Box::pin(SimOp::new(
             self.disk.clone(),
             move || (),
             move |()| {
-                let rest = file.len()?.saturating_sub(offset);
-                let mut buffer = vec![0; len.min(usize::try_from(rest).unwrap_or(usize::MAX))];
+                let remaining = file.len()?.saturating_sub(offset);
+                let mut buffer = vec![0; len.min(usize::try_from(remaining).unwrap_or(usize::MAX))];
                 let read = file.read_now(&mut buffer, offset)?;
                 buffer.truncate(read);
                 Ok(Bytes::from(buffer))
@@ -118,10 +121,16 @@ impl DiskFile for SimFile {
         ))
     }
 
-    fn read_past_cache(&self, room: &dyn Fn() -> AlignedBuffer, offset: u64, len: usize) -> IoFuture<AlignedBuffer> {
-        let mut buffer = room();
-        let aligned = offset.is_multiple_of(ALIGNMENT as u64) && len.is_multiple_of(ALIGNMENT) && len <= buffer.room();
-        let file = self.again();
+    fn read_past_cache(
+        &self,
+        allocate: &dyn Fn() -> AlignedBuffer,
+        offset: u64,
+        len: usize,
+    ) -> IoFuture<AlignedBuffer> {
+        let mut buffer = allocate();
+        let aligned =
+            offset.is_multiple_of(ALIGNMENT as u64) && len.is_multiple_of(ALIGNMENT) && len <= buffer.capacity();
+        let file = self.clone_handle();
         Box::pin(SimOp::new(
             self.disk.clone(),
             move || (),
@@ -143,9 +152,9 @@ impl DiskFile for SimFile {
         if !self.disk.state()?.draw_cached() {
             return Ok(0);
         }
-        let rest = usize::try_from(self.len()?.saturating_sub(offset)).unwrap_or(usize::MAX);
+        let remaining = usize::try_from(self.len()?.saturating_sub(offset)).unwrap_or(usize::MAX);
         let before = buffer.len();
-        buffer.resize(before + len.min(rest), 0);
+        buffer.resize(before + len.min(remaining), 0);
         let read = self.read_now(&mut buffer[before..], offset)?;
         buffer.truncate(before + read);
         Ok(read)
@@ -156,7 +165,7 @@ impl DiskFile for SimFile {
     }
 
     fn sync(&self) -> IoFuture<()> {
-        let (start, end, path) = (self.again(), self.again(), self.node.lock().path.clone());
+        let (start, end, path) = (self.clone_handle(), self.clone_handle(), self.node.lock().path.clone());
         Box::pin(SimOp::write(
             self.disk.clone(),
             path,
@@ -200,7 +209,7 @@ impl DiskFile for SimFile {
 }
 
 impl SimFile {
-    fn again(&self) -> SimFile {
+    fn clone_handle(&self) -> SimFile {
         SimFile { disk: self.disk.clone(), node: self.node.clone(), writable: self.writable, _held: self._held.clone() }
     }
 }
@@ -227,8 +236,8 @@ impl SimDir {
     fn finish_sync(&self, upto: u64) -> io::Result<()> {
         let mut state = self.disk.state()?;
         state.counters.dir_syncs += 1;
-        let failed = state.faulty(&self.path, |fault| matches!(fault, Fault::FailSync(_)), true);
-        self.node.lock().settle(upto, !failed);
+        let failed = state.trigger_fault(&self.path, |fault| matches!(fault, Fault::FailSync(_)), true);
+        self.node.lock().complete_sync(upto, !failed);
         if failed { Err(eio("simulated sync error")) } else { Ok(()) }
     }
 }
@@ -247,7 +256,7 @@ impl DiskFile for SimDir {
         Box::pin(std::future::ready(is_dir()))
     }
     fn sync(&self) -> IoFuture<()> {
-        let (node, dir) = (self.node.clone(), self.again());
+        let (node, dir) = (self.node.clone(), self.clone_handle());
         Box::pin(SimOp::new(self.disk.clone(), move || node.lock().changes(), move |upto| dir.finish_sync(upto)))
     }
     fn sync_now(&self) -> io::Result<()> {
@@ -266,7 +275,7 @@ impl DiskFile for SimDir {
 }
 
 impl SimDir {
-    fn again(&self) -> SimDir {
+    fn clone_handle(&self) -> SimDir {
         SimDir { disk: self.disk.clone(), path: self.path.clone(), node: self.node.clone() }
     }
 }

@@ -22,12 +22,12 @@ pub(super) enum Change {
 }
 
 impl Change {
-    fn nothing() -> Change {
+    fn noop() -> Change {
         Change::Write { offset: 0, data: Vec::new() }
     }
 
     /// Copies the overlapping bytes of a later write into this one, so that applying this one cannot undo it.
-    fn overtaken_by(&mut self, later: &Change) {
+    fn overwrite_with(&mut self, later: &Change) {
         let (Change::Write { offset: a, data: x }, Change::Write { offset: b, data: y }) = (self, later) else {
             return;
         };
@@ -39,7 +39,7 @@ impl Change {
     }
 
     /// Drops the part of a write that lies past file length `len`.
-    fn cut(&mut self, len: u64) {
+    fn truncate(&mut self, len: u64) {
         if let Change::Write { offset, data } = self {
             data.truncate(usize::try_from(len.saturating_sub(*offset)).unwrap_or(usize::MAX));
         }
@@ -73,11 +73,11 @@ pub(super) struct FileNode {
     changes: u64,
     reserved: u64,
     /// The number of changes that a disk in early-ack mode has reported as durable.
-    pub(super) promised: u64,
+    pub(super) acknowledged: u64,
     /// Whether the file has a directory entry. Only then does it count towards used space.
     pub(super) linked: bool,
     /// Each open handle holds a clone.
-    pub(super) held: Arc<()>,
+    pub(super) handles: Arc<()>,
 }
 
 impl FileNode {
@@ -86,7 +86,7 @@ impl FileNode {
     }
 
     /// Creates a file whose entire content is durable, as after a reboot.
-    pub(super) fn settled(path: PathBuf, content: SparseBytes) -> FileNode {
+    pub(super) fn persisted(path: PathBuf, content: SparseBytes) -> FileNode {
         FileNode { path, live: content.clone(), durable: content, linked: true, ..FileNode::default() }
     }
 
@@ -112,7 +112,7 @@ impl FileNode {
         self.pending_bytes += change.bytes();
         self.pending.push_back(change);
         while self.pending_bytes > WRITE_BACK_BYTES {
-            self.settle_one(true);
+            self.complete_oldest(true);
         }
     }
 
@@ -120,42 +120,42 @@ impl FileNode {
         self.pending.iter()
     }
 
-    /// Returns the number of changes so far, for [`FileNode::settle`].
+    /// Returns the number of changes so far, for [`FileNode::complete_sync`].
     pub(super) fn changes(&self) -> u64 {
         self.changes
     }
 
     /// Completes a sync of the first `upto` changes. They become durable or, if the sync failed, are silently dropped.
-    pub(super) fn settle(&mut self, upto: u64, kept: bool) {
-        while self.changes - (self.pending.len() as u64) < upto && self.settle_one(kept) {}
+    pub(super) fn complete_sync(&mut self, upto: u64, succeeded: bool) {
+        while self.changes - (self.pending.len() as u64) < upto && self.complete_oldest(succeeded) {}
     }
 
     /// Completes the direct write with change number `number` (starting at 1). It becomes durable or, if it failed, is
     /// silently dropped. Earlier length changes become durable too. Other data stays unsynced.
-    pub(super) fn settle_alone(&mut self, number: u64, kept: bool) {
-        let settled = self.changes - self.pending.len() as u64;
-        let index = number.checked_sub(settled + 1).and_then(|index| usize::try_from(index).ok());
+    pub(super) fn complete_direct_write(&mut self, number: u64, succeeded: bool) {
+        let persisted = self.changes - self.pending.len() as u64;
+        let index = number.checked_sub(persisted + 1).and_then(|index| usize::try_from(index).ok());
         let Some(change) = index.and_then(|index| self.pending.get_mut(index)) else { return };
-        let change = std::mem::replace(change, Change::nothing());
+        let change = std::mem::replace(change, Change::noop());
         for at in 0..index.unwrap_or(0) {
             if let Change::SetLen(len) = self.pending[at] {
-                self.pending.iter_mut().take(at).for_each(|earlier| earlier.cut(len));
+                self.pending.iter_mut().take(at).for_each(|earlier| earlier.truncate(len));
                 self.durable.set_len(len);
-                self.pending[at] = Change::nothing();
+                self.pending[at] = Change::noop();
             }
         }
         // An earlier, abandoned write to the same range has either completed or is superseded.
-        self.pending.iter_mut().take(index.unwrap_or(0)).for_each(|earlier| earlier.overtaken_by(&change));
-        if kept {
+        self.pending.iter_mut().take(index.unwrap_or(0)).for_each(|earlier| earlier.overwrite_with(&change));
+        if succeeded {
             change.apply(&mut self.durable);
         }
         self.pending_bytes = self.pending.iter().map(Change::bytes).sum();
     }
 
-    fn settle_one(&mut self, kept: bool) -> bool {
+    fn complete_oldest(&mut self, succeeded: bool) -> bool {
         let Some(change) = self.pending.pop_front() else { return false };
         self.pending_bytes -= change.bytes();
-        if kept {
+        if succeeded {
             change.apply(&mut self.durable);
         }
         true
@@ -223,7 +223,7 @@ pub(super) struct DirNode {
 
 impl DirNode {
     /// Creates a directory whose entries are all durable, as after a reboot.
-    pub(super) fn settled(names: Names) -> DirNode {
+    pub(super) fn persisted(names: Names) -> DirNode {
         DirNode { live: names.clone(), durable: names, ..DirNode::default() }
     }
 
@@ -237,16 +237,16 @@ impl DirNode {
         &self.pending
     }
 
-    /// Returns the number of changes so far, for [`DirNode::settle`].
+    /// Returns the number of changes so far, for [`DirNode::complete_sync`].
     pub(super) fn changes(&self) -> u64 {
         self.changes
     }
 
     /// Completes a sync of the first `upto` changes. They become durable or, if the sync failed, are silently dropped.
-    pub(super) fn settle(&mut self, upto: u64, kept: bool) {
+    pub(super) fn complete_sync(&mut self, upto: u64, succeeded: bool) {
         while self.changes - (self.pending.len() as u64) < upto {
             let Some(change) = self.pending.pop_front() else { return };
-            if kept {
+            if succeeded {
                 change.apply(&mut self.durable);
             }
         }

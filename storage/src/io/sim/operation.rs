@@ -57,10 +57,10 @@ where
         match std::mem::replace(&mut this.stage, Stage::Done) {
             Stage::Started { number, polls: 0, begun, end } => {
                 // If the disk has lost power meanwhile, the completion reports the error.
-                let may_end = |path: &PathBuf| {
-                    this.disk.state().map_or(true, |mut state| state.may_end(number, path, cx.waker()))
+                let may_complete = |path: &PathBuf| {
+                    this.disk.state().map_or(true, |mut state| state.may_complete(number, path, cx.waker()))
                 };
-                if !this.path.as_ref().is_none_or(may_end) {
+                if !this.path.as_ref().is_none_or(may_complete) {
                     this.stage = Stage::Started { number, polls: 0, begun, end };
                     return Poll::Pending;
                 }

@@ -25,8 +25,8 @@ impl SparseBytes {
     }
 
     /// Returns how many bytes of a write at `offset` fit if only `free_bytes` more can be allocated.
-    pub(super) fn affordable(&self, offset: u64, len: u64, room: u64) -> u64 {
-        let mut left = room / CHUNK;
+    pub(super) fn bytes_that_fit(&self, offset: u64, len: u64, free_bytes: u64) -> u64 {
+        let mut left = free_bytes / CHUNK;
         let mut at = offset;
         while at < offset + len {
             let index = at / CHUNK;
@@ -42,10 +42,10 @@ impl SparseBytes {
     }
 
     pub(super) fn read(&self, offset: u64, buffer: &mut [u8]) -> usize {
-        let wanted = (buffer.len() as u64).min(self.len.saturating_sub(offset)) as usize;
+        let total = (buffer.len() as u64).min(self.len.saturating_sub(offset)) as usize;
         let mut done = 0;
-        while done < wanted {
-            let (index, within, count) = piece(offset + done as u64, wanted - done);
+        while done < total {
+            let (index, within, count) = piece(offset + done as u64, total - done);
             let target = &mut buffer[done..done + count];
             match self.chunks.get(&index) {
                 Some(chunk) => target.copy_from_slice(&chunk[within..within + count]),
@@ -53,7 +53,7 @@ impl SparseBytes {
             }
             done += count;
         }
-        wanted
+        total
     }
 
     pub(super) fn write(&mut self, offset: u64, data: &[u8]) {
@@ -81,7 +81,7 @@ impl SparseBytes {
 }
 
 /// Returns the chunk index, offset within the chunk and length of the part of a range that lies in its first chunk.
-fn piece(at: u64, rest: usize) -> (u64, usize, usize) {
+fn piece(at: u64, remaining: usize) -> (u64, usize, usize) {
     let within = (at % CHUNK) as usize;
-    (at / CHUNK, within, rest.min(CHUNK as usize - within))
+    (at / CHUNK, within, remaining.min(CHUNK as usize - within))
 }

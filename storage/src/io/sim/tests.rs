@@ -41,8 +41,8 @@ fn disk_with_dir(seed: u64) -> SimDisk {
 }
 
 #[test]
-fn synced_bytes_survive_and_every_fate_of_unsynced_ones_occurs() {
-    let mut fates = BTreeSet::new();
+fn synced_bytes_survive_and_unsynced_bytes_hit_every_outcome() {
+    let mut outcomes = BTreeSet::new();
     for seed in 0..2_000 {
         let disk = disk_with_dir(seed);
         let file = disk.open(Path::new("/d/log"), OpenMode::CreateNew).unwrap();
@@ -55,7 +55,7 @@ fn synced_bytes_survive_and_every_fate_of_unsynced_ones_occurs() {
         assert_eq!(after[..700], [1; 700], "seed {seed}");
         let whole =
             |from: usize, to: usize, byte: u8| after.get(from..to).is_some_and(|part| part.iter().all(|b| *b == byte));
-        fates.insert(match (whole(700, 2_200, 2), whole(2_200, 2_500, 3)) {
+        outcomes.insert(match (whole(700, 2_200, 2), whole(2_200, 2_500, 3)) {
             (true, true) => "both kept",
             (true, false) => "second lost",
             (false, true) if whole(700, 2_200, 0) => "first lost",
@@ -65,7 +65,7 @@ fn synced_bytes_survive_and_every_fate_of_unsynced_ones_occurs() {
             _ => "both torn",
         });
     }
-    assert_eq!(fates.len(), 7, "{fates:?}");
+    assert_eq!(outcomes.len(), 7, "{outcomes:?}");
 }
 
 #[test]
@@ -194,7 +194,7 @@ fn a_killed_process_leaves_its_page_cache_and_loses_its_locks() {
 }
 
 #[test]
-fn a_full_disk_takes_what_fits_and_frees_what_is_removed() {
+fn a_full_disk_writes_partially_and_removal_frees_space() {
     let disk = disk_with_dir(1);
     disk.set_capacity(3 * 4096);
     let file = disk.open(Path::new("/d/a"), OpenMode::Create).unwrap();
@@ -213,7 +213,7 @@ fn a_full_disk_takes_what_fits_and_frees_what_is_removed() {
 }
 
 #[test]
-fn planned_faults_strike_and_counters_count() {
+fn injected_faults_fire_and_operations_are_counted() {
     let disk = disk_with_dir(1);
     let file = disk.open(Path::new("/d/log"), OpenMode::Create).unwrap();
     disk.inject(Fault::FailWrite("log".to_owned()));
@@ -221,7 +221,7 @@ fn planned_faults_strike_and_counters_count() {
     assert_eq!(file.len().unwrap(), 4);
     disk.inject(Fault::FailReads("/d/".to_owned()));
     drive(file.read(0, 4)).unwrap_err();
-    disk.heal();
+    disk.clear_faults();
     assert_eq!(drive(file.read(0, 100)).unwrap(), &b"1234"[..]);
     disk.flip_bit(Path::new("/d/log"), 3, 0).unwrap();
     assert_eq!(content(&disk, "/d/log").as_deref(), Some(&b"1235"[..]));
@@ -233,7 +233,7 @@ fn planned_faults_strike_and_counters_count() {
 }
 
 #[test]
-fn sparse_content_reads_zeros_in_holes_and_behind_a_cut() {
+fn holes_and_truncated_ranges_read_as_zeros() {
     let disk = disk_with_dir(1);
     let file = disk.open(Path::new("/d/log"), OpenMode::Create).unwrap();
     write(&*file, 1 << 30, b"far");
@@ -247,7 +247,7 @@ fn sparse_content_reads_zeros_in_holes_and_behind_a_cut() {
 }
 
 #[test]
-fn a_slow_disk_ends_nothing_until_it_goes_on() {
+fn a_stalled_disk_completes_nothing_until_resumed() {
     let disk = disk_with_dir(1);
     let file = disk.open(Path::new("/d/log"), OpenMode::CreateNew).unwrap();
     let waits = |sync: &mut IoFuture<()>| sync.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending();
@@ -257,6 +257,6 @@ fn a_slow_disk_ends_nothing_until_it_goes_on() {
     disk.stall("log");
     assert!(waits(&mut second), "it started after the second stall");
     assert!(!waits(&mut first), "it started before the second stall");
-    disk.go_on();
+    disk.resume();
     assert!(!waits(&mut second));
 }

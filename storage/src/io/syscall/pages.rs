@@ -9,10 +9,10 @@ use std::{
 };
 
 /// The huge page size on systems with 4 KiB pages. With larger base pages the advice has no effect, and matters less.
-const HUGE: usize = 2 << 20;
+const HUGE_PAGE_BYTES: usize = 2 << 20;
 
 /// Allocations of at least this size request huge pages.
-const HUGE_FROM: usize = 512 << 10;
+const HUGE_PAGE_THRESHOLD: usize = 512 << 10;
 
 /// A private anonymous mapping, unmapped when its last part is dropped.
 struct Mapping {
@@ -45,11 +45,11 @@ impl Pages {
     /// Allocates at least `bytes` bytes.
     #[expect(unsafe_code, reason = "mmap works with raw pointers")]
     pub(in crate::io) fn new(bytes: usize) -> io::Result<Pages> {
-        let huge = bytes >= HUGE_FROM;
-        let unit = if huge { HUGE } else { rustix::param::page_size() };
+        let huge = bytes >= HUGE_PAGE_THRESHOLD;
+        let unit = if huge { HUGE_PAGE_BYTES } else { rustix::param::page_size() };
         let len = bytes.max(1).checked_next_multiple_of(unit).ok_or(io::ErrorKind::OutOfMemory)?;
         // Over-allocate so that the start can be aligned to a huge page.
-        let mapped = if huge { len.saturating_add(HUGE) } else { len };
+        let mapped = if huge { len.saturating_add(HUGE_PAGE_BYTES) } else { len };
         let (access, kind) = (libc::PROT_READ | libc::PROT_WRITE, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS);
         // SAFETY: a new mapping at an address that the kernel chooses does not affect memory in use.
         let start = unsafe { libc::mmap(ptr::null_mut(), mapped, access, kind, -1, 0) };
@@ -58,7 +58,7 @@ impl Pages {
         }
         let start = NonNull::new(start).ok_or(io::ErrorKind::OutOfMemory)?;
         let mapping = Arc::new(Mapping { start, len: mapped });
-        let skipped = if huge { start.cast::<u8>().align_offset(HUGE) } else { 0 };
+        let skipped = if huge { start.cast::<u8>().align_offset(HUGE_PAGE_BYTES) } else { 0 };
         // SAFETY: less than one huge page is skipped, and the mapping is one huge page longer than `len`.
         let start = unsafe { start.cast::<u8>().add(skipped) };
         #[cfg(target_os = "linux")]
@@ -113,10 +113,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_are_apart_and_outlive_the_whole() {
-        for bytes in [0, 1, 10_000, HUGE_FROM, 3 * HUGE + 1] {
+    fn split_parts_are_disjoint_and_outlive_the_original() {
+        for bytes in [0, 1, 10_000, HUGE_PAGE_THRESHOLD, 3 * HUGE_PAGE_BYTES + 1] {
             let mut pages = Pages::new(bytes).unwrap();
-            let unit = if bytes < HUGE_FROM { rustix::param::page_size() } else { HUGE };
+            let unit = if bytes < HUGE_PAGE_THRESHOLD { rustix::param::page_size() } else { HUGE_PAGE_BYTES };
             assert!(pages.len() >= bytes && pages.as_ptr().addr().is_multiple_of(unit));
             assert!(pages.iter().all(|byte| *byte == 0));
             let half = pages.len() / 2;

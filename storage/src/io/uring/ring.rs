@@ -17,7 +17,7 @@ use rustix::{
     io::{Errno, ReadWriteFlags},
 };
 
-use super::{MAX_CALL, Pending};
+use super::{MAX_IO_BYTES, Pending};
 use crate::io::{
     DirectMode,
     os::{DirectRead, DirectWrite, OpenFile, PartialRead, SyncKind},
@@ -29,7 +29,7 @@ const WAKE: u64 = u64::MAX;
 /// Maximum number of kernel workers for blocking operations: syncs, and writes that wait for a lock. The default of
 /// four per core is lower than the number of background syncs that free the journal, so the next journal write would
 /// queue behind them.
-const WORKERS: u32 = 64;
+const MAX_KERNEL_WORKERS: u32 = 64;
 
 /// `RWF_DSYNC`: the write is durable on completion.
 const DSYNC: i32 = ReadWriteFlags::DSYNC.bits() as i32;
@@ -39,7 +39,7 @@ pub(super) enum Operation {
     /// Fill the rest of the buffer.
     Read { file: Arc<OpenFile>, read: PartialRead },
     /// Fill the buffer with direct I/O.
-    ReadPastCache { file: Arc<OpenFile>, read: DirectRead },
+    ReadDirect { file: Arc<OpenFile>, read: DirectRead },
     /// Write the rest of the buffer.
     Write { file: Arc<OpenFile>, write: DirectWrite },
     /// Flush a file or directory.
@@ -51,7 +51,7 @@ pub(super) struct Ring {
     ring: IoUring,
     wake: Arc<OwnedFd>,
     in_flight: HashMap<u64, Pending>,
-    next: u64,
+    next_id: u64,
     listening: bool,
 }
 
@@ -64,14 +64,14 @@ impl Ring {
             ring => ring?,
         };
         // Kernels before 5.15 keep their default limit.
-        let _ = ring.submitter().register_iowq_max_workers(&mut [WORKERS, 0]);
+        let _ = ring.submitter().register_iowq_max_workers(&mut [MAX_KERNEL_WORKERS, 0]);
         let mut probe = Probe::new();
         ring.submitter().register_probe(&mut probe)?;
         let needed = [opcode::Read::CODE, opcode::Write::CODE, opcode::Fsync::CODE, opcode::PollAdd::CODE];
         if !needed.into_iter().all(|code| probe.is_supported(code)) {
             return Err(Errno::NOSYS.into());
         }
-        let mut ring = Ring { ring, wake, in_flight: HashMap::new(), next: 0, listening: false };
+        let mut ring = Ring { ring, wake, in_flight: HashMap::new(), next_id: 0, listening: false };
         ring.listen();
         Ok(ring)
     }
@@ -90,25 +90,27 @@ impl Ring {
 
     /// Queues an operation; the next [`Ring::wait`] submits it.
     pub(super) fn submit(&mut self, mut pending: Pending) {
-        let id = self.next;
-        self.next = (self.next + 1) % WAKE;
+        let id = self.next_id;
+        self.next_id = (self.next_id + 1) % WAKE;
         let entry = match &mut pending.operation {
             Operation::Read { file, read } => {
-                let rest = &mut read.buffer[read.filled..];
-                let len = rest.len().min(MAX_CALL) as u32;
-                opcode::Read::new(types::Fd(file.as_raw_fd()), rest.as_mut_ptr(), len)
+                let remaining = &mut read.buffer[read.filled..];
+                let len = remaining.len().min(MAX_IO_BYTES) as u32;
+                opcode::Read::new(types::Fd(file.as_raw_fd()), remaining.as_mut_ptr(), len)
                     .offset(read.offset + read.filled as u64)
                     .build()
             }
-            Operation::ReadPastCache { file, read } => {
+            Operation::ReadDirect { file, read } => {
                 let (at, missing) = (read.offset + read.buffer.len() as u64, read.len - read.buffer.len());
-                let rest = read.buffer.spare(missing.min(MAX_CALL));
-                opcode::Read::new(types::Fd(file.as_raw_fd()), rest.as_mut_ptr(), rest.len() as u32).offset(at).build()
+                let remaining = read.buffer.spare(missing.min(MAX_IO_BYTES));
+                opcode::Read::new(types::Fd(file.as_raw_fd()), remaining.as_mut_ptr(), remaining.len() as u32)
+                    .offset(at)
+                    .build()
             }
             Operation::Write { file, write } => {
-                let rest = &write.buffer[write.done..];
-                let len = rest.len().min(MAX_CALL) as u32;
-                opcode::Write::new(types::Fd(file.as_raw_fd()), rest.as_ptr(), len)
+                let remaining = &write.buffer[write.done..];
+                let len = remaining.len().min(MAX_IO_BYTES) as u32;
+                opcode::Write::new(types::Fd(file.as_raw_fd()), remaining.as_ptr(), len)
                     .offset(write.offset + write.done as u64)
                     .rw_flags(if write.mode == DirectMode::Durable { DSYNC } else { 0 })
                     .build()
@@ -140,7 +142,7 @@ impl Ring {
 
     /// Submits the queued operations, waits for at least one completion and appends all finished operations to
     /// `completed`. Returns whether the eventfd was signalled.
-    pub(super) fn wait(&mut self, ended: &mut Vec<(Pending, io::Result<usize>)>) -> io::Result<bool> {
+    pub(super) fn wait(&mut self, completed: &mut Vec<(Pending, io::Result<usize>)>) -> io::Result<bool> {
         match self.ring.submit_and_wait(1) {
             Ok(_) => {}
             // These are transient: a signal, low memory or unread completions. Queued entries stay queued.
@@ -157,7 +159,7 @@ impl Ring {
             } else if let Some(pending) = self.in_flight.remove(&completion.user_data()) {
                 let result = completion.result();
                 let result = usize::try_from(result).map_err(|_| io::Error::from_raw_os_error(-result));
-                ended.push((pending, result));
+                completed.push((pending, result));
             }
         }
         if woken {

@@ -20,7 +20,7 @@ fn the_reserve_is_the_smaller_limit() {
 
 /// Fills and empties a 100 MiB disk with a 5 MiB reserve. While it fills, only appends trigger the space checks.
 #[test]
-fn room_ends_below_the_reserve_and_returns_a_quarter_above_it() {
+fn space_runs_out_below_the_reserve_and_recovers_a_quarter_above_it() {
     let disk = SimDisk::new(1);
     disk.set_capacity(100 * MIB);
     disk.create_dir_all(Path::new("/d")).unwrap();
@@ -28,7 +28,7 @@ fn room_ends_below_the_reserve_and_returns_a_quarter_above_it() {
     let file = disk.open(Path::new("/d/log"), OpenMode::Create).unwrap();
     let chunk = vec![1; MIB as usize];
     let mut written = 0;
-    while health.has_room() {
+    while health.has_space() {
         file.write_at(&[io::IoSlice::new(&chunk)], written).unwrap();
         written += MIB;
         health.appended(MIB);
@@ -36,18 +36,18 @@ fn room_ends_below_the_reserve_and_returns_a_quarter_above_it() {
     assert_eq!(written, 96 * MIB, "one step below 5 MiB");
     file.truncate(95 * MIB).unwrap();
     health.check_space().unwrap();
-    assert!(!health.has_room(), "exactly the reserve is not enough to recover");
+    assert!(!health.has_space(), "exactly the reserve is not enough to recover");
     file.truncate(93 * MIB).unwrap();
-    assert!(!health.has_room(), "free space has not been checked yet");
+    assert!(!health.has_space(), "free space has not been checked yet");
     let space = health.check_space().unwrap();
-    assert_eq!((health.has_room(), space.available), (true, 7 * MIB));
+    assert_eq!((health.has_space(), space.available), (true, 7 * MIB));
 }
 
 #[test]
-fn a_directory_that_cannot_be_looked_at_keeps_its_state() {
+fn a_failed_space_check_keeps_the_state() {
     let disk = SimDisk::new(1);
     let health = DirHealth::new(Arc::new(disk), Path::new("/missing"), Reserve::default());
     health.appended(1 << 40);
-    assert!(health.has_room());
+    assert!(health.has_space());
     health.check_space().unwrap_err();
 }

@@ -27,12 +27,16 @@ fn load_with(disk: &SimDisk, health: &Arc<DirHealth>, logs: &[&str]) -> OffsetCh
     OffsetCheckpoints::load(Arc::new(disk.clone()), Path::new(DIR), health.clone(), &logs).unwrap()
 }
 
-fn values(recovery_point: i64) -> Remembered {
-    Remembered { recovery_point: Some(recovery_point), log_start_offset: recovery_point / 2, first_dirty_offset: 0 }
+fn values(recovery_point: i64) -> CheckpointedOffsets {
+    CheckpointedOffsets {
+        recovery_point: Some(recovery_point),
+        log_start_offset: recovery_point / 2,
+        first_dirty_offset: 0,
+    }
 }
 
 #[test]
-fn kafkas_files_are_read_and_written() {
+fn kafka_files_round_trip() {
     let file = "0\n2\na.b-c_1 0 0\na.b-c_1 1 4711\n";
     let offsets = parse(file.as_bytes()).unwrap();
     assert_eq!(offsets, Offsets::from([("a.b-c_1-0".to_owned(), 0), ("a.b-c_1-1".to_owned(), 4711)]));
@@ -42,7 +46,7 @@ fn kafkas_files_are_read_and_written() {
 }
 
 #[test]
-fn damaged_files_are_refused_with_a_reason() {
+fn corrupt_files_are_rejected_with_a_reason() {
     for (content, reason) in [
         (&b"1\n0\n"[..], "version"),
         (b"0\nmany\n", "number of lines"),
@@ -72,7 +76,7 @@ proptest! {
 }
 
 #[test]
-fn what_was_written_is_remembered_after_a_power_cut() {
+fn written_offsets_survive_a_power_loss() {
     let (disk, health) = setup();
     let checkpoints = load(&disk, &health);
     let stamp = checkpoints.begin_round();
@@ -83,27 +87,27 @@ fn what_was_written_is_remembered_after_a_power_cut() {
     checkpoints.write().unwrap();
     assert_eq!(disk.counters().writes, written, "nothing changed, nothing is written");
     let after = load(&disk.crash(), &health);
-    assert_eq!(after.remembered("t-0"), values(10));
-    assert_eq!(after.remembered("gone-0"), values(0), "its directory does not exist");
+    assert_eq!(after.offsets("t-0"), values(10));
+    assert_eq!(after.offsets("gone-0"), values(0), "its directory does not exist");
 }
 
 #[test]
-fn a_lowered_point_is_durable_at_once_and_beats_reports_from_before() {
+fn a_lowered_recovery_point_is_durable_and_overrides_stale_reports() {
     let (disk, health) = setup();
     let checkpoints = load(&disk, &health);
     checkpoints.propose("t-0", checkpoints.begin_round(), values(10));
     checkpoints.write().unwrap();
     let stamp = checkpoints.begin_round();
     checkpoints.lower_recovery_point("t-0", 4).unwrap();
-    assert_eq!(load(&disk.crash_image(), &health).remembered("t-0").recovery_point, Some(4));
+    assert_eq!(load(&disk.crash_image(), &health).offsets("t-0").recovery_point, Some(4));
     // This report was in flight when the log was truncated.
     checkpoints.propose("t-0", stamp, values(10));
     checkpoints.write().unwrap();
-    assert_eq!(load(&disk.crash_image(), &health).remembered("t-0").recovery_point, Some(4));
+    assert_eq!(load(&disk.crash_image(), &health).offsets("t-0").recovery_point, Some(4));
     checkpoints.propose("t-0", checkpoints.begin_round(), values(6));
     checkpoints.write().unwrap();
     checkpoints.lower_recovery_point("t-0", 8).unwrap();
-    assert_eq!(load(&disk.crash(), &health).remembered("t-0").recovery_point, Some(6), "lowering never raises");
+    assert_eq!(load(&disk.crash(), &health).offsets("t-0").recovery_point, Some(6), "lowering never raises");
 }
 
 #[test]
@@ -117,12 +121,12 @@ fn a_successor_of_the_same_name_inherits_nothing() {
     checkpoints.forget("t-0");
     checkpoints.propose("t-0", stamp, values(12));
     assert_eq!(
-        load(&disk.crash_image(), &health).remembered("t-0"),
+        load(&disk.crash_image(), &health).offsets("t-0"),
         values(10),
         "the entry stays on disk until the next write"
     );
-    checkpoints.make_unknown(&["t-0".to_owned(), "u-0".to_owned()]).unwrap();
-    assert_eq!(load(&disk.crash(), &health).remembered("t-0"), values(0));
+    checkpoints.remove_durably(&["t-0".to_owned(), "u-0".to_owned()]).unwrap();
+    assert_eq!(load(&disk.crash(), &health).offsets("t-0"), values(0));
 }
 
 #[test]
@@ -140,24 +144,24 @@ fn a_failing_disk_is_noticed() {
 }
 
 #[test]
-fn points_that_were_lost_stay_unknown_until_each_log_is_proven() {
+fn lost_recovery_points_stay_unknown_until_every_log_is_checkpointed() {
     let (disk, health) = setup();
     let file = Path::new(DIR).join(RECOVERY_POINTS);
-    for damage in [Some("0\n7\n"), None] {
-        match damage {
+    for corruption in [Some("0\n7\n"), None] {
+        match corruption {
             Some(content) => replace_file(&disk, &file, content.as_bytes()).unwrap(),
             None => disk.remove_file(&file).unwrap(),
         }
         disk.sync_dir(Path::new(DIR)).unwrap();
         let checkpoints = load(&disk, &health);
-        assert_eq!(checkpoints.remembered("t-0").recovery_point, None);
+        assert_eq!(checkpoints.offsets("t-0").recovery_point, None);
         checkpoints.propose("t-0", checkpoints.begin_round(), values(10));
         checkpoints.write().unwrap();
-        let again = load(&disk.crash_image(), &health);
-        assert_eq!(again.remembered("u-0").recovery_point, None, "u-0 must not be mistaken for a new log");
+        let reloaded = load(&disk.crash_image(), &health);
+        assert_eq!(reloaded.offsets("u-0").recovery_point, None, "u-0 must not be mistaken for a new log");
         checkpoints.propose("u-0", checkpoints.begin_round(), values(0));
         checkpoints.write().unwrap();
-        let again = load(&disk.crash_image(), &health);
-        assert_eq!((again.remembered("t-0"), again.remembered("u-0")), (values(10), values(0)));
+        let reloaded = load(&disk.crash_image(), &health);
+        assert_eq!((reloaded.offsets("t-0"), reloaded.offsets("u-0")), (values(10), values(0)));
     }
 }

@@ -9,11 +9,11 @@ use goatq_protocol::record::{
 
 use super::{
     super::bench::{batches_of, wait},
-    model::{Appended, Fate},
-    world::World,
+    model::{Appended, TxnStatus},
+    world::Simulation,
 };
 
-impl World {
+impl Simulation {
     pub(super) fn check(&self) {
         let batches = self.read_all();
         let records = data_of(&batches);
@@ -70,19 +70,20 @@ impl World {
         let present: BTreeSet<i64> = records.iter().map(|record| record.offset).collect();
         let start = self.log().log_start_offset();
         let mut newer: BTreeSet<&[u8]> = BTreeSet::new();
-        for (record, fate) in self.model.fates().into_iter().rev() {
+        for (record, status) in self.model.statuses().into_iter().rev() {
             let key = record.key.as_deref();
             let seen = record.seen_ms.is_some();
             if record.offset >= start && !present.contains(&record.offset) {
-                let pushed_out = key.is_none_or(|key| newer.contains(key));
+                let superseded = key.is_none_or(|key| newer.contains(key));
                 let expired = record.value.is_none() && record.seen_ms.is_some_and(|seen| self.now_ms >= seen + 50);
                 assert!(
-                    seen && (fate == Fate::Aborted || (fate == Fate::Committed && (pushed_out || expired))),
-                    "lost: {record:?} {fate:?}"
+                    seen && (status == TxnStatus::Aborted
+                        || (status == TxnStatus::Committed && (superseded || expired))),
+                    "lost: {record:?} {status:?}"
                 );
             }
             // A record that no compaction has seen cannot have superseded another.
-            if fate == Fate::Committed && seen {
+            if status == TxnStatus::Committed && seen {
                 newer.extend(key);
             }
         }
@@ -93,9 +94,9 @@ impl World {
         let first_dirty = self.log().first_dirty_offset();
         let aborted: BTreeSet<i64> = self
             .model
-            .fates()
+            .statuses()
             .into_iter()
-            .filter(|(_, fate)| *fate == Fate::Aborted)
+            .filter(|(_, status)| *status == TxnStatus::Aborted)
             .map(|(record, _)| record.offset)
             .collect();
         let mut keys = BTreeSet::new();
@@ -142,7 +143,7 @@ impl World {
     }
 
     fn check_producers(&self) {
-        let model = self.model.known();
+        let model = self.model.producers();
         let known: BTreeMap<i64, (i16, i32, i64)> = self
             .log()
             .producers()

@@ -19,7 +19,7 @@ pub(super) struct Appended {
 
 /// The expected state of a producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Known {
+pub(super) struct ExpectedProducer {
     pub(super) epoch: i16,
     pub(super) last_sequence: i32,
     pub(super) txn_start: i64,
@@ -30,7 +30,7 @@ pub(super) struct Known {
 pub(super) struct Change {
     pub(super) last_offset: i64,
     pub(super) id: i64,
-    pub(super) known: Known,
+    pub(super) state: ExpectedProducer,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -46,39 +46,39 @@ impl Model {
         self.changes.retain(|change| change.last_offset < end);
     }
 
-    pub(super) fn known(&self) -> BTreeMap<i64, Known> {
-        self.changes.iter().map(|change| (change.id, change.known)).collect()
+    pub(super) fn producers(&self) -> BTreeMap<i64, ExpectedProducer> {
+        self.changes.iter().map(|change| (change.id, change.state)).collect()
     }
 
     /// Returns the data records, each with its transaction status.
-    pub(super) fn fates(&self) -> Vec<(&Appended, Fate)> {
+    pub(super) fn statuses(&self) -> Vec<(&Appended, TxnStatus)> {
         let mut ended: BTreeMap<i64, bool> = BTreeMap::new();
-        let mut fates = Vec::new();
+        let mut statuses = Vec::new();
         for record in self.records.iter().rev() {
             match (record.marker, record.txn) {
                 (Some(commit), Some(id)) => drop(ended.insert(id, commit)),
                 (Some(_), None) => {}
-                (None, None) => fates.push((record, Fate::Committed)),
-                (None, Some(id)) => fates.push((
+                (None, None) => statuses.push((record, TxnStatus::Committed)),
+                (None, Some(id)) => statuses.push((
                     record,
                     match ended.get(&id) {
-                        Some(true) => Fate::Committed,
-                        Some(false) => Fate::Aborted,
-                        None => Fate::Open,
+                        Some(true) => TxnStatus::Committed,
+                        Some(false) => TxnStatus::Aborted,
+                        None => TxnStatus::Open,
                     },
                 )),
             }
         }
-        fates.reverse();
-        fates
+        statuses.reverse();
+        statuses
     }
 
     /// Returns the latest value of each key among the committed records of a range.
     pub(super) fn table(&self, from: i64, to: i64) -> BTreeMap<Vec<u8>, Vec<u8>> {
         let mut table = BTreeMap::new();
-        for (record, fate) in self.fates() {
+        for (record, status) in self.statuses() {
             let Some(key) = &record.key else { continue };
-            if fate == Fate::Committed && (from..to).contains(&record.offset) {
+            if status == TxnStatus::Committed && (from..to).contains(&record.offset) {
                 match &record.value {
                     Some(value) => drop(table.insert(key.clone(), value.clone())),
                     None => drop(table.remove(key)),
@@ -90,7 +90,7 @@ impl Model {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum TxnStatus {
     Committed,
     Aborted,
     Open,

@@ -11,20 +11,20 @@ use super::super::hooked_disk::HookedDisk;
 const IMAGES: usize = 2;
 
 #[derive(Clone, Debug)]
-pub(super) struct TripDisk {
+pub(super) struct CrashImageDisk {
     pub(super) sim: SimDisk,
     images: Arc<Mutex<Option<Vec<SimDisk>>>>,
 }
 
-impl TripDisk {
-    pub(super) fn new(sim: SimDisk) -> TripDisk {
-        TripDisk { sim, images: Arc::default() }
+impl CrashImageDisk {
+    pub(super) fn new(sim: SimDisk) -> CrashImageDisk {
+        CrashImageDisk { sim, images: Arc::default() }
     }
 
     /// Returns the disk to give to a log.
     pub(super) fn disk(&self) -> Arc<dyn Disk> {
-        let trip = self.clone();
-        Arc::new(HookedDisk::new(self.sim.clone(), move |_, _| trip.trip()))
+        let recorder = self.clone();
+        Arc::new(HookedDisk::new(self.sim.clone(), move |_, _| recorder.capture()))
     }
 
     /// Starts capturing images.
@@ -34,11 +34,11 @@ impl TripDisk {
 
     /// Stops capturing and returns the images, including those of the final state.
     pub(super) fn disarm(&self) -> Vec<SimDisk> {
-        self.trip();
+        self.capture();
         self.images.lock().take().unwrap_or_default()
     }
 
-    fn trip(&self) {
+    fn capture(&self) {
         if let Some(images) = self.images.lock().as_mut() {
             images.extend((0..IMAGES).map(|_| self.sim.crash_image()));
         }

@@ -13,9 +13,9 @@ use goatq_storage::{
 };
 
 use super::{
-    super::bench::{End, Remembered, dir, wait},
-    model::{Appended, Change, Known, Model},
-    trip_disk::TripDisk,
+    super::bench::{End, MemoryCheckpoints, dir, wait},
+    model::{Appended, Change, ExpectedProducer, Model},
+    trip_disk::CrashImageDisk,
 };
 
 /// A key and a value, each identified by a number.
@@ -35,9 +35,9 @@ pub(super) enum Step {
     Reopen { end: End, lose_snapshots: bool },
 }
 
-pub(super) struct World {
-    disk: TripDisk,
-    remembered: Arc<Remembered>,
+pub(super) struct Simulation {
+    disk: CrashImageDisk,
+    checkpoints: Arc<MemoryCheckpoints>,
     commit: GroupCommit,
     log: Arc<Log>,
     config: LogConfig,
@@ -48,8 +48,8 @@ pub(super) struct World {
 }
 
 fn open(
-    disk: &TripDisk,
-    remembered: &Arc<Remembered>,
+    disk: &CrashImageDisk,
+    checkpoints: &Arc<MemoryCheckpoints>,
     config: &LogConfig,
     (start, first_dirty): (i64, i64),
     clean: bool,
@@ -64,24 +64,24 @@ fn open(
         topic_id: None,
         config: config.clone(),
         clean,
-        recovery_point: remembered.recovery_points.lock().get("t-0").copied().or(Some(0)),
+        recovery_point: checkpoints.recovery_points.lock().get("t-0").copied().or(Some(0)),
         log_start_offset: start,
         first_dirty_offset: first_dirty,
     };
-    let log = Log::open(&resources, &commit, remembered.clone(), Arc::new(NoListener), options, now_ms).unwrap();
+    let log = Log::open(&resources, &commit, checkpoints.clone(), Arc::new(NoListener), options, now_ms).unwrap();
     (commit, log)
 }
 
-impl World {
-    pub(super) fn new(seed: u64, config: LogConfig) -> World {
+impl Simulation {
+    pub(super) fn new(seed: u64, config: LogConfig) -> Simulation {
         let sim = SimDisk::new(seed);
         sim.create_dir_all(Path::new("/logs")).unwrap();
         sim.sync_dir(Path::new("/")).unwrap();
-        let (disk, remembered) = (TripDisk::new(sim), Arc::new(Remembered::default()));
-        let (commit, log) = open(&disk, &remembered, &config, (0, 0), true, 1_000);
-        World {
+        let (disk, checkpoints) = (CrashImageDisk::new(sim), Arc::new(MemoryCheckpoints::default()));
+        let (commit, log) = open(&disk, &checkpoints, &config, (0, 0), true, 1_000);
+        Simulation {
             disk,
-            remembered,
+            checkpoints,
             commit,
             log,
             config,
@@ -105,10 +105,10 @@ impl World {
             }
             Step::Produce { id, records, txn, skew } => self.produce(id, &records, txn, skew),
             Step::End { id, commit, bump } => self.end(id, commit, bump),
-            Step::Sync => drop(wait(self.commit.turn())),
+            Step::Sync => drop(wait(self.commit.commit_round())),
             Step::Checkpoint => {
                 let point = self.log.checkpoint(self.now_ms).unwrap();
-                self.remembered.recovery_points.lock().insert("t-0".to_owned(), point);
+                self.checkpoints.recovery_points.lock().insert("t-0".to_owned(), point);
             }
             Step::Wait(ms) => {
                 self.now_ms += ms;
@@ -163,36 +163,36 @@ impl World {
     }
 
     fn produce(&mut self, id: i64, records: &[Pair], txn: bool, skew: i64) {
-        let known = self.model.known().get(&id).copied();
-        let mut known = known.unwrap_or(Known { epoch: 0, last_sequence: -1, txn_start: -1 });
-        if known.txn_start >= 0 && !txn {
+        let producer = self.model.producers().get(&id).copied();
+        let mut producer = producer.unwrap_or(ExpectedProducer { epoch: 0, last_sequence: -1, txn_start: -1 });
+        if producer.txn_start >= 0 && !txn {
             return;
         }
         let options = BatchOptions {
             producer_id: id,
-            producer_epoch: known.epoch,
-            base_sequence: known.last_sequence + 1,
+            producer_epoch: producer.epoch,
+            base_sequence: producer.last_sequence + 1,
             transactional: txn,
             ..BatchOptions::default()
         };
         let base_offset = self.log.log_end_offset();
         self.append(options, records, skew);
-        known.last_sequence += records.len() as i32;
-        if txn && known.txn_start < 0 {
-            known.txn_start = base_offset;
+        producer.last_sequence += records.len() as i32;
+        if txn && producer.txn_start < 0 {
+            producer.txn_start = base_offset;
         }
-        self.model.changes.push(Change { last_offset: self.log.log_end_offset() - 1, id, known });
+        self.model.changes.push(Change { last_offset: self.log.log_end_offset() - 1, id, state: producer });
     }
 
     fn end(&mut self, id: i64, commit: bool, bump: bool) {
-        let Some(mut known) = self.model.known().get(&id).copied() else { return };
+        let Some(mut producer) = self.model.producers().get(&id).copied() else { return };
         if bump {
-            known = Known { epoch: known.epoch + 1, last_sequence: -1, txn_start: known.txn_start };
+            producer = ExpectedProducer { epoch: producer.epoch + 1, last_sequence: -1, txn_start: producer.txn_start };
         }
         let marker = EndTxnMarker { committed: commit, coordinator_epoch: 0 };
-        let batch: Batch = marker.to_batch(id, known.epoch, self.now_ms).unwrap();
+        let batch: Batch = marker.to_batch(id, producer.epoch, self.now_ms).unwrap();
         let done = self.log.append(vec![batch], self.options(Origin::Coordinator)).unwrap();
-        known.txn_start = -1;
+        producer.txn_start = -1;
         self.model.records.push(Appended {
             offset: done.base_offset,
             timestamp: self.now_ms,
@@ -202,7 +202,7 @@ impl World {
             marker: Some(commit),
             seen_ms: None,
         });
-        self.model.changes.push(Change { last_offset: done.last_offset, id, known });
+        self.model.changes.push(Change { last_offset: done.last_offset, id, state: producer });
     }
 
     /// Marks the records that compaction can now see, then compacts.
@@ -232,7 +232,7 @@ impl World {
         let durable = self.log.durable_end();
         if end == End::Clean {
             let point = self.log.close(self.now_ms).unwrap();
-            self.remembered.recovery_points.lock().insert("t-0".to_owned(), point);
+            self.checkpoints.recovery_points.lock().insert("t-0".to_owned(), point);
         }
         let sim = match end {
             End::Crash => self.disk.sim.crash(),
@@ -244,33 +244,33 @@ impl World {
                 sim.remove_file(&dir().join(&entry.name)).unwrap();
             }
         }
-        self.live_on(sim, end == End::Clean, durable);
+        self.restart_on(sim, end == End::Clean, durable);
         self.check();
     }
 
-    fn live_on(&mut self, sim: SimDisk, clean: bool, durable: i64) {
-        self.disk = TripDisk::new(sim);
+    fn restart_on(&mut self, sim: SimDisk, clean: bool, durable: i64) {
+        self.disk = CrashImageDisk::new(sim);
         let points = (self.start, self.first_dirty);
-        (self.commit, self.log) = open(&self.disk, &self.remembered, &self.config, points, clean, self.now_ms);
+        (self.commit, self.log) = open(&self.disk, &self.checkpoints, &self.config, points, clean, self.now_ms);
         let end = self.log.log_end_offset();
         assert!(end >= durable, "the log ends at {end}, {durable} was durable");
         self.model.truncate(end);
     }
 
     /// Returns a copy of the simulation, restarted on the given crash image.
-    pub(super) fn fork(&self, sim: SimDisk) -> World {
-        let remembered = Remembered::default();
-        remembered.recovery_points.lock().clone_from(&self.remembered.recovery_points.lock());
-        let mut fork = World {
+    pub(super) fn fork(&self, sim: SimDisk) -> Simulation {
+        let checkpoints = MemoryCheckpoints::default();
+        checkpoints.recovery_points.lock().clone_from(&self.checkpoints.recovery_points.lock());
+        let mut fork = Simulation {
             disk: self.disk.clone(),
-            remembered: Arc::new(remembered),
+            checkpoints: Arc::new(checkpoints),
             commit: self.commit.clone(),
             log: self.log.clone(),
             config: self.config.clone(),
             model: self.model.clone(),
             ..*self
         };
-        fork.live_on(sim, false, self.log.durable_end());
+        fork.restart_on(sim, false, self.log.durable_end());
         fork
     }
 }

@@ -30,12 +30,12 @@ pub(super) struct Assignee<'a> {
     /// The subscribed topics that exist.
     pub(super) topics: BTreeSet<Uuid>,
     /// The member's previous target assignment.
-    pub(super) before: Partitions,
+    pub(super) previous: Partitions,
 }
 
 impl Assignor {
     /// Looks up an assignor by the name used in `group.consumer.assignors` and in requests.
-    pub(crate) fn named(name: &str) -> Option<Self> {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
         match name {
             "uniform" => Some(Self::Uniform),
             "range" => Some(Self::Range),
@@ -77,9 +77,9 @@ mod tests {
     }
 
     /// Maps member numbers to their subscribed topics.
-    type Wanted = BTreeMap<u8, BTreeSet<u8>>;
+    type Subscriptions = BTreeMap<u8, BTreeSet<u8>>;
 
-    fn wanted() -> impl Strategy<Value = Wanted> {
+    fn subscriptions() -> impl Strategy<Value = Subscriptions> {
         let same = (prop::collection::btree_set(0_u8..9, 1..6), prop::collection::btree_set(0..TOPICS, 0..4));
         let same = same.prop_map(|(members, topics)| members.into_iter().map(|id| (id, topics.clone())).collect());
         let differing = prop::collection::btree_map(0_u8..9, prop::collection::btree_set(0..TOPICS, 0..4), 1..6);
@@ -88,18 +88,18 @@ mod tests {
 
     fn assign(
         assignor: Assignor,
-        wanted: &Wanted,
+        subscriptions: &Subscriptions,
         counts: &[i32],
         before: &BTreeMap<ByteString, Partitions>,
     ) -> BTreeMap<ByteString, Partitions> {
-        let ids: Vec<ByteString> = wanted.keys().map(|number| format!("m{number}").into()).collect();
-        let members = ids.iter().zip(wanted.values()).map(|(id, topics)| Assignee {
+        let ids: Vec<ByteString> = subscriptions.keys().map(|number| format!("m{number}").into()).collect();
+        let members = ids.iter().zip(subscriptions.values()).map(|(id, topics)| Assignee {
             id,
             instance: None,
             topics: topics.iter().map(|number| topic(*number)).collect(),
-            before: before.get(id).cloned().unwrap_or_default(),
+            previous: before.get(id).cloned().unwrap_or_default(),
         });
-        let used: BTreeSet<u8> = wanted.values().flatten().copied().collect();
+        let used: BTreeSet<u8> = subscriptions.values().flatten().copied().collect();
         let topics = used.into_iter().map(|number| (topic(number), counts[usize::from(number)])).collect();
         assignor.assign(members.collect(), &topics)
     }
@@ -107,7 +107,7 @@ mod tests {
     proptest! {
         #[test]
         fn everything_that_is_wanted_has_one_holder_who_wants_it(
-            (first, then) in (wanted(), wanted()),
+            (first, then) in (subscriptions(), subscriptions()),
             counts in prop::collection::vec(0_i32..12, usize::from(TOPICS)),
         ) {
             for assignor in [Assignor::Uniform, Assignor::Range] {
@@ -134,7 +134,7 @@ mod tests {
             counts in prop::collection::vec(0_i32..12, usize::from(TOPICS)),
         ) {
             let all: BTreeSet<u8> = (0..TOPICS).collect();
-            let mut wanted: Wanted = (0..members).map(|number| (number, all.clone())).collect();
+            let mut wanted: Subscriptions = (0..members).map(|number| (number, all.clone())).collect();
             let before = assign(Assignor::Uniform, &wanted, &counts, &BTreeMap::new());
             if wanted.len() > 1 {
                 wanted.remove(&gone);
@@ -151,10 +151,10 @@ mod tests {
     }
 
     #[test]
-    fn partitions_of_one_number_go_together_by_range() {
+    fn range_colocates_equal_partition_numbers() {
         let all: BTreeSet<u8> = [0, 1].into();
-        let wanted: Wanted = (0..2).map(|number| (number, all.clone())).collect();
-        let assigned = assign(Assignor::Range, &wanted, &[3, 3, 0, 0], &BTreeMap::new());
+        let subscriptions: Subscriptions = (0..2).map(|number| (number, all.clone())).collect();
+        let assigned = assign(Assignor::Range, &subscriptions, &[3, 3, 0, 0], &BTreeMap::new());
         let numbers =
             |id: &str| assigned[id].values().map(|all| all.iter().copied().collect()).collect::<Vec<Vec<i32>>>();
         assert_eq!((numbers("m0"), numbers("m1")), (vec![vec![0, 1]; 2], vec![vec![2]; 2]));

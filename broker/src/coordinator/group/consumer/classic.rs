@@ -8,8 +8,8 @@ use bytestring::ByteString;
 use goatq_controller::image::MetadataImage;
 
 use super::ConsumerGroup;
-use super::member::{Classic, Holding, MemberState, Subscriber, places};
-use super::migration::{CONSUMER, assignment, by_id, subscription};
+use super::member::{ClassicMetadata, CurrentAssignment, MemberState, Subscriber, iter_partitions};
+use super::migration::{CONSUMER, by_id, decode_subscription, encode_classic_assignment};
 use crate::config::group::MemberTimes;
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::member::own_protocols;
@@ -18,7 +18,7 @@ use crate::coordinator::group::request::{
 };
 use crate::coordinator::group::shard::GroupShard;
 use crate::coordinator::group::state::millis;
-use crate::coordinator::group::turn::{GroupTimer, Turn};
+use crate::coordinator::group::turn::{EventContext, GroupTimer};
 use crate::coordinator::own::own;
 use crate::coordinator::runtime::machine::CallId;
 
@@ -26,7 +26,7 @@ impl GroupShard {
     /// Handles JoinGroup for a consumer group.
     pub(in crate::coordinator::group) fn join_consumers(
         &mut self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         call: CallId,
         request: &JoinRequest,
     ) {
@@ -34,33 +34,33 @@ impl GroupShard {
         let heartbeat = match group.as_heartbeat(request, &self.metadata) {
             Ok(heartbeat) => heartbeat,
             // Kafka returns an empty member id when it cannot parse the subscription.
-            Err(GroupError::Unexpected) => return turn.refuse_join(call, GroupError::Unexpected, &ByteString::new()),
-            Err(error) => return turn.refuse_join(call, error, &request.member),
+            Err(GroupError::Unexpected) => return cx.reject_join(call, GroupError::Unexpected, &ByteString::new()),
+            Err(error) => return cx.reject_join(call, error, &request.member),
         };
         let is_new = request.member.is_empty();
-        if is_new && request.instance.is_none() && request.two_steps {
-            return turn.refuse_join(call, GroupError::MemberIdRequired, &own(&request.new_member));
+        if is_new && request.instance.is_none() && request.requires_known_member_id {
+            return cx.reject_join(call, GroupError::MemberIdRequired, &own(&request.new_member));
         }
-        let beat = match self.hear(turn, &heartbeat) {
-            Ok(beat) => beat,
-            Err(error) => return turn.refuse_join(call, error, &request.member),
+        let result = match self.process_heartbeat(cx, &heartbeat) {
+            Ok(result) => result,
+            Err(error) => return cx.reject_join(call, error, &request.member),
         };
         // The member must send SyncGroup within its rebalance timeout.
         let (id, member) = (own(&request.group), own(&heartbeat.member));
-        turn.set_timer(GroupTimer::Rebalance(id.clone(), member.clone()), millis(request.rebalance_timeout_ms));
+        cx.set_timer(GroupTimer::Rebalance(id.clone(), member.clone()), millis(request.rebalance_timeout_ms));
         if let Some(group) = self.consumers.get_mut(&id) {
-            group.awaited.insert(member.clone());
+            group.pending_classic.insert(member.clone());
         }
         let joined = Joined {
             member,
-            generation: beat.epoch,
+            generation: result.epoch,
             protocol_type: Some(CONSUMER.into()),
             protocol: request.protocols.first().map(|offer| own(&offer.name)),
             leader: ByteString::new(),
             skip_assignment: false,
             members: Vec::new(),
         };
-        turn.reply_committed(call, GroupResponse::Join(Ok(joined)));
+        cx.reply_committed(call, GroupResponse::Join(Ok(joined)));
     }
 }
 
@@ -71,29 +71,31 @@ impl ConsumerGroup {
             return Err(GroupError::InconsistentProtocol);
         }
         let first = request.protocols.first().ok_or(GroupError::InconsistentProtocol)?;
-        let said = subscription(&first.metadata)?;
+        let decoded = decode_subscription(&first.metadata)?;
         if request.instance.is_some() && !request.member.is_empty() {
             self.check_identity(&request.member, request.instance.as_ref())?;
         }
         let known = self.members.get(&request.member).filter(|member| member.classic.is_some());
         let member = if request.member.is_empty() { &request.new_member } else { &request.member };
-        let classic =
-            Classic { session_timeout_ms: request.session_timeout_ms, protocols: own_protocols(&request.protocols) };
+        let classic = ClassicMetadata {
+            session_timeout_ms: request.session_timeout_ms,
+            protocols: own_protocols(&request.protocols),
+        };
         Ok(ConsumerHeartbeat {
             group: request.group.clone(),
             member: member.clone(),
-            epoch: known.map_or(0, |_| self.holding(member).epoch),
+            epoch: known.map_or(0, |_| self.current_assignment(member).epoch),
             instance: request.instance.clone(),
-            rack: said.rack_id,
+            rack: decoded.rack_id,
             client_id: request.client_id.clone(),
             client_host: request.client_host.clone(),
             rebalance_timeout_ms: Some(request.rebalance_timeout_ms),
-            topics: Some(said.topics),
+            topics: Some(decoded.topics),
             pattern: Some(ByteString::new()),
             describable: TopicFilter::default(),
             assignor: None,
-            held: Some(by_id(said.owned_partitions.iter().map(|one| (&one.topic, &one.partitions)), image)),
-            times: MemberTimes { session_timeout: millis(request.session_timeout_ms), heartbeat_interval_ms: 0 },
+            owned: Some(by_id(decoded.owned_partitions.iter().map(|entry| (&entry.topic, &entry.partitions)), image)),
+            timeouts: MemberTimes { session_timeout: millis(request.session_timeout_ms), heartbeat_interval_ms: 0 },
             image: request.image.clone(),
             classic: Some(classic),
         })
@@ -102,8 +104,9 @@ impl ConsumerGroup {
     /// Returns whether all other classic members support one of these protocols, which a later downgrade requires.
     fn supports(&self, member: &str, protocols: &[Protocol]) -> bool {
         let others = self.members.iter().filter(|(id, _)| **id != *member);
-        let others: Vec<&Classic> = others.filter_map(|(_, other)| other.classic.as_ref()).collect();
-        let knows = |other: &Classic, name: &ByteString| other.protocols.iter().any(|known| known.name == *name);
+        let others: Vec<&ClassicMetadata> = others.filter_map(|(_, other)| other.classic.as_ref()).collect();
+        let knows =
+            |other: &ClassicMetadata, name: &ByteString| other.protocols.iter().any(|known| known.name == *name);
         protocols.iter().any(|offer| others.iter().all(|other| knows(other, &offer.name)))
     }
 
@@ -113,83 +116,95 @@ impl ConsumerGroup {
         member: &ByteString,
         instance: Option<&ByteString>,
         generation: i32,
-    ) -> Result<(&Subscriber, &Classic, Holding), GroupError> {
+    ) -> Result<(&Subscriber, &ClassicMetadata, CurrentAssignment), GroupError> {
         self.check_identity(member, instance)?;
-        let about = self.members.get(member).ok_or(GroupError::UnknownMember)?;
-        let classic = about.classic.as_ref().ok_or(GroupError::UnknownMember)?;
-        let holding = self.holding(member);
-        if holding.epoch == generation { Ok((about, classic, holding)) } else { Err(GroupError::IllegalGeneration) }
+        let subscriber = self.members.get(member).ok_or(GroupError::UnknownMember)?;
+        let classic = subscriber.classic.as_ref().ok_or(GroupError::UnknownMember)?;
+        let current = self.current_assignment(member);
+        if current.epoch == generation {
+            Ok((subscriber, classic, current))
+        } else {
+            Err(GroupError::IllegalGeneration)
+        }
     }
 
     /// Handles Heartbeat. The member must rejoin when it has partitions to revoke or receive.
     pub(in crate::coordinator::group) fn classic_heartbeat(
         &mut self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         request: &HeartbeatRequest,
     ) -> Result<(), GroupError> {
-        let (about, classic, holding) =
+        let (subscriber, classic, current) =
             self.classic_member(&request.member, request.instance.as_ref(), request.generation)?;
         let (id, member) = (own(&request.group), own(&request.member));
-        turn.hear_of_consumer(&id, &member, millis(classic.session_timeout_ms));
-        let is_called = match holding.state {
-            _ if holding.epoch < self.epoch => true,
+        cx.reset_consumer_session(&id, &member, millis(classic.session_timeout_ms));
+        let must_rejoin = match current.state {
+            _ if current.epoch < self.epoch => true,
             MemberState::Stable => false,
             MemberState::Revoking => true,
-            MemberState::Waiting => !self.waits(&member, &holding),
+            MemberState::Waiting => !self.has_unreleased_partitions(&member, &current),
         };
-        if !is_called {
+        if !must_rejoin {
             return Ok(());
         }
-        let patience = about.rebalance_timeout_ms;
-        self.call(turn, &id, &member, patience);
+        let timeout_ms = subscriber.rebalance_timeout_ms;
+        self.schedule_rejoin_timeout(cx, &id, &member, timeout_ms);
         Err(GroupError::RebalanceInProgress)
     }
 
     /// Handles SyncGroup, returning the member's current assignment.
     pub(in crate::coordinator::group) fn classic_sync(
         &mut self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         request: &SyncRequest,
         image: &MetadataImage,
     ) -> Result<Synced, GroupError> {
-        let (about, classic, holding) =
+        let (subscriber, classic, current) =
             self.classic_member(&request.member, request.instance.as_ref(), request.generation)?;
         let first = classic.protocols.first().ok_or(GroupError::InconsistentProtocol)?;
-        let is_other = |said: &Option<ByteString>, ours: &str| said.as_ref().is_some_and(|said| *said != *ours);
-        if is_other(&request.protocol_type, CONSUMER) || is_other(&request.protocol, &first.name) {
+        let differs = |requested: &Option<ByteString>, ours: &str| {
+            requested.as_ref().is_some_and(|requested| *requested != *ours)
+        };
+        if differs(&request.protocol_type, CONSUMER) || differs(&request.protocol, &first.name) {
             return Err(GroupError::InconsistentProtocol);
         }
         let (id, member) = (own(&request.group), own(&request.member));
         // A revoking member has already rejoined for this epoch, and rejoins again once it has revoked.
-        if holding.epoch < self.epoch && holding.state != MemberState::Revoking {
-            let patience = about.rebalance_timeout_ms;
-            self.call(turn, &id, &member, patience);
+        if current.epoch < self.epoch && current.state != MemberState::Revoking {
+            let timeout_ms = subscriber.rebalance_timeout_ms;
+            self.schedule_rejoin_timeout(cx, &id, &member, timeout_ms);
             return Err(GroupError::RebalanceInProgress);
         }
         let synced = Synced {
             protocol_type: Some(CONSUMER.into()),
             protocol: Some(first.name.clone()),
-            assignment: assignment(&holding.assigned, &first.metadata, image),
+            assignment: encode_classic_assignment(&current.assigned, &first.metadata, image),
         };
-        turn.hear_of_consumer(&id, &member, millis(classic.session_timeout_ms));
-        turn.cancel_timer(GroupTimer::Rebalance(id, member.clone()));
-        self.awaited.remove(&member);
+        cx.reset_consumer_session(&id, &member, millis(classic.session_timeout_ms));
+        cx.cancel_timer(GroupTimer::Rebalance(id, member.clone()));
+        self.pending_classic.remove(&member);
         Ok(synced)
     }
 
     /// Returns whether other members still own partitions in this member's target assignment.
-    fn waits(&self, member: &ByteString, holding: &Holding) -> bool {
+    fn has_unreleased_partitions(&self, member: &ByteString, current: &CurrentAssignment) -> bool {
         let target = self.target(member);
-        let mut wanted = places(&target);
+        let mut target_partitions = iter_partitions(&target);
         let has =
-            |(topic, partition): &(_, i32)| holding.assigned.get(topic).is_some_and(|all| all.contains(partition));
-        wanted.any(|place| !has(&place) && self.holders.contains_key(&place))
+            |(topic, partition): &(_, i32)| current.assigned.get(topic).is_some_and(|all| all.contains(partition));
+        target_partitions.any(|topic_partition| !has(&topic_partition) && self.owners.contains_key(&topic_partition))
     }
 
     /// Starts the member's rejoin timer. Repeated calls do not extend it.
-    fn call(&mut self, turn: &mut Turn<'_>, id: &ByteString, member: &ByteString, patience_ms: i32) {
-        if self.awaited.insert(member.clone()) {
-            turn.set_timer(GroupTimer::Rebalance(id.clone(), member.clone()), millis(patience_ms));
+    fn schedule_rejoin_timeout(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        id: &ByteString,
+        member: &ByteString,
+        timeout_ms: i32,
+    ) {
+        if self.pending_classic.insert(member.clone()) {
+            cx.set_timer(GroupTimer::Rebalance(id.clone(), member.clone()), millis(timeout_ms));
         }
     }
 }

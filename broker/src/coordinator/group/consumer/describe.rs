@@ -13,16 +13,16 @@ impl GroupShard {
 
 impl ConsumerGroup {
     fn describe(&self, rules: &ConsumerRules) -> DescribedConsumers {
-        let members = self.members.iter().map(|(id, about)| DescribedConsumer {
+        let members = self.members.iter().map(|(id, subscriber)| DescribedConsumer {
             id: id.clone(),
-            about: about.clone(),
-            holding: self.holding(id),
+            subscriber: subscriber.clone(),
+            current: self.current_assignment(id),
             target: self.target(id),
         });
         DescribedConsumers {
             state: self.state(),
             epoch: self.epoch,
-            assigned_epoch: self.assigned_epoch,
+            assignment_epoch: self.assignment_epoch,
             assignor: self.assignor(rules).name(),
             members: members.collect(),
         }

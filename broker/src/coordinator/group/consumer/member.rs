@@ -11,12 +11,12 @@ use crate::coordinator::group::request::Protocol;
 pub(crate) type Partitions = BTreeMap<Uuid, BTreeSet<i32>>;
 
 /// Iterates over the (topic id, partition) pairs.
-pub(crate) fn places(partitions: &Partitions) -> impl Iterator<Item = (Uuid, i32)> {
+pub(crate) fn iter_partitions(partitions: &Partitions) -> impl Iterator<Item = (Uuid, i32)> {
     partitions.iter().flat_map(|(topic, all)| all.iter().map(move |partition| (*topic, *partition)))
 }
 
 /// Epoch of a static member that has left temporarily and keeps its assignment.
-pub(super) const AWAY: i32 = -2;
+pub(super) const STATIC_LEAVE_EPOCH: i32 = -2;
 
 /// A member's metadata and subscription.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -34,12 +34,12 @@ pub(crate) struct Subscriber {
     /// The member's preferred server-side assignor.
     pub(crate) assignor: Option<ByteString>,
     /// Set if the member uses the classic protocol.
-    pub(crate) classic: Option<Classic>,
+    pub(crate) classic: Option<ClassicMetadata>,
 }
 
 /// Additional metadata for a classic protocol member.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Classic {
+pub(crate) struct ClassicMetadata {
     pub(crate) session_timeout_ms: i32,
     /// The protocols the member joined with, never empty. The coordinator selects the first.
     pub(crate) protocols: Vec<Protocol>,
@@ -59,8 +59,8 @@ pub(crate) enum MemberState {
 
 /// A member's current assignment.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Holding {
-    /// The member epoch that its requests must carry, or [`AWAY`] for a static member that left temporarily.
+pub(crate) struct CurrentAssignment {
+    /// The member epoch that its requests must carry, or [`STATIC_LEAVE_EPOCH`] for a static member that left temporarily.
     pub(crate) epoch: i32,
     /// The previous epoch, kept because the response carrying the new one may have been lost.
     pub(crate) previous_epoch: i32,
@@ -70,29 +70,31 @@ pub(crate) struct Holding {
     /// Partitions pending revocation.
     pub(crate) revoking: Partitions,
     /// The epoch at which each partition was assigned. Offset commits with an older epoch are rejected (KIP-1251).
-    pub(crate) since: BTreeMap<(Uuid, i32), i32>,
+    pub(crate) assignment_epochs: BTreeMap<(Uuid, i32), i32>,
 }
 
-impl Holding {
+impl CurrentAssignment {
     /// Returns all owned partitions, whether assigned or pending revocation.
-    pub(super) fn all(&self) -> impl Iterator<Item = (Uuid, i32)> {
-        places(&self.assigned).chain(places(&self.revoking))
+    pub(super) fn owned(&self) -> impl Iterator<Item = (Uuid, i32)> {
+        iter_partitions(&self.assigned).chain(iter_partitions(&self.revoking))
     }
 
     /// Stamps newly owned partitions with the current epoch, and drops the stamps of those no longer owned.
-    pub(super) fn dated(mut self) -> Self {
-        let since = self.all().map(|place| (place, self.since.get(&place).copied().unwrap_or(self.epoch)));
-        self.since = since.collect();
+    pub(super) fn with_assignment_epochs(mut self) -> Self {
+        let assignment_epochs = self
+            .owned()
+            .map(|partition| (partition, self.assignment_epochs.get(&partition).copied().unwrap_or(self.epoch)));
+        self.assignment_epochs = assignment_epochs.collect();
         self
     }
 
     /// Returns all owned partitions, grouped by topic.
     pub(crate) fn partitions(&self) -> Partitions {
-        let mut all = self.assigned.clone();
+        let mut owned = self.assigned.clone();
         for (topic, partitions) in &self.revoking {
-            all.entry(*topic).or_default().extend(partitions);
+            owned.entry(*topic).or_default().extend(partitions);
         }
-        all
+        owned
     }
 
     /// Returns whether the member has converged on the target assignment of the given epoch.
@@ -108,6 +110,6 @@ impl Holding {
 }
 
 /// Returns whether `some` is a subset of `all`.
-pub(super) fn is_part(some: &Partitions, all: &Partitions) -> bool {
+pub(super) fn is_subset(some: &Partitions, all: &Partitions) -> bool {
     some.iter().all(|(topic, partitions)| all.get(topic).is_some_and(|known| partitions.is_subset(known)))
 }

@@ -16,15 +16,15 @@ use goatq_protocol::message::internal::{
 };
 use goatq_protocol::wire::Versioned;
 
-use super::member::{Classic, Holding, MemberState, Partitions, Subscriber, places};
-use super::subscription::Topics;
+use super::member::{ClassicMetadata, CurrentAssignment, MemberState, Partitions, Subscriber, iter_partitions};
+use super::subscription::SubscribedTopics;
 use super::{Change, ConsumerGroup, ConsumerState};
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::member::Member;
 use crate::coordinator::group::records::GroupRecord;
 use crate::coordinator::group::shard::GroupShard;
 use crate::coordinator::group::state::{Group, GroupState};
-use crate::coordinator::group::turn::{Turn, Written};
+use crate::coordinator::group::turn::{EventContext, Written};
 use crate::coordinator::own::own;
 use crate::coordinator::runtime::machine::CallId;
 
@@ -35,7 +35,7 @@ pub(super) const CONSUMER: &str = "consumer";
 pub(super) type Upgrade = (ConsumerGroup, Vec<Change>);
 
 /// Decodes the subscription from a member's JoinGroup metadata.
-pub(super) fn subscription(metadata: &Bytes) -> Result<ConsumerProtocolSubscription, GroupError> {
+pub(super) fn decode_subscription(metadata: &Bytes) -> Result<ConsumerProtocolSubscription, GroupError> {
     decode_lenient(metadata.clone()).map(|(_, read)| read).map_err(|_| GroupError::Unexpected)
 }
 
@@ -54,7 +54,7 @@ pub(super) fn by_id<'a>(
 }
 
 /// Encodes an assignment for a classic protocol consumer, using the version of its subscription.
-pub(super) fn assignment(partitions: &Partitions, metadata: &Bytes, image: &MetadataImage) -> Bytes {
+pub(super) fn encode_classic_assignment(partitions: &Partitions, metadata: &Bytes, image: &MetadataImage) -> Bytes {
     let topics = partitions.iter().filter_map(|(id, all)| {
         let topic = image.topics.by_id(id)?.name.clone();
         Some(AssignedPartition { topic, partitions: all.iter().copied().collect() })
@@ -77,10 +77,10 @@ impl GroupShard {
         }
         // Partition ownership is unknown until all members have joined and synced. Kafka uses the last assignment
         // instead of waiting.
-        if !classic.is_settled() {
+        if !classic.is_fully_synced() {
             return Err(GroupError::Loading);
         }
-        let changes = beginning(classic, &self.metadata).map_err(|_| GroupError::GroupNotFound)?;
+        let changes = upgrade_records(classic, &self.metadata).map_err(|_| GroupError::GroupNotFound)?;
         let mut group = ConsumerGroup::default();
         changes.iter().cloned().for_each(|change| group.replay(change));
         Ok(Some((group, changes)))
@@ -90,84 +90,95 @@ impl GroupShard {
     /// JoinGroup.
     pub(in crate::coordinator::group) fn downgrade(
         &mut self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         call: CallId,
         id: &ByteString,
         joins: bool,
     ) {
         let Some(group) = self.consumers.get(id) else { return };
         let is_classic = !group.is_empty() && group.members().all(|(_, member)| member.classic.is_some());
-        if !is_classic || !turn.rules.consumers.downgrades || group.member_count() > turn.rules.max_members {
+        if !is_classic || !cx.rules.consumers.downgrades || group.member_count() > cx.rules.max_members {
             return;
         }
         tracing::info!(group = %id, "downgraded consumer group to the classic protocol");
-        let mut classic = group.as_classic(&own(id), &self.metadata, turn.now.wall_ms);
-        turn.write_all(&own(id), group.end());
-        turn.write(GroupRecord::group(&classic, |member| member.assignment.clone()));
-        turn.out.written = Some(Written::Created { group: own(id), call });
-        classic.members().for_each(|member| turn.keep_alive(id, member));
+        let mut classic = group.as_classic(&own(id), &self.metadata, cx.now.wall_ms);
+        cx.write_consumer_changes(&own(id), group.tombstones());
+        cx.write(GroupRecord::group(&classic, |member| member.assignment.clone()));
+        cx.effects.written = Some(Written::Created { group: own(id), call });
+        classic.members().for_each(|member| cx.keep_alive(id, member));
         if joins || group.state() != ConsumerState::Stable {
-            classic.prepare_rebalance(turn, "group was downgraded to the classic protocol");
+            classic.prepare_rebalance(cx, "group was downgraded to the classic protocol");
         }
         self.groups.insert(own(id), classic);
     }
 }
 
 /// Builds the records that upgrade a classic group.
-fn beginning(classic: &Group, image: &MetadataImage) -> Result<Vec<Change>, GroupError> {
+fn upgrade_records(classic: &Group, image: &MetadataImage) -> Result<Vec<Change>, GroupError> {
     let epoch = classic.generation.max(1);
     let mut members = BTreeMap::new();
-    let mut said = BTreeMap::new();
+    let mut ownership = BTreeMap::new();
     for member in classic.members() {
-        let told = subscription(&member.metadata(classic.protocol.as_ref()))?;
+        let decoded = decode_subscription(&member.metadata(classic.protocol.as_ref()))?;
         let assigned = match member.assignment.is_empty() {
             true => Partitions::new(),
             false => {
                 let read = decode_lenient::<ConsumerProtocolAssignment>(member.assignment.clone());
                 let (_, read) = read.map_err(|_| GroupError::Unexpected)?;
-                by_id(read.assigned_partitions.iter().map(|one| (&one.topic, &one.partitions)), image)
+                by_id(read.assigned_partitions.iter().map(|entry| (&entry.topic, &entry.partitions)), image)
             }
         };
-        said.insert(
+        ownership.insert(
             &member.id,
-            (by_id(told.owned_partitions.iter().map(|one| (&one.topic, &one.partitions)), image), assigned),
+            (by_id(decoded.owned_partitions.iter().map(|entry| (&entry.topic, &entry.partitions)), image), assigned),
         );
-        members.insert(&member.id, Arc::new(subscriber(member, &told)));
+        members.insert(&member.id, Arc::new(subscriber(member, &decoded)));
     }
-    let topics = Topics::named(members.values(), image);
-    let mut taken: BTreeSet<_> = said.values().flat_map(|(_, assigned)| places(assigned)).collect();
+    let topics = SubscribedTopics::named(members.values(), image);
+    let mut taken: BTreeSet<_> = ownership.values().flat_map(|(_, assigned)| iter_partitions(assigned)).collect();
     // If any partition is unassigned, such as a new one, store a stale hash so that the next heartbeat recomputes the
     // assignment.
-    let is_whole =
+    let fully_assigned =
         topics.partitions.iter().all(|(id, count)| (0..*count).all(|partition| taken.contains(&(*id, partition))));
-    let hash = if is_whole { topics.hash } else { 0 };
+    let hash = if fully_assigned { topics.hash } else { 0 };
     let mut changes = vec![Change::Epoch(Some((epoch, hash))), Change::AssignedEpoch(Some(epoch))];
-    for (id, (owned, assigned)) in said {
+    for (id, (owned, assigned)) in ownership {
         // The member may not yet have revoked partitions that it owned when it joined and that are now unassigned.
         let mut revoking = Partitions::new();
-        for (topic, partition) in places(&owned).filter(|place| taken.insert(*place)) {
+        for (topic, partition) in iter_partitions(&owned).filter(|topic_partition| taken.insert(*topic_partition)) {
             revoking.entry(topic).or_default().insert(partition);
         }
         let state = if revoking.is_empty() { MemberState::Stable } else { MemberState::Revoking };
         changes.push(Change::Member(id.clone(), members.get(id).cloned()));
         changes.push(Change::Target(id.clone(), Some(assigned.clone())));
-        let holding = Holding { epoch, previous_epoch: epoch, state, assigned, revoking, ..Holding::default() }.dated();
-        changes.push(Change::Holding(id.clone(), Some(holding)));
+        let current = CurrentAssignment {
+            epoch,
+            previous_epoch: epoch,
+            state,
+            assigned,
+            revoking,
+            ..CurrentAssignment::default()
+        }
+        .with_assignment_epochs();
+        changes.push(Change::CurrentAssignment(id.clone(), Some(current)));
     }
     Ok(changes)
 }
 
-fn subscriber(member: &Member, told: &ConsumerProtocolSubscription) -> Subscriber {
+fn subscriber(member: &Member, decoded: &ConsumerProtocolSubscription) -> Subscriber {
     Subscriber {
         instance: member.instance.clone(),
-        rack: told.rack_id.as_ref().map(own),
+        rack: decoded.rack_id.as_ref().map(own),
         client_id: member.client_id.clone(),
         client_host: member.client_host.clone(),
-        topics: told.topics.iter().map(own).collect(),
+        topics: decoded.topics.iter().map(own).collect(),
         pattern: None,
         rebalance_timeout_ms: member.rebalance_timeout_ms,
         assignor: None,
-        classic: Some(Classic { session_timeout_ms: member.session_timeout_ms, protocols: member.protocols.clone() }),
+        classic: Some(ClassicMetadata {
+            session_timeout_ms: member.session_timeout_ms,
+            protocols: member.protocols.clone(),
+        }),
     }
 }
 
@@ -176,17 +187,17 @@ impl ConsumerGroup {
     fn as_classic(&self, id: &ByteString, image: &MetadataImage, now_ms: i64) -> Group {
         let mut classic = Group::new(id, Some(now_ms));
         classic.protocol_type = Some(CONSUMER.into());
-        classic.generation = self.assigned_epoch;
-        for (member, about) in &self.members {
-            let Some(said) = &about.classic else { continue };
+        classic.generation = self.assignment_epoch;
+        for (member, metadata) in &self.members {
+            let Some(classic_metadata) = &metadata.classic else { continue };
             classic.insert(Member {
                 id: member.clone(),
-                instance: about.instance.clone(),
-                client_id: about.client_id.clone(),
-                client_host: about.client_host.clone(),
-                rebalance_timeout_ms: about.rebalance_timeout_ms,
-                session_timeout_ms: said.session_timeout_ms,
-                protocols: said.protocols.clone(),
+                instance: metadata.instance.clone(),
+                client_id: metadata.client_id.clone(),
+                client_host: metadata.client_host.clone(),
+                rebalance_timeout_ms: metadata.rebalance_timeout_ms,
+                session_timeout_ms: classic_metadata.session_timeout_ms,
+                protocols: classic_metadata.protocols.clone(),
                 assignment: Bytes::new(),
                 joining: None,
                 syncing: None,
@@ -199,7 +210,8 @@ impl ConsumerGroup {
         for member in self.members.keys() {
             let protocol = classic.protocol.clone();
             if let Some(found) = classic.member_mut(member) {
-                found.assignment = assignment(&self.target(member), &found.metadata(protocol.as_ref()), image);
+                found.assignment =
+                    encode_classic_assignment(&self.target(member), &found.metadata(protocol.as_ref()), image);
             }
         }
         classic

@@ -2,7 +2,7 @@
 
 use goatq_controller::image::MetadataImage;
 
-use super::{ConsumerGroup, Holding};
+use super::{ConsumerGroup, CurrentAssignment};
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::request::{CommitRequest, FetchRequest};
 
@@ -17,22 +17,22 @@ impl ConsumerGroup {
         if request.generation < 0 && self.is_empty() {
             return Ok(());
         }
-        let outside = request.generation < 0 && request.member.is_empty() && request.instance.is_none();
-        if outside && request.transaction.is_some() {
+        let is_non_member = request.generation < 0 && request.member.is_empty() && request.instance.is_none();
+        if is_non_member && request.transaction.is_some() {
             return Ok(());
         }
         let member = self.members.get(&request.member).ok_or(GroupError::UnknownMember)?;
         // Transactional producers and classic protocol members do not understand member epoch errors.
-        let knows_epochs = request.transaction.is_none() && member.classic.is_none();
-        if knows_epochs && !request.knows_group_not_found {
+        let uses_member_epoch = request.transaction.is_none() && member.classic.is_none();
+        if uses_member_epoch && !request.supports_group_not_found {
             return Err(GroupError::TooOld);
         }
-        let holding = self.holding(&request.member);
-        match knows_epochs {
-            _ if request.generation == holding.epoch => Ok(()),
+        let current = self.current_assignment(&request.member);
+        match uses_member_epoch {
+            _ if request.generation == current.epoch => Ok(()),
             // The member may have missed the response with the new epoch. It can still commit partitions it has owned
             // throughout.
-            _ if request.generation < holding.epoch && has_had(&holding, request, image) => Ok(()),
+            _ if request.generation < current.epoch && owned_since_epoch(&current, request, image) => Ok(()),
             true => Err(GroupError::StaleEpoch),
             false => Err(GroupError::IllegalGeneration),
         }
@@ -43,15 +43,15 @@ impl ConsumerGroup {
         let Some((member, epoch)) = &request.member else { return Ok(()) };
         let is_classic = self.members.get(member).ok_or(GroupError::UnknownMember)?.classic.is_some();
         let mismatch = if is_classic { GroupError::IllegalGeneration } else { GroupError::StaleEpoch };
-        if *epoch == self.holding(member).epoch { Ok(()) } else { Err(mismatch) }
+        if *epoch == self.current_assignment(member).epoch { Ok(()) } else { Err(mismatch) }
     }
 }
 
 /// Returns whether the member has owned every partition in the commit since the request's epoch.
-fn has_had(holding: &Holding, request: &CommitRequest, image: &MetadataImage) -> bool {
+fn owned_since_epoch(current: &CurrentAssignment, request: &CommitRequest, image: &MetadataImage) -> bool {
     request.topics.iter().all(|topic| {
         let id = image.topics.by_name(&topic.topic).map(|topic| topic.id);
-        let since = |partition| id.and_then(|id| holding.since.get(&(id, partition)));
+        let since = |partition| id.and_then(|id| current.assignment_epochs.get(&(id, partition)));
         topic.offsets.iter().all(|offset| since(offset.partition).is_some_and(|since| *since <= request.generation))
     })
 }

@@ -13,8 +13,8 @@ use goatq_protocol::message::internal::{
 };
 use goatq_protocol::wire::Versioned;
 
-use super::member::{Classic, Holding, MemberState, Partitions, Subscriber};
-use crate::coordinator::group::records::{GroupRecord, part_key, read_member_key, read_part_key, unreadable, write};
+use super::member::{ClassicMetadata, CurrentAssignment, MemberState, Partitions, Subscriber};
+use crate::coordinator::group::records::{GroupRecord, decode_error, part_key, read_member_key, read_part_key, write};
 use crate::coordinator::group::request::Protocol;
 use crate::coordinator::own::{own, own_bytes};
 use crate::coordinator::runtime::machine::{EncodedRecord, RecordError};
@@ -24,9 +24,9 @@ const EPOCH: i16 = 3;
 const MEMBER: i16 = 5;
 const ASSIGNED_EPOCH: i16 = 6;
 const TARGET: i16 = 7;
-const HOLDING: i16 = 8;
+const CURRENT_ASSIGNMENT: i16 = 8;
 /// The only version of each value.
-const VALUE: i16 = 0;
+const VALUE_VERSION: i16 = 0;
 
 /// A consumer group record. A `None` value is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,52 +40,54 @@ pub(crate) enum Change {
     /// A member's target assignment.
     Target(ByteString, Option<Partitions>),
     /// A member's current assignment.
-    Holding(ByteString, Option<Holding>),
+    CurrentAssignment(ByteString, Option<CurrentAssignment>),
 }
 
 impl Change {
     /// Returns whether the record is a tombstone.
-    pub(in crate::coordinator::group) fn removes(&self) -> bool {
+    pub(in crate::coordinator::group) fn is_tombstone(&self) -> bool {
         match self {
             Self::Epoch(value) => value.is_none(),
             Self::AssignedEpoch(value) => value.is_none(),
             Self::Member(_, value) => value.is_none(),
             Self::Target(_, value) => value.is_none(),
-            Self::Holding(_, value) => value.is_none(),
+            Self::CurrentAssignment(_, value) => value.is_none(),
         }
     }
 
     /// Encodes the record for the log.
     pub(in crate::coordinator::group) fn encode(&self, group: &ByteString) -> Result<EncodedRecord, RecordError> {
-        let of_group = |version| part_key(group, None, version);
-        let of_member = |member, version| part_key(group, Some(member), version);
+        let group_key = |version| part_key(group, None, version);
+        let member_key = |member, version| part_key(group, Some(member), version);
         let (key, value) = match self {
             Self::Epoch(value) => (
-                of_group(EPOCH)?,
+                group_key(EPOCH)?,
                 value.map(|(epoch, metadata_hash)| {
-                    write("group epoch", &ConsumerGroupMetadataValue { epoch, metadata_hash }, VALUE)
+                    write("group epoch", &ConsumerGroupMetadataValue { epoch, metadata_hash }, VALUE_VERSION)
                 }),
             ),
             Self::AssignedEpoch(value) => (
-                of_group(ASSIGNED_EPOCH)?,
+                group_key(ASSIGNED_EPOCH)?,
                 value.map(|assignment_epoch| {
                     let value = ConsumerGroupTargetAssignmentMetadataValue { assignment_epoch };
-                    write("assignment epoch", &value, VALUE)
+                    write("assignment epoch", &value, VALUE_VERSION)
                 }),
             ),
-            Self::Member(member, value) => {
-                (of_member(member, MEMBER)?, value.as_ref().map(|value| write("member", &told(value), VALUE)))
-            }
+            Self::Member(member, value) => (
+                member_key(member, MEMBER)?,
+                value.as_ref().map(|value| write("member", &encode_member(value), VALUE_VERSION)),
+            ),
             Self::Target(member, value) => (
-                of_member(member, TARGET)?,
+                member_key(member, TARGET)?,
                 value.as_ref().map(|target| {
                     let value = ConsumerGroupTargetAssignmentMemberValue { topic_partitions: stored(target) };
-                    write("target assignment", &value, VALUE)
+                    write("target assignment", &value, VALUE_VERSION)
                 }),
             ),
-            Self::Holding(member, value) => {
-                (of_member(member, HOLDING)?, value.as_ref().map(|value| write("assignment", &held(value), VALUE)))
-            }
+            Self::CurrentAssignment(member, value) => (
+                member_key(member, CURRENT_ASSIGNMENT)?,
+                value.as_ref().map(|value| write("assignment", &encode_current_assignment(value), VALUE_VERSION)),
+            ),
         };
         Ok(EncodedRecord { key, value: value.transpose()? })
     }
@@ -99,7 +101,7 @@ impl Change {
     ) -> Result<Option<GroupRecord>, RecordError> {
         let (group, member) = match version {
             EPOCH | ASSIGNED_EPOCH => (read_part_key(key, version)?, ByteString::new()),
-            MEMBER | TARGET | HOLDING => read_member_key(key, version)?,
+            MEMBER | TARGET | CURRENT_ASSIGNMENT => read_member_key(key, version)?,
             _ => return Ok(None),
         };
         let change = match version {
@@ -110,12 +112,12 @@ impl Change {
                 let value = read::<ConsumerGroupTargetAssignmentMetadataValue>(value)?;
                 Self::AssignedEpoch(value.map(|read| read.assignment_epoch))
             }
-            MEMBER => Self::Member(member, read(value)?.map(|read| Arc::new(subscriber(&read)))),
+            MEMBER => Self::Member(member, read(value)?.map(|read| Arc::new(decode_member(&read)))),
             TARGET => {
                 let value = read::<ConsumerGroupTargetAssignmentMemberValue>(value)?;
                 Self::Target(member, value.map(|read| partitions(read.topic_partitions)))
             }
-            _ => Self::Holding(member, read(value)?.map(holding)),
+            _ => Self::CurrentAssignment(member, read(value)?.map(decode_current_assignment)),
         };
         Ok(Some(GroupRecord::Consumer { group, change }))
     }
@@ -123,10 +125,10 @@ impl Change {
 
 pub(in crate::coordinator::group) fn read<M: Versioned>(value: Option<&Bytes>) -> Result<Option<M>, RecordError> {
     let read = value.map(|value| decode_versioned(value.clone()).map(|(_, message)| message)).transpose();
-    read.map_err(unreadable("consumer group"))
+    read.map_err(decode_error("consumer group"))
 }
 
-fn told(member: &Subscriber) -> ConsumerGroupMemberMetadataValue {
+fn encode_member(member: &Subscriber) -> ConsumerGroupMemberMetadataValue {
     ConsumerGroupMemberMetadataValue {
         instance_id: member.instance.clone(),
         rack_id: member.rack.clone(),
@@ -147,7 +149,7 @@ fn told(member: &Subscriber) -> ConsumerGroupMemberMetadataValue {
     }
 }
 
-fn subscriber(read: &ConsumerGroupMemberMetadataValue) -> Subscriber {
+fn decode_member(read: &ConsumerGroupMemberMetadataValue) -> Subscriber {
     Subscriber {
         instance: read.instance_id.as_ref().map(own),
         rack: read.rack_id.as_ref().map(own),
@@ -157,7 +159,7 @@ fn subscriber(read: &ConsumerGroupMemberMetadataValue) -> Subscriber {
         pattern: read.subscribed_topic_regex.as_ref().map(own).filter(|pattern| !pattern.is_empty()),
         rebalance_timeout_ms: read.rebalance_timeout_ms,
         assignor: read.server_assignor.as_ref().map(own),
-        classic: read.classic_member_metadata.as_ref().map(|classic| Classic {
+        classic: read.classic_member_metadata.as_ref().map(|classic| ClassicMetadata {
             session_timeout_ms: classic.session_timeout_ms,
             protocols: classic
                 .supported_protocols
@@ -168,22 +170,22 @@ fn subscriber(read: &ConsumerGroupMemberMetadataValue) -> Subscriber {
     }
 }
 
-fn held(holding: &Holding) -> ConsumerGroupCurrentMemberAssignmentValue {
+fn encode_current_assignment(current: &CurrentAssignment) -> ConsumerGroupCurrentMemberAssignmentValue {
     ConsumerGroupCurrentMemberAssignmentValue {
-        member_epoch: holding.epoch,
-        previous_member_epoch: holding.previous_epoch,
-        state: match holding.state {
+        member_epoch: current.epoch,
+        previous_member_epoch: current.previous_epoch,
+        state: match current.state {
             MemberState::Stable => 0,
             MemberState::Revoking => 1,
             MemberState::Waiting => 2,
         },
-        assigned_partitions: dated(&holding.assigned, &holding.since),
-        partitions_pending_revocation: dated(&holding.revoking, &holding.since),
+        assigned_partitions: stored_with_epochs(&current.assigned, &current.assignment_epochs),
+        partitions_pending_revocation: stored_with_epochs(&current.revoking, &current.assignment_epochs),
     }
 }
 
 /// Converts partitions to their stored form, including their assignment epochs.
-fn dated(partitions: &Partitions, since: &BTreeMap<(Uuid, i32), i32>) -> Vec<StoredPartitions> {
+fn stored_with_epochs(partitions: &Partitions, since: &BTreeMap<(Uuid, i32), i32>) -> Vec<StoredPartitions> {
     let mut topics = stored(partitions);
     for topic in &mut topics {
         let epochs = topic.partitions.iter().map(|partition| since.get(&(topic.topic_id, *partition)).copied());
@@ -192,14 +194,14 @@ fn dated(partitions: &Partitions, since: &BTreeMap<(Uuid, i32), i32>) -> Vec<Sto
     topics
 }
 
-fn holding(read: ConsumerGroupCurrentMemberAssignmentValue) -> Holding {
+fn decode_current_assignment(read: ConsumerGroupCurrentMemberAssignmentValue) -> CurrentAssignment {
     let all = read.assigned_partitions.iter().chain(&read.partitions_pending_revocation);
     let since = all.flat_map(|topic| {
         let epochs = topic.assignment_epochs.iter().flatten();
         topic.partitions.iter().zip(epochs).map(|(partition, epoch)| ((topic.topic_id, *partition), *epoch))
     });
-    Holding {
-        since: since.collect(),
+    CurrentAssignment {
+        assignment_epochs: since.collect(),
         epoch: read.member_epoch,
         previous_epoch: read.previous_member_epoch,
         state: match read.state {
@@ -211,7 +213,7 @@ fn holding(read: ConsumerGroupCurrentMemberAssignmentValue) -> Holding {
         assigned: partitions(read.assigned_partitions),
         revoking: partitions(read.partitions_pending_revocation),
     }
-    .dated()
+    .with_assignment_epochs()
 }
 
 pub(in crate::coordinator::group) fn stored(partitions: &Partitions) -> Vec<StoredPartitions> {

@@ -29,12 +29,12 @@ pub(super) struct CachedTopics {
     pub(super) at: i64,
     /// The group epoch at that time.
     pub(super) epoch: i32,
-    pub(super) topics: Arc<Topics>,
+    pub(super) topics: Arc<SubscribedTopics>,
 }
 
 /// The resolved subscriptions of all members.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Topics {
+pub(super) struct SubscribedTopics {
     /// The topics that each expression matches, before authorization.
     matched: BTreeMap<ByteString, BTreeMap<Uuid, ByteString>>,
     /// By member, the matched topics that it was not allowed to describe at its last heartbeat.
@@ -46,7 +46,7 @@ pub(super) struct Topics {
     pub(super) hash: i64,
 }
 
-impl Topics {
+impl SubscribedTopics {
     /// Finds the topics that members subscribe to by name.
     pub(super) fn named<'a>(members: impl Iterator<Item = &'a Arc<Subscriber>>, image: &MetadataImage) -> Self {
         let names: BTreeSet<&ByteString> = members.flat_map(|member| &member.topics).collect();
@@ -82,7 +82,7 @@ impl Topics {
     }
 
     /// The topics that the assignor may give to a member.
-    pub(super) fn of(&self, id: &str, member: &Subscriber) -> BTreeSet<Uuid> {
+    pub(super) fn for_member(&self, id: &str, member: &Subscriber) -> BTreeSet<Uuid> {
         let named = member.topics.iter().filter_map(|name| self.by_name.get(name));
         let matched = self.matches(member).map(|(topic, _)| topic);
         let allowed = matched.filter(|topic| self.partitions.contains_key(*topic) && !self.is_denied(id, topic));
@@ -113,19 +113,19 @@ impl ConsumerGroup {
         (before, after): (&Subscriber, &Subscriber),
         members: impl FnOnce() -> Members<'a>,
         image: &MetadataImage,
-    ) -> (Arc<Topics>, bool) {
+    ) -> (Arc<SubscribedTopics>, bool) {
         let cached = self.cached_topics.as_ref();
         let same_image = cached.filter(|cached| cached.at == image.changed_index);
         let same_subscription = before.topics == after.topics && before.pattern == after.pattern;
         if let Some(cached) = same_image.filter(|cached| cached.epoch == self.epoch && same_subscription)
             // The cache may stem from a refused write whose epoch a leaving member has used since.
-            && self.assigned_epoch == self.epoch
+            && self.assignment_epoch == self.epoch
             && cached.topics.reflects(request, after)
         {
             return (cached.topics.clone(), false);
         }
         let members = members();
-        let mut topics = Topics::named(members.values().copied(), image);
+        let mut topics = SubscribedTopics::named(members.values().copied(), image);
         for text in members.values().filter_map(|member| member.pattern.as_ref()).chain(&before.pattern) {
             topics.matched.entry(text.clone()).or_insert_with(|| {
                 let known = same_image.and_then(|cached| cached.topics.matched.get(text));
@@ -150,7 +150,8 @@ impl ConsumerGroup {
         }
         topics.include(&included, image);
         let id = &request.member;
-        let subscription_changed = before.topics != after.topics || topics.of(id, before) != topics.of(id, after);
+        let subscription_changed =
+            before.topics != after.topics || topics.for_member(id, before) != topics.for_member(id, after);
         let permissions_changed = topics.partitions.keys().any(|one| was_denied(id, one) != topics.is_denied(id, one));
         (Arc::new(topics), subscription_changed || permissions_changed)
     }

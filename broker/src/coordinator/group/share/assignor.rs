@@ -15,30 +15,33 @@ pub(super) fn assign(
 ) -> BTreeMap<ByteString, Partitions> {
     let mut assigned: BTreeMap<ByteString, Partitions> =
         members.keys().map(|id| ((*id).clone(), Partitions::new())).collect();
-    let mut sharers: BTreeMap<(Uuid, i32), usize> = BTreeMap::new();
-    let mut give = |to: &ByteString, (topic, partition): (Uuid, i32), sharers: &mut BTreeMap<(Uuid, i32), usize>| {
-        if let Some(has) = assigned.get_mut(to) {
-            has.entry(topic).or_default().insert(partition);
-        }
-        *sharers.entry((topic, partition)).or_default() += 1;
-    };
+    let mut member_counts: BTreeMap<(Uuid, i32), usize> = BTreeMap::new();
+    let mut assign_to =
+        |to: &ByteString, (topic, partition): (Uuid, i32), member_counts: &mut BTreeMap<(Uuid, i32), usize>| {
+            if let Some(assignment) = assigned.get_mut(to) {
+                assignment.entry(topic).or_default().insert(partition);
+            }
+            *member_counts.entry((topic, partition)).or_default() += 1;
+        };
     let mut next = 0;
     let mut served: BTreeSet<&ByteString> = BTreeSet::new();
     for (topic, all) in partitions {
-        let who: Vec<&ByteString> =
+        let subscribers: Vec<&ByteString> =
             members.iter().filter(|(_, topics)| topics.contains(topic)).map(|(id, _)| *id).collect();
-        for partition in all.iter().filter(|_| !who.is_empty()) {
-            let to = who[next % who.len()];
+        for partition in all.iter().filter(|_| !subscribers.is_empty()) {
+            let to = subscribers[next % subscribers.len()];
             next += 1;
             served.insert(to);
-            give(to, (*topic, *partition), &mut sharers);
+            assign_to(to, (*topic, *partition), &mut member_counts);
         }
     }
     for (id, topics) in members.iter().filter(|(id, _)| !served.contains(**id)) {
-        let wanted = sharers.iter().filter(|((topic, _), _)| topics.contains(topic));
-        let least = wanted.min_by_key(|(place, count)| (**count, **place)).map(|(place, _)| *place);
-        if let Some(place) = least {
-            give(id, place, &mut sharers);
+        let candidates = member_counts.iter().filter(|((topic, _), _)| topics.contains(topic));
+        let least_shared = candidates
+            .min_by_key(|(topic_partition, count)| (**count, **topic_partition))
+            .map(|(topic_partition, _)| *topic_partition);
+        if let Some(topic_partition) = least_shared {
+            assign_to(id, topic_partition, &mut member_counts);
         }
     }
     assigned

@@ -9,60 +9,63 @@ use goatq_controller::image::MetadataImage;
 use goatq_protocol::Uuid;
 
 use super::assignor::assign;
-use super::partitions::Wanted;
-use super::request::{DescribedSharer, DescribedShares, Missing, ShareGroupResponse, ShareHeard, ShareHeartbeat};
-use super::{Change, Share, ShareGroup, Sharer, without};
+use super::partitions::SubscribedPartitions;
+use super::request::{
+    ShareGroupDescription, ShareGroupResponse, ShareHeartbeat, ShareHeartbeatResult, ShareMemberDescription,
+    UninitializedPartitions,
+};
+use super::{Change, ShareAssignment, ShareGroup, ShareMember, member_tombstones};
 use crate::coordinator::group::consumer::Partitions;
 use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::request::Heard;
+use crate::coordinator::group::request::HeartbeatResult;
 use crate::coordinator::group::shard::GroupShard;
-use crate::coordinator::group::turn::{GroupTimer, Turn};
+use crate::coordinator::group::turn::{EventContext, GroupTimer};
 use crate::coordinator::own::own;
 
 /// Delay before retrying a member removal whose write failed.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The effects of one heartbeat.
-struct Beat {
+struct HeartbeatEffects {
     changes: Vec<Change>,
-    share: Share,
+    assignment: ShareAssignment,
     /// Whether the response must include the assignment.
-    tells: bool,
+    send_assignment: bool,
     bumped: bool,
-    missing: Missing,
+    missing: UninitializedPartitions,
     /// The metadata index and group epoch for which the group is up to date.
-    looked: (i64, i32),
+    last_refresh: (i64, i32),
 }
 
 impl GroupShard {
     pub(super) fn share_heartbeat(
         &mut self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         request: &ShareHeartbeat,
     ) -> Result<ShareGroupResponse, GroupError> {
-        self.admit_sharer(request)?;
-        self.learn(&request.image);
+        self.admit_share_member(request)?;
+        self.update_metadata(&request.image);
         let id = own(&request.group);
         let new = ShareGroup::default();
-        let beat = self.shares.get(&id).unwrap_or(&new).beat(request, &self.metadata)?;
-        turn.set_timer(GroupTimer::Member(id.clone(), own(&request.member)), request.times.session_timeout);
-        turn.counts.rebalances += u64::from(beat.bumped);
-        turn.write_shares(&id, beat.changes);
+        let effects = self.shares.get(&id).unwrap_or(&new).compute_heartbeat(request, &self.metadata)?;
+        cx.set_timer(GroupTimer::Member(id.clone(), own(&request.member)), request.timeouts.session_timeout);
+        cx.counts.rebalances += u64::from(effects.bumped);
+        cx.write_share_changes(&id, effects.changes);
         if let Some(group) = self.shares.get_mut(&id) {
-            group.looked = Some(beat.looked);
+            group.last_refresh = Some(effects.last_refresh);
         }
-        let heard = Heard {
-            epoch: beat.share.epoch,
-            interval_ms: request.times.heartbeat_interval_ms,
-            assignment: beat.tells.then_some(beat.share.partitions),
+        let result = HeartbeatResult {
+            epoch: effects.assignment.epoch,
+            interval_ms: request.timeouts.heartbeat_interval_ms,
+            assignment: effects.send_assignment.then_some(effects.assignment.partitions),
         };
-        Ok(ShareGroupResponse::Heard(ShareHeard { heard, missing: beat.missing }))
+        Ok(ShareGroupResponse::Heartbeat(ShareHeartbeatResult { result, missing: effects.missing }))
     }
 
     /// Checks that the group exists or can be created, and has capacity for the member.
-    fn admit_sharer(&self, request: &ShareHeartbeat) -> Result<(), GroupError> {
+    fn admit_share_member(&self, request: &ShareHeartbeat) -> Result<(), GroupError> {
         if let Some(group) = self.shares.get(&request.group) {
-            let is_full = group.member_count() >= self.rules.max_sharers;
+            let is_full = group.member_count() >= self.rules.max_share_members;
             let is_known = group.members.contains_key(&request.member);
             return if is_full && !is_known { Err(GroupError::GroupFull) } else { Ok(()) };
         }
@@ -74,7 +77,7 @@ impl GroupShard {
 
     pub(super) fn share_leave(
         &self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         id: &ByteString,
         member: &ByteString,
     ) -> Result<ShareGroupResponse, GroupError> {
@@ -82,31 +85,31 @@ impl GroupShard {
         if !group.members.contains_key(member) {
             return Err(GroupError::UnknownMember);
         }
-        group.drop_sharer(turn, &own(id), &own(member), "member left the group");
-        let heard = Heard { epoch: -1, interval_ms: 0, assignment: None };
-        Ok(ShareGroupResponse::Heard(ShareHeard { heard, missing: Missing::default() }))
+        group.drop_member(cx, &own(id), &own(member), "member left the group");
+        let result = HeartbeatResult { epoch: -1, interval_ms: 0, assignment: None };
+        Ok(ShareGroupResponse::Heartbeat(ShareHeartbeatResult { result, missing: UninitializedPartitions::default() }))
     }
 
     /// Handles a member's session timeout.
-    pub(in crate::coordinator::group) fn on_sharer_silent(
+    pub(in crate::coordinator::group) fn on_share_session_timeout(
         &self,
-        turn: &mut Turn<'_>,
+        cx: &mut EventContext<'_>,
         id: &ByteString,
         member: &ByteString,
     ) {
         if let Some(group) = self.shares.get(id).filter(|group| group.members.contains_key(member)) {
-            group.drop_sharer(turn, id, member, "session timeout expired");
+            group.drop_member(cx, id, member, "session timeout expired");
         }
     }
 
     pub(super) fn describe_shares(&self, id: &str) -> Result<ShareGroupResponse, GroupError> {
         let group = self.shares.get(id).ok_or(GroupError::GroupNotFound)?;
-        let members = group.members.iter().map(|(id, about)| DescribedSharer {
+        let members = group.members.iter().map(|(id, metadata)| ShareMemberDescription {
             id: id.clone(),
-            about: about.clone(),
-            share: group.share(id),
+            metadata: metadata.clone(),
+            assignment: group.assignment(id),
         });
-        Ok(ShareGroupResponse::Described(DescribedShares {
+        Ok(ShareGroupResponse::Described(ShareGroupDescription {
             state: group.state(),
             epoch: group.epoch,
             members: members.collect(),
@@ -116,94 +119,113 @@ impl GroupShard {
 }
 
 impl ShareGroup {
-    fn share(&self, id: &str) -> Share {
-        self.shares.get(id).cloned().unwrap_or_default()
+    fn assignment(&self, id: &str) -> ShareAssignment {
+        self.assignments.get(id).cloned().unwrap_or_default()
     }
 
-    fn beat(&self, request: &ShareHeartbeat, image: &MetadataImage) -> Result<Beat, GroupError> {
+    fn compute_heartbeat(
+        &self,
+        request: &ShareHeartbeat,
+        image: &MetadataImage,
+    ) -> Result<HeartbeatEffects, GroupError> {
         let id = own(&request.member);
-        let (before, had) = (self.members.get(&id), self.share(&id));
+        let (before, previous) = (self.members.get(&id), self.assignment(&id));
         let joins = request.epoch == 0;
         if !joins {
             before.ok_or(GroupError::UnknownMember)?;
             // The response carrying the new epoch may have been lost.
-            if request.epoch != had.epoch && request.epoch != had.previous_epoch {
+            if request.epoch != previous.epoch && request.epoch != previous.previous_epoch {
                 return Err(GroupError::FencedEpoch);
             }
         }
-        let now = Arc::new(request.applied_to(before));
+        let updated = Arc::new(request.applied_to(before));
         let mut changes = Vec::new();
-        if before != Some(&now) {
-            changes.push(Change::Member(id.clone(), Some(now.clone())));
+        if before != Some(&updated) {
+            changes.push(Change::Member(id.clone(), Some(updated.clone())));
         }
-        let mut bumped = before.is_none_or(|before| before.topics != now.topics);
+        let mut bumped = before.is_none_or(|before| before.topics != updated.topics);
         // A member that sends the previous epoch has missed the current assignment.
-        let tells = joins || request.topics.is_some() || request.epoch != had.epoch;
+        let send_assignment = joins || request.topics.is_some() || request.epoch != previous.epoch;
         let fresh = (image.changed_index, self.epoch);
-        if !bumped && self.looked == Some(fresh) && had.epoch == self.epoch {
-            let missing = Missing::default();
-            return Ok(Beat { changes, share: had, tells, bumped, missing, looked: fresh });
+        if !bumped && self.last_refresh == Some(fresh) && previous.epoch == self.epoch {
+            let missing = UninitializedPartitions::default();
+            return Ok(HeartbeatEffects {
+                changes,
+                assignment: previous,
+                send_assignment,
+                bumped,
+                missing,
+                last_refresh: fresh,
+            });
         }
         let others = self.members.iter().filter(|(other, _)| **other != id);
-        let members: BTreeMap<&ByteString, &Arc<Sharer>> = others.chain([(&id, &now)]).collect();
-        let Wanted { ready, missing, hash } = self.wanted(members.values().copied(), image);
+        let members: BTreeMap<&ByteString, &Arc<ShareMember>> = others.chain([(&id, &updated)]).collect();
+        let SubscribedPartitions { ready, missing, hash } =
+            self.subscribed_partitions(members.values().copied(), image);
         // An epoch that no member has reached, as after a member left, also covers a change of partitions.
         let partitions_changed = hash != self.partitions_hash;
-        bumped |= partitions_changed && self.shares.values().any(|share| share.epoch == self.epoch);
+        bumped |= partitions_changed && self.assignments.values().any(|assignment| assignment.epoch == self.epoch);
         let epoch = self.epoch.saturating_add(i32::from(bumped));
         if bumped || partitions_changed {
             changes.push(Change::Epoch(Some((epoch, hash))));
         }
-        let share = if epoch == had.epoch {
-            had.clone()
+        let assignment = if epoch == previous.epoch {
+            previous.clone()
         } else {
             let partitions = assigned_to(&id, &members, &ready, image);
-            Share { epoch, previous_epoch: had.epoch, partitions }
+            ShareAssignment { epoch, previous_epoch: previous.epoch, partitions }
         };
-        let tells = tells || share.partitions != had.partitions;
-        if share != had {
-            changes.push(Change::Share(id, Some(share.clone())));
+        let send_assignment = send_assignment || assignment.partitions != previous.partitions;
+        if assignment != previous {
+            changes.push(Change::Assignment(id, Some(assignment.clone())));
         }
         // Refresh on every heartbeat while any partition is uninitialized.
-        let looked = (if missing.is_empty() { fresh.0 } else { -1 }, epoch);
-        Ok(Beat { changes, share, tells, bumped, missing: self.missing(epoch, missing), looked })
+        let last_refresh = (if missing.is_empty() { fresh.0 } else { -1 }, epoch);
+        Ok(HeartbeatEffects {
+            changes,
+            assignment,
+            send_assignment,
+            bumped,
+            missing: self.missing(epoch, missing),
+            last_refresh,
+        })
     }
 
-    fn drop_sharer(&self, turn: &mut Turn<'_>, id: &ByteString, member: &ByteString, why: &str) {
-        tracing::info!(group = %id, %member, why, "removing member from share group");
+    fn drop_member(&self, cx: &mut EventContext<'_>, id: &ByteString, member: &ByteString, reason: &str) {
+        tracing::info!(group = %id, %member, reason, "removing member from share group");
         // This timer retries the removal if the write fails.
-        turn.set_timer(GroupTimer::Member(id.clone(), member.clone()), AGAIN);
-        turn.counts.rebalances += 1;
+        cx.set_timer(GroupTimer::Member(id.clone(), member.clone()), RETRY_BACKOFF);
+        cx.counts.rebalances += 1;
         let epoch = Change::Epoch(Some((self.epoch.saturating_add(1), self.partitions_hash)));
-        turn.write_shares(id, without(member).into_iter().chain([epoch]).collect());
+        cx.write_share_changes(id, member_tombstones(member).into_iter().chain([epoch]).collect());
     }
 
     /// Starts every member's timer after a load, giving each a full session timeout.
-    pub(in crate::coordinator::group) fn watch_all(&self, turn: &mut Turn<'_>, id: &ByteString) {
+    pub(in crate::coordinator::group) fn start_member_timers(&self, cx: &mut EventContext<'_>, id: &ByteString) {
         for member in self.members.keys() {
-            turn.set_timer(GroupTimer::Member(id.clone(), member.clone()), turn.rules.sharer_session_timeout);
+            cx.set_timer(GroupTimer::Member(id.clone(), member.clone()), cx.rules.share_session_timeout);
         }
     }
 }
 
 fn assigned_to(
     id: &ByteString,
-    members: &BTreeMap<&ByteString, &Arc<Sharer>>,
+    members: &BTreeMap<&ByteString, &Arc<ShareMember>>,
     ready: &Partitions,
     image: &MetadataImage,
 ) -> Partitions {
-    let topics = |sharer: &Sharer| -> BTreeSet<Uuid> {
-        sharer.topics.iter().filter_map(|name| image.topics.id_of(name)).collect()
+    let topics = |member: &ShareMember| -> BTreeSet<Uuid> {
+        member.topics.iter().filter_map(|name| image.topics.id_of(name)).collect()
     };
-    let members = members.iter().map(|(id, sharer)| (*id, topics(sharer))).collect();
+    let members = members.iter().map(|(id, member)| (*id, topics(member))).collect();
     assign(&members, ready).remove(id).unwrap_or_default()
 }
 
 impl ShareHeartbeat {
     /// Merges the heartbeat into the member's known metadata. Omitted fields are unchanged.
-    fn applied_to(&self, known: Option<&Arc<Sharer>>) -> Sharer {
+    fn applied_to(&self, known: Option<&Arc<ShareMember>>) -> ShareMember {
         let topics = self.topics.as_ref().map(|topics| topics.iter().map(own).collect());
-        Sharer {
+        ShareMember {
             rack: self.rack.as_ref().map(own).or_else(|| known?.rack.clone()),
             client_id: own(&self.client_id),
             client_host: own(&self.client_host),

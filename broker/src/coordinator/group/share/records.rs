@@ -10,7 +10,7 @@ use goatq_protocol::message::internal::{
     ShareGroupStatePartitionMetadataValue, SharedTopic,
 };
 
-use super::{Share, Sharer, States};
+use super::{ShareAssignment, ShareMember, StatePartitions};
 use crate::coordinator::group::consumer::records::{partitions, read, stored};
 use crate::coordinator::group::records::{GroupRecord, part_key, read_member_key, read_part_key, write};
 use crate::coordinator::own::own;
@@ -19,10 +19,10 @@ use crate::coordinator::runtime::machine::{EncodedRecord, RecordError};
 /// Key versions, which identify the record type.
 const MEMBER: i16 = 10;
 const EPOCH: i16 = 11;
-const SHARE: i16 = 14;
-const STATES: i16 = 15;
+const ASSIGNMENT: i16 = 14;
+const STATE_PARTITIONS: i16 = 15;
 /// The only version of each value.
-const VALUE: i16 = 0;
+const VALUE_VERSION: i16 = 0;
 
 /// A share group record. A `None` value is a tombstone.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,11 +30,11 @@ pub(crate) enum Change {
     /// The group epoch and its partition hash. The tombstone deletes the group.
     Epoch(Option<(i32, i64)>),
     /// A member's metadata.
-    Member(ByteString, Option<Arc<Sharer>>),
+    Member(ByteString, Option<Arc<ShareMember>>),
     /// A member's current assignment.
-    Share(ByteString, Option<Share>),
+    Assignment(ByteString, Option<ShareAssignment>),
     /// The partitions that have state on the share coordinator.
-    States(Option<States>),
+    StatePartitions(Option<StatePartitions>),
 }
 
 impl Change {
@@ -43,27 +43,28 @@ impl Change {
         match self {
             Self::Epoch(value) => value.is_none(),
             Self::Member(_, value) => value.is_none(),
-            Self::Share(_, value) => value.is_none(),
-            Self::States(value) => value.is_none(),
+            Self::Assignment(_, value) => value.is_none(),
+            Self::StatePartitions(value) => value.is_none(),
         }
     }
 
     /// Encodes the record for the log.
     pub(in crate::coordinator::group) fn encode(&self, group: &ByteString) -> Result<EncodedRecord, RecordError> {
-        let of_group = |version| part_key(group, None, version);
-        let of_member = |member, version| part_key(group, Some(member), version);
+        let group_key = |version| part_key(group, None, version);
+        let member_key = |member, version| part_key(group, Some(member), version);
         let (key, value) = match self {
             Self::Epoch(value) => (
-                of_group(EPOCH)?,
+                group_key(EPOCH)?,
                 value.map(|(epoch, metadata_hash)| {
-                    write("group epoch", &ShareGroupMetadataValue { epoch, metadata_hash }, VALUE)
+                    write("group epoch", &ShareGroupMetadataValue { epoch, metadata_hash }, VALUE_VERSION)
                 }),
             ),
-            Self::Member(member, value) => {
-                (of_member(member, MEMBER)?, value.as_ref().map(|value| write("member", &told(value), VALUE)))
-            }
-            Self::Share(member, value) => (
-                of_member(member, SHARE)?,
+            Self::Member(member, value) => (
+                member_key(member, MEMBER)?,
+                value.as_ref().map(|value| write("member", &encode_member(value), VALUE_VERSION)),
+            ),
+            Self::Assignment(member, value) => (
+                member_key(member, ASSIGNMENT)?,
                 value.as_ref().map(|share| {
                     let value = ShareGroupCurrentMemberAssignmentValue {
                         member_epoch: share.epoch,
@@ -71,12 +72,13 @@ impl Change {
                         state: 0,
                         assigned_partitions: stored(&share.partitions),
                     };
-                    write("assignment", &value, VALUE)
+                    write("assignment", &value, VALUE_VERSION)
                 }),
             ),
-            Self::States(value) => {
-                (of_group(STATES)?, value.as_ref().map(|value| write("partitions", &known(value), VALUE)))
-            }
+            Self::StatePartitions(value) => (
+                group_key(STATE_PARTITIONS)?,
+                value.as_ref().map(|value| write("partitions", &encode_state_partitions(value), VALUE_VERSION)),
+            ),
         };
         Ok(EncodedRecord { key, value: value.transpose()? })
     }
@@ -88,28 +90,28 @@ impl Change {
         value: Option<&Bytes>,
     ) -> Result<Option<GroupRecord>, RecordError> {
         let (group, member) = match version {
-            EPOCH | STATES => (read_part_key(key, version)?, ByteString::new()),
-            MEMBER | SHARE => read_member_key(key, version)?,
+            EPOCH | STATE_PARTITIONS => (read_part_key(key, version)?, ByteString::new()),
+            MEMBER | ASSIGNMENT => read_member_key(key, version)?,
             _ => return Ok(None),
         };
         let change = match version {
             EPOCH => Self::Epoch(read::<ShareGroupMetadataValue>(value)?.map(|read| (read.epoch, read.metadata_hash))),
-            MEMBER => Self::Member(member, read(value)?.map(|read| Arc::new(sharer(&read)))),
-            SHARE => Self::Share(
+            MEMBER => Self::Member(member, read(value)?.map(|read| Arc::new(decode_member(&read)))),
+            ASSIGNMENT => Self::Assignment(
                 member,
-                read::<ShareGroupCurrentMemberAssignmentValue>(value)?.map(|read| Share {
+                read::<ShareGroupCurrentMemberAssignmentValue>(value)?.map(|read| ShareAssignment {
                     epoch: read.member_epoch,
                     previous_epoch: read.previous_member_epoch,
                     partitions: partitions(read.assigned_partitions),
                 }),
             ),
-            _ => Self::States(read(value)?.map(|read| states(&read))),
+            _ => Self::StatePartitions(read(value)?.map(|read| states(&read))),
         };
         Ok(Some(GroupRecord::Share { group, change }))
     }
 }
 
-fn told(member: &Sharer) -> ShareGroupMemberMetadataValue {
+fn encode_member(member: &ShareMember) -> ShareGroupMemberMetadataValue {
     ShareGroupMemberMetadataValue {
         rack_id: member.rack.clone(),
         client_id: member.client_id.clone(),
@@ -118,8 +120,8 @@ fn told(member: &Sharer) -> ShareGroupMemberMetadataValue {
     }
 }
 
-fn sharer(read: &ShareGroupMemberMetadataValue) -> Sharer {
-    Sharer {
+fn decode_member(read: &ShareGroupMemberMetadataValue) -> ShareMember {
+    ShareMember {
         rack: read.rack_id.as_ref().map(own),
         client_id: own(&read.client_id),
         client_host: own(&read.client_host),
@@ -127,25 +129,25 @@ fn sharer(read: &ShareGroupMemberMetadataValue) -> Sharer {
     }
 }
 
-fn known(states: &States) -> ShareGroupStatePartitionMetadataValue {
-    let begun = states.partitions().map(|(topic_id, name, all)| SharedTopic {
+fn encode_state_partitions(states: &StatePartitions) -> ShareGroupStatePartitionMetadataValue {
+    let initialized = states.partitions().map(|(topic_id, name, all)| SharedTopic {
         topic_id,
         topic_name: name.clone(),
         partitions: all.iter().copied().collect(),
     });
-    let forgetting = states.forgetting.iter();
-    let forgetting = forgetting.map(|(id, name)| ForgottenTopic { topic_id: *id, topic_name: name.clone() });
+    let deleting = states.deleting.iter();
+    let deleting = deleting.map(|(id, name)| ForgottenTopic { topic_id: *id, topic_name: name.clone() });
     ShareGroupStatePartitionMetadataValue {
         initializing_topics: Vec::new(),
-        initialized_topics: begun.collect(),
-        deleting_topics: forgetting.collect(),
+        initialized_topics: initialized.collect(),
+        deleting_topics: deleting.collect(),
     }
 }
 
-fn states(read: &ShareGroupStatePartitionMetadataValue) -> States {
-    let begun = read.initialized_topics.iter();
-    let begun =
-        begun.map(|topic| (topic.topic_id, (own(&topic.topic_name), topic.partitions.iter().copied().collect())));
-    let forgetting = read.deleting_topics.iter().map(|topic| (topic.topic_id, own(&topic.topic_name)));
-    States { begun: begun.collect(), forgetting: forgetting.collect() }
+fn states(read: &ShareGroupStatePartitionMetadataValue) -> StatePartitions {
+    let initialized = read.initialized_topics.iter();
+    let initialized =
+        initialized.map(|topic| (topic.topic_id, (own(&topic.topic_name), topic.partitions.iter().copied().collect())));
+    let deleting = read.deleting_topics.iter().map(|topic| (topic.topic_id, own(&topic.topic_name)));
+    StatePartitions { initialized: initialized.collect(), deleting: deleting.collect() }
 }

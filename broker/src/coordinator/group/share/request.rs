@@ -7,11 +7,11 @@ use bytestring::ByteString;
 use goatq_controller::image::MetadataImage;
 use goatq_protocol::Uuid;
 
-use super::{Share, Sharer, States};
+use super::{ShareAssignment, ShareMember, StatePartitions};
 use crate::config::group::MemberTimes;
 use crate::coordinator::group::consumer::Partitions;
 use crate::coordinator::group::error::GroupError;
-use crate::coordinator::group::request::Heard;
+use crate::coordinator::group::request::HeartbeatResult;
 
 /// ShareGroupHeartbeat from a joining or existing member. Absent fields are unchanged.
 #[derive(Debug, Clone)]
@@ -25,22 +25,22 @@ pub(crate) struct ShareHeartbeat {
     pub(crate) client_host: ByteString,
     pub(crate) topics: Option<Vec<ByteString>>,
     /// The group's session timeout and heartbeat interval.
-    pub(crate) times: MemberTimes,
+    pub(crate) timeouts: MemberTimes,
     /// The current metadata image.
     pub(crate) image: Arc<MetadataImage>,
 }
 
 /// The result of a share group heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ShareHeard {
-    pub(crate) heard: Heard,
+pub(crate) struct ShareHeartbeatResult {
+    pub(crate) result: HeartbeatResult,
     /// Partitions that must be initialized before they can be assigned.
-    pub(crate) missing: Missing,
+    pub(crate) missing: UninitializedPartitions,
 }
 
 /// Subscribed partitions that the share coordinator has not initialized.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Missing {
+pub(crate) struct UninitializedPartitions {
     /// The group epoch to initialize them with.
     pub(crate) epoch: i32,
     pub(crate) partitions: Partitions,
@@ -58,23 +58,23 @@ pub(crate) enum ShareGroupRequest {
     },
     Describe(ByteString),
     /// Records that the share coordinator has initialized these partitions.
-    Begun {
+    Initialized {
         group: ByteString,
         partitions: Partitions,
         image: Arc<MetadataImage>,
     },
     /// Starts an offset reset for an empty group. Returns the new epoch.
-    Restart(ByteString),
-    /// Fails as [`Self::Restart`] would, but neither creates nor changes the group.
+    ResetOffsets(ByteString),
+    /// Fails as [`Self::ResetOffsets`] would, but neither creates nor changes the group.
     ValidateRestart(ByteString),
     /// Starts deleting an empty group's state for some or all topics. Returns the partitions to delete from the share
     /// coordinator.
-    GiveUp {
+    DeleteState {
         group: ByteString,
         topics: Option<Vec<Uuid>>,
     },
     /// Records that the share coordinator has deleted these topics' state.
-    Forgotten {
+    StateDeleted {
         group: ByteString,
         topics: Vec<Uuid>,
     },
@@ -83,31 +83,31 @@ pub(crate) enum ShareGroupRequest {
 /// The response to a [`ShareGroupRequest`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ShareGroupResponse {
-    Heard(ShareHeard),
-    Described(DescribedShares),
-    /// The response to [`ShareGroupRequest::GiveUp`].
-    GivenUp(Partitions),
-    /// The response to [`ShareGroupRequest::Restart`].
+    Heartbeat(ShareHeartbeatResult),
+    Described(ShareGroupDescription),
+    /// The response to [`ShareGroupRequest::DeleteState`].
+    PartitionsToDelete(Partitions),
+    /// The response to [`ShareGroupRequest::ResetOffsets`].
     Epoch(i32),
     Done,
 }
 
 /// The result of a share group request.
-pub(crate) type ShareGroupAnswer = Result<ShareGroupResponse, GroupError>;
+pub(crate) type ShareGroupResult = Result<ShareGroupResponse, GroupError>;
 
 /// A member as ShareGroupDescribe shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct DescribedSharer {
+pub(crate) struct ShareMemberDescription {
     pub(crate) id: ByteString,
-    pub(crate) about: Arc<Sharer>,
-    pub(crate) share: Share,
+    pub(crate) metadata: Arc<ShareMember>,
+    pub(crate) assignment: ShareAssignment,
 }
 
 /// A group as ShareGroupDescribe shows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct DescribedShares {
+pub(crate) struct ShareGroupDescription {
     pub(crate) state: &'static str,
     pub(crate) epoch: i32,
-    pub(crate) members: Vec<DescribedSharer>,
-    pub(crate) states: States,
+    pub(crate) members: Vec<ShareMemberDescription>,
+    pub(crate) states: StatePartitions,
 }

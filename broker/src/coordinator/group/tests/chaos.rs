@@ -17,7 +17,7 @@ use super::super::shard::GroupShard;
 use super::super::state::GroupState;
 use super::show;
 use crate::coordinator::runtime::log::WriteError;
-use crate::coordinator::runtime::testing::{TestAnswer, TestShard};
+use crate::coordinator::runtime::testing::{PendingResponse, TestShard};
 
 const GROUP: &str = "g";
 const CLIENTS: usize = 5;
@@ -32,15 +32,15 @@ enum Action {
     /// Starts a client. Even-numbered clients are dynamic members and odd-numbered ones are static.
     Start(usize),
     /// Stops a client without LeaveGroup.
-    Vanish(usize),
+    Crash(usize),
     Leave(usize),
     /// Rejoins with different metadata.
     Change(usize),
     /// Skips SyncGroup after the next join.
-    Forget(usize),
+    SkipSync(usize),
     Advance(u16),
-    Hold(bool),
-    Refuse(bool),
+    StallLog(bool),
+    FailWrites(bool),
     Reload,
 }
 
@@ -48,13 +48,13 @@ fn action() -> impl Strategy<Value = Action> {
     let client = 0..CLIENTS;
     prop_oneof![
         6 => client.clone().prop_map(Action::Start),
-        3 => client.clone().prop_map(Action::Vanish),
+        3 => client.clone().prop_map(Action::Crash),
         2 => client.clone().prop_map(Action::Leave),
         2 => client.clone().prop_map(Action::Change),
-        2 => client.prop_map(Action::Forget),
+        2 => client.prop_map(Action::SkipSync),
         8 => (1_u16..12_000).prop_map(Action::Advance),
-        1 => any::<bool>().prop_map(Action::Hold),
-        1 => any::<bool>().prop_map(Action::Refuse),
+        1 => any::<bool>().prop_map(Action::StallLog),
+        1 => any::<bool>().prop_map(Action::FailWrites),
         1 => Just(Action::Reload),
     ]
 }
@@ -62,11 +62,11 @@ fn action() -> impl Strategy<Value = Action> {
 /// A client's protocol state.
 enum Stage {
     /// Needs to join.
-    Out,
-    Joining(TestAnswer<GroupResponse>),
-    Syncing(i32, TestAnswer<GroupResponse>),
+    Unjoined,
+    Joining(PendingResponse<GroupResponse>),
+    Syncing(i32, PendingResponse<GroupResponse>),
     /// Has a generation and an assignment, and heartbeats next at the given time.
-    In(i32, Bytes, Duration),
+    Stable(i32, Bytes, Duration),
 }
 
 struct Client {
@@ -75,7 +75,7 @@ struct Client {
     stage: Stage,
     /// Counts changes of metadata.
     version: usize,
-    forgets: bool,
+    skips_sync: bool,
 }
 
 impl Client {
@@ -83,20 +83,20 @@ impl Client {
         (self.number % 2 == 1).then(|| format!("i{}", self.number).into())
     }
 
-    fn poll(&mut self, world: &mut World) {
+    fn poll(&mut self, sim: &mut Simulation) {
         match &mut self.stage {
-            Stage::Out => self.join(world),
-            Stage::Joining(answer) => match answer.try_recv() {
+            Stage::Unjoined => self.join(sim),
+            Stage::Joining(response) => match response.try_recv() {
                 Ok(Ok(GroupResponse::Join(Ok(joined)))) => {
                     self.id = joined.member.clone();
-                    let leads = !joined.members.is_empty() && !joined.skip_assignment;
-                    let members = joined.members.iter().filter(|_| leads);
+                    let is_leader = !joined.members.is_empty() && !joined.skip_assignment;
+                    let members = joined.members.iter().filter(|_| is_leader);
                     let assign = |member: &ByteString| Bytes::from(format!("{member} in {}", joined.generation));
-                    let assignments = members.map(|one| (one.member.clone(), assign(&one.member))).collect();
-                    if std::mem::take(&mut self.forgets) {
-                        self.stage = Stage::In(joined.generation, Bytes::new(), world.shard.now.monotonic);
+                    let assignments = members.map(|entry| (entry.member.clone(), assign(&entry.member))).collect();
+                    if std::mem::take(&mut self.skips_sync) {
+                        self.stage = Stage::Stable(joined.generation, Bytes::new(), sim.shard.now.monotonic);
                     } else {
-                        self.sync(world, joined.generation, assignments);
+                        self.sync(sim, joined.generation, assignments);
                     }
                 }
                 Ok(Ok(GroupResponse::Join(Err(refused)))) => {
@@ -105,42 +105,42 @@ impl Client {
                         GroupError::UnknownMember | GroupError::FencedInstance => ByteString::new(),
                         _ => self.id.clone(),
                     };
-                    self.stage = Stage::Out;
+                    self.stage = Stage::Unjoined;
                 }
-                Ok(_) => self.stage = Stage::Out,
+                Ok(_) => self.stage = Stage::Unjoined,
                 Err(_) => {}
             },
-            Stage::Syncing(generation, answer) => match answer.try_recv() {
+            Stage::Syncing(generation, response) => match response.try_recv() {
                 Ok(Ok(GroupResponse::Sync(Ok(synced)))) => {
-                    self.stage = Stage::In(*generation, synced.assignment, world.shard.now.monotonic + HEARTBEAT);
+                    self.stage = Stage::Stable(*generation, synced.assignment, sim.shard.now.monotonic + HEARTBEAT);
                 }
-                Ok(Ok(GroupResponse::Sync(Err(error)))) => self.out(error),
-                Ok(_) => self.stage = Stage::Out,
+                Ok(Ok(GroupResponse::Sync(Err(error)))) => self.on_error(error),
+                Ok(_) => self.stage = Stage::Unjoined,
                 Err(_) => {}
             },
-            Stage::In(generation, _, next) if *next <= world.shard.now.monotonic => {
-                *next = world.shard.now.monotonic + HEARTBEAT;
+            Stage::Stable(generation, _, next) if *next <= sim.shard.now.monotonic => {
+                *next = sim.shard.now.monotonic + HEARTBEAT;
                 let (generation, group) = (*generation, GROUP.into());
                 let (member, instance) = (self.id.clone(), self.instance());
                 let request = HeartbeatRequest { group, member, instance, generation, image: Arc::default() };
-                let mut answer = world.shard.call(GroupRequest::Heartbeat(request));
-                if let Ok(Ok(GroupResponse::Heartbeat(Err(error)))) = answer.try_recv() {
-                    self.out(error);
+                let mut response = sim.shard.call(GroupRequest::Heartbeat(request));
+                if let Ok(Ok(GroupResponse::Heartbeat(Err(error)))) = response.try_recv() {
+                    self.on_error(error);
                 }
             }
-            Stage::In(..) => {}
+            Stage::Stable(..) => {}
         }
     }
 
-    fn out(&mut self, error: GroupError) {
+    fn on_error(&mut self, error: GroupError) {
         if matches!(error, GroupError::UnknownMember | GroupError::FencedInstance) {
             self.id = ByteString::new();
         }
-        self.stage = Stage::Out;
+        self.stage = Stage::Unjoined;
     }
 
-    fn join(&mut self, world: &mut World) {
-        world.members += 1;
+    fn join(&mut self, sim: &mut Simulation) {
+        sim.members += 1;
         let ms = |duration: Duration| i32::try_from(duration.as_millis()).expect("short");
         let metadata = show::subscription(&format!("t{}", self.version));
         let request = JoinRequest {
@@ -153,15 +153,15 @@ impl Client {
             rebalance_timeout_ms: ms(REBALANCE),
             protocol_type: "consumer".into(),
             protocols: vec![Protocol { name: "range".into(), metadata }],
-            new_member: format!("m{}", world.members).into(),
-            two_steps: self.number < 3,
-            skips_assignment: true,
+            new_member: format!("m{}", sim.members).into(),
+            requires_known_member_id: self.number < 3,
+            supports_skip_assignment: true,
             image: Arc::default(),
         };
-        self.stage = Stage::Joining(world.shard.call(GroupRequest::Join(request)));
+        self.stage = Stage::Joining(sim.shard.call(GroupRequest::Join(request)));
     }
 
-    fn sync(&mut self, world: &mut World, generation: i32, assignments: Vec<(ByteString, Bytes)>) {
+    fn sync(&mut self, sim: &mut Simulation, generation: i32, assignments: Vec<(ByteString, Bytes)>) {
         let request = SyncRequest {
             group: GROUP.into(),
             member: self.id.clone(),
@@ -172,92 +172,93 @@ impl Client {
             assignments,
             image: Arc::default(),
         };
-        self.stage = Stage::Syncing(generation, world.shard.call(GroupRequest::Sync(request)));
+        self.stage = Stage::Syncing(generation, sim.shard.call(GroupRequest::Sync(request)));
     }
 }
 
-struct World {
+struct Simulation {
     shard: TestShard<GroupShard>,
     members: usize,
 }
 
 struct Chaos {
-    world: World,
+    sim: Simulation,
     clients: BTreeMap<usize, Client>,
 }
 
 impl Chaos {
     fn new() -> Self {
-        let world = World { shard: super::shard(super::rules()), members: 0 };
-        Self { world, clients: BTreeMap::new() }
+        let sim = Simulation { shard: super::shard(super::rules()), members: 0 };
+        Self { sim, clients: BTreeMap::new() }
     }
 
     fn act(&mut self, action: Action) {
         match action {
             Action::Start(number) => {
-                let fresh = Client { number, id: ByteString::new(), stage: Stage::Out, version: 0, forgets: false };
+                let fresh =
+                    Client { number, id: ByteString::new(), stage: Stage::Unjoined, version: 0, skips_sync: false };
                 self.clients.entry(number).or_insert(fresh);
             }
-            Action::Vanish(number) => drop(self.clients.remove(&number)),
+            Action::Crash(number) => drop(self.clients.remove(&number)),
             Action::Leave(number) => {
                 if let Some(client) = self.clients.remove(&number) {
                     let leaving =
                         LeavingMember { member: client.id.clone(), instance: client.instance(), reason: None };
                     let request = GroupRequest::Leave { group: GROUP.into(), members: vec![leaving] };
-                    drop(self.world.shard.call(request));
+                    drop(self.sim.shard.call(request));
                 }
             }
             Action::Change(number) => {
                 if let Some(client) = self.clients.get_mut(&number) {
                     client.version += 1;
-                    client.stage = Stage::Out;
+                    client.stage = Stage::Unjoined;
                 }
             }
-            Action::Forget(number) => {
+            Action::SkipSync(number) => {
                 if let Some(client) = self.clients.get_mut(&number) {
-                    client.forgets = true;
+                    client.skips_sync = true;
                 }
             }
             Action::Advance(ms) => self.advance(Duration::from_millis(ms.into())),
-            Action::Hold(held) => self.world.shard.log.hold(held),
-            Action::Refuse(refused) => self.world.shard.log.refuse(refused.then_some(WriteError::Storage)),
+            Action::StallLog(held) => self.sim.shard.log.stall_commits(held),
+            Action::FailWrites(refused) => self.sim.shard.log.fail_appends(refused.then_some(WriteError::Storage)),
             Action::Reload => self.reload(),
         }
-        self.world.shard.turn();
-        super::check_replay(&self.world.shard);
+        self.sim.shard.tick();
+        super::check_replay(&self.sim.shard);
     }
 
     /// Fails over to a new coordinator. As in Kafka, it does not know which members have yet to sync and will not evict
     /// them. Clients that skipped SyncGroup therefore send it now, as real clients do immediately.
     fn reload(&mut self) {
-        self.world.shard.reload();
+        self.sim.shard.reload();
         for client in self.clients.values_mut() {
-            if let Stage::In(generation, assignment, _) = &client.stage
+            if let Stage::Stable(generation, assignment, _) = &client.stage
                 && assignment.is_empty()
             {
-                client.sync(&mut self.world, *generation, Vec::new());
+                client.sync(&mut self.sim, *generation, Vec::new());
             }
         }
     }
 
     fn advance(&mut self, by: Duration) {
-        let until = self.world.shard.now.monotonic + by;
-        while self.world.shard.now.monotonic < until {
+        let until = self.sim.shard.now.monotonic + by;
+        while self.sim.shard.now.monotonic < until {
             for client in self.clients.values_mut() {
-                client.poll(&mut self.world);
+                client.poll(&mut self.sim);
             }
-            self.world.shard.advance(POLL.min(until - self.world.shard.now.monotonic));
+            self.sim.shard.advance(POLL.min(until - self.sim.shard.now.monotonic));
         }
     }
 
     /// Checks that the group stabilizes within twice the rebalance timeout after the last fault.
-    fn check_it_settles(&mut self) {
-        self.act(Action::Hold(false));
-        self.act(Action::Refuse(false));
-        self.clients.values_mut().for_each(|client| client.forgets = false);
+    fn check_convergence(&mut self) {
+        self.act(Action::StallLog(false));
+        self.act(Action::FailWrites(false));
+        self.clients.values_mut().for_each(|client| client.skips_sync = false);
         self.advance(2 * REBALANCE);
-        super::check_replay(&self.world.shard);
-        let Some(group) = self.world.shard.machine().groups.get(GROUP) else {
+        super::check_replay(&self.sim.shard);
+        let Some(group) = self.sim.shard.machine().groups.get(GROUP) else {
             assert!(self.clients.is_empty(), "clients are running but the group does not exist");
             return;
         };
@@ -270,7 +271,7 @@ impl Chaos {
         assert_eq!(members.len(), self.clients.len(), "group members do not match the running clients");
         assert!(group.leader.as_ref().is_some_and(|leader| members.contains(leader)), "the leader is not a member");
         for client in self.clients.values() {
-            let Stage::In(generation, assignment, _) = &client.stage else {
+            let Stage::Stable(generation, assignment, _) = &client.stage else {
                 panic!("client {} has not joined", client.number)
             };
             assert_eq!(*generation, group.generation, "client {} is in a different generation", client.number);
@@ -295,16 +296,16 @@ proptest! {
         for action in actions {
             chaos.act(action);
         }
-        chaos.check_it_settles();
+        chaos.check_convergence();
     }
 }
 
 /// Regression test for a case the property test found, in which a client that skipped SyncGroup waited forever.
 #[test]
-fn who_has_not_asked_before_the_coordinator_moves_asks_the_next_one() {
+fn unsynced_member_syncs_with_the_new_coordinator() {
     let mut chaos = Chaos::new();
-    for action in [Action::Start(1), Action::Start(4), Action::Forget(4), Action::Advance(6001), Action::Reload] {
+    for action in [Action::Start(1), Action::Start(4), Action::SkipSync(4), Action::Advance(6001), Action::Reload] {
         chaos.act(action);
     }
-    chaos.check_it_settles();
+    chaos.check_convergence();
 }

@@ -18,32 +18,32 @@ use super::super::error::GroupError;
 use super::super::request::{
     GroupRequest, GroupResponse, HeartbeatRequest, JoinRequest, Joined, JoinedMember, Protocol, SyncRequest,
 };
-use super::consumers::{GROUP, HEARTBEAT, REBALANCE_MS, World};
-use crate::coordinator::runtime::testing::TestAnswer;
+use super::consumers::{GROUP, HEARTBEAT, REBALANCE_MS, Simulation};
+use crate::coordinator::runtime::testing::PendingResponse;
 
 const SESSION_MS: i32 = 45_000;
 
 /// A client's protocol state.
 enum Stage {
     /// Joins at the given time, after any eager revocation.
-    Out(Duration),
-    Joining(TestAnswer<GroupResponse>),
-    Syncing(TestAnswer<GroupResponse>),
+    Unjoined(Duration),
+    Joining(PendingResponse<GroupResponse>),
+    Syncing(PendingResponse<GroupResponse>),
     /// Revoking partitions. Owns only this assignment from the given time.
-    Letting(Partitions, Duration),
+    Revoking(Partitions, Duration),
     /// Has its assignment, and heartbeats next at the given time.
-    In(Duration),
+    Stable(Duration),
 }
 
 pub(super) struct ClassicClient {
     number: usize,
     pub(super) id: ByteString,
-    pub(super) uses: Partitions,
-    pub(super) slowness: Duration,
+    pub(super) owned: Partitions,
+    pub(super) revoke_delay: Duration,
     cooperative: bool,
     generation: i32,
     /// The metadata index this client last assigned for as leader.
-    led: Option<i64>,
+    assigned_for: Option<i64>,
     stage: Stage,
 }
 
@@ -52,12 +52,12 @@ impl ClassicClient {
         Self {
             number,
             id: ByteString::new(),
-            uses: Partitions::new(),
-            slowness: Duration::ZERO,
+            owned: Partitions::new(),
+            revoke_delay: Duration::ZERO,
             cooperative,
             generation: -1,
-            led: None,
-            stage: Stage::Out(Duration::ZERO),
+            assigned_for: None,
+            stage: Stage::Unjoined(Duration::ZERO),
         }
     }
 
@@ -65,85 +65,88 @@ impl ClassicClient {
         (self.number % 2 == 1).then(|| format!("i{}", self.number).into())
     }
 
-    pub(super) fn poll(&mut self, world: &mut World) {
-        let now = world.shard.now.monotonic;
+    pub(super) fn poll(&mut self, sim: &mut Simulation) {
+        let now = sim.shard.now.monotonic;
         match &mut self.stage {
-            Stage::Out(at) if *at <= now => self.join(world),
-            Stage::Joining(answer) => match answer.try_recv() {
-                Ok(Ok(GroupResponse::Join(Ok(joined)))) => self.sync(world, &joined),
+            Stage::Unjoined(at) if *at <= now => self.join(sim),
+            Stage::Joining(response) => match response.try_recv() {
+                Ok(Ok(GroupResponse::Join(Ok(joined)))) => self.sync(sim, &joined),
                 Ok(Ok(GroupResponse::Join(Err(refused)))) if refused.error == GroupError::MemberIdRequired => {
                     self.id = refused.member;
-                    self.stage = Stage::Out(now);
+                    self.stage = Stage::Unjoined(now);
                 }
-                Ok(Ok(GroupResponse::Join(Err(refused)))) => self.out(refused.error, now),
-                Ok(_) => self.stage = Stage::Out(now),
+                Ok(Ok(GroupResponse::Join(Err(refused)))) => self.on_error(refused.error, now),
+                Ok(_) => self.stage = Stage::Unjoined(now),
                 Err(_) => {}
             },
-            Stage::Syncing(answer) => match answer.try_recv() {
+            Stage::Syncing(response) => match response.try_recv() {
                 Ok(Ok(GroupResponse::Sync(Ok(synced)))) => {
                     let goal = read(&synced.assignment);
                     let loses =
-                        self.uses.iter().any(|(topic, all)| goal.get(topic).is_none_or(|new| !all.is_subset(new)));
+                        self.owned.iter().any(|(topic, all)| goal.get(topic).is_none_or(|new| !all.is_subset(new)));
                     if loses {
-                        self.stage = Stage::Letting(goal, now + self.slowness);
+                        self.stage = Stage::Revoking(goal, now + self.revoke_delay);
                     } else {
-                        (self.uses, self.stage) = (goal, Stage::In(now + HEARTBEAT));
+                        (self.owned, self.stage) = (goal, Stage::Stable(now + HEARTBEAT));
                     }
                 }
-                Ok(Ok(GroupResponse::Sync(Err(error)))) => self.out(error, now),
-                Ok(_) => self.stage = Stage::Out(now),
+                Ok(Ok(GroupResponse::Sync(Err(error)))) => self.on_error(error, now),
+                Ok(_) => self.stage = Stage::Unjoined(now),
                 Err(_) => {}
             },
-            Stage::Letting(goal, at) if *at <= now => {
-                self.uses = std::mem::take(goal);
-                self.stage = Stage::Out(now);
+            Stage::Revoking(goal, at) if *at <= now => {
+                self.owned = std::mem::take(goal);
+                self.stage = Stage::Unjoined(now);
             }
-            Stage::In(_) if self.led.is_some_and(|led| led != world.metadata.changed_index) => {
-                self.out(GroupError::RebalanceInProgress, now);
+            Stage::Stable(_)
+                if self.assigned_for.is_some_and(|assigned_for| assigned_for != sim.metadata.changed_index) =>
+            {
+                self.on_error(GroupError::RebalanceInProgress, now);
             }
-            Stage::In(next) if *next <= now => {
+            Stage::Stable(next) if *next <= now => {
                 *next = now + HEARTBEAT;
                 let (member, instance) = (self.id.clone(), self.instance());
-                let (generation, image) = (self.generation, world.metadata.clone());
+                let (generation, image) = (self.generation, sim.metadata.clone());
                 let request = HeartbeatRequest { group: GROUP.into(), member, instance, generation, image };
-                let mut answer = world.shard.call(GroupRequest::Heartbeat(request));
-                if let Ok(Ok(GroupResponse::Heartbeat(Err(error)))) = answer.try_recv() {
-                    self.out(error, now);
+                let mut response = sim.shard.call(GroupRequest::Heartbeat(request));
+                if let Ok(Ok(GroupResponse::Heartbeat(Err(error)))) = response.try_recv() {
+                    self.on_error(error, now);
                 }
             }
-            Stage::Out(_) | Stage::Letting(..) | Stage::In(_) => {}
+            Stage::Unjoined(_) | Stage::Revoking(..) | Stage::Stable(_) => {}
         }
     }
 
     /// Schedules a rejoin, dropping any partitions and member id that the error invalidates.
-    fn out(&mut self, error: GroupError, now: Duration) {
-        let goes_on = matches!(error, GroupError::RebalanceInProgress | GroupError::Loading | GroupError::NotAvailable);
-        if !goes_on {
-            self.uses.clear();
+    fn on_error(&mut self, error: GroupError, now: Duration) {
+        let keeps_partitions =
+            matches!(error, GroupError::RebalanceInProgress | GroupError::Loading | GroupError::NotAvailable);
+        if !keeps_partitions {
+            self.owned.clear();
         }
         if matches!(error, GroupError::UnknownMember | GroupError::FencedInstance) {
             self.id = ByteString::new();
         }
-        let slow = goes_on && !self.cooperative && !self.uses.is_empty();
-        self.stage = Stage::Out(if slow { now + self.slowness } else { now });
+        let slow = keeps_partitions && !self.cooperative && !self.owned.is_empty();
+        self.stage = Stage::Unjoined(if slow { now + self.revoke_delay } else { now });
     }
 
-    fn join(&mut self, world: &mut World) {
+    fn join(&mut self, sim: &mut Simulation) {
         if !self.cooperative {
-            self.uses.clear();
+            self.owned.clear();
         }
-        self.led = None;
-        world.started += 1;
+        self.assigned_for = None;
+        sim.started += 1;
         let owned = self
-            .uses
+            .owned
             .iter()
-            .map(|(id, all)| OwnedPartition { topic: name(world, id), partitions: all.iter().copied().collect() });
-        let said = ConsumerProtocolSubscription {
+            .map(|(id, all)| OwnedPartition { topic: name(sim, id), partitions: all.iter().copied().collect() });
+        let subscription = ConsumerProtocolSubscription {
             topics: vec!["t".into(), "u".into()],
             owned_partitions: owned.collect(),
             ..Default::default()
         };
-        let metadata = encode_versioned(&said, 3).expect("short names fit");
+        let metadata = encode_versioned(&subscription, 3).expect("short names fit");
         let request = JoinRequest {
             group: GROUP.into(),
             member: self.id.clone(),
@@ -154,21 +157,21 @@ impl ClassicClient {
             rebalance_timeout_ms: REBALANCE_MS,
             protocol_type: "consumer".into(),
             protocols: vec![Protocol { name: "range".into(), metadata }],
-            new_member: format!("old{}", world.started).into(),
-            two_steps: true,
-            skips_assignment: true,
-            image: world.metadata.clone(),
+            new_member: format!("old{}", sim.started).into(),
+            requires_known_member_id: true,
+            supports_skip_assignment: true,
+            image: sim.metadata.clone(),
         };
-        self.stage = Stage::Joining(world.shard.call(GroupRequest::Join(request)));
+        self.stage = Stage::Joining(sim.shard.call(GroupRequest::Join(request)));
     }
 
-    fn sync(&mut self, world: &mut World, joined: &Joined) {
+    fn sync(&mut self, sim: &mut Simulation, joined: &Joined) {
         (self.id, self.generation) = (joined.member.clone(), joined.generation);
-        let leads = joined.leader == joined.member;
+        let is_leader = joined.leader == joined.member;
         // A leader that skips assignment does not know which metadata the existing assignment used.
-        self.led = leads.then_some(if joined.skip_assignment { -1 } else { world.metadata.changed_index });
-        let assignments = match leads && !joined.skip_assignment {
-            true => lead(&joined.members, &world.metadata),
+        self.assigned_for = is_leader.then_some(if joined.skip_assignment { -1 } else { sim.metadata.changed_index });
+        let assignments = match is_leader && !joined.skip_assignment {
+            true => assign_round_robin(&joined.members, &sim.metadata),
             false => Vec::new(),
         };
         let request = SyncRequest {
@@ -179,23 +182,23 @@ impl ClassicClient {
             protocol_type: joined.protocol_type.clone(),
             protocol: joined.protocol.clone(),
             assignments,
-            image: world.metadata.clone(),
+            image: sim.metadata.clone(),
         };
-        self.stage = Stage::Syncing(world.shard.call(GroupRequest::Sync(request)));
+        self.stage = Stage::Syncing(sim.shard.call(GroupRequest::Sync(request)));
     }
 }
 
-fn name(world: &World, id: &goatq_protocol::Uuid) -> ByteString {
-    world.metadata.topics.by_id(id).expect("topics are never deleted").name.clone()
+fn name(sim: &Simulation, id: &goatq_protocol::Uuid) -> ByteString {
+    sim.metadata.topics.by_id(id).expect("topics are never deleted").name.clone()
 }
 
 /// Assigns partitions round-robin, withholding those that another member still owns.
-fn lead(members: &[JoinedMember], metadata: &Arc<MetadataImage>) -> Vec<(ByteString, Bytes)> {
+fn assign_round_robin(members: &[JoinedMember], metadata: &Arc<MetadataImage>) -> Vec<(ByteString, Bytes)> {
     let mut owners: BTreeMap<(ByteString, i32), &ByteString> = BTreeMap::new();
     for member in members {
-        let (_, said): (_, ConsumerProtocolSubscription) =
+        let (_, subscription): (_, ConsumerProtocolSubscription) =
             decode_versioned(member.metadata.clone()).expect("test clients send valid subscriptions");
-        for topic in said.owned_partitions {
+        for topic in subscription.owned_partitions {
             owners.extend(
                 topic.partitions.into_iter().map(|partition| ((topic.topic.clone(), partition), &member.member)),
             );
@@ -203,13 +206,14 @@ fn lead(members: &[JoinedMember], metadata: &Arc<MetadataImage>) -> Vec<(ByteStr
     }
     let topics = metadata.topics.iter().map(|topic| (topic.name.clone(), topic.partition_count()));
     let topics: BTreeMap<ByteString, i32> = topics.collect();
-    let places = topics.iter().flat_map(|(topic, count)| (0..*count).map(move |partition| (topic.clone(), partition)));
+    let all_partitions =
+        topics.iter().flat_map(|(topic, count)| (0..*count).map(move |partition| (topic.clone(), partition)));
     let mut assigned: BTreeMap<&ByteString, BTreeMap<ByteString, BTreeSet<i32>>> =
         members.iter().map(|member| (&member.member, BTreeMap::new())).collect();
-    for (place, member) in places.zip(members.iter().cycle()) {
-        let is_free = owners.get(&place).is_none_or(|owner| **owner == member.member);
+    for (topic_partition, member) in all_partitions.zip(members.iter().cycle()) {
+        let is_free = owners.get(&topic_partition).is_none_or(|owner| **owner == member.member);
         if let Some(assigned) = assigned.get_mut(&member.member).filter(|_| is_free) {
-            assigned.entry(place.0).or_default().insert(place.1);
+            assigned.entry(topic_partition.0).or_default().insert(topic_partition.1);
         }
     }
     let encode = |(member, topics): (&ByteString, BTreeMap<ByteString, BTreeSet<i32>>)| {
@@ -227,5 +231,5 @@ fn read(assignment: &Bytes) -> Partitions {
     }
     let (_, read): (_, ConsumerProtocolAssignment) = decode_versioned(assignment.clone()).expect("a valid assignment");
     let topics = read.assigned_partitions.into_iter();
-    topics.map(|one| (super::topic_id(&one.topic), one.partitions.into_iter().collect())).collect()
+    topics.map(|entry| (super::topic_id(&entry.topic), entry.partitions.into_iter().collect())).collect()
 }

@@ -13,12 +13,12 @@ use proptest::prelude::*;
 use super::super::consumer::Partitions;
 use super::super::error::GroupError;
 use super::super::request::{
-    ConsumerHeartbeat, ConsumerLeave, GroupRequest, GroupResponse, Heard, LeavingMember, TopicFilter,
+    ConsumerHeartbeat, ConsumerLeave, GroupRequest, GroupResponse, HeartbeatResult, LeavingMember, TopicFilter,
 };
 use super::super::shard::GroupShard;
 use super::classic_client::ClassicClient;
 use crate::coordinator::runtime::log::WriteError;
-use crate::coordinator::runtime::testing::{TestAnswer, TestShard};
+use crate::coordinator::runtime::testing::{PendingResponse, TestShard};
 
 pub(super) const GROUP: &str = "g";
 const CLIENTS: usize = 4;
@@ -32,15 +32,15 @@ enum Action {
     /// Starts a client, on the classic protocol if the flag is set. Odd-numbered clients are static members.
     Start(usize, bool),
     /// Stops a client without leaving the group.
-    Vanish(usize),
+    Crash(usize),
     Leave(usize),
     /// Sets how long a client takes to revoke partitions.
     Slow(usize, u16),
     /// Adds this many partitions to topic `t`.
     Grow(i32),
     Advance(u16),
-    Hold(bool),
-    Refuse(bool),
+    StallLog(bool),
+    FailWrites(bool),
     Reload,
 }
 
@@ -48,13 +48,13 @@ fn action() -> impl Strategy<Value = Action> {
     let client = 0..CLIENTS;
     prop_oneof![
         6 => (client.clone(), any::<bool>()).prop_map(|(client, classic)| Action::Start(client, classic)),
-        2 => client.clone().prop_map(Action::Vanish),
+        2 => client.clone().prop_map(Action::Crash),
         3 => client.clone().prop_map(Action::Leave),
         2 => (client, 0_u16..9_000).prop_map(|(client, ms)| Action::Slow(client, ms)),
         1 => (1..4).prop_map(Action::Grow),
         8 => (1_u16..12_000).prop_map(Action::Advance),
-        1 => any::<bool>().prop_map(Action::Hold),
-        1 => any::<bool>().prop_map(Action::Refuse),
+        1 => any::<bool>().prop_map(Action::StallLog),
+        1 => any::<bool>().prop_map(Action::FailWrites),
         1 => Just(Action::Reload),
     ]
 }
@@ -64,15 +64,15 @@ struct Client {
     number: usize,
     id: ByteString,
     epoch: i32,
-    uses: Partitions,
+    owned: Partitions,
     /// The assignment being reconciled, and the time at which revocation completes.
     goal: Option<(Partitions, Duration)>,
-    slowness: Duration,
+    revoke_delay: Duration,
     /// Whether the next heartbeat is a full one.
     full: bool,
     /// Whether the next heartbeat reports the owned partitions.
-    news: bool,
-    answer: Option<TestAnswer<GroupResponse>>,
+    report_owned: bool,
+    response: Option<PendingResponse<GroupResponse>>,
     next: Duration,
 }
 
@@ -82,12 +82,12 @@ impl Client {
             number,
             id: format!("m{id}").into(),
             epoch: 0,
-            uses: Partitions::new(),
+            owned: Partitions::new(),
             goal: None,
-            slowness: Duration::ZERO,
+            revoke_delay: Duration::ZERO,
             full: true,
-            news: true,
-            answer: None,
+            report_owned: true,
+            response: None,
             next: Duration::ZERO,
         }
     }
@@ -96,38 +96,38 @@ impl Client {
         (self.number % 2 == 1).then(|| format!("i{}", self.number).into())
     }
 
-    fn poll(&mut self, world: &mut World) {
-        let now = world.shard.now.monotonic;
-        if let Some(answer) = &mut self.answer {
-            match answer.try_recv() {
-                Ok(Ok(GroupResponse::ConsumerHeartbeat(result))) => self.hear(result, now),
+    fn poll(&mut self, sim: &mut Simulation) {
+        let now = sim.shard.now.monotonic;
+        if let Some(response) = &mut self.response {
+            match response.try_recv() {
+                Ok(Ok(GroupResponse::ConsumerHeartbeat(result))) => self.on_response(result, now),
                 // The heartbeat's outcome is unknown.
                 Ok(_) => self.full = true,
                 Err(_) => return,
             }
-            self.answer = None;
+            self.response = None;
         }
         if let Some((goal, _)) = self.goal.take_if(|(_, ready)| *ready <= now) {
-            (self.uses, self.news, self.next) = (goal, true, now);
+            (self.owned, self.report_owned, self.next) = (goal, true, now);
         }
         if self.next <= now {
             self.next = now + HEARTBEAT;
-            self.answer = Some(world.shard.call(GroupRequest::ConsumerHeartbeat(self.heartbeat(&world.metadata))));
+            self.response = Some(sim.shard.call(GroupRequest::ConsumerHeartbeat(self.heartbeat(&sim.metadata))));
         }
     }
 
-    fn hear(&mut self, result: Result<Heard, GroupError>, now: Duration) {
+    fn on_response(&mut self, result: Result<HeartbeatResult, GroupError>, now: Duration) {
         match result {
-            Ok(heard) => {
-                self.epoch = heard.epoch;
-                if let Some(goal) = heard.assignment {
-                    self.goal = Some((goal, now + self.slowness));
+            Ok(reply) => {
+                self.epoch = reply.epoch;
+                if let Some(goal) = reply.assignment {
+                    self.goal = Some((goal, now + self.revoke_delay));
                 }
             }
             Err(GroupError::UnreleasedInstance) => self.full = true,
             Err(_) => {
                 (self.epoch, self.full, self.goal) = (0, true, None);
-                self.uses.clear();
+                self.owned.clear();
             }
         }
     }
@@ -136,7 +136,7 @@ impl Client {
         // Defer full heartbeats while revoking.
         let full = self.epoch == 0 || (self.goal.is_none() && std::mem::take(&mut self.full));
         // Do not report owned partitions while revoking.
-        let news = (std::mem::take(&mut self.news) || full) && (self.goal.is_none() || self.epoch == 0);
+        let report_owned = (std::mem::take(&mut self.report_owned) || full) && (self.goal.is_none() || self.epoch == 0);
         ConsumerHeartbeat {
             group: GROUP.into(),
             member: self.id.clone(),
@@ -151,14 +151,14 @@ impl Client {
             describable: TopicFilter::default(),
             assignor: None,
             classic: None,
-            held: news.then(|| self.uses.clone()),
-            times: super::TIMES,
+            owned: report_owned.then(|| self.owned.clone()),
+            timeouts: super::TIMEOUTS,
             image: metadata.clone(),
         }
     }
 }
 
-pub(super) struct World {
+pub(super) struct Simulation {
     pub(super) shard: TestShard<GroupShard>,
     pub(super) metadata: Arc<MetadataImage>,
     partitions: i32,
@@ -166,23 +166,23 @@ pub(super) struct World {
 }
 
 /// A client of either protocol.
-enum Party {
+enum AnyClient {
     Consumer(Client),
     Classic(ClassicClient),
 }
 
-impl Party {
-    fn uses(&self) -> &Partitions {
+impl AnyClient {
+    fn owned(&self) -> &Partitions {
         match self {
-            Self::Consumer(client) => &client.uses,
-            Self::Classic(client) => &client.uses,
+            Self::Consumer(client) => &client.owned,
+            Self::Classic(client) => &client.owned,
         }
     }
 
-    fn poll(&mut self, world: &mut World) {
+    fn poll(&mut self, sim: &mut Simulation) {
         match self {
-            Self::Consumer(client) => client.poll(world),
-            Self::Classic(client) => client.poll(world),
+            Self::Consumer(client) => client.poll(sim),
+            Self::Classic(client) => client.poll(sim),
         }
     }
 
@@ -191,8 +191,8 @@ impl Party {
         match self {
             Self::Consumer(client) => {
                 let instance = client.instance();
-                let returns = instance.is_some();
-                GroupRequest::ConsumerLeave(ConsumerLeave { group, member: client.id, instance, returns })
+                let is_temporary = instance.is_some();
+                GroupRequest::ConsumerLeave(ConsumerLeave { group, member: client.id, instance, is_temporary })
             }
             Self::Classic(client) => {
                 let leaving = LeavingMember { instance: client.instance(), member: client.id, reason: None };
@@ -203,8 +203,8 @@ impl Party {
 }
 
 struct Chaos {
-    world: World,
-    clients: BTreeMap<usize, Party>,
+    sim: Simulation,
+    clients: BTreeMap<usize, AnyClient>,
     /// Whether classic protocol clients revoke cooperatively.
     cooperative: bool,
 }
@@ -212,63 +212,63 @@ struct Chaos {
 impl Chaos {
     fn new(cooperative: bool) -> Self {
         let shard = super::shard(super::rules());
-        let mut world = World { shard, metadata: Arc::default(), partitions: 5, started: 0 };
-        world.look_around();
-        Self { world, clients: BTreeMap::new(), cooperative }
+        let mut sim = Simulation { shard, metadata: Arc::default(), partitions: 5, started: 0 };
+        sim.update_metadata();
+        Self { sim, clients: BTreeMap::new(), cooperative }
     }
 
     fn act(&mut self, action: Action) {
         match action {
             Action::Start(number, classic) => {
-                self.world.started += 1;
+                self.sim.started += 1;
                 self.clients.entry(number).or_insert_with(|| match classic {
-                    true => Party::Classic(ClassicClient::new(number, self.cooperative)),
-                    false => Party::Consumer(Client::new(number, self.world.started)),
+                    true => AnyClient::Classic(ClassicClient::new(number, self.cooperative)),
+                    false => AnyClient::Consumer(Client::new(number, self.sim.started)),
                 });
             }
-            Action::Vanish(number) => drop(self.clients.remove(&number)),
+            Action::Crash(number) => drop(self.clients.remove(&number)),
             Action::Leave(number) => {
                 if let Some(client) = self.clients.remove(&number) {
-                    drop(self.world.shard.call(client.leave()));
+                    drop(self.sim.shard.call(client.leave()));
                 }
             }
             Action::Slow(number, ms) => {
-                let slowness = Duration::from_millis(ms.into());
+                let revoke_delay = Duration::from_millis(ms.into());
                 match self.clients.get_mut(&number) {
-                    Some(Party::Consumer(client)) => client.slowness = slowness,
-                    Some(Party::Classic(client)) => client.slowness = slowness,
+                    Some(AnyClient::Consumer(client)) => client.revoke_delay = revoke_delay,
+                    Some(AnyClient::Classic(client)) => client.revoke_delay = revoke_delay,
                     None => {}
                 }
             }
             Action::Grow(by) => {
-                self.world.partitions += by;
-                self.world.look_around();
+                self.sim.partitions += by;
+                self.sim.update_metadata();
             }
             Action::Advance(ms) => self.advance(Duration::from_millis(ms.into())),
-            Action::Hold(held) => self.world.shard.log.hold(held),
-            Action::Refuse(refused) => self.world.shard.log.refuse(refused.then_some(WriteError::Storage)),
-            Action::Reload => self.world.shard.reload(),
+            Action::StallLog(held) => self.sim.shard.log.stall_commits(held),
+            Action::FailWrites(refused) => self.sim.shard.log.fail_appends(refused.then_some(WriteError::Storage)),
+            Action::Reload => self.sim.shard.reload(),
         }
-        self.world.shard.turn();
-        super::check_replay(&self.world.shard);
+        self.sim.shard.tick();
+        super::check_replay(&self.sim.shard);
     }
 
     fn advance(&mut self, by: Duration) {
-        let until = self.world.shard.now.monotonic + by;
-        while self.world.shard.now.monotonic < until {
+        let until = self.sim.shard.now.monotonic + by;
+        while self.sim.shard.now.monotonic < until {
             for client in self.clients.values_mut() {
-                client.poll(&mut self.world);
+                client.poll(&mut self.sim);
             }
-            self.check_use();
-            self.world.shard.advance(POLL.min(until - self.world.shard.now.monotonic));
+            self.check_ownership();
+            self.sim.shard.advance(POLL.min(until - self.sim.shard.now.monotonic));
         }
     }
 
     /// Checks that no partition has two owners, and returns all owned partitions.
-    fn check_use(&self) -> BTreeSet<(u8, i32)> {
+    fn check_ownership(&self) -> BTreeSet<(u8, i32)> {
         let mut used = BTreeSet::new();
         for (number, client) in &self.clients {
-            for (topic, partitions) in client.uses() {
+            for (topic, partitions) in client.owned() {
                 for partition in partitions {
                     let first = used.insert((topic.0[15], *partition));
                     assert!(first, "partition {partition} of {topic:?} has two owners; the second is client {number}");
@@ -279,10 +279,10 @@ impl Chaos {
     }
 
     fn check_it_settles(&mut self) {
-        self.act(Action::Hold(false));
-        self.act(Action::Refuse(false));
+        self.act(Action::StallLog(false));
+        self.act(Action::FailWrites(false));
         self.advance(Duration::from_secs(120));
-        let machine = self.world.shard.machine();
+        let machine = self.sim.shard.machine();
         let (consumers, classic) = (machine.consumers.get(GROUP), machine.groups.get(GROUP));
         let consumers = consumers.map(|group| (group.state().name(), group.member_count()));
         let Some((state, members)) = classic.map(|group| (group.state.name(), group.member_count())).or(consumers)
@@ -295,23 +295,23 @@ impl Chaos {
         if members == 0 {
             return;
         }
-        let is_classic = self.clients.values().all(|client| matches!(client, Party::Classic(_)));
+        let is_classic = self.clients.values().all(|client| matches!(client, AnyClient::Classic(_)));
         assert_eq!(classic.is_some(), is_classic, "the group type must match its members' protocols");
-        let all = usize::try_from(self.world.partitions + 2).expect("not negative");
-        assert_eq!(self.check_use().len(), all, "every partition must have an owner");
+        let all = usize::try_from(self.sim.partitions + 2).expect("not negative");
+        assert_eq!(self.check_ownership().len(), all, "every partition must have an owner");
         for (number, client) in &self.clients {
-            let uses = client.uses().values().map(BTreeSet::len).sum::<usize>();
+            let owned = client.owned().values().map(BTreeSet::len).sum::<usize>();
             let share = all / self.clients.len();
             assert!(
-                (share..=all.div_ceil(self.clients.len())).contains(&uses),
-                "client {number} owns {uses} of {all} partitions"
+                (share..=all.div_ceil(self.clients.len())).contains(&owned),
+                "client {number} owns {owned} of {all} partitions"
             );
         }
     }
 }
 
-impl World {
-    fn look_around(&mut self) {
+impl Simulation {
+    fn update_metadata(&mut self) {
         let topics = [("t".to_owned(), self.partitions), ("u".to_owned(), 2)];
         self.metadata = super::metadata(&topics, self.metadata.changed_index + 1);
     }

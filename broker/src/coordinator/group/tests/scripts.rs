@@ -20,7 +20,7 @@ use super::super::request::{
 use super::super::shard::GroupShard;
 use super::{sharing, show};
 use crate::coordinator::runtime::log::WriteError;
-use crate::coordinator::runtime::testing::{TestAnswer, TestShard};
+use crate::coordinator::runtime::testing::{PendingResponse, TestShard};
 use crate::partition::{ProducerEpoch, TxnEnd, TxnWriter};
 use crate::script_args::Args;
 
@@ -37,7 +37,7 @@ fn scripts() {
 
 struct Script {
     shard: TestShard<GroupShard>,
-    waiting: VecDeque<(String, TestAnswer<GroupResponse>)>,
+    waiting: VecDeque<(String, PendingResponse<GroupResponse>)>,
     shown: usize,
     /// Counter for generating member ids.
     members: usize,
@@ -62,8 +62,8 @@ impl Args {
     /// Parses `topic/partition` items, each with an optional `:suffix`.
     pub(super) fn partitions(&self, name: &str) -> Vec<(ByteString, i32, String)> {
         let parse = |item: String| {
-            let (place, rest) = item.split_once(':').unwrap_or((&item, ""));
-            let (topic, partition) = place.split_once('/').expect("topic/partition");
+            let (topic_partition, rest) = item.split_once(':').unwrap_or((&item, ""));
+            let (topic, partition) = topic_partition.split_once('/').expect("topic/partition");
             (topic.into(), partition.parse().expect("a partition"), rest.to_owned())
         };
         self.texts(name).into_iter().map(parse).collect()
@@ -103,8 +103,8 @@ impl Script {
     fn line(&mut self, line: &str) -> Vec<String> {
         let (directive, args) = Args::parse(line);
         self.step(&directive, &args);
-        assert!(args.left_over().is_empty(), "unused arguments: {:?}", args.left_over());
-        self.shard.turn();
+        assert!(args.unused().is_empty(), "unused arguments: {:?}", args.unused());
+        self.shard.tick();
         super::check_replay(&self.shard);
         let mut lines = Vec::new();
         for batch in self.shard.log.batches_from(self.shown) {
@@ -112,10 +112,10 @@ impl Script {
             self.shown += 1;
         }
         let waiting = std::mem::take(&mut self.waiting);
-        for (name, mut answer) in waiting {
-            match answer.try_recv() {
-                Ok(answer) => lines.push(format!("{name}: {}", show::answer(answer))),
-                Err(_) => self.waiting.push_back((name, answer)),
+        for (name, mut response) in waiting {
+            match response.try_recv() {
+                Ok(response) => lines.push(format!("{name}: {}", show::format_response(response))),
+                Err(_) => self.waiting.push_back((name, response)),
             }
         }
         lines
@@ -126,13 +126,13 @@ impl Script {
             "rules" => self.change_rules(args),
             "advance" => self.shard.advance(Duration::from_millis(args.or("ms", 0))),
             "reload" => self.shard.reload(),
-            "hold" => self.shard.log.hold(true),
-            "release" => self.shard.log.hold(false),
-            "refuse" => self.shard.log.refuse(Some(match args.or("with", "storage".to_owned()).as_str() {
+            "hold" => self.shard.log.stall_commits(true),
+            "release" => self.shard.log.stall_commits(false),
+            "refuse" => self.shard.log.fail_appends(Some(match args.or("with", "storage".to_owned()).as_str() {
                 "too-large" => WriteError::TooLarge,
                 _ => WriteError::Storage,
             })),
-            "accept" => self.shard.log.refuse(None),
+            "accept" => self.shard.log.fail_appends(None),
             "end-transaction" => self.end_transaction(args),
             "topics" => {
                 let topics = args.texts("are").into_iter().map(|topic| {
@@ -187,12 +187,12 @@ impl Script {
             }
             "delete-offsets" => GroupRequest::DeleteOffsets { group, topics: args.topics("topics") },
             "delete-groups" => GroupRequest::DeleteGroups(args.texts("groups").into_iter().map(Into::into).collect()),
-            "beat" => GroupRequest::ConsumerHeartbeat(self.beat(group, args)),
+            "beat" => GroupRequest::ConsumerHeartbeat(self.consumer_heartbeat(group, args)),
             "go" => GroupRequest::ConsumerLeave(ConsumerLeave {
                 group,
                 member: args.text("id").unwrap_or_default(),
                 instance: args.text("instance"),
-                returns: args.has("for-a-while"),
+                is_temporary: args.has("for-a-while"),
             }),
             "describe-consumers" => GroupRequest::DescribeConsumers(group),
             "describe" => GroupRequest::Describe(group),
@@ -209,11 +209,11 @@ impl Script {
     }
 
     /// Builds a consumer group heartbeat. A join sends all fields, and later heartbeats only the changes.
-    fn beat(&self, group: ByteString, args: &Args) -> ConsumerHeartbeat {
+    fn consumer_heartbeat(&self, group: ByteString, args: &Args) -> ConsumerHeartbeat {
         let epoch = args.or("epoch", 0);
         let topics = args.has("topics").then(|| args.texts("topics").into_iter().map(Into::into).collect());
-        let held = args.has("held") || epoch == 0;
-        let held = held.then(|| args.by_topic("held"));
+        let owned = args.has("held") || epoch == 0;
+        let owned = owned.then(|| args.by_topic("held"));
         let denied = args.texts("denied");
         ConsumerHeartbeat {
             group,
@@ -229,8 +229,8 @@ impl Script {
             describable: TopicFilter::new(move |topic| !denied.iter().any(|name| name == topic)),
             assignor: args.text("assignor"),
             classic: None,
-            held,
-            times: super::TIMES,
+            owned,
+            timeouts: super::TIMEOUTS,
             image: self.metadata.clone(),
         }
     }
@@ -242,9 +242,12 @@ impl Script {
         let instance = args.text("instance");
         let protocol_type = args.text("type").unwrap_or_else(|| "consumer".into());
         let protocols = args.texts("protocols").into_iter().map(|offer| {
-            let (name, said) = offer.split_once(':').unwrap_or((&offer, "t"));
-            let metadata =
-                if protocol_type == *"consumer" { show::subscription(said) } else { Bytes::from(said.to_owned()) };
+            let (name, payload) = offer.split_once(':').unwrap_or((&offer, "t"));
+            let metadata = if protocol_type == *"consumer" {
+                show::subscription(payload)
+            } else {
+                Bytes::from(payload.to_owned())
+            };
             Protocol { name: name.into(), metadata }
         });
         let protocols = protocols.collect();
@@ -263,8 +266,8 @@ impl Script {
             protocol_type,
             protocols,
             new_member,
-            two_steps: version >= 4,
-            skips_assignment: version >= 9,
+            requires_known_member_id: version >= 4,
+            supports_skip_assignment: version >= 9,
             image: self.metadata.clone(),
         })
     }
@@ -327,6 +330,6 @@ fn commit(group: ByteString, args: &Args) -> GroupRequest {
         instance: args.text("instance"),
         generation: args.or("generation", -1),
         retention_ms: args.get("retention"),
-        knows_group_not_found: args.or("version", 9) >= 9,
+        supports_group_not_found: args.or("version", 9) >= 9,
     })
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytestring::ByteString;
 use goatq_controller::image::MetadataImage;
 
-use super::super::share::request::{ShareGroupAnswer, ShareGroupRequest, ShareGroupResponse, ShareHeartbeat};
-use super::super::share::{Change, States};
+use super::super::share::request::{ShareGroupRequest, ShareGroupResponse, ShareGroupResult, ShareHeartbeat};
+use super::super::share::{Change, StatePartitions};
 use super::show::partitions;
 use crate::script_args::Args;
 
@@ -26,28 +26,30 @@ pub(super) fn request(
             client_id: "c".into(),
             client_host: "/host".into(),
             topics: args.has("topics").then(|| args.texts("topics").into_iter().map(Into::into).collect()),
-            times: super::TIMES,
+            timeouts: super::TIMEOUTS,
             image: image.clone(),
         }),
         "stop-sharing" => ShareGroupRequest::Leave { group, member: args.text("id").expect("a member id") },
         "describe-sharers" => ShareGroupRequest::Describe(group),
-        "begun" => ShareGroupRequest::Begun { group, partitions: args.by_topic("partitions"), image: image.clone() },
-        "restart" => ShareGroupRequest::Restart(group),
-        "give-up" => ShareGroupRequest::GiveUp { group, topics: args.has("topics").then(topic_ids) },
-        "forgotten" => ShareGroupRequest::Forgotten { group, topics: topic_ids() },
+        "begun" => {
+            ShareGroupRequest::Initialized { group, partitions: args.by_topic("partitions"), image: image.clone() }
+        }
+        "restart" => ShareGroupRequest::ResetOffsets(group),
+        "give-up" => ShareGroupRequest::DeleteState { group, topics: args.has("topics").then(topic_ids) },
+        "forgotten" => ShareGroupRequest::StateDeleted { group, topics: topic_ids() },
         other => panic!("no such directive: {other}"),
     }
 }
 
-pub(super) fn answer(answer: ShareGroupAnswer) -> String {
-    match answer {
+pub(super) fn format_response(result: ShareGroupResult) -> String {
+    match result {
         Err(error) => format!("{error:?}"),
-        Ok(ShareGroupResponse::Heard(told)) => {
-            let mut line = format!("epoch {}", told.heard.epoch);
-            if let Some(assigned) = told.heard.assignment {
+        Ok(ShareGroupResponse::Heartbeat(heartbeat)) => {
+            let mut line = format!("epoch {}", heartbeat.result.epoch);
+            if let Some(assigned) = heartbeat.result.assignment {
                 line += &format!(" fetches [{}]", partitions(&assigned));
             }
-            let missing = told.missing;
+            let missing = heartbeat.missing;
             if !missing.partitions.is_empty() {
                 line += &format!(" missing [{}] in epoch {}", partitions(&missing.partitions), missing.epoch);
             }
@@ -58,13 +60,15 @@ pub(super) fn answer(answer: ShareGroupAnswer) -> String {
         }
         Ok(ShareGroupResponse::Described(group)) => {
             let members = group.members.iter().map(|member| {
-                let (id, share) = (&member.id, &member.share);
+                let (id, share) = (&member.id, &member.assignment);
                 format!("\n  {id} epoch {} fetches [{}]", share.epoch, partitions(&share.partitions))
             });
             let members: String = members.collect();
             format!("{} epoch={} {}{members}", group.state, group.epoch, states(&group.states))
         }
-        Ok(ShareGroupResponse::GivenUp(given)) => format!("to be forgotten: [{}]", partitions(&given)),
+        Ok(ShareGroupResponse::PartitionsToDelete(to_delete)) => {
+            format!("to be forgotten: [{}]", partitions(&to_delete))
+        }
         Ok(ShareGroupResponse::Epoch(epoch)) => format!("epoch {epoch}"),
         Ok(ShareGroupResponse::Done) => "done".to_owned(),
     }
@@ -74,12 +78,12 @@ pub(super) fn change(change: &Change) -> String {
     match change {
         Change::Epoch(Some((epoch, _))) => format!("epoch {epoch}"),
         Change::Epoch(None) => "ends".to_owned(),
-        Change::Member(id, Some(about)) => {
-            let topics: Vec<&str> = about.topics.iter().map(|topic| &**topic).collect();
+        Change::Member(id, Some(member)) => {
+            let topics: Vec<&str> = member.topics.iter().map(|topic| &**topic).collect();
             format!("sharer {id} subscribes to [{}]", topics.join(" "))
         }
         Change::Member(id, None) => format!("sharer {id} ends"),
-        Change::Share(id, Some(share)) => {
+        Change::Assignment(id, Some(share)) => {
             format!(
                 "{id} epoch {} after {} fetches [{}]",
                 share.epoch,
@@ -87,14 +91,14 @@ pub(super) fn change(change: &Change) -> String {
                 partitions(&share.partitions)
             )
         }
-        Change::Share(id, None) => format!("{id} fetches nothing"),
-        Change::States(Some(known)) => states(known),
-        Change::States(None) => "has begun with nothing".to_owned(),
+        Change::Assignment(id, None) => format!("{id} fetches nothing"),
+        Change::StatePartitions(Some(known)) => states(known),
+        Change::StatePartitions(None) => "has begun with nothing".to_owned(),
     }
 }
 
-fn states(states: &States) -> String {
-    let begun = states.begun.iter().map(|(topic, (_, all))| (*topic, all.clone())).collect();
-    let forgetting: Vec<&str> = states.forgetting.values().map(|name| &**name).collect();
-    format!("begun [{}] forgetting [{}]", partitions(&begun), forgetting.join(" "))
+fn states(states: &StatePartitions) -> String {
+    let initialized = states.initialized.iter().map(|(topic, (_, all))| (*topic, all.clone())).collect();
+    let deleting: Vec<&str> = states.deleting.values().map(|name| &**name).collect();
+    format!("begun [{}] forgetting [{}]", partitions(&initialized), deleting.join(" "))
 }

@@ -25,13 +25,13 @@ pub(super) fn subscription(topics: &str) -> Bytes {
 
 /// Encodes text such as `t/0+t/1` as a consumer assignment. Any other text is passed through unchanged.
 pub(super) fn assignment(text: &str) -> Bytes {
-    let place = |item: &str| {
+    let parse_partition = |item: &str| {
         let (topic, partition) = item.split_once('/')?;
         Some(AssignedPartition { topic: topic.into(), partitions: vec![partition.parse().ok()?] })
     };
-    let places: Option<Vec<_>> = text.split('+').map(place).collect();
+    let items: Option<Vec<_>> = text.split('+').map(parse_partition).collect();
     let message = |assigned_partitions| ConsumerProtocolAssignment { assigned_partitions, user_data: None };
-    places.map_or_else(
+    items.map_or_else(
         || Bytes::from(text.to_owned()),
         |all| encode_versioned(&message(all), 3).expect("short names fit"),
     )
@@ -41,8 +41,9 @@ pub(super) fn assignment(text: &str) -> Bytes {
 fn assigned(bytes: &Bytes) -> String {
     let Ok((_, read)) = decode_versioned::<ConsumerProtocolAssignment>(bytes.clone()) else { return text(bytes) };
     let topics = read.assigned_partitions.iter();
-    let places = topics.flat_map(|one| one.partitions.iter().map(|partition| format!("{}/{partition}", one.topic)));
-    places.collect::<Vec<_>>().join("+")
+    let items =
+        topics.flat_map(|entry| entry.partitions.iter().map(|partition| format!("{}/{partition}", entry.topic)));
+    items.collect::<Vec<_>>().join("+")
 }
 
 fn metadata(bytes: &Bytes) -> String {
@@ -88,15 +89,15 @@ fn fetched(topics: &[FetchedTopic]) -> String {
     if parts.is_empty() { "no offsets".to_owned() } else { parts.join(" ") }
 }
 
-pub(super) fn answer(answer: Result<GroupResponse, CallError>) -> String {
-    let response = match answer {
+pub(super) fn format_response(reply: Result<GroupResponse, CallError>) -> String {
+    let response = match reply {
         Ok(response) => response,
         Err(error) => return format!("failed: {error:?}"),
     };
     match response {
         GroupResponse::Join(Ok(joined)) => {
             let (kind, protocol) = (opt(joined.protocol_type.as_ref()), opt(joined.protocol.as_ref()));
-            let members = joined.members.iter().map(|one| format!("{}[{}]", one.member, metadata(&one.metadata)));
+            let members = joined.members.iter().map(|entry| format!("{}[{}]", entry.member, metadata(&entry.metadata)));
             let members = members.collect::<Vec<_>>().join(" ");
             let skip = if joined.skip_assignment { " skip-assignment" } else { "" };
             let (member, generation, leader) = (&joined.member, joined.generation, &joined.leader);
@@ -120,24 +121,24 @@ pub(super) fn answer(answer: Result<GroupResponse, CallError>) -> String {
         GroupResponse::Fetch(Err(error))
         | GroupResponse::ConsumerHeartbeat(Err(error))
         | GroupResponse::DescribeConsumers(Err(error)) => format!("{error:?}"),
-        GroupResponse::ConsumerHeartbeat(Ok(heard)) => {
-            let assigned = heard.assignment.map(|assigned| format!(" uses [{}]", partitions(&assigned)));
-            format!("epoch {}{}", heard.epoch, assigned.unwrap_or_default())
+        GroupResponse::ConsumerHeartbeat(Ok(heartbeat)) => {
+            let assigned = heartbeat.assignment.map(|assigned| format!(" uses [{}]", partitions(&assigned)));
+            format!("epoch {}{}", heartbeat.epoch, assigned.unwrap_or_default())
         }
         GroupResponse::DescribeConsumers(Ok(group)) => {
             let mut lines = format!(
                 "{} epoch={} assigned={} by {}",
                 group.state.name(),
                 group.epoch,
-                group.assigned_epoch,
+                group.assignment_epoch,
                 group.assignor
             );
             for member in group.members {
-                let (instance, holding) = (opt(member.about.instance.as_ref()), &member.holding);
-                let (has, wants) = (partitions(&holding.assigned), partitions(&member.target));
+                let (instance, current) = (opt(member.subscriber.instance.as_ref()), &member.current);
+                let (owned, target) = (partitions(&current.assigned), partitions(&member.target));
                 lines += &format!(
-                    "\n  {} instance={instance} epoch {} has [{has}] is to have [{wants}]",
-                    member.id, holding.epoch
+                    "\n  {} instance={instance} epoch {} has [{owned}] is to have [{target}]",
+                    member.id, current.epoch
                 );
             }
             lines
@@ -146,17 +147,18 @@ pub(super) fn answer(answer: Result<GroupResponse, CallError>) -> String {
             let mut lines = format!("{} type={} protocol={}", group.state.name(), group.protocol_type, group.protocol);
             for member in group.members {
                 let (id, instance, host) = (&member.member, opt(member.instance.as_ref()), &member.client_host);
-                let (said, got) = (metadata(&member.metadata), assigned(&member.assignment));
-                lines += &format!("\n  {id} instance={instance} {}@{host} [{said}] {got:?}", member.client_id);
+                let (subscribed, received) = (metadata(&member.metadata), assigned(&member.assignment));
+                lines +=
+                    &format!("\n  {id} instance={instance} {}@{host} [{subscribed}] {received:?}", member.client_id);
             }
             lines
         }
         GroupResponse::Describe(Err(error)) => format!("{error:?}"),
         GroupResponse::List(groups) => {
-            let groups = groups.iter().map(|one| format!("{}({},{})", one.group, one.protocol_type, one.state));
+            let groups = groups.iter().map(|entry| format!("{}({},{})", entry.group, entry.protocol_type, entry.state));
             groups.collect::<Vec<_>>().join(" ")
         }
-        GroupResponse::Share(answer) => sharing::answer(answer),
+        GroupResponse::Share(reply) => sharing::format_response(reply),
         GroupResponse::TopicsDeleted => "done".to_owned(),
     }
 }
@@ -177,22 +179,27 @@ fn change(change: &Change) -> String {
         Change::AssignedEpoch(value) => {
             format!("assigned for epoch {}", value.map_or("-".to_owned(), |epoch| epoch.to_string()))
         }
-        Change::Member(id, Some(about)) => {
-            let topics: Vec<&str> = about.topics.iter().chain(&about.pattern).map(|text| &**text).collect();
-            let classic = if about.classic.is_some() { " as a classic member" } else { "" };
+        Change::Member(id, Some(member)) => {
+            let topics: Vec<&str> = member.topics.iter().chain(&member.pattern).map(|text| &**text).collect();
+            let classic = if member.classic.is_some() { " as a classic member" } else { "" };
             format!("member {id} subscribes to [{}]{classic}", topics.join(" "))
         }
         Change::Member(id, None) => format!("member {id} ends"),
         Change::Target(id, Some(target)) => format!("{id} is to have [{}]", partitions(target)),
         Change::Target(id, None) => format!("{id} is to have nothing"),
-        Change::Holding(id, Some(held)) => {
-            let revoking = match held.revoking.is_empty() {
+        Change::CurrentAssignment(id, Some(current)) => {
+            let revoking = match current.revoking.is_empty() {
                 true => String::new(),
-                false => format!(" gives up [{}]", partitions(&held.revoking)),
+                false => format!(" gives up [{}]", partitions(&current.revoking)),
             };
-            format!("{id} epoch {} {:?} has [{}]{revoking}", held.epoch, held.state, partitions(&held.assigned))
+            format!(
+                "{id} epoch {} {:?} has [{}]{revoking}",
+                current.epoch,
+                current.state,
+                partitions(&current.assigned)
+            )
         }
-        Change::Holding(id, None) => format!("{id} has nothing"),
+        Change::CurrentAssignment(id, None) => format!("{id} has nothing"),
     }
 }
 

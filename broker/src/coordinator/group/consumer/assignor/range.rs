@@ -9,7 +9,7 @@ use goatq_protocol::Uuid;
 use super::{Assignee, Partitions};
 
 /// Tracks the division of one topic into ranges.
-struct Share {
+struct TopicRanges {
     partitions: i32,
     members: i32,
     /// Number of members that have received their range.
@@ -20,22 +20,22 @@ struct Share {
 pub(super) fn assign(mut members: Vec<Assignee<'_>>, topics: &BTreeMap<Uuid, i32>) -> BTreeMap<ByteString, Partitions> {
     // Sort static members first, by instance id, which is stable across restarts.
     members.sort_by_key(|member| (member.instance.is_none(), member.instance, member.id));
-    let mut shares: BTreeMap<Uuid, Share> = BTreeMap::new();
+    let mut by_topic: BTreeMap<Uuid, TopicRanges> = BTreeMap::new();
     for topic in members.iter().flat_map(|member| &member.topics) {
         let partitions = topics.get(topic).copied().unwrap_or(0);
-        shares.entry(*topic).or_insert(Share { partitions, members: 0, served: 0, next: 0 }).members += 1;
+        by_topic.entry(*topic).or_insert(TopicRanges { partitions, members: 0, served: 0, next: 0 }).members += 1;
     }
     let mut assigned = BTreeMap::new();
     for member in members {
-        let ranges = member.topics.iter().filter_map(|topic| Some((*topic, shares.get_mut(topic)?.take())));
+        let ranges = member.topics.iter().filter_map(|topic| Some((*topic, by_topic.get_mut(topic)?.next_range())));
         let ranges = ranges.filter(|(_, range)| !range.is_empty()).map(|(topic, range)| (topic, range.collect()));
         assigned.insert(member.id.clone(), ranges.collect());
     }
     assigned
 }
 
-impl Share {
-    fn take(&mut self) -> std::ops::Range<i32> {
+impl TopicRanges {
+    fn next_range(&mut self) -> std::ops::Range<i32> {
         // The first members each take one partition of the remainder.
         let extra = i32::from(self.served < self.partitions % self.members);
         let start = self.next;

@@ -9,83 +9,91 @@ use goatq_protocol::Uuid;
 use super::{Assignee, Partitions};
 
 /// A topic id and partition index.
-type Place = (Uuid, i32);
+type TopicIdPartition = (Uuid, i32);
 
 pub(super) fn assign(members: Vec<Assignee<'_>>, topics: &BTreeMap<Uuid, i32>) -> BTreeMap<ByteString, Partitions> {
     let all = topics.iter().flat_map(|(topic, count)| (0..*count).map(move |partition| (*topic, partition)));
-    let mut free: BTreeSet<Place> = all.collect();
-    let mut held: Vec<BTreeSet<Place>> = Vec::with_capacity(members.len());
+    let mut unassigned: BTreeSet<TopicIdPartition> = all.collect();
+    let mut assignments: Vec<BTreeSet<TopicIdPartition>> = Vec::with_capacity(members.len());
     for member in &members {
-        let before = member.before.iter().filter(|(topic, _)| member.topics.contains(topic));
+        let before = member.previous.iter().filter(|(topic, _)| member.topics.contains(topic));
         let before = before.flat_map(|(topic, partitions)| partitions.iter().map(|partition| (*topic, *partition)));
         // Drop partitions that no longer exist or that an earlier member has already kept.
-        held.push(before.filter(|place| free.remove(place)).collect());
+        assignments.push(before.filter(|topic_partition| unassigned.remove(topic_partition)).collect());
     }
     if members.windows(2).all(|pair| pair[0].topics == pair[1].topics) {
-        even_out(&mut held, free);
+        assign_homogeneous(&mut assignments, unassigned);
     } else {
-        balance(&members, &mut held, free);
+        assign_heterogeneous(&members, &mut assignments, unassigned);
     }
-    members.iter().map(|member| member.id.clone()).zip(held.into_iter().map(by_topic)).collect()
+    members.iter().map(|member| member.id.clone()).zip(assignments.into_iter().map(by_topic)).collect()
 }
 
 /// Balances identical subscriptions: members above their quota give the excess to those below it.
-fn even_out(held: &mut [BTreeSet<Place>], mut free: BTreeSet<Place>) {
-    let Some(members) = std::num::NonZeroUsize::new(held.len()) else { return };
-    let all = held.iter().map(BTreeSet::len).sum::<usize>() + free.len();
-    let (least, mut extra) = (all / members, all % members);
+fn assign_homogeneous(assignments: &mut [BTreeSet<TopicIdPartition>], mut unassigned: BTreeSet<TopicIdPartition>) {
+    let Some(members) = std::num::NonZeroUsize::new(assignments.len()) else { return };
+    let all = assignments.iter().map(BTreeSet::len).sum::<usize>() + unassigned.len();
+    let (min_quota, mut extra) = (all / members, all % members);
     // Extra partitions go first to members already above the minimum, then to the others in order.
-    let mut quotas = vec![least; held.len()];
+    let mut quotas = vec![min_quota; assignments.len()];
     for has_more in [true, false] {
-        for (quota, places) in quotas.iter_mut().zip(held.iter()) {
-            if extra > 0 && *quota == least && (places.len() > least) == has_more {
+        for (quota, assignment) in quotas.iter_mut().zip(assignments.iter()) {
+            if extra > 0 && *quota == min_quota && (assignment.len() > min_quota) == has_more {
                 *quota += 1;
                 extra -= 1;
             }
         }
     }
-    for (places, quota) in held.iter_mut().zip(&quotas) {
-        while places.len() > *quota {
-            free.extend(places.pop_last());
+    for (assignment, quota) in assignments.iter_mut().zip(&quotas) {
+        while assignment.len() > *quota {
+            unassigned.extend(assignment.pop_last());
         }
     }
-    for (places, quota) in held.iter_mut().zip(&quotas) {
-        while places.len() < *quota {
-            let Some(next) = free.pop_first() else { return };
-            places.insert(next);
+    for (assignment, quota) in assignments.iter_mut().zip(&quotas) {
+        while assignment.len() < *quota {
+            let Some(next) = unassigned.pop_first() else { return };
+            assignment.insert(next);
         }
     }
 }
 
 /// Balances differing subscriptions. Each unassigned partition goes to its least loaded subscriber. Partitions then
 /// move to subscribers with at least two fewer, until no such move remains.
-fn balance(members: &[Assignee<'_>], held: &mut [BTreeSet<Place>], free: BTreeSet<Place>) {
-    let mut wanted: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
-    for (at, member) in members.iter().enumerate() {
-        member.topics.iter().for_each(|topic| wanted.entry(*topic).or_default().push(at));
+fn assign_heterogeneous(
+    members: &[Assignee<'_>],
+    assignments: &mut [BTreeSet<TopicIdPartition>],
+    unassigned: BTreeSet<TopicIdPartition>,
+) {
+    let mut subscribers: BTreeMap<Uuid, Vec<usize>> = BTreeMap::new();
+    for (index, member) in members.iter().enumerate() {
+        member.topics.iter().for_each(|topic| subscribers.entry(*topic).or_default().push(index));
     }
-    let least = |held: &[BTreeSet<Place>], topic: &Uuid| {
-        wanted.get(topic).and_then(|who| who.iter().copied().min_by_key(|at| (held[*at].len(), *at)))
+    let least_loaded = |assignments: &[BTreeSet<TopicIdPartition>], topic: &Uuid| {
+        subscribers
+            .get(topic)
+            .and_then(|candidates| candidates.iter().copied().min_by_key(|index| (assignments[*index].len(), *index)))
     };
     // Assign the topics with the fewest subscribers first, since they are the most constrained.
-    let mut free: Vec<Place> = free.into_iter().collect();
-    free.sort_by_key(|(topic, partition)| (wanted.get(topic).map_or(0, Vec::len), *topic, *partition));
-    for place in free {
-        if let Some(at) = least(held, &place.0) {
-            held[at].insert(place);
+    let mut unassigned: Vec<TopicIdPartition> = unassigned.into_iter().collect();
+    unassigned.sort_by_key(|(topic, partition)| (subscribers.get(topic).map_or(0, Vec::len), *topic, *partition));
+    for topic_partition in unassigned {
+        if let Some(index) = least_loaded(assignments, &topic_partition.0) {
+            assignments[index].insert(topic_partition);
         }
     }
     // This terminates because each move reduces the sum of the squared assignment sizes.
     let mut moved = true;
     while std::mem::take(&mut moved) {
-        for from in 0..held.len() {
-            let topics: BTreeSet<Uuid> = held[from].iter().map(|(topic, _)| *topic).collect();
+        for from in 0..assignments.len() {
+            let topics: BTreeSet<Uuid> = assignments[from].iter().map(|(topic, _)| *topic).collect();
             for topic in topics {
-                while let Some(to) = least(held, &topic).filter(|to| held[*to].len() + 1 < held[from].len()) {
-                    let last = held[from].range((topic, i32::MIN)..=(topic, i32::MAX)).next_back().copied();
-                    let Some(place) = last else { break };
-                    held[from].remove(&place);
-                    held[to].insert(place);
+                while let Some(to) =
+                    least_loaded(assignments, &topic).filter(|to| assignments[*to].len() + 1 < assignments[from].len())
+                {
+                    let last = assignments[from].range((topic, i32::MIN)..=(topic, i32::MAX)).next_back().copied();
+                    let Some(topic_partition) = last else { break };
+                    assignments[from].remove(&topic_partition);
+                    assignments[to].insert(topic_partition);
                     moved = true;
                 }
             }
@@ -93,9 +101,9 @@ fn balance(members: &[Assignee<'_>], held: &mut [BTreeSet<Place>], free: BTreeSe
     }
 }
 
-fn by_topic(places: BTreeSet<Place>) -> Partitions {
+fn by_topic(assignment: BTreeSet<TopicIdPartition>) -> Partitions {
     let mut topics = Partitions::new();
-    for (topic, partition) in places {
+    for (topic, partition) in assignment {
         topics.entry(topic).or_default().insert(partition);
     }
     topics
