@@ -1,11 +1,8 @@
 //! Kafka API handlers: one file per API in `api/`, dispatched through a single table.
 
-mod access;
-mod acls;
 pub(crate) mod add_offsets_to_txn;
 pub(crate) mod add_partitions_to_txn;
 pub(crate) mod add_raft_voter;
-mod admin_log;
 pub(crate) mod alter_client_quotas;
 pub(crate) mod alter_configs;
 pub(crate) mod alter_partition_reassignments;
@@ -13,10 +10,7 @@ pub(crate) mod alter_replica_log_dirs;
 pub(crate) mod alter_share_group_offsets;
 pub(crate) mod alter_user_scram_credentials;
 pub(crate) mod api_versions;
-mod authorized;
-mod cluster_view;
-mod commit_offsets;
-mod config_resource;
+pub(crate) mod common;
 pub(crate) mod consumer_group_describe;
 pub(crate) mod consumer_group_heartbeat;
 pub(crate) mod create_acls;
@@ -40,15 +34,10 @@ pub(crate) mod describe_share_group_offsets;
 pub(crate) mod describe_topic_partitions;
 pub(crate) mod describe_transactions;
 pub(crate) mod describe_user_scram_credentials;
-mod distinct;
 pub(crate) mod elect_leaders;
 pub(crate) mod end_txn;
-mod enlist;
 pub(crate) mod fetch;
 pub(crate) mod find_coordinator;
-mod group_description;
-mod group_error;
-mod group_membership;
 pub(crate) mod heartbeat;
 pub(crate) mod incremental_alter_configs;
 pub(crate) mod init_producer_id;
@@ -65,34 +54,22 @@ pub(crate) mod offset_commit;
 pub(crate) mod offset_delete;
 pub(crate) mod offset_fetch;
 pub(crate) mod offset_for_leader_epoch;
-mod partition_error;
 pub(crate) mod produce;
 pub(crate) mod read_share_group_state;
 pub(crate) mod read_share_group_state_summary;
 pub(crate) mod remove_raft_voter;
 pub(crate) mod sasl_authenticate;
-mod sasl_failure;
 pub(crate) mod sasl_handshake;
 pub(crate) mod share_acknowledge;
 pub(crate) mod share_fetch;
-mod share_group;
 pub(crate) mod share_group_describe;
 pub(crate) mod share_group_heartbeat;
-mod share_response;
-mod share_state_error;
-mod share_state_request;
-mod share_states;
-mod submit;
 pub(crate) mod sync_group;
 pub(crate) mod table;
-mod topic_error;
-mod txn_error;
 pub(crate) mod txn_offset_commit;
 pub(crate) mod unregister_broker;
 pub(crate) mod unregister_controller;
 pub(crate) mod update_features;
-mod verdicts;
-mod voter_error;
 pub(crate) mod write_share_group_state;
 pub(crate) mod write_txn_markers;
 
@@ -109,10 +86,10 @@ use goatq_protocol::header::{HeaderError, RequestHeader};
 use goatq_protocol::wire::{EncodeError, Part, Response};
 use goatq_storage::log::FileRange;
 
-use crate::net::budget::Charge;
 use crate::net::{Chunk, CloseReason, ConnectionInfo, Outcome, Reply, Service, Started};
 use crate::node::Node;
-use crate::quotas::QuotaType;
+use crate::runtime::budget::Charge;
+use crate::security::quotas::QuotaType;
 
 /// Per-request context passed to a handler.
 ///

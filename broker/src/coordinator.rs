@@ -9,6 +9,7 @@
 pub(crate) mod group;
 pub(crate) mod own;
 pub(crate) mod placement;
+pub(crate) mod producer_ids;
 pub(crate) mod runtime;
 pub(crate) mod share;
 pub(crate) mod txn;

@@ -12,8 +12,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio_util::sync::CancellationToken;
 
-use crate::net::budget::MemoryBudget;
-use crate::purgatory::{Purgatory, Watch};
+use crate::runtime::budget::MemoryBudget;
+use crate::runtime::purgatory::{Purgatory, Watch};
 use session::{
     FetchContext, Finished, Kind, ReadSummary, SessionCache, SessionConfig, SessionError, SessionPartition,
     SessionRequest, SessionStats, Watches,

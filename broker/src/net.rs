@@ -1,6 +1,6 @@
 //! Listeners, connections and framing. This layer is independent of the APIs: a [`Service`] handles the frames.
 
-pub mod budget;
+mod assignments;
 pub(crate) mod client;
 pub mod close;
 pub mod connection;
@@ -9,7 +9,6 @@ pub mod frames;
 pub mod info;
 pub mod limits;
 pub mod outbox;
-mod seats;
 pub mod server;
 pub mod service;
 pub mod timer;
@@ -29,3 +28,6 @@ pub use transport::{SocketConfig, Transport};
 pub use self::DisconnectGuard as Keepsake;
 #[doc(hidden)]
 pub use self::ListenerSecurity as Entrance;
+
+#[doc(hidden)]
+pub use crate::runtime::budget;

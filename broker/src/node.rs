@@ -1,4 +1,4 @@
-//! The components of a running node that request handlers use. [`crate::assembly`] builds them.
+//! The components of a running node that request handlers use. [`crate::server::assembly`] builds them.
 
 use std::sync::Arc;
 
@@ -7,31 +7,31 @@ use goatq_controller::image::MetadataImage;
 use goatq_controller::service::SubmitError;
 use goatq_controller::service::calls::LeaderRequest;
 
-use crate::clock::Clock;
+use crate::cluster::auto_create::AutoCreate;
+use crate::cluster::inter_broker::InterBrokerClient;
+use crate::cluster::lost::LostBrokers;
+use crate::cluster::metadata::applied::AppliedMetadata;
 use crate::config::LiveConfig;
 use crate::coordinator::group::GroupCoordinator;
+use crate::coordinator::producer_ids::ProducerIds;
 use crate::coordinator::share::ShareCoordinator;
 use crate::coordinator::txn::TxnCoordinator;
-use crate::coordinator::txn::colleagues::InterBrokerClient;
 use crate::coordinator::txn::markers::Markers;
-use crate::directories::Directories;
 use crate::fetch::FetchState;
-use crate::fetcher::lost::LostBrokers;
-use crate::loggers::Loggers;
-use crate::metadata::applied::AppliedMetadata;
-use crate::metrics::Metrics;
 use crate::net::Transport;
 use crate::partition::PartitionRegistry;
-use crate::producer_ids::ProducerIds;
-use crate::purgatory::Purgatory;
-use crate::quotas::ClientQuotas;
+use crate::partition::directories::Directories;
 use crate::replication::throttle::Throttles;
-use crate::security::access::Authorizer;
+use crate::runtime::clock::Clock;
+use crate::runtime::purgatory::Purgatory;
+use crate::runtime::threads::offload::DecompressionSlots;
+use crate::runtime::threads::offload::Offload;
+use crate::security::authorizer::Authorizer;
+use crate::security::quotas::ClientQuotas;
 use crate::security::users::Users;
 use crate::share::Shares;
-use crate::threads::offload::DecompressionSlots;
-use crate::threads::offload::Offload;
-use crate::topics::auto_create::AutoCreate;
+use crate::telemetry::loggers::Loggers;
+use crate::telemetry::metrics::Metrics;
 
 /// The state available to request handlers. Shared by `Arc`.
 pub struct Node {

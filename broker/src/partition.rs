@@ -11,6 +11,7 @@
 //! later be committed with a different record.
 
 mod append;
+pub(crate) mod directories;
 mod error;
 mod handover;
 mod leading;
@@ -44,11 +45,11 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::mpsc;
 
 use crate::config::TopicConfig;
-use crate::metrics::replication::ReplicationCounts;
-use crate::metrics::topics::TopicCounts;
-use crate::purgatory::{OffsetGate, Purgatory};
 use crate::replication::follower::Follower;
 use crate::replication::leader::Leader;
+use crate::runtime::purgatory::{OffsetGate, Purgatory};
+use crate::telemetry::metrics::replication::ReplicationCounts;
+use crate::telemetry::metrics::topics::TopicCounts;
 use transactions::VerificationGuards;
 
 /// Sentinel for no leader or no leader epoch.

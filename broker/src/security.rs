@@ -3,9 +3,10 @@
 //! A listener's security protocol selects which of them apply. [`login`] holds a connection's authentication state,
 //! `users` checks credentials, and `scram` implements the exchange that verifies a password without transmitting it.
 
-pub(crate) mod access;
+pub(crate) mod authorizer;
 mod config;
 pub mod login;
+pub(crate) mod quotas;
 pub(crate) mod scram;
 pub(crate) mod tls;
 pub(crate) mod users;

@@ -2,15 +2,14 @@
 //! one member at a time.
 //!
 //! - [`partition`]: the pure state machine for record acquisition and acknowledgement.
-//! - [`runs`]: a map from offset ranges to values.
+//! - [`crate::coordinator::share::runs`]: a map from offset ranges to values.
 //! - [`session`]: share sessions, also pure.
-//! - [`led`]: a loaded share partition, persisted through the share coordinator.
+//! - [`loaded`]: a loaded share partition, persisted through the share coordinator.
 //!
 //! `coordinator::group::share` manages membership, and `coordinator::share` stores the durable state.
 
-pub(crate) mod led;
+pub(crate) mod loaded;
 pub(crate) mod partition;
-pub(crate) mod runs;
 pub(crate) mod session;
 #[cfg(test)]
 mod tests;
@@ -25,14 +24,14 @@ use tokio::sync::OnceCell;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::clock::Clock;
 use crate::config::group::ShareRules;
 use crate::coordinator::share::ShareCoordinator;
 use crate::coordinator::share::error::ShareStateError;
 use crate::coordinator::share::state::ShareKey;
-use crate::metrics::shares::ShareMetrics;
 use crate::partition::Partition;
-use led::LoadedSharePartition;
+use crate::runtime::clock::Clock;
+use crate::telemetry::metrics::shares::ShareMetrics;
+use loaded::LoadedSharePartition;
 use session::{SessionError, Sessions, ShareSessionRequest};
 
 /// Manages the share partitions and share sessions of this node.

@@ -25,16 +25,16 @@ use bytestring::ByteString;
 
 use crate::image::MetadataImage;
 
-mod even;
+mod rebalance;
 mod repair;
+mod schedule;
 mod settings;
 mod state;
 #[cfg(test)]
 mod tests;
-mod turns;
 
+pub use schedule::{BalanceSchedule, DueWork};
 pub use settings::{BalanceMode, BalanceSettings, DRAIN, drained};
-pub use turns::{BalanceSchedule, DueWork};
 
 use state::State;
 
@@ -276,9 +276,9 @@ pub fn plan(load: &Load, goals: Goals, limits: &Limits) -> Plan {
     repair::evacuate_brokers(&mut state);
     if goals == Goals::Even {
         repair::spread_over_racks(&mut state);
-        even::replicas(&mut state);
-        even::bytes(&mut state);
-        even::leaders(&mut state);
+        rebalance::replicas(&mut state);
+        rebalance::bytes(&mut state);
+        rebalance::leaders(&mut state);
     }
     state.into_plan()
 }

@@ -13,11 +13,9 @@ use std::{
 
 use bytestring::ByteString;
 use goatq_protocol::Uuid;
-use goatq_storage::{
-    group_commit::GroupCommit,
-    io::Disk,
-    log::{Log, LogResources},
-};
+use goatq_storage::commit::group_commit::GroupCommit;
+use goatq_storage::io::Disk;
+use goatq_storage::log::{Log, LogResources};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use openraft::raft::{AppendEntriesResponse, VoteResponse};
@@ -48,13 +46,13 @@ use crate::{
 
 mod balance;
 pub mod calls;
-#[cfg(feature = "planted")]
-mod deposed;
+mod disconnects;
 mod format;
 mod formation;
-mod lead;
-mod losses;
+mod leader;
 mod rejoin;
+#[cfg(feature = "planted")]
+mod stale_controller;
 mod start;
 mod status;
 pub mod voters;

@@ -13,16 +13,16 @@
 //!
 //! - [`disk`]: the image store, images and mounts, all removed on drop.
 //! - [`record`]: self-identifying records, so that anything read back can be verified.
-//! - [`book`]: the history of what the node acknowledged, and when.
+//! - [`history`]: the history of what the node acknowledged, and when.
 //! - [`load`]: the workload. [`producer`]: its producers.
-//! - [`reading`]: reads a node's contents as a client. [`check`]: compares them with the history.
+//! - [`contents`]: reads a node's contents as a client. [`check`]: compares them with the history.
 //! - [`campaign`]: runs one node on one image and checks many copies.
 
-pub mod book;
 pub mod campaign;
 pub mod check;
+pub mod contents;
 pub mod disk;
+pub mod history;
 pub mod load;
 pub mod producer;
-pub mod reading;
 pub mod record;

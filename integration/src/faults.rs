@@ -6,21 +6,21 @@
 //! up. Finally, every client must finish, and the clients' history is checked against the files of all replicas.
 //!
 //! - [`rows`]: the matrix. [`row`]: the faults, one file per family.
-//! - [`campaign`]: runs one row. [`field`]: the cluster that faults act on.
-//! - [`ground`]: the network. [`volume`]: disks. [`site`]: one node. [`system`]: the program under test, goatq or Kafka
+//! - [`campaign`]: runs one row. [`testbed`]: the cluster that faults act on.
+//! - [`network`]: the network. [`volume`]: disks. [`test_node`]: one node. [`system`]: the program under test, goatq or Kafka
 //!   as a control.
 //! - [`gaps`]: failover time as seen by clients.
-//! - [`watch`], [`second`]: clients. [`replicas`]: reads the nodes' log files.
+//! - [`driver`], [`librdkafka`]: clients. [`replicas`]: reads the nodes' log files.
 
 pub mod campaign;
-pub mod field;
+pub mod driver;
 pub mod gaps;
-pub mod ground;
+pub mod librdkafka;
+pub mod network;
 pub mod replicas;
 pub mod row;
 pub mod rows;
-pub mod second;
-pub mod site;
 pub mod system;
+pub mod test_node;
+pub mod testbed;
 pub mod volume;
-pub mod watch;

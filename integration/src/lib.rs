@@ -3,7 +3,7 @@
 //! - [`node`]: starts, kills and restarts a `goatq` process with its own port and directory.
 //! - [`cluster`]: a cluster of such nodes.
 //! - [`client`]: librdkafka helpers.
-//! - [`diary`]: captures librdkafka's log.
+//! - [`client_log`]: captures librdkafka's log.
 //! - [`workload`]: produces to a topic and tracks acknowledgements.
 //! - [`peer`]: a raw protocol connection.
 //! - [`ledger`]: checks acknowledgements against the log.
@@ -17,9 +17,9 @@
 #![allow(clippy::disallowed_methods, reason = "a harness of real processes reads files and waits in real time")]
 
 pub mod client;
+pub mod client_log;
 pub mod cluster;
 pub mod crash_image;
-pub mod diary;
 pub mod faults;
 pub mod ledger;
 pub mod node;

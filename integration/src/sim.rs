@@ -4,21 +4,21 @@
 //! (the keys of hash maps, tokio's and Raft's chances) comes from the process's own source of randomness, which the binary
 //! `goatq-sim` seeds before it begins. So that is the way to run one.
 //!
-//! - [`world`]: phases, and what strikes when. [`nemesis`]: which faults there are; [`ambush`]: one that waits for its moment; [`worn`]: what
+//! - [`simulation`]: phases, and what strikes when. [`nemesis`]: which faults there are; [`isr_race`]: one that waits for its moment; [`crash_budget`]: what
 //!   of it is borne.
 //! - [`machine`]: a disk, clocks and the node on it; `illness`: what its disk goes through; [`net`], [`clock`]: the node's seams.
 //! - [`operator`]: runs in which an operator wipes, swaps or restores disks and changes the configuration.
 //! - Clients, what they are told and the verdict on it: [`crate::traffic`].
 //! - [`invariants`]: what must be true, one file each. [`defect`]: what is broken on purpose, to see that they notice.
 
-pub mod ambush;
 pub mod clock;
+pub mod crash_budget;
 pub mod defect;
-mod illness;
+mod disk_faults;
 pub mod invariants;
+pub mod isr_race;
 pub mod machine;
 pub mod nemesis;
 pub mod net;
 pub mod operator;
-pub mod world;
-pub mod worn;
+pub mod simulation;

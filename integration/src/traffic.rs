@@ -4,12 +4,14 @@
 //! they finish: pending operations and one more of each kind must succeed, and consumers must reach the end
 //! ([`Stage::Drain`]). That all clients finish is the cluster's liveness check.
 //!
-//! - [`client`]: connections to nodes, over a [`reach`]. [`history`]: acknowledgements and reads. [`trace`]: the event
+//! - [`client`]: connections to nodes, over a [`client_env`]. [`history`]: acknowledgements and reads. [`trace`]: the event
 //!   log.
-//! - [`verdict`]: the final checks of the history and replica logs, one per file.
+//! - [`checks`]: the final checks of the history and replica logs, one per file.
 
-mod careless;
+mod best_effort;
+pub mod checks;
 pub mod client;
+pub mod client_env;
 mod committer;
 mod consumer;
 mod creator;
@@ -19,11 +21,9 @@ pub mod history;
 mod member;
 mod mover;
 mod producer;
-pub mod reach;
-mod sharer;
+mod share_consumer;
 pub mod trace;
-mod transactor;
-pub mod verdict;
+mod txn_producer;
 mod voters;
 
 use std::cell::{Cell, RefCell};
@@ -34,8 +34,8 @@ use std::time::Duration;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
+use client_env::ClientEnv;
 use history::{History, PartitionKey};
-use reach::ClientEnv;
 
 /// The topic that producers and consumers work on.
 pub const LOAD: &str = "load";
@@ -169,13 +169,13 @@ fn clients() -> Vec<(String, Client, u32, PartitionKey)> {
         let anywhere = (LOAD.to_owned(), 0);
         clients.push((name, |shared, task| optional_client(member::run, shared, task), number, anywhere.clone()));
         let name = format!("sharer-{number}");
-        clients.push((name, |shared, task| optional_client(sharer::run, shared, task), number, anywhere));
+        clients.push((name, |shared, task| optional_client(share_consumer::run, shared, task), number, anywhere));
     }
     for number in 0..2 {
         let name = format!("careless-{number}");
         clients.push((
             name,
-            |shared, task| optional_client(careless::run, shared, task),
+            |shared, task| optional_client(best_effort::run, shared, task),
             number,
             (BEST_EFFORT_TOPIC.to_owned(), 0),
         ));
@@ -183,7 +183,7 @@ fn clients() -> Vec<(String, Client, u32, PartitionKey)> {
     for number in 0..TXN_PRODUCERS {
         let name = format!("transactor-{number}");
         let anywhere = (TXN_TOPIC.to_owned(), 0);
-        clients.push((name, |shared, task| optional_client(transactor::run, shared, task), number, anywhere));
+        clients.push((name, |shared, task| optional_client(txn_producer::run, shared, task), number, anywhere));
     }
     let reader: Client = |shared, task| optional_client(consumer::run, shared, task);
     clients.push(("consumer-careless".to_owned(), reader, 0, (BEST_EFFORT_TOPIC.to_owned(), 0)));

@@ -13,7 +13,7 @@ use rdkafka::producer::{BaseRecord, Producer, ProducerContext, ThreadedProducer}
 use rdkafka::{ClientConfig, ClientContext, Offset, TopicPartitionList};
 
 use crate::client::{self, CLIENT_TIMEOUT};
-use crate::diary::ClientLog;
+use crate::client_log::ClientLog;
 use crate::ledger::RecordPosition;
 
 /// Maximum records in flight.

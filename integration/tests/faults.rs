@@ -8,7 +8,7 @@
 
 use std::process::{Command, ExitCode};
 
-use goatq_integration::faults::ground;
+use goatq_integration::faults::network;
 use goatq_integration::node;
 
 fn main() -> ExitCode {
@@ -18,7 +18,7 @@ fn main() -> ExitCode {
         return ExitCode::SUCCESS;
     }
     let seconds = std::env::var("GOATQ_FAULTS").ok();
-    if let Err(error) = ground::check_prerequisites() {
+    if let Err(error) = network::check_prerequisites() {
         println!("test faults ... skipped: needs root, network namespaces, iptables ({error:#})");
         return if seconds.is_some() { ExitCode::FAILURE } else { ExitCode::SUCCESS };
     }

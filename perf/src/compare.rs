@@ -2,10 +2,10 @@
 
 mod goals;
 mod html;
+mod idle_disk;
 mod markdown;
 mod omb;
 mod plot;
-mod rest;
 mod summary;
 mod system;
 
@@ -20,12 +20,12 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::args::CompareArgs;
 use crate::clock::wall_ms;
-use crate::compare::rest::Disk;
 use crate::compare::system::System;
 pub(crate) use crate::compare::system::{Running, Start};
 use crate::limit::{self, Limits, ProbeResult};
 use crate::report::{Machine, Report, write_json, write_text};
 use crate::workload::{self, Durability, Rate, Task, Workload, execute};
+use idle_disk::Disk;
 
 /// The longest that a warm-up run lasts before its topics are deleted.
 const MAX_PRIMING_RUN: Duration = Duration::from_secs(20);

@@ -3,7 +3,7 @@
 //! - [`files`]: which files are held open;
 //! - [`blocks`]: blocks of the indexes of sealed segments;
 //! - [`ahead`]: parts of segments on their way for readers of cold data;
-//! - [`lending`]: memory for what is read past the page cache;
+//! - [`direct_reads`]: memory for what is read past the page cache;
 //! - [`reads`]: how much was read from where;
 //! - [`spares`]: removal of the spare files of earlier versions;
 //! - [`tail`]: the batches appended last, for consumers that are close to the end.
@@ -11,12 +11,10 @@
 pub(crate) mod ahead;
 pub(crate) mod blocks;
 mod depth;
+pub(crate) mod direct_reads;
 pub(crate) mod files;
-pub(crate) mod lending;
 pub(crate) mod reads;
-mod resources;
 pub(crate) mod spares;
 pub(crate) mod tail;
 
 pub use reads::ReadCounts;
-pub use resources::LogResources;

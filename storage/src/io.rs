@@ -32,6 +32,7 @@ use std::{
 use bytes::Bytes;
 use rustix::io::Errno;
 
+pub(crate) mod block_on;
 pub mod blocking;
 mod buffers;
 pub mod conformance;

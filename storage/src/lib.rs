@@ -3,23 +3,26 @@
 //! - [`log`]: the log of one partition: append, read, truncation, retention, compaction and recovery. See also
 //!   [`config`] and [`error`].
 //! - [`io`]: the file system abstraction, [`io::Disk`], and its implementations.
-//! - [`group_commit`]: makes appended data durable, for many logs at a time.
-//! - [`journal`]: makes the small appends of many logs durable with one write.
+//! - [`commit::group_commit`]: makes appended data durable, for many logs at a time.
+//! - [`commit::journal`]: makes the small appends of many logs durable with one write.
 //! - [`log_dir`]: a directory of partition logs, with its lock, identity, health and checkpoints.
 //!
 //! See the crate's `README.md` for the byte formats, the crash model and the invariants.
 
-mod block_on;
 mod cache;
-mod compact;
+pub mod commit;
+mod compat;
 pub mod config;
 pub mod error;
-pub mod group_commit;
-mod index;
+pub mod health;
 pub mod io;
-pub mod journal;
+pub mod layout;
 pub mod log;
 pub mod log_dir;
 mod producer;
 pub mod properties;
 mod segment;
+pub(crate) mod types;
+
+#[doc(hidden)]
+pub use compat::*;

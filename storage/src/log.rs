@@ -9,30 +9,14 @@
 //! | `async` methods | anywhere |
 //! | [`Log::open`], [`Log::truncate_to`], [`Log::retain`], [`Log::purge`], [`Log::cleanable`], [`Log::compact`], [`Log::abandon`], [`Log::checkpoint`], [`Log::close`] | on a thread that may block |
 
-mod append;
-mod checkpoint;
-mod compaction;
+pub(crate) mod cleanup;
 mod epochs;
 mod files;
-mod flight;
-mod heal;
-mod loss;
-mod open;
-mod range;
 mod read;
 mod recovery;
-mod recycled;
-mod replay;
-mod retention;
-mod run;
-mod salvage;
-mod slice;
-mod staging;
+pub(crate) mod resources;
 mod state;
-mod sync;
-mod times;
-mod truncate;
-mod types;
+mod write;
 
 use std::{
     fmt, io,
@@ -48,24 +32,23 @@ use parking_lot::{Condvar, Mutex};
 
 use tokio::sync::Notify;
 
-pub use heal::{CompactionPause, SegmentRepair};
-pub use loss::Loss;
-pub(crate) use open::{OpenHints, Unsynced};
-pub use range::FileRange;
-pub use slice::{Located, LogSlice};
-pub use types::{
+pub use crate::types::{
     AbortedTxn, AppendOptions, Appended, Checkpoints, Cleanable, CompactOptions, Compacted, OpenOptions, Origin,
     ProducerInfo, Retained, TimestampOffset,
 };
+pub use read::range::FileRange;
+pub use read::slice::{Located, LogSlice};
+pub use recovery::loss::Loss;
+pub(crate) use recovery::open::{OpenHints, Unsynced};
+pub use recovery::repair::{CompactionPause, SegmentRepair};
 
-pub use crate::cache::{LogResources, ReadCounts};
-use crate::{
-    config::LogConfig,
-    error::{AppendError, LogError, OpenError, ReadError},
-    group_commit::{DirtyMark, DurableListener, GroupCommit},
-    log_dir::health::DirHealth,
-};
-use slice::Hints;
+pub use crate::cache::ReadCounts;
+use crate::commit::group_commit::{DirtyMark, DurableListener, GroupCommit};
+use crate::config::LogConfig;
+use crate::error::{AppendError, LogError, OpenError, ReadError};
+use crate::health::DirHealth;
+use read::slice::Hints;
+pub use resources::LogResources;
 use state::State;
 
 /// The log of one partition.
@@ -86,7 +69,7 @@ pub struct Log {
     /// Held for a whole compaction run. Lock it before [`Self::structure`].
     compaction: Mutex<()>,
     /// Set while a segment is being repaired, which prevents compaction from starting.
-    repairing: heal::RepairFlag,
+    repairing: recovery::repair::RepairFlag,
     /// The number of guards that currently pause compaction.
     compaction_pauses: AtomicUsize,
     /// Data loss that recovery detected, until it has been reported.
@@ -146,7 +129,7 @@ impl Log {
         let topic_id = options.topic_id;
         let name = dir.file_name().and_then(|name| name.to_str()).unwrap_or_default().to_owned();
         let checkpointed = options.recovery_point;
-        let (state, unsynced, loss) = open::load(resources, options, hints, now_ms)?;
+        let (state, unsynced, loss) = recovery::open::load(resources, options, hints, now_ms)?;
         if checkpointed.is_some_and(|point| point > state.end) {
             // The old recovery point must not cover records that will be appended below it.
             checkpoints.lower_recovery_point(&name, state.end)?;
@@ -163,7 +146,7 @@ impl Log {
             notify_lock: Mutex::new(()),
             structure: Mutex::new(()),
             compaction: Mutex::new(()),
-            repairing: heal::RepairFlag::default(),
+            repairing: recovery::repair::RepairFlag::default(),
             compaction_pauses: AtomicUsize::new(0),
             loss: Mutex::new(loss),
             start: AtomicI64::new(state.start),

@@ -33,36 +33,31 @@ use std::{
 use goatq_protocol::Uuid;
 use parking_lot::Mutex;
 
-use crate::{
-    cache::spares::remove_leftovers,
-    config::{CacheLimits, MAX_UNCHECKPOINTED_BYTES},
-    group_commit::{GroupCommit, Pacing},
-    io::{Disk, Entry, FileLock, parallel, read_small_file, replace_file},
-    journal::{Journal, JournalLimits},
-    log::{Log, LogResources},
-};
+use crate::cache::spares::remove_leftovers;
+use crate::commit::group_commit::{GroupCommit, Pacing};
+use crate::commit::journal::{Journal, JournalLimits};
+use crate::config::{CacheLimits, MAX_UNCHECKPOINTED_BYTES};
+use crate::io::{Disk, Entry, FileLock, parallel, read_small_file, replace_file};
+use crate::log::{Log, LogResources};
 
 mod clean_shutdown;
 mod deletion;
 mod error;
 mod future;
-pub mod health;
-mod lives;
+mod incarnations;
 mod logs;
 mod meta_properties;
-mod names;
 mod offset_checkpoint;
-pub mod partition_metadata;
 mod quarantine;
 #[cfg(test)]
 mod tests;
 
+use crate::health::{DirHealth, POISON_MARKER, Reserve};
+pub use crate::layout::names::{parse_partition_dir, partition_dir};
 pub use error::LogDirError;
 pub use future::FutureLog;
-use health::{DirHealth, POISON_MARKER, Reserve};
 pub use logs::{FailedLogs, LogRequest, MaintenanceError, OpenLogError};
 pub use meta_properties::MetaProperties;
-pub use names::{parse_partition_dir, partition_dir};
 use offset_checkpoint::OffsetCheckpoints;
 pub use quarantine::LogFolder;
 
@@ -195,14 +190,14 @@ impl LogDir {
             directories.iter().filter(|name| parse_partition_dir(name).is_some()).cloned().collect();
         let is_new = Self::identity(&*disk, path)?.is_none();
         let directory_id = verify_or_write_identity(&*disk, path, &config, logs.is_empty())?;
-        let incarnations = step.run("reading the incarnation history", lives::read(&*disk, path))?;
+        let incarnations = step.run("reading the incarnation history", incarnations::read(&*disk, path))?;
         let was_clean =
             step.run("checking for the clean shutdown marker", disk.exists(&path.join(clean_shutdown::FILE_NAME)))?;
         let journal = Journal::open(disk.clone(), path, config.journal, was_clean, config.recovery_threads);
         let (journal, _) = step.run("replaying the journal", journal)?;
         let last_shutdown = take_clean_marker(&*disk, path)?;
         let found = find_partitions(&*disk, path, &directories, config.recovery_threads);
-        let futures = directories.iter().filter_map(|name| names::parse_future_dir(name));
+        let futures = directories.iter().filter_map(|name| crate::layout::names::parse_future_dir(name));
         let found_futures = futures.map(|(topic, partition)| (topic.to_owned(), partition)).collect();
         let health = DirHealth::new(disk.clone(), path, config.reserve);
         step.run("checking free disk space", health.check_space())?;
@@ -259,7 +254,7 @@ impl LogDir {
     pub fn record_incarnation(&self, incarnation_id: Uuid) -> Result<(), LogDirError> {
         Step(&self.path).run(
             "recording the incarnation ID",
-            lives::add(&*self.disk, &self.path, &self.incarnations, incarnation_id),
+            incarnations::add(&*self.disk, &self.path, &self.incarnations, incarnation_id),
         )
     }
 
@@ -403,9 +398,9 @@ fn find_partitions(
 ) -> Vec<FoundPartition> {
     let find = |name: &String| {
         let Some((topic, partition)) = parse_partition_dir(name) else {
-            let known = names::is_deleted_dir(name)
-                || names::parse_future_dir(name).is_some()
-                || names::parse_stray_dir(name).is_some();
+            let known = crate::layout::names::is_deleted_dir(name)
+                || crate::layout::names::parse_future_dir(name).is_some()
+                || crate::layout::names::parse_stray_dir(name).is_some();
             if !known && name != "lost+found" {
                 tracing::warn!(dir = %path.display(), name, "ignoring unrecognized subdirectory in log directory");
             }
@@ -414,9 +409,9 @@ fn find_partitions(
         if !is_partition(name) {
             return None;
         }
-        let metadata = path.join(name).join(partition_metadata::FILE_NAME);
-        let topic_id = match read_small_file(disk, &metadata, partition_metadata::MAX_LEN) {
-            Ok(content) => partition_metadata::parse(&content),
+        let metadata = path.join(name).join(crate::layout::partition_metadata::FILE_NAME);
+        let topic_id = match read_small_file(disk, &metadata, crate::layout::partition_metadata::MAX_LEN) {
+            Ok(content) => crate::layout::partition_metadata::parse(&content),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Err("file not found".to_owned()),
             Err(error) => Err(error.to_string()),
         };
@@ -442,3 +437,9 @@ impl LogDir {
         self.record_incarnation(incarnation_id)
     }
 }
+
+#[doc(hidden)]
+pub use crate::health;
+
+#[doc(hidden)]
+pub use crate::layout::partition_metadata;

@@ -11,6 +11,7 @@
 pub(crate) mod cursor;
 pub(crate) mod exposed;
 pub(crate) mod format;
+pub(crate) mod index;
 pub(crate) mod locate;
 pub(crate) mod reader;
 pub(crate) mod unindexed;
@@ -27,15 +28,13 @@ use std::{
 
 use parking_lot::Mutex;
 
-use crate::{
-    cache::files::{FileCache, FileSlot},
-    config::LogConfig,
-    index::txn,
-    io::{Disk, DiskFile, is_resource_exhausted},
-    log::AbortedTxn,
-};
+use crate::cache::files::{FileCache, FileSlot};
+use crate::config::LogConfig;
+use crate::io::{Disk, DiskFile, is_resource_exhausted};
+use crate::types::AbortedTxn;
 use exposed::Exposed;
 use format::{FileKind, FileName, Suffix};
+use index::txn;
 use unindexed::UnindexedTimes;
 
 /// A summary of a segment's indexes, available once this process has verified or written them.

@@ -23,15 +23,13 @@ use std::{
 };
 
 use bytes::Bytes;
-use goatq_storage::{
-    group_commit::{BlockWrite, DirtyMark, GroupCommit, Pacing, SyncBatch, Syncable, WriteScope},
-    io::{
-        Disk, DiskFile, IoFuture, OpenMode,
-        sim::{Fault, SimDisk},
-    },
-    journal::{Journal, JournalLimits, StagedWrite},
-    log_dir::health::{DirHealth, Reserve},
+use goatq_storage::commit::group_commit::{
+    BlockWrite, DirtyMark, GroupCommit, Pacing, SyncBatch, Syncable, WriteScope,
 };
+use goatq_storage::commit::journal::{Journal, JournalLimits, StagedWrite};
+use goatq_storage::health::{DirHealth, Reserve};
+use goatq_storage::io::sim::{Fault, SimDisk};
+use goatq_storage::io::{Disk, DiskFile, IoFuture, OpenMode};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 /// Walks a tree of choices: each run follows the recorded path and takes the first branch beyond it.

@@ -21,14 +21,13 @@ use goatq_protocol::{
     Uuid,
     record::{Batch, BatchBuilder, BatchOptions, NewRecord, split},
 };
-use goatq_storage::{
-    config::{CacheLimits, CleanupPolicy, Durability, LogConfig},
-    group_commit::NoListener,
-    io::sim::SimDisk,
-    journal::{JournalLimits, JournalStats},
-    log::{AppendOptions, CompactOptions, Log, Origin},
-    log_dir::{LogDir, LogDirConfig, LogRequest, health::Reserve},
-};
+use goatq_storage::commit::group_commit::NoListener;
+use goatq_storage::commit::journal::{JournalLimits, JournalStats};
+use goatq_storage::config::{CacheLimits, CleanupPolicy, Durability, LogConfig};
+use goatq_storage::health::Reserve;
+use goatq_storage::io::sim::SimDisk;
+use goatq_storage::log::{AppendOptions, CompactOptions, Log, Origin};
+use goatq_storage::log_dir::{LogDir, LogDirConfig, LogRequest};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 const DIR: &str = "/data";

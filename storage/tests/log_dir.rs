@@ -24,18 +24,15 @@ use goatq_protocol::{
     Uuid,
     record::{Batch, BatchBuilder, BatchOptions, NewRecord},
 };
-use goatq_storage::{
-    config::{CacheLimits, LogConfig},
-    error::AppendError,
-    group_commit::{CommitStats, NoListener},
-    io::{Disk, OpenMode, default_disk, sim::SimDisk},
-    journal::JournalLimits,
-    log::{AppendOptions, Log, Origin},
-    log_dir::{
-        LastShutdown, LogDir, LogDirConfig, LogRequest, MaintenanceError, OpenLogError,
-        health::{POISON_MARKER, Reserve},
-    },
-};
+use goatq_storage::commit::group_commit::{CommitStats, NoListener};
+use goatq_storage::commit::journal::JournalLimits;
+use goatq_storage::config::{CacheLimits, LogConfig};
+use goatq_storage::error::AppendError;
+use goatq_storage::health::{POISON_MARKER, Reserve};
+use goatq_storage::io::sim::SimDisk;
+use goatq_storage::io::{Disk, OpenMode, default_disk};
+use goatq_storage::log::{AppendOptions, Log, Origin};
+use goatq_storage::log_dir::{LastShutdown, LogDir, LogDirConfig, LogRequest, MaintenanceError, OpenLogError};
 
 const DIR: &str = "/data";
 

@@ -5,10 +5,10 @@ use goatq_protocol::ErrorCode;
 use goatq_protocol::message::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
 use super::RequestContext;
-use super::txn_error::code_for;
+use super::common::txn_error::code_for;
+use crate::cluster::auto_create::InternalTopic;
 use crate::coordinator::txn::request::AddRequest;
 use crate::partition::ProducerEpoch;
-use crate::topics::auto_create::InternalTopic;
 
 pub(crate) async fn handle(cx: &RequestContext, request: AddOffsetsToTxnRequest) -> AddOffsetsToTxnResponse {
     let error = add(cx, request).await.err().unwrap_or(ErrorCode::None);

@@ -14,8 +14,8 @@ use goatq_protocol::message::add_partitions_to_txn::{
 };
 
 use super::RequestContext;
-use super::partition_error::is_internal;
-use super::txn_error::{code, code_for};
+use super::common::partition_error::is_internal;
+use super::common::txn_error::{code, code_for};
 use crate::coordinator::txn::request::AddRequest;
 use crate::coordinator::txn::state::TopicPartition;
 use crate::partition::ProducerEpoch;

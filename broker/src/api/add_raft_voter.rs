@@ -9,7 +9,7 @@ use goatq_protocol::ErrorCode;
 use goatq_protocol::message::{AddRaftVoterRequest, AddRaftVoterResponse};
 
 use super::RequestContext;
-use super::voter_error::change_members;
+use super::common::voter_error::change_members;
 
 pub(crate) async fn handle(cx: &RequestContext, request: AddRaftVoterRequest) -> AddRaftVoterResponse {
     let response =

@@ -12,9 +12,9 @@ use goatq_protocol::message::alter_client_quotas::{
 use goatq_protocol::message::describe_client_quotas::QuotaEntity;
 
 use super::RequestContext;
-use super::config_resource::outcome;
-use super::submit::{WireError, refusal, submit};
-use crate::quotas::entity::{Entity, EntityName};
+use super::common::config_resource::outcome;
+use super::common::submit::{WireError, refusal, submit};
+use crate::security::quotas::entity::{Entity, EntityName};
 
 /// Largest fraction that Kafka ignores in a quota that must be a whole number.
 const ROUNDING_ERROR: f64 = 1e-6;

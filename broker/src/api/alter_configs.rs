@@ -10,9 +10,9 @@ use goatq_protocol::message::alter_configs::{
 };
 
 use super::RequestContext;
-use super::config_resource::{BROKER_LOGGER, Resource, check_form, outcome, resolve};
-use super::distinct::duplicates;
-use super::submit::{WireError, submit};
+use super::common::config_resource::{BROKER_LOGGER, Resource, check_form, outcome, resolve};
+use super::common::distinct::duplicates;
+use super::common::submit::{WireError, submit};
 
 fn resource_response(resource: &AlterConfigsResource, error: Option<WireError>) -> AlterConfigsResourceResponse {
     AlterConfigsResourceResponse {

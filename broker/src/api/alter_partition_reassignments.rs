@@ -9,7 +9,7 @@ use goatq_protocol::message::alter_partition_reassignments::{
 };
 
 use super::RequestContext;
-use super::submit::submit_authorized;
+use super::common::submit::submit_authorized;
 
 fn error_code(error: &ReassignError) -> ErrorCode {
     match error {

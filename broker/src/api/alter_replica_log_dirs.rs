@@ -12,7 +12,7 @@ use goatq_protocol::message::alter_replica_log_dirs::{
 };
 
 use super::RequestContext;
-use crate::directories::{MoveRequestError, ReplicaName};
+use crate::partition::directories::{MoveRequestError, ReplicaName};
 
 fn request_move(cx: &RequestContext, name: ReplicaName, path: &str) -> ErrorCode {
     if let Err(error) = cx.check_cluster(AclOperation::Alter) {

@@ -12,11 +12,11 @@ use goatq_protocol::message::alter_share_group_offsets::{
 use goatq_protocol::{ErrorCode, Uuid};
 
 use super::RequestContext;
-use super::group_error::error_code;
-use super::share_group::share_groups_enabled;
-use super::share_state_error;
-use super::share_states::{Initialization, delete_state, initialize_state};
-use super::submit::{WireError, error_fields, refusal};
+use super::common::group_error::error_code;
+use super::common::share_group::share_groups_enabled;
+use super::common::share_state_error;
+use super::common::share_states::{Initialization, delete_state, initialize_state};
+use super::common::submit::{WireError, error_fields, refusal};
 use crate::coordinator::group::consumer::Partitions;
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::share::request::{ShareGroupRequest, ShareGroupResponse};

@@ -12,8 +12,8 @@ use goatq_protocol::message::alter_user_scram_credentials::{
 };
 
 use super::RequestContext;
-use super::config_resource::outcome;
-use super::submit::{WireError, refusal, submit_authorized};
+use super::common::config_resource::outcome;
+use super::common::submit::{WireError, refusal, submit_authorized};
 use crate::security::scram::{Credential, Hash, ITERATIONS};
 use crate::security::users::{credential, resource, store_credential};
 

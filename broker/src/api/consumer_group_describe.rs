@@ -8,10 +8,11 @@ use goatq_protocol::message::consumer_group_describe::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedConsumer, DescribedConsumerGroup,
 };
 
-use super::distinct::distinct;
-use super::group_description::{authorize_topics, describe_assignment, describe_error_message};
-use super::group_error::error_code;
-use super::{RequestContext, authorized};
+use super::RequestContext;
+use super::common::authorized;
+use super::common::distinct::distinct;
+use super::common::group_description::{authorize_topics, describe_assignment, describe_error_message};
+use super::common::group_error::error_code;
 use crate::coordinator::group::request;
 
 /// Member types: the group protocol a member uses.

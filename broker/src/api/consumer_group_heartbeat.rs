@@ -14,12 +14,12 @@ use goatq_protocol::message::consumer_group_heartbeat::{
 };
 
 use super::RequestContext;
-use super::group_error::error_code;
-use super::group_membership::{client_host, encode_partitions, group_settings};
+use super::common::group_error::error_code;
+use super::common::group_membership::{client_host, encode_partitions, group_settings};
 use crate::coordinator::group::GroupCoordinator;
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::request::{ConsumerHeartbeat, ConsumerLeave, HeartbeatResult, TopicFilter};
-use crate::security::access::PrincipalContext;
+use crate::security::authorizer::PrincipalContext;
 
 /// Member epoch a static member sends to leave temporarily. Epoch -1 leaves permanently.
 const LEAVE_GROUP_STATIC_MEMBER_EPOCH: i32 = -2;

@@ -6,7 +6,7 @@ use goatq_protocol::ErrorCode;
 use goatq_protocol::message::create_acls::{AclCreationResult, CreateAclsRequest, CreateAclsResponse};
 
 use super::RequestContext;
-use super::acls::{check, parse_acl, submit_acl_change};
+use super::common::acls::{check, parse_acl, submit_acl_change};
 
 pub(crate) async fn handle(cx: &RequestContext, request: CreateAclsRequest) -> CreateAclsResponse {
     let allowed = check(cx, AclOperation::Alter);

@@ -13,8 +13,8 @@ use goatq_protocol::message::create_partitions::{
 };
 
 use super::RequestContext;
-use super::distinct::duplicates;
-use super::submit::{refusal, submit};
+use super::common::distinct::duplicates;
+use super::common::submit::{refusal, submit};
 
 fn error_code(error: &CreatePartitionsError) -> ErrorCode {
     match error {

@@ -13,11 +13,11 @@ use goatq_protocol::message::create_topics::{
 };
 
 use super::RequestContext;
-use super::distinct::duplicates;
-use super::submit::{refusal, submit};
-use super::topic_error::create_error_code;
+use super::common::distinct::duplicates;
+use super::common::submit::{refusal, submit};
+use super::common::topic_error::create_error_code;
+use crate::cluster::auto_create::default_replication_factor;
 use crate::config::describe;
-use crate::topics::auto_create::default_replication_factor;
 
 fn new_topic(topic: CreatableTopic, default_factor: i16) -> NewTopic {
     let manually_assigned = !topic.assignments.is_empty();

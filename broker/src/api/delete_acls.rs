@@ -10,7 +10,7 @@ use goatq_protocol::message::delete_acls::{
 };
 
 use super::RequestContext;
-use super::acls::{check, filter, permission, submit_acl_change};
+use super::common::acls::{check, filter, permission, submit_acl_change};
 
 pub(crate) async fn handle(cx: &RequestContext, request: DeleteAclsRequest) -> DeleteAclsResponse {
     let allowed = check(cx, AclOperation::Alter);

@@ -11,9 +11,9 @@ use goatq_protocol::ErrorCode;
 use goatq_protocol::message::delete_groups::{DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse};
 
 use super::RequestContext;
-use super::distinct::distinct;
-use super::group_error::code;
-use super::share_states::delete_topic_state;
+use super::common::distinct::distinct;
+use super::common::group_error::code;
+use super::common::share_states::delete_topic_state;
 
 pub(crate) async fn handle(cx: &RequestContext, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
     let may_delete = |group: &ByteString| cx.check_group(AclOperation::Delete, group).is_ok();

@@ -14,10 +14,10 @@ use goatq_storage::error::LogError;
 use tokio::time::Instant;
 
 use super::RequestContext;
-use super::partition_error::{find_leader_partition, is_internal};
-use crate::in_sync::broker_status;
+use super::common::partition_error::{find_leader_partition, is_internal};
 use crate::partition::Partition;
-use crate::purgatory::Signal;
+use crate::replica::in_sync::broker_status;
+use crate::runtime::purgatory::Signal;
 
 /// Offset that stands for the high watermark.
 const HIGH_WATERMARK: i64 = -1;

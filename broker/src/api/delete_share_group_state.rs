@@ -5,7 +5,7 @@ use goatq_protocol::message::delete_share_group_state::{DeleteShareGroupStateReq
 use goatq_protocol::message::write_share_group_state::StateResult;
 
 use super::RequestContext;
-use super::share_state_request::{call_local_coordinator, is_ignored, partition_state_result};
+use super::common::share_state_request::{call_local_coordinator, is_ignored, partition_state_result};
 use crate::coordinator::share::shard::ShareRequest;
 use crate::coordinator::share::state::ShareKey;
 

@@ -11,8 +11,8 @@ use goatq_protocol::ErrorCode;
 use goatq_protocol::message::delete_topics::{DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse};
 
 use super::RequestContext;
-use super::distinct::duplicates;
-use super::submit::{WireError, refusal, submit};
+use super::common::distinct::duplicates;
+use super::common::submit::{WireError, refusal, submit};
 
 fn error_code(error: &DeleteTopicError) -> ErrorCode {
     match error {

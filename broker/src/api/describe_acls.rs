@@ -6,7 +6,7 @@ use goatq_protocol::message::describe_acls::{
 };
 
 use super::RequestContext;
-use super::acls::{check, filter, permission};
+use super::common::acls::{check, filter, permission};
 
 pub(crate) async fn handle(cx: &RequestContext, request: DescribeAclsRequest) -> DescribeAclsResponse {
     let resource = (request.resource_type_filter, request.resource_name_filter, request.pattern_type_filter);

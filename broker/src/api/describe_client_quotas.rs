@@ -8,8 +8,8 @@ use goatq_protocol::message::describe_client_quotas::{
 };
 
 use super::RequestContext;
-use super::submit::WireError;
-use crate::quotas::entity::{CLIENT_ID, Entity, EntityName, USER};
+use super::common::submit::WireError;
+use crate::security::quotas::entity::{CLIENT_ID, Entity, EntityName, USER};
 
 /// Entity type of connection quotas. A filter can name it, but matches nothing: such quotas cannot be set.
 const IP: &str = "ip";

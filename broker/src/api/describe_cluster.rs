@@ -7,8 +7,9 @@ use goatq_protocol::message::describe_cluster::{
     DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse,
 };
 
-use super::cluster_view::advertised_controller;
-use super::{RequestContext, authorized};
+use super::RequestContext;
+use super::common::authorized;
+use super::common::cluster_view::advertised_controller;
 
 /// Endpoint type for describing brokers.
 const BROKERS: i8 = 1;

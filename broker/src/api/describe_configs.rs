@@ -15,9 +15,9 @@ use goatq_protocol::message::describe_configs::{
 };
 
 use super::RequestContext;
-use super::config_resource::{BROKER_LOGGER, Resource, resolve};
-use super::distinct::distinct;
-use super::submit::WireError;
+use super::common::config_resource::{BROKER_LOGGER, Resource, resolve};
+use super::common::distinct::distinct;
+use super::common::submit::WireError;
 use crate::config::describe::{self, Described};
 use crate::config::key::Kind;
 

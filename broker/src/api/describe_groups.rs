@@ -11,8 +11,9 @@ use goatq_protocol::message::describe_groups::{
     DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup, DescribedGroupMember,
 };
 
-use super::group_error::error_code;
-use super::{RequestContext, authorized};
+use super::RequestContext;
+use super::common::authorized;
+use super::common::group_error::error_code;
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::request;
 use crate::coordinator::group::state::GroupState;

@@ -18,8 +18,8 @@ use goatq_storage::log::Log;
 use goatq_storage::log_dir::{LogDir, parse_partition_dir};
 
 use super::RequestContext;
-use crate::directories::{Directories, normalize_path};
 use crate::partition::PartitionRegistry;
+use crate::partition::directories::{Directories, normalize_path};
 
 /// The requested partitions; `None` selects all.
 struct PartitionFilter(Option<BTreeSet<(ByteString, i32)>>);

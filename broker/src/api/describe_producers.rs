@@ -9,8 +9,8 @@ use goatq_protocol::message::describe_producers::{
 };
 
 use super::RequestContext;
-use super::distinct::distinct;
-use super::partition_error::find_replica;
+use super::common::distinct::distinct;
+use super::common::partition_error::find_replica;
 
 pub(crate) async fn handle(cx: &RequestContext, request: DescribeProducersRequest) -> DescribeProducersResponse {
     let topics = distinct(request.topics, |topic| topic.name.clone()).map(|topic| {

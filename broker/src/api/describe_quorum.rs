@@ -13,7 +13,7 @@ use goatq_protocol::message::describe_quorum::{
 };
 
 use super::RequestContext;
-use super::submit::submit_code;
+use super::common::submit::submit_code;
 
 pub(crate) async fn handle(cx: &RequestContext, request: DescribeQuorumRequest) -> DescribeQuorumResponse {
     if let Err(error) = cx.check_cluster(AclOperation::Describe) {

@@ -15,11 +15,11 @@ use goatq_protocol::message::list_offsets::{
 use goatq_protocol::{ErrorCode, Uuid};
 
 use super::RequestContext;
-use super::group_error::error_code;
-use super::share_group::{describe_share_group, share_groups_enabled};
-use super::share_state_error;
-use super::share_states::has_state_topic;
-use super::submit::{error_fields, refusal};
+use super::common::group_error::error_code;
+use super::common::share_group::{describe_share_group, share_groups_enabled};
+use super::common::share_state_error;
+use super::common::share_states::has_state_topic;
+use super::common::submit::{error_fields, refusal};
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::share::error::ShareStateError;
 use crate::coordinator::share::state::{ShareKey, UNINITIALIZED_START_OFFSET};

@@ -12,9 +12,10 @@ use goatq_protocol::message::describe_topic_partitions::{
     DescribeTopicPartitionsResponseTopic,
 };
 
-use super::cluster_view::offline_replicas;
-use super::partition_error::is_internal;
-use super::{RequestContext, authorized};
+use super::RequestContext;
+use super::common::authorized;
+use super::common::cluster_view::offline_replicas;
+use super::common::partition_error::is_internal;
 
 pub(crate) async fn handle(
     cx: &RequestContext,

@@ -8,7 +8,7 @@ use goatq_protocol::message::describe_transactions::{
 };
 
 use super::RequestContext;
-use super::txn_error::code;
+use super::common::txn_error::code;
 use crate::coordinator::txn::state::{Txn, by_topic};
 
 pub(crate) async fn handle(cx: &RequestContext, request: DescribeTransactionsRequest) -> DescribeTransactionsResponse {

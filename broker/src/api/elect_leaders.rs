@@ -13,7 +13,7 @@ use goatq_protocol::message::elect_leaders::{
 };
 
 use super::RequestContext;
-use super::submit::{WireError, refusal, submit};
+use super::common::submit::{WireError, refusal, submit};
 
 fn error_code(error: &ElectLeadersError) -> ErrorCode {
     match error {

@@ -9,7 +9,7 @@ use goatq_protocol::ErrorCode;
 use goatq_protocol::message::end_txn::{EndTxnRequest, EndTxnResponse};
 
 use super::RequestContext;
-use super::txn_error::code_for;
+use super::common::txn_error::code_for;
 use crate::coordinator::txn::state::EndRequest;
 use crate::partition::ProducerEpoch;
 

@@ -8,11 +8,10 @@
 //! from a broker that is not a replica is rejected. Consumers may read from a follower, up to the follower's high
 //! watermark. With `replica.selector.class`, the leader redirects them to a replica in their rack (KIP-392).
 
-mod answer;
-pub(super) mod batches;
 mod load;
 mod rack;
 mod read;
+mod response;
 
 use std::time::Duration;
 
@@ -24,7 +23,7 @@ use super::RequestContext;
 use crate::fetch::planner::Isolation;
 use crate::fetch::session::{FINAL_EPOCH, NO_SESSION, PartitionKey, Position, SessionError, SessionRequest, TopicKey};
 use crate::net::{Outcome, Reply};
-use crate::quotas::QuotaType;
+use crate::security::quotas::QuotaType;
 use read::{FetchOperation, FetchParams, Follower};
 
 /// First version with fetch sessions.
@@ -69,7 +68,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: FetchRequest) -> Outcom
         operation.withhold_records();
     }
     let (results, watch, charge) = operation.load().await;
-    let finished = cx.node.fetch.finish(kind, &answer::summarize(&results), watch, cx.node.clock.monotonic());
+    let finished = cx.node.fetch.finish(kind, &response::summarize(&results), watch, cx.node.clock.monotonic());
     match finished {
         Ok(finished) => {
             // Follower fetches are never marked cold, because a lagging replica must catch up quickly.
@@ -80,7 +79,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: FetchRequest) -> Outcom
                     results.iter().map(|(_, result)| result.records.len()).sum()
                 }),
             };
-            let (response, files) = answer::response(cx, results, &finished);
+            let (response, files) = response::response(cx, results, &finished);
             let response = FetchResponse { throttle_time_ms, ..response };
             match cx.reply_with_files(&response, files, charge) {
                 Outcome::Reply(reply) => Outcome::Reply(Reply { cold, ..reply }),

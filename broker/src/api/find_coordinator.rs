@@ -10,7 +10,7 @@ use goatq_protocol::message::find_coordinator::{Coordinator, FindCoordinatorRequ
 use goatq_protocol::{ErrorCode, Uuid};
 
 use super::RequestContext;
-use crate::topics::auto_create::InternalTopic;
+use crate::cluster::auto_create::InternalTopic;
 
 /// Key type of groups.
 const GROUP: i8 = 0;

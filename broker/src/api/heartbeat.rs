@@ -4,7 +4,7 @@ use goatq_controller::image::AclOperation;
 use goatq_protocol::message::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 
 use super::RequestContext;
-use super::group_error::code;
+use super::common::group_error::code;
 use crate::coordinator::group::request;
 
 pub(crate) async fn handle(cx: &RequestContext, request: HeartbeatRequest) -> HeartbeatResponse {

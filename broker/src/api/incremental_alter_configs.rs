@@ -12,10 +12,10 @@ use goatq_protocol::message::incremental_alter_configs::{
 };
 
 use super::RequestContext;
-use super::config_resource::{Resource, check_form, outcome, resolve};
-use super::distinct::duplicates;
-use super::submit::{WireError, submit};
-use crate::loggers::{LoggerError, Loggers};
+use super::common::config_resource::{Resource, check_form, outcome, resolve};
+use super::common::distinct::duplicates;
+use super::common::submit::{WireError, submit};
+use crate::telemetry::loggers::{LoggerError, Loggers};
 
 fn resource_response(resource: &AlterConfigsResource, error: Option<WireError>) -> AlterConfigsResourceResponse {
     AlterConfigsResourceResponse {

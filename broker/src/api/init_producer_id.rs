@@ -10,7 +10,7 @@ use goatq_protocol::ErrorCode;
 use goatq_protocol::message::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
 
 use super::RequestContext;
-use super::txn_error::code_for;
+use super::common::txn_error::code_for;
 use crate::partition::ProducerEpoch;
 
 /// First version that supports PRODUCER_FENCED.

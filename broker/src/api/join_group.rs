@@ -13,8 +13,8 @@ use goatq_protocol::message::join_group::{
 };
 
 use super::RequestContext;
-use super::group_error::error_code;
-use super::group_membership::client_host;
+use super::common::group_error::error_code;
+use super::common::group_membership::client_host;
 use crate::coordinator::group::request::{JoinRequest, Protocol};
 
 pub(crate) async fn handle(cx: &RequestContext, request: JoinGroupRequest) -> JoinGroupResponse {

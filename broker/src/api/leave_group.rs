@@ -6,7 +6,7 @@ use goatq_controller::image::AclOperation;
 use goatq_protocol::message::leave_group::{LeaveGroupRequest, LeaveGroupResponse, MemberIdentity, MemberResponse};
 
 use super::RequestContext;
-use super::group_error::{code, error_code};
+use super::common::group_error::{code, error_code};
 use crate::coordinator::group::request::LeavingMember;
 
 pub(crate) async fn handle(cx: &RequestContext, request: LeaveGroupRequest) -> LeaveGroupResponse {

@@ -11,7 +11,7 @@ use goatq_protocol::message::list_config_resources::{
 };
 
 use super::RequestContext;
-use super::config_resource::BROKER_LOGGER;
+use super::common::config_resource::BROKER_LOGGER;
 
 /// Returns every supported resource type. An empty request selects all of them.
 fn all_types() -> [i8; 5] {

@@ -6,7 +6,7 @@ use goatq_controller::image::AclOperation;
 use goatq_protocol::message::list_groups::{ListGroupsRequest, ListGroupsResponse, ListedGroup};
 
 use super::RequestContext;
-use super::group_error::error_code;
+use super::common::group_error::error_code;
 use crate::coordinator::group::request::ListFilter;
 
 pub(crate) async fn handle(cx: &RequestContext, request: ListGroupsRequest) -> ListGroupsResponse {

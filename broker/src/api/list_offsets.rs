@@ -17,7 +17,7 @@ use goatq_protocol::message::list_offsets::{
 use goatq_storage::log::TimestampOffset;
 
 use super::RequestContext;
-use super::partition_error::{find_leader_partition, find_replica, read_code};
+use super::common::partition_error::{find_leader_partition, find_replica, read_code};
 use crate::fetch::planner::Isolation;
 use crate::partition::{Partition, PartitionReadError};
 

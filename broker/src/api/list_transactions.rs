@@ -7,11 +7,11 @@ use goatq_protocol::ErrorCode;
 use goatq_protocol::message::list_transactions::{ListTransactionsRequest, ListTransactionsResponse, TransactionState};
 
 use super::RequestContext;
-use super::distinct::distinct;
-use super::txn_error::code;
+use super::common::distinct::distinct;
+use super::common::txn_error::code;
 use crate::coordinator::txn::request::TxnFilter;
 use crate::coordinator::txn::state::TxnState;
-use crate::re2::{Alphabet, Pattern};
+use crate::runtime::re2::{Alphabet, Pattern};
 
 /// States that Kafka accepts as filters but never lists.
 const TRANSIENT_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];

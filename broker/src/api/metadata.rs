@@ -17,11 +17,12 @@ use goatq_protocol::message::metadata::{
 use goatq_protocol::{ErrorCode, Uuid};
 use tokio::time::Instant;
 
-use super::cluster_view::{advertised_controller, offline_replicas};
-use super::partition_error::is_internal;
-use super::topic_error::auto_create_code;
-use super::{RequestContext, authorized};
-use crate::topics::auto_create::InternalTopic;
+use super::RequestContext;
+use super::common::authorized;
+use super::common::cluster_view::{advertised_controller, offline_replicas};
+use super::common::partition_error::is_internal;
+use super::common::topic_error::auto_create_code;
+use crate::cluster::auto_create::InternalTopic;
 
 /// Total time a request waits for topic auto-creation. Later requests on the connection are blocked meanwhile.
 const AUTO_CREATE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -6,8 +6,8 @@
 use goatq_protocol::message::offset_commit::{OffsetCommitRequest, OffsetCommitResponse};
 
 use super::RequestContext;
-use super::commit_offsets::commit_existing;
-use super::group_error::error_code;
+use super::common::commit_offsets::commit_existing;
+use super::common::group_error::error_code;
 use crate::coordinator::group::request::CommitRequest;
 
 /// First version that identifies topics by id.

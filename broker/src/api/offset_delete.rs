@@ -8,7 +8,7 @@ use goatq_protocol::message::offset_delete::{
 };
 
 use super::RequestContext;
-use super::group_error::{code, error_code};
+use super::common::group_error::{code, error_code};
 
 pub(crate) async fn handle(cx: &RequestContext, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
     if let Err(error) = cx.check_group(AclOperation::Delete, &request.group_id) {

@@ -14,8 +14,8 @@ use goatq_protocol::message::offset_fetch::{
 use goatq_protocol::{ErrorCode, Uuid};
 
 use super::RequestContext;
-use super::distinct::distinct;
-use super::group_error::{code, error_code};
+use super::common::distinct::distinct;
+use super::common::group_error::{code, error_code};
 use crate::coordinator::group::request::{FetchRequest, FetchedOffset, FetchedTopic};
 
 /// First version that batches multiple groups.

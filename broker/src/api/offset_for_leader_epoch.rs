@@ -9,7 +9,7 @@ use goatq_protocol::message::offset_for_leader_epoch::{
 };
 
 use super::RequestContext;
-use super::partition_error::find_leader_partition;
+use super::common::partition_error::find_leader_partition;
 
 pub(crate) async fn handle(cx: &RequestContext, request: OffsetForLeaderEpochRequest) -> OffsetForLeaderEpochResponse {
     let topics = request.topics.into_iter().map(|topic| {

@@ -9,7 +9,7 @@
 //! second waits until the records are durable locally (`acks=1`) or on all in-sync replicas (`acks=all`). Unlike in
 //! Kafka, `acks=1` means the records are on the leader's disk.
 
-mod apart;
+mod offload;
 mod transaction;
 
 use std::sync::Arc;
@@ -26,13 +26,13 @@ use goatq_protocol::wire::Records;
 use goatq_protocol::{ApiKey, ErrorCode};
 use tokio::time::Instant;
 
-use super::partition_error::{append_code, commit_code, is_internal, leader_hint, not_hosted_code};
+use super::common::partition_error::{append_code, commit_code, is_internal, leader_hint, not_hosted_code};
 use super::{RequestContext, Stage};
-use crate::metrics::topics::TopicCounts;
 use crate::net::{CloseReason, Outcome};
 use crate::partition::validate::{RefusalKind, ValidationMode};
 use crate::partition::{AppendError, Appended, ClientAppend, Partition, ProducerEpoch, TopicPartitions};
-use crate::quotas::QuotaType;
+use crate::security::quotas::QuotaType;
+use crate::telemetry::metrics::topics::TopicCounts;
 
 /// Maximum time a request waits for a leadership handover to complete.
 const HANDOVER_TIMEOUT: Duration = Duration::from_millis(200);
@@ -185,7 +185,7 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
     let mut responses: Vec<_> = topics.map(|(position, topic)| append.topic(position, topic)).collect();
     let AppendStage { mut pending, handovers, mut unverified, offloaded, cost, .. } = append;
     // If this uses up the budget, the connection yields before it reads its next request.
-    apart::charge(cost).now_or_never();
+    offload::charge(cost).now_or_never();
     if acks == Acks::None && offloaded.is_empty() && unverified.is_empty() {
         return Stage::Completed(complete_without_acks(&cx, &responses));
     }
@@ -198,7 +198,7 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
     let blocks_connection = !unverified.is_empty() || !offloaded.is_empty();
     let completion = async move {
         for OffloadedAppend { response_index, log, records, pace } in offloaded {
-            match apart::append_later(
+            match offload::append_later(
                 &cx,
                 &log,
                 records.clone(),
@@ -253,7 +253,7 @@ struct AppendStage<'a> {
     now_ms: i64,
     /// Partitions in the request.
     partitions: usize,
-    /// The [`apart::cost`] of the batches validated so far.
+    /// The [`offload::cost`] of the batches validated so far.
     cost: usize,
     pending: Vec<PendingAck>,
     handovers: Vec<PendingHandover>,
@@ -314,8 +314,8 @@ impl AppendStage<'_> {
             return Err(ErrorCode::InvalidTopicException.into());
         }
         partition.counts().produce_requests.add(1);
-        let cost = apart::cost(partition, data.records.as_ref());
-        if cost > 0 && self.cost >= apart::FIRST_STAGE_COST {
+        let cost = offload::cost(partition, data.records.as_ref());
+        if cost > 0 && self.cost >= offload::FIRST_STAGE_COST {
             self.offloaded.push(OffloadedAppend {
                 response_index,
                 log: Arc::clone(partition),

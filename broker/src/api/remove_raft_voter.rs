@@ -5,7 +5,7 @@ use goatq_controller::service::voters::RemoveVoter;
 use goatq_protocol::message::{RemoveRaftVoterRequest, RemoveRaftVoterResponse};
 
 use super::RequestContext;
-use super::voter_error::change_members;
+use super::common::voter_error::change_members;
 
 pub(crate) async fn handle(cx: &RequestContext, request: RemoveRaftVoterRequest) -> RemoveRaftVoterResponse {
     let remove =

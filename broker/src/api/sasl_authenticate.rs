@@ -10,7 +10,7 @@ use goatq_protocol::ErrorCode;
 use goatq_protocol::message::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 
 use super::RequestContext;
-use super::sasl_failure::on_failure;
+use super::common::sasl_failure::on_failure;
 use crate::net::{CloseReason, ConnectionInfo, Outcome, Reply};
 use crate::node::Node;
 

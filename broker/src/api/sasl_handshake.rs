@@ -7,7 +7,7 @@ use goatq_protocol::ErrorCode;
 use goatq_protocol::message::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 
 use super::RequestContext;
-use super::sasl_failure::on_failure;
+use super::common::sasl_failure::on_failure;
 use crate::security::users::Exchange;
 
 pub(crate) async fn handle(cx: &RequestContext, request: SaslHandshakeRequest) -> SaslHandshakeResponse {

@@ -7,11 +7,11 @@ use goatq_protocol::message::share_acknowledge::{
 };
 
 use super::RequestContext;
-use super::group_membership::group_settings;
-use super::share_group::{is_valid_member_id, share_groups_enabled};
-use super::share_response::{current_leader, lock_timeout_ms, null_group_error, session_error};
-use super::submit::{WireError, error_fields, refusal};
-use super::verdicts::{Acknowledger, PartitionAckResult, PartitionAcks, acknowledge};
+use super::common::acknowledgements::{Acknowledger, PartitionAckResult, PartitionAcks, acknowledge};
+use super::common::group_membership::group_settings;
+use super::common::share_group::{is_valid_member_id, share_groups_enabled};
+use super::common::share_response::{current_leader, lock_timeout_ms, null_group_error, session_error};
+use super::common::submit::{WireError, error_fields, refusal};
 use crate::share::session::FINAL;
 
 pub(crate) async fn handle(cx: &RequestContext, request: ShareAcknowledgeRequest) -> ShareAcknowledgeResponse {

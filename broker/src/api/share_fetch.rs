@@ -3,7 +3,7 @@
 //!
 //! Only partition leaders serve this API. Acknowledgements are persisted concurrently with reading the new records.
 
-mod reading;
+mod read;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,17 +18,17 @@ use goatq_protocol::wire::Records;
 use goatq_protocol::{ErrorCode, Uuid};
 
 use super::RequestContext;
-use super::group_membership::group_settings;
-use super::share_group::{is_valid_member_id, share_groups_enabled};
-use super::share_response::{current_leader, lock_timeout_ms, null_group_error, session_error};
-use super::submit::{WireError, error_fields, refusal};
-use super::verdicts::{Acknowledger, PartitionAckResult, PartitionAcks, acknowledge};
+use super::common::acknowledgements::{Acknowledger, PartitionAckResult, PartitionAcks, acknowledge};
+use super::common::group_membership::group_settings;
+use super::common::share_group::{is_valid_member_id, share_groups_enabled};
+use super::common::share_response::{current_leader, lock_timeout_ms, null_group_error, session_error};
+use super::common::submit::{WireError, error_fields, refusal};
 use crate::net::Outcome;
-use crate::net::budget::Charge;
-use crate::quotas::QuotaType;
+use crate::runtime::budget::Charge;
+use crate::security::quotas::QuotaType;
 use crate::share::SessionGuard;
 use crate::share::session::{FINAL, FIRST, SessionError, ShareSessionRequest};
-use reading::{PartitionResult, Reader, ShareFetchParams};
+use read::{PartitionResult, Reader, ShareFetchParams};
 
 /// Upper bound on `max_wait_ms`. A client that wants to wait longer fetches again.
 const MAX_WAIT: Duration = Duration::from_secs(300);

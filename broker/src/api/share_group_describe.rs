@@ -7,11 +7,12 @@ use goatq_protocol::message::share_group_describe::{
     DescribedShareGroup, DescribedShareMember, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
 };
 
-use super::distinct::distinct;
-use super::group_description::{authorize_topics, describe_assignment, describe_error_message};
-use super::group_error::error_code;
-use super::share_group::{describe_share_group, share_groups_enabled};
-use super::{RequestContext, authorized};
+use super::RequestContext;
+use super::common::authorized;
+use super::common::distinct::distinct;
+use super::common::group_description::{authorize_topics, describe_assignment, describe_error_message};
+use super::common::group_error::error_code;
+use super::common::share_group::{describe_share_group, share_groups_enabled};
 use crate::coordinator::group::share::ASSIGNOR;
 use crate::coordinator::group::share::request::ShareGroupDescription;
 

@@ -10,10 +10,10 @@ use goatq_protocol::message::consumer_group_heartbeat::MemberAssignment;
 use goatq_protocol::message::share_group_heartbeat::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 
 use super::RequestContext;
-use super::group_error::error_code;
-use super::group_membership::{client_host, encode_partitions, group_settings};
-use super::share_group::{is_valid_member_id, share_groups_enabled};
-use super::share_states::{Initialization, delete_state, initialize_state};
+use super::common::group_error::error_code;
+use super::common::group_membership::{client_host, encode_partitions, group_settings};
+use super::common::share_group::{is_valid_member_id, share_groups_enabled};
+use super::common::share_states::{Initialization, delete_state, initialize_state};
 use crate::coordinator::group::consumer::iter_partitions;
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::request::HeartbeatResult;

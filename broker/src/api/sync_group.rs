@@ -6,7 +6,7 @@ use goatq_controller::image::AclOperation;
 use goatq_protocol::message::sync_group::{SyncGroupRequest, SyncGroupResponse};
 
 use super::RequestContext;
-use super::group_error::error_code;
+use super::common::group_error::error_code;
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::request::SyncRequest;
 

@@ -14,16 +14,16 @@ use goatq_protocol::message::txn_offset_commit::{
 use goatq_protocol::record::NO_SEQUENCE;
 
 use super::RequestContext;
-use super::commit_offsets::commit_existing;
-use super::enlist::add_or_verify_partitions;
-use super::group_error::error_code;
-use super::txn_error::code;
+use super::common::commit_offsets::commit_existing;
+use super::common::group_error::error_code;
+use super::common::txn_error::code;
+use super::common::txn_verification::add_or_verify_partitions;
+use crate::cluster::auto_create::InternalTopic;
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::request::{CommitRequest, TopicOutcomes};
 use crate::coordinator::txn::error::TxnError;
 use crate::coordinator::txn::request::AddRequest;
 use crate::partition::{ProducerEpoch, TxnWriter};
-use crate::topics::auto_create::InternalTopic;
 
 /// First version for which the broker adds the offsets partition to the transaction implicitly.
 const IMPLICIT_ADD_VERSION: i16 = 5;

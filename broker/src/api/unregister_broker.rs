@@ -9,7 +9,7 @@ use goatq_protocol::ErrorCode;
 use goatq_protocol::message::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
 use super::RequestContext;
-use super::submit::{submit, submit_authorized};
+use super::common::submit::{submit, submit_authorized};
 
 pub(crate) async fn handle(cx: &RequestContext, request: UnregisterBrokerRequest) -> UnregisterBrokerResponse {
     let id = request.broker_id;

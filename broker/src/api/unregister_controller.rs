@@ -5,7 +5,7 @@ use goatq_controller::service::voters::ForgetNode;
 use goatq_protocol::message::{UnregisterControllerRequest, UnregisterControllerResponse};
 
 use super::RequestContext;
-use super::voter_error::change_members;
+use super::common::voter_error::change_members;
 
 pub(crate) async fn handle(cx: &RequestContext, request: UnregisterControllerRequest) -> UnregisterControllerResponse {
     let (error_code, error_message) = change_members(cx, ForgetNode { id: request.controller_id }, 0).await;

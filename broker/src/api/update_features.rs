@@ -14,7 +14,7 @@ use goatq_protocol::message::update_features::{
 };
 
 use super::RequestContext;
-use super::submit::submit_authorized;
+use super::common::submit::submit_authorized;
 
 fn update(key: &FeatureUpdateKey, version: i16) -> FeatureUpdate {
     let upgrade_type = match (version, key.allow_downgrade) {

@@ -6,7 +6,7 @@ use goatq_protocol::message::write_share_group_state::{
 };
 
 use super::RequestContext;
-use super::share_state_request::{authorize, call_local_coordinator, is_ignored, partition_state_result};
+use super::common::share_state_request::{authorize, call_local_coordinator, is_ignored, partition_state_result};
 use crate::coordinator::share::error::ShareStateError;
 use crate::coordinator::share::records::from_batches;
 use crate::coordinator::share::shard::ShareRequest;

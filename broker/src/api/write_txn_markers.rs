@@ -13,7 +13,7 @@ use goatq_protocol::message::write_txn_markers::{
 };
 
 use super::RequestContext;
-use super::partition_error::not_hosted_code;
+use super::common::partition_error::not_hosted_code;
 use crate::coordinator::txn::markers::MarkerError;
 use crate::partition::{ProducerEpoch, TxnEnd};
 

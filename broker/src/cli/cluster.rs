@@ -3,7 +3,7 @@
 
 mod balance;
 mod connection;
-mod even;
+mod rebalance;
 mod recover;
 mod report;
 mod status;
@@ -95,10 +95,12 @@ pub(super) fn run(command: &ClusterCommand) -> anyhow::Result<ExitCode> {
         match command {
             ClusterCommand::Status { server, json } => status::run(server, *json).await,
             ClusterCommand::Recover(arguments) => recover::run(arguments).await,
-            ClusterCommand::Balance { server, dry_run } => even::balance(server, *dry_run).await,
-            ClusterCommand::Drain { broker, server, undo: true, .. } => even::undo(server, *broker).await,
-            ClusterCommand::Drain { broker, server, dry_run: true, .. } => even::drain_dry_run(server, *broker).await,
-            ClusterCommand::Drain { broker, server, no_wait, .. } => even::drain(server, *broker, !no_wait).await,
+            ClusterCommand::Balance { server, dry_run } => rebalance::balance(server, *dry_run).await,
+            ClusterCommand::Drain { broker, server, undo: true, .. } => rebalance::undo(server, *broker).await,
+            ClusterCommand::Drain { broker, server, dry_run: true, .. } => {
+                rebalance::drain_dry_run(server, *broker).await
+            }
+            ClusterCommand::Drain { broker, server, no_wait, .. } => rebalance::drain(server, *broker, !no_wait).await,
             ClusterCommand::Upgrade(arguments) => upgrade::run(arguments).await,
             ClusterCommand::Unclean { topic, elect, server } => {
                 let mut connection = Connection::open(&server.bootstrap_server).await?;

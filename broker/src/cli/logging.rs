@@ -7,7 +7,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, reload};
 
-use crate::loggers::Loggers;
+use crate::telemetry::loggers::Loggers;
 
 /// The filter used when `GOATQ_LOG` is unset. openraft is restricted because it logs every heartbeat at info and every
 /// connection attempt at warn.

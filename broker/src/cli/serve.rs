@@ -10,15 +10,15 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::load::{Loaded, load};
 use super::{SettingsArgs, logging};
-use crate::assembly::{NodeOptions, RunningNode};
-use crate::clock::SystemClock;
 use crate::config::listener::SecurityProtocol;
 use crate::config::machine::Machine;
 use crate::config::{LiveConfig, Settings};
-use crate::loggers::Loggers;
 use crate::net::Transport;
-use crate::threads::offload::Offload;
-use crate::threads::workers::Workers;
+use crate::runtime::clock::SystemClock;
+use crate::runtime::threads::offload::Offload;
+use crate::runtime::threads::workers::Workers;
+use crate::server::assembly::{NodeOptions, RunningNode};
+use crate::telemetry::loggers::Loggers;
 
 /// Runs the node until it is signalled or fails. The exit code indicates whether the shutdown was clean.
 pub(super) fn run(args: &SettingsArgs) -> anyhow::Result<ExitCode> {

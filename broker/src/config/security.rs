@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use super::build::{BuildResult, ConfigBuilder};
 use super::jaas;
 use crate::security::Secret;
-use crate::security::access::AccessConfig;
+use crate::security::authorizer::AccessConfig;
 use crate::security::tls::KeyStore;
 
 #[doc(hidden)]

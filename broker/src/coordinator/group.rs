@@ -7,6 +7,7 @@
 //! `rebalance` (shared by those four), `offsets`, `expiry` and `describe`.
 
 pub(crate) mod consumer;
+mod context;
 mod describe;
 pub(crate) mod error;
 mod expiry;
@@ -24,8 +25,7 @@ pub(crate) mod state;
 mod sync;
 #[cfg(test)]
 mod tests;
-mod turn;
-mod unsettled;
+mod uncommitted;
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -46,15 +46,16 @@ use tokio_util::task::TaskTracker;
 use super::placement::{Coordinator, Placement};
 use super::runtime::shard::{CallError, ShardLimits};
 use super::runtime::{Runtime, RuntimeParts};
-use crate::clock::Clock;
+use crate::cluster::auto_create::InternalTopic;
 use crate::config::broker::{GroupConfig, OffsetsConfig};
-use crate::metrics::coordinator::GroupMetrics;
-use crate::metrics::lag::{GroupSnapshot, GroupSource};
 use crate::partition::TxnEnd;
-use crate::re2::{Alphabet, Pattern, PatternError};
-use crate::topics::auto_create::InternalTopic;
+use crate::runtime::clock::Clock;
+use crate::runtime::re2::{Alphabet, Pattern, PatternError};
+use crate::telemetry::metrics::coordinator::GroupMetrics;
+use crate::telemetry::metrics::lag::{GroupSnapshot, GroupSource};
 use consumer::ConsumerRules;
 use consumer::assignor::Assignor;
+use context::GroupRules;
 use error::GroupError;
 use request::{
     CommitRequest, ConsumerHeartbeat, ConsumerLeave, DescribedConsumers, DescribedGroup, FetchRequest, FetchedTopic,
@@ -63,7 +64,6 @@ use request::{
 };
 use shard::GroupShard;
 use share::request::{ShareGroupRequest, ShareGroupResult};
-use turn::GroupRules;
 
 /// How long a new member's first JoinGroup may wait, as in Kafka.
 const NEW_MEMBER_TIMEOUT: Duration = Duration::from_mins(5);

@@ -12,8 +12,8 @@ use super::runtime::Runtime;
 use super::runtime::machine::StateMachine;
 use super::runtime::partition_log::PartitionLog;
 use super::runtime::shard::CallError;
+use crate::cluster::auto_create::InternalTopic;
 use crate::partition::PartitionRegistry;
-use crate::topics::auto_create::InternalTopic;
 
 /// Retry interval for a partition that this node leads according to the metadata but has not opened yet.
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);

@@ -7,10 +7,10 @@
 mod batch;
 mod driver;
 mod load;
+mod load_tracker;
 pub(crate) mod log;
 pub(crate) mod machine;
 pub(crate) mod partition_log;
-mod round;
 pub(crate) mod shard;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -26,11 +26,11 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::clock::Clock;
 use crate::partition::TxnEnd;
+use crate::runtime::clock::Clock;
+use load_tracker::LoadTracker;
 use log::{CoordinatorLog, WriteError};
 use machine::{Now, StateMachine};
-use round::LoadTracker;
 use shard::{CallError, LeadershipLost, ShardCore, ShardLimits, Wakeup};
 
 /// Creates an empty state machine for a partition and leader epoch.

@@ -8,6 +8,7 @@
 pub(crate) mod error;
 pub(crate) mod records;
 pub(crate) mod remote;
+pub(crate) mod runs;
 pub(crate) mod shard;
 pub(crate) mod state;
 #[cfg(test)]
@@ -26,10 +27,10 @@ use tokio_util::task::TaskTracker;
 use super::placement::{Coordinator, Placement};
 use super::runtime::shard::ShardLimits;
 use super::runtime::{Runtime, RuntimeParts};
-use super::txn::colleagues::InterBrokerClient;
-use crate::clock::Clock;
+use crate::cluster::auto_create::InternalTopic;
+use crate::cluster::inter_broker::InterBrokerClient;
 use crate::config::broker::ShareStateConfig;
-use crate::topics::auto_create::InternalTopic;
+use crate::runtime::clock::Clock;
 use error::ShareStateError;
 use shard::{ShareRequest, ShareShard, ShareStateResult};
 use state::{ShareKey, ShareProgress, StateChange};

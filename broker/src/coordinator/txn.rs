@@ -8,9 +8,8 @@
 //! partitions, retrying indefinitely. It uses [`markers`] for local partitions and the inter-broker client for remote
 //! ones.
 
-pub(crate) mod colleagues;
-mod courier;
 pub(crate) mod error;
+mod marker_sender;
 pub(crate) mod markers;
 mod records;
 pub(crate) mod request;
@@ -31,16 +30,16 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::placement::{Coordinator, Placement};
+use super::producer_ids::ProducerIds;
 use super::runtime::shard::ShardLimits;
 use super::runtime::{Runtime, RuntimeParts};
-use crate::clock::Clock;
+use crate::cluster::auto_create::InternalTopic;
+use crate::cluster::inter_broker::InterBrokerClient;
 use crate::config::broker::TransactionConfig;
 use crate::partition::ProducerEpoch;
-use crate::producer_ids::ProducerIds;
-use crate::topics::auto_create::InternalTopic;
-use colleagues::InterBrokerClient;
-use courier::MarkerSender;
+use crate::runtime::clock::Clock;
 use error::TxnError;
+use marker_sender::MarkerSender;
 use markers::Markers;
 use request::{AddRequest, InitRequest, ListedTxn, TxnFilter, TxnRequest, TxnResponse};
 use shard::{TxnRules, TxnShard};

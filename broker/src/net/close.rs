@@ -6,7 +6,7 @@ use goatq_protocol::ApiKey;
 use goatq_protocol::frame::FrameError;
 
 #[doc(hidden)]
-pub use crate::log_limiter::LogLimiter;
+pub use crate::telemetry::log_limiter::LogLimiter;
 
 /// Why a connection was closed, by either side.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -17,17 +17,17 @@ use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::budget::{Charge, MemoryBudget};
+use super::assignments::ThreadAssignment;
 use super::close::CloseReason;
 use super::deadlines::{DeadlineConfig, Deadlines, Observation};
 use super::frames::Frames;
 use super::info::ConnectionInfo;
 use super::outbox::Outbox;
-use super::seats::ThreadAssignment;
 use super::service::{Outcome, Service, Started};
 use super::transport::{Incoming, ReadSide, Stream};
-use crate::metrics::network::NetworkMetrics;
-use crate::threads::pace::{Flow, Wait};
+use crate::runtime::budget::{Charge, MemoryBudget};
+use crate::runtime::threads::pace::{Flow, Wait};
+use crate::telemetry::metrics::network::NetworkMetrics;
 
 /// How often a connection with a partial frame or unread responses checks its deadlines.
 const BUSY_TICK: Duration = Duration::from_millis(500);

@@ -18,9 +18,9 @@ use goatq_storage::log::FileRange;
 use smallvec::SmallVec;
 use tokio::time::Instant;
 
-use super::budget::Charge;
 use super::service::{Chunk, Reply};
 use super::transport::WriteSide;
+use crate::runtime::budget::Charge;
 
 /// Maximum slices per vectored write.
 const MAX_SLICES: usize = 64;

@@ -15,19 +15,19 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::budget::MemoryBudget;
+use super::assignments::ThreadAssignments;
 use super::close::{CloseReason, Fault};
 use super::connection::{Connection, ConnectionConfig, Ended, Shared};
 use super::info::{ConnectionInfo, DisconnectGuard, ThrottleTime};
 use super::limits::{Accepting, Admission, ConnectionLimits, LimitConfig};
-use super::seats::ThreadAssignments;
 use super::service::Service;
 use super::timer::LazyTimer;
 use super::transport::{Incoming, Listener, SocketConfig, Transport};
-use crate::log_limiter::LogLimiter;
-use crate::metrics::network::{ListenerCounts, NetworkMetrics};
+use crate::runtime::budget::MemoryBudget;
+use crate::runtime::threads::workers::Workers;
 use crate::security::login::Login;
-use crate::threads::workers::Workers;
+use crate::telemetry::log_limiter::LogLimiter;
+use crate::telemetry::metrics::network::{ListenerCounts, NetworkMetrics};
 
 /// Backoff after an accept error that is not specific to one connection, such as running out of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);

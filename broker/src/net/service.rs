@@ -6,9 +6,9 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use goatq_storage::log::FileRange;
 
-use super::budget::Charge;
 use super::close::CloseReason;
 use super::info::ConnectionInfo;
+use crate::runtime::budget::Charge;
 
 /// Handles request frames.
 pub trait Service: Send + Sync + 'static {

@@ -3,7 +3,7 @@
 //! Higher layers see a [`Listener`] that yields [`Incoming`] sockets, and a [`Stream`] with a read and a write half.
 //! Both come from a [`Transport`]: the operating system, or a simulated [`Network`].
 
-mod stand_in;
+mod simulated;
 mod tls;
 
 use std::io::{self, IoSlice};
@@ -18,9 +18,9 @@ use rustix::io::Errno;
 #[cfg(target_os = "linux")]
 use rustix::net::SendFlags;
 use rustls::ServerConfig;
+pub use simulated::{Network, NetworkListener, Pipe};
+use simulated::{PipeReader, PipeWriter};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
-pub use stand_in::{Network, NetworkListener, Pipe};
-use stand_in::{PipeReader, PipeWriter};
 use tls::{Session, TlsSocket};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::tcp::{ReadHalf, WriteHalf};

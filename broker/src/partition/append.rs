@@ -10,8 +10,8 @@ use goatq_storage::log::{AppendOptions, Origin};
 use super::transactions::VerificationGuard;
 use super::validate::{ValidationMode, single_batch, validate};
 use super::{AppendError, CommitError, InternalAppendError, Partition};
-use crate::purgatory::{OffsetGate, Signal};
 use crate::replication::leader::Leader;
+use crate::runtime::purgatory::{OffsetGate, Signal};
 
 /// The result of an append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -8,12 +8,12 @@ use goatq_protocol::Uuid;
 use parking_lot::MutexGuard;
 
 use super::{Assignment, Partition};
-use crate::purgatory::{Signal, Watcher};
 use crate::replication::follower::Follower;
 use crate::replication::leader::{
     BrokerStatus, Effects, FollowerFetch, FollowerRefusal, FollowerState, IsrProposal, IsrResponse, Leader,
     LeaderStart, Replicas,
 };
+use crate::runtime::purgatory::{Signal, Watcher};
 
 /// An ISR change that a leader proposes to the controller.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Weak};
 
-use goatq_storage::group_commit::DurableListener;
+use goatq_storage::commit::group_commit::DurableListener;
 
 use super::Partition;
 

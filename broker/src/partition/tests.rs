@@ -8,11 +8,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
+use goatq_storage::commit::group_commit::NoListener;
+use goatq_storage::commit::journal::JournalLimits;
 use goatq_storage::config::{CacheLimits, Durability};
-use goatq_storage::group_commit::NoListener;
+use goatq_storage::health::Reserve;
 use goatq_storage::io::sim::{Fault, SimDisk};
-use goatq_storage::journal::JournalLimits;
-use goatq_storage::log_dir::health::Reserve;
 use goatq_storage::log_dir::{LogDir, LogDirConfig, LogRequest};
 
 use super::validate::ValidationMode;

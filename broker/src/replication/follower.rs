@@ -18,7 +18,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::backoff::exponential_delay;
+use crate::runtime::backoff::exponential_delay;
 
 /// Initial backoff after an error; doubles with each error. Usually the new leader has just not learned of its election
 /// yet, and producers are waiting for the retry. With doubling, the extra wait is no longer than the leader's own

@@ -1,22 +1,22 @@
 //! An exhaustive model check of one partition's replication. It runs the real leader, follower and controller logic on
-//! logs that crash and a network that delays, duplicates, reorders and drops messages. [`world`] defines the events and
+//! logs that crash and a network that delays, duplicates, reorders and drops messages. [`simulation`] defines the events and
 //! [`search`] explores them.
 //!
 //! The search is hand-written: a crate such as stateright brings its own actor model, HTTP explorer and threads, while
 //! this needs only a queue and a set of hashes.
 //!
-//! [`world::Fault`] validates the checker itself. Each fault breaks one rule, by feeding it false input or bypassing
+//! [`simulation::Fault`] validates the checker itself. Each fault breaks one rule, by feeding it false input or bypassing
 //! it, and the model must detect that. An undetected fault reveals a blind spot.
 
 mod controller;
 mod log;
 mod node;
 mod search;
-mod world;
+mod simulation;
 
 pub(super) use log::{ModelLog, Record, spans};
 use search::{SearchResult, search, walk};
-use world::{Budget, Disks, Fault, Fetches, Scope, Simulation};
+use simulation::{Budget, Disks, Fault, Fetches, Scope, Simulation};
 
 /// Maximum states per exhaustive search, to bound the test time.
 const MAX_STATES: usize = 100_000;

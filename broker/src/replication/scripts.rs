@@ -8,7 +8,7 @@ use super::leader::{
     BrokerStatus, Effects, FollowerFetch, IsrProposal, IsrResponse, Leader, LeaderStart, Replicas, has_diverged,
 };
 use super::model::{ModelLog, Record, spans};
-use crate::script_args::Args;
+use crate::runtime::script_args::Args;
 
 #[test]
 fn scripts() {

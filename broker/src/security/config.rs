@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::access::AccessConfig;
+use super::authorizer::AccessConfig;
 use super::scram::Hash;
 use super::tls::KeyStore;
 use super::{Mechanism, Secret};

@@ -19,7 +19,7 @@ use rustls::sign::CertifiedKey;
 use tokio_util::sync::CancellationToken;
 
 use super::Secret;
-use crate::threads::offload::Offload;
+use crate::runtime::threads::offload::Offload;
 
 /// How often the file is checked for changes.
 const RELOAD_CHECK_INTERVAL: Duration = Duration::from_secs(10);

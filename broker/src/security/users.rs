@@ -18,7 +18,7 @@ use rand::rngs::StdRng;
 
 use super::scram::{Challenge, Credential, Hash, ScramError};
 use super::{Mechanism, Secret, SecurityConfig};
-use crate::log_limiter::LogLimiter;
+use crate::telemetry::log_limiter::LogLimiter;
 
 /// Random bytes per nonce.
 const NONCE: usize = 18;

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bytestring::ByteString;
 
-use super::runs::{Run, Runs};
 use crate::config::group::ShareRules;
+use crate::coordinator::share::runs::{Run, Runs};
 use crate::coordinator::share::state::{Delivery, DeliveryState, ShareProgress, StateChange};
 
 /// The state of a record for the group.

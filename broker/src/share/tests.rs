@@ -9,8 +9,8 @@ use std::time::Duration;
 use bytestring::ByteString;
 
 use super::partition::{AcknowledgeType, AcquireRequest, AcquiredRange, Batch, InvalidAcknowledgement, SharePartition};
-use super::runs::{Run, Runs};
 use crate::config::group::{ShareRules, ShareStart};
+use crate::coordinator::share::runs::{Run, Runs};
 use crate::coordinator::share::state::{ShareProgress, StateChange, UNINITIALIZED_START_OFFSET};
 
 const RULES: ShareRules = ShareRules {

@@ -14,13 +14,11 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use goatq_protocol::{Uuid, record};
-use goatq_storage::{
-    config::{CleanupPolicy, Durability, LogConfig},
-    error::{AppendError, LogError},
-    group_commit::DurableListener,
-    io::{is_resource_exhausted, replace_file},
-    log::{AppendOptions, Checkpoints, Log, OpenOptions, Origin},
-};
+use goatq_storage::commit::group_commit::DurableListener;
+use goatq_storage::config::{CleanupPolicy, Durability, LogConfig};
+use goatq_storage::error::{AppendError, LogError};
+use goatq_storage::io::{is_resource_exhausted, replace_file};
+use goatq_storage::log::{AppendOptions, Checkpoints, Log, OpenOptions, Origin};
 use openraft::{
     LogState, OptionalSend, RaftLogReader,
     storage::{IOFlushed, RaftLogStorage},

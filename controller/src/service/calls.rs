@@ -149,8 +149,8 @@ macro_rules! calls {
                 $(<$command as LeaderRequest>::NAME => handle_json::<$command>(controller, &call.body).await,)*
                 $(<$other as LeaderRequest>::NAME => handle_json::<$other>(controller, &call.body).await,)*
                 #[cfg(feature = "planted")]
-                <super::deposed::Decree as LeaderRequest>::NAME => {
-                    handle_json::<super::deposed::Decree>(controller, &call.body).await
+                <super::stale_controller::Decree as LeaderRequest>::NAME => {
+                    handle_json::<super::stale_controller::Decree>(controller, &call.body).await
                 }
                 other => Err(SubmitError::Defect(format!("unknown controller request {other:?}"))),
             }

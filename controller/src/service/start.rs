@@ -126,7 +126,7 @@ fn stale_record_channel(config: &ClusterConfig) -> StaleRecordChannel {
 fn spawn_stale_resubmitter(controller: &Controller, stale_receiver: Option<mpsc::UnboundedReceiver<Bytes>>) {
     #[cfg(feature = "planted")]
     if let Some(stale_receiver) = stale_receiver {
-        super::deposed::resubmit_stale_records(controller.clone(), stale_receiver);
+        super::stale_controller::resubmit_stale_records(controller.clone(), stale_receiver);
     }
     #[cfg(not(feature = "planted"))]
     let _ = (controller, stale_receiver);

@@ -10,7 +10,10 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::MutexGuard;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::{Controller, QuorumNode, SubmitError, calls::LeaderRequest, lead::RECENT_CONTACT_MS, writer::submit_error};
+use super::calls::LeaderRequest;
+use super::leader::RECENT_CONTACT_MS;
+use super::writer::submit_error;
+use super::{Controller, QuorumNode, SubmitError};
 use crate::{
     feature::KRAFT_VERSION,
     raft::{

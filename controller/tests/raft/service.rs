@@ -16,13 +16,9 @@ use goatq_controller::{
     service::{ClusterConfig, QuorumTiming, StartError, SubmitError},
 };
 use goatq_protocol::Uuid;
-use goatq_storage::{
-    io::{
-        Disk,
-        sim::{Fault, SimDisk},
-    },
-    log_dir::health::POISON_MARKER,
-};
+use goatq_storage::health::POISON_MARKER;
+use goatq_storage::io::Disk;
+use goatq_storage::io::sim::{Fault, SimDisk};
 
 async fn start(disk: &SimDisk, config: ClusterConfig) -> Result<Controller, StartError> {
     Controller::start(config, sim_storage(disk), Arc::new(AnyConfig)).await

@@ -8,13 +8,12 @@ use goatq_controller::{
     service::{ClusterConfig, MetadataStorage},
 };
 use goatq_protocol::Uuid;
-use goatq_storage::{
-    config::CacheLimits,
-    group_commit::GroupCommit,
-    io::{Disk, sim::SimDisk},
-    log::LogResources,
-    log_dir::health::{DirHealth, Reserve},
-};
+use goatq_storage::commit::group_commit::GroupCommit;
+use goatq_storage::config::CacheLimits;
+use goatq_storage::health::{DirHealth, Reserve};
+use goatq_storage::io::Disk;
+use goatq_storage::io::sim::SimDisk;
+use goatq_storage::log::LogResources;
 
 /// A validator that accepts any config.
 #[derive(Debug)]

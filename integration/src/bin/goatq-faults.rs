@@ -12,9 +12,9 @@ use anyhow::{Context, ensure};
 use clap::{Args, Parser, Subcommand};
 use goatq_integration::faults::campaign::{self, Outcome, Plan};
 use goatq_integration::faults::gaps::{Gaps, StopKind, percentile};
-use goatq_integration::faults::ground;
+use goatq_integration::faults::network;
 use goatq_integration::faults::rows::{ROWS, find_row};
-use goatq_integration::faults::site::TestNode;
+use goatq_integration::faults::test_node::TestNode;
 use goatq_integration::node;
 
 /// Inject faults into real broker processes.
@@ -160,7 +160,7 @@ fn run_row(args: &RowArgs) -> anyhow::Result<bool> {
 
 /// Runs rows, each in a process of its own.
 fn run(args: &RunArgs) -> anyhow::Result<bool> {
-    if let Err(error) = ground::check_prerequisites() {
+    if let Err(error) = network::check_prerequisites() {
         println!("skipped: needs root, network namespaces, iptables ({error:#})");
         return Ok(true);
     }
@@ -211,7 +211,7 @@ fn gaps(args: &GapArgs) -> anyhow::Result<bool> {
     let duration = Duration::ZERO;
     let plan = Plan { durability: args.durability, duration, seed: 1, kafka: args.kafka.clone(), loud: true };
     let folder = tempfile::Builder::new().prefix("goatq-gaps-").tempdir()?;
-    let (_network, mut sites) = campaign::build_cluster(ground::Kind::Loopback, false, &plan, folder.path())?;
+    let (_network, mut sites) = campaign::build_cluster(network::Kind::Loopback, false, &plan, folder.path())?;
     sites.iter_mut().try_for_each(TestNode::spawn)?;
     sites.iter_mut().try_for_each(|site| site.wait_listening(Duration::from_secs(60)))?;
     let mut gaps = Gaps::start(&sites, args.loud)?;

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
 use goatq_integration::sim::defect::Defect;
-use goatq_integration::sim::world::{Options, Report, run};
+use goatq_integration::sim::simulation::{Options, Report, run};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};

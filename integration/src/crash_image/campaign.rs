@@ -7,11 +7,12 @@ use anyhow::{Context, ensure};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::book::Cleanup;
 use super::check::{self, CheckReport, CopyWindow};
+use super::contents;
+use super::contents::NodeContents;
 use super::disk::{Image, ImageStore, Kind, Mounted};
+use super::history::Cleanup;
 use super::load::Load;
-use super::reading::{self, NodeContents};
 use crate::node::Node;
 use crate::peer::Peer;
 
@@ -225,7 +226,7 @@ impl Campaign<'_> {
 
     /// Reads the live node's current log start offsets.
     fn live_starts(&self) -> anyhow::Result<NodeContents> {
-        let topics = reading::topics(&mut Peer::connect(self.node.address())?)?;
+        let topics = contents::topics(&mut Peer::connect(self.node.address())?)?;
         Ok(NodeContents { topics, committed: -1 })
     }
 

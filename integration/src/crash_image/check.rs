@@ -6,9 +6,10 @@ use std::fmt;
 use anyhow::Context;
 use goatq_protocol::Uuid;
 
-use super::book::{AckHistory, Acked, Cleanup, LogicalTime, PartitionHistory, PartitionKey, Topic};
+use super::contents;
+use super::contents::{Log, NodeContents};
+use super::history::{AckHistory, Acked, Cleanup, LogicalTime, PartitionHistory, PartitionKey, Topic};
 use super::producer::send_once;
-use super::reading::{self, Log, NodeContents};
 use super::record::{self, BatchMeta, Id};
 use crate::peer::Peer;
 
@@ -274,7 +275,7 @@ pub fn check_produce(
             report.add_violation(format_args!("{partition:?}: resending the batch at {base} returned {response:?}"));
         }
     }
-    let ends = reading::topics(peer)?;
+    let ends = contents::topics(peer)?;
     for (&id, topic) in &contents.topics {
         let now = ends.get(&id).context("a topic disappeared")?;
         for (index, log) in topic.logs.iter().step_by(16) {

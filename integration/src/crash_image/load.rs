@@ -21,7 +21,7 @@ use rand::{RngExt, SeedableRng};
 
 use self::gate::{Gate, Mode};
 use self::topics::TopicSpec;
-use super::book::{AckHistory, Cleanup};
+use super::history::{AckHistory, Cleanup};
 use super::producer::Producer;
 use crate::peer::Peer;
 

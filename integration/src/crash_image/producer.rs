@@ -12,7 +12,7 @@ use goatq_protocol::{ErrorCode, Uuid};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-use super::book::{Acked, PartitionKey};
+use super::history::{Acked, PartitionKey};
 use super::load::{Load, Target};
 use super::record::{self, BatchMeta, Id};
 use crate::peer::Peer;

@@ -6,16 +6,17 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 
-use super::field::{self, GUEST, Testbed, wait_until};
-use super::ground::{Kind, TestNetwork};
+use super::driver::TrafficDriver;
+use super::librdkafka::{PARTITIONS, RdkafkaClients, TOPIC};
+use super::network::{Kind, TestNetwork};
 use super::replicas;
 use super::rows::Row;
-use super::second::{PARTITIONS, RdkafkaClients, TOPIC};
-use super::site::{CONTROLLER_PORT, PORT, Role, TestNode};
 use super::system::System;
-use super::watch::TrafficDriver;
-use crate::diary;
-use crate::traffic::verdict;
+use super::test_node::{CONTROLLER_PORT, PORT, Role, TestNode};
+use super::testbed;
+use super::testbed::{GUEST, Testbed, wait_until};
+use crate::client_log;
+use crate::traffic::checks;
 
 /// Writes must resume within this time after a fault is healed.
 pub const RESUME_LIMIT: Duration = Duration::from_secs(10);
@@ -74,7 +75,9 @@ pub fn run(row: &Row, plan: &Plan, folder: &Path) -> anyhow::Result<Outcome> {
     let traffic = TrafficDriver::start(brokers, addresses, plan.seed);
     let testbed = Testbed::new(nodes, network, traffic, plan);
     testbed.wait_acked(Duration::ZERO, RECOVERY_TIMEOUT).context("the cluster failed to start")?;
-    wait_until("topic creation", RECOVERY_TIMEOUT, || field::create_topic(&testbed.nodes[0], TOPIC, PARTITIONS).ok())?;
+    wait_until("topic creation", RECOVERY_TIMEOUT, || {
+        testbed::create_topic(&testbed.nodes[0], TOPIC, PARTITIONS).ok()
+    })?;
     testbed.wait_fully_replicated(RECOVERY_TIMEOUT)?;
     let rdkafka_clients = RdkafkaClients::start(&bootstrap.join(","))?;
     let mut campaign = Campaign { testbed, fault, plan, outcome: Outcome::default() };
@@ -199,7 +202,7 @@ impl Campaign<'_> {
             Ok(history) => {
                 outcome.violations.extend(history.violations.clone());
                 match replicas::read(&testbed.nodes) {
-                    Ok(found) => outcome.violations.extend(verdict::check(&history, &found)),
+                    Ok(found) => outcome.violations.extend(checks::check(&history, &found)),
                     Err(error) => outcome.violations.push(format!("{error:#}")),
                 }
             }
@@ -209,7 +212,7 @@ impl Campaign<'_> {
             Ok(unequal) => outcome.violations.extend(unequal),
             Err(error) => outcome.violations.push(format!("{error:#}")),
         }
-        if let Some(output_dir) = diary::output_dir() {
+        if let Some(output_dir) = client_log::output_dir() {
             testbed.nodes.iter().for_each(|node| {
                 // Best effort: these logs are only for debugging.
                 let _ = std::fs::write(output_dir.join(format!("node-{}", node.id)), node.full_log());

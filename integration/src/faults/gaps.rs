@@ -14,10 +14,11 @@ use parking_lot::Mutex;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 
-use super::field::{self, partition_leader, wait_until};
-use super::site::TestNode;
+use super::test_node::TestNode;
+use super::testbed;
+use super::testbed::{partition_leader, wait_until};
 use crate::client;
-use crate::diary::ClientLog;
+use crate::client_log::ClientLog;
 use crate::workload::Writer;
 
 const TOPIC: &str = "gaps";
@@ -73,7 +74,7 @@ impl Gaps {
     /// Fails if the cluster is unavailable.
     pub fn start(nodes: &[TestNode], loud: bool) -> anyhow::Result<Self> {
         let first = nodes.first().context("no nodes")?;
-        wait_until("topic creation", WAIT_TIMEOUT, || field::create_topic(first, TOPIC, 1).ok())?;
+        wait_until("topic creation", WAIT_TIMEOUT, || testbed::create_topic(first, TOPIC, 1).ok())?;
         wait_fully_replicated(nodes)?;
         let mut producer_config = config(nodes);
         let client_log = loud.then(|| ClientLog::of("writer", &mut producer_config, "broker,metadata,topic,msg"));
@@ -94,7 +95,7 @@ impl Gaps {
         self.writer.wait_for_acks(500)?;
         self.writer.longest_gap();
         self.reader.longest_gap();
-        let controller = nodes.iter().find_map(|node| field::quorum(node).ok()).is_some_and(|(id, _)| id == leader);
+        let controller = nodes.iter().find_map(|node| testbed::quorum(node).ok()).is_some_and(|(id, _)| id == leader);
         let node = nodes.iter_mut().find(|node| node.id == leader).context("the leader is an unknown node")?;
         let note = |text: &str| self.reader.client_log.iter().for_each(|client_log| client_log.note(text));
         note("stopping the leader");
@@ -168,7 +169,7 @@ impl Drop for Reader {
 }
 
 fn wait_fully_replicated(nodes: &[TestNode]) -> anyhow::Result<()> {
-    wait_until("a full ISR", WAIT_TIMEOUT, || nodes.iter().all(field::is_fully_replicated).then_some(()))
+    wait_until("a full ISR", WAIT_TIMEOUT, || nodes.iter().all(testbed::is_fully_replicated).then_some(()))
 }
 
 /// Returns the nearest-rank percentile.

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 
-use super::site::TestNode;
+use super::test_node::TestNode;
 use crate::traffic::LOAD;
-use crate::traffic::verdict::{Replica, Replicas};
+use crate::traffic::checks::{Replica, Replicas};
 
 /// Kafka's high watermark checkpoint file.
 const HIGH_WATERMARKS: &str = "replication-offset-checkpoint";

@@ -1,16 +1,16 @@
 //! Faults, one file for each family.
 
 pub mod clocks;
-pub mod cutting;
 pub mod disks;
-pub mod ending;
 pub mod files;
 pub mod limits;
 pub mod members;
+pub mod network_faults;
 pub mod power;
+pub mod signals;
 
-use super::field::Testbed;
-use super::site::TestNode;
+use super::test_node::TestNode;
+use super::testbed::Testbed;
 
 /// A fault that is injected repeatedly.
 pub trait Fault {

@@ -1,14 +1,14 @@
 //! The fault matrix.
 
-use super::ground::Kind;
+use super::network::Kind;
 use super::row::clocks::ClockJump;
-use super::row::cutting::{Blackhole, Flap, NetworkPartition, OneWay, Reset};
 use super::row::disks::{DiskFull, FailedDisk, Failure, SlowDisk};
-use super::row::ending::{Kill, Pause, Stop};
 use super::row::files::{BadDerivedFiles, WrongDisk};
 use super::row::limits::{FileLimit, MemoryLimit, NoIoUring};
 use super::row::members::Members;
+use super::row::network_faults::{Blackhole, Flap, NetworkPartition, OneWay, Reset};
 use super::row::power::{CrashImage, PowerCut};
+use super::row::signals::{Kill, Pause, Stop};
 use super::row::{Fault, clocks, disks, limits};
 use super::volume;
 

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::site::{CONTROLLER_PORT, PORT, Role, TestNode};
+use super::test_node::{CONTROLLER_PORT, PORT, Role, TestNode};
 use crate::cluster::CLUSTER_ID;
 use crate::node;
 

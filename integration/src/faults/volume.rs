@@ -8,7 +8,7 @@ use anyhow::Context;
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::io::Errno;
 
-use super::site::TestNode;
+use super::test_node::TestNode;
 use crate::crash_image::disk::{Kind, Mounted, run};
 
 /// mkfs.xfs needs at least 300 MiB. The files are sparse.

@@ -1,5 +1,5 @@
 //! Invariants, one per file. Some are checked continuously and others at the end, along with
-//! [`crate::traffic::verdict`].
+//! [`crate::traffic::checks`].
 
 pub mod coordinators;
 pub mod high_watermark;
@@ -14,7 +14,7 @@ use bytes::Bytes;
 use goatq_broker::node::Node;
 use goatq_broker::partition::Partition;
 
-use crate::traffic::verdict::{Replica, Replicas};
+use crate::traffic::checks::{Replica, Replicas};
 
 /// A running node.
 pub struct NodeView {

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-use goatq_broker::assembly::{NodeOptions, RunningNode, recover_quorum};
 use goatq_broker::config::machine::Machine as Size;
 use goatq_broker::config::settings::{Entry, Origin, Settings};
-use goatq_broker::health::Health;
-use goatq_broker::loggers::Loggers;
 use goatq_broker::net::Transport;
 use goatq_broker::node::Node;
-use goatq_broker::threads::offload::Offload;
-use goatq_broker::threads::workers::Workers;
+use goatq_broker::runtime::threads::offload::Offload;
+use goatq_broker::runtime::threads::workers::Workers;
+use goatq_broker::server::assembly::{NodeOptions, RunningNode, recover_quorum};
+use goatq_broker::telemetry::health::Health;
+use goatq_broker::telemetry::loggers::Loggers;
 use goatq_controller::planted::Planted;
 use goatq_storage::io::sim::SimDisk;
 use parking_lot::Mutex;
@@ -21,7 +21,7 @@ use tokio::sync::Notify;
 
 use super::clock::SimClock;
 use super::defect::Defect;
-use super::illness::DiskStatus;
+use super::disk_faults::DiskStatus;
 use super::nemesis::RESERVE;
 use super::net::SimNetwork;
 

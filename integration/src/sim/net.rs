@@ -12,7 +12,7 @@ use turmoil::net::{TcpListener, TcpStream};
 
 use super::clock::wall_ms_at;
 use super::machine::{PORT, host};
-use crate::traffic::reach::{ClientEnv, Socket};
+use crate::traffic::client_env::{ClientEnv, Socket};
 
 /// The network of the current turmoil host.
 #[derive(Debug)]

@@ -28,9 +28,11 @@ use turmoil::Sim;
 use super::invariants::metadata::SameMetadata;
 use super::invariants::{self, Invariant};
 use super::machine::{ClusterSpec, CrashKind, DiskMode, Machine};
-use super::world::{Options, Report, add_host, is_fully_replicated, new_network, poll_to_completion, running_nodes};
+use super::simulation::{
+    Options, Report, add_host, is_fully_replicated, new_network, poll_to_completion, running_nodes,
+};
 use crate::traffic::history::Value;
-use crate::traffic::{LOAD, Shared, verdict};
+use crate::traffic::{LOAD, Shared, checks};
 use copies::Copies;
 use mistake::{Mistake, is_undetectable};
 
@@ -230,7 +232,7 @@ impl Run {
         let nodes = running_nodes(&self.machines);
         let replicas = poll_to_completion(invariants::read_all(&nodes, None)).ok_or("reading a replica blocked")??;
         let mut history = self.shared.history.borrow_mut();
-        if let Some(difference) = verdict::replicas::check(&history, &replicas).into_iter().next() {
+        if let Some(difference) = checks::replicas::check(&history, &replicas).into_iter().next() {
             return Err(difference);
         }
         for node in &nodes {

@@ -15,8 +15,8 @@ use rand::rngs::StdRng;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 
+use super::client_env::{ClientEnv, Socket};
 use super::history::PartitionKey;
-use super::reach::{ClientEnv, Socket};
 use super::{Shared, random_sleep};
 
 /// Timeout for each request.

@@ -15,7 +15,7 @@ use std::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::lending::{DirectReads, MAX_READ_BYTES};
+use super::direct_reads::{DirectReads, MAX_READ_BYTES};
 use crate::io::{DiskFile, IoFuture};
 
 /// The maximum number of prefetches held at once.
@@ -162,10 +162,9 @@ mod tests {
     use std::{io::IoSlice, task::Poll};
 
     use super::*;
-    use crate::{
-        block_on::block_on,
-        io::{Disk, OpenMode, sim::SimDisk},
-    };
+    use crate::io::block_on::block_on;
+    use crate::io::sim::SimDisk;
+    use crate::io::{Disk, OpenMode};
 
     /// Describes the next read in a 1 MB file.
     fn next(

@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 use super::DiskFile;
-use crate::block_on::block_on;
+use super::block_on::block_on;
 
 /// Number of files synced concurrently.
 const MAX_CONCURRENT_SYNCS: usize = 64;

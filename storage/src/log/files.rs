@@ -12,16 +12,13 @@ use super::{
     Log,
     epochs::{EPOCHS_FILE, Epochs, MAX_EPOCHS_BYTES},
 };
-use crate::{
-    error::OpenError,
-    io::{Disk, OpenMode, read_small_file, replace_file},
-    log_dir::partition_metadata,
-    producer::{
-        snapshot::{self, MAX_SNAPSHOT_BYTES},
-        state::ProducerState,
-    },
-    segment::format::{FileKind, FileName},
-};
+use crate::error::OpenError;
+use crate::io::{Disk, OpenMode, read_small_file, replace_file};
+use crate::layout::partition_metadata;
+use crate::producer::snapshot;
+use crate::producer::snapshot::MAX_SNAPSHOT_BYTES;
+use crate::producer::state::ProducerState;
+use crate::segment::format::{FileKind, FileName};
 
 /// Verifies the topic ID in `partition.metadata`, or writes it if it is missing.
 pub(super) fn check_metadata(disk: &dyn Disk, dir: &Path, topic_id: Uuid) -> Result<(), OpenError> {

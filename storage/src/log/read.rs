@@ -1,13 +1,14 @@
 //! Plans reads by offset: selects the segment and the bounds. The data comes from the tail cache or from
-//! [`super::slice`].
+//! [`slice`].
+
+pub(super) mod range;
+pub(super) mod slice;
+pub(super) mod times;
 
 use std::sync::{Arc, atomic::Ordering};
 
-use super::{
-    Log, LogSlice,
-    slice::{PendingRead, ReadTarget},
-    state::State,
-};
+use super::state::State;
+use super::{Log, LogSlice};
 use crate::{
     config::LogConfig,
     error::ReadError,
@@ -16,6 +17,7 @@ use crate::{
         reader::{Range, Reader},
     },
 };
+use slice::{PendingRead, ReadTarget};
 
 impl Log {
     pub(super) fn plan_read(

@@ -6,40 +6,39 @@
 //! - Corruption before the recovery point is bit rot. It is left in place, reading it returns an error, and the data
 //!   after it is kept. If the recovery point is unknown, all corruption is treated this way.
 //!
-//! If the truncation may remove more than an unacknowledged append, the loss is recorded first ([`super::loss`]).
+//! If the truncation may remove more than an unacknowledged append, the loss is recorded first ([`loss`]).
 //!
 //! Recovered data that is not checkpointed must be synced before the log is exposed. [`PendingSyncs`] collects those files, so
 //! that many logs can be synced together.
+
+pub(super) mod checkpoint;
+pub(super) mod loss;
+pub(super) mod open;
+pub(super) mod recycled;
+pub(super) mod repair;
+pub(super) mod replay;
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use goatq_protocol::record::BATCH_HEADER_LEN;
 
-use super::{
-    epochs::Epochs,
-    files,
-    loss::Loss,
-    open::{Inventory, Loader, OpenHints, Unsynced},
-    run::BLOCK,
-};
-use crate::{
-    block_on::block_on,
-    cache::files::FileSlot,
-    error::OpenError,
-    index::{
-        Entry,
-        offset::OffsetEntry,
-        sparse::{Prefix, bisect_valid_prefix, entry_at, valid_prefix},
-        time::TimeEntry,
-    },
-    io::DiskFile,
-    segment::{
-        Segment,
-        cursor::{Cursor, FULL_SCAN_WINDOW, HEADER_WINDOW, ScanError},
-        unindexed::header_timestamp,
-        writer::{IndexBuilder, SegmentWriter},
-    },
-};
+use super::epochs::Epochs;
+use super::files;
+use super::write::run::BLOCK;
+use crate::cache::files::FileSlot;
+use crate::error::OpenError;
+use crate::io::DiskFile;
+use crate::io::block_on::block_on;
+use crate::segment::Segment;
+use crate::segment::cursor::{Cursor, FULL_SCAN_WINDOW, HEADER_WINDOW, ScanError};
+use crate::segment::index::Entry;
+use crate::segment::index::offset::OffsetEntry;
+use crate::segment::index::sparse::{Prefix, bisect_valid_prefix, entry_at, valid_prefix};
+use crate::segment::index::time::TimeEntry;
+use crate::segment::unindexed::header_timestamp;
+use crate::segment::writer::{IndexBuilder, SegmentWriter};
+use loss::Loss;
+use open::{Inventory, Loader, OpenHints, Unsynced};
 
 /// Approximate number of index entries to verify against their batches.
 const PROBES: u64 = 4;
@@ -378,7 +377,7 @@ pub(super) fn recover(
 fn read_epochs(loader: &Loader<'_>, inventory: &Inventory) -> Result<Epochs, OpenError> {
     match files::read_epochs(loader.disk(), loader.dir())? {
         Some(epochs) => Ok(epochs),
-        None => super::replay::rebuild_epochs(loader, inventory),
+        None => replay::rebuild_epochs(loader, inventory),
     }
 }
 

@@ -5,16 +5,17 @@ use std::{
     sync::Arc,
 };
 
-use super::{epochs::Epochs, staging::Staging};
-use crate::{
-    cache::tail::Tail,
-    config::{Durability, LogConfig},
-    group_commit::SyncBatch,
-    io::DiskFile,
-    journal::StagedWrite,
-    producer::state::ProducerState,
-    segment::{IndexSummary, Segment, reader::View, writer::SegmentWriter},
-};
+use super::epochs::Epochs;
+use super::write::staging::Staging;
+use crate::cache::tail::Tail;
+use crate::commit::group_commit::SyncBatch;
+use crate::commit::journal::StagedWrite;
+use crate::config::{Durability, LogConfig};
+use crate::io::DiskFile;
+use crate::producer::state::ProducerState;
+use crate::segment::reader::View;
+use crate::segment::writer::SegmentWriter;
+use crate::segment::{IndexSummary, Segment};
 
 /// A file with changes that no completed sync covers.
 #[derive(Debug)]

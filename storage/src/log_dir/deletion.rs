@@ -8,10 +8,8 @@ use std::{
 
 use goatq_protocol::Uuid;
 
-use super::{
-    LogDir, LogDirError, Step,
-    names::{deleted_dir, is_deleted_dir, partition_dir},
-};
+use super::{LogDir, LogDirError, Step};
+use crate::layout::names::{deleted_dir, is_deleted_dir, partition_dir};
 use crate::{config::max_removals_per_round, io::is_resource_exhausted};
 
 /// A deleted log whose files have not been removed yet.

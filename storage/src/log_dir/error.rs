@@ -2,7 +2,8 @@
 
 use std::{io, path::PathBuf};
 
-use super::{health::POISON_MARKER, meta_properties::FILE_NAME};
+use super::meta_properties::FILE_NAME;
+use crate::health::POISON_MARKER;
 use crate::io::is_resource_exhausted;
 
 /// The reason [`LogDir::open`](super::LogDir::open) rejected a directory. The messages name the remedy.

@@ -12,18 +12,14 @@ use std::{io, path::PathBuf, sync::Arc};
 
 use goatq_protocol::Uuid;
 
-use super::{
-    LogDir, LogRequest, OpenLogError,
-    names::{future_dir, parse_future_dir, partition_dir},
-    offset_checkpoint::CheckpointedOffsets,
-};
-use crate::{
-    config::Durability,
-    error::{LogError, OpenError},
-    group_commit::NoListener,
-    io::{read_small_file, replace_file},
-    log::Log,
-};
+use super::offset_checkpoint::CheckpointedOffsets;
+use super::{LogDir, LogRequest, OpenLogError};
+use crate::commit::group_commit::NoListener;
+use crate::config::Durability;
+use crate::error::{LogError, OpenError};
+use crate::io::{read_small_file, replace_file};
+use crate::layout::names::{future_dir, parse_future_dir, partition_dir};
+use crate::log::Log;
 
 /// The file that holds the log's move count. Absent if the log has never moved.
 const MOVES_FILE: &str = ".goatq-moves";

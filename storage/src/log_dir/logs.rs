@@ -8,18 +8,14 @@ use std::{
 
 use goatq_protocol::Uuid;
 
-use super::{
-    FoundPartition, LastShutdown, LogDir, clean_shutdown,
-    names::{parse_partition_dir, partition_dir},
-    offset_checkpoint::CheckpointedOffsets,
-};
-use crate::{
-    config::{LogConfig, MAX_CHECKPOINTS_PER_ROUND},
-    error::{LogError, OpenError},
-    group_commit::DurableListener,
-    io::{DiskFile, is_out_of_descriptors, is_resource_exhausted, parallel, replace_file},
-    log::{Log, Loss, OpenHints, OpenOptions},
-};
+use super::offset_checkpoint::CheckpointedOffsets;
+use super::{FoundPartition, LastShutdown, LogDir, clean_shutdown};
+use crate::commit::group_commit::DurableListener;
+use crate::config::{LogConfig, MAX_CHECKPOINTS_PER_ROUND};
+use crate::error::{LogError, OpenError};
+use crate::io::{DiskFile, is_out_of_descriptors, is_resource_exhausted, parallel, replace_file};
+use crate::layout::names::{parse_partition_dir, partition_dir};
+use crate::log::{Log, Loss, OpenHints, OpenOptions};
 
 /// A request to open or create a log.
 #[derive(Clone, Debug)]

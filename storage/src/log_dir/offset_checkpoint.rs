@@ -17,10 +17,8 @@ use std::{
 
 use parking_lot::Mutex;
 
-use super::{
-    health::DirHealth,
-    names::{parse_partition_dir, partition_dir},
-};
+use crate::health::DirHealth;
+use crate::layout::names::{parse_partition_dir, partition_dir};
 use crate::{
     io::{Disk, is_resource_exhausted, read_small_file, replace_file},
     log::Checkpoints,

@@ -11,11 +11,9 @@ use std::{
 
 use goatq_protocol::Uuid;
 
-use super::{
-    LogDir,
-    names::{parse_future_dir, parse_stray_dir, partition_dir, stray_dir},
-    partition_metadata,
-};
+use super::LogDir;
+use crate::layout::names::{parse_future_dir, parse_stray_dir, partition_dir, stray_dir};
+use crate::layout::partition_metadata;
 use crate::{
     io::{Disk, read_small_file},
     log::Loss,

@@ -5,14 +5,13 @@ use std::io::IoSlice;
 use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
 
 use super::*;
-use crate::{
-    block_on::block_on,
-    config::LogConfig,
-    group_commit::{NoListener, Syncable, WriteScope},
-    io::{Disk, OpenMode, sim::SimDisk},
-    journal::JournalLimits,
-    log::{AppendOptions, Origin},
-};
+use crate::commit::group_commit::{NoListener, Syncable, WriteScope};
+use crate::commit::journal::JournalLimits;
+use crate::config::LogConfig;
+use crate::io::block_on::block_on;
+use crate::io::sim::SimDisk;
+use crate::io::{Disk, OpenMode};
+use crate::log::{AppendOptions, Origin};
 
 const DIR: &str = "/data/logs";
 const META: &str =
@@ -221,7 +220,7 @@ fn request(partition: i32) -> LogRequest {
         partition,
         topic_id: None,
         config: crate::config::LogConfig::default(),
-        listener: Arc::new(crate::group_commit::NoListener),
+        listener: Arc::new(crate::commit::group_commit::NoListener),
     }
 }
 

@@ -13,10 +13,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use goatq_protocol::record::BatchHeader;
 
-use crate::{
-    error::AppendError,
-    log::{AbortedTxn, Origin, ProducerInfo},
-};
+use crate::error::AppendError;
+use crate::types::{AbortedTxn, Origin, ProducerInfo};
 
 /// The number of batches retained per producer for duplicate detection.
 pub(crate) const RETAINED_BATCHES: usize = 5;

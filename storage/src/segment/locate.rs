@@ -1,10 +1,11 @@
 //! Finds the file range of whole batches for zero-copy fetches, using the index instead of reading every batch.
 
+use super::index::offset::OffsetEntry;
 use super::{
     cursor::{Cursor, HEADER_WINDOW, ScanError, ScannedBatch},
     reader::{Range, Reader, View, to_read_error},
 };
-use crate::{error::ReadError, index::offset::OffsetEntry};
+use crate::error::ReadError;
 
 /// Read size after an index jump: several headers of small batches, but little of a large batch.
 const STEP_WINDOW: usize = 4 << 10;

@@ -8,23 +8,19 @@ use std::{io, sync::Arc};
 use bytes::Bytes;
 use goatq_protocol::record::{BATCH_HEADER_LEN, Batch, Limits};
 
+use super::index::Entry;
+use super::index::offset::OffsetEntry;
+use super::index::sparse::{SparseIndex, count_entries};
+use super::index::time::TimeEntry;
 use super::{
     IndexSummary, Segment,
     cursor::{Cursor, HEADER_WINDOW, ScanError, ScannedBatch},
     unindexed::{is_understated, yield_now},
     writer::IndexBuilder,
 };
-use crate::{
-    cache::blocks::BlockCache,
-    error::ReadError,
-    index::{
-        Entry,
-        offset::OffsetEntry,
-        sparse::{SparseIndex, count_entries},
-        time::TimeEntry,
-    },
-    log::TimestampOffset,
-};
+use crate::cache::blocks::BlockCache;
+use crate::error::ReadError;
+use crate::types::TimestampOffset;
 
 /// An index is stale if the data after its last entry exceeds both this many batches and this many bytes.
 const STALE_BATCHES: u64 = 64;

@@ -12,12 +12,12 @@ use std::{
 
 use goatq_protocol::record::{Batch, BatchHeader};
 
+use super::index::Entry;
+use super::index::offset::OffsetEntry;
+use super::index::time::TimeEntry;
 use super::{IndexSummary, Segment, relative, unindexed::header_timestamp};
-use crate::{
-    cache::files::FileSlot,
-    config::LogConfig,
-    index::{Entry, offset::OffsetEntry, time::TimeEntry},
-};
+use crate::cache::files::FileSlot;
+use crate::config::LogConfig;
 
 /// Entries kept in memory before they are written.
 const PENDING_ENTRIES: usize = 256;

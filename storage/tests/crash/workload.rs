@@ -7,14 +7,12 @@ use std::{
 };
 
 use goatq_protocol::record::{Batch, BatchOptions, control::EndTxnMarker};
-use goatq_storage::{
-    config::{CacheLimits, CleanupPolicy, Durability, LogConfig},
-    error::AppendError,
-    group_commit::Syncable,
-    io::sim::Fault,
-    journal::JournalLimits,
-    log::{AppendOptions, CompactOptions, Origin},
-};
+use goatq_storage::commit::group_commit::Syncable;
+use goatq_storage::commit::journal::JournalLimits;
+use goatq_storage::config::{CacheLimits, CleanupPolicy, Durability, LogConfig};
+use goatq_storage::error::AppendError;
+use goatq_storage::io::sim::Fault;
+use goatq_storage::log::{AppendOptions, CompactOptions, Origin};
 use rand::{Rng, RngExt, SeedableRng, rngs::StdRng};
 
 use super::{

@@ -11,15 +11,14 @@ use std::{
 
 use bytes::Bytes;
 use goatq_protocol::record::{Batch, BatchBuilder, BatchOptions, NewRecord, split};
-use goatq_storage::{
-    config::{CacheLimits, LogConfig},
-    error::{AppendError, OpenError},
-    group_commit::{GroupCommit, NoListener},
-    io::{Disk, sim::SimDisk},
-    journal::{Journal, JournalLimits, Replayed},
-    log::{AppendOptions, Appended, Checkpoints, Log, LogResources, OpenOptions, Origin},
-    log_dir::health::{DirHealth, Reserve},
-};
+use goatq_storage::commit::group_commit::{GroupCommit, NoListener};
+use goatq_storage::commit::journal::{Journal, JournalLimits, Replayed};
+use goatq_storage::config::{CacheLimits, LogConfig};
+use goatq_storage::error::{AppendError, OpenError};
+use goatq_storage::health::{DirHealth, Reserve};
+use goatq_storage::io::Disk;
+use goatq_storage::io::sim::SimDisk;
+use goatq_storage::log::{AppendOptions, Appended, Checkpoints, Log, LogResources, OpenOptions, Origin};
 use parking_lot::Mutex;
 
 /// Runs a future to completion by busy polling, which is all that the simulated disk needs.

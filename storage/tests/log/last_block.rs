@@ -7,11 +7,9 @@ use std::{
 };
 
 use goatq_protocol::record::BatchOptions;
-use goatq_storage::{
-    config::{CacheLimits, LogConfig},
-    io::direct::ALIGNMENT,
-    journal::JournalLimits,
-};
+use goatq_storage::commit::journal::JournalLimits;
+use goatq_storage::config::{CacheLimits, LogConfig};
+use goatq_storage::io::direct::ALIGNMENT;
 
 use super::bench::{Bench, End, batch, wait};
 

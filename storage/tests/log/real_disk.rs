@@ -8,14 +8,13 @@ use std::{
 };
 
 use goatq_protocol::record::BatchOptions;
-use goatq_storage::{
-    config::{CacheLimits, CleanupPolicy, Durability, LogConfig},
-    group_commit::{GroupCommit, NoListener},
-    io::{Disk, OpenMode, blocking::BlockingDisk},
-    journal::Journal,
-    log::{AppendOptions, Located, Log, LogResources, OpenOptions, Origin},
-    log_dir::health::{DirHealth, Reserve},
-};
+use goatq_storage::commit::group_commit::{GroupCommit, NoListener};
+use goatq_storage::commit::journal::Journal;
+use goatq_storage::config::{CacheLimits, CleanupPolicy, Durability, LogConfig};
+use goatq_storage::health::{DirHealth, Reserve};
+use goatq_storage::io::blocking::BlockingDisk;
+use goatq_storage::io::{Disk, OpenMode};
+use goatq_storage::log::{AppendOptions, Located, Log, LogResources, OpenOptions, Origin};
 
 use super::{
     bench::{MemoryCheckpoints, batch, batches_of, wait},

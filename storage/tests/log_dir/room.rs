@@ -2,14 +2,13 @@
 
 use std::{path::Path, sync::Arc};
 
-use goatq_storage::{
-    config::{Durability, LogConfig},
-    error::AppendError,
-    io::{Disk, sim::SimDisk},
-    journal::JournalLimits,
-    log::{Log, Origin},
-    log_dir::{LogDir, LogDirConfig, LogRequest},
-};
+use goatq_storage::commit::journal::JournalLimits;
+use goatq_storage::config::{Durability, LogConfig};
+use goatq_storage::error::AppendError;
+use goatq_storage::io::Disk;
+use goatq_storage::io::sim::SimDisk;
+use goatq_storage::log::{Log, Origin};
+use goatq_storage::log_dir::{LogDir, LogDirConfig, LogRequest};
 
 use super::{DIR, append, append_as, commit, config, open, request};
 

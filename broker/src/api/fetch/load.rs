@@ -12,16 +12,16 @@ use goatq_protocol::ErrorCode;
 use goatq_storage::log::{AbortedTxn, FileRange, Located, LogSlice};
 use tokio::time::Instant;
 
-use super::super::partition_error::report_read_error;
-use super::answer::PartitionResult;
-use super::batches::next_offset_after;
 use super::read::{FetchOperation, Target};
+use super::response::PartitionResult;
+use crate::api::common::batches::next_offset_after;
+use crate::api::common::partition_error::report_read_error;
 use crate::fetch::planner::Isolation;
 use crate::fetch::session::{Kind, SessionPartition};
-use crate::net::budget::{Charge, MemoryBudget};
 use crate::node::Node;
 use crate::partition::{Partition, PartitionRead, PartitionReadError};
-use crate::purgatory::Watch;
+use crate::runtime::budget::{Charge, MemoryBudget};
+use crate::runtime::purgatory::Watch;
 
 /// Minimum time a response waits for memory when the budget is exhausted.
 const MEMORY_WAIT: Duration = Duration::from_millis(500);

@@ -9,14 +9,14 @@ use goatq_protocol::ErrorCode;
 use tokio::time::Instant;
 
 use super::super::RequestContext;
-use super::super::partition_error::{leader_code, not_hosted_code, read_code, report_read_error};
 use super::rack::select_replica;
+use crate::api::common::partition_error::{leader_code, not_hosted_code, read_code, report_read_error};
 use crate::fetch::planner::{Isolation, Planner, ReadBounds};
 use crate::fetch::session::{FetchContext, Kind, PartitionKey, Position, SessionPartition, TopicKey};
-use crate::in_sync::broker_status;
 use crate::partition::{Partition, PartitionRead, PartitionReadError, TopicPartitions};
-use crate::purgatory::{OffsetGate, Watch, Watched};
+use crate::replica::in_sync::broker_status;
 use crate::replication::leader::{BrokerStatus, FollowerFetch, FollowerRefusal, has_diverged};
+use crate::runtime::purgatory::{OffsetGate, Watch, Watched};
 
 /// Request-level fetch parameters.
 #[derive(Debug, Clone, Copy)]

@@ -8,10 +8,10 @@ use goatq_protocol::message::produce::{ProduceRequest, TopicProduceResponse};
 use goatq_protocol::record::BatchHeader;
 
 use super::super::RequestContext;
-use super::super::enlist::add_or_verify_partitions;
-use super::super::txn_error::code;
-use super::apart::append_later;
+use super::offload::append_later;
 use super::{Acks, Failure, PendingAck, UnverifiedAppend, record_append_result};
+use crate::api::common::txn_error::code;
+use crate::api::common::txn_verification::add_or_verify_partitions;
 use crate::coordinator::txn::error::TxnError;
 use crate::coordinator::txn::request::AddRequest;
 use crate::partition::{AppendError, ClientAppend, VerificationGuard};

@@ -4,13 +4,13 @@ use std::process::ExitCode;
 
 use clap::Args;
 
-use crate::assembly::recover_quorum;
 use crate::cli::SettingsArgs;
 use crate::cli::load::load;
 use crate::cli::serve::node_options;
 use crate::config::machine::Machine;
-use crate::loggers::Loggers;
-use crate::threads::workers::Workers;
+use crate::runtime::threads::workers::Workers;
+use crate::server::assembly::recover_quorum;
+use crate::telemetry::loggers::Loggers;
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct Recover {

@@ -8,8 +8,8 @@ use futures_util::{StreamExt, stream};
 use goatq_protocol::message::describe_configs::DescribeConfigsResource;
 use goatq_protocol::message::describe_quorum::DescribeQuorumPartition;
 use goatq_protocol::message::{DescribeClusterResponse, DescribeConfigsRequest, DescribeLogDirsRequest};
+use goatq_storage::health::Reserve;
 use goatq_storage::io::Space;
-use goatq_storage::log_dir::health::Reserve;
 use tokio::time::timeout;
 
 use super::connection::Connection;

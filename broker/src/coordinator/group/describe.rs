@@ -6,7 +6,7 @@ use super::error::GroupError;
 use super::request::{DescribedGroup, ListFilter, ListedGroup};
 use super::shard::GroupShard;
 use super::state::{Group, GroupState};
-use crate::metrics::lag::GroupSnapshot;
+use crate::telemetry::metrics::lag::GroupSnapshot;
 
 /// Kafka's group type names.
 const CLASSIC: &str = "classic";

@@ -2,7 +2,7 @@
 
 use crate::coordinator::runtime::log::WriteError;
 use crate::coordinator::runtime::shard::CallError;
-use crate::re2::PatternError;
+use crate::runtime::re2::PatternError;
 
 /// The reason a group request, or part of one, failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

@@ -8,6 +8,7 @@ use bytestring::ByteString;
 use goatq_protocol::Uuid;
 
 use super::consumer::ConsumerGroup;
+use super::context::{EventContext, GroupTimer};
 use super::error::GroupError;
 use super::member::own;
 use super::records::{GroupRecord, StoredOffset};
@@ -15,7 +16,6 @@ use super::request::GroupResponse;
 use super::shard::GroupShard;
 use super::share::ShareGroup;
 use super::state::{Group, GroupState};
-use super::turn::{EventContext, GroupTimer};
 use crate::coordinator::runtime::machine::CallId;
 
 /// Groups examined per pass, which bounds how long the shard lock is held.

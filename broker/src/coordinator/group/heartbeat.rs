@@ -2,10 +2,10 @@
 
 use bytestring::ByteString;
 
+use super::context::EventContext;
 use super::error::GroupError;
 use super::request::HeartbeatRequest;
 use super::state::{Group, GroupState};
-use super::turn::EventContext;
 
 impl Group {
     /// Handles Heartbeat. During the join phase it returns REBALANCE_IN_PROGRESS, but still renews the session.

@@ -2,12 +2,12 @@
 
 use bytestring::ByteString;
 
+use super::context::{EventContext, GroupTimer, Replaced, Written};
 use super::error::GroupError;
 use super::member::{Member, own};
 use super::records::GroupRecord;
 use super::request::{GroupResponse, JoinRefused, JoinRequest};
 use super::state::{Group, GroupState, JoinPhase, apply_join, millis};
-use super::turn::{EventContext, GroupTimer, Replaced, Written};
 use crate::coordinator::runtime::log::WriteError;
 use crate::coordinator::runtime::machine::CallId;
 

@@ -1,9 +1,9 @@
 //! LeaveGroup, sent by members themselves or by an administrator removing static members by instance id.
 
+use super::context::EventContext;
 use super::error::GroupError;
 use super::request::LeavingMember;
 use super::state::Group;
-use super::turn::EventContext;
 
 impl Group {
     /// Handles LeaveGroup, returning one result per member.

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytestring::ByteString;
 use goatq_protocol::Uuid;
 
+use super::context::EventContext;
 use super::error::GroupError;
 use super::member::own;
 use super::records::{GroupRecord, StoredOffset};
@@ -14,8 +15,7 @@ use super::request::{
 };
 use super::shard::GroupShard;
 use super::state::{Group, GroupState};
-use super::turn::EventContext;
-use super::unsettled::OffsetKey;
+use super::uncommitted::OffsetKey;
 use crate::coordinator::runtime::machine::{CallId, Position};
 
 /// A committed offset and the log offset of its record.

@@ -5,12 +5,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use bytestring::ByteString;
 
+use super::context::{Assignments, EventContext, GroupTimer, Written};
 use super::error::GroupError;
 use super::member::Member;
 use super::records::GroupRecord;
 use super::request::{GroupResponse, Joined, Synced};
 use super::state::{Group, GroupState, JoinPhase};
-use super::turn::{Assignments, EventContext, GroupTimer, Written};
 use crate::coordinator::runtime::log::WriteError;
 
 /// Delay before retrying a failed write of the group record.

@@ -8,17 +8,17 @@ use bytestring::ByteString;
 use goatq_controller::image::MetadataImage;
 
 use super::consumer::{Change, ConsumerGroup};
+use super::context::{EventContext, GroupRules, GroupTimer, Written};
 use super::error::GroupError;
 use super::offsets::OffsetStore;
 use super::records::{GroupRecord, StoredGroup};
 use super::request::{GroupRequest, GroupResponse, HeartbeatRequest, JoinRequest, LeavingMember, SyncRequest};
 use super::share::{self, ShareGroup};
 use super::state::Group;
-use super::turn::{EventContext, GroupRules, GroupTimer, Written};
-use super::unsettled::UncommittedOffsets;
+use super::uncommitted::UncommittedOffsets;
 use crate::coordinator::runtime::log::WriteError;
 use crate::coordinator::runtime::machine::{CallId, Effects, EncodedRecord, Now, Position, RecordError, StateMachine};
-use crate::metrics::coordinator::GroupMetrics;
+use crate::telemetry::metrics::coordinator::GroupMetrics;
 
 /// The state determined solely by the log: classic groups, consumer groups, share groups and offsets.
 pub(super) type Durable = (

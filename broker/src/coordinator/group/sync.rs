@@ -2,12 +2,12 @@
 
 use bytestring::ByteString;
 
+use super::context::{Assignments, EventContext, GroupTimer, Written};
 use super::error::GroupError;
 use super::member::{own, own_bytes};
 use super::records::GroupRecord;
 use super::request::{GroupResponse, SyncRequest, Synced};
 use super::state::{Group, GroupState};
-use super::turn::{Assignments, EventContext, GroupTimer, Written};
 use crate::coordinator::runtime::log::WriteError;
 use crate::coordinator::runtime::machine::CallId;
 

@@ -17,13 +17,13 @@ use goatq_protocol::Uuid;
 
 use super::consumer::ConsumerRules;
 use super::consumer::assignor::Assignor;
+use super::context::GroupRules;
 use super::shard::GroupShard;
 use super::state::GroupState;
-use super::turn::GroupRules;
 use crate::config::group::MemberTimes;
 use crate::coordinator::placement::partition_of;
 use crate::coordinator::runtime::testing::TestShard;
-use crate::metrics::coordinator::GroupMetrics;
+use crate::telemetry::metrics::coordinator::GroupMetrics;
 
 /// The session timeout and heartbeat interval of all test groups.
 const TIMEOUTS: MemberTimes = MemberTimes { session_timeout: Duration::from_secs(45), heartbeat_interval_ms: 5_000 };

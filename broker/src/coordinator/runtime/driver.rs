@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::load::{LoadError, Loaded};
+use super::load_tracker::LoadGuard;
 use super::log::{CoordinatorLog, WriteError};
 use super::machine::StateMachine;
-use super::round::LoadGuard;
 use super::shard::{LeadershipLost, ShardCore, ShardLimits, Wakeup};
 use super::{MakeMachine, Shard, load, now};
-use crate::backoff::ExponentialBackoff;
-use crate::clock::Clock;
+use crate::runtime::backoff::ExponentialBackoff;
+use crate::runtime::clock::Clock;
 
 /// Initial backoff after a failed log read. It doubles up to [`MAX_BACKOFF`].
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);

@@ -12,7 +12,7 @@ use super::machine::{CallId, Effects, EncodedRecord, Now, Position, RecordError,
 use super::shard::{CallError, ShardLimits};
 use super::testing::MemoryLog;
 use super::{Runtime, RuntimeParts};
-use crate::clock::SystemClock;
+use crate::runtime::clock::SystemClock;
 
 /// Sums numbers. The sum is its durable state.
 #[derive(Default)]

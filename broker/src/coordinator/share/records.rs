@@ -11,10 +11,10 @@ use goatq_protocol::message::internal::{
 use goatq_protocol::message::write_share_group_state::StateBatch;
 use goatq_protocol::wire::{EncodeError, Versioned};
 
+use super::runs::Run;
 use super::state::{Delivery, DeliveryState, ShareKey, ShareProgress, ShareState, StateChange};
 use crate::coordinator::own::own;
 use crate::coordinator::runtime::machine::{EncodedRecord, RecordError};
-use crate::share::runs::Run;
 
 /// Key versions, which identify the record type.
 const SNAPSHOT: i16 = 0;

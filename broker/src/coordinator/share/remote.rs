@@ -21,10 +21,10 @@ use goatq_protocol::wire::Request;
 
 use super::error::ShareStateError;
 use super::records::{from_batches, to_batch};
+use super::runs::{Run, Runs};
 use super::shard::{ShareRequest, ShareStateResult};
 use super::state::{ShareKey, ShareProgress, StateChange, UNINITIALIZED_START_OFFSET};
-use crate::coordinator::txn::colleagues::InterBrokerClient;
-use crate::share::runs::{Run, Runs};
+use crate::cluster::inter_broker::InterBrokerClient;
 
 const CODES: [(ShareStateError, ErrorCode); 9] = [
     (ShareStateError::Denied, ErrorCode::ClusterAuthorizationFailed),

@@ -4,7 +4,7 @@ use bytestring::ByteString;
 use goatq_protocol::Uuid;
 
 use super::error::ShareStateError;
-use crate::share::runs::{Run, Runs};
+use super::runs::{Run, Runs};
 
 /// Maximum state batches per share partition: the most a leader can have in flight, plus headroom.
 const MAX_STATE_BATCHES: usize = 20_000;

@@ -11,13 +11,13 @@ use goatq_protocol::message::write_share_group_state::StateBatch;
 use goatq_protocol::record::{Batch, Limits};
 
 use super::records::{ShareRecord, ShareValue};
+use super::runs::{Run, Runs};
 use super::shard::{ShareRequest, ShareShard, ShareStateResult};
 use super::state::{Delivery, DeliveryState, ShareKey, ShareProgress, StateChange};
 use crate::coordinator::runtime::log::WriteError;
 use crate::coordinator::runtime::shard::CallError;
 use crate::coordinator::runtime::testing::TestShard;
-use crate::script_args::Args;
-use crate::share::runs::{Run, Runs};
+use crate::runtime::script_args::Args;
 
 #[test]
 fn scripts() {

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::clock::Clock;
+use crate::cluster::auto_create::InternalTopic;
 use crate::coordinator::group::GroupCoordinator;
 use crate::coordinator::runtime::log::WriteError;
 use crate::coordinator::runtime::shard::CallError;
 use crate::partition::{CommitError, PartitionRegistry, TxnEnd};
-use crate::topics::auto_create::InternalTopic;
+use crate::runtime::clock::Clock;
 
 /// The reason a marker was not written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

@@ -19,7 +19,7 @@ use crate::coordinator::runtime::log::WriteError;
 use crate::coordinator::runtime::shard::CallError;
 use crate::coordinator::runtime::testing::{PendingResponse, TestShard};
 use crate::partition::ProducerEpoch;
-use crate::script_args::Args;
+use crate::runtime::script_args::Args;
 
 #[test]
 fn scripts() {

@@ -8,8 +8,8 @@ use proptest::prelude::*;
 use tokio::io::AsyncReadExt;
 
 use super::*;
-use crate::net::budget::MemoryBudget;
 use crate::net::transport::{SocketConfig, Stream, Transport};
+use crate::runtime::budget::MemoryBudget;
 
 #[test]
 fn partial_writes_keep_the_rest_and_the_charge_until_the_last_byte() {

@@ -7,7 +7,7 @@ use goatq_controller::record::NO_LEADER_CHANGE;
 use goatq_protocol::Uuid;
 
 use super::super::leader::{IsrProposal, IsrResponse};
-use super::world::{Fault, Scope};
+use super::simulation::{Fault, Scope};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Broker {

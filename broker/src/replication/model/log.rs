@@ -3,17 +3,17 @@
 use super::super::follower::{BatchSpan, ReplicaLog};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(in super::super) struct Record {
-    pub(in super::super) epoch: i32,
-    pub(in super::super) value: u8,
+pub(in crate::replication) struct Record {
+    pub(in crate::replication) epoch: i32,
+    pub(in crate::replication) value: u8,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
-pub(in super::super) struct ModelLog {
+pub(in crate::replication) struct ModelLog {
     /// Offset of the first record.
-    pub(in super::super) start: i64,
-    pub(in super::super) records: Vec<Record>,
-    pub(in super::super) durable: usize,
+    pub(in crate::replication) start: i64,
+    pub(in crate::replication) records: Vec<Record>,
+    pub(in crate::replication) durable: usize,
 }
 
 fn offset(len: usize) -> i64 {
@@ -25,7 +25,7 @@ fn len(offset: i64) -> usize {
 }
 
 impl ModelLog {
-    pub(in super::super) fn truncate(&mut self, end: i64) {
+    pub(in crate::replication) fn truncate(&mut self, end: i64) {
         self.records.truncate(len(end - self.start));
         self.durable = self.records.len();
     }
@@ -73,7 +73,7 @@ impl ReplicaLog for ModelLog {
     }
 }
 
-pub(in super::super) fn spans(from: i64, records: &[Record]) -> Vec<BatchSpan> {
+pub(in crate::replication) fn spans(from: i64, records: &[Record]) -> Vec<BatchSpan> {
     let span = |(at, record): (i64, &Record)| BatchSpan { base_offset: at, next_offset: at + 1, epoch: record.epoch };
     (from..).zip(records).map(span).collect()
 }

@@ -8,7 +8,7 @@ use super::super::leader::{
 };
 use super::controller::{Broker, Metadata, index};
 use super::log::{ModelLog, Record, spans};
-use super::world::{Fault, Scope};
+use super::simulation::{Fault, Scope};
 
 /// The time of every event except the leader's lag check, which runs at [`LATE`].
 pub(super) const NOW: Duration = Duration::from_secs(1);

@@ -4,7 +4,7 @@ use std::collections::{HashMap, VecDeque};
 use std::fmt::Write;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use super::world::{Event, Simulation, Violation};
+use super::simulation::{Event, Simulation, Violation};
 
 /// The result of a search.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use super::{AcknowledgeType, Batch, RULES, Run, Simulation, StateChange};
 use crate::config::group::ShareRules;
 use crate::coordinator::share::state::DeliveryState;
 use crate::coordinator::share::tests::show_records;
-use crate::script_args::Args;
+use crate::runtime::script_args::Args;
 
 #[test]
 fn scripts() {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use goatq_protocol::record::{Batch, Compression, Limits, Record};
 
 use super::*;
-use crate::crash_image::reading;
+use crate::crash_image::contents;
 
 const ID: Uuid = Uuid([1; 16]);
 
@@ -48,8 +48,8 @@ fn all_records(keyed: bool) -> Vec<Record> {
 
 fn contents(start: i64, records: Vec<Record>) -> NodeContents {
     let end = records.last().map_or(start, |record| record.offset + 1);
-    let log = reading::Log { start, end, records, unreadable: None };
-    let topic = reading::Topic { name: "topic".to_owned(), logs: [(0, log)].into() };
+    let log = contents::Log { start, end, records, unreadable: None };
+    let topic = contents::Topic { name: "topic".to_owned(), logs: [(0, log)].into() };
     NodeContents { topics: [(ID, topic)].into(), committed: 4 }
 }
 

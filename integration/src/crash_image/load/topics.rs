@@ -9,7 +9,7 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::{COMMIT_TOPIC, Load, Target};
-use crate::crash_image::book::Cleanup;
+use crate::crash_image::history::Cleanup;
 
 const CREATE_TOPICS: i16 = 7;
 const DELETE_TOPICS: i16 = 6;

@@ -4,8 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::Fault;
-use crate::faults::field::Testbed;
-use crate::faults::site::TestNode;
+use crate::faults::test_node::TestNode;
+use crate::faults::testbed::Testbed;
 
 /// Candidate paths of libfaketime.
 const LIBRARIES: &[&str] = &[

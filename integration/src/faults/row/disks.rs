@@ -11,8 +11,8 @@ use rustix::fs::{Advice, fadvise};
 
 use super::Fault;
 use crate::crash_image::disk::{Kind, run};
-use crate::faults::field::{Testbed, wait_until};
-use crate::faults::site::TestNode;
+use crate::faults::test_node::TestNode;
+use crate::faults::testbed::{Testbed, wait_until};
 use crate::faults::volume::{Volume, folder};
 
 /// How long a node may take to start.

@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::ensure;
 
 use super::Fault;
-use crate::faults::field::Testbed;
-use crate::faults::site::TestNode;
+use crate::faults::test_node::TestNode;
+use crate::faults::testbed::Testbed;
 
 /// Time allowed for a node to start or refuse to start.
 const START_TIMEOUT: Duration = Duration::from_secs(60);

@@ -10,10 +10,10 @@ use goatq_protocol::message::FetchRequest;
 use goatq_protocol::message::fetch::{FetchPartition, FetchTopic};
 
 use super::Fault;
-use super::ending::Kill;
+use super::signals::Kill;
 use crate::crash_image::disk::run;
-use crate::faults::field::Testbed;
-use crate::faults::site::TestNode;
+use crate::faults::test_node::TestNode;
+use crate::faults::testbed::Testbed;
 use crate::peer::Peer;
 use crate::traffic::LOAD;
 

@@ -13,8 +13,9 @@ use goatq_protocol::message::{RemoveRaftVoterRequest, UnregisterBrokerRequest};
 use goatq_protocol::{ErrorCode, Uuid};
 
 use super::Fault;
-use crate::faults::field::{self, GUEST, Testbed, wait_until};
-use crate::faults::site::{Role, TestNode};
+use crate::faults::test_node::{Role, TestNode};
+use crate::faults::testbed;
+use crate::faults::testbed::{GUEST, Testbed, wait_until};
 use crate::traffic::{LOAD, PARTITIONS};
 
 /// How long each step may take.
@@ -154,7 +155,7 @@ fn kill_controller(testbed: &mut Testbed) -> anyhow::Result<i32> {
 
 fn is_advertised(testbed: &Testbed, broker: i32) -> bool {
     let shown = |node: &TestNode| {
-        field::metadata(node).is_ok_and(|response| response.brokers.iter().any(|known| known.node_id == broker))
+        testbed::metadata(node).is_ok_and(|response| response.brokers.iter().any(|known| known.node_id == broker))
     };
     testbed.nodes.iter().filter(|node| node.pid().is_some()).all(shown)
 }
@@ -162,7 +163,7 @@ fn is_advertised(testbed: &Testbed, broker: i32) -> bool {
 /// Waits until a node is a voter and returns its directory id.
 fn wait_for_voter(testbed: &Testbed, id: i32) -> anyhow::Result<Uuid> {
     wait_until(&format!("node {id} to become a voter"), STEP_TIMEOUT, || {
-        let quorum = testbed.nodes.iter().find_map(|node| field::describe_quorum(node).ok())?;
+        let quorum = testbed.nodes.iter().find_map(|node| testbed::describe_quorum(node).ok())?;
         let voter = quorum.current_voters.into_iter().find(|voter| voter.replica_id == id)?;
         Some(voter.replica_directory_id).filter(|directory| !directory.is_zero())
     })
@@ -196,7 +197,7 @@ fn reassign(testbed: &Testbed, partition: i32, replicas: &[i32]) -> anyhow::Resu
 fn wait_for_reassignments(testbed: &Testbed) -> anyhow::Result<()> {
     wait_until("reassignments to complete", STEP_TIMEOUT, || {
         let settled = |node: &TestNode| {
-            let Ok(response) = field::metadata(node) else { return false };
+            let Ok(response) = testbed::metadata(node) else { return false };
             let load = response.topics.iter().filter(|topic| topic.name.as_deref() == Some(LOAD));
             let mut parts = load.flat_map(|topic| &topic.partitions);
             parts.all(|part| part.replica_nodes.len() == 3 && part.isr_nodes.len() == 3)

@@ -10,8 +10,8 @@ use rustix::process::Signal;
 
 use super::Fault;
 use crate::crash_image::disk::Mounted;
-use crate::faults::field::Testbed;
-use crate::faults::site::TestNode;
+use crate::faults::test_node::TestNode;
+use crate::faults::testbed::Testbed;
 use crate::faults::volume::{Volume, folder};
 
 /// How long a node may take to start.

@@ -12,8 +12,8 @@ use goatq_storage::log_dir::{CLUSTER_METADATA_DIR, LogDir, LogDirConfig, parse_p
 
 use crate::sim::machine::DATA;
 use crate::traffic::LOAD;
+use crate::traffic::checks::Replica;
 use crate::traffic::history::Value;
-use crate::traffic::verdict::Replica;
 
 /// Larger than any segment of a simulation run.
 pub(super) const MAX_FILE_BYTES: usize = 16 << 20;

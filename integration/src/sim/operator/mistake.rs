@@ -7,7 +7,7 @@ use std::sync::Arc;
 use goatq_protocol::Uuid;
 use goatq_storage::io::sim::SimDisk;
 use goatq_storage::io::{Disk, read_small_file, replace_file};
-use goatq_storage::log_dir::partition_metadata;
+use goatq_storage::layout::partition_metadata;
 use rand::RngExt;
 use rand::rngs::StdRng;
 

@@ -1,10 +1,8 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::{
-    io::sim::{Fault, SimDisk},
-    log_dir::health::Reserve,
-};
+use crate::health::Reserve;
+use crate::io::sim::{Fault, SimDisk};
 
 const DIR: &str = "/d";
 

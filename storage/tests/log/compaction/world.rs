@@ -3,14 +3,13 @@
 use std::{path::Path, sync::Arc};
 
 use goatq_protocol::record::{Batch, BatchBuilder, BatchOptions, Compression, NewRecord, control::EndTxnMarker};
-use goatq_storage::{
-    config::{CacheLimits, LogConfig},
-    error::LogError,
-    group_commit::{GroupCommit, NoListener},
-    io::{Disk, sim::SimDisk},
-    log::{AppendOptions, CompactOptions, Compacted, Log, LogResources, OpenOptions, Origin},
-    log_dir::health::{DirHealth, Reserve},
-};
+use goatq_storage::commit::group_commit::{GroupCommit, NoListener};
+use goatq_storage::config::{CacheLimits, LogConfig};
+use goatq_storage::error::LogError;
+use goatq_storage::health::{DirHealth, Reserve};
+use goatq_storage::io::Disk;
+use goatq_storage::io::sim::SimDisk;
+use goatq_storage::log::{AppendOptions, CompactOptions, Compacted, Log, LogResources, OpenOptions, Origin};
 
 use super::{
     super::bench::{End, MemoryCheckpoints, dir, wait},

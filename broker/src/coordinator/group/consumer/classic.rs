@@ -11,6 +11,7 @@ use super::ConsumerGroup;
 use super::member::{ClassicMetadata, CurrentAssignment, MemberState, Subscriber, iter_partitions};
 use super::migration::{CONSUMER, by_id, decode_subscription, encode_classic_assignment};
 use crate::config::group::MemberTimes;
+use crate::coordinator::group::context::{EventContext, GroupTimer};
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::member::own_protocols;
 use crate::coordinator::group::request::{
@@ -18,7 +19,6 @@ use crate::coordinator::group::request::{
 };
 use crate::coordinator::group::shard::GroupShard;
 use crate::coordinator::group::state::millis;
-use crate::coordinator::group::turn::{EventContext, GroupTimer};
 use crate::coordinator::own::own;
 use crate::coordinator::runtime::machine::CallId;
 

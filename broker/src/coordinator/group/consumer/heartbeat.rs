@@ -12,12 +12,12 @@ use super::migration::Upgrade;
 use super::reconcile::{TargetAssignment, reconcile_member};
 use super::subscription::{CachedTopics, Members, SubscribedTopics};
 use super::{Change, ConsumerGroup, ConsumerRules, member_tombstones};
+use crate::coordinator::group::context::{EventContext, GroupTimer};
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::records::GroupRecord;
 use crate::coordinator::group::request::{ConsumerHeartbeat, GroupResponse, HeartbeatResult};
 use crate::coordinator::group::shard::GroupShard;
 use crate::coordinator::group::state::millis;
-use crate::coordinator::group::turn::{EventContext, GroupTimer};
 use crate::coordinator::own::own;
 use crate::coordinator::runtime::machine::CallId;
 

@@ -6,12 +6,12 @@ use bytestring::ByteString;
 
 use super::member::{CurrentAssignment, Partitions, STATIC_LEAVE_EPOCH};
 use super::{Change, ConsumerGroup, member_tombstones};
+use crate::coordinator::group::context::{EventContext, GroupTimer};
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::records::GroupRecord;
 use crate::coordinator::group::request::{ConsumerLeave, GroupResponse, HeartbeatResult, LeavingMember};
 use crate::coordinator::group::shard::GroupShard;
 use crate::coordinator::group::state::millis;
-use crate::coordinator::group::turn::{EventContext, GroupTimer};
 use crate::coordinator::own::own;
 use crate::coordinator::runtime::machine::CallId;
 

@@ -19,12 +19,12 @@ use goatq_protocol::wire::Versioned;
 use super::member::{ClassicMetadata, CurrentAssignment, MemberState, Partitions, Subscriber, iter_partitions};
 use super::subscription::SubscribedTopics;
 use super::{Change, ConsumerGroup, ConsumerState};
+use crate::coordinator::group::context::{EventContext, Written};
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::member::Member;
 use crate::coordinator::group::records::GroupRecord;
 use crate::coordinator::group::shard::GroupShard;
 use crate::coordinator::group::state::{Group, GroupState};
-use crate::coordinator::group::turn::{EventContext, Written};
 use crate::coordinator::own::own;
 use crate::coordinator::runtime::machine::CallId;
 

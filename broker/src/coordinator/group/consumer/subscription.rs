@@ -17,7 +17,7 @@ use goatq_protocol::Uuid;
 use super::ConsumerGroup;
 use super::member::Subscriber;
 use crate::coordinator::group::request::ConsumerHeartbeat;
-use crate::re2::Pattern;
+use crate::runtime::re2::Pattern;
 
 /// The members of a group, by id.
 pub(super) type Members<'a> = BTreeMap<&'a ByteString, &'a Arc<Subscriber>>;

@@ -16,10 +16,10 @@ use super::request::{
 };
 use super::{Change, ShareAssignment, ShareGroup, ShareMember, member_tombstones};
 use crate::coordinator::group::consumer::Partitions;
+use crate::coordinator::group::context::{EventContext, GroupTimer};
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::request::HeartbeatResult;
 use crate::coordinator::group::shard::GroupShard;
-use crate::coordinator::group::turn::{EventContext, GroupTimer};
 use crate::coordinator::own::own;
 
 /// Delay before retrying a member removal whose write failed.

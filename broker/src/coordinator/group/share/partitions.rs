@@ -10,11 +10,11 @@ use goatq_protocol::Uuid;
 use super::request::{ShareGroupRequest, ShareGroupResponse, UninitializedPartitions};
 use super::{Change, ShareGroup, ShareMember, StatePartitions};
 use crate::coordinator::group::consumer::{Partitions, hash};
+use crate::coordinator::group::context::EventContext;
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::records::GroupRecord;
 use crate::coordinator::group::request::GroupResponse;
 use crate::coordinator::group::shard::GroupShard;
-use crate::coordinator::group::turn::EventContext;
 use crate::coordinator::own::own;
 use crate::coordinator::runtime::machine::CallId;
 

@@ -22,7 +22,7 @@ use super::{sharing, show};
 use crate::coordinator::runtime::log::WriteError;
 use crate::coordinator::runtime::testing::{PendingResponse, TestShard};
 use crate::partition::{ProducerEpoch, TxnEnd, TxnWriter};
-use crate::script_args::Args;
+use crate::runtime::script_args::Args;
 
 #[test]
 fn scripts() {

@@ -8,7 +8,7 @@ use goatq_controller::image::MetadataImage;
 use super::super::share::request::{ShareGroupRequest, ShareGroupResponse, ShareGroupResult, ShareHeartbeat};
 use super::super::share::{Change, StatePartitions};
 use super::show::partitions;
-use crate::script_args::Args;
+use crate::runtime::script_args::Args;
 
 pub(super) fn request(
     directive: &str,

@@ -1,0 +1,65 @@
+//! Authorization checks for handlers, each returning the matching Kafka error code.
+
+use goatq_controller::image::{AclOperation, ResourceType};
+use goatq_protocol::ErrorCode;
+
+use crate::api::RequestContext;
+use crate::security::authorizer::PrincipalContext;
+
+/// The cluster's ACL resource name.
+pub(in crate::api) const CLUSTER: &str = "kafka-cluster";
+
+impl RequestContext {
+    fn principal_context(&self) -> PrincipalContext<'_> {
+        let connection = &self.connection;
+        PrincipalContext { principal: connection.login.principal(), address: connection.peer.ip().to_canonical() }
+    }
+
+    /// Returns whether the client is authorized for `operation` on the resource.
+    pub(in crate::api) fn is_authorized(&self, operation: AclOperation, kind: ResourceType, name: &str) -> bool {
+        let access = self.node.access.as_ref();
+        access.is_none_or(|access| access.allows(self.principal_context(), operation, kind, name))
+    }
+
+    /// Returns whether the client is authorized for `operation` on at least one resource of this type.
+    pub(in crate::api) fn is_authorized_for_any(&self, operation: AclOperation, kind: ResourceType) -> bool {
+        let access = self.node.access.as_ref();
+        access.is_none_or(|access| access.allows_any(self.principal_context(), operation, kind))
+    }
+
+    /// Authorizes `operation` on a topic.
+    ///
+    /// # Errors
+    /// Returns `TOPIC_AUTHORIZATION_FAILED` if denied.
+    pub(in crate::api) fn check_topic(&self, operation: AclOperation, name: &str) -> Result<(), ErrorCode> {
+        let is_authorized = self.is_authorized(operation, ResourceType::Topic, name);
+        is_authorized.then_some(()).ok_or(ErrorCode::TopicAuthorizationFailed)
+    }
+
+    /// Authorizes `operation` on a group.
+    ///
+    /// # Errors
+    /// Returns `GROUP_AUTHORIZATION_FAILED` if denied.
+    pub(in crate::api) fn check_group(&self, operation: AclOperation, id: &str) -> Result<(), ErrorCode> {
+        let is_authorized = self.is_authorized(operation, ResourceType::Group, id);
+        is_authorized.then_some(()).ok_or(ErrorCode::GroupAuthorizationFailed)
+    }
+
+    /// Authorizes `operation` on a transactional id.
+    ///
+    /// # Errors
+    /// Returns `TRANSACTIONAL_ID_AUTHORIZATION_FAILED` if denied.
+    pub(in crate::api) fn check_transaction(&self, operation: AclOperation, id: &str) -> Result<(), ErrorCode> {
+        let is_authorized = self.is_authorized(operation, ResourceType::TransactionalId, id);
+        is_authorized.then_some(()).ok_or(ErrorCode::TransactionalIdAuthorizationFailed)
+    }
+
+    /// Authorizes `operation` on the cluster.
+    ///
+    /// # Errors
+    /// Returns `CLUSTER_AUTHORIZATION_FAILED` if denied.
+    pub(in crate::api) fn check_cluster(&self, operation: AclOperation) -> Result<(), ErrorCode> {
+        let is_authorized = self.is_authorized(operation, ResourceType::Cluster, CLUSTER);
+        is_authorized.then_some(()).ok_or(ErrorCode::ClusterAuthorizationFailed)
+    }
+}

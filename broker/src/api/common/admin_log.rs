@@ -1,0 +1,93 @@
+//! Logs each successful administrative change with the principal that requested it.
+//!
+//! The node that received the request writes the line. A request that times out is not logged, although it may still
+//! take effect.
+
+use std::fmt::Display;
+
+use goatq_controller::decide::configs::ConfigOperation;
+use goatq_controller::image::{Acl, ConfigKind, ConfigResource};
+
+use crate::api::RequestContext;
+use crate::config::key::Kind;
+use crate::config::table::{broker_key, group_key, topic_key};
+
+/// Longer fields are truncated.
+const MAX_FIELD_BYTES: usize = 1024;
+
+impl RequestContext {
+    /// Logs that the client performed `action` on `resource`. No argument may contain a secret.
+    pub(in crate::api) fn log_change(&self, action: &'static str, resource: impl Display, details: impl Display) {
+        // Both log formats escape string fields. The text format would not escape `%` fields.
+        tracing::info!(
+            principal = bounded(self.connection.login.principal()),
+            peer = %self.connection.peer,
+            resource = bounded(resource),
+            details = Some(bounded(details)).filter(|details| !details.is_empty()),
+            "{action}"
+        );
+    }
+
+    /// Logs a change to one config key. Hides the values of passwords and of unknown keys.
+    pub(in crate::api) fn log_config_change(
+        &self,
+        target: &ConfigResource,
+        operation: ConfigOperation,
+        key: &str,
+        value: Option<&str>,
+    ) {
+        let resource = format_args!("{:?}:{}", target.kind, target.name);
+        match value.filter(|_| operation != ConfigOperation::Delete) {
+            Some(value) => {
+                let value = if is_sensitive(target.kind, key) { "[hidden]" } else { value };
+                self.log_change("altered config", resource, format_args!("{operation:?} {key}={value}"));
+            }
+            None => self.log_change("altered config", resource, format_args!("{operation:?} {key}")),
+        }
+    }
+
+    /// Logs a created or deleted ACL.
+    pub(in crate::api) fn log_acl_change(&self, action: &'static str, acl: &Acl) {
+        let Acl { resource_type, resource_name, pattern_type, principal, host, operation, allows } = acl;
+        let permission = if *allows { "Allow" } else { "Deny" };
+        let resource = format_args!("{resource_type:?}:{pattern_type:?}:{resource_name}");
+        self.log_change(action, resource, format_args!("{permission} {operation:?} for {principal} from {host}"));
+    }
+}
+
+fn is_sensitive(kind: ConfigKind, key: &str) -> bool {
+    let definition = match kind {
+        ConfigKind::Topic => topic_key(key),
+        ConfigKind::Group => group_key(key),
+        ConfigKind::Broker => broker_key(key),
+        _ => None,
+    };
+    definition.is_none_or(|definition| definition.kind == Kind::Password)
+}
+
+fn bounded(value: impl Display) -> String {
+    let mut text = value.to_string();
+    if text.len() > MAX_FIELD_BYTES {
+        text.truncate(text.floor_char_boundary(MAX_FIELD_BYTES));
+        text.push_str("...");
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn passwords_and_unknown_keys_are_sensitive() {
+        for key in ["sasl.jaas.config", "ssl.keystore.key", "listener.name.a.ssl.keystore.key", "plugin.token"] {
+            assert!(is_sensitive(ConfigKind::Broker, key), "{key}");
+        }
+        assert!(!is_sensitive(ConfigKind::Broker, "log.retention.ms"));
+    }
+
+    #[test]
+    fn long_fields_are_truncated_between_characters() {
+        assert_eq!(bounded("€".repeat(1000)), "€".repeat(341) + "...");
+    }
+}

@@ -1,0 +1,47 @@
+//! Shared by the inter-broker APIs that read and write share group state.
+
+use goatq_controller::image::AclOperation;
+use goatq_protocol::ErrorCode;
+use goatq_protocol::message::write_share_group_state::PartitionStateResult;
+
+use crate::api::RequestContext;
+use crate::coordinator::share::error::ShareStateError;
+use crate::coordinator::share::remote::code;
+use crate::coordinator::share::shard::{ShareRequest, ShareStateResult};
+use crate::coordinator::share::state::ShareKey;
+
+/// Authorizes a request and passes it to this node's share coordinator.
+pub(in crate::api) async fn call_local_coordinator(
+    cx: &RequestContext,
+    key: &ShareKey,
+    request: ShareRequest,
+) -> ShareStateResult {
+    authorize(cx)?;
+    if key.partition < 0 {
+        return Err(ShareStateError::NegativePartition);
+    }
+    cx.node.share_states.call_local(key, request).await
+}
+
+/// Requires CLUSTER_ACTION on the cluster.
+pub(in crate::api) fn authorize(cx: &RequestContext) -> Result<(), ShareStateError> {
+    cx.check_cluster(AclOperation::ClusterAction).map_err(|_| ShareStateError::Denied)
+}
+
+/// An authorized request with an empty group id, or with a topic that lists no partitions, gets an empty response.
+pub(in crate::api) fn is_ignored(
+    cx: &RequestContext,
+    group: &str,
+    mut partition_counts: impl Iterator<Item = usize>,
+) -> bool {
+    (group.is_empty() || partition_counts.any(|count| count == 0)) && authorize(cx).is_ok()
+}
+
+/// Builds the result for entry partition.
+pub(in crate::api) fn partition_state_result(partition: i32, error: Option<ShareStateError>) -> PartitionStateResult {
+    PartitionStateResult {
+        partition,
+        error_code: error.map_or(ErrorCode::None, code).code(),
+        error_message: error.map(|error| error.to_string().into()),
+    }
+}

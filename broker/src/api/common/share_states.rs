@@ -1,0 +1,111 @@
+//! Initializes and deletes a group's share partition state on the share coordinator.
+
+use std::collections::BTreeMap;
+
+use bytestring::ByteString;
+use futures_util::StreamExt;
+use futures_util::stream;
+use goatq_protocol::Uuid;
+
+use crate::api::RequestContext;
+use crate::cluster::auto_create::InternalTopic;
+use crate::coordinator::group::consumer::{Partitions, iter_partitions};
+use crate::coordinator::group::error::GroupError;
+use crate::coordinator::group::share::request::ShareGroupRequest;
+use crate::coordinator::share::error::ShareStateError;
+use crate::coordinator::share::state::ShareKey;
+
+/// Maximum number of concurrent per-partition requests.
+const MAX_CONCURRENT_REQUESTS: usize = 64;
+
+/// A topic id, a partition index and the result for that partition.
+pub(in crate::api) type Outcome = (Uuid, i32, Result<(), ShareStateError>);
+
+/// The partitions to initialize for a group.
+pub(in crate::api) struct Initialization<'a> {
+    pub(in crate::api) group: &'a ByteString,
+    /// The group's epoch.
+    pub(in crate::api) epoch: i32,
+    /// Topic id, partition and start offset. Offset -1 uses the group's offset reset config.
+    pub(in crate::api) partitions: Vec<(Uuid, i32, i64)>,
+}
+
+/// Whether `__share_group_state` exists. Without it no share partition has state.
+pub(in crate::api) fn has_state_topic(cx: &RequestContext) -> bool {
+    cx.node.image().topics.by_name(InternalTopic::ShareGroupState.name()).is_some()
+}
+
+/// Initializes partitions on the share coordinator, then records the successful ones in the group.
+pub(in crate::api) async fn initialize_state(
+    cx: &RequestContext,
+    initialization: Initialization<'_>,
+) -> Result<Vec<Outcome>, GroupError> {
+    let Initialization { group, epoch, partitions } = initialization;
+    let topic = InternalTopic::ShareGroupState;
+    if !has_state_topic(cx) && cx.node.auto_create.internal(topic).await.is_err() {
+        return Err(GroupError::NotAvailable);
+    }
+    let initialize_state = async |(topic, partition, offset)| {
+        let key = ShareKey { group: group.clone(), topic, partition };
+        (topic, partition, cx.node.share_states.initialize(key, epoch, offset).await)
+    };
+    let outcomes: Vec<Outcome> =
+        stream::iter(partitions).map(initialize_state).buffer_unordered(MAX_CONCURRENT_REQUESTS).collect().await;
+    let mut initialized = Partitions::new();
+    for (topic, partition, _) in outcomes.iter().filter(|(.., outcome)| outcome.is_ok()) {
+        initialized.entry(*topic).or_default().insert(*partition);
+    }
+    if !initialized.is_empty() {
+        let request =
+            ShareGroupRequest::Initialized { group: group.clone(), partitions: initialized, image: cx.node.image() };
+        cx.node.groups.share(group, request).await?;
+    }
+    Ok(outcomes)
+}
+
+/// Deletes the partitions' state from the share coordinator. Returns an error for each topic that was not fully
+/// deleted.
+pub(in crate::api) async fn delete_state(
+    cx: &RequestContext,
+    group: &ByteString,
+    partitions: &Partitions,
+) -> BTreeMap<Uuid, ShareStateError> {
+    if !has_state_topic(cx) {
+        return BTreeMap::new();
+    }
+    let delete_state = async |(topic, partition)| {
+        let key = ShareKey { group: group.clone(), topic, partition };
+        (topic, cx.node.share_states.delete(key).await)
+    };
+    let outcomes = stream::iter(iter_partitions(partitions).collect::<Vec<_>>())
+        .map(delete_state)
+        .buffer_unordered(MAX_CONCURRENT_REQUESTS);
+    let outcomes: Vec<_> = outcomes.collect().await;
+    let failed = outcomes.into_iter().filter_map(|(topic, outcome)| Some((topic, outcome.err()?)));
+    // An unknown partition has no state to delete.
+    failed.filter(|(_, error)| *error != ShareStateError::UnknownPartition).collect()
+}
+
+/// Deletes an empty group's share state for `topics`, or for all topics if `None`. Returns the topics that failed,
+/// which can be retried.
+///
+/// # Errors
+/// Fails if the group does not exist, has members, or cannot be updated.
+pub(in crate::api) async fn delete_topic_state(
+    cx: &RequestContext,
+    group: &ByteString,
+    topics: Option<Vec<Uuid>>,
+) -> Result<BTreeMap<Uuid, ShareStateError>, GroupError> {
+    use crate::coordinator::group::share::request::ShareGroupResponse::PartitionsToDelete;
+    let PartitionsToDelete(partitions) =
+        cx.node.groups.share(group, ShareGroupRequest::DeleteState { group: group.clone(), topics }).await?
+    else {
+        return Err(GroupError::Unexpected);
+    };
+    let failed = delete_state(cx, group, &partitions).await;
+    let topics: Vec<Uuid> = partitions.into_keys().filter(|topic| !failed.contains_key(topic)).collect();
+    if !topics.is_empty() {
+        cx.node.groups.share(group, ShareGroupRequest::StateDeleted { group: group.clone(), topics }).await?;
+    }
+    Ok(failed)
+}

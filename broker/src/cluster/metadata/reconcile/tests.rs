@@ -1,0 +1,42 @@
+//! Transitions that a running cluster does not produce on demand. `integration/tests/data_safety` covers the others.
+
+use goatq_controller::decide::topics::{CreateTopics, NewTopic};
+use goatq_controller::record::PartitionChangeRecord;
+use goatq_controller::replay::replay;
+use goatq_storage::io::sim::SimDisk;
+
+use super::*;
+use crate::server::assembly::testing::started;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_log_is_deleted_after_a_reassignment_and_quarantined_if_its_topic_is_merely_absent() {
+    let settings = [("log.dirs", "/a"), ("listeners", "PLAINTEXT://127.0.0.1:0"), ("log.dir.reserve.bytes", "0")];
+    let running = started(&settings, Arc::new(SimDisk::new(1))).await;
+    let node = running.node();
+    let topic = NewTopic { partitions: 2, replication_factor: 1, ..NewTopic::named("t") };
+    node.submit(CreateTopics { topics: vec![topic], validate_only: false }).await.unwrap();
+    let before = node.applied.watch().wait_for(|image| !image.topics.is_empty()).await.unwrap().clone();
+    let topic_id = before.topics.id_of("t").unwrap();
+    let reconciler = Reconciler {
+        node_id: node.id,
+        directories: node.directories.clone(),
+        clock: node.clock.clone(),
+        entropy: Mutex::new(Entropy::from_seed([1; 32])),
+        planted: None,
+    };
+    let remove = |index, after: &MetadataImage| {
+        node.partitions.remove(topic_id, index).unwrap();
+        let key = PartitionKey { topic: "t".into(), id: topic_id, index };
+        reconciler.remove(Transition { before: &before, after }, &[key]);
+    };
+    let mut reassigned = MetadataImage::clone(&before);
+    let change = PartitionChangeRecord { topic_id, replicas: Some(vec![node.id + 1]), ..Default::default() };
+    replay(&mut reassigned, &change.into()).unwrap();
+    remove(0, &reassigned);
+    remove(1, &MetadataImage::default());
+
+    let dir = &node.directories.open()[0];
+    assert_eq!((dir.folder("t", 0), dir.folder("t", 1)), (None, None));
+    assert_eq!(reconciler.restorable().into_keys().collect::<Vec<_>>(), [(topic_id, 1)]);
+    running.shutdown().await;
+}

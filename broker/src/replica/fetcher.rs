@@ -1,0 +1,413 @@
+//! Replica fetchers, which keep this node's follower replicas caught up with their leaders.
+//!
+//! Each leader broker has one task, one connection and one request in flight. A request covers all partitions followed
+//! from that leader in one session. The next request is sent only when the whole response is appended *and durable*,
+//! because its fetch offsets acknowledge those records (invariant 1). The syncs for one response form one group commit.
+//! Memory use per leader is one response: `replica.fetch.response.max.bytes` plus one batch.
+//!
+//! A request delayed at the leader does not include partitions assigned after it was sent. Producers are waiting on
+//! those partitions, so the fetcher reconnects instead of waiting for the response.
+//!
+//! [`crate::replication::follower`] decides what to fetch and how to handle responses; [`crate::cluster::peers`] connects to leaders.
+
+mod response;
+mod session;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use goatq_protocol::ErrorCode;
+use goatq_protocol::message::fetch::{
+    FetchPartition, FetchRequest, FetchResponse, FetchTopic, ForgottenTopic, ReplicaState,
+};
+use goatq_protocol::wire::Records;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::cluster::metadata::applied::AppliedMetadata;
+use crate::cluster::peers::{LeaderConnection, PeerError, Peers};
+use crate::partition::{Partition, PartitionRegistry};
+use crate::replication::follower::FetchPosition;
+use crate::replication::throttle::Throttles;
+use crate::runtime::backoff::ExponentialBackoff;
+use crate::runtime::clock::Clock;
+use crate::runtime::threads::offload::Offload;
+use crate::telemetry::metrics::replication::ReplicationCounts;
+use session::{FetchSession, PartitionId, SessionDelta};
+
+/// Initial backoff after a connection failure; doubles up to `replica.fetch.backoff.ms`.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
+/// Minimum age of a connection before it is dropped to pick up new partitions. Limits reconnects when many partitions
+/// are assigned one by one.
+const MIN_CONNECTION_AGE: Duration = Duration::from_millis(100);
+/// Minimum sleep when there is nothing to fetch.
+const MIN_BACKOFF: Duration = Duration::from_millis(5);
+
+/// Replica fetcher settings.
+#[derive(Debug, Clone)]
+pub(crate) struct FetcherConfig {
+    /// `node.id`.
+    pub(crate) node_id: i32,
+    /// `replica.fetch.wait.max.ms`.
+    pub(crate) max_wait: Duration,
+    /// `replica.fetch.min.bytes`.
+    pub(crate) min_bytes: i32,
+    /// `replica.fetch.max.bytes`, for each partition.
+    pub(crate) partition_bytes: i32,
+    /// `replica.fetch.response.max.bytes`.
+    pub(crate) response_bytes: i32,
+    /// `replica.fetch.backoff.ms`.
+    pub(crate) max_backoff: Duration,
+}
+
+/// Dependencies of the fetchers.
+#[derive(Clone)]
+pub(crate) struct FetcherParts {
+    pub(crate) config: FetcherConfig,
+    pub(crate) partitions: Arc<PartitionRegistry>,
+    pub(crate) applied: AppliedMetadata,
+    pub(crate) peers: Arc<dyn Peers>,
+    pub(crate) clock: Arc<dyn Clock>,
+    /// Runs log truncation, which blocks.
+    pub(crate) offload: Offload,
+    pub(crate) throttles: Arc<Throttles>,
+    pub(crate) counts: Arc<ReplicationCounts>,
+}
+
+/// The partitions assigned to one fetcher.
+type Followed = BTreeMap<PartitionId, Arc<Partition>>;
+
+/// Manages all replica fetchers of a node.
+pub(crate) struct ReplicaFetchers {
+    parts: FetcherParts,
+    tasks: TaskTracker,
+    by_leader: BTreeMap<i32, (watch::Sender<Followed>, CancellationToken)>,
+}
+
+impl ReplicaFetchers {
+    /// Creates the manager with no fetchers running.
+    pub(crate) fn new(parts: FetcherParts) -> Self {
+        Self { parts, tasks: TaskTracker::new(), by_leader: BTreeMap::new() }
+    }
+
+    /// Tracks the applied metadata until cancelled. Returns once all fetchers have stopped.
+    pub(crate) async fn run(mut self, cancel: CancellationToken) {
+        let mut images = self.parts.applied.watch();
+        loop {
+            images.borrow_and_update();
+            self.reconcile(&cancel);
+            tokio::select! {
+                () = cancel.cancelled() => break,
+                changed = images.changed() => if changed.is_err() { break },
+            }
+        }
+        self.by_leader.clear();
+        self.tasks.close();
+        self.tasks.wait().await;
+    }
+
+    /// Starts and stops fetchers so that there is exactly one per leader.
+    fn reconcile(&mut self, cancel: &CancellationToken) {
+        let mut assignments: BTreeMap<i32, Followed> = BTreeMap::new();
+        for partition in self.parts.partitions.all() {
+            let (leader, _) = partition.leader();
+            if leader >= 0 && leader != self.parts.config.node_id {
+                let key = (partition.topic_id(), partition.index());
+                assignments.entry(leader).or_default().insert(key, partition);
+            }
+        }
+        self.by_leader.retain(|leader, (_, stop)| {
+            let keep = assignments.contains_key(leader);
+            if !keep {
+                stop.cancel();
+            }
+            keep
+        });
+        for (leader, followed) in assignments {
+            match self.by_leader.get(&leader) {
+                Some((partitions, _)) => {
+                    partitions.send_replace(followed);
+                }
+                None => self.start(leader, followed, cancel.child_token()),
+            }
+        }
+    }
+
+    fn start(&mut self, leader: i32, followed: Followed, stop: CancellationToken) {
+        let (sender, partitions) = watch::channel(followed);
+        let fetcher = LeaderFetcher {
+            parts: self.parts.clone(),
+            leader,
+            partitions,
+            session: FetchSession::default(),
+            stalled: BTreeSet::new(),
+            short_wait_until: None,
+        };
+        let stopped = stop.clone();
+        self.tasks.spawn(async move {
+            tokio::select! {
+                () = stopped.cancelled() => {}
+                () = fetcher.run() => {}
+            }
+        });
+        self.by_leader.insert(leader, (sender, stop));
+    }
+}
+
+/// How long a fetcher waits for appended records to become durable. Partitions that take longer are marked as stalled
+/// and no longer hold up the others.
+const DURABILITY_TIMEOUT: Duration = Duration::from_secs(2);
+/// For this long after a stall, the fetcher waits only [`STALL_CHECK_INTERVAL`] for the disk.
+const SHORT_WAIT_PERIOD: Duration = Duration::from_secs(30);
+/// How often stalled partitions are checked.
+const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The outcome of one fetch round.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Round {
+    /// A response arrived, or there was nothing to fetch.
+    Completed,
+    /// The request was abandoned because there are new partitions to fetch.
+    Abandoned,
+}
+
+/// Fetches from one leader.
+struct LeaderFetcher {
+    parts: FetcherParts,
+    leader: i32,
+    partitions: watch::Receiver<Followed>,
+    session: FetchSession,
+    /// Partitions whose disk is very slow or full.
+    stalled: BTreeSet<PartitionId>,
+    /// Set after a durability wait times out. Until this time, such waits use the short timeout.
+    short_wait_until: Option<Instant>,
+}
+
+impl LeaderFetcher {
+    async fn run(mut self) {
+        let mut backoff = ExponentialBackoff::new(INITIAL_BACKOFF, self.parts.config.max_backoff.max(INITIAL_BACKOFF));
+        loop {
+            match self.parts.peers.connect(self.leader).await {
+                Ok(mut connection) => {
+                    // Keep the session id so that the leader closes the old session.
+                    self.session.reset();
+                    let keep_until = Instant::now() + MIN_CONNECTION_AGE;
+                    let error = loop {
+                        match self.round(connection.as_mut(), keep_until).await {
+                            Ok(Round::Completed) => backoff.reset(),
+                            Ok(Round::Abandoned) => break None,
+                            Err(error) => break Some(error),
+                        }
+                    };
+                    match error {
+                        Some(error) => {
+                            tracing::info!(leader = self.leader, %error, "replica fetcher lost its connection to the leader; reconnecting");
+                        }
+                        None => continue,
+                    }
+                }
+                Err(error) => {
+                    tracing::debug!(leader = self.leader, %error, "replica fetcher failed to connect to the leader; retrying")
+                }
+            }
+            sleep(backoff.next_delay()).await;
+        }
+    }
+
+    /// Sends one request and processes the response.
+    async fn round(&mut self, connection: &mut dyn LeaderConnection, keep_until: Instant) -> Result<Round, PeerError> {
+        let followed = self.partitions.borrow_and_update().clone();
+        let mut now = self.parts.clock.monotonic();
+        let mut fetch_positions = self.fetch_positions(&followed, now);
+        self.stalled.retain(|key| followed.get(key).is_some_and(|partition| partition.has_undurable()));
+        if fetch_positions.len() < followed.len() {
+            self.wait_durable(&followed).await;
+            now = self.parts.clock.monotonic();
+            fetch_positions = self.fetch_positions(&followed, now);
+        }
+        if fetch_positions.is_empty() {
+            // All partitions are backing off; a new assignment may end that early.
+            let resumes = followed.values().filter_map(|partition| partition.fetch_paused_until());
+            let resumes = resumes.filter(|at| *at > now).min();
+            let backoff = self.cap_wait(resumes.map_or(self.parts.config.max_backoff, |at| at.saturating_sub(now)));
+            let _ = tokio::time::timeout(backoff.max(MIN_BACKOFF), changed(&mut self.partitions)).await;
+            return Ok(Round::Completed);
+        }
+        // A request delayed at the leader holds up partitions whose backoff expires in the meantime. There are none if
+        // all partitions are in the request.
+        let resumes = if fetch_positions.len() == followed.len() {
+            None
+        } else {
+            followed.values().filter_map(|partition| partition.fetch_paused_until()).filter(|at| *at > now).min()
+        };
+        let delta = self.session.next_request(fetch_positions);
+        let max_wait = resumes.map_or(self.parts.config.max_wait, |at| self.parts.config.max_wait.min(at - now));
+        let max_wait = self.cap_wait(max_wait);
+        let request = self.request(delta, max_wait);
+        let response = tokio::select! {
+            response = connection.fetch(request) => response?,
+            () = self.new_partitions(keep_until) => return Ok(Round::Abandoned),
+        };
+        match ErrorCode::from_code(response.error_code) {
+            Some(ErrorCode::None) => {
+                self.session.on_response(response.session_id);
+                self.process_response(&followed, response).await;
+            }
+            code => {
+                tracing::debug!(
+                    leader = self.leader,
+                    ?code,
+                    "leader rejected the fetch session; retrying with a new session"
+                );
+                self.session.reset();
+                sleep(INITIAL_BACKOFF).await;
+            }
+        }
+        Ok(Round::Completed)
+    }
+
+    /// Returns the positions to fetch now, skipping partitions that exceed the replication throttle.
+    fn fetch_positions(&self, followed: &Followed, now: Duration) -> BTreeMap<PartitionId, FetchPosition> {
+        let exceeded = self.parts.throttles.follower().is_exceeded(now);
+        let is_held_back =
+            |partition: &Partition| exceeded && self.is_throttled(partition) && partition.lag() != Some(0);
+        let unthrottled = followed.iter().filter(|(_, partition)| !is_held_back(partition));
+        unthrottled.filter_map(|(key, partition)| Some((*key, partition.next_fetch(now)?))).collect()
+    }
+
+    fn is_throttled(&self, partition: &Partition) -> bool {
+        partition.config().follower_throttled.has(partition.index(), self.parts.config.node_id)
+    }
+
+    /// Records bytes received from the leader in the metrics and the throttle.
+    fn record_bytes_in(&self, partition: &Partition, bytes: usize, now: Duration) {
+        let (counts, bytes) = (&self.parts.counts, u64::try_from(bytes).unwrap_or(u64::MAX));
+        counts.bytes_in.add(bytes);
+        if partition.is_arriving() {
+            counts.reassignment_bytes_in.add(bytes);
+        }
+        if bytes > 0 && self.is_throttled(partition) {
+            self.parts.throttles.follower().record(bytes, now);
+        }
+    }
+
+    /// Completes when a fetchable partition, at its current leader epoch, is missing from the in-flight request.
+    async fn new_partitions(&self, keep_until: Instant) {
+        let mut partitions = self.partitions.clone();
+        loop {
+            changed(&mut partitions).await;
+            let followed = partitions.borrow_and_update().clone();
+            let now = self.parts.clock.monotonic();
+            let is_new = |(key, partition): (&PartitionId, &Arc<Partition>)| {
+                let requested = self.session.requested(*key).map(|requested| requested.leader_epoch);
+                let is_syncing = || partition.has_undurable() && !self.stalled.contains(key);
+                let is_fetchable = || is_syncing() || partition.next_fetch(now).is_some();
+                requested != Some(partition.leader_epoch()) && is_fetchable()
+            };
+            if followed.iter().any(is_new) {
+                return sleep_until(keep_until).await;
+            }
+        }
+    }
+
+    /// Builds a request. `max_wait` is how long the leader may wait for data.
+    fn request(&self, delta: SessionDelta, max_wait: Duration) -> FetchRequest {
+        let config = &self.parts.config;
+        let image = self.parts.applied.image();
+        let replica_epoch = image.brokers.get(config.node_id).map_or(-1, |broker| broker.epoch);
+        let mut request = FetchRequest {
+            replica_state: ReplicaState { replica_id: config.node_id, replica_epoch },
+            max_wait_ms: i32::try_from(max_wait.as_micros().div_ceil(1000)).unwrap_or(i32::MAX),
+            min_bytes: config.min_bytes,
+            max_bytes: config.response_bytes,
+            session_id: delta.id,
+            session_epoch: delta.epoch,
+            ..FetchRequest::default()
+        };
+        for ((topic_id, partition), position) in delta.partitions {
+            if request.topics.last().is_none_or(|topic| topic.topic_id != topic_id) {
+                request.topics.push(FetchTopic { topic_id, ..FetchTopic::default() });
+            }
+            let partition = FetchPartition {
+                partition,
+                current_leader_epoch: position.leader_epoch,
+                fetch_offset: position.offset,
+                last_fetched_epoch: position.last_epoch,
+                log_start_offset: position.log_start,
+                partition_max_bytes: config.partition_bytes,
+                ..FetchPartition::default()
+            };
+            if let Some(topic) = request.topics.last_mut() {
+                topic.partitions.push(partition);
+            }
+        }
+        for (topic_id, partition) in delta.forgotten {
+            let forgotten = ForgottenTopic { topic_id, partitions: vec![partition], ..ForgottenTopic::default() };
+            request.forgotten_topics_data.push(forgotten);
+        }
+        request
+    }
+
+    /// Appends the records in a response and waits until they are durable.
+    async fn process_response(&mut self, followed: &Followed, response: FetchResponse) {
+        let clocks = (self.parts.clock.monotonic(), self.parts.clock.wall_ms());
+        let mut appended = false;
+        for topic in response.responses {
+            for data in topic.partitions {
+                let key = (topic.topic_id, data.partition_index);
+                let (Some(partition), Some(requested)) = (followed.get(&key), self.session.requested(key)) else {
+                    continue;
+                };
+                self.record_bytes_in(partition, data.records.as_ref().map_or(0, Records::len), clocks.0);
+                if response::apply(partition, requested, data, clocks, self.parts.offload).await {
+                    appended = true;
+                }
+            }
+        }
+        if appended {
+            self.wait_durable(followed).await;
+        }
+    }
+
+    /// Waits until all appended records are durable, including those fetched from earlier leaders; a partition cannot
+    /// fetch further until then. Marks partitions that take too long as stalled.
+    async fn wait_durable(&mut self, followed: &Followed) {
+        let undurable = followed.iter().filter(|(key, of)| !self.stalled.contains(key) && of.has_undurable());
+        let (keys, waits): (Vec<_>, Vec<_>) =
+            undurable.map(|(key, partition)| (*key, partition.wait_all_durable())).unzip();
+        let short_wait = self.short_wait_until.is_some_and(|until| Instant::now() < until);
+        let wait_timeout = if short_wait { STALL_CHECK_INTERVAL } else { DURABILITY_TIMEOUT };
+        if tokio::time::timeout(wait_timeout, join_all(waits)).await.is_err() {
+            let still_undurable =
+                |key: &PartitionId| followed.get(key).is_some_and(|partition| partition.has_undurable());
+            self.stalled.extend(keys.into_iter().filter(still_undurable));
+            if !short_wait {
+                self.short_wait_until = Some(Instant::now() + SHORT_WAIT_PERIOD);
+                tracing::warn!(
+                    leader = self.leader,
+                    stalled = self.stalled.len(),
+                    "follower replicas stalled: disk is very slow or full; other partitions keep replicating"
+                );
+            }
+        }
+    }
+
+    /// Shortens a wait while partitions are stalled, so that they resume fetching promptly.
+    fn cap_wait(&self, time: Duration) -> Duration {
+        if self.stalled.is_empty() { time } else { time.min(STALL_CHECK_INTERVAL) }
+    }
+}
+
+/// Waits for a new assignment. Never completes if the sender is dropped, because the manager then cancels this fetcher.
+async fn changed(partitions: &mut watch::Receiver<Followed>) {
+    if partitions.changed().await.is_err() {
+        std::future::pending::<()>().await;
+    }
+}
+
+#[cfg(test)]
+mod tests;

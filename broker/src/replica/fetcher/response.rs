@@ -1,0 +1,57 @@
+//! Converts one partition of a leader's fetch response into a follower event.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use goatq_protocol::ErrorCode;
+use goatq_protocol::message::fetch::PartitionData;
+
+use crate::partition::{LeaderRecords, Partition};
+use crate::replication::follower::{FetchPosition, FetchRejection};
+use crate::runtime::threads::offload::Offload;
+
+/// Passes the response to the follower. Returns whether records may have been appended that still need to become
+/// durable.
+pub(super) async fn apply(
+    partition: &Arc<Partition>,
+    requested: FetchPosition,
+    data: PartitionData,
+    clocks: (Duration, i64),
+    offload: Offload,
+) -> bool {
+    let (now, now_ms) = clocks;
+    let Some(rejection) = rejection(partition, &data) else {
+        let fetched = LeaderRecords {
+            records: data.records.unwrap_or_default(),
+            high_watermark: data.high_watermark,
+            log_start: data.log_start_offset,
+        };
+        if let Err(error) = partition.on_leader_records(&requested, fetched, now, now_ms) {
+            tracing::error!(?partition, offset = requested.offset, %error, "failed to append records fetched from the leader");
+        }
+        return true;
+    };
+    let replica = partition.clone();
+    let result = offload.run(move || replica.on_fetch_rejected(&requested, rejection, now)).await;
+    if let Err(error) = result {
+        tracing::error!(?partition, offset = requested.offset, %error, "failed to truncate the follower log to match the leader");
+    }
+    false
+}
+
+fn rejection(partition: &Partition, data: &PartitionData) -> Option<FetchRejection> {
+    match ErrorCode::from_code(data.error_code) {
+        Some(ErrorCode::None) if data.diverging_epoch.epoch < 0 => None,
+        Some(ErrorCode::None) => {
+            let (epoch, end_offset) = (data.diverging_epoch.epoch, data.diverging_epoch.end_offset);
+            Some(FetchRejection::Diverging { epoch, end_offset })
+        }
+        Some(ErrorCode::OffsetOutOfRange) => Some(FetchRejection::OutOfRange { log_start: data.log_start_offset }),
+        Some(ErrorCode::FencedLeaderEpoch) => Some(FetchRejection::Fenced),
+        code => {
+            // Most of these errors are transient: metadata takes time to propagate after a leader change.
+            tracing::debug!(?partition, ?code, "leader returned an error for the replica fetch; retrying");
+            Some(FetchRejection::Failed)
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! Periodic background tasks, each with its own timer, off the request path.
+//!
+//! All tasks stop when the node's token is cancelled, after finishing their current work. A task logs failures and
+//! continues; [`maintenance`] detects permanent ones (a failed directory).
+
+mod compaction;
+pub(crate) mod high_watermarks;
+mod maintenance;
+mod producers;
+mod retention;
+
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use goatq_controller::Controller;
+use goatq_storage::log_dir::LogDir;
+use tokio::runtime::Handle;
+use tokio::time::MissedTickBehavior;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::config::LiveConfig;
+use crate::partition::PartitionRegistry;
+use crate::runtime::clock::Clock;
+use crate::runtime::threads::offload::Offload;
+use crate::telemetry::health::Health;
+
+/// Dependencies of the background tasks.
+#[derive(Clone)]
+pub(crate) struct TaskParts {
+    /// Intervals and limits, reread on each run.
+    pub(crate) config: Arc<LiveConfig>,
+    /// Wall time for logs, monotonic time for rates.
+    pub(crate) clock: Arc<dyn Clock>,
+    /// All directories, including the metadata log directory.
+    pub(crate) dirs: Vec<Arc<LogDir>>,
+    /// The metadata log directory, whose failure is fatal.
+    pub(crate) metadata_dir: Arc<LogDir>,
+    /// Whether the metadata log directory also holds partitions.
+    pub(crate) metadata_has_partitions: bool,
+    /// Notified of failed directories.
+    pub(crate) controller: Controller,
+    /// The partitions whose logs are maintained.
+    pub(crate) partitions: Arc<PartitionRegistry>,
+    /// Runs blocking disk work.
+    pub(crate) offload: Offload,
+    /// Notified of fatal disk failures.
+    pub(crate) health: Arc<Health>,
+    /// Stops the tasks.
+    pub(crate) cancel: CancellationToken,
+}
+
+/// Starts all tasks on the current runtime.
+pub(crate) fn start(parts: &TaskParts, tracker: &TaskTracker) {
+    tracker.spawn(maintenance::run(parts.clone()));
+    tracker.spawn(retention::run(parts.clone()));
+    tracker.spawn(compaction::run(parts.clone()));
+    tracker.spawn(producers::run(parts.clone()));
+    tracker.spawn(high_watermarks::run(parts.clone()));
+}
+
+impl TaskParts {
+    /// Runs `task` every `interval`, starting after `delay`, until cancelled. A slow run delays the next one; runs
+    /// never overlap.
+    async fn every<F: Future<Output = ()>>(&self, delay: Duration, interval: Duration, mut task: impl FnMut() -> F) {
+        let start = tokio::time::Instant::now() + delay;
+        let mut ticks = tokio::time::interval_at(start, interval.max(Duration::from_millis(1)));
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                () = self.cancel.cancelled() => return,
+                _ = ticks.tick() => task().await,
+            }
+        }
+    }
+
+    /// Sleeps on a blocking thread. Returns early at shutdown, and immediately if blocking work runs inline.
+    fn pause(&self, time: Duration) {
+        let Ok(runtime) = Handle::try_current() else { return };
+        if self.offload == Offload::Threads {
+            let cancelled = self.cancel.cancelled();
+            // Timeout and shutdown are treated alike.
+            let _ = runtime.block_on(tokio::time::timeout(time, cancelled));
+        }
+    }
+
+    /// Returns whether the node is shutting down, so that the current run should end early.
+    fn stopping(&self) -> bool {
+        self.cancel.is_cancelled()
+    }
+}

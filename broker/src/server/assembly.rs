@@ -1,0 +1,199 @@
+//! Node startup and shutdown.
+//!
+//! [`start`] starts the components, and [`RunningNode::shutdown`] stops them in reverse order.
+
+mod cluster;
+mod coordinators;
+pub mod error;
+mod format_marker;
+mod listeners;
+mod network;
+mod preflight;
+mod recovery;
+mod replication;
+mod security;
+pub mod start;
+mod storage;
+#[cfg(test)]
+pub(crate) mod testing;
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use goatq_storage::log_dir::LogDir;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use crate::cluster::lifecycle::{Registration, controlled_shutdown};
+use crate::node::Node;
+use crate::partition::LastAppend;
+use crate::replica::tasks::high_watermarks::checkpoint;
+use crate::telemetry::health::{Health, Phase};
+pub use error::StartError;
+use listeners::Servers;
+pub use recovery::recover_quorum;
+pub use start::NodeOptions;
+
+/// How long shutdown waits for in-flight requests.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long shutdown waits for in-sync followers to catch up before moving leadership. Any longer, and one slow disk
+/// would stall producers.
+const FOLLOWER_CATCH_UP_TIMEOUT: Duration = Duration::from_millis(50);
+/// How long partitions may reject writes while waiting for new leaders.
+const LEADER_HANDOVER_TIMEOUT: Duration = Duration::from_millis(100);
+/// How long shutdown waits for another voter to take over as quorum leader.
+const QUORUM_HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A running node and the handles needed to stop it.
+pub struct RunningNode {
+    node: Arc<Node>,
+    servers: Servers,
+    dirs: Vec<Arc<LogDir>>,
+    registration: Option<Registration>,
+    addresses: BTreeMap<String, SocketAddr>,
+    quorum_addresses: BTreeMap<String, SocketAddr>,
+    http_address: Option<SocketAddr>,
+    health: Arc<Health>,
+    tracker: TaskTracker,
+    commits: TaskTracker,
+    cancel: CancellationToken,
+}
+
+impl RunningNode {
+    /// Starts a node. Must be called from a Tokio runtime, on which the node's tasks then run.
+    ///
+    /// # Errors
+    /// See [`StartError`]. Components already started are stopped, and the log directories are not marked as cleanly
+    /// shut down.
+    pub async fn start(options: NodeOptions) -> Result<Self, StartError> {
+        start::start(options).await
+    }
+
+    /// Returns the state shared with request handlers.
+    pub fn node(&self) -> &Arc<Node> {
+        &self.node
+    }
+
+    /// Returns the bound address of each controller listener, by listener name.
+    pub fn quorum_addresses(&self) -> &BTreeMap<String, SocketAddr> {
+        &self.quorum_addresses
+    }
+
+    /// Returns the bound address of each client listener, by listener name.
+    pub fn addresses(&self) -> &BTreeMap<String, SocketAddr> {
+        &self.addresses
+    }
+
+    /// Returns the address of the metrics and health endpoints, if enabled.
+    pub fn http_address(&self) -> Option<SocketAddr> {
+        self.http_address
+    }
+
+    /// Returns the broker epoch, or -1 on a controller-only node.
+    fn broker_epoch(&self) -> i64 {
+        self.registration.as_ref().map_or(-1, Registration::epoch)
+    }
+
+    /// Returns the node's health state.
+    pub fn health(&self) -> &Arc<Health> {
+        &self.health
+    }
+
+    /// Shuts down cleanly: stops accepting connections and requests, completes in-flight requests, flushes all data and
+    /// marks the log directories as cleanly shut down.
+    pub async fn shutdown(self) {
+        self.health.enter(Phase::Stopping);
+        self.leave_cluster().await;
+        self.node.fetch.stopping.cancel();
+        // Stop the coordinators while draining, or members waiting for a rebalance would keep their connections open.
+        let drained = self.servers.clients.drain(DRAIN_TIMEOUT);
+        let stop_coordinators = async {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            self.node.groups.shut_down();
+            self.node.txns.shut_down();
+            self.node.share_states.shut_down();
+        };
+        let (force_closed, ()) = tokio::join!(drained, stop_coordinators);
+        if force_closed > 0 {
+            tracing::warn!(
+                connections = force_closed,
+                "shutdown timed out draining requests; closed connections with requests still in flight"
+            );
+        }
+        if let Some(nodes) = &self.servers.nodes {
+            // Other nodes fail over immediately, so wait only briefly for their requests.
+            nodes.drain(Duration::from_millis(200)).await;
+        }
+        self.node.controller.shutdown().await;
+        self.cancel.cancel();
+        self.tracker.close();
+        self.tracker.wait().await;
+        self.close_directories().await;
+        self.commits.close();
+        self.commits.wait().await;
+    }
+
+    /// Hands partition leadership to other brokers, and quorum leadership to another voter.
+    async fn leave_cluster(&self) {
+        let config = self.node.config.current();
+        if self.node.controller.votes_alone() {
+            return;
+        }
+        if self.dirs.iter().any(|dir| dir.health().is_poisoned()) {
+            // A failed disk may stall metadata updates. The node would then miss coordinator changes and keep serving
+            // stale state.
+            self.node.groups.shut_down();
+            self.node.txns.shut_down();
+            self.node.share_states.shut_down();
+        }
+        if let Some(registration) = self.registration.as_ref().filter(|_| config.quorum.controlled_shutdown) {
+            self.wait_for_followers().await;
+            let handover = controlled_shutdown(registration);
+            tokio::pin!(handover);
+            if tokio::time::timeout(LEADER_HANDOVER_TIMEOUT, &mut handover).await.is_err() {
+                // The handover is slow, perhaps because the quorum has no leader. Accept writes again so producers are
+                // not blocked.
+                self.node.partitions.all().iter().for_each(|partition| partition.cancel_handover());
+                handover.await;
+            }
+        }
+        self.node.controller.resign(QUORUM_HANDOVER_TIMEOUT).await;
+    }
+
+    /// Stops accepting writes and waits for in-sync followers to catch up, so that no replica has to truncate after the
+    /// leader change.
+    async fn wait_for_followers(&self) {
+        let partitions = self.node.partitions.all();
+        let handovers: Vec<_> =
+            partitions.iter().filter_map(|partition| Some((partition, partition.hand_over()?))).collect();
+        let caught_up = async {
+            for (partition, LastAppend { offset, leader_epoch }) in handovers {
+                // An error means leadership has already moved, so there is nothing to hand over.
+                let _ = partition.wait_committed(offset, leader_epoch).await;
+            }
+        };
+        if tokio::time::timeout(FOLLOWER_CATCH_UP_TIMEOUT, caught_up).await.is_err() {
+            tracing::debug!(
+                "followers did not catch up before leadership handover; some may truncate to the new leader's log"
+            );
+        }
+    }
+
+    async fn close_directories(&self) {
+        checkpoint(&self.node.partitions, self.dirs.iter().map(|dir| &**dir));
+        for partition in self.node.partitions.all() {
+            partition.close();
+        }
+        let (dirs, now_ms, epoch) = (self.dirs.clone(), self.node.clock.wall_ms(), self.broker_epoch());
+        let close = move || {
+            for dir in &dirs {
+                if let Err(error) = dir.close_clean(epoch, now_ms) {
+                    tracing::error!(dir = %dir.path().display(), %error, "failed to mark log directory as cleanly shut down; it will be recovered on the next start");
+                }
+            }
+        };
+        self.node.offload.run(close).await;
+    }
+}

@@ -1,0 +1,309 @@
+//! Cluster membership setup: the controller and its peer transport, the servers for quorum traffic, and broker
+//! registration.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use goatq_controller::Controller;
+use goatq_controller::decide::TopicDefaults;
+use goatq_controller::decide::brokers::RegisterBroker;
+use goatq_controller::feature::SupportedFeatures;
+use goatq_controller::image::Endpoint;
+use goatq_controller::planted::Planted;
+use goatq_controller::service::{ClusterConfig, LocalNode, MetadataStorage, QuorumNode, QuorumTiming};
+use goatq_protocol::Uuid;
+use goatq_storage::config::Durability;
+use goatq_storage::health::DirHealth;
+use goatq_storage::io::Disk;
+use tokio::sync::watch;
+
+use super::error::StartError;
+use super::listeners::Bound;
+use super::network::{limits, net_config};
+use super::start::StartupContext;
+use super::storage::OpenDirs;
+use crate::cluster::lifecycle;
+use crate::cluster::lifecycle::Registration;
+use crate::cluster::metadata::applied::AppliedMetadata;
+use crate::cluster::quorum::frame::MAX_REQUEST;
+use crate::cluster::quorum::identity::Identity;
+use crate::cluster::quorum::service::{PeerService, Ready};
+use crate::cluster::quorum::transport::Peers;
+use crate::config::BrokerConfig;
+use crate::config::broker::QuorumAddress;
+use crate::config::listener::Listener;
+use crate::config::validator::TableValidator;
+use crate::net::connection::ConnectionConfig;
+use crate::net::server::{NetConfig, Server};
+use crate::net::service::Service;
+use crate::partition::directories::Directories;
+use crate::runtime::budget::MemoryBudget;
+use crate::runtime::threads::offload::Offload;
+use crate::runtime::threads::workers::Workers;
+use crate::telemetry::health::Health;
+
+/// Memory budget for requests from other nodes, separate from the client budget. Always fits the largest request.
+const PEER_MEMORY: usize = MAX_REQUEST + (64 << 20);
+/// Number of leader heartbeat intervals in one election timeout.
+const HEARTBEATS_PER_ELECTION_TIMEOUT: u32 = 4;
+/// Grace period for a late heartbeat from a node whose other connection has dropped.
+const HEARTBEAT_GRACE: Duration = Duration::from_millis(50);
+/// How often the health output is refreshed.
+const HEALTH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Publishes the Kafka request dispatcher to the peer service once it exists.
+pub(super) type ClientServiceSender = watch::Sender<Option<Arc<dyn Service>>>;
+
+/// Returns this node's identity within the cluster.
+pub(super) fn identity(config: &BrokerConfig, dirs: &OpenDirs) -> Identity {
+    Identity {
+        cluster_id: dirs.cluster_id.clone(),
+        node_id: config.identity.node_id,
+        directory_id: dirs.metadata.directory_id(),
+    }
+}
+
+fn quorum_endpoint(listener: &str, address: &QuorumAddress) -> Endpoint {
+    let listener = if listener.is_empty() { "CONTROLLER" } else { listener };
+    Endpoint {
+        listener: listener.into(),
+        host: address.host.as_str().into(),
+        port: address.port,
+        ..Endpoint::default()
+    }
+}
+
+/// Returns a listener's advertised endpoint, falling back to its bound address.
+pub(super) fn endpoint(
+    listener: &Listener,
+    advertised: &BTreeMap<String, Listener>,
+    addresses: &BTreeMap<String, SocketAddr>,
+) -> Endpoint {
+    let effective = advertised.get(&listener.name).unwrap_or(listener);
+    let bound = addresses.get(&listener.name).map_or(effective.port, SocketAddr::port);
+    Endpoint {
+        listener: listener.name.as_str().into(),
+        host: effective.host.as_str().into(),
+        port: if effective.port == 0 { bound } else { effective.port },
+        security: listener.security,
+    }
+}
+
+/// Returns the endpoints at which quorum peers reach this node: a static voter's configured address, any other
+/// controller's controller listeners, or a broker's inter-broker listener.
+fn own_endpoints(config: &BrokerConfig, addresses: &BTreeMap<String, SocketAddr>) -> Vec<Endpoint> {
+    let quorum = &config.quorum;
+    if let Some(address) = quorum.voters.get(&config.identity.node_id) {
+        return if quorum.listeners.is_empty() {
+            Vec::new()
+        } else {
+            vec![quorum_endpoint(controller_listener_name(config), address)]
+        };
+    }
+    if quorum.is_controller {
+        return quorum.listeners.iter().map(|listener| endpoint(listener, &quorum.advertised, addresses)).collect();
+    }
+    let network = &config.network;
+    let listener = network.listeners.iter().find(|listener| listener.name == network.inter_broker_listener);
+    listener.map(|listener| endpoint(listener, &network.advertised, addresses)).into_iter().collect()
+}
+
+fn controller_listener_name(config: &BrokerConfig) -> &str {
+    config.quorum.listener_names.first().map_or("", String::as_str)
+}
+
+/// Builds the controller's configuration.
+pub(super) fn cluster_config(
+    config: &BrokerConfig,
+    own: &Identity,
+    addresses: &BTreeMap<String, SocketAddr>,
+    (seed, injected_bug): ([u8; 32], Option<Planted>),
+) -> ClusterConfig {
+    let quorum = &config.quorum;
+    // Omit directory ids: voters do not know each other's, and all must bootstrap with the same voter set.
+    let voter = |(id, address): (&i32, &QuorumAddress)| {
+        (
+            *id,
+            QuorumNode {
+                directory_id: Uuid::ZERO,
+                endpoints: vec![quorum_endpoint(controller_listener_name(config), address)],
+            },
+        )
+    };
+    let sole_voter = quorum.is_sole_voter(own.node_id);
+    let timing = if quorum.is_standalone(own.node_id) {
+        QuorumTiming::ALONE
+    } else {
+        QuorumTiming {
+            heartbeat: quorum.election_timeout / HEARTBEATS_PER_ELECTION_TIMEOUT,
+            election_timeout: quorum.election_timeout,
+            lost_after: quorum.election_timeout / HEARTBEATS_PER_ELECTION_TIMEOUT + HEARTBEAT_GRACE,
+            ..QuorumTiming::default()
+        }
+    };
+    ClusterConfig {
+        cluster_id: Some(own.cluster_id.as_str().into()),
+        voters: if sole_voter { BTreeMap::new() } else { quorum.voters.iter().map(voter).collect() },
+        servers: quorum
+            .servers
+            .iter()
+            .map(|address| quorum_endpoint(controller_listener_name(config), address))
+            .collect(),
+        endpoints: own_endpoints(config, addresses),
+        auto_join: quorum.auto_join,
+        session_timeout: quorum.session_timeout,
+        topic_defaults: TopicDefaults {
+            num_partitions: config.topics.num_partitions,
+            replication_factor: config.topics.default_replication_factor.unwrap_or(1),
+            ..TopicDefaults::default()
+        },
+        timing,
+        balance: config.balance.clone(),
+        planted: injected_bug,
+        ..ClusterConfig::single(own.node_id, own.directory_id, seed)
+    }
+}
+
+/// Starts the controller. A sole voter is already the leader when this returns.
+pub(super) async fn start_controller(
+    starting: &mut StartupContext,
+    config: &BrokerConfig,
+    dirs: &OpenDirs,
+    disk: Arc<dyn Disk>,
+    addresses: &BTreeMap<String, SocketAddr>,
+) -> Result<Controller, StartError> {
+    let own = identity(config, dirs);
+    let mut cluster = cluster_config(config, &own, addresses, (starting.seed(), starting.injected_bug));
+    let topics = starting.config.topic(None);
+    cluster.topic_defaults.min_insync_replicas = topics.min_insync_replicas;
+    cluster.topic_defaults.synced = topics.log.durability == Durability::Fsync;
+    let storage = metadata_storage(disk, dirs, starting.offload);
+    let validator = Arc::new(TableValidator::new(starting.config.clone()));
+    let peers = Arc::new(Peers::new(own, starting.transport.clone(), config.quorum.request_timeout, starting.seed()));
+    let has_partitions = dirs.data.iter().any(|dir| !dir.found().is_empty());
+    let local = LocalNode { is_controller: config.quorum.is_controller, has_partitions };
+    let controller = Controller::start_on_node(cluster, local, storage, validator, peers).await?;
+    let disks = dirs.all().iter().map(|dir| dir.health().clone()).collect();
+    let report = report_problems(controller.clone(), disks, starting.health.clone());
+    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(report));
+    Ok(controller)
+}
+
+pub(super) fn metadata_storage(disk: Arc<dyn Disk>, dirs: &OpenDirs, offload: Offload) -> MetadataStorage {
+    MetadataStorage {
+        disk,
+        log_dir: dirs.metadata.path().to_owned(),
+        resources: dirs.metadata.resources().clone(),
+        commit: dirs.metadata.commit().clone(),
+        offload: offload == Offload::Threads,
+    }
+}
+
+/// Keeps the health output current, also while the start waits for a quorum.
+async fn report_problems(controller: Controller, disks: Vec<Arc<DirHealth>>, health: Arc<Health>) {
+    loop {
+        tokio::time::sleep(HEALTH_INTERVAL).await;
+        let quorum = controller.quorum_problem().map(|reason| format!("no metadata quorum: {reason}"));
+        let full = disks.iter().filter(|disk| !disk.has_space()).map(|disk| {
+            format!("disk full: produce requests to {} fail. Add space or lower retention", disk.path().display())
+        });
+        health.set_problems(quorum.into_iter().chain(full).collect());
+    }
+}
+
+/// The servers that accept connections from other nodes.
+pub(super) struct PeerServers {
+    /// The server for the controller listeners.
+    pub(super) nodes: Option<Arc<Server>>,
+    /// The server for the client listeners, if it also carries quorum traffic.
+    pub(super) clients: Option<Arc<Server>>,
+    /// Client requests wait until a dispatcher is published here.
+    pub(super) client_service: ClientServiceSender,
+}
+
+/// Starts serving other nodes on the controller listeners or, on a broker-only node, on the inter-broker listener.
+pub(super) fn serve_peers(
+    starting: &StartupContext,
+    config: &BrokerConfig,
+    dirs: &OpenDirs,
+    controller: &Controller,
+    bound: &mut Bound,
+    workers: &Arc<Workers>,
+) -> PeerServers {
+    let client_service = ClientServiceSender::new(None);
+    let service = |listeners: BTreeSet<String>, clients: Ready| {
+        Arc::new(PeerService::new(identity(config, dirs), controller.clone(), listeners, clients))
+    };
+    let network = starting.metrics.network.clone();
+    if !config.quorum.is_controller {
+        let listeners = BTreeSet::from([config.network.inter_broker_listener.clone()]);
+        let service = service(listeners, client_service.subscribe());
+        let clients = std::mem::take(&mut bound.clients);
+        let server = clients.serve(net_config(&config.network), workers.clone(), service, network);
+        return PeerServers { nodes: None, clients: Some(Arc::new(server)), client_service };
+    }
+    if config.quorum.listeners.is_empty() {
+        return PeerServers { nodes: None, clients: None, client_service };
+    }
+    let names = config.quorum.listeners.iter().map(|listener| listener.name.clone()).collect();
+    let service = service(names, client_service.subscribe());
+    let nodes = std::mem::take(&mut bound.nodes);
+    let settings = NetConfig {
+        connection: ConnectionConfig { max_frame: MAX_REQUEST, ..net_config(&config.network).connection },
+        limits: limits(&config.network),
+        request_budget: MemoryBudget::new(PEER_MEMORY),
+    };
+    let server = nodes.serve(settings, workers.clone(), service, network);
+    PeerServers { nodes: Some(Arc::new(server)), clients: None, client_service }
+}
+
+/// Builds the broker registration request.
+pub(super) fn registration(
+    starting: &mut StartupContext,
+    config: &BrokerConfig,
+    dirs: &OpenDirs,
+    addresses: &BTreeMap<String, SocketAddr>,
+    fenced: bool,
+) -> RegisterBroker {
+    let supported = SupportedFeatures::current();
+    let network = &config.network;
+    let endpoints = network.listeners.iter().map(|listener| endpoint(listener, &network.advertised, addresses));
+    RegisterBroker {
+        id: config.identity.node_id,
+        cluster_id: Some(dirs.cluster_id.as_str().into()),
+        incarnation: starting.entropy.uuid(),
+        // Filled in from this node's metadata at registration time.
+        replaces: None,
+        endpoints: endpoints.collect(),
+        rack: config.identity.rack.as_deref().map(Into::into),
+        features: supported.iter().map(|(name, range)| (name.clone(), (range.min, range.max))).collect(),
+        log_dirs: dirs.data.iter().map(|dir| dir.directory_id()).collect::<Vec<Uuid>>(),
+        before: dirs.incarnation_histories(),
+        losses: Vec::new(),
+        fenced,
+    }
+}
+
+/// Registers with the active controller, retrying until it succeeds or the quorum rejects the node. On success, the
+/// local metadata includes the registration.
+pub(super) async fn join(
+    controller: &Controller,
+    applied: &AppliedMetadata,
+    command: RegisterBroker,
+    interval: Duration,
+    directories: Arc<Directories>,
+) -> Result<Registration, StartError> {
+    let registration = Registration::new(controller.clone(), applied.clone(), command, interval, directories);
+    let register = async {
+        // A broker must not register with the controller of another history.
+        controller.joined().await?;
+        Ok::<_, StartError>(lifecycle::register(&registration).await?)
+    };
+    tokio::select! {
+        registered = register => registered?,
+        refusal = controller.refused() => return Err(refusal.into()),
+    }
+    Ok(registration)
+}

@@ -1,0 +1,102 @@
+//! Starts the node's group, transaction and share coordinators.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use goatq_controller::Controller;
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+
+use super::replication;
+use super::start::StartupContext;
+use crate::cluster::inter_broker::InterBrokerClient;
+use crate::cluster::lost::LostBrokers;
+use crate::cluster::metadata::applied::AppliedMetadata;
+use crate::coordinator::group::{GroupCoordinator, GroupParts};
+use crate::coordinator::placement;
+use crate::coordinator::producer_ids::ProducerIds;
+use crate::coordinator::share::{ShareCoordinator, ShareParts};
+use crate::coordinator::txn::markers::Markers;
+use crate::coordinator::txn::{TxnCoordinator, TxnParts};
+use crate::partition::PartitionRegistry;
+use crate::share::Shares;
+
+/// How long a transaction marker may take to commit before the sender gets a timeout.
+const MARKER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The coordinator handles used by request handlers.
+pub(super) struct Coordinators {
+    pub(super) groups: Arc<GroupCoordinator>,
+    pub(super) txns: Arc<TxnCoordinator>,
+    pub(super) share_states: Arc<ShareCoordinator>,
+    pub(super) shares: Arc<Shares>,
+    pub(super) markers: Arc<Markers>,
+    pub(super) inter_broker: Arc<InterBrokerClient>,
+    pub(super) producer_ids: Arc<ProducerIds>,
+}
+
+/// Starts the coordinators. Each loads the partitions the metadata assigns to this broker.
+pub(super) fn start(
+    starting: &mut StartupContext,
+    controller: &Controller,
+    partitions: &Arc<PartitionRegistry>,
+    (applied, lost): (&AppliedMetadata, &LostBrokers),
+) -> Coordinators {
+    let config = starting.config.current();
+    let node_id = config.identity.node_id;
+    let groups = Arc::new(GroupCoordinator::new(GroupParts {
+        node_id,
+        groups: config.groups.clone(),
+        offsets: config.offsets.clone(),
+        clock: starting.clock.clone(),
+        metrics: starting.metrics.groups.clone(),
+        images: applied.watch(),
+        rng: StdRng::from_seed(starting.seed()),
+        tasks: starting.tracker.clone(),
+        cancel: starting.cancel.clone(),
+    }));
+    let markers = Arc::new(Markers {
+        partitions: partitions.clone(),
+        groups: groups.clone(),
+        clock: starting.clock.clone(),
+        timeout: MARKER_TIMEOUT,
+    });
+    let routing = (starting.transport.clone(), applied.clone(), lost.clone());
+    let new_client = |purpose| Arc::new(InterBrokerClient::new(replication::peers(&config, routing.clone(), purpose)));
+    // Adding partitions uses a short timeout so that a dead broker does not stall producers. Markers get the full
+    // marker timeout.
+    let inter_broker = new_client(("transactions", config.replication.fetch_max_wait));
+    let producer_ids = Arc::new(ProducerIds::new(controller.clone(), node_id));
+    let txns = Arc::new(TxnCoordinator::new(TxnParts {
+        node_id,
+        config: config.transactions.clone(),
+        clock: starting.clock.clone(),
+        images: applied.watch(),
+        producer_ids: producer_ids.clone(),
+        markers: markers.clone(),
+        inter_broker: new_client(("markers", MARKER_TIMEOUT)),
+        tasks: starting.tracker.clone(),
+        cancel: starting.cancel.clone(),
+    }));
+    let share_states = Arc::new(ShareCoordinator::new(ShareParts {
+        node_id,
+        config: config.share_states.clone(),
+        clock: starting.clock.clone(),
+        images: applied.watch(),
+        inter_broker: new_client(("share groups", config.share_states.write_timeout)),
+        tasks: starting.tracker.clone(),
+        cancel: starting.cancel.clone(),
+    }));
+    let shares = Arc::new(Shares::new(
+        share_states.clone(),
+        starting.clock.clone(),
+        (starting.tracker.clone(), starting.cancel.clone()),
+        starting.metrics.shares.clone(),
+        config.groups.shares.max_sessions,
+    ));
+    let (tracker, cancel) = (&starting.tracker, &starting.cancel);
+    tracker.spawn(placement::follow(groups.clone(), partitions.clone(), applied.watch(), cancel.clone()));
+    tracker.spawn(placement::follow(txns.clone(), partitions.clone(), applied.watch(), cancel.clone()));
+    tracker.spawn(placement::follow(share_states.clone(), partitions.clone(), applied.watch(), cancel.clone()));
+    Coordinators { groups, txns, share_states, shares, markers, inter_broker, producer_ids }
+}

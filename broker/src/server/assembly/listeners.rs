@@ -1,0 +1,138 @@
+//! Listener setup. HTTP starts first; the Kafka listeners are bound next, and served once the node is ready.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::sync::Arc;
+
+use rustls::ServerConfig;
+
+use super::cluster::PeerServers;
+use super::error::StartError;
+use super::network::{limits, net_config, sockets};
+use super::security::certificates;
+use super::start::StartupContext;
+use crate::api::Dispatcher;
+use crate::config::BrokerConfig;
+use crate::config::listener::Listener;
+use crate::net::server::{BoundListeners, ListenerSecurity, Server};
+use crate::node::Node;
+use crate::runtime::threads::workers::Workers;
+use crate::server::http::{HttpServer, HttpState};
+use crate::server::scrape::leaders::LeaderWatermarks;
+use crate::telemetry::metrics::idle::IdleCollector;
+
+/// Starts the HTTP server. It comes up first so that probes can see startup progress.
+pub(super) async fn start_http(
+    starting: &StartupContext,
+    config: &BrokerConfig,
+) -> Result<Option<SocketAddr>, StartError> {
+    let Some(address) = &config.network.http_listener else { return Ok(None) };
+    let failed = |source| StartError::Http { address: address.clone(), source };
+    let server = HttpServer::bind(address).await.map_err(failed)?;
+    let bound = server.address();
+    let state =
+        HttpState::new(starting.health.clone(), starting.metrics.clone(), starting.clock.clone(), starting.offload);
+    starting.tracker.spawn(server.serve(state, starting.cancel.clone()));
+    Ok(Some(bound))
+}
+
+fn resolve(listener: &Listener) -> Result<SocketAddr, StartError> {
+    let host = if listener.host.is_empty() { "::" } else { &listener.host };
+    let failed = |source| StartError::Resolve { listener: listener.name.clone(), host: host.to_owned(), source };
+    let mut addresses = (host, listener.port).to_socket_addrs().map_err(failed)?;
+    addresses.next().ok_or_else(|| failed(io::Error::from(io::ErrorKind::NotFound)))
+}
+
+/// Listeners that are bound but not yet served.
+#[derive(Default)]
+pub(super) struct Bound {
+    /// Client listeners.
+    pub(super) clients: BoundListeners,
+    /// Controller listeners.
+    pub(super) nodes: BoundListeners,
+}
+
+pub(super) type Addresses = BTreeMap<String, SocketAddr>;
+
+/// Binds all listeners. Returns them with the client addresses and the controller addresses.
+pub(super) async fn bind(
+    starting: &StartupContext,
+    config: &BrokerConfig,
+) -> Result<(Bound, Addresses, Addresses), StartError> {
+    let tls = certificates(starting, config).await?;
+    let (clients, client_addresses) = bind_all(starting, config, &config.network.listeners, tls.as_ref())?;
+    let (nodes, controller_addresses) = bind_all(starting, config, &config.quorum.listeners, None)?;
+    Ok((Bound { clients, nodes }, client_addresses, controller_addresses))
+}
+
+fn bind_all(
+    starting: &StartupContext,
+    config: &BrokerConfig,
+    listeners: &[Listener],
+    tls: Option<&Arc<ServerConfig>>,
+) -> Result<(BoundListeners, Addresses), StartError> {
+    let (mut bound, sockets) = (BoundListeners::of(starting.transport.clone()), sockets(&config.network));
+    let mut addresses = BTreeMap::new();
+    for listener in listeners {
+        let tls = tls.filter(|_| listener.security.has_tls()).cloned();
+        let security = ListenerSecurity { tls, login: listener.security.has_sasl() };
+        let address = match bound.bind(&listener.name, resolve(listener)?, &sockets, &security) {
+            // Fall back to IPv4 on hosts without IPv6.
+            Err(_) if listener.host.is_empty() => {
+                bound.bind(&listener.name, SocketAddr::from(([0, 0, 0, 0], listener.port)), &sockets, &security)?
+            }
+            address => address?,
+        };
+        addresses.insert(listener.name.clone(), address);
+    }
+    Ok((bound, addresses))
+}
+
+/// The node's Kafka-protocol servers.
+pub(super) struct Servers {
+    /// The server for the client listeners.
+    pub(super) clients: Arc<Server>,
+    /// The server for the controller listeners, if any.
+    pub(super) nodes: Option<Arc<Server>>,
+}
+
+/// Starts serving requests from clients and other nodes.
+pub(super) fn serve(
+    starting: &StartupContext,
+    node: &Arc<Node>,
+    bound: Bound,
+    peers: PeerServers,
+    workers: Arc<Workers>,
+) -> Servers {
+    let config = node.config.current();
+    node.metrics.collect_from(IdleCollector::new(workers.busy(), starting.clock.clone()));
+    node.metrics.remote_watermarks.set_source(LeaderWatermarks(Arc::downgrade(node)));
+    let clients = match peers.clients {
+        Some(server) => {
+            peers.client_service.send_replace(Some(Arc::new(Dispatcher::new(node.clone()))));
+            server
+        }
+        None => {
+            let network = node.metrics.network.clone();
+            let dispatcher = Arc::new(Dispatcher::new(node.clone()));
+            Arc::new(bound.clients.serve(net_config(&config.network), workers, dispatcher, network))
+        }
+    };
+    if peers.nodes.is_some() {
+        peers.client_service.send_replace(Some(Arc::new(Dispatcher::of_controller(node.clone()))));
+    }
+    let (live, client_server) = (node.config.clone(), clients.clone());
+    let cancel = starting.cancel.clone();
+    starting.tracker.spawn(async move {
+        let mut changes = live.changes();
+        loop {
+            tokio::select! {
+                () = cancel.cancelled() => return,
+                changed = changes.changed() => if changed.is_err() { return },
+            }
+            client_server.set_limits(limits(&live.current().network));
+        }
+    });
+    Servers { clients, nodes: peers.nodes }
+}

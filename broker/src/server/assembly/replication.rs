@@ -1,0 +1,148 @@
+//! Starts replication: ISR management and the replica fetchers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use goatq_controller::decide::directories::PlacedReplica;
+use goatq_controller::entropy::Entropy;
+use parking_lot::Mutex;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
+use tokio_util::sync::CancellationToken;
+
+use super::start::StartupContext;
+use crate::cluster::lost::LostBrokers;
+use crate::cluster::metadata::applied::AppliedMetadata;
+use crate::cluster::peers::{PeerConfig, Peers, TcpPeers};
+use crate::config::{BrokerConfig, LiveConfig};
+use crate::net::Transport;
+use crate::node::Node;
+use crate::partition::{Corruption, PartitionContext, PartitionProposal};
+use crate::replica::fetcher::{FetcherConfig, FetcherParts, ReplicaFetchers};
+use crate::replica::in_sync::IsrManager;
+use crate::replica::moves::Mover;
+use crate::replica::repair::SegmentRepairer;
+use crate::replication::throttle::Throttles;
+
+/// How long a leader may stay silent beyond the requested wait before the connection is replaced. After an outage, TCP
+/// backoff can stall an old connection for as long again, whereas a new one sends immediately.
+const RESPONSE_GRACE: Duration = Duration::from_secs(3);
+
+/// Builds the context shared by all partitions.
+pub(super) fn context(
+    starting: &StartupContext,
+    config: &BrokerConfig,
+    (proposals, corruptions): (UnboundedSender<PartitionProposal>, UnboundedSender<Corruption>),
+) -> PartitionContext {
+    PartitionContext {
+        node_id: config.identity.node_id,
+        commits: starting.commit_purgatory.clone(),
+        max_lag: config.replication.max_lag,
+        fetch_backoff: config.replication.fetch_backoff,
+        proposals,
+        damages: corruptions,
+        planted: starting.injected_bug,
+        counts: starting.metrics.replication.clone(),
+    }
+}
+
+/// Starts the replication tasks.
+pub(super) fn start(
+    starting: &StartupContext,
+    node: &Arc<Node>,
+    (proposed, corruptions): (UnboundedReceiver<PartitionProposal>, UnboundedReceiver<Corruption>),
+) {
+    let (tracker, cancel) = (&starting.tracker, &starting.cancel);
+    let in_sync = IsrManager {
+        node_id: node.id,
+        controller: node.controller.clone(),
+        partitions: node.partitions.clone(),
+        applied: node.applied.clone(),
+        clock: node.clock.clone(),
+        max_lag: node.config.current().replication.max_lag,
+        injected_bug: starting.injected_bug,
+    };
+    tracker.spawn(in_sync.run(proposed, cancel.clone()));
+    let routing = (node.transport.clone(), node.applied.clone(), node.lost_brokers.clone());
+    let peers: Arc<dyn Peers> =
+        Arc::new(peers(&node.config.current(), routing, ("fetcher", node.config.current().replication.fetch_max_wait)));
+    tracker.spawn(fetchers(node, peers.clone()).run(cancel.clone()));
+    let repairer = SegmentRepairer {
+        partitions: node.partitions.clone(),
+        peers,
+        clock: node.clock.clone(),
+        offload: node.offload,
+        counts: node.metrics.replication.clone(),
+    };
+    tracker.spawn(repairer.run(corruptions, cancel.clone()));
+    tracker.spawn(watch_throttle_rates(node.config.clone(), node.throttles.clone(), cancel.clone()));
+}
+
+/// Starts the task that moves replicas between log directories. It reports their new locations on `misplaced`.
+pub(super) fn start_moves(starting: &mut StartupContext, node: &Node, misplaced: UnboundedSender<PlacedReplica>) {
+    let mover = Mover {
+        directories: node.directories.clone(),
+        partitions: node.partitions.clone(),
+        throttles: node.throttles.clone(),
+        clock: node.clock.clone(),
+        offload: node.offload,
+        misplaced,
+        entropy: Mutex::new(Entropy::from_seed(starting.seed())),
+        max_concurrent: node.config.current().replication.moves_at_once,
+    };
+    starting.tracker.spawn(mover.run(starting.cancel.clone()));
+}
+
+/// Applies dynamic changes to the replication throttle rates.
+async fn watch_throttle_rates(config: Arc<LiveConfig>, throttles: Arc<Throttles>, cancel: CancellationToken) {
+    let mut changes = config.changes();
+    loop {
+        let replication = &config.current().replication;
+        throttles.leader().set_rate(replication.leader_throttle.rate);
+        throttles.follower().set_rate(replication.follower_throttle.rate);
+        throttles.moves().set_rate(replication.move_throttle.rate);
+        tokio::select! {
+            () = cancel.cancelled() => return,
+            changed = changes.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+/// Builds a connector to other brokers. `purpose` goes into the client id, and `max_wait` is how long a broker may hold
+/// a request.
+pub(super) fn peers(
+    config: &BrokerConfig,
+    (transport, applied, lost): (Transport, AppliedMetadata, LostBrokers),
+    (purpose, max_wait): (&str, Duration),
+) -> TcpPeers {
+    let replication = &config.replication;
+    let batch = config.network.request_max_bytes;
+    let config = PeerConfig {
+        listener: config.network.inter_broker_listener.clone(),
+        timeout: replication.socket_timeout.min(max_wait + RESPONSE_GRACE),
+        request_timeout: replication.socket_timeout,
+        max_response_bytes: usize::try_from(replication.fetch_response_bytes).unwrap_or(0).saturating_add(batch),
+        client_id: format!("broker-{}-{purpose}", config.identity.node_id).into(),
+    };
+    TcpPeers { transport, applied, lost, config }
+}
+
+fn fetchers(node: &Node, peers: Arc<dyn Peers>) -> ReplicaFetchers {
+    let replication = &node.config.current().replication;
+    ReplicaFetchers::new(FetcherParts {
+        config: FetcherConfig {
+            node_id: node.id,
+            max_wait: replication.fetch_max_wait,
+            min_bytes: replication.fetch_min_bytes,
+            partition_bytes: replication.fetch_partition_bytes,
+            response_bytes: replication.fetch_response_bytes,
+            max_backoff: replication.fetch_backoff,
+        },
+        partitions: node.partitions.clone(),
+        applied: node.applied.clone(),
+        peers,
+        clock: node.clock.clone(),
+        offload: node.offload,
+        throttles: node.throttles.clone(),
+        counts: node.metrics.replication.clone(),
+    })
+}

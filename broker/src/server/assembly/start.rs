@@ -1,0 +1,458 @@
+//! Starting a node: one step after the other, each with what the next one needs.
+//!
+//! Directories checked -> listeners bound -> directories open ->
+//! metadata, other nodes answered -> partitions open, broker registered -> groups -> tasks -> serving.
+//! Logs are opened before the broker says that it is there, so that nobody is sent to a partition that is not.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use goatq_controller::Controller;
+use goatq_controller::decide::directories::PlacedReplica;
+use goatq_controller::entropy::Entropy;
+use goatq_controller::image::SharedImage;
+use goatq_controller::planted::Planted;
+use goatq_storage::io::Disk;
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::RunningNode;
+use super::cluster::{join, registration as registration_of, serve_peers, start_controller};
+use super::coordinators::{self, Coordinators};
+use super::error::StartError;
+use super::listeners::{Addresses, bind, serve, start_http};
+use super::security::create_initial_user;
+use super::storage::{OpenDirs, configured_or_known_cluster, open_dirs, recovery_thread_count, run_commits};
+use super::{format_marker, preflight, replication};
+use crate::cluster::auto_create::AutoCreate;
+use crate::cluster::lifecycle::{
+    DetectedLoss, Registration, catch_up, clear_loss_markers, drain_losses, report_directories, report_later_losses,
+    report_losses, send_heartbeats, wait_unfenced,
+};
+use crate::cluster::lost::LostBrokers;
+use crate::cluster::metadata::applied::AppliedMetadata;
+use crate::cluster::metadata::apply::{Applier, ApplyParts};
+use crate::config::machine::Machine;
+use crate::config::settings::Settings;
+use crate::config::{BrokerConfig, LiveConfig};
+use crate::fetch::session::SessionConfig;
+use crate::fetch::{FetchLimits, FetchState};
+use crate::net::Transport;
+use crate::node::Node;
+use crate::partition::directories::Directories;
+use crate::partition::{Corruption, PartitionProposal, PartitionRegistry};
+use crate::replica::tasks;
+use crate::replica::tasks::TaskParts;
+use crate::replication::throttle::Throttles;
+use crate::runtime::clock::Clock;
+use crate::runtime::purgatory::Purgatory;
+use crate::runtime::threads::offload::Offload;
+use crate::runtime::threads::workers::Workers;
+use crate::security::authorizer::Authorizer;
+use crate::security::quotas::ClientQuotas;
+use crate::security::users::Users;
+use crate::server::report;
+use crate::server::scrape::StateCollector;
+use crate::telemetry::health::{Health, Phase};
+use crate::telemetry::loggers::Loggers;
+use crate::telemetry::metrics::Metrics;
+
+/// Maximum number of producer and coordinator writes waiting for commit at once.
+const MAX_COMMIT_WAITERS: usize = 1_000_000;
+
+/// Options for starting a node.
+pub struct NodeOptions {
+    /// The static configuration.
+    pub settings: Settings,
+    /// Host properties that some defaults depend on.
+    pub machine: Machine,
+    /// Source of time.
+    pub clock: Arc<dyn Clock>,
+    /// The disk that stores the logs.
+    pub disk: Arc<dyn Disk>,
+    /// The transport for inbound and outbound connections.
+    pub transport: Transport,
+    /// The network threads.
+    pub workers: Workers,
+    /// Where blocking work runs.
+    pub offload: Offload,
+    /// Handle for changing log levels.
+    pub loggers: Loggers,
+    /// Random seed. Take it from the OS so that generated ids do not collide with other nodes'; simulations use a fixed
+    /// one.
+    pub seed: [u8; 32],
+    /// A deliberately injected bug. Always `None` outside simulations.
+    pub planted: Option<Planted>,
+}
+
+/// State shared by the startup steps.
+pub(super) struct StartupContext {
+    pub(super) config: Arc<LiveConfig>,
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) offload: Offload,
+    pub(super) transport: Transport,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) health: Arc<Health>,
+    pub(super) entropy: Entropy,
+    seeds: StdRng,
+    /// Purgatory for producer and coordinator writes awaiting commit.
+    pub(super) commit_purgatory: Arc<Purgatory>,
+    pub(super) quotas: Arc<ClientQuotas>,
+    pub(super) access: Option<Arc<Authorizer>>,
+    pub(super) tracker: TaskTracker,
+    commits: TaskTracker,
+    pub(super) cancel: CancellationToken,
+    pub(super) injected_bug: Option<Planted>,
+}
+
+impl StartupContext {
+    pub(super) fn seed(&mut self) -> [u8; 32] {
+        next_seed(&mut self.seeds)
+    }
+
+    fn enter(&self, step: &'static str) {
+        tracing::debug!(step, "starting");
+        self.health.enter(Phase::Starting(step));
+    }
+}
+
+fn next_seed(seeds: &mut StdRng) -> [u8; 32] {
+    let mut seed = [0; 32];
+    seeds.fill_bytes(&mut seed);
+    seed
+}
+
+/// Runs the startup sequence. Must be called from a Tokio runtime, on which the node's tasks then run.
+///
+/// # Errors
+/// See [`StartError`]. Components already started are stopped, and the log directories are not marked as cleanly shut
+/// down.
+pub(super) async fn start(options: NodeOptions) -> Result<RunningNode, StartError> {
+    let cancel = CancellationToken::new();
+    let guard = cancel.clone().drop_guard();
+    let running = start_all(options, cancel).await?;
+    guard.disarm();
+    Ok(running)
+}
+
+async fn start_all(options: NodeOptions, cancel: CancellationToken) -> Result<RunningNode, StartError> {
+    let config = Arc::new(LiveConfig::new(options.settings, options.machine)?);
+    let initial_config = config.current();
+    let mut seeds = StdRng::from_seed(options.seed);
+    let mut starting = StartupContext {
+        config,
+        clock: options.clock,
+        offload: options.offload,
+        transport: options.transport,
+        metrics: Arc::new(Metrics::new()),
+        health: Arc::default(),
+        entropy: Entropy::from_seed(next_seed(&mut seeds)),
+        seeds,
+        commit_purgatory: Purgatory::new(MAX_COMMIT_WAITERS),
+        quotas: Arc::new(ClientQuotas::new(initial_config.network.quota_windows)),
+        access: initial_config.security.access.clone().map(|config| Arc::new(Authorizer::new(config))),
+        tracker: TaskTracker::new(),
+        commits: TaskTracker::new(),
+        cancel,
+        injected_bug: options.planted,
+    };
+    let http_address = start_http(&starting, &initial_config).await?;
+    check_directories(&starting, options.disk.clone()).await?;
+    let (mut bound, addresses, quorum_addresses) = bind(&starting, &initial_config).await?;
+    let dirs = open_directories(&mut starting, options.disk.clone(), &options.workers).await?;
+    starting.enter("metadata");
+    let all = addresses.iter().chain(&quorum_addresses).map(|(name, address)| (name.clone(), *address)).collect();
+    let controller = start_controller(&mut starting, &initial_config, &dirs, options.disk, &all).await?;
+    // Taken before other nodes can add to it.
+    let local_image = controller.image();
+    let workers = Arc::new(options.workers);
+    let peers = serve_peers(&starting, &initial_config, &dirs, &controller, &mut bound, &workers);
+    let partitions = Arc::new(PartitionRegistry::default());
+    let (reports, mut receivers) = ReportSenders::new();
+    let directories = Arc::new(Directories::new(dirs.data.clone(), dirs.failed.clone(), starting.config.clone()));
+    let applier = applier(&mut starting, &initial_config, &directories, &partitions, reports);
+    let applied = AppliedMetadata::new(applier.published());
+    let registration = enter_cluster(
+        &mut starting,
+        (&initial_config, &dirs, &addresses),
+        &controller,
+        (&applier, &applied, local_image),
+        (&directories, &mut receivers.losses),
+    )
+    .await?;
+    starting.tracker.spawn(applier.run(controller.watch(), starting.cancel.clone()));
+    applied.wait_for(controller.image().applied_index).await;
+    let node = node(&mut starting, directories, controller, partitions, applied, options.loggers);
+    start_background_tasks(&starting, &node, &dirs);
+    replication::start(&starting, &node, (receivers.proposals, receivers.corruptions));
+    replication::start_moves(&mut starting, &node, receivers.misplaced_tx);
+    create_initial_user(&node).await?;
+    let servers = serve(&starting, &node, bound, peers, workers);
+    if let Some(registration) = &registration {
+        start_broker_lifecycle(&starting, &node, registration, (receivers.misplaced, receivers.losses)).await?;
+    }
+    starting.health.enter(Phase::Serving);
+    Ok(RunningNode {
+        node,
+        servers,
+        dirs: dirs.all(),
+        registration,
+        addresses,
+        quorum_addresses,
+        http_address,
+        health: starting.health,
+        tracker: starting.tracker,
+        commits: starting.commits,
+        cancel: starting.cancel,
+    })
+}
+
+/// Starts the tasks that report to the controller, and waits until the broker is unfenced. A standalone node serves
+/// immediately.
+async fn start_broker_lifecycle(
+    starting: &StartupContext,
+    node: &Arc<Node>,
+    registration: &Registration,
+    (misplaced, losses): (mpsc::UnboundedReceiver<PlacedReplica>, mpsc::UnboundedReceiver<DetectedLoss>),
+) -> Result<(), StartError> {
+    let (tracker, cancel) = (&starting.tracker, &starting.cancel);
+    tracker.spawn(report_directories(registration.clone(), misplaced, cancel.clone()));
+    tracker.spawn(report_later_losses(registration.clone(), losses, starting.offload, cancel.clone()));
+    if node.config.current().quorum.is_standalone(node.id) {
+        return Ok(());
+    }
+    tracker.spawn(report::run(node.clone(), cancel.clone()));
+    starting.enter("unfencing");
+    wait_unfenced(registration).await?;
+    tracker.spawn(send_heartbeats(registration.clone(), starting.health.clone(), cancel.clone()));
+    Ok(())
+}
+
+/// Opens this node's partitions and, if it has the broker role, registers it.
+///
+/// Logs are opened before the broker may serve, and only with metadata at least as recent as the node had when it
+/// stopped. A sole voter has that metadata at startup and can serve immediately. Any other node receives it by
+/// registering as fenced. Either way, the controller learns of replicas that lost acknowledged records before they can
+/// become leader.
+async fn enter_cluster(
+    starting: &mut StartupContext,
+    (config, dirs, addresses): (&BrokerConfig, &OpenDirs, &Addresses),
+    controller: &Controller,
+    (applier, applied, local_image): (&Applier, &AppliedMetadata, SharedImage),
+    (directories, losses): (&Arc<Directories>, &mut mpsc::UnboundedReceiver<DetectedLoss>),
+) -> Result<Option<Registration>, StartError> {
+    let sole_voter = controller.votes_alone();
+    if sole_voter {
+        starting.enter("partitions");
+        applier.start(local_image.clone(), controller.image()).await;
+    }
+    starting.enter("registration");
+    let mut registration = None;
+    if config.quorum.is_broker {
+        let mut command = registration_of(starting, config, dirs, addresses, !sole_voter);
+        let log_dirs = directories.clone();
+        let incarnation = command.incarnation;
+        starting.offload.run(move || log_dirs.record_incarnation(incarnation)).await?;
+        command.log_dirs = directories.online();
+        let lost = drain_losses(losses);
+        command.losses = lost.iter().map(|found| found.replica).collect();
+        registration =
+            Some(join(controller, applied, command, config.quorum.heartbeat_interval, directories.clone()).await?);
+        clear_loss_markers(lost, starting.offload).await;
+    }
+    if !sole_voter {
+        starting.enter("partitions");
+        applier.start(local_image, controller.image()).await;
+    }
+    if let Some(registration) = &registration {
+        report_losses(registration, drain_losses(losses), starting.offload).await?;
+    }
+    Ok(registration)
+}
+
+/// Channels on which partitions and the metadata applier report events that the controller must know of or decide on.
+struct ReportSenders {
+    proposals: mpsc::UnboundedSender<PartitionProposal>,
+    /// Corrupt segments.
+    corruptions: mpsc::UnboundedSender<Corruption>,
+    /// Replicas found in a different log directory than the metadata records.
+    misplaced: mpsc::UnboundedSender<PlacedReplica>,
+    /// Replicas that lost acknowledged records.
+    losses: mpsc::UnboundedSender<DetectedLoss>,
+}
+
+/// The receiving ends of the report channels.
+struct ReportReceivers {
+    proposals: mpsc::UnboundedReceiver<PartitionProposal>,
+    corruptions: mpsc::UnboundedReceiver<Corruption>,
+    misplaced: mpsc::UnboundedReceiver<PlacedReplica>,
+    /// Lets the log directory mover report moved replicas on the `misplaced` channel.
+    misplaced_tx: mpsc::UnboundedSender<PlacedReplica>,
+    losses: mpsc::UnboundedReceiver<DetectedLoss>,
+}
+
+impl ReportSenders {
+    fn new() -> (ReportSenders, ReportReceivers) {
+        let (proposals, proposed) = mpsc::unbounded_channel();
+        let (corruptions, corruption_rx) = mpsc::unbounded_channel();
+        let (misplaced_tx, misplaced) = mpsc::unbounded_channel();
+        let (losses, lost) = mpsc::unbounded_channel();
+        let reports = ReportSenders { proposals, corruptions, misplaced: misplaced_tx.clone(), losses };
+        (
+            reports,
+            ReportReceivers { proposals: proposed, corruptions: corruption_rx, misplaced, misplaced_tx, losses: lost },
+        )
+    }
+}
+
+/// Builds the applier of metadata changes.
+fn applier(
+    starting: &mut StartupContext,
+    config: &BrokerConfig,
+    directories: &Arc<Directories>,
+    partitions: &Arc<PartitionRegistry>,
+    reports: ReportSenders,
+) -> Applier {
+    let ReportSenders { proposals, corruptions, misplaced, losses } = reports;
+    Applier::new(ApplyParts {
+        quotas: starting.quotas.clone(),
+        authorizer: starting.access.clone(),
+        context: replication::context(starting, config, (proposals, corruptions)),
+        directories: directories.clone(),
+        misplaced,
+        losses,
+        config: starting.config.clone(),
+        partitions: partitions.clone(),
+        metrics: starting.metrics.clone(),
+        clock: starting.clock.clone(),
+        offload: starting.offload,
+        entropy: Entropy::from_seed(starting.seed()),
+    })
+}
+
+/// Assembles the state shared with request handlers from the started components.
+fn node(
+    starting: &mut StartupContext,
+    directories: Arc<Directories>,
+    controller: Controller,
+    partitions: Arc<PartitionRegistry>,
+    applied: AppliedMetadata,
+    loggers: Loggers,
+) -> Arc<Node> {
+    let config = starting.config.clone();
+    let initial_config = config.current();
+    let lost = LostBrokers::default();
+    let Coordinators { groups, txns, share_states, shares, markers, inter_broker, producer_ids } =
+        coordinators::start(starting, &controller, &partitions, (&applied, &lost));
+    Arc::new(Node {
+        id: initial_config.identity.node_id,
+        auto_create: AutoCreate::new(controller.clone(), config.clone(), applied.clone()),
+        producer_ids,
+        fetch: FetchState::new(fetch_limits(&initial_config), starting.seed()),
+        commit_purgatory: starting.commit_purgatory.clone(),
+        clock: starting.clock.clone(),
+        metrics: starting.metrics.clone(),
+        directories,
+        offload: starting.offload,
+        decompression_lock: Arc::default(),
+        transport: starting.transport.clone(),
+        lost_brokers: lost,
+        throttles: Arc::new(throttles(&initial_config)),
+        quotas: starting.quotas.clone(),
+        access: starting.access.clone(),
+        users: Users::new(&initial_config.security, StdRng::from_seed(starting.seed())),
+        loggers,
+        partitions,
+        groups,
+        txns,
+        share_states,
+        shares,
+        markers,
+        inter_broker,
+        applied,
+        config,
+        controller,
+    })
+}
+
+fn throttles(config: &BrokerConfig) -> Throttles {
+    let replication = &config.replication;
+    Throttles::new(replication.leader_throttle, replication.follower_throttle, replication.move_throttle)
+}
+
+async fn check_directories(starting: &StartupContext, disk: Arc<dyn Disk>) -> Result<(), StartError> {
+    starting.enter("log directories");
+    if starting.injected_bug.is_some_and(Planted::deletes_unknown_logs) {
+        return Ok(());
+    }
+    let config = starting.config.current();
+    starting.offload.run(move || preflight::check(&*disk, &config)).await
+}
+
+async fn open_directories(
+    starting: &mut StartupContext,
+    disk: Arc<dyn Disk>,
+    workers: &Workers,
+) -> Result<OpenDirs, StartError> {
+    let config = starting.config.current();
+    let mut entropy = Entropy::from_seed(starting.seed());
+    let sole_voter = config.quorum.is_sole_voter(config.identity.node_id);
+    if !sole_voter && config.identity.cluster_id.is_none() {
+        let (disk, config) = (disk.clone(), config.clone());
+        let known = starting.offload.run(move || configured_or_known_cluster(&*disk, &config)).await?;
+        known.ok_or_else(|| StartError::NoClusterId(entropy.uuid()))?;
+    }
+    let openers = recovery_thread_count(&config, starting.offload);
+    let dirs = starting.offload.run(move || open_dirs(&disk, &config, openers, &mut entropy)).await?;
+    run_commits(&dirs.all(), workers, &starting.commits);
+    Ok(dirs)
+}
+
+fn fetch_limits(config: &BrokerConfig) -> FetchLimits {
+    FetchLimits {
+        max_bytes: config.fetch.max_bytes,
+        response_memory: usize::try_from(config.network.request_memory_bytes).unwrap_or(usize::MAX),
+        sessions: SessionConfig { slots: config.fetch.session_slots, ..SessionConfig::default() },
+    }
+}
+
+/// Starts the background tasks and registers the metrics collector.
+fn start_background_tasks(starting: &StartupContext, node: &Arc<Node>, dirs: &OpenDirs) {
+    let (images, health) = (node.applied.watch(), starting.health.clone());
+    starting.tracker.spawn(catch_up(images, node.id, health, starting.cancel.clone()));
+    starting.tracker.spawn(format_marker::maintain(node.applied.watch(), dirs.all(), starting.offload));
+    let parts = TaskParts {
+        config: node.config.clone(),
+        clock: node.clock.clone(),
+        dirs: dirs.all(),
+        metadata_dir: dirs.metadata.clone(),
+        metadata_has_partitions: dirs.data.iter().any(|dir| Arc::ptr_eq(dir, &dirs.metadata)),
+        controller: node.controller.clone(),
+        partitions: node.partitions.clone(),
+        offload: starting.offload,
+        health: starting.health.clone(),
+        cancel: starting.cancel.clone(),
+    };
+    tasks::start(&parts, &starting.tracker);
+    node.metrics.collect_from(StateCollector::new(Arc::downgrade(node)));
+    starting.tracker.spawn(watch_controller(node.controller.clone(), starting.health.clone(), starting.cancel.clone()));
+}
+
+/// Marks the node as failed if the controller hits a fatal error or the quorum rejects it.
+async fn watch_controller(controller: Controller, health: Arc<Health>, cancel: CancellationToken) {
+    let mut ticks = tokio::time::interval(Duration::from_secs(1));
+    loop {
+        tokio::select! {
+            () = cancel.cancelled() => return,
+            refusal = controller.refused() => return health.enter(Phase::Failed(refusal.to_string())),
+            _ = ticks.tick() => {}
+        }
+        if let Some(failure) = controller.status().failure {
+            health.enter(Phase::Failed(format!("controller: {failure}")));
+            return;
+        }
+    }
+}

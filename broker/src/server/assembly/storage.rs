@@ -1,0 +1,178 @@
+//! Opens the log directories: checks their identity, locks them and starts group commit.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use goatq_controller::decide::brokers::IncarnationHistory;
+use goatq_controller::entropy::Entropy;
+use goatq_storage::commit::journal::JournalLimits;
+use goatq_storage::config::CacheLimits;
+use goatq_storage::health::Reserve;
+use goatq_storage::io::Disk;
+use goatq_storage::log_dir::{LastShutdown, LogDir, LogDirConfig, LogDirError};
+use tokio_util::task::TaskTracker;
+
+use crate::config::BrokerConfig;
+use crate::runtime::threads::offload::Offload;
+use crate::runtime::threads::workers::Workers;
+
+/// The node's open log directories.
+#[derive(Clone)]
+pub(super) struct OpenDirs {
+    /// Data directories, in `log.dirs` order.
+    pub(super) data: Vec<Arc<LogDir>>,
+    /// Data directories that failed to open.
+    pub(super) failed: Vec<PathBuf>,
+    /// The metadata log directory, which may also be a data directory.
+    pub(super) metadata: Arc<LogDir>,
+    /// The cluster that all of them belong to.
+    pub(super) cluster_id: String,
+}
+
+impl OpenDirs {
+    /// Returns all directories, without duplicates.
+    pub(super) fn all(&self) -> Vec<Arc<LogDir>> {
+        let mut all = self.data.clone();
+        if !all.iter().any(|dir| Arc::ptr_eq(dir, &self.metadata)) {
+            all.push(self.metadata.clone());
+        }
+        all
+    }
+
+    /// Returns the incarnation history of each data directory. New directories have none.
+    pub(super) fn incarnation_histories(&self) -> Vec<IncarnationHistory> {
+        let history = |dir: &Arc<LogDir>| IncarnationHistory {
+            directory: dir.directory_id(),
+            incarnations: dir.incarnations().to_vec(),
+            ended_in_order: dir.last_shutdown() != LastShutdown::Unclean,
+        };
+        self.data.iter().filter(|dir| !dir.is_new()).map(history).collect()
+    }
+}
+
+/// Returns the cluster id of the first directory that has one. The others are checked against it when they are opened.
+fn known_cluster(disk: &dyn Disk, paths: &[PathBuf]) -> Result<Option<String>, LogDirError> {
+    for path in paths {
+        if let Some(identity) = LogDir::identity(disk, path)? {
+            return Ok(Some(identity.cluster_id));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the configured directories, including the metadata log directory.
+pub(super) fn paths(config: &BrokerConfig) -> Vec<PathBuf> {
+    let mut paths = config.log.dirs.clone();
+    if !paths.contains(&config.log.metadata_dir) {
+        paths.push(config.log.metadata_dir.clone());
+    }
+    paths
+}
+
+/// Returns the cluster id from the configuration, or else from the log directories. Blocks.
+pub(super) fn configured_or_known_cluster(
+    disk: &dyn Disk,
+    config: &BrokerConfig,
+) -> Result<Option<String>, LogDirError> {
+    match &config.identity.cluster_id {
+        Some(configured) => Ok(Some(configured.clone())),
+        None => known_cluster(disk, &paths(config)),
+    }
+}
+
+/// Opens all configured directories. A new cluster gets the configured id or a generated one. Blocks.
+pub(super) fn open_dirs(
+    disk: &Arc<dyn Disk>,
+    config: &BrokerConfig,
+    recovery_thread_count: usize,
+    entropy: &mut Entropy,
+) -> Result<OpenDirs, LogDirError> {
+    let paths = paths(config);
+    // Opening a directory fails if its cluster id differs from the configured one.
+    let cluster_id = configured_or_known_cluster(&**disk, config)?.unwrap_or_else(|| entropy.uuid().to_string());
+    let (mut data, mut failed, mut metadata) = (Vec::with_capacity(paths.len()), Vec::new(), None);
+    let mut last_error = None;
+    for path in &paths {
+        let opened = LogDir::open(disk.clone(), path, dir_config(config, &cluster_id, recovery_thread_count, entropy));
+        let is_metadata = *path == config.log.metadata_dir;
+        let dir = match opened {
+            Ok(dir) => dir,
+            Err(error) if !is_metadata && is_disk_failure(&error) => {
+                tracing::error!(%error, "failed to open log directory; continuing without it, so its replicas are offline");
+                failed.push(path.clone());
+                last_error = Some(error);
+                continue;
+            }
+            Err(error) => return Err(error),
+        };
+        if is_metadata {
+            metadata = Some(dir.clone());
+        }
+        if config.log.dirs.contains(path) {
+            data.push(dir);
+        }
+    }
+    match (metadata, last_error) {
+        (Some(metadata), _) if !data.is_empty() => Ok(OpenDirs { data, failed, metadata, cluster_id }),
+        (_, Some(error)) => Err(error),
+        (_, None) => Err(LogDirError::NoIdentity { path: config.log.metadata_dir.clone() }),
+    }
+}
+
+/// Returns whether the error is a disk failure, which a node with other directories can tolerate. Any other error needs
+/// an operator.
+pub(super) fn is_disk_failure(error: &LogDirError) -> bool {
+    matches!(error, LogDirError::Poisoned { .. } | LogDirError::Io { .. })
+}
+
+/// Multiplier for `num.recovery.threads.per.data.dir`, since recovery threads mostly wait for I/O.
+const RECOVERY_THREAD_MULTIPLIER: usize = 8;
+/// Maximum recovery threads per directory.
+const MAX_RECOVERY_THREADS: usize = 512;
+
+/// Returns the number of threads that open a directory's logs at startup. With inline offload, the caller opens them
+/// sequentially.
+pub(super) fn recovery_thread_count(config: &BrokerConfig, offload: Offload) -> usize {
+    match offload {
+        Offload::Threads => {
+            config.log.recovery_threads.clamp(1, MAX_RECOVERY_THREADS / RECOVERY_THREAD_MULTIPLIER)
+                * RECOVERY_THREAD_MULTIPLIER
+        }
+        Offload::Inline => 1,
+    }
+}
+
+fn dir_config(
+    config: &BrokerConfig,
+    cluster_id: &str,
+    recovery_thread_count: usize,
+    entropy: &mut Entropy,
+) -> LogDirConfig {
+    let caches = CacheLimits::default();
+    // Most file descriptors are reserved for connections. The directories split the remainder.
+    let open_files = caches.open_files.min(config.log.open_files / config.log.dirs.len().max(1));
+    let journal = JournalLimits::default();
+    LogDirConfig {
+        cluster_id: cluster_id.to_owned(),
+        node_id: config.identity.node_id,
+        fresh_directory_id: entropy.uuid(),
+        reserve: Reserve { bytes: config.log.reserve_bytes, percent: config.log.reserve_percent },
+        caches: CacheLimits { open_files: open_files.max(16), ..caches },
+        recovery_threads: recovery_thread_count,
+        journal: JournalLimits { files: journal.files.min(open_files.max(64) * 4), ..journal },
+    }
+}
+
+/// Starts each directory's group commit loop, paced for requests from `workers`. A loop ends when its directory is
+/// closed.
+pub(super) fn run_commits(dirs: &[Arc<LogDir>], workers: &Workers, tracker: &TaskTracker) {
+    for dir in dirs {
+        let (dir, pace) = (dir.clone(), workers.commit_pacer());
+        tracker.spawn(async move {
+            match pace {
+                Some(pace) => dir.run(pace).await,
+                None => dir.run(()).await,
+            }
+        });
+    }
+}

@@ -1,0 +1,37 @@
+//! Starts a complete node for this crate's tests, with real threads and clock and the test's own settings and disk.
+
+use std::sync::Arc;
+
+use goatq_storage::io::Disk;
+
+use super::{NodeOptions, RunningNode};
+use crate::config::Settings;
+use crate::config::machine::Machine;
+use crate::config::settings::{Entry, Origin};
+use crate::net::Transport;
+use crate::runtime::clock::SystemClock;
+use crate::runtime::threads::offload::Offload;
+use crate::runtime::threads::workers::Workers;
+use crate::telemetry::loggers::Loggers;
+
+/// Starts a node with these settings and HTTP disabled, and waits until it is serving.
+pub(crate) async fn started(settings: &[(&str, &str)], disk: Arc<dyn Disk>) -> RunningNode {
+    let entry = |(name, value): &(&str, &str)| Entry {
+        name: (*name).to_owned(),
+        value: (*value).to_owned(),
+        origin: Origin::CommandLine,
+    };
+    let options = NodeOptions {
+        settings: Settings::new(settings.iter().chain([&("http.listener", "")]).map(entry)).expect("legal"),
+        machine: Machine::default(),
+        clock: Arc::new(SystemClock::new()),
+        disk,
+        transport: Transport::System,
+        workers: Workers::current(),
+        offload: Offload::Threads,
+        loggers: Loggers::detached(),
+        seed: [7; 32],
+        planted: None,
+    };
+    RunningNode::start(options).await.expect("starts")
+}

@@ -1,0 +1,154 @@
+//! What is served over HTTP: metrics and health, on loopback unless configured otherwise.
+//!
+//! | path | answers |
+//! |---|---|
+//! | `/metrics` | OpenMetrics text |
+//! | `/livez` | 200 while the process can answer at all |
+//! | `/healthz` | 200 unless a disk or the controller failed |
+//! | `/readyz` | 200 while requests are served and, since the start, all replicas were in sync once; else 503 with what the node is doing |
+//!
+//! Both health routes add a `degraded:` line for a lost quorum and for each full disk. The status code stays the same:
+//! a restart fixes neither, and the node can still serve reads.
+//!
+//! At most 64 connections are served at a time, each for a minute at most.
+
+mod connection;
+
+use std::future::IntoFuture;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use tokio::net::TcpListener;
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+
+use crate::net::transport::{SocketConfig, listen};
+use crate::runtime::clock::Clock;
+use crate::runtime::threads::offload::Offload;
+use crate::telemetry::health::{Health, Phase};
+use crate::telemetry::metrics::Metrics;
+use connection::BoundedListener;
+
+/// State shared by the HTTP handlers.
+#[derive(Clone)]
+pub struct HttpState {
+    /// The node's phase.
+    pub health: Arc<Health>,
+    /// The metrics exposed at `/metrics`.
+    pub metrics: Arc<Metrics>,
+    /// Used to rotate quantile windows.
+    pub clock: Arc<dyn Clock>,
+    /// Runs the `/metrics` encoding, which takes milliseconds with thousands of partitions.
+    offload: Offload,
+    /// Serializes scrapes so that they never occupy more than one thread.
+    scrape: Arc<Semaphore>,
+}
+
+impl HttpState {
+    /// Creates the handler state.
+    pub(crate) fn new(health: Arc<Health>, metrics: Arc<Metrics>, clock: Arc<dyn Clock>, offload: Offload) -> Self {
+        Self { health, metrics, clock, offload, scrape: Arc::new(Semaphore::new(1)) }
+    }
+}
+
+/// How long in-flight requests may take at shutdown.
+const GRACE: Duration = Duration::from_millis(500);
+
+const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+
+/// A listening HTTP server.
+pub struct HttpServer {
+    listener: TcpListener,
+    address: SocketAddr,
+}
+
+impl HttpServer {
+    /// Binds `address` (`host:port`).
+    ///
+    /// # Errors
+    /// Fails if the address cannot be resolved or is in use.
+    pub async fn bind(address: &str) -> io::Result<Self> {
+        if let Ok(address) = address.parse() {
+            let (listener, address) = listen(address, &SocketConfig::default())?;
+            return Ok(Self { listener, address });
+        }
+        let listener = TcpListener::bind(address).await?;
+        let address = listener.local_addr()?;
+        Ok(Self { listener, address })
+    }
+
+    /// Returns the bound address.
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Serves until cancelled, then completes in-flight requests without waiting for idle connections.
+    pub async fn serve(self, state: HttpState, cancel: CancellationToken) {
+        let served = axum::serve(BoundedListener::new(self.listener), router(state));
+        let served = served.with_graceful_shutdown(cancel.clone().cancelled_owned());
+        let grace_period = async {
+            cancel.cancelled().await;
+            tokio::time::sleep(GRACE).await;
+        };
+        tokio::select! {
+            served = served.into_future() => if let Err(error) = served {
+                tracing::error!(%error, "HTTP server failed; metrics and health probes are unavailable");
+            },
+            () = grace_period => {}
+        }
+    }
+}
+
+fn router(state: HttpState) -> Router {
+    Router::new()
+        .route("/metrics", get(metrics))
+        .route("/livez", get(|| async { "alive\n" }))
+        .route("/healthz", get(healthz))
+        .route("/readyz", get(readyz))
+        .with_state(state)
+}
+
+async fn metrics(State(state): State<HttpState>) -> Response {
+    let permit = state.scrape.acquire().await;
+    state.metrics.remote_watermarks.refresh().await;
+    let (metrics, clock) = (state.metrics.clone(), state.clock.clone());
+    let text = state.offload.run(move || metrics.encode(clock.monotonic())).await;
+    drop(permit);
+    match text {
+        Ok(text) => ([(header::CONTENT_TYPE, OPENMETRICS)], text).into_response(),
+        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")).into_response(),
+    }
+}
+
+/// One line per problem.
+fn degraded(health: &Health) -> String {
+    health.problems().iter().map(|problem| format!("degraded: {problem}\n")).collect()
+}
+
+async fn healthz(State(state): State<HttpState>) -> Response {
+    let problems = degraded(&state.health);
+    match state.health.phase() {
+        Phase::Failed(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("failed: {reason}\n")).into_response(),
+        _ if problems.is_empty() => "healthy\n".into_response(),
+        _ => problems.into_response(),
+    }
+}
+
+async fn readyz(State(state): State<HttpState>) -> Response {
+    let unavailable = |text: String| (StatusCode::SERVICE_UNAVAILABLE, text);
+    let (status, text) = match state.health.phase() {
+        Phase::Serving if state.health.has_caught_up() => (StatusCode::OK, "ready\n".to_owned()),
+        Phase::Serving => unavailable("serving; its replicas are not all in sync yet\n".to_owned()),
+        Phase::Starting(step) => unavailable(format!("starting: {step}\n")),
+        Phase::Stopping => unavailable("stopping\n".to_owned()),
+        Phase::Failed(reason) => unavailable(format!("failed: {reason}\n")),
+    };
+    (status, text + &degraded(&state.health)).into_response()
+}

@@ -1,0 +1,287 @@
+//! Metrics read from node state at scrape time: partitions, logs, groups, consumer lag, brokers and directories.
+
+mod groups;
+pub(crate) mod leaders;
+mod storage;
+mod waiting;
+
+use std::fmt;
+use std::sync::{Arc, Weak};
+
+use goatq_controller::image::{MetadataImage, TopicImage};
+use parking_lot::Mutex;
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::DescriptorEncoder;
+
+use crate::node::Node;
+use crate::partition::Partition;
+use crate::telemetry::metrics::encode::{Metric, shorten_label};
+use crate::telemetry::metrics::lag::history::LagHistory;
+use crate::telemetry::metrics::lag::{GroupSnapshot, GroupSource};
+
+/// Maximum number of partitions with their own series; further ones count only toward the totals.
+const MAX_PARTITIONS: usize = 10_000;
+
+/// Collects metrics from a node for as long as it exists.
+pub(crate) struct StateCollector {
+    /// Weak, because the node owns the registry that owns this collector.
+    node: Weak<Node>,
+    lag: Mutex<LagHistory>,
+}
+
+impl StateCollector {
+    pub(crate) fn new(node: Weak<Node>) -> Self {
+        Self { node, lag: Mutex::default() }
+    }
+}
+
+impl fmt::Debug for StateCollector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StateCollector").finish_non_exhaustive()
+    }
+}
+
+/// A snapshot of the node for one scrape.
+struct View {
+    node: Arc<Node>,
+    image: Arc<MetadataImage>,
+    partitions: Vec<Arc<Partition>>,
+    groups: Vec<GroupSnapshot>,
+}
+
+/// Names, help texts and values of unlabelled gauges.
+type Gauges<'a> = &'a [(&'a str, &'a str, i64)];
+
+fn count(number: usize) -> i64 {
+    i64::try_from(number).unwrap_or(i64::MAX)
+}
+
+fn gauges(encoder: &mut DescriptorEncoder<'_>, gauges: Gauges<'_>) -> fmt::Result {
+    for (name, help, value) in gauges {
+        Metric::gauge(encoder, name, help)?.integer(&[], *value)?;
+    }
+    Ok(())
+}
+
+/// Writes a gauge with one series per partition.
+fn by_partition(
+    encoder: &mut DescriptorEncoder<'_>,
+    name: &str,
+    help: &str,
+    partitions: &[Arc<Partition>],
+    value: impl Fn(&Partition) -> i64,
+) -> fmt::Result {
+    let mut metric = Metric::gauge(encoder, name, help)?;
+    for partition in partitions.iter().take(MAX_PARTITIONS) {
+        let index = partition.index().to_string();
+        metric.integer(&[("topic", partition.topic()), ("partition", &index)], value(partition))?;
+    }
+    Ok(())
+}
+
+impl View {
+    fn replica_gauges(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
+        let partitions = &self.partitions;
+        let led: Vec<_> = partitions.iter().filter(|partition| partition.is_leader()).collect();
+        let below =
+            |extra: usize| led.iter().filter(|p| p.in_sync_replicas() + extra < p.config().min_insync_replicas).count();
+        let at = led.iter().filter(|p| p.in_sync_replicas() == p.config().min_insync_replicas).count();
+        let under = led.iter().filter(|p| is_under_replicated(&self.image, p)).count();
+        let offline = self.assigned().saturating_sub(partitions.len())
+            + partitions.iter().filter(|partition| partition.is_failed()).count();
+        gauges(
+            encoder,
+            &[
+                ("kafka_server_replicamanager_partitioncount", "Partitions on this node.", count(partitions.len())),
+                ("kafka_server_replicamanager_leadercount", "Partitions this node leads.", count(led.len())),
+                ("kafka_server_replicamanager_offlinereplicacount", "Offline replicas on this node.", count(offline)),
+                (
+                    "kafka_server_replicamanager_underreplicatedpartitions",
+                    "Under-replicated partitions led by this node.",
+                    count(under),
+                ),
+                (
+                    "kafka_server_replicamanager_underminisrpartitioncount",
+                    "Partitions led by this node whose ISR is smaller than min.insync.replicas.",
+                    count(below(0)),
+                ),
+                (
+                    "kafka_server_replicamanager_atminisrpartitioncount",
+                    "Partitions led by this node whose ISR size equals min.insync.replicas.",
+                    count(at),
+                ),
+            ],
+        )
+    }
+
+    /// Counts the replicas that the metadata assigns to this node.
+    fn assigned(&self) -> usize {
+        let id = self.node.id();
+        let ours = |topic: &Arc<TopicImage>| topic.partitions.iter().filter(|p| p.replicas.contains(&id)).count();
+        self.image.topics.iter().map(ours).sum()
+    }
+
+    fn controller_gauges(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
+        let (image, status) = (&self.image, self.node.controller.status());
+        let leads = status.leader == Some(self.node.id());
+        let all = || image.topics.iter().flat_map(|topic| &topic.partitions);
+        let offline = all().filter(|partition| !partition.has_leader()).count();
+        let imbalance = all().filter(|partition| partition.leader != partition.preferred_leader()).count();
+        let fenced = image.brokers.iter().filter(|broker| broker.fenced).count();
+        let active = image.brokers.len() - fenced;
+        gauges(
+            encoder,
+            &[
+                (
+                    "kafka_controller_kafkacontroller_activecontrollercount",
+                    "1 on the active controller.",
+                    i64::from(leads),
+                ),
+                (
+                    "kafka_controller_kafkacontroller_offlinepartitionscount",
+                    "Partitions without a leader.",
+                    count(offline),
+                ),
+                (
+                    "kafka_controller_kafkacontroller_preferredreplicaimbalancecount",
+                    "Partitions not led by their preferred replica.",
+                    count(imbalance),
+                ),
+                ("kafka_controller_kafkacontroller_globaltopiccount", "Topics.", count(image.topics.len())),
+                (
+                    "kafka_controller_kafkacontroller_globalpartitioncount",
+                    "Partitions.",
+                    count(image.topics.partition_count()),
+                ),
+                ("kafka_controller_kafkacontroller_fencedbrokercount", "Fenced brokers.", count(fenced)),
+                ("kafka_controller_kafkacontroller_activebrokercount", "Unfenced brokers.", count(active)),
+                (
+                    "kafka_server_raftmetrics_current_leader",
+                    "Node id of the quorum leader.",
+                    status.leader.unwrap_or(-1).into(),
+                ),
+                ("kafka_server_raftmetrics_current_epoch", "Epoch of the metadata log.", status.term.into()),
+                (
+                    "kafka_server_raftmetrics_high_watermark",
+                    "High watermark of the metadata log.",
+                    status.committed_index.saturating_add(1),
+                ),
+                (
+                    "kafka_server_raftmetrics_log_end_offset",
+                    "End offset of the metadata log.",
+                    status.last_index.saturating_add(1),
+                ),
+                ("kafka_brokers", "Brokers in the cluster.", count(image.brokers.len())),
+                ("redpanda_cluster_unavailable_partitions", "Partitions without a leader.", count(offline)),
+            ],
+        )?;
+        let state = if leads { "leader" } else { "follower" };
+        let mut metric =
+            Metric::gauge(encoder, "kafka_server_raftmetrics_current_state", "1 for the current Raft state.")?;
+        metric.integer(&[("state", state)], 1)
+    }
+
+    /// Writes kafka_exporter's topic series.
+    fn topic_gauges(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
+        let image = &self.image;
+        let mut metric = Metric::gauge(encoder, "kafka_topic_partitions", "Partitions of the topic.")?;
+        for topic in image.topics.iter().take(MAX_PARTITIONS) {
+            metric.integer(&[("topic", &topic.name)], topic.partition_count().into())?;
+        }
+        let led: Vec<_> = self.partitions.iter().filter(|partition| partition.is_leader()).cloned().collect();
+        let name = "kafka_topic_partition_current_offset";
+        by_partition(encoder, name, "High watermark.", &led, Partition::high_watermark)?;
+        let name = "kafka_topic_partition_oldest_offset";
+        by_partition(encoder, name, "Log start offset.", &led, Partition::log_start_offset)?;
+        let in_sync = |p: &Partition| count(p.in_sync_replicas());
+        by_partition(encoder, "kafka_topic_partition_in_sync_replica", "In-sync replicas.", &led, in_sync)?;
+        let leader = |p: &Partition| i64::from(p.leader().0);
+        by_partition(encoder, "kafka_topic_partition_leader", "Node id of the leader.", &led, leader)?;
+        let replicas = |p: &Partition| replicas(image, p);
+        by_partition(encoder, "kafka_topic_partition_replicas", "Replicas.", &led, replicas)?;
+        let under = |p: &Partition| i64::from(is_under_replicated(image, p));
+        let name = "kafka_topic_partition_under_replicated_partition";
+        by_partition(encoder, name, "1 if the partition is under-replicated.", &led, under)?;
+        let preferred = |p: &Partition| i64::from(is_preferred(image, p));
+        let name = "kafka_topic_partition_leader_is_preferred";
+        by_partition(encoder, name, "1 if the preferred replica is the leader.", &led, preferred)?;
+        // The same values under kafka-lag-exporter's names.
+        let name = "kafka_partition_latest_offset";
+        by_partition(encoder, name, "High watermark.", &led, Partition::high_watermark)?;
+        let name = "kafka_partition_earliest_offset";
+        by_partition(encoder, name, "Log start offset.", &led, Partition::log_start_offset)
+    }
+
+    /// Writes ISR gauges under Kafka's and Redpanda's names.
+    fn in_sync_gauges(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
+        let image = &self.image;
+        let led: Vec<_> = self.partitions.iter().filter(|partition| partition.is_leader()).cloned().collect();
+        let below = |p: &Partition| i64::from(p.in_sync_replicas() < p.config().min_insync_replicas);
+        let at = |p: &Partition| i64::from(p.in_sync_replicas() == p.config().min_insync_replicas);
+        let under = |p: &Partition| i64::from(is_under_replicated(image, p));
+        let all = |p: &Partition| replicas(image, p);
+        let in_sync = |p: &Partition| count(p.in_sync_replicas());
+        let name = "kafka_cluster_partition_underminisr";
+        by_partition(encoder, name, "1 if the ISR is smaller than min.insync.replicas.", &led, below)?;
+        by_partition(
+            encoder,
+            "kafka_cluster_partition_atminisr",
+            "1 if the ISR size equals min.insync.replicas.",
+            &led,
+            at,
+        )?;
+        by_partition(
+            encoder,
+            "kafka_cluster_partition_underreplicated",
+            "1 if the partition is under-replicated.",
+            &led,
+            under,
+        )?;
+        by_partition(encoder, "kafka_cluster_partition_replicascount", "Replicas.", &led, all)?;
+        by_partition(encoder, "kafka_cluster_partition_insyncreplicascount", "In-sync replicas.", &led, in_sync)?;
+        let name = "redpanda_kafka_under_replicated_replicas";
+        let mut metric = Metric::gauge(encoder, name, "Replicas out of sync.")?;
+        for partition in led.iter().take(MAX_PARTITIONS) {
+            let index = partition.index().to_string();
+            let labels = [
+                ("redpanda_namespace", "kafka"),
+                ("redpanda_topic", partition.topic()),
+                ("redpanda_partition", &index),
+            ];
+            metric.integer(&labels, replicas(image, partition) - count(partition.in_sync_replicas()))?;
+        }
+        Ok(())
+    }
+}
+
+fn replicas(image: &MetadataImage, partition: &Partition) -> i64 {
+    let topic = image.topics.by_id(&partition.topic_id());
+    let found = topic.and_then(|topic| topic.partition(partition.index()));
+    found.map_or(0, |partition| count(partition.replicas.len()))
+}
+
+fn is_preferred(image: &MetadataImage, partition: &Partition) -> bool {
+    let topic = image.topics.by_id(&partition.topic_id());
+    let found = topic.and_then(|topic| topic.partition(partition.index()));
+    found.is_some_and(|found| found.preferred_leader() == partition.leader().0)
+}
+
+fn is_under_replicated(image: &MetadataImage, partition: &Partition) -> bool {
+    count(partition.in_sync_replicas()) < replicas(image, partition)
+}
+
+impl Collector for StateCollector {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let Some(node) = self.node.upgrade() else { return Ok(()) };
+        let mut groups = node.groups.groups(groups::MAX_GROUPS);
+        groups.iter_mut().for_each(|group| shorten_label(&mut group.group));
+        let view = View { image: node.image(), partitions: node.partitions.all(), groups, node };
+        view.replica_gauges(&mut encoder)?;
+        view.controller_gauges(&mut encoder)?;
+        view.storage(&mut encoder)?;
+        view.topic_gauges(&mut encoder)?;
+        view.in_sync_gauges(&mut encoder)?;
+        view.waiting(&mut encoder)?;
+        view.groups(&mut encoder, &mut self.lag.lock())
+    }
+}

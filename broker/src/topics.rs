@@ -1,3 +1,0 @@
-//! Topic names and automatic topic creation.
-
-pub(crate) mod auto_create;

@@ -1,0 +1,312 @@
+//! The quorum leader's duties other than commands: admitting nodes, handling heartbeats and fencing silent brokers.
+//! Also covers how a node announces itself to the leader.
+
+use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
+
+use openraft::{ChangeMembers, ReadPolicy, async_runtime::watch::WatchReceiver};
+use tokio::time::Instant;
+
+use super::calls::Announce;
+use super::disconnects::PROBE_INTERVAL;
+use super::writer::submit_error;
+use super::{Controller, QuorumNode, QuorumStatus, SubmitError};
+use crate::{
+    decide::brokers::{BrokerChange, ChangeBroker, UnknownBroker, registered},
+    image::MetadataImage,
+    liveness::{BrokerHeartbeat, HeartbeatOutcome, change},
+    raft::admission::{Admission, Refusal, admit},
+};
+
+/// A voter contacted within this many milliseconds is a candidate for leadership transfer.
+pub(super) const RECENT_CONTACT_MS: u64 = 2_000;
+/// Backoff before retrying an announcement or a failed fencing.
+const RETRY_BACKOFF: Duration = Duration::from_millis(500);
+/// A node announces itself again after this long without leader contact.
+const REANNOUNCE_AFTER: Duration = Duration::from_secs(5);
+
+impl Controller {
+    /// Sends a broker heartbeat to the active controller.
+    ///
+    /// # Errors
+    /// Fails if the controller is unreachable; the broker should retry. On [`UnknownBroker`] it must re-register.
+    pub async fn heartbeat(
+        &self,
+        beat: BrokerHeartbeat,
+    ) -> Result<Result<HeartbeatOutcome, UnknownBroker>, SubmitError> {
+        self.call(beat).await
+    }
+
+    /// Returns the leader's view of the quorum.
+    ///
+    /// # Errors
+    /// Fails if no leader is reachable.
+    pub async fn describe(&self) -> Result<QuorumStatus, SubmitError> {
+        self.call(super::calls::Describe).await
+    }
+
+    /// Transfers quorum leadership to the most up-to-date live voter, if this node leads and there is one. Returns when
+    /// another node leads or after `timeout`. On a clean shutdown, this saves the others an election timeout.
+    pub async fn resign(&self, timeout: Duration) {
+        let status = self.status();
+        if !self.running.is_leader() {
+            return;
+        }
+        let others = status.voters.keys().filter(|id| **id != status.node_id);
+        let active = others.filter(|id| status.heard_ms.get(id).is_some_and(|ago| *ago < RECENT_CONTACT_MS));
+        let Some(next) = active.max_by_key(|id| status.replicated.get(id)) else { return };
+        let (Ok(next), mut metrics) = (u64::try_from(*next), self.running.raft.server_metrics()) else { return };
+        let local_id = *self.running.raft.node_id();
+        if self.running.raft.trigger().transfer_leader(next).await.is_err() {
+            return;
+        }
+        let handed_over = async {
+            while metrics.borrow_watched().current_leader.is_none_or(|leader| leader == local_id) {
+                if metrics.changed().await.is_err() {
+                    return;
+                }
+            }
+        };
+        if tokio::time::timeout(timeout, handed_over).await.is_err() {
+            tracing::debug!("quorum leadership transfer timed out");
+        }
+    }
+
+    /// Handles a broker heartbeat if this node is the leader.
+    pub(super) async fn handle_heartbeat(
+        &self,
+        beat: BrokerHeartbeat,
+    ) -> Result<Result<HeartbeatOutcome, UnknownBroker>, SubmitError> {
+        if !self.running.is_leader() {
+            return Err(self.not_leader());
+        }
+        let mut image = self.image();
+        if registered(&image, beat.id, beat.epoch).is_err() {
+            // A new leader, or one that was replaced without noticing, may have older metadata than the broker.
+            self.confirm_leadership().await?;
+            image = self.image();
+        }
+        let broker = match registered(&image, beat.id, beat.epoch) {
+            Ok(broker) => broker,
+            Err(unknown) => return Ok(Err(unknown)),
+        };
+        let now = self.running.started.elapsed();
+        self.running.sessions.lock().record_heartbeat(beat.id, beat.epoch, beat.applied, now);
+        self.running.lost.lock().record_contact(beat.id);
+        if u64::try_from(beat.id).ok() == Some(*self.running.raft.node_id()) {
+            self.running.local_applied.fetch_max(beat.applied, Ordering::AcqRel);
+        }
+        if let Some(report) = beat.directory_changes(broker) {
+            tracing::info!(
+                broker = beat.id,
+                online = report.online.len(),
+                cordoned = report.cordoned.len(),
+                "broker reported a change in its log directories"
+            );
+            if let Err(unknown) = self.submit_here(report).await? {
+                return Ok(Err(unknown));
+            }
+            image = self.image();
+        }
+        let Some(broker) = image.brokers.get(beat.id) else { return Ok(Err(UnknownBroker::NotRegistered(beat.id))) };
+        let mut next = change(broker, self.must_stay_unfenced(&image, &beat), &beat);
+        // At most two transitions: controlled shutdown, then fencing.
+        for _ in 0..2 {
+            let Some(change_now) = next else { break };
+            let command = ChangeBroker { id: beat.id, epoch: beat.epoch, change: change_now };
+            if let Err(unknown) = self.submit_here(command).await? {
+                return Ok(Err(unknown));
+            }
+            let image = self.image();
+            let broker = image.brokers.get(beat.id);
+            next = broker.and_then(|broker| change(broker, self.must_stay_unfenced(&image, &beat), &beat));
+        }
+        let image = self.image();
+        let fenced = image.brokers.get(beat.id).is_none_or(|broker| broker.fenced);
+        let may_shut_down = beat.want_shut_down && fenced && !leads_any(&image, beat.id);
+        Ok(Ok(HeartbeatOutcome { fenced, may_shut_down }))
+    }
+
+    /// Whether a shutting-down broker must stay unfenced: it still leads partitions, or other brokers have not seen the
+    /// handover and would route clients to it.
+    fn must_stay_unfenced(&self, image: &MetadataImage, beat: &BrokerHeartbeat) -> bool {
+        if leads_any(image, beat.id) {
+            return true;
+        }
+        if !beat.want_shut_down {
+            return false;
+        }
+        let local_id = i32::try_from(*self.running.raft.node_id()).unwrap_or(-1);
+        let serves = image.brokers.get(local_id).is_some_and(|broker| !broker.fenced);
+        let local_applied = if serves { self.running.local_applied.load(Ordering::Acquire) } else { i64::MAX };
+        let known =
+            self.running.sessions.lock().check_handover((beat.id, beat.epoch), image.applied_index, local_applied);
+        known.map_err(|lagging| self.request_heartbeats(lagging.into_iter())).is_err()
+    }
+
+    /// Confirms that this node is the leader and has applied all committed entries.
+    pub(super) async fn confirm_leadership(&self) -> Result<(), SubmitError> {
+        let confirmed = self.running.raft.ensure_linearizable(ReadPolicy::ReadIndex).await;
+        confirmed.map(drop).map_err(|_| self.not_leader())
+    }
+
+    /// Adds a node to the quorum or updates its endpoints, if this node is the leader.
+    pub(super) async fn admit(&self, announce: Announce) -> Result<Result<(), Refusal>, SubmitError> {
+        if !self.running.is_leader() {
+            return Err(self.not_leader());
+        }
+        // Membership changes are serialized. A node that arrives during one retries.
+        let Ok(_guard) = self.running.membership_lock.try_lock() else { return Err(self.not_leader()) };
+        let Announce { node_id, node, .. } = announce;
+        let raft = &self.running.raft;
+        let admission = {
+            let metrics = self.running.server_metrics();
+            if metrics.membership_config != metrics.committed_membership_config {
+                return Err(self.not_leader());
+            }
+            admit(metrics.membership_config.membership(), node_id, &node)
+        };
+        let id = u64::try_from(node_id).unwrap_or_default();
+        let written = match admission {
+            Err(refusal) => {
+                tracing::error!(%refusal, "rejected a node's request to join the quorum");
+                return Ok(Err(refusal));
+            }
+            Ok(Admission::Known) => return Ok(Ok(())),
+            Ok(Admission::Add) => {
+                tracing::info!(node = node_id, directory = %node.directory_id, "adding node to the quorum as an observer");
+                raft.add_learner(id, node, false).await
+            }
+            Ok(Admission::Update) => {
+                tracing::info!(node = node_id, directory = %node.directory_id, "updating a quorum node's endpoints or directory id");
+                raft.change_membership(ChangeMembers::SetNodes(BTreeMap::from([(id, node)])), true).await
+            }
+        };
+        match written {
+            Ok(_) => Ok(Ok(())),
+            // Another membership change is in progress; the node will retry.
+            Err(error) => Err(match submit_error(error) {
+                SubmitError::Defect(_) => self.not_leader(),
+                other => other,
+            }),
+        }
+    }
+
+    /// Announces this node to the leader and returns whether it was admitted. An observer gets no metadata until then.
+    pub(super) async fn announce(&self, node: QuorumNode) -> bool {
+        let node_id = i32::try_from(*self.running.raft.node_id()).unwrap_or(i32::MAX);
+        let mut stop = self.running.stop.subscribe();
+        loop {
+            let call =
+                self.call(Announce { node_id, node: node.clone(), is_controller: self.running.local.is_controller });
+            let response = tokio::select! {
+                answer = call => answer,
+                _ = stop.wait_for(|stop| *stop) => return false,
+            };
+            match response {
+                Ok(Ok(())) => return true,
+                Ok(Err(refusal)) => {
+                    tracing::error!(%refusal, "the quorum leader rejected this node");
+                    self.running.refused.send_replace(Some(refusal));
+                    return false;
+                }
+                Err(SubmitError::Stopped) => return false,
+                Err(error) => tracing::debug!(%error, "failed to announce this node to the quorum leader; retrying"),
+            }
+            tokio::select! {
+                () = tokio::time::sleep(RETRY_BACKOFF) => {}
+                _ = stop.wait_for(|stop| *stop) => return false,
+            }
+        }
+    }
+
+    /// Waits until the leader has been silent for so long that this node may have been removed from the quorum. A
+    /// removal during a network partition is not in the node's own log and is never sent to it. Returns `false` on
+    /// shutdown.
+    pub(super) async fn wait_for_leader_timeout(&self) -> bool {
+        let mut stop = self.running.stop.subscribe();
+        loop {
+            let wake = *self.running.last_leader_contact.lock() + REANNOUNCE_AFTER;
+            tokio::select! {
+                () = tokio::time::sleep_until(wake) => {}
+                _ = stop.wait_for(|stop| *stop) => return false,
+            }
+            let now = Instant::now();
+            let mut last_contact = self.running.last_leader_contact.lock();
+            if *last_contact + REANNOUNCE_AFTER <= now {
+                *last_contact = now;
+                if !self.running.is_leader() {
+                    return true;
+                }
+            }
+        }
+    }
+
+    /// Fences silent brokers whenever this node is the leader. Sleeps until something changes or a session expires.
+    pub(super) async fn monitor_sessions(self) {
+        let mut stop = self.running.stop.subscribe();
+        let (mut images, mut metrics) = (self.watch(), self.running.raft.server_metrics());
+        let mut losses = self.running.losses.subscribe();
+        loop {
+            let wake = self.check_sessions().await;
+            tokio::select! {
+                _ = stop.wait_for(|stop| *stop) => return,
+                changed = images.changed() => if changed.is_err() { return },
+                changed = metrics.changed() => if changed.is_err() { return },
+                changed = losses.changed() => if changed.is_err() { return },
+                () = sleep_until(wake) => {}
+            }
+        }
+    }
+
+    /// Checks the sessions once and returns the deadline for the next check.
+    async fn check_sessions(&self) -> Option<Instant> {
+        let running = &self.running;
+        if !running.is_leader() {
+            running.sessions.lock().forget();
+            return self.elect_if_leader_dead().await.map(|next| running.started + next);
+        }
+        if let Some(before) = running.last_leader.lock().take() {
+            running.lost.lock().lead_after(Some(before));
+        }
+        let (image, now) = (self.image(), running.started.elapsed());
+        let (mut expired, dead, to_probe, next) = {
+            let mut sessions = running.sessions.lock();
+            sessions.follow(image.brokers.unfenced().map(|broker| (broker.id, broker.epoch)), now);
+            let lost = running.lost.lock();
+            let suspected = lost.suspected().filter_map(|id| Some((id, sessions.epoch(id)?)));
+            let (dead, to_probe): (Vec<_>, Vec<_>) =
+                suspected.partition(|(id, _)| lost.is_gone(*id, Duration::ZERO, now));
+            let deadlines =
+                to_probe.iter().filter_map(|(id, _)| Some(lost.end(*id)?.min(now.saturating_add(PROBE_INTERVAL))));
+            (sessions.expired(now), dead, to_probe.clone(), deadlines.chain(sessions.next_expiry()).min())
+        };
+        self.request_heartbeats(to_probe.iter().map(|(id, _)| *id));
+        for (id, epoch) in &dead {
+            tracing::warn!(broker = id, epoch, "fencing broker: its connections closed and it sent no heartbeat");
+        }
+        for (id, epoch) in &expired {
+            tracing::warn!(broker = id, epoch, "fencing broker: its heartbeat session expired");
+        }
+        expired.extend(dead);
+        for (id, epoch) in &expired {
+            let fence = ChangeBroker { id: *id, epoch: *epoch, change: BrokerChange::Fence };
+            if let Err(error) = self.submit_here(fence).await {
+                tracing::debug!(broker = id, %error, "failed to fence broker; retrying");
+            }
+        }
+        // Failed fencings are retried. Successful ones change the image, which wakes this task.
+        let retry_at = running.started + running.started.elapsed() + RETRY_BACKOFF;
+        if expired.is_empty() { next.map(|next| running.started + next) } else { Some(retry_at) }
+    }
+}
+
+async fn sleep_until(wake: Option<Instant>) {
+    match wake {
+        Some(wake) => tokio::time::sleep_until(wake).await,
+        None => std::future::pending().await,
+    }
+}
+
+fn leads_any(image: &MetadataImage, broker: i32) -> bool {
+    image.topics.iter().any(|topic| topic.partitions.iter().any(|partition| partition.leader == broker))
+}

@@ -1,0 +1,195 @@
+//! One commit round: takes the dirty logs, routes their staged data, and writes one journal frame for all small
+//! appends.
+
+use std::{
+    io,
+    sync::{Arc, atomic::Ordering},
+};
+
+use futures_util::future::{join, join_all, join3};
+
+use super::{GroupCommit, Slot, SyncBatch, Syncable};
+use crate::commit::journal::{Frame, Offer, Route};
+use crate::io::DiskFile;
+
+/// A log taking part in a commit round.
+pub(super) struct DirtyLog {
+    pub(super) slot: Arc<Slot>,
+    pub(super) log: Arc<dyn Syncable>,
+    pub(super) batch: SyncBatch,
+}
+
+/// The work of one commit round.
+#[derive(Default)]
+struct Round {
+    /// Logs that the journal frame makes durable.
+    journaled: Vec<DirtyLog>,
+    frame: Option<Frame>,
+    /// Logs that only have files to sync.
+    sync_only: Vec<DirtyLog>,
+    /// Logs whose staged data is written to their own files.
+    to_files: Vec<DirtyLog>,
+}
+
+impl GroupCommit {
+    /// Runs one commit round, including its file commits, making all currently dirty logs durable. Returns the number
+    /// of logs committed, which is 0 if none was dirty or the directory is poisoned. For tests; [`GroupCommit::run`]
+    /// does the same without waiting for file commits.
+    pub async fn commit_round(&self) -> usize {
+        let Round { journaled, frame, sync_only, to_files } = self.begin_round();
+        let (first, second, third) =
+            join3(self.commit_frame(journaled, frame), self.sync_files(sync_only), self.commit_files(to_files)).await;
+        self.end_round(first + second + third).await
+    }
+
+    /// Runs one commit round without waiting for file commits, so the next round can start as soon as the frame is
+    /// written.
+    pub(super) async fn commit_round_pipelined(&self) {
+        let Round { journaled, frame, sync_only, to_files } = self.begin_round();
+        self.shared.queue_file_commits(to_files);
+        let (first, second) = join(self.commit_frame(journaled, frame), self.sync_files(sync_only)).await;
+        self.end_round(first + second).await;
+    }
+
+    /// Takes the dirty logs and decides how to commit each.
+    fn begin_round(&self) -> Round {
+        // Readiness must be checked before the logs' data is collected.
+        let ready = self.shared.journal.as_ref().filter(|journal| journal.is_ready());
+        let logs = self.take_dirty_logs();
+        if let (None, Some(journal), false) = (ready, &self.shared.journal, logs.is_empty()) {
+            journal.missed();
+        }
+        let (staged, sync_only): (Vec<DirtyLog>, Vec<DirtyLog>) =
+            logs.into_iter().partition(|dirty_log| !dirty_log.batch.staged.is_empty());
+        let (routes, frame) = match ready {
+            Some(journal) if !staged.is_empty() => {
+                let admitted = journal.admit(&offers(&staged));
+                // Notify even without a frame: a full journal accepts nothing until slots are freed.
+                self.shared.journal_offered.notify_one();
+                admitted
+            }
+            _ => (vec![Route::Files; staged.len()], None),
+        };
+        let mut round = Round { frame, sync_only, ..Round::default() };
+        for (dirty_log, route) in staged.into_iter().zip(routes) {
+            match route {
+                Route::Frame => round.journaled.push(dirty_log),
+                Route::Files => round.to_files.push(dirty_log),
+                Route::NextRound => self.shared.mark(&dirty_log.slot),
+            }
+        }
+        round
+    }
+
+    /// Notifies all logs if the directory has failed. Returns the number of logs committed.
+    async fn end_round(&self, logs: usize) -> usize {
+        if self.shared.health.is_poisoned() {
+            self.notify_poisoned().await;
+            return 0;
+        }
+        self.shared.rounds.fetch_add(u64::from(logs > 0), Ordering::Relaxed);
+        logs
+    }
+
+    /// Commits logs by writing the frame and syncing their unstaged data. Returns the number of logs committed.
+    async fn commit_frame(&self, logs: Vec<DirtyLog>, frame: Option<Frame>) -> usize {
+        let (Some(frame), Some(journal)) = (frame, &self.shared.journal) else { return 0 };
+        let files: Vec<_> = logs.iter().flat_map(|dirty_log| &dirty_log.batch.files).collect();
+        self.shared.syncs.fetch_add(files.len() as u64, Ordering::Relaxed);
+        let (written, _) = join(frame.write(), join_all(files.into_iter().map(|file| self.sync(file)))).await;
+        match written {
+            Ok(buffer) => journal.complete_frame(buffer),
+            // The slot was preallocated, but copy-on-write file systems need new space to overwrite it. Continue
+            // without the journal.
+            Err(error) if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
+                journal.disable();
+                return self.commit_files(logs).await;
+            }
+            Err(error) => self.shared.health.poison(&format!("journal write failed: {error}")),
+        }
+        let committed = self.complete(&logs);
+        self.shared.journaled.fetch_add(committed as u64, Ordering::Relaxed);
+        self.schedule_due_writes(&logs, journal);
+        committed
+    }
+
+    /// Syncs the files that the logs requested and notifies the logs. Returns the number of logs committed.
+    pub(super) async fn sync_files(&self, logs: Vec<DirtyLog>) -> usize {
+        let files: Vec<_> = logs.iter().flat_map(|dirty_log| &dirty_log.batch.files).collect();
+        if files.is_empty() {
+            return 0;
+        }
+        self.shared.syncs.fetch_add(files.len() as u64, Ordering::Relaxed);
+        join_all(files.into_iter().map(|file| self.sync(file))).await;
+        self.complete(&logs)
+    }
+
+    /// Notifies the logs that their syncs succeeded, unless anything in the directory has failed: the disk cannot be
+    /// trusted then.
+    fn complete(&self, logs: &[DirtyLog]) -> usize {
+        if self.shared.health.is_poisoned() {
+            return 0;
+        }
+        logs.iter().for_each(|dirty_log| dirty_log.log.complete_sync(&dirty_log.batch));
+        self.shared.commits.fetch_add(logs.len() as u64, Ordering::Relaxed);
+        logs.len()
+    }
+
+    /// Syncs one file. A failure poisons the directory immediately, so that cancelling the round before its other syncs
+    /// finish cannot hide it. The next sync of the file may report success.
+    pub(super) async fn sync(&self, file: &Arc<dyn DiskFile>) {
+        if let Err(error) = file.sync().await {
+            self.shared.health.poison(&format!("a sync failed: {error}"));
+        }
+    }
+
+    /// Takes the dirty logs and collects their pending work.
+    fn take_dirty_logs(&self) -> Vec<DirtyLog> {
+        let dirty = std::mem::take(&mut self.shared.queue.lock().dirty);
+        let mut logs = Vec::with_capacity(dirty.len());
+        for slot in dirty {
+            if slot.in_file_commit.load(Ordering::Acquire) {
+                slot.skipped.store(true, Ordering::Release);
+                continue;
+            }
+            // Clear the flag before collecting the log's work, so that any later append marks it dirty again.
+            slot.queued.swap(false, Ordering::AcqRel);
+            let Some(log) = slot.log.upgrade() else { continue };
+            if self.shared.health.is_poisoned() {
+                continue;
+            }
+            if let Some(batch) = log.begin_sync() {
+                logs.push(DirtyLog { slot, log, batch });
+            }
+        }
+        logs
+    }
+
+    /// Notifies every log, once, that the directory is poisoned, and writes the poison marker.
+    async fn notify_poisoned(&self) {
+        let logs: Vec<_> = {
+            let mut queue = self.shared.queue.lock();
+            if std::mem::replace(&mut queue.poison_notified, true) {
+                return;
+            }
+            queue.logs.values().filter_map(|slot| slot.log.upgrade()).collect()
+        };
+        let reason = self.shared.health.poison_reason().unwrap_or_default();
+        for log in logs {
+            log.poisoned(reason);
+        }
+        self.shared.health.write_poison_marker().await;
+    }
+}
+
+fn offers(logs: &[DirtyLog]) -> Vec<Offer<'_>> {
+    logs.iter().map(|dirty_log| Offer { owner: dirty_log.slot.id, staged: &dirty_log.batch.staged }).collect()
+}
+
+// Names of the last release.
+#[doc(hidden)]
+impl GroupCommit {
+    pub async fn turn(&self) -> usize {
+        self.commit_round().await
+    }
+}

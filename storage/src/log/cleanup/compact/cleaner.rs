@@ -1,0 +1,302 @@
+//! Rewrites a group of segments without the superseded records.
+
+use std::{collections::BTreeMap, io::IoSlice, sync::Arc};
+
+use goatq_protocol::record::{
+    Batch, BatchBuilder, BatchError, BatchHeader, BatchOptions, BuildError, Limits, NewRecord, Record,
+    control::{ControlRecordType, control_record},
+};
+
+use super::{map::OffsetMap, transactions::Transactions};
+use crate::error::ReadError;
+use crate::io::DiskFile;
+use crate::io::block_on::block_on;
+use crate::producer::state::ProducerState;
+use crate::segment::Segment;
+use crate::segment::cursor::{Cursor, FULL_SCAN_WINDOW, ScanError};
+use crate::segment::writer::SegmentWriter;
+use crate::types::AbortedTxn;
+
+/// Size of the output buffer.
+const WRITE_BYTES: usize = 1 << 20;
+
+/// The reason a compaction ended early. The log is unchanged.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CleanError {
+    /// The throttle callback cancelled the run.
+    #[error("stopped")]
+    Stopped,
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error("write failed: {0}")]
+    Write(std::io::Error),
+    /// A batch cannot be rebuilt. Only other software can have written such a batch.
+    #[error("failed to rebuild batch: {0}")]
+    Build(#[from] BuildError),
+}
+
+/// For each active producer ID: the last offset of its last data batch, if any, and the producer epoch.
+pub(crate) type LastBatches = BTreeMap<i64, (Option<i64>, i16)>;
+
+/// Collects the last batch of every producer.
+pub(crate) fn last_batches(producers: &ProducerState) -> LastBatches {
+    let last = |producer: &crate::producer::state::Producer| producer.batches.back().map(|batch| batch.last_offset);
+    producers.iter().map(|(id, producer)| (id, (last(producer), producer.epoch))).collect()
+}
+
+/// Statistics of a compaction run.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct CleanerStats {
+    pub(crate) bytes_before: u64,
+    pub(crate) bytes_after: u64,
+    pub(crate) records_before: u64,
+    pub(crate) records_after: u64,
+}
+
+/// One run of compaction.
+pub(crate) struct Cleaner<'a> {
+    pub(crate) now_ms: i64,
+    pub(crate) delete_retention_ms: i64,
+    pub(crate) limits: Limits,
+    pub(crate) last_batches: LastBatches,
+    /// Start offsets of all leader epochs but the oldest, ascending. The first batch of each epoch is retained, at
+    /// least as a header: a replica that copies the log learns epochs only from batches, and returning followers query
+    /// where their epoch ended.
+    pub(crate) epoch_starts: Vec<i64>,
+    pub(crate) throttle: &'a mut dyn FnMut(u64) -> bool,
+    pub(crate) stats: CleanerStats,
+}
+
+/// Returns whether a batch can be discarded: it holds aborted data, or it is a marker whose transaction has no data
+/// left.
+fn is_discardable(txns: &mut Transactions, batch: &Batch) -> bool {
+    if !batch.header().is_control() {
+        return txns.on_data_batch(batch.header());
+    }
+    let kind = match control_record(batch) {
+        Ok(found) => found.map(|(kind, _)| kind),
+        // Retain a control batch that cannot be parsed.
+        Err(_) => Some(ControlRecordType::Unknown(-1)),
+    };
+    txns.on_control_batch(batch.header(), kind)
+}
+
+/// Calls `visit` for each batch of a segment until it returns false.
+fn for_each_batch(
+    segment: &Segment,
+    throttle: &mut dyn FnMut(u64) -> bool,
+    visit: &mut dyn FnMut(Batch) -> Result<bool, CleanError>,
+) -> Result<(), CleanError> {
+    let file = segment.log.get().map_err(ReadError::Io)?;
+    let mut cursor = Cursor::new(file, segment.base_offset, 0, segment.size(), FULL_SCAN_WINDOW);
+    let to_clean_error = |error| match error {
+        ScanError::Io(error) => CleanError::Read(ReadError::Io(error)),
+        ScanError::Invalid { position, reason } => CleanError::Read(ReadError::Corrupt {
+            offset: segment.base_offset,
+            segment: segment.base_offset,
+            position,
+            reason,
+        }),
+    };
+    while let Some(found) = block_on(cursor.next()).map_err(to_clean_error)? {
+        if !throttle(found.len()) {
+            return Err(CleanError::Stopped);
+        }
+        let bytes = block_on(cursor.load(&found)).map_err(to_clean_error)?;
+        let batch = Batch::parse(bytes).map_err(|error| {
+            to_clean_error(ScanError::Invalid { position: found.position, reason: error.to_string() })
+        })?;
+        if !visit(batch)? {
+            break;
+        }
+    }
+    Ok(())
+}
+
+impl Cleaner<'_> {
+    /// Adds the keys of a segment to the offset map, starting at offset `from`. Returns false if the map is full.
+    pub(crate) fn map_segment(
+        &mut self,
+        segment: &Segment,
+        from: i64,
+        map: &mut OffsetMap,
+        txns: &mut Transactions,
+    ) -> Result<bool, CleanError> {
+        let mut full = false;
+        let limits = self.limits;
+        for_each_batch(segment, self.throttle, &mut |batch| {
+            let header = *batch.header();
+            let discard = is_discardable(txns, &batch);
+            if !header.is_control() && !discard {
+                // Map the batch as a whole, so that the map ends on a batch boundary. An unreadable batch contributes
+                // no keys.
+                for record in batch.records(limits).map_while(Result::ok).filter(|record| record.offset >= from) {
+                    if let Some(key) = &record.key
+                        && !map.put(key, record.offset)
+                    {
+                        full = true;
+                        return Ok(false);
+                    }
+                }
+            }
+            map.update_latest_offset(header.last_offset());
+            Ok(true)
+        })?;
+        Ok(!full)
+    }
+
+    /// Compacts a group of segments into one new segment. `end` is the group's end offset.
+    pub(crate) fn clean(
+        &mut self,
+        group: &[(Arc<Segment>, Vec<AbortedTxn>)],
+        end: i64,
+        map: &OffsetMap,
+        txns: &mut Transactions,
+        mut out: SegmentWriter,
+    ) -> Result<Arc<Segment>, CleanError> {
+        let file = out.segment.log.get_or_create().map_err(CleanError::Write)?;
+        file.truncate(0).map_err(CleanError::Write)?;
+        let mut sink = Sink { file, buffer: Vec::new(), at: 0 };
+        let limits = self.limits;
+        for (segment, aborted) in group {
+            txns.add_aborted(aborted.iter().copied());
+            self.stats.bytes_before += segment.size();
+            let mut stats = self.stats;
+            let rules = RetainRules {
+                now_ms: self.now_ms,
+                horizon_ms: self.now_ms.saturating_add(self.delete_retention_ms),
+                last_batches: &self.last_batches,
+                epoch_starts: &self.epoch_starts,
+                end,
+            };
+            for_each_batch(segment, self.throttle, &mut |batch| {
+                let discard = is_discardable(txns, &batch);
+                stats.records_before += u64::try_from(batch.header().record_count).unwrap_or(0);
+                if let Some(kept) = rules.filter(&batch, discard, map, limits)? {
+                    stats.records_after += u64::try_from(kept.header().record_count).unwrap_or(0);
+                    sink.write(&mut out, &kept).map_err(CleanError::Write)?;
+                }
+                Ok(true)
+            })?;
+            self.stats = stats;
+        }
+        sink.flush().map_err(CleanError::Write)?;
+        self.stats.bytes_after += out.size();
+        out.seal().map_err(CleanError::Write)?;
+        if group.iter().any(|(segment, _)| segment.has_txns()) {
+            // Write the transaction index even if it is empty, because it must replace the old one.
+            out.segment.add_aborted(&txns.take_retained()).map_err(CleanError::Write)?;
+        }
+        Ok(out.segment)
+    }
+}
+
+struct Sink {
+    file: Arc<dyn DiskFile>,
+    buffer: Vec<u8>,
+    at: u64,
+}
+
+impl Sink {
+    fn write(&mut self, out: &mut SegmentWriter, batch: &Batch) -> std::io::Result<()> {
+        batch.chunks().into_iter().for_each(|chunk| self.buffer.extend_from_slice(chunk));
+        let position = out.size();
+        out.record_written(position, batch.header())?;
+        if self.buffer.len() >= WRITE_BYTES { self.flush() } else { Ok(()) }
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        self.file.write_at(&[IoSlice::new(&self.buffer)], self.at)?;
+        self.at += self.buffer.len() as u64;
+        self.buffer.clear();
+        Ok(())
+    }
+}
+
+/// The rules that decide which batches and records are retained.
+struct RetainRules<'a> {
+    now_ms: i64,
+    horizon_ms: i64,
+    last_batches: &'a LastBatches,
+    epoch_starts: &'a [i64],
+    end: i64,
+}
+
+impl RetainRules<'_> {
+    /// Returns the retained part of a batch, or `None` if it is dropped. `discard` means that no transaction needs the
+    /// batch.
+    fn filter(
+        &self,
+        batch: &Batch,
+        discard: bool,
+        map: &OffsetMap,
+        limits: Limits,
+    ) -> Result<Option<Batch>, CleanError> {
+        let header = batch.header();
+        let horizon_passed = header.delete_horizon_ms().is_some_and(|horizon| horizon <= self.now_ms);
+        let discard_records = discard && (!header.is_control() || horizon_passed);
+        let starts_epoch = self.epoch_starts.binary_search(&header.base_offset).is_ok();
+        let must_retain = self.is_last_of_producer(header) || starts_epoch || header.next_offset() == self.end;
+        let records: Result<Vec<Record>, BatchError> = if discard_records {
+            Ok(Vec::new())
+        } else {
+            let should_retain = |record: &Record| header.is_control() || self.should_retain(record, header, map);
+            batch.records(limits).filter(|record| record.as_ref().map_or(true, should_retain)).collect()
+        };
+        let Ok(records) = records else {
+            // The keys of an unreadable batch are unknown, so retain it unchanged.
+            return Ok(Some(batch.clone()));
+        };
+        if records.is_empty() {
+            return Ok(must_retain.then(|| if header.record_count == 0 { batch.clone() } else { batch.emptied() }));
+        }
+        let tombstones = !header.is_control() && records.iter().any(|record| record.value.is_none());
+        let set_horizon = header.delete_horizon_ms().is_none() && (tombstones || (discard && header.is_control()));
+        let complete = usize::try_from(header.record_count) == Ok(records.len());
+        if complete && !set_horizon {
+            return Ok(Some(batch.clone()));
+        }
+        let Ok(mut options) = BatchOptions::like(header) else { return Ok(Some(batch.clone())) };
+        if set_horizon {
+            options.delete_horizon_ms = Some(self.horizon_ms);
+        }
+        rebuild(options, &records).map(Some)
+    }
+
+    fn is_last_of_producer(&self, header: &BatchHeader) -> bool {
+        if !header.has_producer_id() {
+            return false;
+        }
+        self.last_batches.get(&header.producer_id).is_some_and(|(last, epoch)| match last {
+            Some(offset) => header.last_offset() == *offset,
+            None => header.is_control() && header.producer_epoch == *epoch,
+        })
+    }
+
+    fn should_retain(&self, record: &Record, header: &BatchHeader, map: &OffsetMap) -> bool {
+        if map.latest().is_none_or(|latest| record.offset > latest) {
+            return true;
+        }
+        let Some(key) = &record.key else { return false };
+        let newest = map.get(key).is_none_or(|newest| record.offset >= newest);
+        let is_live = record.value.is_some() || header.delete_horizon_ms().is_none_or(|horizon| self.now_ms < horizon);
+        newest && is_live
+    }
+}
+
+/// Builds a batch from the retained records, preserving their offsets.
+fn rebuild(options: BatchOptions, records: &[Record]) -> Result<Batch, CleanError> {
+    let mut builder = BatchBuilder::new(options);
+    for record in records {
+        builder.push_at(
+            record.offset,
+            NewRecord {
+                timestamp: record.timestamp,
+                key: record.key.as_deref(),
+                value: record.value.as_deref(),
+                headers: &record.headers,
+            },
+        )?;
+    }
+    Ok(builder.build_batch()?)
+}

@@ -1,0 +1,220 @@
+//! Deletes from the start of a log: retention by time and size, DeleteRecords, and the delayed removal of files.
+
+use std::{collections::VecDeque, io, sync::Arc};
+
+use crate::config::LogConfig;
+use crate::error::LogError;
+use crate::io::block_on::block_on;
+use crate::io::is_out_of_descriptors;
+use crate::log::state::{DeletedSegment, State};
+use crate::log::{Log, Retained};
+use crate::segment::Segment;
+use crate::segment::reader::View;
+use crate::segment::writer::AppendSummary;
+
+/// A snapshot of the log state that retention needs.
+struct RetentionView {
+    config: Arc<LogConfig>,
+    /// All segments with their end offsets. The last one is active.
+    segments: Vec<(Arc<Segment>, i64)>,
+    start: i64,
+    end: i64,
+    size: u64,
+    /// The active segment.
+    active: View,
+    /// Offset of the newest durable producer snapshot.
+    snapshot: i64,
+}
+
+impl RetentionView {
+    /// Returns how many of the oldest segments can be deleted.
+    fn expired(&self, log: &Log, now_ms: i64, high_watermark: i64) -> Result<usize, LogError> {
+        let mut excess =
+            i64::try_from(self.size).unwrap_or(i64::MAX).saturating_sub(self.config.retention_bytes.max(0));
+        for (index, (segment, end)) in self.segments.iter().enumerate() {
+            let is_active = index + 1 == self.segments.len();
+            let size = i64::try_from(segment.size()).unwrap_or(i64::MAX);
+            if *end > high_watermark || (is_active && size == 0) {
+                return Ok(index);
+            }
+            let by_size = self.config.retention_bytes >= 0 && excess >= size;
+            let due = *end <= self.start
+                || (self.config.cleanup_policy.delete && (by_size || self.too_old(log, segment, is_active, now_ms)?));
+            if !due {
+                return Ok(index);
+            }
+            excess = excess.saturating_sub(size);
+        }
+        Ok(self.segments.len())
+    }
+
+    fn too_old(&self, log: &Log, segment: &Arc<Segment>, is_active: bool, now_ms: i64) -> Result<bool, LogError> {
+        if self.config.retention_ms < 0 {
+            return Ok(false);
+        }
+        let reader = log.reader(&self.config);
+        let view = if is_active { self.active.clone() } else { block_on(reader.view(segment))? };
+        Ok(block_on(reader.is_older(&view, now_ms.saturating_sub(self.config.retention_ms), now_ms))?)
+    }
+}
+
+impl Log {
+    /// Advances the log start offset, for DeleteRecords or to follow the leader, and returns the resulting value. The
+    /// next [`Self::retain`] deletes the segments below it. The change survives a restart only once the directory has
+    /// written its checkpoint.
+    pub fn advance_start_offset(&self, offset: i64, high_watermark: i64) -> Result<i64, LogError> {
+        let mut state = self.state.lock();
+        self.check_writable(&state)?;
+        let limit = high_watermark.min(state.end);
+        if offset > limit {
+            return Err(LogError::OutOfRange { offset, start: state.start, end: limit });
+        }
+        if offset > state.start {
+            state.start = offset;
+            state.first_dirty = state.first_dirty.max(offset);
+            self.publish(&state);
+        }
+        Ok(state.start)
+    }
+
+    /// Deletes segments past the retention time or size or below the log start, up to the high watermark. Segments
+    /// whose records carry no timestamps age from their last append. Blocks.
+    pub fn retain(&self, now_ms: i64, high_watermark: i64) -> Result<Retained, LogError> {
+        // This may scan segments, so it first runs without the structure lock. The second run reports any error.
+        if let Ok(0) = self.retention_view()?.expired(self, now_ms, high_watermark) {
+            return Ok(Retained::default());
+        }
+        if let Some(retained) = self.try_retain(now_ms, high_watermark, false)? {
+            return Ok(retained);
+        }
+        self.checkpoint(now_ms)?;
+        Ok(self.try_retain(now_ms, high_watermark, true)?.unwrap_or_default())
+    }
+
+    /// Deletes expired segments, or returns `None` if a checkpoint is needed first. Producer state must outlive the
+    /// records, so a durable snapshot has to cover the deleted segments. If `checkpointed` is set, segments that are
+    /// still not covered are kept.
+    fn try_retain(&self, now_ms: i64, high_watermark: i64, checkpointed: bool) -> Result<Option<Retained>, LogError> {
+        let _structure = self.structure.lock();
+        let retention_view = self.retention_view()?;
+        let mut count = retention_view.expired(self, now_ms, high_watermark)?;
+        let covered = retention_view.segments.iter().take_while(|(_, end)| *end <= retention_view.snapshot).count();
+        if count > covered {
+            if !checkpointed {
+                return Ok(None);
+            }
+            count = covered;
+        }
+        if count == retention_view.segments.len() && !self.roll_at(retention_view.end, now_ms)? {
+            count -= 1;
+        }
+        let mut retained = Retained::default();
+        for (segment, _) in retention_view.segments.iter().take(count) {
+            self.remove_oldest(segment, now_ms)?;
+            retained.segments += 1;
+            retained.bytes += segment.size();
+        }
+        Ok(Some(retained))
+    }
+
+    fn retention_view(&self) -> Result<RetentionView, LogError> {
+        let state = self.state.lock();
+        self.check_writable(&state)?;
+        let ends = state.segments().skip(1).map(|segment| segment.base_offset).chain(std::iter::once(state.end));
+        Ok(RetentionView {
+            config: state.config.clone(),
+            segments: state.segments().cloned().zip(ends).collect(),
+            start: state.start,
+            end: state.end,
+            size: state.size(),
+            active: state.writer_view(),
+            snapshot: state.durable_snapshot,
+        })
+    }
+
+    /// Rolls the active segment. Returns false, without rolling, if the log end offset is no longer `end`.
+    fn roll_at(&self, end: i64, now_ms: i64) -> Result<bool, LogError> {
+        let mut state = self.state.lock();
+        if state.end != end {
+            return Ok(false);
+        }
+        let empty = AppendSummary { base_offset: end, last_offset: end, max_timestamp: -1, bytes: 0 };
+        let rolled = self.roll(&mut state, &empty, now_ms);
+        rolled.map_err(|error| match error {
+            crate::error::AppendError::Io(error) => LogError::Io(error),
+            other => LogError::Io(io::Error::other(other)),
+        })?;
+        drop(state);
+        self.mark.mark();
+        Ok(true)
+    }
+
+    /// Removes the oldest segment from the log. Each removal is durable before the next, so that a crash leaves no gap.
+    fn remove_oldest(&self, segment: &Arc<Segment>, now_ms: i64) -> Result<(), LogError> {
+        let disk = self.resources.disk();
+        self.purge_pending_at(std::iter::once(segment.base_offset))?;
+        let renamed = segment.rename_deleted(&self.dir).and_then(|()| disk.sync_dir(&self.dir));
+        renamed.map_err(|error| match is_out_of_descriptors(&error) {
+            // The segment is renamed but still part of the log. The next run finishes the removal.
+            true => error,
+            false => self.poison("removing a segment", error),
+        })?;
+        let mut state = self.state.lock();
+        state.sealed.remove(&segment.base_offset);
+        state.uncheckpointed.retain(|other| !Arc::ptr_eq(other, segment));
+        let first = state.segments().next().map_or(state.end, |first| first.base_offset);
+        state.start = state.start.max(first);
+        state.first_dirty = state.first_dirty.max(state.start);
+        // Use the first segment's base offset, because a crash may reset the log start offset to it.
+        state.epochs.truncate_start(first);
+        self.schedule_deletion(&mut state, segment.clone(), now_ms);
+        self.drop_snapshots(&mut state);
+        self.publish(&state);
+        Ok(())
+    }
+
+    /// Schedules the already renamed files of a segment for removal after the delete delay.
+    pub(in crate::log) fn schedule_deletion(&self, state: &mut State, segment: Arc<Segment>, now_ms: i64) {
+        let due_ms = now_ms.saturating_add(state.config.file_delete_delay_ms);
+        state.pending_deletions.push_back(DeletedSegment { due_ms, segment });
+    }
+
+    /// Immediately removes the files pending deletion at these base offsets, because their names are about to be
+    /// reused.
+    pub(in crate::log) fn purge_pending_at(&self, base_offsets: impl Iterator<Item = i64>) -> io::Result<()> {
+        for base_offset in base_offsets {
+            let pending = std::mem::take(&mut self.state.lock().pending_deletions);
+            let (same, others): (VecDeque<_>, VecDeque<_>) =
+                pending.into_iter().partition(|pending| pending.segment.base_offset == base_offset);
+            self.state.lock().pending_deletions.extend(others);
+            for pending in same {
+                pending.segment.remove()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the files of segments deleted at least `file.delete.delay.ms` ago. Returns the number of files removed.
+    /// Blocks.
+    pub fn purge(&self, now_ms: i64) -> Result<usize, LogError> {
+        let due: VecDeque<DeletedSegment> = {
+            let mut state = self.state.lock();
+            let (due, waiting) =
+                std::mem::take(&mut state.pending_deletions).into_iter().partition(|pending| pending.due_ms <= now_ms);
+            state.pending_deletions = waiting;
+            due
+        };
+        let (mut removed, mut outcome) = (0, Ok(()));
+        for pending in due {
+            match pending.segment.remove() {
+                Ok(files) => removed += files,
+                Err(error) => {
+                    self.state.lock().pending_deletions.push_back(pending);
+                    outcome = Err(error);
+                }
+            }
+        }
+        outcome?;
+        Ok(removed)
+    }
+}

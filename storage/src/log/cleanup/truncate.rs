@@ -1,0 +1,287 @@
+//! Truncation, with which a follower or a Raft replica removes records that its leader does not have.
+//!
+//! A truncation is durable before the next append. Otherwise a crash could resurrect an old batch after the new ones,
+//! complete, with a valid CRC and a plausible offset.
+
+use std::{io, sync::Arc};
+
+use crate::cache::tail::Tail;
+use crate::error::{LogError, OpenError, ReadError};
+use crate::io::block_on::block_on;
+use crate::io::is_resource_exhausted;
+use crate::log::recovery::open::Loader;
+use crate::log::recovery::{Trust, replay};
+use crate::log::state::State;
+use crate::log::{Log, OpenOptions, files};
+use crate::producer::state::ProducerState;
+use crate::segment::Segment;
+use crate::segment::cursor::HEADER_WINDOW;
+use crate::segment::exposed::Truncation;
+use crate::segment::format::Suffix;
+use crate::segment::reader::{View, to_read_error};
+use crate::segment::writer::{IndexBuilder, SegmentWriter};
+
+/// The point at which a log is truncated.
+#[derive(Clone, Copy, Debug)]
+struct TruncationPoint {
+    /// Base offset of the segment.
+    segment: i64,
+    position: u64,
+    /// Everything at or after this offset is removed.
+    offset: i64,
+}
+
+impl Log {
+    /// Removes everything from `offset` on. The log then ends at `offset`, or at the start of the batch that contained
+    /// it. If that batch starts below the log start offset, the log becomes empty at its start offset. If `offset`
+    /// itself is below the log start offset, this acts like [`Self::truncate_fully_and_start_at`]. Durable on return.
+    /// Blocks.
+    pub fn truncate_to(&self, offset: i64) -> Result<(), LogError> {
+        let _structure = self.structure.lock();
+        let (start, end, recovery_point, segment, view) = {
+            let mut state = self.state.lock();
+            self.check_writable(&state)?;
+            self.write_all_staged(&mut state)?;
+            let segment = state.segment_at(offset);
+            let view = Arc::ptr_eq(&segment, &state.writer.segment).then(|| state.writer_view());
+            (state.start, state.end, state.recovery_point, segment, view)
+        };
+        if offset >= end {
+            return Ok(());
+        }
+        if offset < start {
+            return self.restart_at(offset);
+        }
+        // The batch that contains `offset` is removed whole, so the next append may start below `offset`.
+        let cut = self.truncation_point(&segment, view, offset)?;
+        if cut.offset < start {
+            return self.restart_at(start);
+        }
+        // Outside the state lock, because this may copy most of a segment.
+        let truncation = segment.prepare_truncation(self.resources.disk().as_ref(), cut.position);
+        let mut truncation = truncation
+            .map_err(|error| if is_resource_exhausted(&error) { error } else { self.poison("truncation", error) })?;
+        if cut.offset < recovery_point {
+            self.checkpoints.lower_recovery_point(&self.name, cut.offset)?;
+        }
+        self.truncate_epoch_file(cut.offset)?;
+        let mut state = self.state.lock();
+        self.write_all_staged(&mut state)?;
+        self.invalidate_journal_for_truncation(&mut state, true)?;
+        let cut = self.truncate_at(&mut state, cut, &mut truncation).and_then(|()| {
+            // If offsets have gaps, the previous batch may end even lower.
+            self.checkpoints.lower_recovery_point(&self.name, state.end)?;
+            if state.end < start { self.remove_all(&mut state, start) } else { Ok(()) }
+        });
+        self.publish(&state);
+        cut.map_err(|error| LogError::Io(self.poison("truncation", error)))
+    }
+
+    /// Removes all records and sets both the log start offset and the log end offset to `offset`. Blocks.
+    pub fn truncate_fully_and_start_at(&self, offset: i64) -> Result<(), LogError> {
+        let _structure = self.structure.lock();
+        self.check_writable(&self.state.lock())?;
+        self.restart_at(offset)
+    }
+
+    fn restart_at(&self, offset: i64) -> Result<(), LogError> {
+        self.checkpoints.lower_recovery_point(&self.name, offset)?;
+        let mut state = self.state.lock();
+        self.write_all_staged(&mut state)?;
+        self.invalidate_journal_for_truncation(&mut state, false)?;
+        let restarted = self.remove_all(&mut state, offset);
+        self.publish(&state);
+        restarted.map_err(|error| LogError::Io(self.poison("truncation", error)))
+    }
+
+    /// Invalidates the log's journal entries, first syncing its files if `keeps_data` is set. Nothing has been
+    /// truncated yet, so a full disk only fails the truncation, not the directory.
+    fn invalidate_journal_for_truncation(&self, state: &mut State, keeps_data: bool) -> Result<(), LogError> {
+        let ended = self.end_history(state)?;
+        let result = if keeps_data { self.detach_from_journal(&ended) } else { self.invalidate_journal(ended.next) };
+        result.map_err(|error| {
+            LogError::Io(if is_resource_exhausted(&error) { error } else { self.poison("truncation", error) })
+        })
+    }
+
+    /// Removes the epochs from offset `from` on from the leader epoch file. Recovery trusts the file, so it must never
+    /// list an epoch that is no longer in the log. A crash before the truncation itself is harmless: recovery finds the
+    /// epochs again in the batches past the recovery point.
+    fn truncate_epoch_file(&self, from: i64) -> Result<(), LogError> {
+        let mut epochs = {
+            let mut state = self.state.lock();
+            state.epochs_on_disk = None;
+            state.epochs.clone()
+        };
+        let epoch_count = epochs.entries().len();
+        epochs.truncate_end(from);
+        if epochs.entries().len() == epoch_count {
+            return Ok(());
+        }
+        let written = files::write_epochs(self.resources.disk().as_ref(), &self.dir, &epochs);
+        written.map_err(|error| {
+            LogError::Io(if is_resource_exhausted(&error) { error } else { self.poison("truncation", error) })
+        })
+    }
+
+    fn remove_all(&self, state: &mut State, offset: i64) -> io::Result<()> {
+        state.epochs.truncate_end(i64::MIN);
+        state.epochs_on_disk = None;
+        files::write_epochs(self.resources.disk().as_ref(), &self.dir, &state.epochs)?;
+        self.delete_segments_from(state, i64::MIN)?;
+        state.writer = self.new_segment(state, offset)?;
+        (state.start, state.first_dirty) = (offset, offset);
+        state.producers = ProducerState::default();
+        let dir = self.resources.disk();
+        files::remove_snapshots(dir.as_ref(), &self.dir, &mut state.snapshots, |_| true)?;
+        state.unsynced.clear();
+        self.finish_truncation(state, offset)
+    }
+
+    fn truncate_at(
+        &self,
+        state: &mut State,
+        point: TruncationPoint,
+        truncation: &mut Truncation<'_>,
+    ) -> io::Result<()> {
+        // Sync the data that is kept, so that only the truncation itself remains to be synced.
+        for unsynced in std::mem::take(&mut state.unsynced) {
+            unsynced.file.sync_now()?;
+        }
+        // Keep the first segment even if it becomes empty, because it marks the start of the log.
+        let first = state.segments().next().map_or(point.offset, |segment| segment.base_offset);
+        let delete_from = if first == point.offset { point.offset.saturating_add(1) } else { point.offset };
+        self.delete_segments_from(state, delete_from)?;
+        let last_kept = state.segments().filter(|segment| segment.base_offset < delete_from).last().cloned();
+        let (writer, end) = match last_kept {
+            Some(segment) if segment.base_offset == point.segment => {
+                truncation.detach_exposed_file()?;
+                self.truncate_segment(state, &segment, point.position)?
+            }
+            Some(segment) => self.truncate_segment(state, &segment, segment.size())?,
+            None => (self.new_segment(state, point.offset)?, point.offset),
+        };
+        state.sealed.remove(&writer.segment.base_offset);
+        state.writer = writer;
+        state.epochs.truncate_end(end);
+        let disk = self.resources.disk().as_ref();
+        files::remove_snapshots(disk, &self.dir, &mut state.snapshots, |snapshot| snapshot > end)?;
+        state.end = end;
+        let first = state.segments().next().map_or(end, |segment| segment.base_offset);
+        let (from, producers) = replay::load_snapshot(disk, &self.dir, state, first, end)?;
+        state.producers = producers;
+        replay::replay(&self.resources, state, from, end)?;
+        self.finish_truncation(state, end)
+    }
+
+    /// Returns the start of the batch that contains `offset`, or of the first batch after it.
+    fn truncation_point(
+        &self,
+        segment: &Arc<Segment>,
+        view: Option<View>,
+        offset: i64,
+    ) -> Result<TruncationPoint, LogError> {
+        let config = self.config();
+        let reader = self.reader(&config);
+        let found: Result<TruncationPoint, ReadError> = block_on(async {
+            let view = match view {
+                Some(view) => view,
+                None => reader.view(segment).await?,
+            };
+            let mut cursor = reader.seek(&view, offset, HEADER_WINDOW).await?;
+            loop {
+                let position = cursor.position();
+                let point = |offset| TruncationPoint { segment: segment.base_offset, position, offset };
+                match cursor.next().await {
+                    Ok(Some(found)) if found.header.last_offset() < offset => {}
+                    Ok(Some(found)) => return Ok(point(found.header.base_offset.min(offset))),
+                    Ok(None) => return Ok(point(offset)),
+                    Err(error) => return Err(to_read_error(segment, offset, error)),
+                }
+            }
+        });
+        Ok(found?)
+    }
+
+    /// Deletes the segments that start at or after `offset`, newest first so that a crash leaves no gap. Their files
+    /// are removed immediately, because truncated data must not be read.
+    fn delete_segments_from(&self, state: &mut State, offset: i64) -> io::Result<()> {
+        let segments: Vec<Arc<Segment>> = state.segments().cloned().collect();
+        let disk = self.resources.disk();
+        for segment in segments.iter().rev().filter(|segment| segment.base_offset >= offset) {
+            segment.rename_deleted(&self.dir)?;
+            disk.sync_dir(&self.dir)?;
+            segment.remove()?;
+            state.sealed.remove(&segment.base_offset);
+            state.uncheckpointed.retain(|other| !Arc::ptr_eq(other, segment));
+        }
+        Ok(())
+    }
+
+    /// Truncates a segment, which becomes the active segment.
+    fn truncate_segment(
+        &self,
+        state: &State,
+        segment: &Arc<Segment>,
+        position: u64,
+    ) -> io::Result<(SegmentWriter, i64)> {
+        let file = segment.log.get()?;
+        file.truncate(position)?;
+        segment.reserve(&state.config)?;
+        file.sync_now()?;
+        segment.close();
+        for slot in [&segment.log, &segment.offset_index, &segment.time_index, &segment.txn_index] {
+            slot.content_changed();
+        }
+        segment.set_summary(None);
+        *segment.unindexed.lock() = Default::default();
+        segment.set_size(position);
+        let options = OpenOptions {
+            dir: self.dir.clone(),
+            topic_id: None,
+            config: state.config.as_ref().clone(),
+            clean: true,
+            recovery_point: None,
+            log_start_offset: state.start,
+            first_dirty_offset: 0,
+        };
+        let loader = Loader { resources: &self.resources, options: &options, now_ms: state.writer.created_ms };
+        let trust = Trust { below: i64::MAX, truncate_from: i64::MAX };
+        let scanned = loader.scan(segment.clone(), trust, &mut state.epochs.clone());
+        let mut scanned = scanned.map_err(|error| match error {
+            OpenError::Io(error) => error,
+            other => io::Error::other(other),
+        })?;
+        scanned.writer.write_indexes()?;
+        segment.offset_index.get()?.sync_now()?;
+        segment.time_index.get()?.sync_now()?;
+        Ok((scanned.writer, scanned.end))
+    }
+
+    fn new_segment(&self, state: &State, base_offset: i64) -> io::Result<SegmentWriter> {
+        let segment = Segment::new(&self.resources.files, &self.dir, base_offset, 0, Suffix::None);
+        let file = segment.log.get_or_create()?;
+        file.truncate(0)?;
+        segment.reserve(&state.config)?;
+        file.sync_now()?;
+        let builder = IndexBuilder::new(base_offset, state.config.index_interval_bytes);
+        Ok(SegmentWriter::new(Arc::new(segment), builder, (0, 0), state.writer.created_ms))
+    }
+
+    /// Resets the state after a truncation: the log ends at `end` and is fully synced.
+    fn finish_truncation(&self, state: &mut State, end: i64) -> io::Result<()> {
+        self.resources.disk().sync_dir(&self.dir)?;
+        state.tail = Tail::default();
+        state.staging.clear();
+        state.changes += 1;
+        state.truncated_at = state.changes;
+        (state.end, state.written, state.durable, state.synced) = (end, end, end, end);
+        state.recovery_point = state.recovery_point.min(end);
+        if state.durable_snapshot > end {
+            state.durable_snapshot = -1;
+        }
+        state.first_dirty = state.first_dirty.min(end);
+        (state.unsynced_since_ms, state.flushing) = (None, false);
+        Ok(())
+    }
+}

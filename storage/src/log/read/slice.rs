@@ -1,0 +1,335 @@
+//! The result of a log read, either in memory or still on disk.
+
+use std::{
+    io,
+    sync::{Arc, atomic::Ordering},
+};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use crate::cache::ahead::NextRead;
+use crate::cache::direct_reads::MAX_READ_BYTES;
+use crate::error::ReadError;
+use crate::io::block_on::block_on;
+use crate::log::{FileRange, Log};
+use crate::segment::Segment;
+use crate::segment::locate::Located as Found;
+use crate::segment::reader::{Range, ReadBatches, Reader, View};
+
+/// Number of sequential readers per log whose positions are cached.
+const MAX_HINTS: usize = 16;
+
+/// A reader's next position: offset, content ID of the segment file, and byte position.
+type Hint = (i64, u64, u64);
+
+/// The next positions of sequential readers, and the index of the slot filled last.
+#[derive(Debug, Default)]
+pub(in crate::log) struct Hints {
+    entries: Mutex<(usize, [Option<Hint>; MAX_HINTS])>,
+}
+
+impl Hints {
+    fn find(&self, offset: i64, content_id: u64) -> Option<u64> {
+        let entries = self.entries.lock();
+        let found = entries.1.iter().flatten().find(|hint| (hint.0, hint.1) == (offset, content_id));
+        found.map(|hint| hint.2)
+    }
+
+    /// Stores the next position of the reader that was at offset `from`, replacing its previous hint.
+    fn remember(&self, from: i64, hint: Hint) {
+        let mut entries = self.entries.lock();
+        let (oldest, slots) = &mut *entries;
+        let slot = slots.iter().position(|slot| slot.is_some_and(|(offset, id, _)| (offset, id) == (from, hint.1)));
+        let slot = slot.unwrap_or_else(|| {
+            *oldest = (*oldest + 1) % MAX_HINTS;
+            *oldest
+        });
+        slots[slot] = Some(hint);
+    }
+}
+
+/// A segment as it was when a read was planned.
+#[derive(Debug)]
+pub(in crate::log) struct ReadTarget {
+    pub(in crate::log) segment: Arc<Segment>,
+    /// Set for the active segment.
+    pub(in crate::log) view: Option<View>,
+    /// All of the segment's batches are below this offset.
+    pub(in crate::log) end_offset: i64,
+}
+
+/// A planned segment read that has not run yet.
+#[derive(Debug)]
+pub(in crate::log) struct PendingRead {
+    pub(in crate::log) log: Arc<Log>,
+    pub(in crate::log) range: Range,
+    pub(in crate::log) target: ReadTarget,
+    /// The data is known to be uncached. The read waits for a permit, so that catch-up consumers do not fill the disk
+    /// queue.
+    pub(in crate::log) cold: bool,
+}
+
+/// The location of a slice's data.
+#[derive(Debug)]
+pub enum Located {
+    /// In memory, as the chunks that [`LogSlice::load`] would return.
+    Memory(Vec<Bytes>),
+    /// In a file range that was already in the page cache. As in Kafka, the broker does not validate these bytes; the
+    /// consumer verifies the CRCs.
+    Cached {
+        /// Whole batches.
+        range: FileRange,
+        /// All records of the range are below this offset.
+        end_offset: i64,
+    },
+    /// On disk, or cached only by this lookup. The caller must load the slice, which yields [`LogSlice::max_len`] bytes
+    /// unless the log changes meanwhile.
+    Cold(LogSlice),
+}
+
+#[derive(Debug)]
+enum Content {
+    Memory { chunks: Vec<Bytes>, len: usize },
+    Disk(Box<PendingRead>),
+}
+
+/// The result of a log read: whole batches, either in memory or still on disk.
+#[derive(Debug)]
+pub struct LogSlice {
+    content: Content,
+}
+
+impl LogSlice {
+    pub(in crate::log) fn memory(chunks: Vec<Bytes>, len: usize) -> LogSlice {
+        LogSlice { content: Content::Memory { chunks, len } }
+    }
+
+    pub(in crate::log) fn disk(pending: PendingRead) -> LogSlice {
+        LogSlice { content: Content::Disk(Box::new(pending)) }
+    }
+
+    /// Returns whether there is no data yet. A slice on disk is never considered empty, although it may load no bytes
+    /// if compaction has removed its records.
+    pub fn is_empty(&self) -> bool {
+        matches!(&self.content, Content::Memory { chunks, .. } if chunks.is_empty())
+    }
+
+    /// Returns the size in bytes. It is exact for a slice that is [`Self::in_memory`]. Otherwise it is an upper bound
+    /// for [`Self::load`], which only an oversized first batch can exceed.
+    pub fn max_len(&self) -> usize {
+        match &self.content {
+            Content::Memory { len, .. } => *len,
+            Content::Disk(pending) => {
+                let segment = usize::try_from(pending.target.segment.size()).unwrap_or(usize::MAX);
+                pending.range.max_bytes.min(segment)
+            }
+        }
+    }
+
+    /// Returns the data if it is available without disk I/O.
+    pub fn in_memory(&self) -> Option<&[Bytes]> {
+        match &self.content {
+            Content::Memory { chunks, .. } => Some(chunks),
+            Content::Disk(_) => None,
+        }
+    }
+
+    /// Locates the data without blocking. Data in the page cache is located without being read.
+    ///
+    /// # Errors
+    /// Returns an error if the log no longer contains the offset, or the data near either end of the range is corrupt.
+    pub async fn locate(self) -> Result<Located, ReadError> {
+        match self.content {
+            Content::Memory { chunks, .. } => Ok(Located::Memory(chunks)),
+            Content::Disk(pending) => pending.locate().await,
+        }
+    }
+
+    /// Loads the data without blocking, and verifies the CRC of every batch read from disk. Chunk boundaries are
+    /// arbitrary. Concatenated, the chunks are a sequence of whole batches, the first of which may start below the
+    /// requested offset.
+    pub async fn load(self) -> Result<Vec<Bytes>, ReadError> {
+        match self.content {
+            Content::Memory { chunks, .. } => Ok(chunks),
+            Content::Disk(pending) => pending.load().await,
+        }
+    }
+
+    /// Runs [`Self::load`] on a thread that may block.
+    ///
+    /// # Errors
+    /// Returns the same errors as `load`.
+    pub fn load_now(self) -> Result<Vec<Bytes>, ReadError> {
+        block_on(self.load())
+    }
+}
+
+impl PendingRead {
+    async fn load(mut self: Box<Self>) -> Result<Vec<Bytes>, ReadError> {
+        let log = self.log.clone();
+        let _permit = match self.cold {
+            true => log.resources.cold.acquire().await.ok(),
+            false => None,
+        };
+        let mut replanned = false;
+        loop {
+            match self.read().await {
+                Ok(read) if !read.exhausted => {
+                    let bytes = read.chunks.iter().map(|chunk| chunk.len() as u64).sum();
+                    log.resources.reads.loaded.fetch_add(bytes, Ordering::Relaxed);
+                    return Ok(read.chunks);
+                }
+                Ok(_) if !self.advance_segment() => return Ok(Vec::new()),
+                Ok(_) => {}
+                Err(error) => self.replan(error, &mut replanned)?,
+            }
+        }
+    }
+
+    async fn locate(mut self: Box<Self>) -> Result<Located, ReadError> {
+        let mut replanned = false;
+        // Skip the lookup for read-ahead data, since it would pull blocks into the page cache one by one.
+        if let Some(first) = self.first_read_ahead_len() {
+            self.range.max_bytes = self.range.max_bytes.clamp(first, MAX_READ_BYTES.max(first));
+            return Ok(self.cold());
+        }
+        loop {
+            let content_id = self.target.segment.log.content_id();
+            match self.find_extent().await {
+                Ok(Found::Extent(extent)) => {
+                    let range = FileRange::new(self.target.segment.log.get()?, extent.start, extent.end - extent.start);
+                    let cold =
+                        extent.cold || self.log.resources.ahead.has(content_id, extent.start) || !range.is_cached();
+                    if cold || !self.target.segment.expose(content_id, extent.end) {
+                        // Limit the read to a size for which memory can be reserved.
+                        let max_len = MAX_READ_BYTES.max(usize::try_from(extent.first_batch_len).unwrap_or(usize::MAX));
+                        self.range.max_bytes = usize::try_from(range.len()).unwrap_or(usize::MAX).min(max_len);
+                        self.remember(self.range.offset, extent.start);
+                        return Ok(self.cold());
+                    }
+                    self.log.resources.reads.cached.fetch_add(range.len(), Ordering::Relaxed);
+                    self.remember(extent.next_offset, extent.end);
+                    return Ok(Located::Cached { range, end_offset: extent.next_offset });
+                }
+                Ok(Found::Nothing) => return Ok(Located::Memory(Vec::new())),
+                Ok(Found::Exhausted) if !self.advance_segment() => return Ok(Located::Memory(Vec::new())),
+                Ok(Found::Exhausted) => {}
+                Err(error) => self.replan(error, &mut replanned)?,
+            }
+        }
+    }
+
+    /// Returns the size of the range's first batch, if it has been read ahead and the size limit admits it.
+    fn first_read_ahead_len(&self) -> Option<usize> {
+        let content_id = self.target.segment.log.content_id();
+        let position = self.log.hints.find(self.range.offset, content_id)?;
+        let first = usize::try_from(self.log.resources.ahead.first_batch_len(content_id, position)?).ok()?;
+        (first <= self.range.max_bytes || self.range.min_one_batch).then_some(first)
+    }
+
+    fn cold(mut self: Box<Self>) -> Located {
+        self.cold = true;
+        Located::Cold(LogSlice { content: Content::Disk(self) })
+    }
+
+    /// Moves to the next segment. Returns false if there is none.
+    fn advance_segment(&mut self) -> bool {
+        let next = self.log.next_read_target(&self.target.segment, self.range.offset);
+        next.map(|target| self.target = target).is_some()
+    }
+
+    /// Replans the read, once, if it failed because the segment has been compacted or deleted and its files removed.
+    fn replan(&mut self, error: ReadError, replanned: &mut bool) -> Result<(), ReadError> {
+        match &error {
+            ReadError::Io(cause) if cause.kind() == io::ErrorKind::NotFound && !*replanned => {
+                *replanned = true;
+                *self = self.log.clone().plan_disk_read(self.range)?;
+                Ok(())
+            }
+            _ => Err(error),
+        }
+    }
+
+    async fn view(&self, reader: &Reader<'_>) -> Result<View, ReadError> {
+        match &self.target.view {
+            Some(view) => Ok(view.clone()),
+            None => reader.view(&self.target.segment).await,
+        }
+    }
+
+    /// Returns the cached position of the batch that contains the range's first offset, if any.
+    fn hint(&self, view: &View) -> Option<u64> {
+        let hint = self.log.hints.find(self.range.offset, self.target.segment.log.content_id());
+        hint.filter(|position| *position <= view.end)
+    }
+
+    fn remember(&self, next_offset: i64, position: u64) {
+        let content_id = self.target.segment.log.content_id();
+        self.log.hints.remember(self.range.offset, (next_offset, content_id, position));
+    }
+
+    async fn find_extent(&self) -> Result<Found, ReadError> {
+        let config = self.log.config();
+        let reader = self.log.reader(&config);
+        let view = self.view(&reader).await?;
+        let hint = self.hint(&view);
+        // These small reads would trigger megabytes of kernel read-ahead, which would delay writes.
+        self.target.segment.log.get()?.no_read_ahead();
+        match reader.locate(&view, self.range, self.target.end_offset, hint).await {
+            Err(ReadError::Corrupt { .. }) if hint.is_some() => {
+                reader.locate(&view, self.range, self.target.end_offset, None).await
+            }
+            other => other,
+        }
+    }
+
+    async fn read(&self) -> Result<ReadBatches, ReadError> {
+        let config = self.log.config();
+        let reader = self.log.reader(&config);
+        let view = self.view(&reader).await?;
+        let hint = self.hint(&view);
+        let content_id = self.target.segment.log.content_id();
+        let ahead = &self.log.resources.ahead;
+        let file = self.target.segment.log.get()?;
+        let passed = &self.target.segment.direct_read_end;
+        let (end, max_bytes) = (view.end, self.range.max_bytes);
+        let next = |position, first| NextRead {
+            file: file.clone(),
+            content_id,
+            position,
+            first_batch_len: first,
+            end,
+            max_bytes,
+            direct_read_end: passed,
+        };
+        let (mut range, mut prepared) = (self.range, None);
+        if let Some(position) = hint {
+            let bytes = match ahead.take(content_id, position).or_else(|| ahead.read(&next(position, None))) {
+                Some(prefetch) => {
+                    // Anything beyond the read-ahead buffer would need a separate disk read.
+                    range.max_bytes = range.max_bytes.min(prefetch.len);
+                    // If the read-ahead failed, the read below hits the same error.
+                    prefetch.bytes.await.unwrap_or_default()
+                }
+                None => Bytes::new(),
+            };
+            prepared = Some((position, bytes));
+        }
+        let read = match reader.read(&view, range, prepared).await {
+            Err(ReadError::Corrupt { .. }) if hint.is_some() => reader.read(&view, self.range, None).await?,
+            // The batch is larger than the read-ahead buffer.
+            Ok(read) if read.next.is_none() && !read.exhausted && range.max_bytes < self.range.max_bytes => {
+                reader.read(&view, self.range, None).await?
+            }
+            other => other?,
+        };
+        if let Some((offset, position)) = read.next {
+            self.remember(offset, position);
+            if hint.is_some() {
+                ahead.start(&next(position, read.next_len));
+            }
+        }
+        Ok(read)
+    }
+}

@@ -1,0 +1,244 @@
+//! Opens a log: lists its files, completes operations that a crash interrupted, and builds the in-memory state.
+//!
+//! First, leftover files are removed and pending compaction swaps are completed. Then the segments are recovered
+//! ([`crate::log::recovery`]), and finally leader epochs and producer state are derived from them ([`super::replay`]). Every
+//! step can be interrupted and repeated.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    io,
+    path::Path,
+    sync::Arc,
+};
+
+use super::loss::Loss;
+use super::{Recovered, loss, recycled, replay};
+use crate::cache::tail::Tail;
+use crate::error::OpenError;
+use crate::io::block_on::block_on;
+use crate::io::{Disk, DiskFile, OpenMode};
+use crate::log::LogResources;
+use crate::log::state::State;
+use crate::log::{OpenOptions, files, recovery};
+use crate::segment::Segment;
+use crate::segment::cursor::{Cursor, HEADER_WINDOW};
+use crate::segment::format::{FileKind, FileName, Suffix};
+
+/// The live files in a log's directory.
+#[derive(Debug, Default)]
+pub(in crate::log) struct Inventory {
+    /// Lengths of the `.log` files by base offset.
+    pub(in crate::log) segments: BTreeMap<i64, u64>,
+    /// Base offsets of transaction indexes.
+    pub(in crate::log) txns: BTreeSet<i64>,
+    /// Offsets of producer snapshots.
+    pub(in crate::log) snapshots: BTreeSet<i64>,
+    /// A loss that an earlier startup recorded and that has not been reported yet.
+    pub(in crate::log) loss: Option<Loss>,
+}
+
+/// The parsed listing of a log's directory.
+#[derive(Debug, Default)]
+struct Listing {
+    /// Files of the log, with their lengths.
+    files: Vec<(FileName, u64)>,
+    /// The directory contains a loss marker.
+    has_loss: bool,
+}
+
+/// Files that must be synced before the log is exposed.
+pub(crate) type Unsynced = Vec<Arc<dyn DiskFile>>;
+
+/// Facts about a log that the caller has already established since startup.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct OpenHints {
+    /// `partition.metadata` holds the expected topic ID.
+    pub(crate) topic_id: bool,
+    /// Base offsets of segments whose `.log` file was synced.
+    pub(crate) synced: BTreeSet<i64>,
+}
+
+/// A log being opened.
+#[derive(Debug)]
+pub(in crate::log) struct Loader<'a> {
+    pub(in crate::log) resources: &'a Arc<LogResources>,
+    pub(in crate::log) options: &'a OpenOptions,
+    pub(in crate::log) now_ms: i64,
+}
+
+impl Loader<'_> {
+    pub(in crate::log) fn disk(&self) -> &dyn Disk {
+        self.resources.disk().as_ref()
+    }
+
+    pub(in crate::log) fn dir(&self) -> &Path {
+        &self.options.dir
+    }
+
+    /// Creates the handle for a segment of this log.
+    pub(in crate::log) fn segment(&self, inventory: &Inventory, base_offset: i64, len: u64) -> Arc<Segment> {
+        let segment = Segment::new(&self.resources.files, self.dir(), base_offset, len, Suffix::None);
+        if inventory.txns.contains(&base_offset) {
+            segment.set_has_txns();
+        }
+        Arc::new(segment)
+    }
+
+    /// Lists the log's files. Returns `None` if the directory does not exist.
+    fn names(&self) -> Result<Option<Listing>, OpenError> {
+        let entries = match self.disk().list(self.dir()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            entries => entries?,
+        };
+        let has_loss = entries.iter().any(|entry| entry.name == loss::FILE_NAME);
+        let files = entries.into_iter().filter(|entry| !entry.is_dir);
+        let files = files.filter_map(|entry| Some((FileName::parse(&entry.name)?, entry.len))).collect();
+        Ok(Some(Listing { files, has_loss }))
+    }
+
+    /// Creates the directory if it is missing, verifies or writes its topic ID, and returns its listing.
+    fn ensure_dir(&self, hints: &OpenHints) -> Result<Listing, OpenError> {
+        let names = self.names()?;
+        if names.is_none() {
+            self.disk().create_dir_all(self.dir())?;
+            if let Some(parent) = self.dir().parent() {
+                self.disk().sync_dir(parent)?;
+            }
+        }
+        if let Some(topic_id) = self.options.topic_id.filter(|_| !hints.topic_id) {
+            files::check_metadata(self.disk(), self.dir(), topic_id)?;
+        }
+        Ok(names.unwrap_or_default())
+    }
+
+    /// Removes leftover files, completes pending compaction swaps, and returns the live files.
+    fn inventory(&self, Listing { files: mut names, has_loss }: Listing) -> Result<Inventory, OpenError> {
+        let found = names.len();
+        let leftover = |name: &FileName| matches!(name.suffix, Suffix::Deleted | Suffix::Cleaned | Suffix::Tmp);
+        for (name, _) in names.iter().filter(|(name, _)| leftover(name)) {
+            self.remove(*name)?;
+        }
+        names.retain(|(name, _)| !leftover(name));
+        let swaps: Vec<FileName> =
+            names.iter().map(|(name, _)| *name).filter(|name| name.suffix == Suffix::Swap).collect();
+        let complete: BTreeSet<i64> =
+            swaps.iter().filter(|name| name.kind == FileKind::Log).map(|name| name.base_offset).collect();
+        // A `.swap` index is useless without its `.log` file.
+        for name in swaps.into_iter().filter(|name| !complete.contains(&name.base_offset)) {
+            self.remove(name)?;
+            names.retain(|(other, _)| *other != name);
+        }
+        let mut changed = names.len() != found;
+        for base_offset in complete {
+            self.complete_swap(base_offset)?;
+            names = self.names()?.unwrap_or_default().files;
+        }
+        for base_offset in recycled_segments(&names) {
+            recycled::recover(self.disk(), self.dir(), base_offset, self.options.recovery_point.unwrap_or(0))?;
+            (names, changed) = (self.names()?.unwrap_or_default().files, true);
+        }
+        let mut inventory = Inventory::default();
+        if has_loss {
+            inventory.loss = loss::read(self.disk(), self.dir())?;
+        }
+        for (name, len) in names.iter().filter(|(name, _)| name.suffix == Suffix::None) {
+            match name.kind {
+                FileKind::Log => drop(inventory.segments.insert(name.base_offset, *len)),
+                FileKind::TxnIndex => drop(inventory.txns.insert(name.base_offset)),
+                FileKind::Snapshot => drop(inventory.snapshots.insert(name.base_offset)),
+                FileKind::OffsetIndex | FileKind::TimeIndex | FileKind::BatchManifest => {}
+            }
+        }
+        for (name, _) in names {
+            let index = matches!(name.kind, FileKind::OffsetIndex | FileKind::TimeIndex | FileKind::TxnIndex);
+            let is_orphan = index && !inventory.segments.contains_key(&name.base_offset);
+            changed |= (is_orphan || name.kind == FileKind::BatchManifest) && self.remove(name)?;
+        }
+        if changed {
+            self.disk().sync_dir(self.dir())?;
+        }
+        Ok(inventory)
+    }
+
+    fn remove(&self, name: FileName) -> Result<bool, OpenError> {
+        self.disk().remove_file(&self.dir().join(name.to_string()))?;
+        Ok(true)
+    }
+
+    /// Completes a swap that was interrupted after compaction had written its result. The result replaces all segments
+    /// between its first and last offset.
+    fn complete_swap(&self, base_offset: i64) -> Result<(), OpenError> {
+        let swap = |kind| FileName { base_offset, kind, suffix: Suffix::Swap };
+        let file = self.disk().open(&self.dir().join(swap(FileKind::Log).to_string()), OpenMode::Read)?;
+        let mut cursor = Cursor::new(file.clone(), base_offset, 0, file.len()?, HEADER_WINDOW);
+        while let Ok(Some(_)) = block_on(cursor.next()) {}
+        for entry in self.disk().list(self.dir())? {
+            let Some(name) = FileName::parse(&entry.name).filter(|name| name.suffix == Suffix::None) else { continue };
+            let replaced = name.base_offset > base_offset && name.base_offset < cursor.floor();
+            if replaced && name.kind != FileKind::Snapshot {
+                self.remove(name)?;
+            }
+        }
+        self.disk().sync_dir(self.dir())?;
+        let segment = Segment::new(&self.resources.files, self.dir(), base_offset, 0, Suffix::Swap);
+        Ok(segment.rename_durably(self.disk(), self.dir(), Suffix::None)?)
+    }
+}
+
+/// Returns the base offsets of the segments in recycled files.
+fn recycled_segments(names: &[(FileName, u64)]) -> Vec<i64> {
+    let recycled = names.iter().filter(|(name, _)| name.suffix == Suffix::Recycled && name.kind == FileKind::Log);
+    recycled.map(|(name, _)| name.base_offset).collect()
+}
+
+/// Loads a log. Returns its initial state, the files to sync before exposing it, and any detected loss.
+pub(in crate::log) fn load(
+    resources: &Arc<LogResources>,
+    options: OpenOptions,
+    hints: &OpenHints,
+    now_ms: i64,
+) -> Result<(State, Unsynced, Option<Loss>), OpenError> {
+    let loader = Loader { resources, options: &options, now_ms };
+    let names = loader.ensure_dir(hints)?;
+    let mut inventory = loader.inventory(names)?;
+    let recovered = recovery::recover(&loader, &mut inventory, hints)?;
+    let Recovered { sealed, writer, end, syncs, loss, .. } = recovered;
+    let first = sealed.keys().next().copied().unwrap_or(writer.segment.base_offset);
+    let mut state = State {
+        config: Arc::new(options.config.clone()),
+        sealed,
+        writer,
+        start: options.log_start_offset.max(first),
+        end,
+        written: end,
+        staging: Default::default(),
+        durable: end,
+        synced: end,
+        recovery_point: if options.clean { end } else { options.recovery_point.unwrap_or(0).clamp(0, end) },
+        epochs: recovered.epochs,
+        epochs_on_disk: None,
+        producers: Default::default(),
+        snapshots: std::mem::take(&mut inventory.snapshots),
+        durable_snapshot: -1,
+        tail: Tail::default(),
+        changes: 1,
+        truncated_at: 0,
+        unsynced: Vec::new(),
+        needs_startup_sync: syncs.needs_startup_sync,
+        history: 0,
+        unsynced_since_ms: None,
+        flushing: false,
+        notify_pending: false,
+        sync_requested: false,
+        uncheckpointed: recovered.uncheckpointed,
+        uncheckpointed_bytes: recovered.uncheckpointed_bytes,
+        last_checkpoint_ms: now_ms,
+        pending_deletions: VecDeque::new(),
+        first_dirty: options.first_dirty_offset.min(end),
+        uncleanable: None,
+        closed: false,
+    };
+    replay::rebuild_producers(&loader, &mut state)?;
+    state.epochs.truncate_start(first);
+    Ok((state, syncs.files, loss))
+}

@@ -1,0 +1,97 @@
+//! Resources shared by the logs of one directory.
+
+use std::sync::{
+    Arc, Weak,
+    atomic::{AtomicBool, Ordering},
+};
+
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+
+use crate::cache::ahead::ReadAhead;
+use crate::cache::blocks::BlockCache;
+use crate::cache::files::FileCache;
+use crate::cache::reads::{ReadCounters, ReadCounts};
+use crate::cache::tail::TailBudget;
+use crate::{config::CacheLimits, io::Disk, log::Log};
+
+/// The maximum number of concurrent cold reads, excluding read-ahead. Enough to keep the disk busy without delaying
+/// writes for long.
+const MAX_COLD_READS: usize = 2;
+
+/// The disk and bounded caches shared by the logs of one directory.
+#[derive(Debug)]
+pub struct LogResources {
+    pub(crate) files: Arc<FileCache>,
+    pub(crate) blocks: BlockCache,
+    pub(crate) tails: TailBudget,
+    pub(crate) ahead: ReadAhead,
+    pub(crate) cold: Semaphore,
+    pub(crate) reads: ReadCounters,
+    /// Held during a checkpoint's page cache writeback. Concurrent writebacks would queue enough I/O to stall appends.
+    pub(crate) writeback_lock: Mutex<()>,
+    /// Set once the disk has rejected direct I/O for segments.
+    direct_io_unsupported: AtomicBool,
+    logs: Mutex<Vec<Weak<Log>>>,
+}
+
+impl LogResources {
+    /// Creates the caches for one disk, with the given limits.
+    pub fn new(disk: Arc<dyn Disk>, limits: CacheLimits) -> Arc<LogResources> {
+        Arc::new(LogResources {
+            files: FileCache::new(disk, limits.open_files),
+            blocks: BlockCache::new(limits.index_bytes),
+            tails: TailBudget::new(limits.tail_bytes),
+            ahead: ReadAhead::default(),
+            cold: Semaphore::new(MAX_COLD_READS),
+            reads: ReadCounters::default(),
+            writeback_lock: Mutex::default(),
+            direct_io_unsupported: AtomicBool::new(false),
+            logs: Mutex::default(),
+        })
+    }
+
+    /// Returns the disk.
+    pub fn disk(&self) -> &Arc<dyn Disk> {
+        self.files.disk()
+    }
+
+    /// Returns the bytes read so far, by source.
+    pub fn read_counts(&self) -> ReadCounts {
+        self.reads.counts()
+    }
+
+    /// Returns 0, because segment files are never reused. Kept for existing callers.
+    #[doc(hidden)]
+    pub fn segments_recycled(&self) -> u64 {
+        0
+    }
+
+    /// Returns whether segments can be written with direct I/O, as far as is known.
+    pub(crate) fn has_direct_writes(&self) -> bool {
+        !self.direct_io_unsupported.load(Ordering::Relaxed)
+    }
+
+    /// Disables direct I/O for segment writes.
+    pub(crate) fn disable_direct_writes(&self) {
+        self.direct_io_unsupported.store(true, Ordering::Relaxed);
+    }
+
+    /// Registers a log whose tail cache counts against the shared budget.
+    pub(crate) fn register(&self, log: Weak<Log>) {
+        let mut logs = self.logs.lock();
+        if logs.len() == logs.capacity() {
+            // Prune only when the vector is full, because startup registers thousands of logs.
+            logs.retain(|log| log.strong_count() > 0);
+        }
+        logs.push(log);
+    }
+
+    /// Trims the tail caches of idle logs to the shared budget. Skips busy logs, which trim their own.
+    pub(crate) fn sweep_tails(&self) {
+        let Some(logs) = self.logs.try_lock() else { return };
+        for log in logs.iter().filter_map(Weak::upgrade) {
+            log.trim_tail();
+        }
+    }
+}

@@ -1,0 +1,299 @@
+//! Staged appends: buffered in memory, made durable by the journal, and written to their segment by group commit once
+//! enough have accumulated.
+//!
+//! A page cache page costs more than copying its bytes: it must be allocated, filled, written back and reclaimed. An
+//! append therefore goes into a journal frame, which makes it durable, and stays in the log's *runs* (`run.rs`), which
+//! hold the buffers that producers sent. Once a megabyte has accumulated or the journal needs the space, the runs are
+//! written to the segment with direct I/O (`flight.rs`). Short runs go through the page cache, because they do not
+//! justify a disk write of their own.
+//!
+//! Staged batches have offsets and index entries but are not in a segment file;
+//! [`State::written`](crate::log::state::State::written) is the offset at which the files end. A run may be acknowledged
+//! once all of it is in the journal. Readers get staged batches from the tail cache, which pins them. Batches are
+//! written in log order, so while anything is staged, all later appends are staged too.
+
+use std::{io, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use goatq_protocol::record::Batch;
+use parking_lot::MutexGuard;
+
+use super::flight::{DirectTarget, InFlightWrite};
+use super::run::{Run, StagedBytes};
+use crate::commit::group_commit::WriteScope;
+use crate::commit::journal::StagedWrite;
+use crate::io::{DirectMode, is_resource_exhausted};
+use crate::log::Log;
+use crate::log::state::State;
+use crate::segment::Segment;
+
+/// A write that takes longer than this is considered hung.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long a checkpoint waits for an in-flight write.
+const CHECKPOINT_WAIT_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// A new run starts at this size, because frames are limited in size.
+const MAX_RUN_BYTES: u64 = 1 << 20;
+
+/// The data that a log has accepted but not yet written to its segments.
+#[derive(Debug, Default)]
+pub(in crate::log) struct Staging {
+    runs: Vec<Run>,
+    pub(in crate::log) current_write: Option<InFlightWrite>,
+    /// The last write failed for lack of disk space or file descriptors.
+    pub(in crate::log) out_of_space: bool,
+    /// The target of the last direct write.
+    pub(in crate::log) target: Option<DirectTarget>,
+    /// Wall-clock time of the last staged append.
+    pub(in crate::log) last_append_ms: i64,
+    /// Start offset of the oldest run at the last call of [`Staging::is_old`].
+    last_seen_oldest: Option<i64>,
+    /// The log end offset at the last call of [`Staging::is_quiescent`].
+    last_seen_end: i64,
+}
+
+impl Staging {
+    fn all(&self) -> impl Iterator<Item = &Run> {
+        self.current_write.iter().flat_map(InFlightWrite::runs).chain(&self.runs)
+    }
+
+    /// Returns whether everything has been written.
+    pub(in crate::log) fn is_idle(&self) -> bool {
+        self.runs.is_empty() && self.current_write.is_none()
+    }
+
+    /// Returns whether a group commit write is in flight.
+    pub(in crate::log) fn in_flight(&self) -> bool {
+        self.current_write.is_some()
+    }
+
+    /// Returns whether staged data is waiting for disk space. The log accepts no appends meanwhile.
+    pub(in crate::log) fn is_out_of_space(&self) -> bool {
+        self.out_of_space
+    }
+
+    /// Returns the number of staged bytes.
+    pub(in crate::log) fn bytes(&self) -> u64 {
+        self.all().map(|run| run.len).sum()
+    }
+
+    /// Returns the number of bytes that are only in the journal and are not being written.
+    pub(in crate::log) fn journaled_bytes(&self) -> u64 {
+        self.runs.iter().take_while(|run| run.journaled).map(|run| run.len).sum()
+    }
+
+    /// Returns the start offset of the first run that is neither in a file nor in the journal.
+    pub(in crate::log) fn first_unjournaled(&self) -> Option<i64> {
+        self.all().find(|run| !run.journaled).map(|run| run.from)
+    }
+
+    /// Returns the start offset of the first in-flight run that is not in the journal.
+    pub(in crate::log) fn first_unjournaled_in_flight(&self) -> Option<i64> {
+        self.current_write.iter().flat_map(InFlightWrite::runs).find(|run| !run.journaled).map(|run| run.from)
+    }
+
+    /// Returns whether a segment has staged data.
+    pub(in crate::log) fn has_data_for(&self, segment: &Arc<Segment>) -> bool {
+        self.all().any(|run| Arc::ptr_eq(&run.segment, segment))
+    }
+
+    /// Returns whether the oldest run was already staged at the previous call.
+    pub(in crate::log) fn is_old(&mut self) -> bool {
+        let oldest = self.all().next().map(|run| run.from);
+        if oldest.is_none() {
+            self.target = None;
+        }
+        oldest.is_some() && std::mem::replace(&mut self.last_seen_oldest, oldest) == oldest
+    }
+
+    /// Returns whether nothing is staged and the log end offset, `end`, is unchanged since the previous call.
+    pub(in crate::log) fn is_quiescent(&mut self, end: i64) -> bool {
+        std::mem::replace(&mut self.last_seen_end, end) == end && self.is_idle()
+    }
+
+    /// Discards all staged data, when the log is truncated or abandoned.
+    pub(in crate::log) fn clear(&mut self) {
+        *self = Staging::default();
+    }
+
+    /// Returns the runs to offer to the journal: all that are neither journaled nor in flight.
+    pub(in crate::log) fn offer(&mut self, name: &Arc<str>, history: u64) -> Vec<StagedWrite> {
+        let unjournaled = self.runs.iter_mut().filter(|run| !run.journaled);
+        let offers = unjournaled.map(|run| {
+            run.offered = true;
+            StagedWrite {
+                name: name.clone(),
+                history,
+                segment: run.segment.base_offset,
+                position: run.position,
+                data: run.chunks.clone(),
+                file: run.file.clone(),
+            }
+        });
+        offers.collect()
+    }
+
+    /// Marks the offered runs below offset `end` as journaled.
+    pub(in crate::log) fn mark_journaled(&mut self, end: i64) {
+        let writing = self.current_write.iter_mut().flat_map(InFlightWrite::runs_mut);
+        let offered = writing.chain(&mut self.runs).filter(|run| run.offered && run.from < end);
+        offered.for_each(|run| run.journaled = true);
+    }
+
+    /// Requeues the in-flight runs so that they are written again.
+    pub(in crate::log) fn requeue(&mut self) {
+        let Some(current_write) = self.current_write.take() else { return };
+        let later = std::mem::take(&mut self.runs);
+        self.runs = current_write.into_runs().chain(later).collect();
+    }
+
+    /// Takes the runs to write, given the log end offset `end`. Also returns the offset at which the remaining runs
+    /// start.
+    pub(in crate::log) fn take(&mut self, scope: WriteScope, end: i64) -> (Vec<Run>, i64) {
+        let count = match scope {
+            WriteScope::All => self.runs.len(),
+            WriteScope::Journaled => self.runs.iter().take_while(|run| run.journaled || run.partly_journaled).count(),
+        };
+        let later = self.runs.split_off(count);
+        let end = later.first().map_or(end, |run| run.from);
+        (std::mem::replace(&mut self.runs, later), end)
+    }
+
+    /// Returns the bytes that precede a run in its first block; see [`DirectTarget::partial_block_before`].
+    pub(in crate::log) fn partial_block_before(&self, run: &Run) -> Option<Bytes> {
+        self.target.as_ref()?.partial_block_before(run)
+    }
+}
+
+impl Log {
+    /// Returns whether an append should be staged.
+    pub(in crate::log) fn should_stage(&self, state: &mut State, bytes: u64) -> bool {
+        if !state.staging.is_idle() {
+            // Bound memory use: at the limit, write out the staged data. If a write is in flight, it will free memory
+            // soon.
+            return !self.mark.at_soft_staging_limit() || !matches!(self.try_write_staged(state), Ok(true));
+        }
+        state.waits_for_syncs() && !self.mark.at_soft_staging_limit() && self.mark.should_stage(bytes)
+    }
+
+    /// Stages batches at the end of the active segment. `encoded` holds their bytes.
+    pub(in crate::log) fn stage(
+        &self,
+        state: &mut State,
+        batches: &[Batch],
+        encoded: &[[Bytes; 2]],
+        now_ms: i64,
+    ) -> io::Result<()> {
+        let segment = state.writer.segment.clone();
+        let (position, from) = (state.writer.size(), state.end);
+        let len = batches.iter().map(|batch| batch.size() as u64).sum();
+        let staging = &mut state.staging;
+        staging.last_append_ms = now_ms;
+        let can_extend = staging.runs.last().is_some_and(|run| {
+            !run.offered && run.len.saturating_add(len) <= MAX_RUN_BYTES && run.ends_at(&segment, position)
+        });
+        if !can_extend {
+            let file = segment.log.get()?;
+            let charge = StagedBytes::new(self.mark.staged().clone());
+            let (chunks, offered, journaled, partly_journaled) = (Vec::new(), false, false, false);
+            staging.runs.push(Run {
+                segment,
+                file,
+                position,
+                len: 0,
+                chunks,
+                from,
+                offered,
+                journaled,
+                partly_journaled,
+                charge,
+            });
+        }
+        if let Some(run) = staging.runs.last_mut() {
+            run.len += len;
+            run.chunks.extend(encoded.iter().flatten().filter(|chunk| !chunk.is_empty()).cloned());
+            run.charge.add(len);
+        }
+        state.changes += 1;
+        for batch in batches {
+            let position = state.writer.size();
+            match state.writer.record_staged(position, batch.header()) {
+                // If the disk is full, the index entries stay in memory until space is freed.
+                Err(error) if !is_resource_exhausted(&error) => return Err(self.poison("index write", error)),
+                _ => {}
+            }
+            state.uncheckpointed_bytes = state.uncheckpointed_bytes.saturating_add(batch.size() as u64);
+        }
+        Ok(())
+    }
+
+    /// Writes the staged data through the page cache, unless a group commit write is in flight. Returns whether
+    /// everything is written.
+    pub(in crate::log) fn try_write_staged(&self, state: &mut State) -> io::Result<bool> {
+        if state.staging.in_flight() {
+            return Ok(false);
+        }
+        if state.staging.runs.is_empty() {
+            return Ok(true);
+        }
+        let partial_block = |run| state.staging.partial_block_before(run).unwrap_or_default();
+        let result = state.staging.runs.iter().try_for_each(|run| run.write(&partial_block(run)));
+        result.map_err(|error| self.on_staged_write_error(state, error))?;
+        let runs = std::mem::take(&mut state.staging.runs);
+        let (before, end) = (state.durable, state.end);
+        self.mark_written(state, &runs, end, DirectMode::Plain)?;
+        if state.durable > before {
+            // Leave the notification to the next commit round, because the caller may hold locks that the listener
+            // takes.
+            state.notify_pending = true;
+            self.mark.mark();
+        }
+        Ok(true)
+    }
+
+    /// Writes out all staged data. Blocks while a group commit write is in flight.
+    pub(in crate::log) fn write_all_staged(&self, state: &mut MutexGuard<'_, State>) -> io::Result<()> {
+        if self.write_staged_within(state, WRITE_TIMEOUT)? {
+            return Ok(());
+        }
+        Err(io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for a segment write to complete"))
+    }
+
+    /// Writes out staged data with a short timeout, for a checkpoint, which can be retried. Returns whether everything
+    /// is written.
+    pub(in crate::log) fn write_staged_for_checkpoint(&self, state: &mut MutexGuard<'_, State>) -> io::Result<bool> {
+        self.write_staged_within(state, CHECKPOINT_WAIT_TIMEOUT)
+    }
+
+    fn write_staged_within(&self, state: &mut MutexGuard<'_, State>, timeout: Duration) -> io::Result<bool> {
+        while !self.try_write_staged(state)? {
+            if self.write_done.wait_for(state, timeout).timed_out() {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Waits until everything appended before this call is written, or the log is closed.
+    pub(in crate::log) async fn wait_until_written(&self) -> io::Result<()> {
+        let target = self.log_end_offset();
+        loop {
+            let write_done = self.write_done_async.notified();
+            let before = self.durable_end();
+            let (done, after) = {
+                let mut state = self.state.lock();
+                let done = state.closed || state.written >= target || self.try_write_staged(&mut state)?;
+                self.publish(&state);
+                (done, state.durable)
+            };
+            if after > before {
+                self.notify_durable();
+            }
+            if done {
+                return Ok(());
+            }
+            write_done.await;
+        }
+    }
+}

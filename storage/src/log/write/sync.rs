@@ -1,0 +1,144 @@
+//! The log's side of group commit.
+
+use std::{io, sync::Arc};
+
+use crate::commit::group_commit::{BlockWrite, SyncBatch, Syncable, WriteScope};
+use crate::io::{DirectMode, DiskFile};
+use crate::log::Log;
+use crate::log::recovery::checkpoint::trim;
+use crate::log::state::State;
+
+impl Syncable for Log {
+    fn begin_sync(&self) -> Option<SyncBatch> {
+        let (batch, notify_pending) = {
+            let mut state = self.state.lock();
+            let history = state.history;
+            let staged = state.staging.offer(&self.name, history);
+            self.publish(&state);
+            (state.sync_batch(staged), std::mem::take(&mut state.notify_pending))
+        };
+        if notify_pending {
+            self.notify_durable();
+        }
+        batch
+    }
+
+    fn begin_files(&self) -> Option<SyncBatch> {
+        self.state.lock().sync_batch(Vec::new())
+    }
+
+    fn complete_sync(&self, batch: &SyncBatch) {
+        let before = self.durable_end();
+        let after = {
+            let mut state = self.state.lock();
+            state.complete(batch);
+            self.publish(&state);
+            state.durable
+        };
+        if after > before {
+            self.notify_durable();
+        }
+    }
+
+    fn begin_write(&self, scope: WriteScope) -> io::Result<Option<Vec<BlockWrite>>> {
+        self.begin_staged_write(scope)
+    }
+
+    fn complete_write(&self, result: io::Result<DirectMode>) -> io::Result<()> {
+        self.end_staged_write(result)
+    }
+
+    fn journaled_bytes(&self) -> u64 {
+        self.state.lock().staging.journaled_bytes()
+    }
+
+    fn upkeep(&self) -> bool {
+        let (trimmed, has_old) = {
+            let mut state = self.state.lock();
+            let (end, at_ms) = (state.end, state.staging.last_append_ms);
+            let is_quiescent = state.staging.is_quiescent(end) && !state.closed;
+            let trimmed = is_quiescent && trim_and_reserve(&mut state, at_ms).unwrap_or_else(|error| {
+                // Trimming only matters to other programs that read the file. The next call retries.
+                tracing::debug!(log = %self.name, %error, "failed to trim padding from the active segment; retrying");
+                false
+            });
+            (trimmed, state.staging.is_old())
+        };
+        if trimmed {
+            self.flush();
+        }
+        has_old
+    }
+
+    fn poisoned(&self, reason: &str) {
+        let listener = self.listener.lock().clone();
+        listener.on_poisoned(reason);
+    }
+}
+
+/// Trims the padding and preallocates again, because truncating a file releases its preallocated space.
+fn trim_and_reserve(state: &mut State, now_ms: i64) -> io::Result<bool> {
+    let trimmed = trim(state, now_ms)?;
+    if trimmed {
+        state.writer.segment.reserve(&state.config)?;
+    }
+    Ok(trimmed)
+}
+
+/// A log history that has just ended; see [`Journal::invalidate`](crate::commit::journal::Journal).
+#[derive(Debug)]
+pub(in crate::log) struct EndedHistory {
+    /// Files to sync before the history is invalidated, if its data must be kept. Empty without a journal.
+    files: Vec<Arc<dyn DiskFile>>,
+    /// The number of the new history.
+    pub(in crate::log) next: u64,
+}
+
+impl Log {
+    /// Makes the segments independent of the journal, before any change other than an append. Syncs the data that is
+    /// durable only in the journal, then invalidates the ended history. Blocks.
+    pub(in crate::log) fn detach_from_journal(&self, ended: &EndedHistory) -> io::Result<()> {
+        ended.files.iter().try_for_each(|file| file.sync_now()).map_err(|error| self.on_sync_error(error))?;
+        self.invalidate_journal(ended.next)
+    }
+
+    /// Starts a new log history. Nothing may be staged, because data that is only in the journal would be invalidated
+    /// with the old history.
+    pub(in crate::log) fn end_history(&self, state: &mut State) -> io::Result<EndedHistory> {
+        if !state.staging.is_idle() {
+            return Err(io::Error::other("staged data must be written before its journal entries are invalidated"));
+        }
+        state.history = self.mark.begin_history();
+        let mut ended = EndedHistory { files: Vec::new(), next: state.history };
+        if self.mark.journal().is_some_and(|journal| journal.has_started()) {
+            let segments = state.uncheckpointed.iter().chain(std::iter::once(&state.writer.segment));
+            ended.files = segments.map(|segment| segment.log.get()).collect::<io::Result<_>>()?;
+        }
+        Ok(ended)
+    }
+
+    /// Durably invalidates this log's journal entries from before `history`.
+    pub(in crate::log) fn invalidate_journal(&self, history: u64) -> io::Result<()> {
+        self.mark.journal().map_or(Ok(()), |journal| journal.invalidate([&*self.name], history))
+    }
+
+    /// Notifies the listener of the current durable end.
+    pub(in crate::log) fn notify_durable(&self) {
+        let _in_order = self.notify_lock.lock();
+        let listener = self.listener.lock().clone();
+        listener.on_durable(self.durable_end());
+    }
+
+    /// Returns whether `flush.ms` requires a sync now, under page-cache durability. If so, call [`Self::flush`].
+    pub fn flush_needed(&self, now_ms: i64) -> bool {
+        let state = self.state.lock();
+        let since = state.unsynced_since_ms.map(|since| now_ms.saturating_sub(since));
+        since.is_some_and(|waited| waited >= state.config.flush_ms)
+    }
+
+    /// Requests that group commit sync all unsynced data.
+    pub fn flush(&self) {
+        self.state.lock().sync_requested = true;
+        self.mark.mark();
+    }
+}
