@@ -1,22 +1,25 @@
-//! The broker: networking, APIs, partitions, fetch sessions and coordinators.
+//! The broker: network, APIs, partitions, replication and coordinators.
 //!
+//! Each module imports only those below it in this list.
+//!
+//! - [`cli`]: the `goatq` command.
+//! - [`server`]: starts and stops a node, and serves metrics and health over HTTP.
+//! - [`api`]: one handler per Kafka API.
+//! - [`node`]: the state that handlers use.
+//! - `share`: share partitions and share sessions.
+//! - `coordinator`: the group, transaction and share coordinators.
+//! - `replica`: fetching from leaders, ISR changes, repair, moves, retention and compaction.
+//! - `cluster`: metadata, broker registration and connections to other nodes.
+//! - [`partition`]: local partitions and log directories.
+//! - [`fetch`]: fetch sessions and read planning.
 //! - [`net`]: listeners, connections and framing.
-//! - [`api`]: one file per API, dispatched through one table.
-//! - [`partition`]: local partitions, with their log and leader state.
+//! - [`config`]: configuration keys, sources and typed views.
+//! - [`security`]: TLS, SASL, ACLs and quotas.
 //! - [`replication`]: the leader and follower state machines.
-//! - [`runtime::purgatory`]: delayed requests waiting for offsets.
-//! - `share`: record acquisition for share groups.
-//! - [`security`]: authentication, authorization and encryption.
-//! - [`fetch`]: fetch sessions and read limits.
-//! - `quorum`: the metadata quorum's transport; `lifecycle`: broker registration and heartbeats.
-//! - [`config`]: config keys, their sources and typed views.
-//! - [`node`]: the state available to request handlers.
-//! - [`server::assembly`]: node startup and shutdown.
-//! - [`runtime::threads`], [`telemetry::health`]: thread pools and node health.
-//! - [`cli`]: the `goatq` command line.
-//! - [`runtime::clock`]: the injected time source.
+//! - [`telemetry`]: metrics, log levels and health state.
+//! - [`runtime`]: threads, time and memory budgets.
 //!
-//! See the crate's `README.md` for an overview.
+//! See `docs/architecture.md` for an overview.
 
 pub mod api;
 pub mod cli;

@@ -45,7 +45,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
 /// Modules of pure logic: synchronous, with no clock, randomness, files, sockets or tasks.
 const PURE: &[&str] = &[
     "protocol/src",
-    "storage/src/index",
+    "storage/src/segment/index",
     "storage/src/producer",
     "controller/src/image",
     "controller/src/decide",
@@ -53,16 +53,18 @@ const PURE: &[&str] = &[
     "controller/src/election.rs",
     "controller/src/liveness.rs",
     "controller/src/raft/admission.rs",
+    "controller/src/raft/history.rs",
     "controller/src/raft/pieces.rs",
+    "controller/src/recovery/plan.rs",
     "controller/src/record.rs",
     "broker/src/coordinator/group",
     "broker/src/fetch/session.rs",
     "broker/src/fetch/planner.rs",
-    "broker/src/fetcher/session.rs",
+    "broker/src/replica/fetcher/session.rs",
     "broker/src/replication",
     "broker/src/partition/validate.rs",
-    "broker/src/quorum/backoff.rs",
-    "broker/src/quorum/proof.rs",
+    "broker/src/cluster/quorum/backoff.rs",
+    "broker/src/cluster/quorum/identity.rs",
 ];
 const IMPURE: &[&str] =
     &["tokio::", "std::fs::", "std::net::", "Instant::now", "SystemTime", "rand::", "std::thread", "std::env"];
@@ -70,6 +72,19 @@ const IMPURE: &[&str] =
 /// Vague words that type names must not contain.
 const VAGUE_NAMES: &[&str] = &["Manager", "Helper", "Util"];
 const UNFINISHED: &[&str] = &["TODO", "FIXME", "XXX", "todo!(", "unimplemented!(", "#[ignore"];
+
+/// The top-level modules of a crate, highest first. A module may import only those that follow it.
+const LAYERS: &[(&str, &str)] = &[
+    (
+        "broker/src/",
+        "main lib compat cli server api node share coordinator replica cluster partition fetch net config security \
+         replication telemetry runtime",
+    ),
+    (
+        "storage/src/",
+        "lib compat log_dir log commit producer segment cache layout health io types config error properties",
+    ),
+];
 
 const THIS_FILE: &str = "integration/tests/tidy.rs";
 
@@ -153,6 +168,51 @@ fn crate_dependencies_point_one_way() {
         problems.extend(used.filter(|name| !allowed.contains(name)).map(|name| format!("{folder} uses {name}")));
     }
     assert_no_problems(problems, "dependencies that violate the crate order:");
+}
+
+/// Returns the top-level modules that `code` names, in a file `depth` modules below the crate root.
+fn imported_modules(code: &str, depth: usize) -> Vec<&str> {
+    let mut starts = Vec::new();
+    for root in ["crate::".to_owned(), "super::".repeat(depth)] {
+        for (at, _) in code.match_indices(&root) {
+            let path = &code[at + root.len()..];
+            starts.push(path);
+            let mut nesting = 0;
+            for (at, character) in path.char_indices() {
+                nesting += i32::from(character == '{') - i32::from(character == '}');
+                match (nesting, character) {
+                    (..=0, _) => break,
+                    (1, '{' | ',') => starts.push(path[at + 1..].trim_start()),
+                    _ => {}
+                }
+            }
+        }
+    }
+    let names = starts.into_iter().filter_map(|path| path.split(|c: char| !c.is_alphanumeric() && c != '_').next());
+    names.filter(|name| !name.is_empty()).collect()
+}
+
+#[test]
+fn modules_import_only_lower_layers() {
+    assert_eq!(
+        imported_modules("use crate::{a::{x, y}, b}; crate::c::f(super::super::d, super::e)", 2),
+        ["a", "b", "c", "d"]
+    );
+    let mut problems = Vec::new();
+    for (name, text) in sources().iter().filter(|(name, _)| !is_test(name)) {
+        let layered = LAYERS.iter().find_map(|(folder, order)| Some((name.strip_prefix(folder)?, order)));
+        let Some((path, order)) = layered else { continue };
+        let layer = |module: &str| order.split(' ').position(|listed| listed == module);
+        let own = path.split(['/', '.']).next().and_then(layer).unwrap_or_else(|| panic!("{name} is not in LAYERS"));
+        let lines = text.lines().take_while(|line| *line != "mod tests {");
+        let code: Vec<_> = lines.filter_map(|line| line.split("//").next()).collect();
+        for module in imported_modules(&code.join(" "), path.split('/').count()) {
+            if layer(module).is_none_or(|imported| imported < own) {
+                problems.push(format!("{name} imports {module}"));
+            }
+        }
+    }
+    assert_no_problems(problems, "imports of a higher layer:");
 }
 
 #[test]

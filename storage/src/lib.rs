@@ -7,7 +7,7 @@
 //! - [`commit::journal`]: makes the small appends of many logs durable with one write.
 //! - [`log_dir`]: a directory of partition logs, with its lock, identity, health and checkpoints.
 //!
-//! See the crate's `README.md` for the byte formats, the crash model and the invariants.
+//! See `docs/storage.md` for the byte formats, the crash model and the invariants.
 
 mod cache;
 pub mod commit;
@@ -22,7 +22,7 @@ pub mod log_dir;
 mod producer;
 pub mod properties;
 mod segment;
-pub(crate) mod types;
+mod types;
 
 #[doc(hidden)]
 pub use compat::*;

@@ -127,7 +127,13 @@ fn directives(levels: &BTreeMap<&'static str, &'static str>) -> String {
     let filter = |level: &str| LEVELS.iter().find(|(known, _)| *known == level).map(|(_, filter)| filter.to_string());
     let directive = |(name, level): (&&str, &&str)| {
         let filter = filter(level).unwrap_or_default();
-        if *name == ROOT { filter } else { format!("{name}={filter}") }
+        match *name {
+            ROOT => filter,
+            // Logger names are stable, so these two differ from their module paths.
+            "goatq_broker::metadata" => format!("goatq_broker::cluster::metadata={filter}"),
+            "goatq_broker::tasks" => format!("goatq_broker::replica::tasks={filter}"),
+            module => format!("{module}={filter}"),
+        }
     };
     levels.iter().map(directive).collect::<Vec<_>>().join(",")
 }
@@ -152,6 +158,8 @@ mod tests {
         loggers.change(&[("goatq_broker", None)]).unwrap();
         assert_eq!(level("goatq_broker::net"), Some("WARN"));
         assert_eq!(*last.lock(), "warn");
+        loggers.change(&[("goatq_broker::tasks", Some("DEBUG"))]).unwrap();
+        assert_eq!(*last.lock(), "goatq_broker::replica::tasks=debug,warn");
     }
 
     #[test]
