@@ -1,6 +1,6 @@
 """Archives a data directory as a release leaves it after kill -9: make_fixture.py BINARY ARCHIVE.
 
-integration/tests/data_safety/upgrade.rs expects the values that are written here.
+integration/tests/suite/data_safety/upgrade.rs expects the values that are written here.
 """
 
 import subprocess

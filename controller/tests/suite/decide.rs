@@ -3,13 +3,8 @@
 //! Each script step decides a request, prints the response and records, replays them, and checks that the image
 //! survives a snapshot round trip. Set `REWRITE=1` to regenerate the expected output.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
-#[path = "decide/print.rs"]
 mod print;
-#[path = "decide/properties.rs"]
 mod properties;
-#[path = "decide/script.rs"]
 mod script;
 
 #[test]

@@ -1,8 +1,6 @@
 //! Tests broker liveness with the scripts in `testdata/liveness`. `REWRITE=1` regenerates the expected output. Times
 //! are in seconds.
 
-#![allow(clippy::unwrap_used, reason = "a panic fails the test")]
-
 use std::{fmt::Write as _, time::Duration};
 
 use datadriven::TestCase;

@@ -1,8 +1,13 @@
 //! Runs the simulator on a few seeds and checks that it is deterministic.
 //!
 //! For more seeds: `cargo run -p goatq-integration --bin goatq-sim -- run --seeds 1000`.
+//!
+//! These tests keep every core busy, so they do not share a binary with tests that have real timeouts.
 
 #![allow(clippy::disallowed_methods, reason = "starts the simulator")]
+
+#[cfg(feature = "planted")]
+mod planted;
 
 use std::process::Command;
 
@@ -36,7 +41,7 @@ fn simulation_is_deterministic() {
 
 #[test]
 fn regression_seeds_pass() {
-    let seeds = include_str!("../testdata/seeds.txt").lines().filter(|line| !line.starts_with('#'));
+    let seeds = include_str!("../../testdata/seeds.txt").lines().filter(|line| !line.starts_with('#'));
     for seed in seeds.filter_map(|line| line.split_whitespace().next()) {
         simulator(&["run", "--first", seed, "--seeds", "1"]);
     }

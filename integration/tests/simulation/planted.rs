@@ -1,5 +1,5 @@
 //! The simulator finds every planted defect within a few runs. Run with `cargo test -p goatq-integration --features
-//! planted --test planted`.
+//! planted --test simulation planted::`.
 
 #![allow(clippy::disallowed_methods, reason = "starts the simulator")]
 

@@ -1,7 +1,5 @@
 //! Tests the admin APIs against real processes: elections, reassignments, and broker and voter changes.
 
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real processes waits in real time")]
-
 use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::Instant;

@@ -2,8 +2,6 @@
 //!
 //! GOATQ_ROUNDS sets how often the node is killed (default 5).
 
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real processes waits in real time")]
-
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

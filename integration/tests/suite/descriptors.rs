@@ -1,7 +1,5 @@
 //! A node that runs out of file descriptors keeps running, and catches up on the failed work once the limit is raised.
 
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real processes waits in real time")]
-
 use std::time::Duration;
 
 use goatq_integration::client;

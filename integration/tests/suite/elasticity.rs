@@ -1,8 +1,6 @@
 //! A cluster grows and shrinks under load: one broker joins, another is drained and a third is killed permanently. The
 //! balancer rebalances the remaining brokers and restores every partition's replication factor.
 
-#![expect(clippy::disallowed_methods, reason = "the consumer runs on its own thread")]
-
 use std::collections::BTreeMap;
 use std::process::Command;
 use std::sync::Arc;

@@ -1,7 +1,5 @@
 //! Consumers get exactly what was produced while segments are rolled and deleted and the log start offset advances.
 
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real processes waits in real time")]
-
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 

@@ -1,7 +1,5 @@
 //! A fetch session with many partitions does work only for those that changed, yet misses no change.
 
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real processes waits in real time")]
-
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;

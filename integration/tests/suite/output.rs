@@ -1,7 +1,5 @@
 //! What operators read: consumer lag and labels in `/metrics`, and commands whose output cannot be written.
 
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real processes waits in real time")]
-
 use std::collections::BTreeSet;
 use std::process::Command;
 

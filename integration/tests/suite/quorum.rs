@@ -1,8 +1,6 @@
 //! A cluster of real processes: any node serves any request, the cluster survives the loss of the active controller,
 //! and foreign nodes are rejected.
 
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real processes waits in real time")]
-
 use std::collections::BTreeSet;
 
 use goatq_integration::client::{self, CLIENT_TIMEOUT};

@@ -1,7 +1,5 @@
 //! Checks that the pages in `docs/reference` match what the broker reports. With `REWRITE=1` the tests rewrite them.
 
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "starts brokers and writes files")]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::Path;
@@ -17,7 +15,7 @@ use goatq_protocol::message::produce::{PartitionProduceData, ProduceRequest, Top
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
-const REWRITE_COMMAND: &str = "REWRITE=1 ./scripts/test --test reference";
+const REWRITE_COMMAND: &str = "REWRITE=1 ./scripts/test --test suite reference::";
 
 fn check_page(file: &str, content: &str) {
     let expected = format!("<!-- Generated from the code. To update: {REWRITE_COMMAND} -->\n\n{content}");

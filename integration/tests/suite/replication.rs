@@ -1,8 +1,6 @@
 //! Replication on real processes: acknowledged records survive kill -9, restarted replicas catch up, and all replicas
 //! end up byte-identical.
 
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real processes waits in real time")]
-
 mod deleted;
 mod groups;
 mod kills;

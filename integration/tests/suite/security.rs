@@ -3,8 +3,6 @@
 //! To check a Kafka broker against the same table, set `GOATQ_ORACLE` to the address of its SASL_PLAINTEXT listener. It
 //! needs a topic `goats` and a user `eve` with the password `secret` and no permissions.
 
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real processes waits in real time")]
-
 mod admin;
 mod admin_log;
 mod quotas;

@@ -1,8 +1,6 @@
 //! One real node with librdkafka: records and committed offsets survive restarts, the HTTP endpoints work, and invalid
 //! setups are rejected.
 
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real processes waits in real time")]
-
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::TcpStream;

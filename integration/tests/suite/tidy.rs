@@ -2,8 +2,6 @@
 //!
 //! Each test is named after the rule it enforces. CONTRIBUTING.md explains the rules.
 
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "reads the tree it checks")]
-
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -86,7 +84,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
 ];
 
-const THIS_FILE: &str = "integration/tests/tidy.rs";
+const THIS_FILE: &str = "integration/tests/suite/tidy.rs";
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate has a parent folder").to_owned()
@@ -173,7 +171,7 @@ fn crate_dependencies_point_one_way() {
 /// Returns the top-level modules that `code` names, in a file `depth` modules below the crate root.
 fn imported_modules(code: &str, depth: usize) -> Vec<&str> {
     let mut starts = Vec::new();
-    for root in ["crate::".to_owned(), "super::".repeat(depth)] {
+    for root in ["crate::tidy::".to_owned(), "super::".repeat(depth)] {
         for (at, _) in code.match_indices(&root) {
             let path = &code[at + root.len()..];
             starts.push(path);
@@ -195,7 +193,7 @@ fn imported_modules(code: &str, depth: usize) -> Vec<&str> {
 #[test]
 fn modules_import_only_lower_layers() {
     assert_eq!(
-        imported_modules("use crate::{a::{x, y}, b}; crate::c::f(super::super::d, super::e)", 2),
+        imported_modules("use crate::tidy::{a::{x, y}, b}; crate::tidy::c::f(super::super::d, super::e)", 2),
         ["a", "b", "c", "d"]
     );
     let mut problems = Vec::new();

@@ -1,11 +1,9 @@
 //! Compares the transaction APIs, request by request, with a transcript of Kafka 4.3.1:
 //! `testdata/transactions-kafka-4.3.1.txt`.
 //!
-//! `GOATQ_ORACLE=host:port cargo test -p goatq-integration --test transactions` runs against another broker and
+//! `GOATQ_ORACLE=host:port cargo test -p goatq-integration --test suite transactions::` runs against another broker and
 //! rewrites the transcript. That broker must be fresh each time, with `transaction.state.log.replication.factor=1`,
 //! `transaction.state.log.min.isr=1` and `offsets.topic.replication.factor=1`.
-
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "a test of real processes waits in real time")]
 
 mod authorization;
 mod back_to_back;

@@ -8,21 +8,14 @@
 //! `GOATQ_SEEDS=10000` sets the number of seeds. `GOATQ_SEED=n` replays one seed and, with `--nocapture`, prints its
 //! events.
 
-#![expect(clippy::unwrap_used, reason = "a test may panic")]
-
-#[path = "log/bench.rs"]
-#[allow(dead_code, reason = "some helpers are only used by the log scripts")]
-mod bench;
-#[path = "crash/check.rs"]
 mod check;
-#[path = "crash/model.rs"]
 mod model;
-#[path = "crash/seeds.rs"]
-mod seeds;
-#[path = "crash/workload.rs"]
 mod workload;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use crate::bench;
+use crate::seeds;
 
 const SEEDS: u64 = 300;
 
@@ -63,7 +56,10 @@ fn acknowledged_records_survive() {
             Err(_) => failed.push(seed),
         }
     }
-    assert!(failed.is_empty(), "{failed:?}: replay with GOATQ_SEED=<n> cargo test -p goatq-storage --test crash");
+    assert!(
+        failed.is_empty(),
+        "{failed:?}: replay with GOATQ_SEED=<n> cargo test -p goatq-storage --test suite crash::"
+    );
     println!("{seen:?}");
     if seeds.end - seeds.start >= SEEDS {
         seen.assert_complete();

@@ -7,8 +7,6 @@
 //!
 //! The seeded part uses more logs on the simulated disk, cuts the power at a random step and checks what survives.
 
-#![expect(clippy::unwrap_used, reason = "a test may panic")]
-
 use std::{
     future::Future,
     io::{self, IoSlice},

@@ -2,11 +2,6 @@
 //! truncated, deleted or recreated logs must never reappear. `GOATQ_SEEDS=10000` sets the number of seeds;
 //! `GOATQ_SEED=n` replays one.
 
-#![expect(clippy::unwrap_used, reason = "a test may panic")]
-
-#[path = "crash/seeds.rs"]
-mod seeds;
-
 use std::{
     collections::BTreeMap,
     future::Future,
@@ -29,6 +24,8 @@ use goatq_storage::io::sim::SimDisk;
 use goatq_storage::log::{AppendOptions, CompactOptions, Log, Origin};
 use goatq_storage::log_dir::{LogDir, LogDirConfig, LogRequest};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
+
+use crate::seeds;
 
 const DIR: &str = "/data";
 const DEFAULT_SEEDS: u64 = 150;

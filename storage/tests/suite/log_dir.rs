@@ -1,18 +1,9 @@
 //! Tests of the logs in a directory: which state is persisted, and what survives a crash at any point.
 
-#![expect(clippy::unwrap_used, reason = "a test may panic")]
-
-#[path = "log_dir/deletion.rs"]
 mod deletion;
-#[path = "log_dir/descriptors.rs"]
 mod descriptors;
-#[path = "log/hooked_disk.rs"]
-mod hooked_disk;
-#[path = "log_dir/loss.rs"]
 mod loss;
-#[path = "log_dir/moves.rs"]
 mod moves;
-#[path = "log_dir/room.rs"]
 mod room;
 
 use std::{
@@ -33,6 +24,8 @@ use goatq_storage::io::sim::SimDisk;
 use goatq_storage::io::{Disk, OpenMode, default_disk};
 use goatq_storage::log::{AppendOptions, Log, Origin};
 use goatq_storage::log_dir::{LastShutdown, LogDir, LogDirConfig, LogRequest, MaintenanceError, OpenLogError};
+
+use crate::hooked_disk;
 
 const DIR: &str = "/data";
 

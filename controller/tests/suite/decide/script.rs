@@ -26,7 +26,7 @@ use goatq_controller::{
 };
 use goatq_protocol::Uuid;
 
-use crate::print;
+use crate::decide::print;
 
 /// A validator that knows a few config keys.
 #[derive(Debug)]

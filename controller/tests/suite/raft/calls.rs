@@ -15,7 +15,7 @@ use goatq_controller::{
 use goatq_protocol::Uuid;
 use goatq_storage::io::sim::SimDisk;
 
-use crate::{
+use crate::raft::{
     quorum::{NODES, Quorum, number, set},
     support::{AnyConfig, directory_id, sim_storage, single},
 };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use crate::{
+use crate::raft::{
     quorum::{NODES, Quorum, number},
     support::directory_id,
 };

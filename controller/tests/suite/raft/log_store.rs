@@ -20,7 +20,7 @@ use openraft::{
 };
 use tokio::sync::watch;
 
-use crate::support;
+use crate::raft::support;
 
 /// Makes a new store for every test of the suite, on a new simulated disk or in a new directory of a real one.
 struct Builder {

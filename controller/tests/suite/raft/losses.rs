@@ -8,7 +8,7 @@ use goatq_controller::{
 use goatq_protocol::Uuid;
 use tokio::time::Instant;
 
-use crate::quorum::{NODES, Quorum, number};
+use crate::raft::quorum::{NODES, Quorum, number};
 
 /// Shorter than both the election timeout and the session timeout.
 const DETECTION_LIMIT: Duration = Duration::from_millis(700);

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use crate::support::{AnyConfig, directory_id, sim_storage};
+use crate::raft::support::{AnyConfig, directory_id, sim_storage};
 use goatq_controller::{
     Controller,
     decide::configs::AlterConfigs,

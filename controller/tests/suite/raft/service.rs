@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
-use crate::support::{self, AnyConfig, sim_storage, single};
+use crate::raft::support::{self, AnyConfig, sim_storage, single};
 use goatq_controller::{
     Controller,
     decide::{

@@ -7,7 +7,7 @@ use goatq_controller::{
     service::voters::{AddVoter, ForgetNode, RemoveVoter},
 };
 
-use crate::{
+use crate::raft::{
     quorum::{NODES, Quorum, number},
     support::directory_id,
 };

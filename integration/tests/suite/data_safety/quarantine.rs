@@ -3,7 +3,7 @@
 use goatq_integration::cluster::{CLUSTER_ID, Cluster, partition, wait_for_brokers, wait_until};
 use goatq_integration::node::{Node, free_port};
 
-use crate::support::{copy, count, delete, fill, metric, strays, tree, wait_ready, while_stopped};
+use crate::data_safety::support::{copy, count, delete, fill, metric, strays, tree, wait_ready, while_stopped};
 
 const QUARANTINED: &str = "goatq_log_dir_quarantined_logs";
 

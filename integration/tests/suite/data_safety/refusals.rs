@@ -5,7 +5,7 @@ use std::path::Path;
 use goatq_integration::cluster::CLUSTER_ID;
 use goatq_integration::node::Node;
 
-use crate::support::{copy, count, fill, tree};
+use crate::data_safety::support::{copy, count, fill, tree};
 
 /// Starts a node on `root/data` twice.
 fn assert_refused(root: &Path, settings: &[&str], cause: &str) {

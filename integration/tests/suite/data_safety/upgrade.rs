@@ -11,7 +11,7 @@ use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use rdkafka::{Offset, TopicPartitionList};
 
-use crate::support::{metric, strays, wait_ready, while_stopped};
+use crate::data_safety::support::{metric, strays, wait_ready, while_stopped};
 
 const FORMAT_LEVEL: &str = "goatq_format_level";
 

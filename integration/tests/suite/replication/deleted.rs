@@ -7,8 +7,8 @@ use goatq_integration::node::Node;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 
-use crate::min_insync::produce_until;
-use crate::support::{TOPIC, await_isr_size, cluster, leader};
+use crate::replication::min_insync::produce_until;
+use crate::replication::support::{TOPIC, await_isr_size, cluster, leader};
 
 /// Deletes all records below the high watermark. Returns the error code and the low watermark.
 fn delete_all(node: &Node) -> (ErrorCode, i64) {

@@ -9,7 +9,7 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::message::Message;
 use rdkafka::{Offset, TopicPartitionList};
 
-use crate::support::{PARTITIONS, TOPIC, await_isr_size, cluster};
+use crate::replication::support::{PARTITIONS, TOPIC, await_isr_size, cluster};
 
 const GROUP: &str = "travellers";
 

@@ -3,7 +3,7 @@
 use goatq_integration::client;
 use goatq_integration::workload::Writer;
 
-use crate::support::{PARTITIONS, Reader, TOPIC, await_isr_size, cluster, finish, leader};
+use crate::replication::support::{PARTITIONS, Reader, TOPIC, await_isr_size, cluster, finish, leader};
 
 #[test]
 fn nothing_acknowledged_is_lost_when_leaders_are_killed() {

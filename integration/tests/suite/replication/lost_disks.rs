@@ -8,7 +8,7 @@ use goatq_integration::ledger::Ledger;
 use goatq_integration::node::{Node, binary};
 use goatq_integration::workload::{Writer, read_all};
 
-use crate::support::{PARTITIONS, TOPIC, assert_replicas_equal, await_isr_size, cluster};
+use crate::replication::support::{PARTITIONS, TOPIC, assert_replicas_equal, await_isr_size, cluster};
 
 fn text(output: &Output) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned()

@@ -9,7 +9,7 @@ use goatq_protocol::message::produce::{PartitionProduceData, TopicProduceData};
 use goatq_protocol::record::{BatchBuilder, BatchOptions, NewRecord};
 use rdkafka::consumer::{BaseConsumer, Consumer};
 
-use crate::support::{TOPIC, assert_replicas_equal, await_isr_size, cluster, leader};
+use crate::replication::support::{TOPIC, assert_replicas_equal, await_isr_size, cluster, leader};
 
 /// Produces one record to the leader with the given `acks` and returns the error code.
 fn produce(node: &Node, acks: i16) -> anyhow::Result<ErrorCode> {

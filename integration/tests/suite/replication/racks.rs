@@ -7,7 +7,7 @@ use goatq_integration::node::Node;
 use goatq_integration::workload::{Writer, read_all};
 use goatq_protocol::ErrorCode;
 
-use crate::support::{PARTITIONS, TOPIC, await_isr_size, cluster, finish, metric};
+use crate::replication::support::{PARTITIONS, TOPIC, await_isr_size, cluster, finish, metric};
 
 /// Puts each broker in its own rack and enables rack-aware replica selection.
 pub(crate) const RACKS: [&str; 2] =

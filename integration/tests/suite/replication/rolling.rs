@@ -3,7 +3,7 @@
 use goatq_integration::client;
 use goatq_integration::workload::Writer;
 
-use crate::support::{PARTITIONS, Reader, TOPIC, await_isr_size, cluster, finish};
+use crate::replication::support::{PARTITIONS, Reader, TOPIC, await_isr_size, cluster, finish};
 
 #[test]
 fn rolling_restart_causes_no_client_errors() {

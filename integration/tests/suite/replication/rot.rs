@@ -14,8 +14,10 @@ use goatq_integration::peer::Peer;
 use goatq_integration::workload::{Writer, read_all};
 use goatq_protocol::message::fetch::{FetchPartition, FetchRequest, FetchTopic};
 
-use crate::racks::RACKS;
-use crate::support::{PARTITIONS, TOPIC, assert_replicas_equal, await_isr_size, cluster, metric, segments};
+use crate::replication::racks::RACKS;
+use crate::replication::support::{
+    PARTITIONS, TOPIC, assert_replicas_equal, await_isr_size, cluster, metric, segments,
+};
 
 const VICTIM: i32 = 2;
 /// Position of a batch's length field, which counts the bytes after it.

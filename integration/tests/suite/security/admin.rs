@@ -8,8 +8,8 @@ use goatq_protocol::message::delete_acls::DeleteAclsFilter;
 use goatq_protocol::message::describe_user_scram_credentials::ScramUser;
 use goatq_protocol::message::*;
 
-use crate::quotas::quota;
-use crate::{acl, logged_in, start};
+use crate::security::quotas::quota;
+use crate::security::{acl, logged_in, start};
 
 const DESCRIBE: i8 = 8;
 const IDEMPOTENT_WRITE: i8 = 12;

@@ -7,7 +7,7 @@ use goatq_protocol::ErrorCode;
 use goatq_protocol::frame::encode_request;
 use goatq_protocol::message::{MetadataRequest, MetadataResponse, SaslHandshakeRequest, SaslHandshakeResponse};
 
-use crate::{log_in, start};
+use crate::security::{log_in, start};
 
 fn handshake(address: SocketAddr, mechanism: &str, version: i16) -> Peer {
     let mut peer = Peer::connect(address).unwrap();

@@ -1,12 +1,8 @@
 //! Tests compaction against a naive model, and with a power loss at each of its disk operations.
 
-#[path = "compaction/checks.rs"]
 mod checks;
-#[path = "compaction/model.rs"]
 mod model;
-#[path = "compaction/trip_disk.rs"]
 mod trip_disk;
-#[path = "compaction/world.rs"]
 mod world;
 
 use goatq_protocol::record::BatchOptions;

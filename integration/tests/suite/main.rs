@@ -1,0 +1,21 @@
+//! Tests that run real broker processes, and checks of the source tree. They share one binary to save build time.
+
+#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "tests use real time and files, and may panic")]
+
+mod admin;
+mod bad_input;
+mod crash;
+mod data_safety;
+mod descriptors;
+mod elasticity;
+mod fetch;
+mod fetch_sessions;
+mod groups;
+mod output;
+mod quorum;
+mod reference;
+mod replication;
+mod security;
+mod serve;
+mod tidy;
+mod transactions;
