@@ -159,7 +159,7 @@ fn disable_pacing(socket: &Socket) {
 }
 
 #[cfg(not(target_os = "linux"))]
-fn do_not_pace(_socket: &Socket) {}
+fn disable_pacing(_socket: &Socket) {}
 
 /// Binds a TCP listener. As in Java, `0.0.0.0` and `::` both accept IPv4 and IPv6 clients where the system can.
 /// Returns the listener and `address` with the bound port.

@@ -94,7 +94,7 @@ fn add_scrape(families: &mut BTreeMap<String, MetricFamily>, scrape: &str) {
 
 /// Replicates a record, consumes it in a group and causes an error, so that every metric has a sample.
 fn generate_traffic(node: &Node) -> BaseConsumer {
-    assert_eq!(create_topic(node, "t", 1, 2).unwrap().0, 0);
+    assert_eq!(create_topic(node, "t", 1, 3).unwrap().0, 0);
     let producer: BaseProducer = client::config(node).set("enable.idempotence", "true").create().unwrap();
     producer.send(BaseRecord::<str, str>::to("t").payload("value")).unwrap();
     producer.flush(CLIENT_TIMEOUT).unwrap();
@@ -112,8 +112,8 @@ fn generate_traffic(node: &Node) -> BaseConsumer {
 fn metrics_page_is_current() {
     let settings =
         ["offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1", "group.initial.rebalance.delay.ms=0"];
-    let cluster = Cluster::start_with(2, &settings).unwrap();
-    cluster.nodes.iter().for_each(|node| wait_for_brokers(node, 2).unwrap());
+    let cluster = Cluster::start_with(3, &settings).unwrap();
+    cluster.nodes.iter().for_each(|node| wait_for_brokers(node, 3).unwrap());
     let _group_member = generate_traffic(&cluster.nodes[0]);
     let mut families = BTreeMap::new();
     wait_until("every metric has a sample", || {
