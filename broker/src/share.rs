@@ -137,8 +137,8 @@ impl Shares {
         }
     }
 
-    /// Drops a share partition whose group has no session on this node. It stays while a state write is in flight: the next
-    /// member would otherwise load the delivery counts from before that write.
+    /// Drops a share partition whose group has no session on this node. It stays while a state write is in flight: the
+    /// next member would otherwise load the delivery counts from before that write.
     fn evict_if_unused(&self, key: &ShareKey) {
         let sessions = self.sessions.lock();
         if !sessions.has_members(&key.group) && self.get(key).is_none_or(|partitions| !partitions.is_saving()) {

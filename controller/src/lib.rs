@@ -1,15 +1,16 @@
 //! The metadata quorum: openraft around a pure metadata state machine.
 //!
-//! - [`record`]: what is in the metadata log. [`image`]: what it amounts to. [`replay`](replay::replay): from the one to the other.
-//! - [`decide`]: requests, the rules that decide them, their answers. Rules that several of them share: [`topic_name`],
-//!   [`placement`], [`election`], [`feature`], [`mod@format`]. [`liveness`]: who is alive, by what the leader hears.
-//!   [`balance`]: replicas that go elsewhere so that brokers are even.
-//! - [`raft`]: openraft on a partition log, a state machine that keeps the image, snapshots.
-//! - [`service`]: the running controller, which is what the broker uses: [`service::Controller`].
+//! - [`record`]: metadata log records. [`image`]: the resulting state. [`replay`](replay::replay): applies records to
+//!   the image.
+//! - [`decide`]: controller requests, their rules and their responses. Shared rules: [`topic_name`], [`placement`],
+//!   [`election`], [`feature`], [`mod@format`]. [`liveness`]: broker sessions and heartbeats. [`balance`]: replica
+//!   moves that balance the brokers.
+//! - [`raft`]: openraft on a partition log, the state machine that holds the image, and snapshots.
+//! - [`service`]: the running controller that the broker uses, [`service::Controller`].
 //! - [`planted`]: defects that simulations must find.
 //!
-//! All but `raft` and `service` is pure: no clock, file, socket, task or randomness that is not an argument. The crate's `README.md` says how the
-//! parts work together, what is on disk and what must always be true.
+//! Everything except `raft` and `service` is pure: it does no I/O, spawns no tasks and takes time and randomness as
+//! arguments. `docs/controller.md` describes the design.
 
 pub mod balance;
 pub mod decide;

@@ -103,8 +103,8 @@ struct Candidate {
 
 /// Chooses the replicas of `partitions` partitions, each in order of preference.
 ///
-/// The same brokers and the same randomness give the same placement. Takes time and memory in proportion to the result: callers
-/// bound `partitions`.
+/// The same brokers and the same randomness give the same placement. Takes time and memory in proportion to the result:
+/// callers bound `partitions`.
 pub fn place(
     brokers: &BrokersImage,
     drained: &BTreeSet<i32>,

@@ -1,10 +1,10 @@
-//! Raft: openraft's types, and what it is given to stand on.
+//! Raft: openraft's type configuration, storage and network.
 //!
-//! - [`entry`]: an entry of the log as one record batch. [`log_store`]: the log itself, on [`goatq_storage::log::Log`].
-//! - [`quorum_state`]: the small file with the vote. [`snapshot`]: snapshot files.
+//! - [`entry`]: a log entry as one record batch. [`log_store`]: the log, on [`goatq_storage::log::Log`].
+//! - [`quorum_state`]: the file that stores the vote. [`snapshot`]: snapshot files.
 //! - [`state_machine`]: applies entries to the image and publishes it.
-//! - [`network`]: how nodes of the quorum talk; the seam behind which the wire lies. [`wire`]: what they say as bytes, [`pieces`]: how a
-//!   snapshot is cut for it. [`admission`]: who may be a node of the quorum, [`voters`]: who may vote in it.
+//! - [`network`]: the transport interface between quorum nodes. [`wire`]: message encoding. [`pieces`]: snapshot
+//!   chunks. [`admission`]: which nodes may join the quorum. [`voters`]: which may vote.
 //! - `history` and `guard`: the checks that keep wiped or restored disks from starting a second history.
 
 use std::fmt;

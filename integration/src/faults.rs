@@ -7,8 +7,8 @@
 //!
 //! - [`rows`]: the matrix. [`row`]: the faults, one file per family.
 //! - [`campaign`]: runs one row. [`testbed`]: the cluster that faults act on.
-//! - [`network`]: the network. [`volume`]: disks. [`test_node`]: one node. [`system`]: the program under test, goatq or Kafka
-//!   as a control.
+//! - [`network`]: the network. [`volume`]: disks. [`test_node`]: one node. [`system`]: the program under test, goatq or
+//!   Kafka as a control.
 //! - [`gaps`]: failover time as seen by clients.
 //! - [`driver`], [`librdkafka`]: clients. [`replicas`]: reads the nodes' log files.
 

@@ -1,15 +1,16 @@
-//! The whole node in a world that is made from a seed: several of them in one thread, on a simulated network, disks and clocks.
+//! Seeded simulation of a cluster: complete nodes run on one thread, with a simulated network, disks and clocks.
 //!
-//! Equal seeds give equal worlds, to the last event, in a process that does nothing else: what neither turmoil nor the world draws
-//! (the keys of hash maps, tokio's and Raft's chances) comes from the process's own source of randomness, which the binary
-//! `goatq-sim` seeds before it begins. So that is the way to run one.
+//! A seed reproduces every event, provided that the process runs nothing else. Randomness outside turmoil and the
+//! simulation (hash map keys, tokio and Raft) comes from the process's own source. Run simulations with `goatq-sim`,
+//! which seeds that source first.
 //!
-//! - [`simulation`]: phases, and what strikes when. [`nemesis`]: which faults there are; [`isr_race`]: one that waits for its moment; [`crash_budget`]: what
-//!   of it is borne.
-//! - [`machine`]: a disk, clocks and the node on it; `illness`: what its disk goes through; [`net`], [`clock`]: the node's seams.
+//! - [`simulation`]: phases and the fault schedule. [`nemesis`]: fault types. [`isr_race`]: a fault timed to an ISR
+//!   change. [`crash_budget`]: limits on crashes.
+//! - [`machine`]: a node with its disk and clocks. `disk_faults`: injected disk faults. [`net`], [`clock`]: the
+//!   simulated network and clock.
 //! - [`operator`]: runs in which an operator wipes, swaps or restores disks and changes the configuration.
-//! - Clients, what they are told and the verdict on it: [`crate::traffic`].
-//! - [`invariants`]: what must be true, one file each. [`defect`]: what is broken on purpose, to see that they notice.
+//! - [`crate::traffic`]: clients, their history and the checks on it.
+//! - [`invariants`]: one invariant per file. [`defect`]: planted defects that the invariants must detect.
 
 pub mod clock;
 pub mod crash_budget;

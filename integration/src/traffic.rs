@@ -4,8 +4,8 @@
 //! they finish: pending operations and one more of each kind must succeed, and consumers must reach the end
 //! ([`Stage::Drain`]). That all clients finish is the cluster's liveness check.
 //!
-//! - [`client`]: connections to nodes, over a [`client_env`]. [`history`]: acknowledgements and reads. [`trace`]: the event
-//!   log.
+//! - [`client`]: connections to nodes, over a [`client_env`]. [`history`]: acknowledgements and reads. [`trace`]: the
+//!   event log.
 //! - [`checks`]: the final checks of the history and replica logs, one per file.
 
 mod best_effort;

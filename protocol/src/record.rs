@@ -1,17 +1,17 @@
 //! Record batches of message format v2 (KIP-98): the bytes that producers send, logs store and consumers get.
 //!
-//! - [`BatchHeader`] and [`Batch`] look at a batch without copying it; [`split`] cuts a record set into batches.
-//! - [`Batch::records`], [`Batch::scan_records`] and [`Batch::validate_records`] walk through the records as a stream, whatever the codec, with a bound
-//!   on the inflated size.
-//! - [`BatchBuilder`] writes batches; [`control`] knows the keys and values of control records.
+//! - [`BatchHeader`] and [`Batch`] read a batch without copying it; [`split`] splits a record set into batches.
+//! - [`Batch::records`], [`Batch::scan_records`] and [`Batch::validate_records`] stream the records of any codec, with
+//!   a limit on the decompressed size.
+//! - [`BatchBuilder`] writes batches; [`control`] handles the keys and values of control records.
 //!
-//! Everything here takes bytes from strangers: no function panics, overflows or allocates by a length that was not checked
-//! against the bytes that are really there.
+//! All input is untrusted: no function panics, overflows or allocates from a length that was not checked against the
+//! available bytes.
 //!
-//! Memory while inflating, besides the compressed batch itself: 32 KiB of read buffer plus the codec's own state. That is
-//! about 50 KiB for gzip, one block for snappy in xerial framing (32 KiB from Java), the inflated data for raw snappy (which
-//! cannot exceed 22 times its input), twice the block size for lz4 (64 KiB from Java, 4 MiB at most), and the smaller of the
-//! window and the inflated size for zstd (2 MiB at the default level, 128 MiB at most).
+//! Memory while inflating, besides the compressed batch itself: 32 KiB of read buffer plus the codec's own state. That
+//! is about 50 KiB for gzip, one block for snappy in xerial framing (32 KiB from Java), the inflated data for raw
+//! snappy (which cannot exceed 22 times its input), twice the block size for lz4 (64 KiB from Java, 4 MiB at most), and
+//! the smaller of the window and the inflated size for zstd (2 MiB at the default level, 128 MiB at most).
 
 mod batch;
 mod builder;

@@ -1,10 +1,10 @@
-//! What the logs of one directory share so that memory and descriptors do not grow with the data stored.
+//! Caches shared by the logs of one directory, so that memory and descriptors do not grow with the data stored.
 //!
-//! - [`files`]: which files are held open;
-//! - [`blocks`]: blocks of the indexes of sealed segments;
-//! - [`ahead`]: parts of segments on their way for readers of cold data;
-//! - [`direct_reads`]: memory for what is read past the page cache;
-//! - [`reads`]: how much was read from where;
+//! - [`files`]: open files;
+//! - [`blocks`]: index blocks of sealed segments;
+//! - [`ahead`]: read-ahead for catch-up consumers;
+//! - [`direct_reads`]: buffers for direct I/O reads;
+//! - [`reads`]: read counters by source;
 //! - [`spares`]: removal of the spare files of earlier versions;
 //! - [`tail`]: the batches appended last, for consumers that are close to the end.
 

@@ -160,7 +160,8 @@ impl LogDir {
         }
     }
 
-    /// Runs the checks of [`LogDir::open`] without creating or changing anything. Returns the directory id, if it has one.
+    /// Runs the checks of [`LogDir::open`] without creating or changing anything. Returns the directory id, if it has
+    /// one.
     pub fn check(disk: &dyn Disk, path: &Path, cluster_id: &str, node_id: i32) -> Result<Option<Uuid>, LogDirError> {
         let entries = match disk.list(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),

@@ -102,7 +102,8 @@ impl Segment {
         self.size.store(size, Ordering::Release);
     }
 
-    /// Returns the time of the last append. After a restart, that is the file's modification time, if the disk keeps one.
+    /// Returns the time of the last append. After a restart, that is the file's modification time, if the disk keeps
+    /// one.
     pub(crate) fn modified_ms(&self) -> io::Result<Option<i64>> {
         if self.modified_ms.load(Ordering::Relaxed) < 0
             && let Some(time_ms) = self.log.get()?.modified_ms()?

@@ -1,7 +1,7 @@
-//! ConsumerGroupHeartbeat (68), versions 0-1: being a member of a consumer group (KIP-848, KIP-1082).
+//! ConsumerGroupHeartbeat (68), versions 0-1: consumer group membership (KIP-848, KIP-1082).
 //!
-//! A regular expression matches the topics that its own member may describe, checked with each heartbeat. Kafka resolves it
-//! for the whole group, with the permissions of whichever member triggers the refresh.
+//! A regular expression matches the topics that its own member may describe, checked with each heartbeat. Kafka
+//! resolves it for the whole group, with the permissions of whichever member triggers the refresh.
 
 use std::collections::BTreeSet;
 

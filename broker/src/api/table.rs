@@ -47,8 +47,8 @@ impl Api {
         CONTROLLER_APIS.contains(&self.key)
     }
 
-    /// Versions that ApiVersions tells. Produce is told from 0 on though 0 to 2 are gone: librdkafka before 2.8 takes any
-    /// other answer for a broker of before 0.8 and gives up (KAFKA-18659).
+    /// Returns the versions that ApiVersions advertises. Produce starts at 0 although 0 to 2 were removed: otherwise
+    /// librdkafka before 2.8 assumes a broker older than 0.8 and gives up (KAFKA-18659).
     pub(crate) fn advertised(&self) -> VersionRange {
         let min = if self.key == ApiKey::Produce { 0 } else { self.versions.min };
         VersionRange::new(min, self.versions.max)

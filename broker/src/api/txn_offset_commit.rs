@@ -71,7 +71,7 @@ async fn write_offsets(
     if log.is_producer_fenced(producer) {
         return Err(ErrorCode::InvalidProducerEpoch);
     }
-    // Taken before the coordinator is asked, so that a marker that overtakes its response revokes it.
+    // Taken before the coordinator request, so that a marker that overtakes its response revokes it.
     let admission = Some(log.admit(producer, NO_SEQUENCE));
     let request = AddRequest {
         id,

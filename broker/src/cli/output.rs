@@ -1,8 +1,8 @@
-//! Replacements for `print!`, `println!` and `eprintln!` that do not panic. They shadow the standard macros in every module
-//! declared after this one.
+//! Replacements for `print!`, `println!` and `eprintln!` that do not panic. They shadow the standard macros in every
+//! module declared after this one.
 //!
-//! When the reader closes the pipe, as `head` does, the command discards its output, finishes its work and keeps its exit
-//! status. Any other error on standard output fails the command when it ends.
+//! When the reader closes the pipe, as `head` does, the command discards its output, finishes its work and keeps its
+//! exit status. Any other error on standard output fails the command when it ends.
 
 use std::fmt::Arguments;
 use std::io::{self, Write};

@@ -1,5 +1,5 @@
-//! What happens on this node when the metadata image changes: [`plan`] says what, [`apply`] does it, [`applied`] tells how
-//! far it is. [`reconcile`] deletes, quarantines and restores logs.
+//! Applies metadata changes on this node: [`plan`] computes the steps, [`apply`] runs them and [`applied`] tracks
+//! progress. [`reconcile`] deletes, quarantines and restores logs.
 
 pub(crate) mod applied;
 pub(crate) mod apply;

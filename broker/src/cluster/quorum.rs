@@ -2,8 +2,8 @@
 //!
 //! Requests between nodes use Kafka's framing (size, header, body) on the listener named in
 //! `controller.listener.names`, with private API keys ([`frame`]). Each connection starts with a mutual identity check
-//! ([`identity`]); requests sent before it are rejected. The client side is [`transport`], built on [`lane`]s; the server
-//! side is [`service`].
+//! ([`identity`]); requests sent before it are rejected. The client side is [`transport`], built on [`lane`]s; the
+//! server side is [`service`].
 
 pub(crate) mod backoff;
 pub(crate) mod frame;

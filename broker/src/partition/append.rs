@@ -140,8 +140,8 @@ impl Partition {
         Ok(self.append(batch, Origin::Coordinator, now_ms, || self.check_transaction(&header, admission))?)
     }
 
-    /// Waits until the record at `offset`, which was appended in `leader_epoch`, is committed (high watermark > `offset`).
-    /// Cancel-safe.
+    /// Waits until the record at `offset`, which was appended in `leader_epoch`, is committed (high watermark >
+    /// `offset`). Cancel-safe.
     ///
     /// # Errors
     /// See [`CommitError`].

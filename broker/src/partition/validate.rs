@@ -1,9 +1,9 @@
-//! What a producer's records must be like before they are appended. Pure.
+//! Validates produced records before they are appended. Pure.
 //!
-//! Order and answers are Kafka's: exactly one batch of format v2 (KIP-98, KIP-724), base offset 0, size, CRC, header rules, then
-//! the records themselves. Every compressed batch is decompressed as a stream, because its header may be wrong: the broker
-//! corrects the maximum timestamp and renumbers offset deltas. The decompressed size is not known in advance, so [`ValidationMode`]
-//! limits it on a thread that serves other connections.
+//! The order of checks and the errors match Kafka's: exactly one batch of format v2 (KIP-98, KIP-724), base offset 0,
+//! size, CRC, header rules, then the records themselves. Every compressed batch is decompressed as a stream, because
+//! its header may be wrong: the broker corrects the maximum timestamp and renumbers offset deltas. The decompressed
+//! size is not known in advance, so [`ValidationMode`] limits it on a thread that serves other connections.
 
 mod records;
 

@@ -8,7 +8,8 @@
 //! A request delayed at the leader does not include partitions assigned after it was sent. Producers are waiting on
 //! those partitions, so the fetcher reconnects instead of waiting for the response.
 //!
-//! [`crate::replication::follower`] decides what to fetch and how to handle responses; [`crate::cluster::peers`] connects to leaders.
+//! [`crate::replication::follower`] decides what to fetch and how to handle responses; [`crate::cluster::peers`]
+//! connects to leaders.
 
 mod response;
 mod session;

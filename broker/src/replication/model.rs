@@ -1,12 +1,12 @@
 //! An exhaustive model check of one partition's replication. It runs the real leader, follower and controller logic on
-//! logs that crash and a network that delays, duplicates, reorders and drops messages. [`simulation`] defines the events and
-//! [`search`] explores them.
+//! logs that crash and a network that delays, duplicates, reorders and drops messages. [`simulation`] defines the
+//! events and [`search`] explores them.
 //!
 //! The search is hand-written: a crate such as stateright brings its own actor model, HTTP explorer and threads, while
 //! this needs only a queue and a set of hashes.
 //!
-//! [`simulation::Fault`] validates the checker itself. Each fault breaks one rule, by feeding it false input or bypassing
-//! it, and the model must detect that. An undetected fault reveals a blind spot.
+//! [`simulation::Fault`] validates the checker itself. Each fault breaks one rule, by feeding it false input or
+//! bypassing it, and the model must detect that. An undetected fault reveals a blind spot.
 
 mod controller;
 mod log;

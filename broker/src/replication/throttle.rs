@@ -62,8 +62,8 @@ impl Throttle {
         u64::try_from(rate).unwrap_or(u64::MAX)
     }
 
-    /// A client's throttle time: how long until its average is back at the limit. As in Kafka, it can be longer than all
-    /// windows together; it is at most what `throttle_time_ms` can hold.
+    /// A client's throttle time: how long until its average is back at the limit. As in Kafka, it can be longer than
+    /// all windows together; it is at most what `throttle_time_ms` can hold.
     pub fn throttle_time(&self, now: Duration) -> Duration {
         let (bytes, period_ms) = self.client_usage(now);
         let needed_ms = bytes * 1_000 / u128::from(self.config.rate.max(1));
@@ -81,8 +81,8 @@ impl Throttle {
         u64::try_from(allowed.saturating_sub(bytes)).unwrap_or(u64::MAX).max(1)
     }
 
-    /// Recorded bytes, and the milliseconds that client quotas average them over. Missing windows count as empty, so an idle
-    /// client can start with a burst.
+    /// Recorded bytes, and the milliseconds that client quotas average them over. Missing windows count as empty, so an
+    /// idle client can start with a burst.
     fn client_usage(&self, now: Duration) -> (u128, u128) {
         let (first, bytes) = self.counted(now).unwrap_or((now, 0));
         let elapsed_ms = now.saturating_sub(first).as_millis();

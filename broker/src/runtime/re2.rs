@@ -1,8 +1,8 @@
 //! Regular expressions in the syntax of RE2/J, which Kafka uses for topic subscriptions and ListTransactions.
 //!
-//! The `regex` crate does the matching. Its own syntax is close to RE2's but differs in character classes, braces, escapes
-//! and flags, so this module rewrites an expression into a subset that has one meaning: groups, repetitions, anchors and
-//! explicit code point ranges.
+//! The `regex` crate does the matching. Its own syntax is close to RE2's but differs in character classes, braces,
+//! escapes and flags, so this module rewrites an expression into a subset that has one meaning: groups, repetitions,
+//! anchors and explicit code point ranges.
 
 mod class;
 #[cfg(test)]
@@ -63,8 +63,8 @@ impl Pattern {
         builder(&rewritten, alphabet).build().map(Self).map_err(|_| PatternError::TooLarge)
     }
 
-    /// Compiles a stored topic subscription. Earlier releases accepted the `regex` crate's syntax, and a member that joined
-    /// with such an expression keeps its topics.
+    /// Compiles a stored topic subscription. Earlier releases accepted the `regex` crate's syntax, and a member that
+    /// joined with such an expression keeps its topics.
     pub(crate) fn stored(text: &str) -> Option<Self> {
         let native = || builder(text, Alphabet::Ascii).unicode(false).build().ok().map(Self);
         Self::new(text, Alphabet::Ascii).ok().or_else(native)

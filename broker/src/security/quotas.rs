@@ -1,8 +1,8 @@
-//! Client quotas (KIP-13, KIP-55, KIP-546): how many bytes a second clients may send and get.
+//! Client quotas (KIP-13, KIP-55, KIP-546): produce and fetch byte rates.
 //!
-//! When a client exceeds its quota, the broker sets `throttle_time_ms` in the response and mutes the connection for that
-//! time (KIP-219). A fetch returns at most what is left of the quota, or one batch, and no records while the client is
-//! throttled. Without any quota, a request costs one atomic load.
+//! When a client exceeds its quota, the broker sets `throttle_time_ms` in the response and mutes the connection for
+//! that time (KIP-219). A fetch returns at most what is left of the quota, or one batch, and no records while the
+//! client is throttled. Without any quota, a request costs one atomic load.
 
 pub(crate) mod entity;
 

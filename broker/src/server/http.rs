@@ -1,16 +1,16 @@
-//! What is served over HTTP: metrics and health, on loopback unless configured otherwise.
+//! HTTP endpoints for metrics and health, on loopback by default.
 //!
-//! | path | answers |
+//! | path | response |
 //! |---|---|
 //! | `/metrics` | OpenMetrics text |
-//! | `/livez` | 200 while the process can answer at all |
+//! | `/livez` | 200 while the process responds |
 //! | `/healthz` | 200 unless a disk or the controller failed |
-//! | `/readyz` | 200 while requests are served and, since the start, all replicas were in sync once; else 503 with what the node is doing |
+//! | `/readyz` | 200 while serving, once all replicas have been in sync since startup; else 503 with the node's state |
 //!
 //! Both health routes add a `degraded:` line for a lost quorum and for each full disk. The status code stays the same:
 //! a restart fixes neither, and the node can still serve reads.
 //!
-//! At most 64 connections are served at a time, each for a minute at most.
+//! The server handles up to 64 connections at a time, each for up to a minute.
 
 mod connection;
 

@@ -21,7 +21,8 @@ enum RecordState {
     Acquired { member: ByteString, until: Duration },
     /// The member has acknowledged the record, and the outcome is being persisted in the given save.
     Acknowledging { outcome: DeliveryState, save: u64, member: ByteString, until: Duration },
-    /// The record will not be delivered again. [`DeliveryState::Available`] is represented as [`RecordState::Available`].
+    /// The record will not be delivered again. [`DeliveryState::Available`] is represented as
+    /// [`RecordState::Available`].
     Done(DeliveryState),
 }
 

@@ -84,7 +84,8 @@ impl Sessions {
         Self { max, all: BTreeMap::new() }
     }
 
-    /// Opens or updates a session and returns its partitions. A member that replaces its session keeps its acquired records.
+    /// Opens or updates a session and returns its partitions. A member that replaces its session keeps its acquired
+    /// records.
     pub(crate) fn open(&mut self, request: ShareSessionRequest<'_>) -> Result<PartitionList, SessionError> {
         let ShareSessionRequest { group, member, epoch, connection, partitions, forgotten } = request;
         let key = (own(group), own(member));

@@ -104,7 +104,8 @@ impl BalanceSchedule {
         }
     }
 
-    /// Returns when to poll again if nothing changes. A change before then can wait for [`BalanceSchedule::ACTIVE_INTERVAL`].
+    /// Returns when to poll again if nothing changes. A change before then can wait for
+    /// [`BalanceSchedule::ACTIVE_INTERVAL`].
     pub fn next_wakeup(&self, settings: &BalanceSettings, now: Duration) -> Duration {
         let deadlines = self.fenced_since.values().map(|since| since.saturating_add(settings.repair_delay));
         let lost = deadlines.filter(|end| *end > now).min();

@@ -11,7 +11,8 @@ const CHUNK: usize = 64;
 
 type Chunk<K, V> = Arc<Vec<(K, V)>>;
 
-/// An ordered map that is cheap to copy. Keys and values are cloned when a shared chunk changes: make them cheap to clone.
+/// An ordered map that is cheap to copy. Keys and values are cloned when a shared chunk changes: make them cheap to
+/// clone.
 #[derive(Debug)]
 pub struct OrderedMap<K, V> {
     /// Sorted, no chunk empty.

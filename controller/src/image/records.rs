@@ -9,7 +9,8 @@ use crate::record::{
     ProducerIdsRecord, RegisterBrokerRecord, RemovalRecord, TopicRecord,
 };
 
-/// The records that make an empty image equal to this one, but for its indexes. Record types above its format level are left out.
+/// Returns the records that rebuild this image from an empty one, except for its indexes. Omits record types above its
+/// format level.
 pub fn records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> + '_ {
     let cluster = (!image.cluster_id.is_empty())
         .then(|| MetadataRecord::from(ClusterRecord { cluster_id: image.cluster_id.clone() }));

@@ -1,7 +1,8 @@
-//! Who may be a node of the quorum: rules on the membership, pure.
+//! Pure rules for admitting nodes to the quorum.
 //!
-//! A node id belongs to a log directory. A voter that comes with another one has lost its disk, and with it the votes it gave and the
-//! entries that it acknowledged: it may vote again only after it has copied the log as a learner. A node without a vote may begin anew.
+//! A node ID is tied to a log directory. A voter that returns with a different directory has lost its votes and the
+//! entries that it acknowledged, so it may vote again only after it has copied the log as a learner. A non-voter may
+//! rejoin with an empty disk.
 
 use goatq_protocol::Uuid;
 use serde::{Deserialize, Serialize};

@@ -157,7 +157,8 @@ impl Writer {
                 if current.running_state.is_err() {
                     return Err(SubmitError::Stopped);
                 }
-                // In term 0 openraft calls the only voter of a new quorum a leader for a moment, before it votes for itself.
+                // In term 0 openraft calls the only voter of a new quorum a leader for a moment, before it votes for
+                // itself.
                 let is_leader = current.state == ServerState::Leader && current.current_term > 0;
                 if !is_leader && !current.membership_config.voter_ids().eq([current.id]) {
                     let leader = current.current_leader.and_then(|id| i32::try_from(id).ok());

@@ -28,7 +28,8 @@ pub enum System {
     },
     /// Kafka.
     Kafka {
-        /// A script that starts one node (PORT, CTRL_PORT, DATA, NODE_ID, VOTERS, EXTRA, WAIT) and prints its process id.
+        /// A script that starts one node (PORT, CTRL_PORT, DATA, NODE_ID, VOTERS, EXTRA, WAIT) and prints its process
+        /// id.
         script: PathBuf,
         /// `controller.quorum.voters`.
         voters: String,

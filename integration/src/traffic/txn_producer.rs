@@ -1,5 +1,6 @@
-//! A producer of transactions: each writes the same value to several partitions, and is committed or aborted as a whole. After whatever went wrong
-//! it begins anew, which ends what it left. Some have an epoch for each transaction (KIP-890), others keep theirs.
+//! A transactional producer. Each transaction writes the same value to several partitions, then commits or aborts.
+//! After any failure the producer reinitializes, which ends its open transaction. Some producers bump their epoch with
+//! each transaction (KIP-890); others keep it.
 //!
 //! Most transactions start as soon as the previous one has ended, while its markers are still in flight. A broker may
 //! fail a transaction only for a reason that `check_failure` knows; any other failure is a violation.
@@ -122,8 +123,9 @@ impl TxnProducer {
         response
     }
 
-    /// Records a violation unless something provoked the error that failed the transaction. Only fencing can be provoked:
-    /// by the transaction timeout, which a wall clock jump shortens, or by the producer's own delayed InitProducerId.
+    /// Records a violation unless something provoked the error that failed the transaction. Only fencing can be
+    /// provoked: by the transaction timeout, which a wall clock jump shortens, or by the producer's own delayed
+    /// InitProducerId.
     fn check_failure(&mut self, shared: &Shared, api: ApiKey, error: ErrorCode) {
         self.needs_init = true;
         let (now, mut history) = (shared.now(), shared.history.borrow_mut());

@@ -3,7 +3,8 @@
 //! Set `BOOTSTRAP` to run the same rows against any Kafka broker. A row notes where Kafka responds differently or must
 //! be skipped (its timeouts take minutes, or the rule is newer than 4.3). The leading numbers group related rows. Of
 //! the missing numbers, 7 and 25 to 39 need a TLS or SASL listener, 66 ACLs, 69 KIP-848 groups, 76 several nodes and 77
-//! client metrics. 68 and 70 are covered in `tests/suite/groups`, 59 and 75 in `tests/suite/transactions`, and 78 in `shares`.
+//! client metrics. 68 and 70 are covered in `tests/suite/groups`, 59 and 75 in `tests/suite/transactions`, and 78 in
+//! `shares`.
 
 mod configs;
 mod fetches;

@@ -6,8 +6,9 @@
 //! - `testdata/groups-mixed-kafka-4.3.1.txt`: migration between the two protocols.
 //!
 //! Each line has a request's label, the versions that gave the same response, and that response.
-//! `GOATQ_ORACLE=host:port cargo test -p goatq-integration --test suite groups::NAME` runs a test against another broker and
-//! rewrites its transcript. That broker needs `group.initial.rebalance.delay.ms=0` and must be fresh each time.
+//! `GOATQ_ORACLE=host:port cargo test -p goatq-integration --test suite groups::NAME` runs a test against another
+//! broker and rewrites its transcript. That broker needs `group.initial.rebalance.delay.ms=0` and must be fresh each
+//! time.
 
 mod authorization;
 mod consumers;

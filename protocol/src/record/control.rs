@@ -1,6 +1,7 @@
 //! Keys and values of control records: transaction markers (KIP-98) and the records of the Raft log (KIP-595, KIP-853).
 //!
-//! A control batch holds one record whose key is a version and a type, both 16 bits, and whose value has a version of its own.
+//! A control batch holds one record whose key is a version and a type, both 16 bits, and whose value has a version of
+//! its own.
 
 use bytes::Bytes;
 

@@ -41,8 +41,8 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
-/// The parsed header of one v2 record batch (KIP-98). Values are as received: [`BatchHeader::parse`] checks only what is
-/// needed to find the batch's end; [`BatchHeader::check_produced`] checks what a producer may send.
+/// The parsed header of one v2 record batch (KIP-98). Values are as received: [`BatchHeader::parse`] checks only what
+/// is needed to find the batch's end; [`BatchHeader::check_produced`] checks what a producer may send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BatchHeader {
     /// Offset of the first record; 0 from a producer.
@@ -77,8 +77,8 @@ pub struct BatchHeader {
 impl BatchHeader {
     /// Reads the header at the start of `bytes`.
     ///
-    /// Guarantees on success: magic is 2 and `batch_length` covers at least the header, so [`size`](Self::size) is safe to
-    /// use for finding the next batch. Does not look at the CRC.
+    /// Guarantees on success: magic is 2 and `batch_length` covers at least the header, so [`size`](Self::size) is safe
+    /// to use for finding the next batch. Does not look at the CRC.
     ///
     /// # Errors
     /// [`BatchError::Truncated`], [`BatchError::InvalidLength`] or [`BatchError::UnsupportedMagic`].
@@ -194,7 +194,7 @@ impl BatchHeader {
         if self.attributes & TIMESTAMP_TYPE_BIT == 0 { TimestampType::CreateTime } else { TimestampType::LogAppendTime }
     }
 
-    /// Checks that need the header only, for a batch that a client produced: base offset 0, a positive record count that
+    /// Validates the header of a batch that a client produced: base offset 0, a positive record count that
     /// matches the last offset delta and fits the bytes, no control batch, producer fields consistent,
     /// known codec. Constant time.
     ///

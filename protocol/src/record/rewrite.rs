@@ -5,8 +5,8 @@ use super::varint::{put_varint, put_varlong, read_varint, read_varlong, varlong_
 use super::{Batch, BatchError, Compression, Limits};
 
 impl Batch {
-    /// Returns the batch compressed with `codec` and with offset deltas 0, 1, 2, and so on. Keys, values and headers are
-    /// copied unparsed, so [scan](Self::scan_records) the batch first. Holds the decompressed records in memory.
+    /// Returns the batch compressed with `codec` and with offset deltas 0, 1, 2, and so on. Keys, values and headers
+    /// are copied unparsed, so [scan](Self::scan_records) the batch first. Holds the decompressed records in memory.
     ///
     /// # Errors
     /// The records cannot be read, exceed `limits`, or a codec fails.

@@ -25,7 +25,8 @@ impl RecordSummary {
 }
 
 impl Batch {
-    /// Calls `visit` for each record and returns the decompressed size. Memory use does not depend on the records' size.
+    /// Calls `visit` for each record and returns the decompressed size. Memory use does not depend on the records'
+    /// size.
     ///
     /// # Errors
     /// The records cannot be decompressed or parsed, exceed `limits`, or do not match the header's record count.

@@ -15,8 +15,8 @@ impl Default for Limits {
     }
 }
 
-/// What [`Batch::validate_records`] demands beyond the format: records parse to the last byte, their count is the header's,
-/// offset deltas are 0, 1, 2, … up to the last offset delta.
+/// Additional rules for [`Batch::validate_records`]. The format itself requires that records parse to the last byte,
+/// that their count matches the header, and that offset deltas are 0, 1, 2, … up to the last offset delta.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Validation {
     /// Decompression limits.

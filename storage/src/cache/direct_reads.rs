@@ -55,8 +55,8 @@ impl Default for DirectReads {
 }
 
 impl DirectReads {
-    /// Reads up to [`MAX_READ_BYTES`] bytes, with direct I/O if it is supported and a buffer is free. The result is short only
-    /// at the end of the file.
+    /// Reads up to [`MAX_READ_BYTES`] bytes, with direct I/O if it is supported and a buffer is free. The result is
+    /// short only at the end of the file.
     pub(crate) fn read(self: &Arc<Self>, file: &Arc<dyn DiskFile>, position: u64, len: usize) -> IoFuture<Bytes> {
         let Ok(permit) = self.permits.clone().try_acquire_owned() else { return file.read(position, len) };
         let (file, owner) = (file.clone(), self.clone());

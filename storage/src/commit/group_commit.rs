@@ -187,8 +187,8 @@ impl DirtyMark {
         self.shared.staged.load(Ordering::Relaxed) >= self.max_staged_bytes()
     }
 
-    /// Returns whether staged bytes are so far above the limit of [`DirtyMark::at_soft_staging_limit`] that no log may add
-    /// more while its disk is busy.
+    /// Returns whether staged bytes are so far above the limit of [`DirtyMark::at_soft_staging_limit`] that no log may
+    /// add more while its disk is busy.
     pub(crate) fn at_hard_staging_limit(&self) -> bool {
         self.shared.staged.load(Ordering::Relaxed)
             >= self.max_staged_bytes().saturating_mul(4).max(MIN_HARD_LIMIT_BYTES)

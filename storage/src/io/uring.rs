@@ -39,7 +39,8 @@ pub const MAX_IN_FLIGHT: u32 = 256;
 pub type UringDisk = OsDisk<RingDriver>;
 
 impl UringDisk {
-    /// Sets up a ring and its thread. Fails where the kernel has no io_uring or the container forbids it (`ENOSYS`, `EPERM`).
+    /// Sets up a ring and its thread. Fails where the kernel has no io_uring or the container forbids it (`ENOSYS`,
+    /// `EPERM`).
     pub fn open() -> io::Result<UringDisk> {
         let wake = Arc::new(rustix::event::eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?);
         let inbox = Arc::new(Mutex::new(Inbox::default()));

@@ -8,8 +8,8 @@
 //!
 //! If the truncation may remove more than an unacknowledged append, the loss is recorded first ([`loss`]).
 //!
-//! Recovered data that is not checkpointed must be synced before the log is exposed. [`PendingSyncs`] collects those files, so
-//! that many logs can be synced together.
+//! Recovered data that is not checkpointed must be synced before the log is exposed. [`PendingSyncs`] collects those
+//! files, so that many logs can be synced together.
 
 pub(super) mod checkpoint;
 pub(super) mod loss;

@@ -217,7 +217,8 @@ impl OffsetCheckpoints {
         tables.vanished.insert(name.to_owned());
     }
 
-    /// Records that a log has arrived without a recovery point, so that recovery does not truncate it at old corruption.
+    /// Records that a log has arrived without a recovery point, so that recovery does not truncate it at old
+    /// corruption.
     pub(super) fn mark_recovery_point_lost(&self, name: &str) {
         self.tables.lock().lost.insert(name.to_owned());
     }

@@ -72,10 +72,11 @@ impl LogDir {
         Ok(entries.filter_map(|entry| read(&entry.name)).collect())
     }
 
-    /// Quarantines a folder durably, closing its log if that is open, and returns the new path. `unique` is a random id.
+    /// Quarantines a folder durably, closing its log if that is open, and returns the new path. `unique` is a random
+    /// id.
     ///
-    /// `displaced` says that the folder may have taken the place of a log that belongs here. The checkpoints of that name
-    /// then stay, so that the next log of the name reports the records it lacks. Blocks.
+    /// `displaced` says that the folder may have taken the place of a log that belongs here. The checkpoints of that
+    /// name then stay, so that the next log of the name reports the records it lacks. Blocks.
     pub fn quarantine(&self, folder: &LogFolder, displaced: bool, unique: Uuid, now_ms: i64) -> io::Result<PathBuf> {
         let name = partition_dir(&folder.topic, folder.partition);
         if !folder.is_future {
@@ -102,8 +103,8 @@ impl LogDir {
 
     /// Gives a quarantined log its name back, durably; [`LogDir::open_logs`] then recovers it.
     ///
-    /// The log may be an old copy, so it reports a [`Loss`] when it is opened: a certain one if it ends before `committed`
-    /// or before this directory's checkpoints. Blocks.
+    /// The log may be an old copy, so it reports a [`Loss`] when it is opened: a certain one if it ends before
+    /// `committed` or before this directory's checkpoints. Blocks.
     pub fn restore(&self, folder: &LogFolder, topic: &str, committed: Option<i64>) -> io::Result<()> {
         let name = partition_dir(topic, folder.partition);
         let path = self.path.join(&name);

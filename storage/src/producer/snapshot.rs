@@ -274,7 +274,8 @@ mod tests {
 
     #[test]
     fn reads_what_kafka_writes() {
-        // One producer, id 7, epoch 2: last sequence 9 at offset 109, ten records, no open transaction; without our section.
+        // One producer, id 7, epoch 2: last sequence 9 at offset 109, ten records, no open transaction; without our
+        // section.
         let mut bytes = vec![0, 1, 0, 0, 0, 0, 0, 0, 0, 1];
         bytes.extend_from_slice(&7_i64.to_be_bytes());
         bytes.extend_from_slice(&[0, 2, 0, 0, 0, 9]);

@@ -1,9 +1,9 @@
 //! Keeps bytes that were handed out for `sendfile` from changing.
 //!
-//! A socket references page cache pages until its peer has read them, and the broker cannot tell when that is. Truncating
-//! the file in place would zero the rest of a referenced page, and the next append would fill it with other records. A
-//! truncation that reaches exposed bytes therefore replaces the file with a copy of the part that stays. Consumers only
-//! get committed records, so only an unclean leader election causes such a copy.
+//! A socket references page cache pages until its peer has read them, and the broker cannot tell when that is.
+//! Truncating the file in place would zero the rest of a referenced page, and the next append would fill it with other
+//! records. A truncation that reaches exposed bytes therefore replaces the file with a copy of the part that stays.
+//! Consumers only get committed records, so only an unclean leader election causes such a copy.
 
 use std::{
     io::{self, IoSlice},
@@ -40,7 +40,8 @@ impl Segment {
         unchanged
     }
 
-    /// Copies the first `len` bytes to a temporary file if later bytes are exposed. Does not change the segment. Blocks.
+    /// Copies the first `len` bytes to a temporary file if later bytes are exposed. Does not change the segment.
+    /// Blocks.
     pub(crate) fn prepare_truncation<'a>(&'a self, disk: &'a dyn Disk, len: u64) -> io::Result<Truncation<'a>> {
         let needs_copy = {
             let mut exposed = self.exposed.lock();

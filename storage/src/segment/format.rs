@@ -6,7 +6,8 @@
 //! - `.deleted`: kept for in-flight reads; removed at start;
 //! - `.cleaned`: being written by compaction; removed at start;
 //! - `.swap`: complete compaction output, about to replace its source segments; startup completes the swap;
-//! - `.recycled`: a segment that an earlier version wrote into a reused file; recovered at start, see `log/recycled.rs`;
+//! - `.recycled`: a segment that an earlier version wrote into a reused file; recovered at start, see
+//!   `log/recovery/recycled.rs`;
 //! - `.tmp`: an index or snapshot being rewritten; removed at start.
 
 use std::fmt;

@@ -20,8 +20,8 @@ const ENTRY_INTERVAL: u64 = 1 << 20;
 /// How far a lookup expects a producer's clock to be ahead of the broker's.
 const CLOCK_SKEW_MS: i64 = 60_000;
 
-/// Returns whether the header's `max_timestamp` is unset or below the first timestamp, in a batch whose records may never
-/// have been validated.
+/// Returns whether the header's `max_timestamp` is unset or below the first timestamp, in a batch whose records may
+/// never have been validated.
 pub(super) fn is_understated(header: &BatchHeader) -> bool {
     (header.max_timestamp < 0 || header.max_timestamp < header_timestamp(header))
         && header.record_count > 0
@@ -111,9 +111,9 @@ impl Reader<'_> {
 
     /// Raises the view's largest timestamp by the understated batches, for a lookup of records from `timestamp` on.
     ///
-    /// A lookup cannot afford to scan every segment. It scans one only if it was appended to after `timestamp` and has a
-    /// known understated batch or ends with one. Otherwise a later batch has a timestamp in its header, which is enough for
-    /// records in time order.
+    /// A lookup cannot afford to scan every segment. It scans one only if it was appended to after `timestamp` and has
+    /// a known understated batch or ends with one. Otherwise a later batch has a timestamp in its header, which is
+    /// enough for records in time order.
     pub(crate) async fn include_unindexed(&self, view: &mut View, timestamp: i64) -> Result<(), ReadError> {
         let segment = view.segment.clone();
         let unscanned = segment.unindexed.lock().scanned < view.end;

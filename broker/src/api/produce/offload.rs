@@ -1,7 +1,8 @@
 //! Keeps decompression from stalling the other connections of a network thread.
 //!
-//! The first stage of Produce validates up to [`FIRST_STAGE_COST`] of a request's compressed batches. Later batches take
-//! turns with other connections. A batch that exceeds the limits of [`ValidationMode::InPassing`] moves to a blocking thread.
+//! The first stage of Produce validates up to [`FIRST_STAGE_COST`] of a request's compressed batches. Later batches
+//! take turns with other connections. A batch that exceeds the limits of [`ValidationMode::InPassing`] moves to a
+//! blocking thread.
 
 use std::sync::Arc;
 
@@ -16,7 +17,8 @@ use crate::config::topic::TopicCompression;
 use crate::partition::validate::ValidationMode;
 use crate::partition::{AppendError, Appended, ClientAppend, Partition};
 
-/// The [`cost`] after which a request's remaining compressed batches wait. Covers the Java client's default request size.
+/// The [`cost`] after which a request's remaining compressed batches wait. Covers the Java client's default request
+/// size.
 pub(super) const FIRST_STAGE_COST: usize = 1280;
 
 /// Returns the size of a batch in started KiB if validating it runs a codec, and otherwise 0.
@@ -62,7 +64,8 @@ async fn append_offloaded(
 ) -> Result<Appended, AppendError> {
     let (log, options) = (Arc::clone(log), ClientAppend { pace: ValidationMode::Thorough, ..options });
     let (decompression_lock, offload) = (Arc::clone(&cx.node.decompression_lock), cx.node.offload);
-    // By itself: a connection looks after a request once those before it are answered, and may go away. Others wait for the slot.
+    // Run in a separate task: a connection polls a request only after it has sent the earlier responses, and it may
+    // close. Other connections wait for the slot.
     let (mut cancel, _cancel_on_drop) = oneshot::channel::<()>();
     let work = tokio::spawn(async move {
         let _slot = tokio::select! {

@@ -49,7 +49,7 @@ pub(super) async fn verify_and_append(
     let bumps = cx.api_version >= IMPLICIT_ADD_VERSION;
     // A transaction with an epoch of its own starts at sequence 0.
     let first_sequence = |sequence| if bumps { 0 } else { sequence };
-    // Taken before the coordinator is asked, so that a marker that overtakes its response revokes them.
+    // Taken before the coordinator request, so that a marker that overtakes its response revokes them.
     let admissions: Vec<VerificationGuard> =
         unverified.iter().map(|entry| entry.log.admit(producer, first_sequence(entry.sequence))).collect();
     let outcomes =

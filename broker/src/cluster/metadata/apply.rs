@@ -126,8 +126,8 @@ impl Applier {
         self.published.subscribe()
     }
 
-    /// Puts the first image into effect: what the log directories hold is matched with it. Returns when all partitions
-    /// are open. `local` is the image that the node loaded from its own disk.
+    /// Applies the first image and reconciles the log directories with it. Returns when all partitions are open.
+    /// `local` is the image that the node loaded from its own disk.
     pub(crate) async fn start(&self, local: Arc<MetadataImage>, image: Arc<MetadataImage>) {
         if self.parts.is_broker {
             let (parts, first) = (self.parts.clone(), image.clone());
@@ -271,8 +271,9 @@ impl Parts {
         (0..count).filter_map(|index| partitions.get(index).cloned()).collect()
     }
 
-    /// The directory of a log: where it lies (in quarantine, too), else what the metadata says, else the one with the fewest logs. `None` while the directory that
-    /// has it, or may have it, has failed: a log that is made anew elsewhere would pass for what it was.
+    /// Chooses a log's directory: the one that holds it (even in quarantine), else the one in the metadata, else the
+    /// one with the fewest logs. Returns `None` while a directory that may hold it is offline: an empty log created
+    /// elsewhere would be mistaken for the original.
     fn choose_directory(&self, key: &PartitionKey, image: &MetadataImage, restorable: &Restorable) -> Option<usize> {
         let directories = &self.directories;
         let is_healthy =

@@ -108,8 +108,8 @@ impl ShareState {
         if state_epoch != -1 && known.is_some_and(|known| known.state_epoch > state_epoch) {
             return Err(ShareStateError::FencedState);
         }
-        // Members that join together each initialize the partition, under different group epochs. Resetting it the second
-        // time would skip or repeat the records delivered in between.
+        // Members that join together each initialize the partition, under different group epochs. Resetting it the
+        // second time would skip or repeat the records delivered in between.
         if start_offset == UNINITIALIZED_START_OFFSET && known.is_some() {
             return Ok(None);
         }

@@ -28,8 +28,8 @@ impl Offload {
     }
 }
 
-/// Bounds the batches that a node validates on blocking threads at a time, and so their memory. A connection holds at most
-/// one slot.
+/// Bounds the batches that a node validates on blocking threads at a time, and so their memory. A connection holds at
+/// most one slot.
 #[derive(Debug)]
 pub(crate) struct DecompressionSlots(pub(crate) Semaphore);
 

@@ -1,8 +1,8 @@
-//! Starting a node: one step after the other, each with what the next one needs.
+//! The node's startup sequence.
 //!
-//! Directories checked -> listeners bound -> directories open ->
-//! metadata, other nodes answered -> partitions open, broker registered -> groups -> tasks -> serving.
-//! Logs are opened before the broker says that it is there, so that nobody is sent to a partition that is not.
+//! Check directories -> bind listeners -> open directories -> load metadata and serve the quorum -> open partitions and
+//! register the broker -> load groups -> start tasks -> serve clients. Logs open before the broker reports ready, so
+//! that no client is directed to a partition that is not open yet.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,7 @@
-//! Groups, what they committed and how far they are behind, under the names of kafka_exporter, kafka-lag-exporter and
-//! Redpanda.
+//! Metrics for groups, committed offsets and lag, named as in kafka_exporter, kafka-lag-exporter and Redpanda.
 //!
-//! The group's coordinator reports its lag, wherever the partitions are. If a high watermark is unknown, the coordinator
-//! omits every sum and maximum that would include it.
+//! The group's coordinator reports its lag, wherever the partitions are. If a high watermark is unknown, the
+//! coordinator omits every sum and maximum that would include it.
 
 use std::collections::BTreeMap;
 use std::fmt;

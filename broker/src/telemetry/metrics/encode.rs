@@ -13,8 +13,8 @@ pub(crate) type Labels<'a> = &'a [(&'a str, &'a str)];
 /// Longest label value that a client can cause. Topic names are shorter.
 const MAX_LABEL_BYTES: usize = 255;
 
-/// Shortens a client-chosen name to [`MAX_LABEL_BYTES`]. A shortened name ends in `~` and 32 hex digits of its SHA-256, so
-/// names with a common prefix keep separate series.
+/// Shortens a client-chosen name to [`MAX_LABEL_BYTES`]. A shortened name ends in `~` and 32 hex digits of its SHA-256,
+/// so names with a common prefix keep separate series.
 pub(crate) fn shorten_label(name: &mut String) {
     if name.len() > MAX_LABEL_BYTES {
         let hash = digest(&SHA256, name.as_bytes());

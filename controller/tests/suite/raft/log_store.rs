@@ -1,5 +1,5 @@
-//! Openraft's conformance suite for log stores and state machines, on a simulated and on a real disk. It sleeps a lot, hence the
-//! paused clock.
+//! Openraft's conformance suite for log stores and state machines, on a simulated and on a real disk. It sleeps a lot,
+//! hence the paused clock.
 
 use std::{path::PathBuf, sync::Arc, sync::atomic::AtomicU64, sync::atomic::Ordering};
 

@@ -94,8 +94,8 @@ fn surviving_content(file: &FileNode, mode: CrashMode, rng: &mut impl Rng) -> Sp
     content
 }
 
-/// Writes some of the sectors of a write. A sector that never held synced bytes may also come out as garbage: whatever the
-/// newly allocated block held before.
+/// Writes some of the sectors of a write. A sector that never held synced bytes may also come out as garbage: whatever
+/// the newly allocated block held before.
 fn write_torn(content: &mut SparseBytes, synced_len: u64, offset: u64, data: &[u8], rng: &mut impl Rng) {
     let prefix_only = rng.random_bool(0.5);
     let garbage = rng.random_ratio(1, 4);

@@ -1,5 +1,5 @@
-//! The Linux-only system calls on other systems. Each returns the error of a Linux kernel that lacks the call, so callers
-//! take the fallback that they have for old kernels.
+//! The Linux-only system calls on other systems. Each returns the error of a Linux kernel that lacks the call, so
+//! callers take the fallback that they have for old kernels.
 
 use std::{io, os::fd::BorrowedFd};
 

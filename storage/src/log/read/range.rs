@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use crate::io::DiskFile;
 
-/// Bytes of a segment's file: whole batches when it comes from a log. It holds the file open and no memory; retention, deletion,
-/// compaction, repair and truncation do not change what it reads.
+/// Bytes of a segment's file: whole batches when it comes from a log. It holds the file open and no memory; retention,
+/// deletion, compaction, repair and truncation do not change what it reads.
 #[derive(Clone)]
 pub struct FileRange {
     file: Arc<dyn DiskFile>,

@@ -1,8 +1,8 @@
 //! Opens a log: lists its files, completes operations that a crash interrupted, and builds the in-memory state.
 //!
 //! First, leftover files are removed and pending compaction swaps are completed. Then the segments are recovered
-//! ([`crate::log::recovery`]), and finally leader epochs and producer state are derived from them ([`super::replay`]). Every
-//! step can be interrupted and repeated.
+//! ([`crate::log::recovery`]), and finally leader epochs and producer state are derived from them ([`super::replay`]).
+//! Every step can be interrupted and repeated.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},

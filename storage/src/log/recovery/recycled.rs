@@ -22,8 +22,8 @@ use crate::{
 
 const ENTRY_SIZE: usize = 16;
 
-/// Truncates a recycled file to the segment's own batches and renames it to `.log`. The result is durable, so the caller
-/// can remove the manifest.
+/// Truncates a recycled file to the segment's own batches and renames it to `.log`. The result is durable, so the
+/// caller can remove the manifest.
 pub(in crate::log) fn recover(disk: &dyn Disk, dir: &Path, base_offset: i64, recovery_point: i64) -> io::Result<()> {
     let path = |kind, suffix| dir.join(FileName { base_offset, kind, suffix }.to_string());
     let (recycled, live) = (path(FileKind::Log, Suffix::Recycled), path(FileKind::Log, Suffix::None));

@@ -1,7 +1,8 @@
 //! Segment repair: replaces a corrupt sealed segment with batches fetched from another replica.
 //!
-//! The new segment is written next to the old one and swapped in like a compacted segment (see [`crate::log::cleanup::compaction`]),
-//! so a crash leaves one or the other. Reads continue meanwhile. The old files are removed after the delete delay.
+//! The new segment is written next to the old one and swapped in like a compacted segment (see
+//! [`crate::log::cleanup::compaction`]), so a crash leaves one or the other. Reads continue meanwhile. The old files
+//! are removed after the delete delay.
 
 use std::{
     io::{self, IoSlice},

@@ -8,9 +8,9 @@
 //! justify a disk write of their own.
 //!
 //! Staged batches have offsets and index entries but are not in a segment file;
-//! [`State::written`](crate::log::state::State::written) is the offset at which the files end. A run may be acknowledged
-//! once all of it is in the journal. Readers get staged batches from the tail cache, which pins them. Batches are
-//! written in log order, so while anything is staged, all later appends are staged too.
+//! [`State::written`](crate::log::state::State::written) is the offset at which the files end. A run may be
+//! acknowledged once all of it is in the journal. Readers get staged batches from the tail cache, which pins them.
+//! Batches are written in log order, so while anything is staged, all later appends are staged too.
 
 use std::{io, sync::Arc, time::Duration};
 

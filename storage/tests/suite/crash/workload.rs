@@ -520,7 +520,8 @@ impl Simulation {
         if offset % 2 == 0
             && let Ok(slice) = log.read(offset, 1 << 20, i64::MAX, true)
         {
-            // Where a consumer has been given a file range, truncation replaces the file. Injected faults may fail the read.
+            // Where a consumer has been given a file range, truncation replaces the file. Injected faults may fail the
+            // read.
             let _range = wait(slice.locate());
         }
         match log.truncate_to(offset) {

@@ -1,4 +1,5 @@
-//! Transitions that a running cluster does not produce on demand. `integration/tests/suite/data_safety` covers the others.
+//! Transitions that a running cluster does not produce on demand. `integration/tests/suite/data_safety` covers the
+//! others.
 
 use goatq_controller::decide::topics::{CreateTopics, NewTopic};
 use goatq_controller::record::PartitionChangeRecord;

@@ -60,7 +60,8 @@ pub(crate) enum MemberState {
 /// A member's current assignment.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct CurrentAssignment {
-    /// The member epoch that its requests must carry, or [`STATIC_LEAVE_EPOCH`] for a static member that left temporarily.
+    /// The member epoch that its requests must carry, or [`STATIC_LEAVE_EPOCH`] for a static member that left
+    /// temporarily.
     pub(crate) epoch: i32,
     /// The previous epoch, kept because the response carrying the new one may have been lost.
     pub(crate) previous_epoch: i32,

@@ -30,7 +30,8 @@ pub(super) fn reconcile_member(
     next.with_assignment_epochs()
 }
 
-/// A member that is still revoking partitions does not move toward its target, but it loses the topics it unsubscribed from.
+/// A member that is still revoking partitions does not move toward its target, but it loses the topics it unsubscribed
+/// from.
 fn revoke_unsubscribed(current: &CurrentAssignment, goal: &TargetAssignment<'_>) -> CurrentAssignment {
     let mut next = current.clone();
     if let Some(subscribed) = &goal.subscribed {

@@ -1,11 +1,13 @@
 //! Resolves the subscriptions of a group's members against the metadata.
 //!
-//! A regular expression matches only topics that its member may describe. The coordinator checks that with each heartbeat of
-//! the member and does not persist the result:
+//! A regular expression matches only topics that its member may describe. The coordinator checks that with each
+//! heartbeat of the member and does not persist the result:
 //! 1. A matched topic enters the group only through the heartbeat of a member that may describe it.
-//! 2. Other members whose expressions match it count as subscribers until their own heartbeat shows otherwise. So neither a
-//!    new topic nor a coordinator failover causes extra rebalances when all members have the same permissions.
-//! 3. A member receives partitions only in response to its own heartbeat, so it never receives a topic that it may not describe.
+//! 2. Other members whose expressions match it count as subscribers until their own heartbeat shows otherwise. So
+//!    neither a new topic nor a coordinator failover causes extra rebalances when all members have the same
+//!    permissions.
+//! 3. A member receives partitions only in response to its own heartbeat, so it never receives a topic that it may not
+//!    describe.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -105,8 +107,8 @@ pub(in crate::coordinator::group) fn hash<'a>(topics: impl Iterator<Item = (&'a 
 }
 
 impl ConsumerGroup {
-    /// Resolves the group's topics for a heartbeat that changes its member from `before` to `after`. Also returns whether that
-    /// member's subscription or permissions changed in a way that needs a new assignment.
+    /// Resolves the group's topics for a heartbeat that changes its member from `before` to `after`. Also returns
+    /// whether that member's subscription or permissions changed in a way that needs a new assignment.
     pub(super) fn resolve<'a>(
         &self,
         request: &ConsumerHeartbeat,
@@ -156,8 +158,8 @@ impl ConsumerGroup {
         (Arc::new(topics), subscription_changed || permissions_changed)
     }
 
-    /// Returns a test for whether any member subscribes to a topic, so that its offsets are in use. It ignores ACLs: offsets
-    /// must not expire while a permission is missing.
+    /// Returns a test for whether any member subscribes to a topic, so that its offsets are in use. It ignores ACLs:
+    /// offsets must not expire while a permission is missing.
     pub(in crate::coordinator::group) fn subscribes(&self) -> impl Fn(&str) -> bool + use<'_> {
         let texts: BTreeSet<&ByteString> = self.members().filter_map(|(_, member)| member.pattern.as_ref()).collect();
         let patterns: Vec<Pattern> = texts.into_iter().filter_map(|text| Pattern::stored(text)).collect();

@@ -1,4 +1,5 @@
-//! API versions, features, the cluster and the quorum. No request here may change the cluster, which all sequences share.
+//! API versions, features, the cluster and the quorum. No request here may change the cluster, which all sequences
+//! share.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 

@@ -1,4 +1,5 @@
-//! The classic protocol. Members join, restart and leave; invalid and out-of-order requests arrive in every group state.
+//! The classic protocol. Members join, restart and leave; invalid and out-of-order requests arrive in every group
+//! state.
 //!
 //! A group has at most two members, because Kafka picks the successor of a leader in hash order.
 

@@ -65,7 +65,8 @@ pub(super) fn redelivery(seq: &Sequence) -> Result<()> {
     let limit = seq.range(TWO_DELIVERIES..=10);
     let mut queue = Queue::new(seq, limit)?;
     queue.produce(1)?;
-    // An idle session keeps the share partition loaded. Otherwise Kafka may reload it before the last release is written.
+    // An idle session keeps the share partition loaded. Otherwise Kafka may reload it before the last release is
+    // written.
     queue.fetch(1, 1, &ShareFetchRequest { topics: Vec::new(), ..queue.fetch_request(1) })?;
     for delivery in 1..=limit {
         let member_id = Some(format!("consumer-{delivery}").into());
@@ -93,7 +94,8 @@ pub(super) fn redelivery(seq: &Sequence) -> Result<()> {
     queue.fixture.finish()
 }
 
-/// Drops partitions that report nothing, which Kafka includes depending on timing, and lists acquired records one by one.
+/// Drops partitions that report nothing, which Kafka includes depending on timing, and lists acquired records one by
+/// one.
 fn normalize(response: &mut ShareFetchResponse) {
     for topic in &mut response.responses {
         topic
