@@ -28,7 +28,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: AlterClientQuotasReques
     let requested = entities.iter().zip(&request.entries);
     let requested = requested.filter_map(|(entity, entry)| Some((entity.as_ref().ok()?.resource(), changes(entry))));
     let command = IncrementalAlterConfigs { resources: requested.collect(), validate_only: request.validate_only };
-    let decided = submit(cx, command, 0).await;
+    let submitted = submit(cx, command, 0).await;
     // An entity that the request repeats gets one result.
     let mut seen = BTreeSet::new();
     let entries = entities.into_iter().zip(request.entries).filter(|(_, entry)| {
@@ -36,7 +36,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: AlterClientQuotasReques
         seen.insert(parts.collect::<BTreeSet<_>>())
     });
     let entries = entries.map(|(entity, entry)| {
-        let error = entity.map_or_else(Some, |entity| outcome(&decided, &entity.resource()));
+        let error = entity.map_or_else(Some, |entity| outcome(&submitted, &entity.resource()));
         if error.is_none() && !request.validate_only {
             log_quota_changes(cx, &entry);
         }

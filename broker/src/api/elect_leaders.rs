@@ -65,7 +65,7 @@ async fn elect(
         }
     }
     log_unclean_elections(election, &elected);
-    Ok(group_by_topic(elected.into_iter().map(|(topic, number, elected)| (topic, result(election, number, elected)))))
+    Ok(group_by_topic(elected.into_iter().map(|(topic, index, elected)| (topic, result(election, index, elected)))))
 }
 
 fn result(election: Election, index: i32, elected: Result<ElectedLeader, ElectLeadersError>) -> PartitionResult {

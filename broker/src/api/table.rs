@@ -89,14 +89,14 @@ macro_rules! apis {
     (@handle $key:ident $module:ident $kind:ident) => {
         |cx, body| {
             let watch = Stopwatch::start(&cx, ApiKey::$key);
-            let answer = async move {
+            let handler_future = async move {
                 let request = match decode(body, cx.api_version) {
                     Ok(request) => request,
                     Err(close) => return close,
                 };
                 apis!(@reply $kind cx, super::$module::handle(&cx, request).await)
             };
-            Started::Running(watch.run(answer).boxed())
+            Started::Running(watch.run(handler_future).boxed())
         }
     };
     ($($key:ident => $module:ident $kind:ident $(, pipelined = $pipelined:literal)?;)*) => {

@@ -194,7 +194,7 @@ pub(crate) async fn send_heartbeats(registration: Registration, health: Arc<Heal
         }
         let response = tokio::select! {
             () = cancel.cancelled() => return,
-            answer = registration.heartbeat() => answer,
+            response = registration.heartbeat() => response,
         };
         wait = registration.interval;
         match response {
@@ -252,7 +252,7 @@ pub(crate) async fn report_directories(
             let (id, epoch, replicas) = (registration.command.id, registration.epoch(), batch.clone());
             let result = tokio::select! {
                 () = cancel.cancelled() => return,
-                told = registration.controller.submit(AssignDirectories { id, epoch, replicas }) => told,
+                result = registration.controller.submit(AssignDirectories { id, epoch, replicas }) => result,
             };
             match result {
                 Ok(Ok(())) => break,
@@ -322,7 +322,7 @@ pub(crate) async fn report_later_losses(
         let Some(found) = found else { return };
         tokio::select! {
             () = cancel.cancelled() => return,
-            told = report_losses(&registration, vec![found], offload) => if told.is_err() { return },
+            result = report_losses(&registration, vec![found], offload) => if result.is_err() { return },
         }
     }
 }

@@ -225,16 +225,19 @@ mod tests {
     fn busy_connections_migrate_once_and_idle_ones_never() {
         let assignments = ThreadAssignments::new();
         let tracked: Vec<_> = (0..5).map(|id| assignments.assign(id)).collect();
-        assert!(tracked.iter().all(|seat| seat.worker() == 0));
+        assert!(tracked.iter().all(|assignment| assignment.worker() == 0));
         for _ in 0..3 {
-            assert!(tracked.iter().all(|seat| seat.take_migration().is_none()), "a brief overload causes no migration");
+            assert!(
+                tracked.iter().all(|assignment| assignment.take_migration().is_none()),
+                "a brief overload causes no migration"
+            );
             tracked[..4].iter().for_each(|assignment| assignment.record_request(100));
             assert!(assignments.tick(0.1, &[1.0, 0.0], 1.0));
         }
         let left: Vec<_> = tracked.iter().filter_map(|assignment| assignment.take_migration()).collect();
         assert_eq!(left, [1, 1]);
         assert_eq!(tracked[4].worker(), 0);
-        assert!(tracked.iter().all(|seat| seat.take_migration().is_none()), "a migrated connection stays");
+        assert!(tracked.iter().all(|assignment| assignment.take_migration().is_none()), "a migrated connection stays");
         assert!(!assignments.tick(0.1, &[0.0, 0.0], 2.0), "no connection was active");
         let workers: Vec<_> = (5..7).map(|id| assignments.assign(id).worker()).collect();
         assert_eq!(workers, [1, 0], "new connections now use both threads");

@@ -377,7 +377,8 @@ impl LeaderFetcher {
     /// Waits until all appended records are durable, including those fetched from earlier leaders; a partition cannot
     /// fetch further until then. Marks partitions that take too long as stalled.
     async fn wait_durable(&mut self, followed: &Followed) {
-        let undurable = followed.iter().filter(|(key, of)| !self.stalled.contains(key) && of.has_undurable());
+        let undurable =
+            followed.iter().filter(|(key, partition)| !self.stalled.contains(key) && partition.has_undurable());
         let (keys, waits): (Vec<_>, Vec<_>) =
             undurable.map(|(key, partition)| (*key, partition.wait_all_durable())).unzip();
         let short_wait = self.short_wait_until.is_some_and(|until| Instant::now() < until);

@@ -71,8 +71,8 @@ impl SegmentRepairer {
         loop {
             let corruption = tokio::select! {
                 () = cancel.cancelled() => return,
-                damage = reported.recv() => match damage {
-                    Some(damage) => damage,
+                corruption = reported.recv() => match corruption {
+                    Some(corruption) => corruption,
                     None => return,
                 },
             };

@@ -192,10 +192,10 @@ mod tests {
     proptest! {
         /// A sender that respects the throttle stays below the rate, except for its last response.
         #[test]
-        fn who_obeys_is_as_fast_as_allowed(answers in prop::collection::vec(1..5_000_u64, 1..200), pause in 1..400_u64) {
+        fn a_throttled_sender_reaches_the_configured_rate(response_sizes in prop::collection::vec(1..5_000_u64, 1..200), pause in 1..400_u64) {
             let mut throttle = Throttle::new(CONFIG);
             let (mut now, mut sent, mut largest) = (0, 0, 0);
-            for bytes in answers {
+            for bytes in response_sizes {
                 while throttle.is_exceeded(at(now)) {
                     now += pause;
                     prop_assert!(now < 10_000_000, "throttled forever");

@@ -250,17 +250,17 @@ mod tests {
         #[test]
         fn the_rules_are_kafkas(acls in proptest::collection::vec(acl(), 0..8), open: bool) {
             let access = authorizer(&acls, open);
-            for (who, from) in [("User:ada", "10.0.0.1"), ("User:eve", "10.0.0.2")] {
-                let asker = PrincipalContext { principal: who, address: from.parse().unwrap() };
+            for (user_name, from) in [("User:ada", "10.0.0.1"), ("User:eve", "10.0.0.2")] {
+                let caller = PrincipalContext { principal: user_name, address: from.parse().unwrap() };
                 for operation in OPERATIONS.into_iter().skip(1) {
-                    let wanted = |name: &str| oracle(&acls, open, who, from, operation, name);
+                    let wanted = |name: &str| oracle(&acls, open, user_name, from, operation, name);
                     for name in ["a", "ab", "abcd", "b", "é", "éa", "z"] {
-                        let found = access.allows(asker, operation, ResourceType::Topic, name);
-                        prop_assert_eq!(found, wanted(name), "{} {:?} {}", who, operation, name);
+                        let found = access.allows(caller, operation, ResourceType::Topic, name);
+                        prop_assert_eq!(found, wanted(name), "{} {:?} {}", user_name, operation, name);
                     }
-                    let any = access.allows_any(asker, operation, ResourceType::Topic);
+                    let any = access.allows_any(caller, operation, ResourceType::Topic);
                     let some = ["*", "a", "ab", "abc", "abd", "b", "ba", "é", "éz", "z"].into_iter().any(wanted);
-                    prop_assert!(!some || any, "{} should be allowed to {:?} some resource", who, operation);
+                    prop_assert!(!some || any, "{} should be allowed to {:?} some resource", user_name, operation);
                 }
             }
         }

@@ -28,7 +28,7 @@ pub(crate) async fn run(node: Arc<Node>, cancel: CancellationToken) {
         let report = node.offload.run(move || report(&source)).await;
         let result = tokio::select! {
             () = cancel.cancelled() => return,
-            told = node.controller.report(report) => told,
+            result = node.controller.report(report) => result,
         };
         if let Err(error) = result {
             tracing::debug!(%error, "failed to report partition sizes to the active controller; retrying at the next interval");

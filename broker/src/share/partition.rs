@@ -45,7 +45,7 @@ impl Record {
     /// Returns whether the record is done, or will be once the pending save succeeds.
     fn is_completing(&self) -> bool {
         self.is_done()
-            || matches!(self.state, RecordState::Acknowledging { outcome: fate, .. } if fate != DeliveryState::Available)
+            || matches!(self.state, RecordState::Acknowledging { outcome, .. } if outcome != DeliveryState::Available)
     }
 
     /// Returns the state after the lock expires: available, or archived at the delivery limit.
@@ -409,10 +409,10 @@ impl SharePartition {
             return;
         }
         let resolve = |record: &Record| match &record.state {
-            RecordState::Acknowledging { outcome: fate, save: save_id, member, until } if *save_id == save => {
-                let state = match (is_saved, fate) {
+            RecordState::Acknowledging { outcome, save: save_id, member, until } if *save_id == save => {
+                let state = match (is_saved, outcome) {
                     (true, DeliveryState::Available) => RecordState::Available,
-                    (true, fate) => RecordState::Done(*fate),
+                    (true, outcome) => RecordState::Done(*outcome),
                     (false, _) => RecordState::Acquired { member: member.clone(), until: *until },
                 };
                 Some(Record { count: record.count, state })

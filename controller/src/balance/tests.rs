@@ -116,7 +116,7 @@ fn clusters() -> impl Strategy<Value = Load> {
 
 proptest! {
     #[test]
-    fn a_cluster_settles_and_loses_nothing(mut load in clusters()) {
+    fn rebalancing_converges_without_loss(mut load in clusters()) {
         let before = load.clone();
         let moved = converge(&mut load, &EXACT);
         prop_assert!(moved <= 4 * before.partitions.iter().map(|one| one.replicas.len()).sum::<usize>() + 40);
@@ -135,8 +135,8 @@ proptest! {
                 prop_assert!(of(new, standing).is_subset(&of(old, standing)), "{:?} -> {:?}", old, new);
             }
             let left = of(new, PlacementStatus::Lost).len() + of(new, PlacementStatus::Drained).len();
-            let told = stuck.iter().any(|(topic, number, _)| *topic == new.topic && *number == new.partition);
-            prop_assert_eq!(left > 0, told);
+            let reported_stuck = stuck.iter().any(|(topic, number, _)| *topic == new.topic && *number == new.partition);
+            prop_assert_eq!(left > 0, reported_stuck);
             prop_assert!(left == 0 || serving.iter().all(|id| new.replicas.contains(id)));
             if left == 0 && of(old, PlacementStatus::Lost).is_empty() && of(old, PlacementStatus::Drained).is_empty() {
                 prop_assert!(racks_of(&load, &new.replicas) >= racks_of(&load, &old.replicas));
@@ -145,7 +145,7 @@ proptest! {
     }
 
     #[test]
-    fn brokers_without_racks_become_even(
+    fn brokers_without_racks_become_balanced(
         brokers in 2..8usize, seed: u64, partitions in 0..60i32, factor in 1..4usize, together: bool,
     ) {
         prop_assume!(factor <= brokers);
@@ -166,7 +166,7 @@ proptest! {
     }
 
     #[test]
-    fn brokers_of_equal_racks_become_even(racks in 2..4u8, per_rack in 1..4u8, seed: u64, partitions in 0..40i32) {
+    fn brokers_of_equal_racks_become_balanced(racks in 2..4u8, per_rack in 1..4u8, seed: u64, partitions in 0..40i32) {
         let of: Vec<_> = (0..racks * per_rack).map(|at| Some(at % racks)).collect();
         let mut entropy = crate::entropy::Entropy::from_number(seed);
         let factor = usize::from(racks);
@@ -186,7 +186,7 @@ proptest! {
 
     /// Moves complete in any order or not at all while brokers come and go. Once that stops, the cluster converges.
     #[test]
-    fn nothing_that_happens_meanwhile_leads_astray(
+    fn rebalancing_tolerates_concurrent_changes(
         mut load in clusters(),
         events in prop::collection::vec((0..4u8, any::<prop::sample::Index>()), 0..40),
     ) {

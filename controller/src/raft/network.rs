@@ -333,7 +333,7 @@ impl RaftNetworkV2<MetadataRaft> for Peer {
         let request = QuorumRequest::Snapshot { vote, meta: snapshot.meta, data: snapshot.snapshot };
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
-            answer = self.call(request, option.soft_ttl()) => match answer {
+            response = self.call(request, option.soft_ttl()) => match response {
                 Ok(QuorumResponse::Snapshot(response)) => Ok(response),
                 Ok(_) => Err(unexpected_response().into()),
                 Err(error) => Err(unreachable(&error).into()),

@@ -144,7 +144,7 @@ macro_rules! calls {
         })*
 
         /// Dispatches another node's call by name.
-        async fn answer_named(controller: &Controller, call: &LeaderCall) -> Result<Bytes, SubmitError> {
+        async fn dispatch_call(controller: &Controller, call: &LeaderCall) -> Result<Bytes, SubmitError> {
             match &*call.name {
                 $(<$command as LeaderRequest>::NAME => handle_json::<$command>(controller, &call.body).await,)*
                 $(<$other as LeaderRequest>::NAME => handle_json::<$other>(controller, &call.body).await,)*
@@ -227,7 +227,7 @@ impl Controller {
 
     /// Handles another node's call, or forwards it to the leader at most once.
     pub(super) async fn handle_call(&self, call: LeaderCall) -> CallResponse {
-        let local = tokio::time::timeout(call.deadline, answer_named(self, &call)).await;
+        let local = tokio::time::timeout(call.deadline, dispatch_call(self, &call)).await;
         let result = local.unwrap_or(Err(SubmitError::Unknown));
         let local_id = *self.running.raft.node_id();
         // A leader that has not bootstrapped the cluster also returns NotLeader. Forwarding then would send the call

@@ -199,7 +199,7 @@ impl Controller {
             let call =
                 self.call(Announce { node_id, node: node.clone(), is_controller: self.running.local.is_controller });
             let response = tokio::select! {
-                answer = call => answer,
+                response = call => response,
                 _ = stop.wait_for(|stop| *stop) => return false,
             };
             match response {

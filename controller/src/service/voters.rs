@@ -254,7 +254,7 @@ impl Controller {
         loop {
             let add = self.call(AddVoter { cluster_id: None, id, directory_id });
             let response = tokio::select! {
-                answer = add => answer,
+                response = add => response,
                 _ = stop.wait_for(|stop| *stop) => return,
             };
             match response {

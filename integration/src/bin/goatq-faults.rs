@@ -119,12 +119,12 @@ fn main() -> anyhow::Result<ExitCode> {
             }
             true
         }
-        Task::Run(many) => run(&many)?,
+        Task::Run(args) => run(&args)?,
         Task::Gaps(args) => {
             let status = isolated_command()?.arg("gaps-inside").args(std::env::args_os().skip(2)).status()?;
             status.success() && print_summary(&args.book)?
         }
-        Task::Inside(one) => run_row(&one)?,
+        Task::Inside(args) => run_row(&args)?,
         Task::GapsInside(args) => gaps(&args)?,
     };
     Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })

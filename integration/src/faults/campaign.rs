@@ -84,7 +84,7 @@ pub fn run(row: &Row, plan: &Plan, folder: &Path) -> anyhow::Result<Outcome> {
     if let Err(error) = campaign.inject_faults() {
         campaign.violation(format!("{error:#}"));
     }
-    Ok(campaign.judge(rdkafka_clients))
+    Ok(campaign.verify(rdkafka_clients))
 }
 
 /// Creates the network and the nodes, without starting them.
@@ -173,7 +173,7 @@ impl Campaign<'_> {
     }
 
     /// Stops the clients and nodes, and checks the history against the logs.
-    fn judge(mut self, rdkafka_clients: RdkafkaClients) -> Outcome {
+    fn verify(mut self, rdkafka_clients: RdkafkaClients) -> Outcome {
         // After a violation something may still be broken.
         let healed = self.fault.heal(&mut self.testbed).and_then(|()| self.testbed.network.heal());
         if let Err(error) = healed {

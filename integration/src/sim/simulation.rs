@@ -320,8 +320,8 @@ impl Simulation {
                 self.machine(*id).jump_clock(*by_ms);
                 self.shared.history.borrow_mut().clock_jumped = true;
             }
-            Fault::Disk(id, illness) => {
-                if !self.inject_disk_fault(*id, *illness, until) {
+            Fault::Disk(id, disk_fault) => {
+                if !self.inject_disk_fault(*id, *disk_fault, until) {
                     return;
                 }
             }

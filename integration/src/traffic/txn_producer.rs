@@ -211,8 +211,8 @@ impl TxnProducer {
             match result.map(|result| code(result.partition_error_code)) {
                 Some(ErrorCode::None) => return Ok(()),
                 Some(error @ (ErrorCode::ProducerFenced | ErrorCode::InvalidProducerIdMapping)) => return Err(error),
-                refused => {
-                    self.coordinator = self.coordinator.filter(|_| refused == Some(ErrorCode::ConcurrentTransactions));
+                error => {
+                    self.coordinator = self.coordinator.filter(|_| error == Some(ErrorCode::ConcurrentTransactions));
                     random_sleep(&mut client.rng, 100).await;
                 }
             }
@@ -285,10 +285,10 @@ impl TxnProducer {
                     self.check_failure(shared, ApiKey::EndTxn, error);
                     return if commits && in_doubt { TxnOutcome::InDoubt } else { TxnOutcome::Aborted };
                 }
-                refused => {
+                error => {
                     // The request may have taken effect, or still may.
                     in_doubt = true;
-                    self.coordinator = self.coordinator.filter(|_| refused == Some(ErrorCode::ConcurrentTransactions));
+                    self.coordinator = self.coordinator.filter(|_| error == Some(ErrorCode::ConcurrentTransactions));
                     random_sleep(&mut client.rng, 100).await;
                 }
             }

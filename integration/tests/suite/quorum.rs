@@ -142,7 +142,7 @@ fn brokers_join_and_foreign_nodes_are_rejected() {
     create(&broker, "by-a-broker");
     let state = wait_until("the broker is a caught-up observer", || {
         let state = quorum(&broker)?;
-        let caught_up = state.observers.iter().any(|seen_as| seen_as.log_end_offset >= state.high_watermark);
+        let caught_up = state.observers.iter().any(|observer| observer.log_end_offset >= state.high_watermark);
         Ok(caught_up.then_some(state))
     })
     .unwrap();

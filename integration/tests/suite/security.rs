@@ -43,11 +43,11 @@ fn start() -> (Node, SocketAddr) {
 /// Sends SaslHandshake and the first SaslAuthenticate. Returns both error codes; the second is absent if the broker
 /// closed the connection.
 fn log_in(peer: &mut Peer, mechanism: &str, token: &str) -> (ErrorCode, Option<ErrorCode>) {
-    let answer = peer.request(&SaslHandshakeRequest { mechanism: mechanism.into() }, 1).unwrap().unwrap();
+    let response = peer.request(&SaslHandshakeRequest { mechanism: mechanism.into() }, 1).unwrap().unwrap();
     let auth_bytes = token.as_bytes().to_vec().into();
-    let proved = peer.request(&SaslAuthenticateRequest { auth_bytes }, 2).unwrap();
+    let authenticated = peer.request(&SaslAuthenticateRequest { auth_bytes }, 2).unwrap();
     let code = |code| ErrorCode::from_code(code).unwrap();
-    (code(answer.error_code), proved.map(|answer| code(answer.error_code)))
+    (code(response.error_code), authenticated.map(|response| code(response.error_code)))
 }
 
 fn logged_in(address: SocketAddr, user: &str) -> Peer {
@@ -57,7 +57,7 @@ fn logged_in(address: SocketAddr, user: &str) -> Peer {
 }
 
 #[test]
-fn who_does_not_prove_who_it_is_is_not_answered() {
+fn unauthenticated_clients_get_no_response() {
     let (node, address) = start();
     let mut peer = Peer::connect(address).unwrap();
     assert!(peer.request(&ApiVersionsRequest::default(), 0).unwrap().is_some());
@@ -70,9 +70,9 @@ fn who_does_not_prove_who_it_is_is_not_answered() {
         ("SCRAM-SHA-256", "nonsense", (None, Some(SaslAuthenticationFailed))),
         ("GSSAPI", "x", (UnsupportedSaslMechanism, Option::None)),
     ];
-    for (mechanism, token, wanted) in cases {
+    for (mechanism, token, expected) in cases {
         let mut peer = Peer::connect(address).unwrap();
-        assert_eq!(log_in(&mut peer, mechanism, token), wanted, "{mechanism} {token:?}");
+        assert_eq!(log_in(&mut peer, mechanism, token), expected, "{mechanism} {token:?}");
         assert!(peer.request(&MetadataRequest::default(), 12).unwrap().is_none(), "{mechanism} {token:?}");
     }
     let mut eve = logged_in(address, "eve");
@@ -83,12 +83,12 @@ fn who_does_not_prove_who_it_is_is_not_answered() {
 }
 
 /// Checks that the response contains the expected error and no other. Appends a mismatch to `failures`.
-fn check<R: Request>(peer: &mut Peer, request: &R, version: i16, wanted: ErrorCode, wrong: &mut String)
+fn check<R: Request>(peer: &mut Peer, request: &R, version: i16, expected: ErrorCode, failures: &mut String)
 where
     R::Response: Debug,
 {
-    let answer = match peer.request(request, version) {
-        Ok(Some(answer)) => format!("{answer:?}"),
+    let response = match peer.request(request, version) {
+        Ok(Some(response)) => format!("{response:?}"),
         other => {
             // The connection is unusable, so reconnect.
             *peer = logged_in(peer.stream().peer_addr().unwrap(), "eve");
@@ -96,16 +96,16 @@ where
         }
     };
     let codes =
-        answer.split("error_code: ").skip(1).map(|rest| rest.split(|c: char| c != '-' && !c.is_ascii_digit()).next());
+        response.split("error_code: ").skip(1).map(|rest| rest.split(|c: char| c != '-' && !c.is_ascii_digit()).next());
     let codes: Vec<_> = codes.flatten().filter(|code| *code != "0").collect();
-    if codes.is_empty() || codes.iter().any(|code| *code != wanted.code().to_string()) {
-        writeln!(wrong, "{} {version}: expected {} in {answer}", R::KEY, wanted.name()).unwrap();
+    if codes.is_empty() || codes.iter().any(|code| *code != expected.code().to_string()) {
+        writeln!(failures, "{} {version}: expected {} in {response}", R::KEY, expected.name()).unwrap();
     }
 }
 
 macro_rules! denied {
-    ($peer:expr, $wrong:expr; $($code:ident $version:literal $request:ident { $($field:ident: $value:expr),* };)*) => {
-        $(check($peer, &$request { $($field: $value,)* ..Default::default() }, $version, $code, $wrong);)*
+    ($peer:expr, $failures:expr; $($code:ident $version:literal $request:ident { $($field:ident: $value:expr),* };)*) => {
+        $(check($peer, &$request { $($field: $value,)* ..Default::default() }, $version, $code, $failures);)*
     };
 }
 
@@ -118,12 +118,12 @@ macro_rules! goats {
 
 #[test]
 #[expect(clippy::too_many_lines, clippy::needless_update, reason = "one table of all APIs")]
-fn without_rights_every_api_refuses_as_kafka_does() {
+fn every_api_denies_unauthorized_requests_like_kafka() {
     let own = std::env::var("GOATQ_ORACLE").is_err().then(start);
     let address = own.as_ref().map_or_else(|| std::env::var("GOATQ_ORACLE").unwrap().parse().unwrap(), |own| own.1);
-    let (mut eve, mut wrong) = (logged_in(address, "eve"), String::new());
+    let (mut eve, mut failures) = (logged_in(address, "eve"), String::new());
     let topic = || Some(vec![metadata::MetadataRequestTopic { name: Some("goats".into()), ..Default::default() }]);
-    denied! { &mut eve, &mut wrong;
+    denied! { &mut eve, &mut failures;
         TopicAuthorizationFailed 9 ProduceRequest { acks: 1, topic_data: goats!(produce::TopicProduceData, name, partition_data) };
         TopicAuthorizationFailed 12 FetchRequest { replica_id: -1, session_epoch: -1, topics: goats!(fetch::FetchTopic, topic, partitions) };
         TopicAuthorizationFailed 7 ListOffsetsRequest { replica_id: -1, topics: goats!(list_offsets::ListOffsetsTopic, name, partitions) };
@@ -191,7 +191,7 @@ fn without_rights_every_api_refuses_as_kafka_does() {
         ClusterAuthorizationFailed 0 ReadShareGroupStateSummaryRequest { group_id: "g".into(),
             topics: vec![read_share_group_state::ReadStateTopic { partitions: vec![Default::default()], ..Default::default() }] };
     }
-    assert!(wrong.is_empty(), "{wrong}");
+    assert!(failures.is_empty(), "{failures}");
     let all = eve.request(&MetadataRequest::default(), 12).unwrap().unwrap();
     assert_eq!(all.topics.len(), 0, "unauthorized topics are not listed");
 }
@@ -209,17 +209,17 @@ fn acl(principal: &str, operation: i8, permission_type: i8) -> AclCreation {
 }
 
 #[test]
-fn rules_let_in_and_keep_out_from_the_next_request_on() {
+fn acl_changes_apply_from_the_next_request() {
     let (node, address) = start();
     let mut ada = logged_in(address, "ada");
     let mut sees = || ada.request(&MetadataRequest::default(), 12).unwrap().unwrap().topics.len();
     let make = |acl| {
-        let answer = send_request(&node, &CreateAclsRequest { creations: vec![acl] }, 3).unwrap();
-        assert_eq!(answer.results[0].error_code, 0, "{answer:?}");
+        let response = send_request(&node, &CreateAclsRequest { creations: vec![acl] }, 3).unwrap();
+        assert_eq!(response.results[0].error_code, 0, "{response:?}");
     };
     assert_eq!(sees(), 0);
     make(acl("User:ada", 3, 3));
-    assert_eq!(sees(), 1, "who may read may ask");
+    assert_eq!(sees(), 1, "Read implies Describe");
     make(acl("User:*", 8, 2));
     assert_eq!(sees(), 0, "a wildcard DENY overrides an ALLOW");
     let filter = delete_acls::DeleteAclsFilter {

@@ -264,7 +264,7 @@ proptest! {
     #![proptest_config(Config { cases: 48, rng_seed: RngSeed::Fixed(18), failure_persistence: None, ..Config::default() })]
 
     #[test]
-    fn corrupt_messages_never_panic(seed: u64, damage in prop::collection::vec((any::<u16>(), any::<u8>()), 1..6)) {
-        for_each(seed, |codec, half, version, _| check_corrupted(codec, half, version, seed, &damage));
+    fn corrupt_messages_never_panic(seed: u64, corruptions in prop::collection::vec((any::<u16>(), any::<u8>()), 1..6)) {
+        for_each(seed, |codec, half, version, _| check_corrupted(codec, half, version, seed, &corruptions));
     }
 }

@@ -221,10 +221,10 @@ mod tests {
 
     #[test]
     fn first_reader_uses_direct_io() {
-        static PASSED: AtomicU64 = AtomicU64::new(0);
+        static DIRECT_READ_END: AtomicU64 = AtomicU64::new(0);
         let file = SimDisk::new(7).open("/file".as_ref(), OpenMode::Create).unwrap();
         let claim_direct_read =
-            |position, max_bytes| next(&file, position, max_bytes, &PASSED).claim_direct_read(MIN_READ_BYTES);
+            |position, max_bytes| next(&file, position, max_bytes, &DIRECT_READ_END).claim_direct_read(MIN_READ_BYTES);
         assert!(!claim_direct_read(0, 1_000), "a small fetch would leave most of the range unread");
         // Consecutive ranges overlap by the partial batch at the end of the previous one.
         assert!(

@@ -248,12 +248,12 @@ mod tests {
         }
 
         #[test]
-        fn a_corrupt_snapshot_is_rejected(state in state(), at: prop::sample::Index, bit in 0..8_u8, cut: prop::sample::Index) {
+        fn a_corrupt_snapshot_is_rejected(state in state(), at: prop::sample::Index, bit in 0..8_u8, prefix_len: prop::sample::Index) {
             let bytes = encode(&state);
             let mut flipped = bytes.clone();
             flipped[at.index(bytes.len())] ^= 1 << bit;
             prop_assert!(decode(&flipped).is_err());
-            prop_assert!(decode(&bytes[..cut.index(bytes.len())]).is_err());
+            prop_assert!(decode(&bytes[..prefix_len.index(bytes.len())]).is_err());
         }
     }
 

@@ -2,9 +2,9 @@
 
 mod deletion;
 mod descriptors;
+mod free_space;
 mod loss;
 mod moves;
-mod room;
 
 use std::{
     path::{Path, PathBuf},

@@ -147,15 +147,15 @@ mod tests {
 
     proptest! {
         #[test]
-        fn cuts_do_not_matter(
+        fn chunk_boundaries_do_not_matter(
             sizes in prop::collection::vec(0_usize..200, 1..5),
-            cuts in prop::collection::vec(0_usize..150, 1..20),
+            chunk_lens in prop::collection::vec(0_usize..150, 1..20),
         ) {
             let (bytes, end) = batches(&sizes);
             let mut rest = Bytes::from(bytes);
             let mut chunks = Vec::new();
-            for cut in cuts {
-                chunks.push(rest.split_to(cut.min(rest.len())));
+            for chunk_len in chunk_lens {
+                chunks.push(rest.split_to(chunk_len.min(rest.len())));
             }
             chunks.push(rest);
             prop_assert_eq!(next_offset_after(&chunks), Some(end));

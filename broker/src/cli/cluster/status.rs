@@ -46,8 +46,8 @@ pub(super) async fn run(server: &Server, json: bool) -> anyhow::Result<ExitCode>
                        them, or run `goatq cluster recover` if their disks are lost";
         problems.insert(0, problem.to_owned());
     }
-    let answers = StatusResponses { cluster: &cluster, metadata: &metadata, quorum: &quorum, reassignments: &moving };
-    let report = Report::from_responses(&answers, problems);
+    let responses = StatusResponses { cluster: &cluster, metadata: &metadata, quorum: &quorum, reassignments: &moving };
+    let report = Report::from_responses(&responses, problems);
     match json {
         true => println!("{}", serde_json::to_string_pretty(&report)?),
         false => print!("{report}"),

@@ -54,7 +54,7 @@ fn responses_are_decoded_in_order() {
 
 proptest! {
     #[test]
-    fn strange_frames_are_refused_or_read(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
+    fn arbitrary_frames_are_decoded_or_rejected(bytes in prop::collection::vec(any::<u8>(), 0..64)) {
         decode_request(bytes.clone().into()).ok();
         let mut received = BytesMut::from(&bytes[..]);
         while let Ok(Some(_)) = next_response(&mut received) {}

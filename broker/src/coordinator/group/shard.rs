@@ -202,7 +202,7 @@ impl GroupShard {
         let deletes_group = matches!(change, share::Change::Epoch(None));
         if let Some(group) = self.shares.get_mut(&id) {
             group.replay(change);
-        } else if !change.removes() {
+        } else if !change.is_tombstone() {
             self.shares.entry(id.clone()).or_default().replay(change);
         }
         if deletes_group {

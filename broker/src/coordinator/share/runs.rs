@@ -93,7 +93,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn ranges_say_what_single_offsets_would(
+        fn ranges_match_a_per_offset_model(
             steps in prop::collection::vec((0..5, 0..SIZE, 0..SIZE, 0_u8..3), 1..40),
         ) {
             let mut runs = Runs::default();

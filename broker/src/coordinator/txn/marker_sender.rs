@@ -121,15 +121,15 @@ impl MarkerSender {
             if partitions.is_empty() {
                 break;
             }
-            let pause = backoff.next_delay();
-            if pause >= MAX_BACKOFF {
+            let delay = backoff.next_delay();
+            if delay >= MAX_BACKOFF {
                 tracing::warn!(
                     transactional_id = &*id,
                     ?partitions,
                     "failed to write transaction markers to some partitions; retrying"
                 );
             }
-            tokio::time::sleep(pause).await;
+            tokio::time::sleep(delay).await;
         }
         loop {
             let request = TxnRequest::MarkersWritten { id: id.clone(), number };

@@ -292,7 +292,7 @@ proptest! {
 
     /// The client gets the same responses as from a session that reads every partition on every request.
     #[test]
-    fn quiet_partitions_have_nothing_to_tell(steps in prop::collection::vec(step(), 1..30)) {
+    fn skipping_idle_partitions_does_not_change_responses(steps in prop::collection::vec(step(), 1..30)) {
         let mut ends = [0_i64; 6];
         let mut offsets = [0_i64; 6];
         let mut caches = [cache(10), cache(10)];
@@ -324,25 +324,25 @@ proptest! {
                 let mut begun = cache.begin(request(42, epoch, &named), NOW).expect("next epoch");
                 if which == 0 {
                     let more = cache.wake(begun.kind, std::mem::take(&mut woken)).expect("session is current");
-                    for asked in more {
-                        if begun.partitions.iter().all(|other| other.turn != asked.turn) {
-                            begun.partitions.push(asked);
+                    for requested in more {
+                        if begun.partitions.iter().all(|other| other.turn != requested.turn) {
+                            begun.partitions.push(requested);
                         }
                     }
                 }
-                let told: Vec<_> = begun.partitions.iter().map(|asked| {
-                    let at = usize::try_from(asked.key.partition).unwrap();
+                let read_results: Vec<_> = begun.partitions.iter().map(|requested| {
+                    let at = usize::try_from(requested.key.partition).unwrap();
                     let error = failing == Some(at);
-                    let records = !error && asked.position.fetch_offset < ends[at];
+                    let records = !error && requested.position.fetch_offset < ends[at];
                     let watched = which == 0 && !error && !records;
                     if watched {
-                        places.insert(asked.turn, (at, ends[at].max(asked.position.fetch_offset) + 1));
+                        places.insert(requested.turn, (at, ends[at].max(requested.position.fetch_offset) + 1));
                     }
                     ReadSummary { records, high_watermark: if error { -1 } else { ends[at] }, error, watched, ..quiet(0) }
                 }).collect();
-                let finished = finish(cache, &begun, &told, 0).expect("fresh");
+                let finished = finish(cache, &begun, &read_results, 0).expect("fresh");
                 let heard = begun.partitions.iter().zip(&finished.include).filter(|(_, include)| **include);
-                heard.map(|(asked, _)| asked.key.partition).collect::<BTreeSet<_>>()
+                heard.map(|(requested, _)| requested.key.partition).collect::<BTreeSet<_>>()
             }).collect();
             prop_assert_eq!(&heard[0], &heard[1]);
         }

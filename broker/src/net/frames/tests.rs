@@ -111,21 +111,21 @@ proptest! {
 
     /// However the stream is split into reads, the frames are the same and the buffer size stays proportional.
     #[test]
-    fn cuts_do_not_matter(
+    fn read_boundaries_do_not_matter(
         bodies in prop::collection::vec(prop::collection::vec(any::<u8>(), 10..20_000), 1..5),
-        cuts in prop::collection::vec(1_usize..15_000, 1..40),
+        read_sizes in prop::collection::vec(1_usize..15_000, 1..40),
     ) {
         let stream: Vec<u8> = bodies.iter().flat_map(|body| framed(body)).collect();
         let mut frames = Frames::new(1 << 20);
         let mut out = Vec::new();
         let mut rest = stream.as_slice();
-        let mut cuts = cuts.iter().cycle();
+        let mut read_sizes = read_sizes.iter().cycle();
         while !rest.is_empty() {
             let buffer = frames.buffer_for_read();
-            let room = buffer.capacity() - buffer.len();
-            prop_assert!(room > 0);
+            let spare = buffer.capacity() - buffer.len();
+            prop_assert!(spare > 0);
             prop_assert!(buffer.capacity() <= Frames::FIRST_READ.max(2 * buffer.len()).max(2 * 20_004) + MIN_READ_BYTES);
-            let n = rest.len().min(*cuts.next().expect("cycle")).min(room);
+            let n = rest.len().min(*read_sizes.next().expect("cycle")).min(spare);
             buffer.extend_from_slice(&rest[..n]);
             rest = &rest[n..];
             while let Some(frame) = frames.next_frame().expect("valid") {

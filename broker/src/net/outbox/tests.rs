@@ -86,7 +86,7 @@ proptest! {
     /// Any mix of memory and file chunks arrives intact: through sendfile, or through memory if the file has no
     /// descriptor or is not cached.
     #[test]
-    fn what_is_sent_arrives_in_order(pieces in prop::collection::vec(piece(), 1..8), cold in 0..100_u32, real in any::<bool>()) {
+    fn sent_bytes_arrive_in_order(pieces in prop::collection::vec(piece(), 1..8), cold in 0..100_u32, real in any::<bool>()) {
         let content = content(1 << 20);
         let dir = tempfile::tempdir().unwrap();
         let file = if real {

@@ -45,70 +45,70 @@ fn leader() -> Fixture {
 #[test]
 fn markers_of_earlier_transactions_keep_the_admission() {
     for (marker_epoch, bumped) in [(3, true), (2, true), (2, false)] {
-        let world = leader();
-        world.open_transaction(1, 0).unwrap();
-        let admission = world.partition.admit(producer(3), 0);
-        world.write_marker(marker_epoch, bumped).unwrap();
-        assert_eq!(world.append_admitted(3, 0, admission).unwrap().base_offset, 2);
+        let fixture = leader();
+        fixture.open_transaction(1, 0).unwrap();
+        let admission = fixture.partition.admit(producer(3), 0);
+        fixture.write_marker(marker_epoch, bumped).unwrap();
+        assert_eq!(fixture.append_admitted(3, 0, admission).unwrap().base_offset, 2);
     }
 }
 
 #[test]
 fn a_batch_cannot_reopen_its_transaction_after_the_marker() {
-    let world = leader();
-    let admission = world.partition.admit(producer(3), 0);
-    world.write_marker(3, false).unwrap();
-    assert!(matches!(world.append_admitted(3, 0, admission), Err(AppendError::NotInTransaction { .. })));
-    assert!(!world.partition.is_producer_fenced(producer(3)));
+    let fixture = leader();
+    let admission = fixture.partition.admit(producer(3), 0);
+    fixture.write_marker(3, false).unwrap();
+    assert!(matches!(fixture.append_admitted(3, 0, admission), Err(AppendError::NotInTransaction { .. })));
+    assert!(!fixture.partition.is_producer_fenced(producer(3)));
 
-    let admission = world.partition.admit(producer(3), 0);
-    world.write_marker(4, true).unwrap();
-    let late = world.append_admitted(3, 0, admission);
+    let admission = fixture.partition.admit(producer(3), 0);
+    fixture.write_marker(4, true).unwrap();
+    let late = fixture.append_admitted(3, 0, admission);
     assert!(matches!(late, Err(AppendError::Log(LogAppendError::InvalidProducerEpoch { current: 4, .. }))));
-    assert!(world.partition.is_producer_fenced(producer(3)));
+    assert!(fixture.partition.is_producer_fenced(producer(3)));
 }
 
 #[test]
 fn a_delayed_duplicate_does_not_block_the_next_transaction() {
-    let world = leader();
-    world.open_transaction(3, 0).unwrap();
-    world.write_marker(3, false).unwrap();
-    world.partition.admit(producer(3), 0);
-    assert_eq!(world.open_transaction(3, 1).unwrap().base_offset, 2);
+    let fixture = leader();
+    fixture.open_transaction(3, 0).unwrap();
+    fixture.write_marker(3, false).unwrap();
+    fixture.partition.admit(producer(3), 0);
+    assert_eq!(fixture.open_transaction(3, 1).unwrap().base_offset, 2);
 }
 
 #[test]
 fn an_unknown_producer_cannot_skip_a_refused_batch() {
-    let world = leader();
-    world.partition.admit(producer(3), 0);
-    let second = world.open_transaction(3, 1);
+    let fixture = leader();
+    fixture.partition.admit(producer(3), 0);
+    let second = fixture.open_transaction(3, 1);
     assert!(matches!(second, Err(AppendError::Log(LogAppendError::OutOfOrderSequence { expected: 0, .. }))));
 }
 
 #[test]
 fn a_new_leader_epoch_requires_a_new_admission() {
-    let world = leader();
-    let admission = world.partition.admit(producer(3), 0);
-    world.assign_to(2, 6, &[NODE, 2]);
-    assert!(matches!(world.append_admitted(3, 0, admission), Err(AppendError::NotLeader)));
-    world.lead(7);
-    assert!(matches!(world.append_admitted(3, 0, admission), Err(AppendError::NotInTransaction { .. })));
-    assert_eq!(world.open_transaction(3, 0).unwrap().base_offset, 0);
+    let fixture = leader();
+    let admission = fixture.partition.admit(producer(3), 0);
+    fixture.assign_to(2, 6, &[NODE, 2]);
+    assert!(matches!(fixture.append_admitted(3, 0, admission), Err(AppendError::NotLeader)));
+    fixture.lead(7);
+    assert!(matches!(fixture.append_admitted(3, 0, admission), Err(AppendError::NotInTransaction { .. })));
+    assert_eq!(fixture.open_transaction(3, 0).unwrap().base_offset, 0);
 }
 
 #[test]
 fn a_marker_with_the_open_epoch_is_late_except_at_the_highest_epoch() {
-    let world = leader();
-    world.open_transaction(3, 0).unwrap();
-    assert!(matches!(world.write_marker(3, true), Err(InternalAppendError::ProducerFenced)));
-    world.open_transaction(i16::MAX, 0).unwrap();
-    world.write_marker(i16::MAX, true).unwrap();
-    assert_eq!(world.partition.log().producer(7).unwrap().current_txn_start_offset, -1);
+    let fixture = leader();
+    fixture.open_transaction(3, 0).unwrap();
+    assert!(matches!(fixture.write_marker(3, true), Err(InternalAppendError::ProducerFenced)));
+    fixture.open_transaction(i16::MAX, 0).unwrap();
+    fixture.write_marker(i16::MAX, true).unwrap();
+    assert_eq!(fixture.partition.log().producer(7).unwrap().current_txn_start_offset, -1);
 }
 
 #[test]
 fn a_refused_batch_with_a_higher_epoch_does_not_block_the_producer() {
-    let world = leader();
-    world.partition.admit(producer(900), 0);
-    assert_eq!(world.open_transaction(3, 0).unwrap().base_offset, 0);
+    let fixture = leader();
+    fixture.partition.admit(producer(900), 0);
+    assert_eq!(fixture.open_transaction(3, 0).unwrap().base_offset, 0);
 }

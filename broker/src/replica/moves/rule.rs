@@ -135,7 +135,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_copy_becomes_the_log_whatever_happens_to_it(events in prop::collection::vec(event(), 0..60), piece in 1..4_usize) {
+        fn a_future_log_converges_to_the_current_log(events in prop::collection::vec(event(), 0..60), piece in 1..4_usize) {
             let (mut log, mut copy, mut epoch) = (Model::default(), Model::default(), 0);
             for event in events {
                 match event {

@@ -11,7 +11,7 @@ fn log(epochs: &[i32]) -> ModelLog {
 proptest! {
     /// However two logs have diverged, repeated fetches make them identical without truncating their common prefix.
     #[test]
-    fn logs_come_together(
+    fn follower_log_converges_to_the_leaders(
         common in 0_usize..5,
         left in prop::collection::vec(1_i32..5, 0..6),
         right in prop::collection::vec(1_i32..5, 0..6),
@@ -27,17 +27,17 @@ proptest! {
         let (mut mine, theirs) = (log(&mine), log(&theirs));
         let mut follower = Follower::new(20, 0, Duration::ZERO);
         for _ in 0..20 {
-            let asked = follower.next_fetch(&mine, Duration::ZERO).expect("nothing to wait for");
-            let parted = (asked.last_epoch >= 0).then(|| {
-                let found = theirs.end_of_epoch(asked.last_epoch);
-                let above = (theirs.last_epoch().unwrap_or(asked.last_epoch), theirs.end());
+            let request = follower.next_fetch(&mine, Duration::ZERO).expect("nothing to wait for");
+            let diverging = (request.last_epoch >= 0).then(|| {
+                let found = theirs.end_of_epoch(request.last_epoch);
+                let above = (theirs.last_epoch().unwrap_or(request.last_epoch), theirs.end());
                 found.unwrap_or(above)
             });
-            let parted = parted.filter(|(epoch, end)| *epoch < asked.last_epoch || *end < asked.offset);
-            match parted {
+            let diverging = diverging.filter(|(epoch, end)| *epoch < request.last_epoch || *end < request.offset);
+            match diverging {
                 Some((epoch, end_offset)) => {
                     let objection = FetchRejection::Diverging { epoch, end_offset };
-                    match follower.on_rejection(&asked, objection, &mine, Duration::ZERO) {
+                    match follower.on_rejection(&request, objection, &mine, Duration::ZERO) {
                         Step::Truncate(end) => {
                             prop_assert!(end < mine.end());
                             prop_assert!(end >= i64::try_from(common).unwrap_or(0).min(theirs.end()));
@@ -47,9 +47,9 @@ proptest! {
                     }
                 }
                 None => {
-                    let at = usize::try_from(asked.offset).expect("not negative");
+                    let at = usize::try_from(request.offset).expect("not negative");
                     let records = theirs.records[at..].to_vec();
-                    let Step::Append(taken) = follower.on_records(&asked, &spans(asked.offset, &records), &mine) else {
+                    let Step::Append(taken) = follower.on_records(&request, &spans(request.offset, &records), &mine) else {
                         return Err(TestCaseError::fail("expected an append step"));
                     };
                     mine.records.extend_from_slice(&records[taken]);

@@ -114,20 +114,20 @@ proptest! {
     #[test]
     fn monotone_and_covered(events in prop::collection::vec((0_u8..6, 10_i64..30, 2_i32..4), 0..60)) {
         let mut leader = leader(&[1, 2, 3]);
-        let (mut last, mut now, mut asked) = (10, NOW, None::<IsrProposal>);
+        let (mut last, mut now, mut in_flight) = (10, NOW, None::<IsrProposal>);
         for (event, at, node) in events {
             now += Duration::from_secs(7);
             let effects = match event {
                 0 => Effects { high_watermark: leader.on_durable(at), proposal: None },
                 1 | 2 => leader.on_fetch(fetch(node, at), 30, KNOWN, now).expect("a replica"),
                 3 => leader.on_tick(30, |_| KNOWN, now),
-                _ => match asked.take() {
+                _ => match in_flight.take() {
                     None => Effects::default(),
                     Some(proposal) => {
                         let isr = proposal.isr.iter().map(|(id, _)| *id).collect();
                         let partition_epoch = proposal.partition_epoch + 1;
-                        let answers = [IsrResponse::Ineligible, IsrResponse::Altered { partition_epoch, isr }];
-                        leader.on_isr_response(&proposal, answers[usize::from(event - 4)].clone())
+                        let responses = [IsrResponse::Ineligible, IsrResponse::Altered { partition_epoch, isr }];
+                        leader.on_isr_response(&proposal, responses[usize::from(event - 4)].clone())
                     }
                 },
             };
@@ -142,7 +142,7 @@ proptest! {
                 prop_assert!(leader.followers.iter().all(covered));
             }
             last = reached;
-            asked = effects.proposal.or(asked);
+            in_flight = effects.proposal.or(in_flight);
         }
     }
 }

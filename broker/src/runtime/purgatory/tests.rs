@@ -132,7 +132,7 @@ fn watch_reports_fired_tags_and_keeps_other_watchers() {
 proptest! {
     /// Against the obvious model: a waiter is woken exactly when the maximum published so far reaches its target.
     #[test]
-    fn wakes_exactly_those_whose_time_has_come(
+    fn wakes_exactly_the_waiters_that_are_due(
         targets in prop::collection::vec(1_i64..50, 1..20),
         offsets in prop::collection::vec(0_i64..60, 1..30),
     ) {

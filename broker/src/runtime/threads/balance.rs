@@ -245,7 +245,7 @@ mod tests {
 
         /// For any load, connections move only to active threads (or the catch-up thread), and a steady load converges.
         #[test]
-        fn comes_to_rest(
+        fn balancing_converges(
             works in prop::collection::vec(0_u64..100, 0..40),
             cold in 0_usize..4,
             threads in 1_usize..6,

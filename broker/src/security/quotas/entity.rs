@@ -77,7 +77,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn entities_come_back_from_the_metadata(user in entity_name(), client_id in entity_name()) {
+        fn entities_round_trip_through_metadata(user in entity_name(), client_id in entity_name()) {
             let entity = Entity { user, client_id };
             prop_assume!(entity != Entity::default());
             prop_assert_eq!(Entity::from_resource(&entity.resource()), Some(entity));

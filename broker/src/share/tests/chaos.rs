@@ -46,7 +46,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (1_u64..40).prop_map(Step::Pause),
         4 => Just(Step::Save),
         4 => (any::<bool>(), any::<bool>())
-            .prop_map(|(reached, told)| Step::Saved { persisted: reached || told, confirmed: told }),
+            .prop_map(|(reached, acked)| Step::Saved { persisted: reached || acked, confirmed: acked }),
         1 => Just(Step::Elect),
     ]
 }
@@ -185,7 +185,7 @@ fn finish(sim: &mut Simulation, model: &mut Model) {
 
 proptest! {
     #[test]
-    fn a_record_has_one_holder_and_none_once_it_is_done_with(steps in prop::collection::vec(step(), 1..120)) {
+    fn a_record_has_one_holder_and_none_once_completed(steps in prop::collection::vec(step(), 1..120)) {
         play(steps);
     }
 }

@@ -132,14 +132,14 @@ proptest! {
 
     /// The same holds for truncated or modified messages.
     #[test]
-    fn corrupt_messages_do_not_panic(which in 0..7usize, cut in 0..400usize, at in 0..400usize, to: u8) {
+    fn corrupt_messages_do_not_panic(which in 0..7usize, kept_len in 0..400usize, at in 0..400usize, to: u8) {
         let whole = requests().get(which).map(|request| encode_request(request).unwrap());
         let (kind, bytes) = whole.unwrap_or_else(|| (RequestKind::SnapshotPiece, encode_piece(&piece()).unwrap()));
         let mut bytes = bytes.to_vec();
         if let Some(byte) = bytes.get_mut(at) {
             *byte = to;
         }
-        bytes.truncate(cut);
+        bytes.truncate(kept_len);
         decode_request(kind, bytes.into()).ok();
     }
 }

@@ -287,13 +287,13 @@ fn truncated_batches_never_panic() {
     for codec in Compression::ALL {
         let value = b"abcdefgh".repeat(20);
         let batch = batch_of(codec, &[&value, b"", &value]);
-        for cut in 0..batch.size() {
-            exercise(&batch.to_bytes().slice(..cut));
+        for len in 0..batch.size() {
+            exercise(&batch.to_bytes().slice(..len));
         }
-        for cut in 0..batch.body().len() {
-            let cut = with_body(&batch, 3, batch.body()[..cut].to_vec());
-            cut.verify_crc().unwrap();
-            assert_eq!(kind(&cut), BatchErrorKind::Invalid, "{codec}");
+        for len in 0..batch.body().len() {
+            let truncated = with_body(&batch, 3, batch.body()[..len].to_vec());
+            truncated.verify_crc().unwrap();
+            assert_eq!(kind(&truncated), BatchErrorKind::Invalid, "{codec}");
         }
     }
 }

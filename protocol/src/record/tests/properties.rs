@@ -207,23 +207,23 @@ proptest! {
     }
 
     #[test]
-    fn splitting_finds_every_batch(sizes in vec(0_usize..300, 1..20), cut in any::<prop::sample::Index>()) {
+    fn splitting_finds_every_batch(sizes in vec(0_usize..300, 1..20), prefix_len in any::<prop::sample::Index>()) {
         let batches: Vec<Batch> =
             sizes.iter().map(|size| batch_of(Compression::None, &[&vec![b'v'; *size]])).collect();
         let set = Bytes::from(batches.iter().map(Batch::to_bytes).collect::<Vec<_>>().concat());
         prop_assert_eq!(split(&set).collect::<Result<Vec<_>, _>>().unwrap(), batches.clone());
 
-        let cut = cut.index(set.len());
+        let prefix_len = prefix_len.index(set.len());
         let mut whole = 0;
         let mut end = 0;
-        while end + batches[whole].size() <= cut {
+        while end + batches[whole].size() <= prefix_len {
             end += batches[whole].size();
             whole += 1;
         }
-        let parts: Vec<_> = split(&set.slice(..cut)).collect();
+        let parts: Vec<_> = split(&set.slice(..prefix_len)).collect();
         prop_assert_eq!(parts.iter().filter(|part| part.is_ok()).count(), whole);
         let truncated = matches!(parts.last(), Some(Err(BatchError::Truncated { .. })));
-        prop_assert_eq!(truncated, cut > end);
+        prop_assert_eq!(truncated, prefix_len > end);
     }
 
     #[test]

@@ -53,28 +53,28 @@ impl Log {
             return self.restart_at(offset);
         }
         // The batch that contains `offset` is removed whole, so the next append may start below `offset`.
-        let cut = self.truncation_point(&segment, view, offset)?;
-        if cut.offset < start {
+        let point = self.truncation_point(&segment, view, offset)?;
+        if point.offset < start {
             return self.restart_at(start);
         }
         // Outside the state lock, because this may copy most of a segment.
-        let truncation = segment.prepare_truncation(self.resources.disk().as_ref(), cut.position);
+        let truncation = segment.prepare_truncation(self.resources.disk().as_ref(), point.position);
         let mut truncation = truncation
             .map_err(|error| if is_resource_exhausted(&error) { error } else { self.poison("truncation", error) })?;
-        if cut.offset < recovery_point {
-            self.checkpoints.lower_recovery_point(&self.name, cut.offset)?;
+        if point.offset < recovery_point {
+            self.checkpoints.lower_recovery_point(&self.name, point.offset)?;
         }
-        self.truncate_epoch_file(cut.offset)?;
+        self.truncate_epoch_file(point.offset)?;
         let mut state = self.state.lock();
         self.write_all_staged(&mut state)?;
         self.invalidate_journal_for_truncation(&mut state, true)?;
-        let cut = self.truncate_at(&mut state, cut, &mut truncation).and_then(|()| {
+        let result = self.truncate_at(&mut state, point, &mut truncation).and_then(|()| {
             // If offsets have gaps, the previous batch may end even lower.
             self.checkpoints.lower_recovery_point(&self.name, state.end)?;
             if state.end < start { self.remove_all(&mut state, start) } else { Ok(()) }
         });
         self.publish(&state);
-        cut.map_err(|error| LogError::Io(self.poison("truncation", error)))
+        result.map_err(|error| LogError::Io(self.poison("truncation", error)))
     }
 
     /// Removes all records and sets both the log start offset and the log end offset to `offset`. Blocks.

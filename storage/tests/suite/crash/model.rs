@@ -64,7 +64,7 @@ impl Model {
     }
 
     /// Truncates the model to `end`, which is a batch boundary or a log start offset inside a removed batch.
-    pub(crate) fn cut(&mut self, end: i64) {
+    pub(crate) fn truncate(&mut self, end: i64) {
         self.batches.retain(|_, entry| entry.last_offset < end);
         self.end = end;
         self.acked = self.acked.min(end);

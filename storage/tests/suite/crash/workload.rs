@@ -528,7 +528,7 @@ impl Simulation {
             Ok(()) => {
                 let end = log.log_end_offset();
                 assert!(end <= offset.max(log.log_start_offset()));
-                self.model.cut(end);
+                self.model.truncate(end);
                 self.model.max_start = self.model.max_start.min(end).max(log.log_start_offset());
                 self.coverage.truncated += 1;
             }
@@ -629,7 +629,7 @@ impl Simulation {
         assert!(log_start <= self.model.max_start, "the log begins at {log_start}, not {}", self.model.max_start);
         assert_eq!(bench.log.durable_end(), log_end, "recovered data is durable");
         self.coverage.lost_batches += self.model.batches.range(log_end..).count() as u64;
-        self.model.cut(log_end);
+        self.model.truncate(log_end);
         self.model.acked = log_end;
         if self.churns && end == End::Crash {
             // Acknowledged batches were lost, so the producers resume after their last surviving batch.

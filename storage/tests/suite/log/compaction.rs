@@ -2,8 +2,8 @@
 
 mod checks;
 mod model;
+mod simulation;
 mod trip_disk;
-mod world;
 
 use goatq_protocol::record::BatchOptions;
 use goatq_storage::{
@@ -13,7 +13,7 @@ use goatq_storage::{
 use proptest::prelude::*;
 
 use super::bench::{Bench, End, batch, batches_of, wait};
-use world::{Simulation, Step};
+use simulation::{Simulation, Step};
 
 fn config() -> LogConfig {
     LogConfig {
@@ -58,13 +58,13 @@ proptest! {
 
     #[test]
     fn a_compacted_log_matches_the_model(seed: u64, steps in proptest::collection::vec(step(), 1..120)) {
-        let mut world = Simulation::new(seed, config());
+        let mut simulation = Simulation::new(seed, config());
         for step in steps {
-            world.step(step);
+            simulation.step(step);
         }
-        world.step(Step::Sync);
-        world.step(Step::Compact { map_bytes: 1 << 16, stop_after: None });
-        world.step(Step::Reopen { end: End::Crash, lose_snapshots: true });
+        simulation.step(Step::Sync);
+        simulation.step(Step::Compact { map_bytes: 1 << 16, stop_after: None });
+        simulation.step(Step::Reopen { end: End::Crash, lose_snapshots: true });
     }
 }
 
@@ -73,14 +73,14 @@ proptest! {
 
     #[test]
     fn a_power_cut_at_any_operation_loses_nothing(seed: u64, steps in proptest::collection::vec(step(), 20..60)) {
-        let mut world = Simulation::new(seed, config());
+        let mut simulation = Simulation::new(seed, config());
         for step in steps {
-            world.step(step);
+            simulation.step(step);
         }
-        world.step(Step::Sync);
-        let images = world.compact_with_crashes();
+        simulation.step(Step::Sync);
+        let images = simulation.compact_with_crashes();
         for image in images {
-            world.fork(image).check();
+            simulation.fork(image).check();
         }
     }
 }

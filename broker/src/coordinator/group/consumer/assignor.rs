@@ -106,7 +106,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn everything_that_is_wanted_has_one_holder_who_wants_it(
+        fn each_subscribed_partition_is_assigned_to_one_subscriber(
             (first, then) in (subscriptions(), subscriptions()),
             counts in prop::collection::vec(0_i32..12, usize::from(TOPICS)),
         ) {
@@ -128,7 +128,7 @@ mod tests {
         }
 
         #[test]
-        fn members_of_equal_wishes_get_equal_shares(
+        fn equal_subscriptions_get_balanced_assignments(
             members in 1_u8..9,
             gone in 0_u8..9,
             counts in prop::collection::vec(0_i32..12, usize::from(TOPICS)),

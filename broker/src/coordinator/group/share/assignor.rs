@@ -55,7 +55,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn nobody_is_idle_and_nothing_is_left_out(
+        fn no_member_is_idle_and_no_partition_is_unassigned(
             wanted in prop::collection::btree_map(0_u8..9, prop::collection::btree_set(0_u128..3, 0..4), 1..7),
             counts in prop::collection::vec(0_i32..6, 3),
         ) {
@@ -80,7 +80,7 @@ mod tests {
         }
 
         #[test]
-        fn members_of_equal_wishes_get_equal_shares(members in 1_usize..9, count in 1_i32..9) {
+        fn equal_subscriptions_get_balanced_assignments(members in 1_usize..9, count in 1_i32..9) {
             let topic = Uuid::from_u128(1);
             let ids: Vec<ByteString> = (0..members).map(|number| format!("m{number}").into()).collect();
             let all = ids.iter().map(|id| (id, BTreeSet::from([topic]))).collect();

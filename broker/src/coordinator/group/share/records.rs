@@ -39,7 +39,7 @@ pub(crate) enum Change {
 
 impl Change {
     /// Returns whether the record is a tombstone.
-    pub(in crate::coordinator::group) fn removes(&self) -> bool {
+    pub(in crate::coordinator::group) fn is_tombstone(&self) -> bool {
         match self {
             Self::Epoch(value) => value.is_none(),
             Self::Member(_, value) => value.is_none(),

@@ -291,7 +291,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 96, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn whoever_is_left_forms_a_stable_group(actions in prop::collection::vec(action(), 1..60)) {
+    fn remaining_members_form_a_stable_group(actions in prop::collection::vec(action(), 1..60)) {
         let mut chaos = Chaos::new();
         for action in actions {
             chaos.act(action);

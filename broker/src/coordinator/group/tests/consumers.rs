@@ -278,7 +278,7 @@ impl Chaos {
         used
     }
 
-    fn check_it_settles(&mut self) {
+    fn check_convergence(&mut self) {
         self.act(Action::StallLog(false));
         self.act(Action::FailWrites(false));
         self.advance(Duration::from_secs(120));
@@ -321,7 +321,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 96, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_partition_is_used_twice_and_none_is_left(
+    fn each_partition_has_exactly_one_owner(
         cooperative in any::<bool>(),
         actions in prop::collection::vec(action(), 1..60),
     ) {
@@ -329,6 +329,6 @@ proptest! {
         for action in actions {
             chaos.act(action);
         }
-        chaos.check_it_settles();
+        chaos.check_convergence();
     }
 }

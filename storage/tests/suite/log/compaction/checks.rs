@@ -10,7 +10,7 @@ use goatq_protocol::record::{
 use super::{
     super::bench::{batches_of, wait},
     model::{Appended, TxnStatus},
-    world::Simulation,
+    simulation::Simulation,
 };
 
 impl Simulation {
