@@ -23,7 +23,8 @@ impl Controller {
         };
         let (Ok(id), Some(step)) = (u64::try_from(*node_id), next_step()?) else { return Ok(()) };
         if step == RejoinStep::Demote {
-            if self.still_responds(*node_id).await {
+            // If a concurrent request has demoted the voter meanwhile, the responses come from the new disk.
+            if self.still_responds(*node_id).await && next_step()? == Some(step) {
                 return Ok(());
             }
             // Without a majority the change would stay in the log, uncommitted.

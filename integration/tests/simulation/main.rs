@@ -28,6 +28,12 @@ fn operator_mistakes_neither_delete_nor_fork_data() {
     simulator(&["run", "--operator", "--seeds", "16"]);
 }
 
+/// A voter with a new disk restarts, so the leader handles two of its announcements at once.
+#[test]
+fn a_voter_that_announces_twice_regains_its_vote() {
+    simulator(&["replay", "353", "--operator"]);
+}
+
 /// Two nodes restart between creating empty logs on new disks and reporting them.
 #[test]
 fn an_empty_replacement_log_does_not_lead() {
