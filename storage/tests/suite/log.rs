@@ -6,6 +6,7 @@ mod last_block;
 mod ranges;
 mod real_disk;
 mod recycled;
+mod salvage;
 mod scripts;
 mod start_reads;
 mod timestamps;
