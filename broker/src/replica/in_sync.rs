@@ -28,7 +28,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 /// The background task that maintains ISRs.
-pub(crate) struct IsrManager {
+pub(crate) struct IsrUpdater {
     pub(crate) node_id: i32,
     pub(crate) controller: Controller,
     pub(crate) partitions: Arc<PartitionRegistry>,
@@ -38,7 +38,7 @@ pub(crate) struct IsrManager {
     pub(crate) injected_bug: Option<Planted>,
 }
 
-impl IsrManager {
+impl IsrUpdater {
     /// Runs until cancelled.
     pub(crate) async fn run(self, proposed: UnboundedReceiver<PartitionProposal>, cancel: CancellationToken) {
         tokio::select! {

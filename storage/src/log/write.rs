@@ -1,7 +1,7 @@
 //! The write path: appending, staging, writing out and syncing batches.
 
 pub(super) mod append;
-pub(super) mod flight;
+pub(super) mod in_flight;
 pub(super) mod run;
 pub(super) mod staging;
 pub(super) mod sync;

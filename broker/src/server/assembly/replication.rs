@@ -18,7 +18,7 @@ use crate::net::Transport;
 use crate::node::Node;
 use crate::partition::{Corruption, PartitionContext, PartitionProposal};
 use crate::replica::fetcher::{FetcherConfig, FetcherParts, ReplicaFetchers};
-use crate::replica::in_sync::IsrManager;
+use crate::replica::in_sync::IsrUpdater;
 use crate::replica::moves::Mover;
 use crate::replica::repair::SegmentRepairer;
 use crate::replication::throttle::Throttles;
@@ -52,7 +52,7 @@ pub(super) fn start(
     (proposed, corruptions): (UnboundedReceiver<PartitionProposal>, UnboundedReceiver<Corruption>),
 ) {
     let (tracker, cancel) = (&starting.tracker, &starting.cancel);
-    let in_sync = IsrManager {
+    let in_sync = IsrUpdater {
         node_id: node.id,
         controller: node.controller.clone(),
         partitions: node.partitions.clone(),

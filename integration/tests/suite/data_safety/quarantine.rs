@@ -24,7 +24,7 @@ fn the_backup_of_a_deleted_topic_is_quarantined() {
     assert_eq!(count(&node, "t"), records);
     // Copied over the new topic's log, whose loss must not go unnoticed.
     while_stopped(&mut node, || copy(&backup, &log));
-    assert!(node.log().contains("possible data loss"));
+    assert!(node.log().contains("acknowledged records may be missing"));
     delete(&node, "t");
     while_stopped(&mut node, || {});
 

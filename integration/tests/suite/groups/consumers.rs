@@ -78,10 +78,10 @@ fn two_members(walk: &mut Walk) {
     walk.request("two: a has to give up one", 0, CONSUMER_HEARTBEAT, &consumer_heartbeat(group, "a", 2));
     describe_consumer_group(walk, "two: a gives up one", group);
     walk.request("two: a still has both", 0, CONSUMER_HEARTBEAT, &heartbeat_owning(walk, group, "a", 2, &[0, 1]));
-    walk.request("two: b asks", 0, CONSUMER_HEARTBEAT, &consumer_heartbeat(group, "b", 3));
+    walk.request("two: b heartbeats", 0, CONSUMER_HEARTBEAT, &consumer_heartbeat(group, "b", 3));
     walk.request("two: a has given up one", 0, CONSUMER_HEARTBEAT, &heartbeat_owning(walk, group, "a", 2, &[0]));
     describe_consumer_group(walk, "two: b may have it", group);
-    walk.request("two: b asks again", 0, CONSUMER_HEARTBEAT, &consumer_heartbeat(group, "b", 3));
+    walk.request("two: b heartbeats again", 0, CONSUMER_HEARTBEAT, &consumer_heartbeat(group, "b", 3));
     describe_consumer_group(walk, "two: both", group);
     let list = ListGroupsRequest { types_filter: vec!["Consumer".into()], ..ListGroupsRequest::default() };
     walk.request("two: listed", 0, 5, &list);
@@ -91,7 +91,7 @@ fn two_members(walk: &mut Walk) {
     walk.request("two: b is gone", 0, CONSUMER_HEARTBEAT, &consumer_heartbeat(group, "b", 3));
     walk.request("two: a gets it back", 0, CONSUMER_HEARTBEAT, &consumer_heartbeat(group, "a", 3));
     walk.request("two: a leaves", 0, CONSUMER_HEARTBEAT, &consumer_heartbeat(group, "a", -1));
-    describe_consumer_group(walk, "two: nobody", group);
+    describe_consumer_group(walk, "two: no members", group);
     walk.request("two: deleted when empty", 0, 2, &delete_groups(&[group]));
     describe_consumer_group(walk, "two: no group", group);
 }
@@ -106,7 +106,7 @@ fn epochs(walk: &mut Walk) {
         ConsumerGroupHeartbeatRequest { subscribed_topic_names: Some(Vec::new()), ..consumer_heartbeat(group, "a", 2) };
     walk.request("epochs: subscribes to nothing", 0, CONSUMER_HEARTBEAT, &other);
     walk.request("epochs: has given up all", 0, CONSUMER_HEARTBEAT, &heartbeat_owning(walk, group, "a", 2, &[]));
-    walk.request("epochs: the answer was lost", 0, CONSUMER_HEARTBEAT, &heartbeat_owning(walk, group, "a", 2, &[]));
+    walk.request("epochs: the response was lost", 0, CONSUMER_HEARTBEAT, &heartbeat_owning(walk, group, "a", 2, &[]));
     walk.request(
         "epochs: the one before with something",
         0,
@@ -190,7 +190,7 @@ fn offsets(walk: &mut Walk) {
             topics: None,
         };
         let request = OffsetFetchRequest { groups: vec![requested], ..OffsetFetchRequest::default() };
-        walk.request(&format!("offsets: asked by {label}"), 0, 9, &request);
+        walk.request(&format!("offsets: fetched by {label}"), 0, 9, &request);
     }
     walk.request("offsets: deleted", 0, 0, &delete_offsets(group, &[(TOPIC, 0)]));
 }

@@ -169,7 +169,7 @@ fn expired_session(walk: &mut Walk) {
     walk.request("expired: leave", 0, 5, &leave(group, &[(&one, None)]));
     walk.request("expired: describe", 0, DESCRIBE, &describe(&[group]));
     let new_id = member_id(walk, group, "again");
-    walk.request("expired: join anew", 0, JOIN, &short_join(group, &new_id, None));
+    walk.request("expired: rejoin", 0, JOIN, &short_join(group, &new_id, None));
 }
 
 fn expired_static_session(walk: &mut Walk) {
@@ -180,7 +180,7 @@ fn expired_static_session(walk: &mut Walk) {
     walk.request("static: heartbeat", 0, HEARTBEAT, &heartbeat(group, (&one, 1), Some("i1")));
     walk.request("static: join with the id", 0, JOIN, &short_join(group, &one, Some("i1")));
     walk.request("static: leave", 0, 5, &leave(group, &[("", Some("i1"))]));
-    walk.request("static: join anew", 0, JOIN, &short_join(group, "", Some("i1")));
+    walk.request("static: rejoin", 0, JOIN, &short_join(group, "", Some("i1")));
 }
 
 /// A client obtains a member id but does not join with it.
@@ -209,7 +209,7 @@ fn joins_of_a_stable_group(walk: &mut Walk) {
     let mut follower = Connection::open(&walk.address);
     follower.send(SYNC, &sync(SYNC, group, (&two, 3), None, &[]));
     walk.request("stable: assigned to strangers", 0, SYNC, &sync(SYNC, group, (&one, 3), None, &[("who", "A")]));
-    walk.record("stable: who was left out", 0, &follower.receive::<SyncGroupRequest>(SYNC));
+    walk.record("stable: the member left out", 0, &follower.receive::<SyncGroupRequest>(SYNC));
     walk.request("stable: sync of the past", 0, SYNC, &sync(SYNC, group, (&two, 2), None, &[]));
 }
 

@@ -176,7 +176,7 @@ fn classic_members_join_consumer_group(walk: &mut Walk) {
     join_as(walk, "newcomers: a classic one", JOIN, &join_with(group, "", None, &[]), "<first>");
     let_kafka_assign();
     let id = "one";
-    walk.request("newcomers: with an id that nobody gave out", 0, JOIN, &join_with(group, id, None, &[]));
+    walk.request("newcomers: with an unknown id", 0, JOIN, &join_with(group, id, None, &[]));
     describe_consumer_group(walk, "newcomers: it waits", group);
     sync_assignment(walk, "newcomers: it asks", group, (id, 3), None);
     walk.request("newcomers: it is heard of", 0, HEARTBEAT, &heartbeat(group, (id, 3), None));
@@ -200,7 +200,7 @@ fn classic_members_join_consumer_group(walk: &mut Walk) {
     walk.request("newcomers: with another assignor", 0, JOIN, &join(group, "", None, &["sticky"]));
     let mut malformed = join_with(group, "damaged", None, &[]);
     malformed.protocols[0].metadata = Bytes::from_static(b"\0\x01x");
-    walk.request("newcomers: who says nothing readable", 0, JOIN, &malformed);
+    walk.request("newcomers: unreadable subscription", 0, JOIN, &malformed);
     describe_consumer_group(walk, "newcomers: at the end", group);
 }
 

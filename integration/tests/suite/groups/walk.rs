@@ -187,14 +187,19 @@ impl Walk {
         self.request("sync again", v, sync_v, &sync(sync_v, &group, (&member, 1), None, &[]));
         self.request("heartbeat", v, heartbeat_v, &heartbeat(&group, (&member, 1), None));
         self.request("heartbeat of old", v, heartbeat_v, &heartbeat(&group, (&member, 0), None));
-        self.request("heartbeat of nobody", v, heartbeat_v, &heartbeat(&group, ("nobody", 1), None));
+        self.request("heartbeat of unknown member", v, heartbeat_v, &heartbeat(&group, ("nobody", 1), None));
         self.request("describe", v, describe_v, &describe(&[&group, "none"]));
         self.request("join with other protocol", v, v, &join(&group, "", None, &["other"]));
-        self.request("join as nobody", v, v, &join(&group, "nobody", None, &["range"]));
+        self.request("join as unknown member", v, v, &join(&group, "nobody", None, &["range"]));
         let many = [(TOPIC, 0, 5), (TOPIC, 7, 5), (UNKNOWN_TOPIC, 0, 1)];
         self.request("commit", v, commit_v, &commit(self.topic_id, &group, (&member, 1), &many, Some("note")));
         self.request("commit of old", v, commit_v, &commit(self.topic_id, &group, (&member, 0), &one, None));
-        self.request("commit of nobody", v, commit_v, &commit(self.topic_id, &group, ("nobody", 1), &one, None));
+        self.request(
+            "commit of unknown member",
+            v,
+            commit_v,
+            &commit(self.topic_id, &group, ("nobody", 1), &one, None),
+        );
         self.request("commit from outside", v, commit_v, &commit(self.topic_id, &group, ("", -1), &one, None));
         self.request("fetch", v, fetch_v, &fetch(self.topic_id, fetch_v, &group, Some(&[(TOPIC, 0), (TOPIC, 1)])));
         self.request(
@@ -204,7 +209,7 @@ impl Walk {
             &delete_offsets(&group, &[(TOPIC, 0), (TOPIC, 9), (UNKNOWN_TOPIC, 0)]),
         );
         self.request("delete used group", v, delete_v, &delete_groups(&[&group, "none"]));
-        self.request("leave as nobody", v, leave_v, &leave(&group, &[("nobody", None)]));
+        self.request("leave as unknown member", v, leave_v, &leave(&group, &[("nobody", None)]));
         self.request("leave", v, leave_v, &leave(&group, &[(&member, None)]));
         self.request("leave again", v, leave_v, &leave(&group, &[(&member, None)]));
         self.request("heartbeat in empty", v, heartbeat_v, &heartbeat(&group, (&member, 2), None));

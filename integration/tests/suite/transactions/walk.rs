@@ -71,8 +71,8 @@ fn committed(address: SocketAddr) -> String {
 /// A producer that keeps its epoch across transactions, as librdkafka does.
 fn transaction_v1(address: SocketAddr, transcript: &mut Transcript) {
     let mut old = Producer::new(address, "old");
-    transcript.line("an id that nobody has used", &old.describe());
-    transcript.line("a commit of nobody's", &old.end(3, true));
+    transcript.line("an unused id", &old.describe());
+    transcript.line("a commit before InitProducerId", &old.end(3, true));
     transcript.line("begin", &old.init(false));
     transcript.line("a commit of nothing", &old.end(3, true));
     transcript.line("an abort of nothing", &old.end(3, false));
@@ -103,10 +103,10 @@ fn transaction_v1(address: SocketAddr, transcript: &mut Transcript) {
     transcript.line("the first one writes", &zombie.produce(9, 0, 2, true));
     transcript.line("the first one commits", &zombie.end(3, true));
     transcript.line("the first one commits, version 1", &zombie.end(1, true));
-    transcript.line("the first one begins anew", &zombie.init(true));
-    transcript.line("the second one begins anew", &old.init(true));
+    transcript.line("the first one reinitializes", &zombie.init(true));
+    transcript.line("the second one reinitializes", &old.init(true));
     old.producer_id += 1_000;
-    transcript.line("a producer id of nobody's", &old.add(3, &[0]));
+    transcript.line("an unknown producer id", &old.add(3, &[0]));
     transcript.line("its commit", &old.end(3, true));
 }
 
@@ -152,7 +152,7 @@ fn transaction_v2(address: SocketAddr, transcript: &mut Transcript) {
     transcript.line("abort", &new.end(5, false));
     transcript.line("state", &new.describe());
     transcript.line("ends of the partition", &end_offsets(address, 1));
-    transcript.line("begin anew", &new.init(true));
+    transcript.line("reinitialize", &new.init(true));
 }
 
 /// Transaction timeouts, for both kinds of producer.
@@ -174,7 +174,7 @@ fn timeouts(address: SocketAddr, transcript: &mut Transcript) {
     transcript.line("after that time", &slow.time_out());
     transcript.line("commit", &slow.end(3, true));
     transcript.line("abort", &slow.end(3, false));
-    transcript.line("begin anew", &slow.init(true));
+    transcript.line("reinitialize", &slow.init(true));
     transcript.line("begin as another", &slow.init(false));
 }
 

@@ -4,7 +4,7 @@
 //! A page cache page costs more than copying its bytes: it must be allocated, filled, written back and reclaimed. An
 //! append therefore goes into a journal frame, which makes it durable, and stays in the log's *runs* (`run.rs`), which
 //! hold the buffers that producers sent. Once a megabyte has accumulated or the journal needs the space, the runs are
-//! written to the segment with direct I/O (`flight.rs`). Short runs go through the page cache, because they do not
+//! written to the segment with direct I/O (`in_flight`). Short runs go through the page cache, because they do not
 //! justify a disk write of their own.
 //!
 //! Staged batches have offsets and index entries but are not in a segment file;
@@ -18,7 +18,7 @@ use bytes::Bytes;
 use goatq_protocol::record::Batch;
 use parking_lot::MutexGuard;
 
-use super::flight::{DirectTarget, InFlightWrite};
+use super::in_flight::{DirectTarget, InFlightWrite};
 use super::run::{Run, StagedBytes};
 use crate::commit::group_commit::WriteScope;
 use crate::commit::journal::StagedWrite;
