@@ -198,15 +198,8 @@ pub(crate) fn start(cx: RequestContext, request: ProduceRequest) -> Stage<impl F
     let blocks_connection = !unverified.is_empty() || !offloaded.is_empty();
     let completion = async move {
         for OffloadedAppend { response_index, log, records, pace } in offloaded {
-            match offload::append_later(
-                &cx,
-                &log,
-                records.clone(),
-                ClientAppend { pace, ..acks.append_options(&cx) },
-                now_ms,
-            )
-            .await
-            {
+            let options = ClientAppend { pace, ..acks.append_options(&cx) };
+            match offload::append_later(&cx, &log, records.clone(), options, now_ms).await {
                 Err(AppendError::NotInTransaction { producer, sequence }) => {
                     unverified.push(UnverifiedAppend { response_index, log, records, producer, sequence, now_ms });
                 }

@@ -12,7 +12,7 @@ use goatq_protocol::wire::Versioned;
 use super::super::consumer::{Change, Partitions};
 use super::super::error::GroupError;
 use super::super::records::GroupRecord;
-use super::super::request::{FetchedTopic, GroupResponse, TopicOutcomes};
+use super::super::request::{DescribedConsumers, FetchedTopic, GroupResponse, TopicOutcomes};
 use super::sharing;
 use crate::coordinator::runtime::shard::CallError;
 
@@ -74,6 +74,25 @@ fn outcomes(topics: &TopicOutcomes) -> String {
     parts.collect::<Vec<_>>().join(" ")
 }
 
+fn consumer_group(group: DescribedConsumers) -> String {
+    let mut lines = format!(
+        "{} epoch={} assigned={} by {}",
+        group.state.name(),
+        group.epoch,
+        group.assignment_epoch,
+        group.assignor
+    );
+    for member in group.members {
+        let (instance, current) = (opt(member.subscriber.instance.as_ref()), &member.current);
+        let (owned, target) = (partitions(&current.assigned), partitions(&member.target));
+        lines += &format!(
+            "\n  {} instance={instance} epoch {} has [{owned}] is to have [{target}]",
+            member.id, current.epoch
+        );
+    }
+    lines
+}
+
 fn fetched(topics: &[FetchedTopic]) -> String {
     let parts = topics.iter().flat_map(|topic| {
         topic.offsets.iter().map(move |offset| match offset.error {
@@ -125,24 +144,7 @@ pub(super) fn format_response(reply: Result<GroupResponse, CallError>) -> String
             let assigned = heartbeat.assignment.map(|assigned| format!(" uses [{}]", partitions(&assigned)));
             format!("epoch {}{}", heartbeat.epoch, assigned.unwrap_or_default())
         }
-        GroupResponse::DescribeConsumers(Ok(group)) => {
-            let mut lines = format!(
-                "{} epoch={} assigned={} by {}",
-                group.state.name(),
-                group.epoch,
-                group.assignment_epoch,
-                group.assignor
-            );
-            for member in group.members {
-                let (instance, current) = (opt(member.subscriber.instance.as_ref()), &member.current);
-                let (owned, target) = (partitions(&current.assigned), partitions(&member.target));
-                lines += &format!(
-                    "\n  {} instance={instance} epoch {} has [{owned}] is to have [{target}]",
-                    member.id, current.epoch
-                );
-            }
-            lines
-        }
+        GroupResponse::DescribeConsumers(Ok(group)) => consumer_group(group),
         GroupResponse::Describe(Ok(group)) => {
             let mut lines = format!("{} type={} protocol={}", group.state.name(), group.protocol_type, group.protocol);
             for member in group.members {
