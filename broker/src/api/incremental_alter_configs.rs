@@ -49,21 +49,25 @@ fn change_loggers(cx: &RequestContext, changes: &[ConfigChange], validate_only: 
                 return Err(invalid(format!("{operation} operation is not allowed for the BROKER_LOGGER resource")));
             }
         };
+        // As in Kafka, the first invalid change decides the error.
+        Loggers::check(&[(&change.key, level)]).map_err(logger_error)?;
         levels.push((&*change.key, level));
     }
-    let changed = if validate_only { Loggers::check(&levels) } else { cx.node.loggers.change(&levels) };
-    if changed.is_ok() && !validate_only {
+    if !validate_only {
+        cx.node.loggers.change(&levels).map_err(logger_error)?;
         for (logger, level) in &levels {
             cx.log_change("altered log level", logger, level.unwrap_or("default"));
         }
     }
-    changed.map_err(|error| {
-        let code = match error {
-            LoggerError::Root => ErrorCode::InvalidRequest,
-            LoggerError::Unknown(_) | LoggerError::Level(..) => ErrorCode::InvalidConfig,
-        };
-        (code, error.to_string().into())
-    })
+    Ok(())
+}
+
+fn logger_error(error: LoggerError) -> WireError {
+    let code = match error {
+        LoggerError::Root => ErrorCode::InvalidRequest,
+        LoggerError::Unknown(_) | LoggerError::Level(..) => ErrorCode::InvalidConfig,
+    };
+    (code, error.to_string().into())
 }
 
 pub(crate) async fn handle(
