@@ -57,6 +57,8 @@ pub(crate) struct PrepareWritten;
 struct TxnEntry {
     txn: Txn,
     prepared_number: Option<u64>,
+    /// Whether an empty commit has been deferred in this state. Not persisted.
+    commit_deferred: bool,
 }
 
 /// The transactional ids of one partition. The ids are the durable state, and the queue of prepared transactions is
@@ -154,7 +156,22 @@ impl TxnShard {
         respond(call, TxnResponse::Verified(txn.and_then(|txn| txn.verify(request.producer, &request.partitions))))
     }
 
-    fn end(&self, call: CallId, id: &ByteString, end: EndRequest, now: Now) -> Effects<Self> {
+    /// Returns true for the first attempt to commit a version 2 transaction that has no partitions yet.
+    ///
+    /// The Java producer checks for unsent batches before it locks its request queue, so EndTxn occasionally overtakes
+    /// the transaction's only Produce. INVALID_TXN_STATE would be fatal; after a retriable error it sends the batch first.
+    fn defer_empty_commit(&mut self, id: &str, end: EndRequest) -> bool {
+        self.ids.get_mut(id).is_some_and(|TxnEntry { txn, commit_deferred, .. }| {
+            let is_empty = end.producer == txn.producer && txn.state != TxnState::Ongoing && !txn.state.is_prepared();
+            end.committed && end.bumps_epoch && is_empty && !std::mem::replace(commit_deferred, true)
+        })
+    }
+
+    fn end(&mut self, call: CallId, id: &ByteString, end: EndRequest, now: Now) -> Effects<Self> {
+        if self.defer_empty_commit(id, end) {
+            // Not `Concurrent`, which the broker would retry by itself.
+            return respond(call, TxnResponse::Producer(Err(TxnError::Loading)));
+        }
         let txn = self.get(id).ok_or(TxnError::UnknownProducer);
         let producer = match txn.and_then(|txn| txn.end(end, now.wall_ms)) {
             Ok(Transition::To(next)) => {
@@ -336,7 +353,7 @@ impl StateMachine for TxnShard {
             self.prepared.insert(self.last_prepared_number, id.clone());
             self.last_prepared_number
         });
-        self.ids.insert(id, TxnEntry { txn: *txn, prepared_number: prepared_txn });
+        self.ids.insert(id, TxnEntry { txn: *txn, prepared_number: prepared_txn, commit_deferred: false });
     }
 
     fn replay_transaction_end(&mut self, _at: i64, _producer_id: i64, _committed: bool) {
