@@ -1,0 +1,1 @@
+//! Key stores, trust stores and TLS contexts.
