@@ -26,6 +26,8 @@ pub const STREAMS_VERSION: &str = "streams.version";
 
 /// The newest metadata version, "4.4-IV2".
 pub const METADATA_VERSION_LATEST: i16 = 33;
+/// The metadata version of a new cluster, "4.3-IV0": the newest that the tools of Kafka 4.3 can name.
+const METADATA_VERSION_INITIAL: i16 = 30;
 /// The oldest metadata version, "3.3-IV3".
 pub const METADATA_VERSION_MIN: i16 = 7;
 
@@ -62,7 +64,7 @@ impl SupportedFeatures {
                 FeatureRange {
                     min: METADATA_VERSION_MIN,
                     max: METADATA_VERSION_LATEST,
-                    initial: METADATA_VERSION_LATEST,
+                    initial: METADATA_VERSION_INITIAL,
                 },
             ),
             (KRAFT_VERSION, FeatureRange { min: 0, max: 1, initial: 1 }),

@@ -20,7 +20,6 @@ pub mod layout;
 pub mod log;
 pub mod log_dir;
 mod producer;
-pub mod properties;
 mod segment;
 mod types;
 

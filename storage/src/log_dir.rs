@@ -125,7 +125,7 @@ pub struct LogDir {
     commit: GroupCommit,
     resources: Arc<LogResources>,
     checkpoints: Arc<OffsetCheckpoints>,
-    recovery_threads: usize,
+    recovery_threads: Mutex<usize>,
     /// [`MAX_UNCHECKPOINTED_BYTES`]; tests lower it.
     max_uncheckpointed_bytes: u64,
     logs: Mutex<BTreeMap<String, Arc<Log>>>,
@@ -220,7 +220,7 @@ impl LogDir {
             commit: GroupCommit::with_journal(health.clone(), journal),
             health,
             checkpoints,
-            recovery_threads: config.recovery_threads,
+            recovery_threads: Mutex::new(config.recovery_threads),
             max_uncheckpointed_bytes: MAX_UNCHECKPOINTED_BYTES,
             logs: Mutex::default(),
             unopened: Mutex::new(unopened),

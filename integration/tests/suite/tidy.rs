@@ -78,10 +78,7 @@ const LAYERS: &[(&str, &str)] = &[
         "main lib compat cli server api node share coordinator replica cluster partition fetch net config security \
          replication telemetry runtime",
     ),
-    (
-        "storage/src/",
-        "lib compat log_dir log commit producer segment cache layout health io types config error properties",
-    ),
+    ("storage/src/", "lib compat log_dir log commit producer segment cache layout health io types config error"),
 ];
 
 const THIS_FILE: &str = "integration/tests/suite/tidy.rs";

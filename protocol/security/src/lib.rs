@@ -2,8 +2,11 @@
 //!
 //! Everything is configured with Kafka's setting names. The caller owns the Kafka connection.
 
+pub mod providers;
 pub mod sasl;
 pub mod tls;
+
+pub use goatq_protocol::properties;
 
 /// Settings by Kafka's names, such as `ssl.keystore.location`, without listener prefixes. Values may be secrets.
 pub type Properties = std::collections::BTreeMap<String, String>;

@@ -115,6 +115,15 @@ pub(super) struct OpenedLog {
 }
 
 impl LogDir {
+    /// Sets how many logs are opened or closed concurrently from now on.
+    pub fn set_recovery_threads(&self, count: usize) {
+        *self.recovery_threads.lock() = count;
+    }
+
+    fn recovery_threads(&self) -> usize {
+        *self.recovery_threads.lock()
+    }
+
     /// Returns the log of a partition, if it is open.
     pub fn log(&self, topic: &str, partition: i32) -> Option<Arc<Log>> {
         self.logs.lock().get(&partition_dir(topic, partition)).cloned()
@@ -151,7 +160,7 @@ impl LogDir {
             if chunk.is_empty() {
                 return opened;
             }
-            let chunk = parallel::map(self.recovery_threads, chunk, |request| {
+            let chunk = parallel::map(self.recovery_threads(), chunk, |request| {
                 let (name, request) = request?;
                 created.as_ref().map_err(|error| OpenLogError::Make(error.clone()))?;
                 let offsets = self.checkpoints.offsets(&name);
@@ -367,7 +376,7 @@ impl LogDir {
         logs: BTreeMap<String, Arc<Log>>,
         checkpoint: impl Fn(&Log) -> Result<i64, LogError> + Sync,
     ) -> Vec<(String, Arc<Log>, Result<i64, LogError>)> {
-        parallel::map(self.recovery_threads, logs.into_iter().collect(), |(name, log)| {
+        parallel::map(self.recovery_threads(), logs.into_iter().collect(), |(name, log)| {
             let point = checkpoint(&log);
             (name, log, point)
         })

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, fmt::Write, str::FromStr};
 
 use goatq_protocol::Uuid;
+use goatq_protocol::properties::{entries, escape};
 
 /// Name of the file in a log directory.
 pub(super) const FILE_NAME: &str = "meta.properties";
@@ -66,21 +67,10 @@ impl MetaProperties {
     }
 }
 
-/// Escapes the characters that are special in Java properties files.
-fn escape(value: &str) -> String {
-    value.chars().fold(String::with_capacity(value.len()), |mut text, char| {
-        if matches!(char, ':' | '=' | '#' | '!' | '\\') {
-            text.push('\\');
-        }
-        text.push(char);
-        text
-    })
-}
-
 /// Returns the last value of each key.
 fn properties(text: &str) -> Result<BTreeMap<String, String>, String> {
-    let entries = crate::properties::parse(text);
-    if let Some(entry) = entries.iter().find(|entry| entry.has_invalid_escape) {
+    let entries = entries(text);
+    if let Some(entry) = entries.iter().find(|entry| entry.has_invalid_escape || entry.is_unfinished) {
         return Err(format!("line {} has an invalid escape sequence", entry.line));
     }
     Ok(entries.into_iter().map(|entry| (entry.key, entry.value)).collect())

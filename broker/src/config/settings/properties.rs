@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use goatq_storage::properties::{self, Property};
+use goatq_protocol::properties::{self, Property};
 
 use super::{Entry, Origin};
 
@@ -14,7 +14,7 @@ pub fn parse(text: &str, path: &Path) -> Vec<Entry> {
         value: property.value.trim_end().to_owned(),
         origin: Origin::File(path.to_owned(), property.line),
     };
-    properties::parse(text).into_iter().map(entry).collect()
+    properties::entries(text).into_iter().map(entry).collect()
 }
 
 #[cfg(test)]

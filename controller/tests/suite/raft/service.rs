@@ -70,7 +70,7 @@ async fn new_cluster_has_a_leader_immediately() {
     let controller = start(&disk, single(1)).await.unwrap();
     let image = controller.image();
     assert_eq!(image.cluster_id.len(), 22);
-    assert_eq!(image.features.level("metadata.version"), 33);
+    assert_eq!(image.features.level("metadata.version"), 30);
     let status = controller.status();
     assert_eq!((status.leader, status.node_id, status.term), (Some(1), 1, 1));
     assert_eq!(status.voters.keys().copied().collect::<Vec<_>>(), [1]);

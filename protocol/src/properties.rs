@@ -1,0 +1,142 @@
+//! The `java.util.Properties` format of `server.properties`, `client.properties` and `meta.properties`.
+//!
+//! The syntax is Java's. The caller bounds the size of the input; time and memory are linear in it.
+
+use std::collections::BTreeMap;
+
+/// The only characters that Java treats as whitespace in this format.
+const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
+
+/// One entry of a properties file.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Property {
+    /// The line on which the entry starts, counted from 1.
+    pub line: usize,
+    /// The unescaped key.
+    pub key: String,
+    /// The unescaped value, including trailing whitespace.
+    pub value: String,
+    /// Whether the entry has a malformed `\uXXXX` escape, which Java rejects.
+    pub has_invalid_escape: bool,
+    /// Whether the entry continues past the end of the file, which Java accepts.
+    pub is_unfinished: bool,
+}
+
+/// A malformed `\uXXXX` escape. The message omits the entry, which may be a secret.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("line {line} has a \\u escape without four hexadecimal digits; write a backslash as \\\\")]
+pub struct PropertiesError {
+    /// The line on which the entry starts.
+    pub line: usize,
+}
+
+/// Returns the last value of each key in a file.
+///
+/// # Errors
+/// Fails on the first malformed Unicode escape.
+pub fn parse(content: &[u8]) -> Result<BTreeMap<String, String>, PropertiesError> {
+    let pair = |entry: Property| match entry.has_invalid_escape {
+        true => Err(PropertiesError { line: entry.line }),
+        false => Ok((entry.key, entry.value)),
+    };
+    entries(&decode(content)).into_iter().map(pair).collect()
+}
+
+/// Decodes a configuration file and converts its line ends to `\n`.
+///
+/// A byte order mark or a zero in the first two bytes selects UTF-16. Other input is UTF-8 if it is valid as such, and
+/// otherwise Latin-1.
+pub fn decode(content: &[u8]) -> String {
+    let utf16 = |unit: fn([u8; 2]) -> u16| {
+        String::from_utf16_lossy(&content.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
+    };
+    let text = match content {
+        [0xff, 0xfe, ..] | [1..=255, 0, ..] => utf16(u16::from_le_bytes),
+        [0xfe, 0xff, ..] | [0, 1..=255, ..] => utf16(u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, bytes @ ..] | bytes => match std::str::from_utf8(bytes) {
+            Ok(text) => text.to_owned(),
+            Err(_) => bytes.iter().copied().map(char::from).collect(),
+        },
+    };
+    normalize_line_ends(text.trim_start_matches('\u{feff}'))
+}
+
+fn normalize_line_ends(text: &str) -> String {
+    text.replace("\r\n", "\n").replace('\r', "\n")
+}
+
+/// Returns the entries in file order, including repeated keys. A malformed escape or lone surrogate becomes U+FFFD.
+pub fn entries(text: &str) -> Vec<Property> {
+    let text = normalize_line_ends(text);
+    let mut lines = text.lines().map(|line| line.trim_start_matches(BLANKS)).zip(1..);
+    let mut properties = Vec::new();
+    while let Some((mut part, line)) = lines.next() {
+        if part.is_empty() || part == "\\" || part.starts_with(['#', '!']) {
+            continue;
+        }
+        let (mut entry, mut is_unfinished, mut has_invalid_escape) = (part.to_owned(), false, false);
+        // An odd number of trailing backslashes continues the entry on the next line.
+        while part.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1 {
+            entry.pop();
+            let next = lines.next();
+            is_unfinished = next.is_none();
+            part = next.map_or("", |(part, _)| part);
+            entry.push_str(part);
+        }
+        let (key, rest) = entry.split_at(separator(&entry));
+        let rest = rest.trim_start_matches(BLANKS);
+        let value = rest.strip_prefix(['=', ':']).unwrap_or(rest).trim_start_matches(BLANKS);
+        let [key, value] = [key, value].map(|text| unescape(text, &mut has_invalid_escape));
+        properties.push(Property { line, key, value, has_invalid_escape, is_unfinished });
+    }
+    properties
+}
+
+/// Escapes a key or value. The result is printable ASCII, so it reads the same as Latin-1 and as UTF-8.
+pub fn escape(text: &str) -> String {
+    let escape_unit = |unit: u16| match u8::try_from(unit).map(char::from) {
+        Ok(c @ (':' | '=' | '#' | '!' | '\\' | ' ')) => format!("\\{c}"),
+        Ok(c) if c.is_ascii_graphic() => c.to_string(),
+        _ => format!("\\u{unit:04X}"),
+    };
+    text.encode_utf16().map(escape_unit).collect()
+}
+
+/// Finds the separator: the first unescaped `=`, `:` or whitespace.
+fn separator(line: &str) -> usize {
+    let mut escaped = false;
+    for (at, c) in line.char_indices() {
+        if !escaped && (c == '=' || c == ':' || BLANKS.contains(&c)) {
+            return at;
+        }
+        escaped = c == '\\' && !escaped;
+    }
+    line.len()
+}
+
+fn unescape(text: &str, has_invalid_escape: &mut bool) -> String {
+    // Escapes are UTF-16 code units, so one character may take two of them.
+    let mut units = Vec::with_capacity(text.len());
+    let mut chars = text.chars();
+    while let Some(mut c) = chars.next() {
+        if c == '\\' {
+            c = match chars.next() {
+                Some('t') => '\t',
+                Some('n') => '\n',
+                Some('r') => '\r',
+                Some('f') => '\u{c}',
+                Some('u') => {
+                    let unit = (0..4).try_fold(0, |unit, _| Some(unit * 16 + chars.next()?.to_digit(16)?));
+                    *has_invalid_escape |= unit.is_none();
+                    units.push(unit.and_then(|unit| u16::try_from(unit).ok()).unwrap_or(0xfffd));
+                    continue;
+                }
+                Some(other) => other,
+                None => break,
+            };
+        }
+        units.extend_from_slice(c.encode_utf16(&mut [0; 2]));
+    }
+    String::from_utf16_lossy(&units)
+}
