@@ -114,4 +114,7 @@ pub trait Request: Versioned {
 pub trait Response: Versioned {
     /// The response's API key.
     const KEY: ApiKey;
+
+    /// Raises `throttle_time_ms` to at least this value, if the response has that field.
+    fn throttle(&mut self, _ms: i32) {}
 }

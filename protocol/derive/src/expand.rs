@@ -91,7 +91,10 @@ fn root_traits(parsed: &Struct, root: &Root) -> TokenStream {
             let response = format_ident!("{stem}Response");
             quote! { impl wire::Request for #name { type Response = #response; const KEY: ::goatq_protocol::ApiKey = #key; } }
         } else {
-            quote! { impl wire::Response for #name { const KEY: ::goatq_protocol::ApiKey = #key; } }
+            let throttle = parsed.fields.iter().any(|field| field.name == "throttle_time_ms").then(|| {
+                quote! { fn throttle(&mut self, ms: i32) { self.throttle_time_ms = self.throttle_time_ms.max(ms); } }
+            });
+            quote! { impl wire::Response for #name { const KEY: ::goatq_protocol::ApiKey = #key; #throttle } }
         }
     });
     quote! {

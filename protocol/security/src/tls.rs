@@ -1,1 +1,50 @@
 //! Key stores, trust stores and TLS contexts.
+//!
+//! [`ServerTls`] and [`ClientTls`] turn Kafka's `ssl.*` settings into rustls configurations, and replace them when the
+//! settings or the files change. The content of a store determines its format, whatever `ssl.*.type` says.
+
+mod client;
+mod distinguished_name;
+mod encrypted_key;
+mod inputs;
+mod java_store;
+mod pem;
+mod principal_rules;
+mod protocols;
+mod server;
+mod store;
+#[cfg(test)]
+mod tests;
+mod trust;
+
+pub use client::{ClientTls, trusted_certificates};
+pub use principal_rules::PrincipalRules;
+pub use server::ServerTls;
+
+/// Groups of settings that are alternative sources of the key, the certificate chain and the trusted certificates.
+pub const STORE_SOURCES: [&[&str]; 3] = [inputs::KEY, inputs::CHAIN, inputs::TRUST];
+
+/// A TLS setting that cannot be used.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{key}: {reason}")]
+pub struct TlsError {
+    /// The setting to correct.
+    pub key: &'static str,
+    /// The cause. It contains no secret.
+    pub reason: String,
+}
+
+impl TlsError {
+    fn new(key: &'static str, reason: impl ToString) -> Self {
+        Self { key, reason: reason.to_string() }
+    }
+}
+
+/// When the first certificate of each store expires, in Unix seconds. `None` if the store is not configured.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Expiry {
+    /// The certificate chain that peers see.
+    pub key_store: Option<i64>,
+    /// The trusted certificates.
+    pub trust_store: Option<i64>,
+}
