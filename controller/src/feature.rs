@@ -71,6 +71,8 @@ impl SupportedFeatures {
             (TRANSACTION_VERSION, FeatureRange { min: 0, max: 2, initial: 2 }),
             (GROUP_VERSION, FeatureRange { min: 0, max: 1, initial: 1 }),
             (SHARE_VERSION, FeatureRange { min: 0, max: 1, initial: 1 }),
+            // Enabled together with the format level that has its records.
+            (STREAMS_VERSION, FeatureRange { min: 0, max: 1, initial: 0 }),
             // The level of a new cluster depends on all its nodes; the leader sets it when it forms the cluster.
             (FORMAT_FEATURE, FeatureRange { min: BASE_FORMAT_LEVEL, max: LATEST_FORMAT_LEVEL, initial: 0 }),
         ])

@@ -120,6 +120,8 @@ apis! {
     list_transactions ListTransactionsRequest ListTransactionsResponse;
     consumer_group_heartbeat ConsumerGroupHeartbeatRequest ConsumerGroupHeartbeatResponse;
     consumer_group_describe ConsumerGroupDescribeRequest ConsumerGroupDescribeResponse;
+    get_telemetry_subscriptions GetTelemetrySubscriptionsRequest GetTelemetrySubscriptionsResponse;
+    push_telemetry PushTelemetryRequest PushTelemetryResponse;
     list_config_resources ListConfigResourcesRequest ListConfigResourcesResponse;
     describe_topic_partitions DescribeTopicPartitionsRequest DescribeTopicPartitionsResponse;
     share_group_heartbeat ShareGroupHeartbeatRequest ShareGroupHeartbeatResponse;
@@ -133,8 +135,12 @@ apis! {
     write_share_group_state WriteShareGroupStateRequest WriteShareGroupStateResponse;
     delete_share_group_state DeleteShareGroupStateRequest DeleteShareGroupStateResponse;
     read_share_group_state_summary ReadShareGroupStateSummaryRequest ReadShareGroupStateSummaryResponse;
+    streams_group_heartbeat StreamsGroupHeartbeatRequest StreamsGroupHeartbeatResponse;
+    streams_group_describe StreamsGroupDescribeRequest StreamsGroupDescribeResponse;
     describe_share_group_offsets DescribeShareGroupOffsetsRequest DescribeShareGroupOffsetsResponse;
     alter_share_group_offsets AlterShareGroupOffsetsRequest AlterShareGroupOffsetsResponse;
     delete_share_group_offsets DeleteShareGroupOffsetsRequest DeleteShareGroupOffsetsResponse;
+    streams_group_topology_description_update
+        StreamsGroupTopologyDescriptionUpdateRequest StreamsGroupTopologyDescriptionUpdateResponse;
     unregister_controller UnregisterControllerRequest UnregisterControllerResponse;
 }

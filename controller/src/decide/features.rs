@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Command, Context, Decision};
 use crate::{
-    feature::{FeatureRange, KRAFT_VERSION, METADATA_VERSION},
+    feature::{FeatureRange, KRAFT_VERSION, METADATA_VERSION, STREAMS_VERSION},
     format::{BASE_FORMAT_LEVEL, FORMAT_FEATURE},
     record::{FeatureLevelRecord, FormatLevelRecord, MetadataRecord},
 };
@@ -120,6 +120,7 @@ impl Command for UpdateFeatures {
             };
             match checked {
                 Ok(()) if current_level(cx, &update.name) == update.level => {}
+                Ok(()) if update.name == FORMAT_FEATURE => records.extend(raise_format_level(cx, update.level)),
                 Ok(()) => records.push(level_record(&update.name, update.level)),
                 Err(reason) => return Decision::unchanged(Err(refuse(reason))),
             }
@@ -129,6 +130,15 @@ impl Command for UpdateFeatures {
         }
         Decision { records, response: Ok(()) }
     }
+}
+
+/// The records that raise the format level. Leaving the base level also enables streams groups.
+pub(crate) fn raise_format_level(cx: &Context<'_>, level: i16) -> Vec<MetadataRecord> {
+    let mut records = vec![FormatLevelRecord { level }.into()];
+    if cx.image.features.format_level() == BASE_FORMAT_LEVEL && cx.supported.get(STREAMS_VERSION).is_some() {
+        records.push(level_record(&STREAMS_VERSION.into(), 1));
+    }
+    records
 }
 
 /// The record that finalizes a level.
@@ -156,6 +166,9 @@ fn check(update: &FeatureUpdate, cx: &Context<'_>) -> Result<(), FeatureRefusal>
         return Err(FeatureRefusal::Negative);
     }
     let FeatureRange { min, max, .. } = cx.supported.get(&update.name).ok_or(FeatureRefusal::Unsupported)?;
+    // A node that is rolled back could neither register nor read the records of streams groups.
+    let needs_format = update.name == STREAMS_VERSION && cx.image.features.format_level() == BASE_FORMAT_LEVEL;
+    let max = if needs_format { 0 } else { max };
     if !(min..=max).contains(&update.level) {
         return Err(FeatureRefusal::OutOfRange { min, max });
     }

@@ -13,11 +13,10 @@ use crate::{
     decide::{
         Command, Context, Decision,
         cluster::FormCluster,
-        features::{FeatureRefusal, UpdateFeatures, UpdateFeaturesError},
+        features::{FeatureRefusal, UpdateFeatures, UpdateFeaturesError, raise_format_level},
     },
     format::{BASE_FORMAT_LEVEL, FORMAT_FEATURE, LATEST_FORMAT_LEVEL},
     raft::guard::NodeClient,
-    record::FormatLevelRecord,
 };
 
 /// How long a node may take to report its range.
@@ -93,7 +92,7 @@ impl Command for FormAtLevel {
         let level = cx.supported.get(FORMAT_FEATURE).map_or(BASE_FORMAT_LEVEL, |range| range.max.min(self.level));
         let mut decision = self.form.decide(cx);
         if cx.image.cluster_id.is_empty() && level > BASE_FORMAT_LEVEL {
-            decision.records.push(FormatLevelRecord { level }.into());
+            decision.records.extend(raise_format_level(cx, level));
         }
         decision
     }

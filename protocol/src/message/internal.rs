@@ -7,6 +7,7 @@ mod consumer_protocol;
 mod control;
 mod offsets;
 mod share_groups;
+mod streams_groups;
 mod transactions;
 
 pub use consumer_groups::{
@@ -22,6 +23,11 @@ pub use offsets::{GroupMetadataKey, GroupMetadataValue, MemberMetadata, OffsetCo
 pub use share_groups::{
     ForgottenTopic, ShareGroupCurrentMemberAssignmentValue, ShareGroupMemberMetadataValue, ShareGroupMetadataValue,
     ShareGroupStatePartitionMetadataValue, ShareSnapshotValue, ShareStateKey, ShareUpdateValue, SharedTopic,
+};
+pub use streams_groups::{
+    StoredTasks, StreamsGroupCurrentMemberAssignmentValue, StreamsGroupKey, StreamsGroupMemberKey,
+    StreamsGroupMemberMetadataValue, StreamsGroupMetadataValue, StreamsGroupTargetAssignmentMemberValue,
+    StreamsGroupTargetAssignmentMetadataValue, StreamsGroupTopologyValue,
 };
 pub use transactions::{PartitionsSchema, TransactionLogKey, TransactionLogValue};
 

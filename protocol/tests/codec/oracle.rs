@@ -8,8 +8,10 @@ use goatq_protocol::message::internal::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, EndTxnMarker, GroupMetadataKey, GroupMetadataValue,
     LeaderChangeMessage, OffsetCommitKey, OffsetCommitValue, ShareGroupCurrentMemberAssignmentValue,
     ShareGroupMemberMetadataValue, ShareGroupMetadataValue, ShareGroupStatePartitionMetadataValue, ShareSnapshotValue,
-    ShareStateKey, ShareUpdateValue, TransactionLogKey, TransactionLogValue, decode_lenient, decode_versioned,
-    encode_versioned,
+    ShareStateKey, ShareUpdateValue, StreamsGroupCurrentMemberAssignmentValue, StreamsGroupKey, StreamsGroupMemberKey,
+    StreamsGroupMemberMetadataValue, StreamsGroupMetadataValue, StreamsGroupTargetAssignmentMemberValue,
+    StreamsGroupTargetAssignmentMetadataValue, StreamsGroupTopologyValue, TransactionLogKey, TransactionLogValue,
+    decode_lenient, decode_versioned, encode_versioned,
 };
 use goatq_protocol::wire::{DecodeError, Versioned};
 use kafka_protocol::messages as theirs;
@@ -29,8 +31,9 @@ fn oracle(key: ApiKey, half: Half, version: i16, bytes: &[u8]) -> Option<Vec<u8>
                     (ApiKey::$key, Half::Request) => round_trip::<theirs::$request>(version, bytes),
                     (ApiKey::$key, Half::Response) => round_trip::<theirs::$response>(version, bytes),
                 )*
-                // Added in Kafka 4.4.
-                (ApiKey::UnregisterController, _) => None,
+                // Added after Kafka 4.1.
+                (ApiKey::StreamsGroupHeartbeat | ApiKey::StreamsGroupDescribe, _) => None,
+                (ApiKey::StreamsGroupTopologyDescriptionUpdate | ApiKey::UnregisterController, _) => None,
                 _ => panic!("{key} is missing in this table"),
             }
         };
@@ -89,6 +92,8 @@ fn oracle(key: ApiKey, half: Half, version: i16, bytes: &[u8]) -> Option<Vec<u8>
         ListTransactions ListTransactionsRequest ListTransactionsResponse;
         ConsumerGroupHeartbeat ConsumerGroupHeartbeatRequest ConsumerGroupHeartbeatResponse;
         ConsumerGroupDescribe ConsumerGroupDescribeRequest ConsumerGroupDescribeResponse;
+        GetTelemetrySubscriptions GetTelemetrySubscriptionsRequest GetTelemetrySubscriptionsResponse;
+        PushTelemetry PushTelemetryRequest PushTelemetryResponse;
         ListConfigResources ListConfigResourcesRequest ListConfigResourcesResponse;
         DescribeTopicPartitions DescribeTopicPartitionsRequest DescribeTopicPartitionsResponse;
         ShareGroupHeartbeat ShareGroupHeartbeatRequest ShareGroupHeartbeatResponse;
@@ -154,6 +159,11 @@ fn every_version_matches_the_oracle() {
         ("ReadShareGroupStateSummary", 1),
         ("ShareAcknowledge", 2),
         ("ShareFetch", 2),
+        ("StreamsGroupDescribe", 0),
+        ("StreamsGroupDescribe", 1),
+        ("StreamsGroupHeartbeat", 0),
+        ("StreamsGroupHeartbeat", 1),
+        ("StreamsGroupTopologyDescriptionUpdate", 0),
         ("TxnOffsetCommit", 6),
         ("UnregisterController", 0),
         ("WriteShareGroupState", 1),
@@ -188,6 +198,14 @@ fn internal_topic_records_round_trip() {
     internal::<ShareSnapshotValue>();
     internal::<ShareStateKey>();
     internal::<ShareUpdateValue>();
+    internal::<StreamsGroupCurrentMemberAssignmentValue>();
+    internal::<StreamsGroupKey>();
+    internal::<StreamsGroupMemberKey>();
+    internal::<StreamsGroupMemberMetadataValue>();
+    internal::<StreamsGroupMetadataValue>();
+    internal::<StreamsGroupTargetAssignmentMemberValue>();
+    internal::<StreamsGroupTargetAssignmentMetadataValue>();
+    internal::<StreamsGroupTopologyValue>();
     internal::<GroupMetadataKey>();
     internal::<GroupMetadataValue>();
     internal::<ConsumerProtocolSubscription>();
