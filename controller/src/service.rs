@@ -44,6 +44,7 @@ use crate::{
     },
 };
 
+mod activity;
 mod balance;
 pub mod calls;
 mod disconnects;
@@ -58,6 +59,7 @@ mod status;
 pub mod voters;
 mod writer;
 
+pub use activity::{CommitTotals, QuorumActivity};
 pub use balance::BrokerReport;
 use calls::LeaderRequest;
 pub(crate) use start::open_storage;
@@ -269,6 +271,8 @@ struct Running {
     images: watch::Receiver<SharedImage>,
     stop: watch::Sender<bool>,
     writer: tokio::sync::Mutex<Option<JoinHandle<()>>>,
+    /// Updated by the writer.
+    commits: Arc<Mutex<CommitTotals>>,
     log: Arc<Log>,
     offload: bool,
     transport: Arc<dyn QuorumTransport>,

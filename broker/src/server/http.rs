@@ -2,7 +2,7 @@
 //!
 //! | path | response |
 //! |---|---|
-//! | `/metrics` | OpenMetrics text |
+//! | `/metrics` | OpenMetrics text, or Prometheus's text format for `Accept: text/plain` |
 //! | `/livez` | 200 while the process responds |
 //! | `/healthz` | 200 unless a disk or the controller failed |
 //! | `/readyz` | 200 while serving, once all replicas have been in sync since startup; else 503 with the node's state |
@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::State;
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use tokio::net::TcpListener;
@@ -33,7 +33,7 @@ use crate::net::transport::{SocketConfig, listen};
 use crate::runtime::clock::Clock;
 use crate::runtime::threads::offload::Offload;
 use crate::telemetry::health::{Health, Phase};
-use crate::telemetry::metrics::Metrics;
+use crate::telemetry::metrics::{Metrics, plain_text};
 use connection::BoundedListener;
 
 /// State shared by the HTTP handlers.
@@ -115,14 +115,18 @@ fn router(state: HttpState) -> Router {
         .with_state(state)
 }
 
-async fn metrics(State(state): State<HttpState>) -> Response {
+async fn metrics(State(state): State<HttpState>, headers: HeaderMap) -> Response {
+    let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
+    let plain = accept.is_some_and(plain_text::is_requested);
+    let content_type = if plain { plain_text::CONTENT_TYPE } else { OPENMETRICS };
+    let convert = move |text: String| if plain { plain_text::from_openmetrics(&text) } else { text };
     let permit = state.scrape.acquire().await;
     state.metrics.remote_watermarks.refresh().await;
     let (metrics, clock) = (state.metrics.clone(), state.clock.clone());
-    let text = state.offload.run(move || metrics.encode(clock.monotonic())).await;
+    let text = state.offload.run(move || metrics.encode(clock.monotonic()).map(convert)).await;
     drop(permit);
     match text {
-        Ok(text) => ([(header::CONTENT_TYPE, OPENMETRICS)], text).into_response(),
+        Ok(text) => ([(header::CONTENT_TYPE, content_type)], text).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")).into_response(),
     }
 }

@@ -1,14 +1,17 @@
 //! Metrics read from node state at scrape time: partitions, logs, groups, consumer lag, brokers and directories.
 
+mod cluster;
 mod groups;
 pub(crate) mod leaders;
+mod process;
+mod quorum;
 mod storage;
 mod waiting;
 
 use std::fmt;
 use std::sync::{Arc, Weak};
 
-use goatq_controller::image::{MetadataImage, TopicImage};
+use goatq_controller::image::{MetadataImage, PartitionImage, TopicImage};
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
@@ -27,11 +30,12 @@ pub(crate) struct StateCollector {
     /// Weak, because the node owns the registry that owns this collector.
     node: Weak<Node>,
     lag: Mutex<LagHistory>,
+    quorum: Mutex<quorum::QuorumHistory>,
 }
 
 impl StateCollector {
     pub(crate) fn new(node: Weak<Node>) -> Self {
-        Self { node, lag: Mutex::default() }
+        Self { node, lag: Mutex::default(), quorum: Mutex::default() }
     }
 }
 
@@ -83,9 +87,8 @@ impl View {
     fn replica_gauges(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let partitions = &self.partitions;
         let led: Vec<_> = partitions.iter().filter(|partition| partition.is_leader()).collect();
-        let below =
-            |extra: usize| led.iter().filter(|p| p.in_sync_replicas() + extra < p.config().min_insync_replicas).count();
-        let at = led.iter().filter(|p| p.in_sync_replicas() == p.config().min_insync_replicas).count();
+        let below = led.iter().filter(|p| p.in_sync_replicas() < min_isr(&self.image, p)).count();
+        let at = led.iter().filter(|p| p.in_sync_replicas() == min_isr(&self.image, p)).count();
         let under = led.iter().filter(|p| is_under_replicated(&self.image, p)).count();
         let offline = self.assigned().saturating_sub(partitions.len())
             + partitions.iter().filter(|partition| partition.is_failed()).count();
@@ -103,7 +106,7 @@ impl View {
                 (
                     "kafka_server_replicamanager_underminisrpartitioncount",
                     "Partitions led by this node whose ISR is smaller than min.insync.replicas.",
-                    count(below(0)),
+                    count(below),
                 ),
                 (
                     "kafka_server_replicamanager_atminisrpartitioncount",
@@ -121,73 +124,9 @@ impl View {
         self.image.topics.iter().map(ours).sum()
     }
 
-    fn controller_gauges(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
-        let (image, status) = (&self.image, self.node.controller.status());
-        let leads = status.leader == Some(self.node.id());
-        let all = || image.topics.iter().flat_map(|topic| &topic.partitions);
-        let offline = all().filter(|partition| !partition.has_leader()).count();
-        let imbalance = all().filter(|partition| partition.leader != partition.preferred_leader()).count();
-        let fenced = image.brokers.iter().filter(|broker| broker.fenced).count();
-        let active = image.brokers.len() - fenced;
-        gauges(
-            encoder,
-            &[
-                (
-                    "kafka_controller_kafkacontroller_activecontrollercount",
-                    "1 on the active controller.",
-                    i64::from(leads),
-                ),
-                (
-                    "kafka_controller_kafkacontroller_offlinepartitionscount",
-                    "Partitions without a leader.",
-                    count(offline),
-                ),
-                (
-                    "kafka_controller_kafkacontroller_preferredreplicaimbalancecount",
-                    "Partitions not led by their preferred replica.",
-                    count(imbalance),
-                ),
-                ("kafka_controller_kafkacontroller_globaltopiccount", "Topics.", count(image.topics.len())),
-                (
-                    "kafka_controller_kafkacontroller_globalpartitioncount",
-                    "Partitions.",
-                    count(image.topics.partition_count()),
-                ),
-                ("kafka_controller_kafkacontroller_fencedbrokercount", "Fenced brokers.", count(fenced)),
-                ("kafka_controller_kafkacontroller_activebrokercount", "Unfenced brokers.", count(active)),
-                (
-                    "kafka_server_raftmetrics_current_leader",
-                    "Node id of the quorum leader.",
-                    status.leader.unwrap_or(-1).into(),
-                ),
-                ("kafka_server_raftmetrics_current_epoch", "Epoch of the metadata log.", status.term.into()),
-                (
-                    "kafka_server_raftmetrics_high_watermark",
-                    "High watermark of the metadata log.",
-                    status.committed_index.saturating_add(1),
-                ),
-                (
-                    "kafka_server_raftmetrics_log_end_offset",
-                    "End offset of the metadata log.",
-                    status.last_index.saturating_add(1),
-                ),
-                ("kafka_brokers", "Brokers in the cluster.", count(image.brokers.len())),
-                ("redpanda_cluster_unavailable_partitions", "Partitions without a leader.", count(offline)),
-            ],
-        )?;
-        let state = if leads { "leader" } else { "follower" };
-        let mut metric =
-            Metric::gauge(encoder, "kafka_server_raftmetrics_current_state", "1 for the current Raft state.")?;
-        metric.integer(&[("state", state)], 1)
-    }
-
     /// Writes kafka_exporter's topic series.
     fn topic_gauges(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let image = &self.image;
-        let mut metric = Metric::gauge(encoder, "kafka_topic_partitions", "Partitions of the topic.")?;
-        for topic in image.topics.iter().take(MAX_PARTITIONS) {
-            metric.integer(&[("topic", &topic.name)], topic.partition_count().into())?;
-        }
         let led: Vec<_> = self.partitions.iter().filter(|partition| partition.is_leader()).cloned().collect();
         let name = "kafka_topic_partition_current_offset";
         by_partition(encoder, name, "High watermark.", &led, Partition::high_watermark)?;
@@ -216,8 +155,8 @@ impl View {
     fn in_sync_gauges(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
         let image = &self.image;
         let led: Vec<_> = self.partitions.iter().filter(|partition| partition.is_leader()).cloned().collect();
-        let below = |p: &Partition| i64::from(p.in_sync_replicas() < p.config().min_insync_replicas);
-        let at = |p: &Partition| i64::from(p.in_sync_replicas() == p.config().min_insync_replicas);
+        let below = |p: &Partition| i64::from(p.in_sync_replicas() < min_isr(image, p));
+        let at = |p: &Partition| i64::from(p.in_sync_replicas() == min_isr(image, p));
         let under = |p: &Partition| i64::from(is_under_replicated(image, p));
         let all = |p: &Partition| replicas(image, p);
         let in_sync = |p: &Partition| count(p.in_sync_replicas());
@@ -248,22 +187,28 @@ impl View {
                 ("redpanda_topic", partition.topic()),
                 ("redpanda_partition", &index),
             ];
-            metric.integer(&labels, replicas(image, partition) - count(partition.in_sync_replicas()))?;
+            metric.integer(&labels, (replicas(image, partition) - count(partition.in_sync_replicas())).max(0))?;
         }
         Ok(())
     }
 }
 
+fn assignment<'a>(image: &'a MetadataImage, partition: &Partition) -> Option<&'a PartitionImage> {
+    image.topics.by_id(&partition.topic_id())?.partition(partition.index())
+}
+
+/// Returns the replication factor. As in Kafka, replicas that a reassignment is adding do not count.
 fn replicas(image: &MetadataImage, partition: &Partition) -> i64 {
-    let topic = image.topics.by_id(&partition.topic_id());
-    let found = topic.and_then(|topic| topic.partition(partition.index()));
-    found.map_or(0, |partition| count(partition.replicas.len()))
+    assignment(image, partition).map_or(0, |found| count(found.replicas.len()) - count(found.adding_replicas.len()))
+}
+
+/// Returns the ISR size that `acks=all` needs: `min.insync.replicas`, or all replicas if there are fewer.
+fn min_isr(image: &MetadataImage, partition: &Partition) -> usize {
+    assignment(image, partition).map_or(0, |found| found.replicas.len()).min(partition.config().min_insync_replicas)
 }
 
 fn is_preferred(image: &MetadataImage, partition: &Partition) -> bool {
-    let topic = image.topics.by_id(&partition.topic_id());
-    let found = topic.and_then(|topic| topic.partition(partition.index()));
-    found.is_some_and(|found| found.preferred_leader() == partition.leader().0)
+    assignment(image, partition).is_some_and(|found| found.preferred_leader() == partition.leader().0)
 }
 
 fn is_under_replicated(image: &MetadataImage, partition: &Partition) -> bool {
@@ -277,7 +222,9 @@ impl Collector for StateCollector {
         groups.iter_mut().for_each(|group| shorten_label(&mut group.group));
         let view = View { image: node.image(), partitions: node.partitions.all(), groups, node };
         view.replica_gauges(&mut encoder)?;
-        view.controller_gauges(&mut encoder)?;
+        view.cluster(&mut encoder)?;
+        view.quorum(&mut encoder, &mut self.quorum.lock())?;
+        process::encode(&mut encoder)?;
         view.storage(&mut encoder)?;
         view.topic_gauges(&mut encoder)?;
         view.in_sync_gauges(&mut encoder)?;

@@ -10,6 +10,8 @@ pub mod histogram;
 pub(crate) mod idle;
 pub mod lag;
 pub mod network;
+pub(crate) mod plain_text;
+pub(crate) mod quorum;
 pub mod replication;
 pub mod requests;
 pub mod shares;

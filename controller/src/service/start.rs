@@ -71,14 +71,15 @@ pub(super) async fn start(
         entropy: Entropy::from_seed(config.seed),
     };
     let (stale_sender, stale_receiver) = stale_record_channel(&config);
+    let commits = Arc::default();
     let writer = Writer { raft: raft.clone(), queue: jobs, images: images.clone(), stop: stopped, rules, stale_sender };
-    let writer = tokio::sync::Mutex::new(Some(tokio::spawn(writer.run())));
     let running = Running {
         raft,
         queue,
         images,
         stop,
-        writer,
+        writer: tokio::sync::Mutex::new(Some(tokio::spawn(writer.run(Arc::clone(&commits))))),
+        commits,
         log,
         offload: storage.offload,
         transport,

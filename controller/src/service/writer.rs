@@ -11,9 +11,11 @@ use openraft::{
     async_runtime::watch::WatchReceiver,
     errors::{ClientWriteError, RaftError},
 };
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Instant;
 
-use super::{MetadataQuorum, SubmitError};
+use super::{CommitTotals, MetadataQuorum, SubmitError};
 use crate::{
     decide::{Command, ConfigValidator, Context, TopicDefaults},
     entropy::Entropy,
@@ -99,7 +101,7 @@ struct DecidedBatch {
 impl Writer {
     /// Runs until stopped or all senders are gone. Commands left in the queue are dropped, which notifies their
     /// callers.
-    pub(crate) async fn run(mut self) {
+    pub(crate) async fn run(mut self, commits: Arc<Mutex<CommitTotals>>) {
         let mut waiting: VecDeque<Box<dyn Job>> = VecDeque::new();
         loop {
             if waiting.is_empty() {
@@ -116,12 +118,12 @@ impl Writer {
             {
                 waiting.push_back(job);
             }
-            self.write_batch(&mut waiting).await;
+            self.write_batch(&mut waiting, &commits).await;
         }
     }
 
     /// Executes at least one command from the front of the queue.
-    async fn write_batch(&mut self, waiting: &mut VecDeque<Box<dyn Job>>) {
+    async fn write_batch(&mut self, waiting: &mut VecDeque<Box<dyn Job>>, commits: &Mutex<CommitTotals>) {
         for _ in 0..MAX_ATTEMPTS {
             if let Err(error) = self.wait_until_ready().await {
                 return complete_all(waiting.drain(..), Err(error));
@@ -132,7 +134,8 @@ impl Writer {
             }
             let records = decided.records.clone();
             let data = EntryData { based_on: decided.based_on, records: decided.records };
-            match self.raft.client_write(data).await {
+            let proposed = Instant::now();
+            match self.raft.client_write(data).await.inspect(|_| commits.lock().record(proposed.elapsed())) {
                 Ok(written) if written.data == Applied::Done => return complete_all(decided.jobs, Ok(())),
                 // Another leader changed the image after the decision: requeue at the front.
                 Ok(_) => decided.jobs.into_iter().rev().for_each(|job| waiting.push_front(job)),

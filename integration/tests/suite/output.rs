@@ -9,6 +9,7 @@ use goatq_integration::cluster::{
 };
 use goatq_integration::node::{Node, binary, free_port};
 use goatq_integration::peer::Peer;
+use goatq_protocol::message::delete_records::{DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic};
 use goatq_protocol::message::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use goatq_protocol::message::{FindCoordinatorRequest, MetadataRequest, OffsetCommitRequest};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
@@ -53,7 +54,7 @@ fn metrics_with(node: &Node, lines: &[&str]) -> String {
 }
 
 #[test]
-fn lag_includes_remote_partitions_and_is_omitted_when_unknown() {
+fn lag_counts_readable_records_on_all_brokers_and_is_omitted_when_unknown() {
     let cluster =
         Cluster::start_with(1, &["offsets.topic.replication.factor=1", "offsets.topic.num.partitions=1"]).unwrap();
     let coordinator = &cluster.nodes[0];
@@ -77,6 +78,14 @@ fn lag_includes_remote_partitions_and_is_omitted_when_unknown() {
         r#"redpanda_kafka_consumer_group_lag_sum{redpanda_group="g"} 125"#,
     ];
     metrics_with(coordinator, &totals);
+    // Each leader deletes the first 25 records of its partition, 15 of which the group has not read.
+    let partitions = (0..2).map(|partition_index| DeleteRecordsPartition { partition_index, offset: 25 }).collect();
+    let topics = vec![DeleteRecordsTopic { name: "spread".into(), partitions }];
+    let request = DeleteRecordsRequest { topics, timeout_ms: 30_000 };
+    for leader in [coordinator, &other] {
+        send_request(leader, &request, 2).unwrap();
+    }
+    metrics_with(coordinator, &[r#"kafka_consumergroup_lag_sum{consumergroup="g",topic="spread"} 90"#]);
     other.kill().unwrap();
     let text =
         metrics_with(coordinator, &[local, r#"goatq_consumergroup_lag_unknown_partitions{consumergroup="g"} 1"#]);

@@ -24,6 +24,7 @@ use super::frame::Key;
 use super::identity::Identity;
 use super::lane::{FailureLog, Lane, Outgoing, QUEUE, RequestError, Shared};
 use crate::net::transport::Transport;
+use crate::telemetry::metrics::quorum::QuorumTraffic;
 
 /// Maximum number of peer nodes.
 const MAX_NODES: usize = 20_000;
@@ -90,13 +91,26 @@ struct Inner {
     lanes: Mutex<HashMap<(u64, LaneKind), LaneHandle>>,
     /// The runtime for connection tasks.
     runtime: Handle,
+    traffic: Arc<QuorumTraffic>,
 }
 
 impl Peers {
     /// Creates the transport. Must be called on the runtime that will run the connections.
     pub(crate) fn new(own: Identity, transport: Transport, overdue: Duration, seed: [u8; 32]) -> Self {
         let shared = Arc::new(Shared::new(own, transport, overdue, seed));
-        Self { inner: Arc::new(Inner { shared, lanes: Mutex::default(), runtime: Handle::current() }) }
+        Self {
+            inner: Arc::new(Inner {
+                shared,
+                lanes: Mutex::default(),
+                runtime: Handle::current(),
+                traffic: Arc::default(),
+            }),
+        }
+    }
+
+    /// Returns the request and response counters.
+    pub(crate) fn traffic(&self) -> Arc<QuorumTraffic> {
+        self.inner.traffic.clone()
     }
 }
 
@@ -135,11 +149,13 @@ impl Inner {
         let not_sent = |reason: &str| RequestError { reason: reason.to_owned(), sent: false };
         let (lane, _in_flight) = self.lane(target, candidates).ok_or_else(|| not_sent("too many peer nodes"))?;
         let (reply, response) = oneshot::channel();
+        self.traffic.on_request(&body);
         let outgoing = Outgoing { key: Key::Quorum(kind), body, node: node.clone(), deadline, reply };
         lane.try_send(outgoing).map_err(|_| not_sent("the request queue for the node is full"))?;
         let lost = |reason: &str| RequestError { reason: reason.to_owned(), sent: true };
         let response = tokio::time::timeout(deadline, response).await.map_err(|_| lost("request timed out"))?;
         let body = response.map_err(|_| lost("this node is shutting down"))??;
+        self.traffic.on_response(&body);
         wire::decode_response(kind, body).map_err(|fault| lost(&fault.to_string()))
     }
 

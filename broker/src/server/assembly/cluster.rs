@@ -184,6 +184,7 @@ pub(super) async fn start_controller(
     let peers = Arc::new(Peers::new(own, starting.transport.clone(), config.quorum.request_timeout, starting.seed()));
     let has_partitions = dirs.data.iter().any(|dir| !dir.found().is_empty());
     let local = LocalNode { is_controller: config.quorum.is_controller, has_partitions };
+    starting.metrics.collect_from(peers.traffic());
     let controller = Controller::start_on_node(cluster, local, storage, validator, peers).await?;
     let disks = dirs.all().iter().map(|dir| dir.health().clone()).collect();
     let report = report_problems(controller.clone(), disks, starting.health.clone());

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::ops::Range;
 use std::time::Duration;
 
 use prometheus_client::encoding::DescriptorEncoder;
@@ -87,7 +88,7 @@ impl View {
         let mut partitions = BTreeMap::new();
         for (topic, index, _) in self.groups.iter().flat_map(|group| &group.offsets) {
             if partitions.len() < MAX_OFFSETS {
-                partitions.extend(self.high_watermark(topic, *index));
+                partitions.extend(self.readable(topic, *index).map(|(key, offsets)| (key, offsets.end)));
             }
         }
         history.sample(now, partitions);
@@ -199,18 +200,22 @@ impl View {
     }
 
     /// How far a committed offset is behind. `None` if the high watermark is unknown, or for a negative offset, which
-    /// means that the group has no position.
+    /// means that the group has no position. Records before the log start offset are deleted and do not count.
     fn behind(&self, topic: &str, index: i32, committed: i64, watermarks: &Watermarks<'_>) -> Option<LagAmount> {
-        let (key, high_watermark) = self.high_watermark(topic, index).filter(|_| committed >= 0)?;
-        let records = high_watermark.saturating_sub(committed).max(0);
-        Some(LagAmount { records, seconds: watermarks.history.seconds_behind(key, committed, watermarks.now) })
+        let (key, readable) = self.readable(topic, index).filter(|_| committed >= 0)?;
+        let next = committed.max(readable.start);
+        let records = readable.end.saturating_sub(next).max(0);
+        Some(LagAmount { records, seconds: watermarks.history.seconds_behind(key, next, watermarks.now) })
     }
 
-    /// The leader's high watermark or, if the leader did not report it, that of an in-sync replica on this node.
-    fn high_watermark(&self, topic: &str, index: i32) -> Option<(PartitionKey, i64)> {
+    /// The leader's readable offsets or, if the leader did not report them, those of an in-sync replica on this node.
+    fn readable(&self, topic: &str, index: i32) -> Option<(PartitionKey, Range<i64>)> {
         let topic = self.image.topics.by_name(topic)?;
         let (key, in_sync) = ((topic.id, index), topic.partition(index)?.isr.contains(&self.node.id));
-        let local = || Some(self.node.partitions.get_by_id(topic.id, index).filter(|_| in_sync)?.high_watermark());
+        let local = || {
+            let replica = self.node.partitions.get_by_id(topic.id, index).filter(|_| in_sync)?;
+            Some(replica.log_start_offset()..replica.high_watermark())
+        };
         Some((key, self.node.metrics.remote_watermarks.get(key).or_else(local)?))
     }
 }

@@ -1,20 +1,21 @@
-//! Requests the high watermarks that consumer lag needs from other brokers: one ListOffsets request per leader.
+//! Requests the log start offsets and high watermarks that consumer lag needs: two ListOffsets requests per leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::{BoxFuture, join, join_all};
 use goatq_controller::image::MetadataImage;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::list_offsets::{
-    LATEST_TIMESTAMP, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
+    EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic,
 };
 
 use super::groups::MAX_GROUPS;
 use crate::node::Node;
 use crate::telemetry::metrics::lag::GroupSource;
-use crate::telemetry::metrics::lag::remote::{HighWatermarks, WatermarkSource};
+use crate::telemetry::metrics::lag::history::PartitionKey;
+use crate::telemetry::metrics::lag::remote::{ReadableOffsets, WatermarkSource};
 
 /// How long a scrape waits for leaders; well below Prometheus's default scrape timeout of 10 s.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -28,15 +29,15 @@ type Partitions = BTreeMap<String, BTreeSet<i32>>;
 pub(crate) struct LeaderWatermarks(pub(crate) Weak<Node>);
 
 impl WatermarkSource for LeaderWatermarks {
-    fn fetch(&self) -> BoxFuture<'_, HighWatermarks> {
+    fn fetch(&self) -> BoxFuture<'_, ReadableOffsets> {
         Box::pin(async {
             let Some(node) = self.0.upgrade().filter(|node| node.image().brokers.len() > 1) else {
-                return HighWatermarks::new();
+                return ReadableOffsets::new();
             };
             let (image, coordinator) = (node.image(), Arc::clone(&node));
             let leaders = node.offload.run(move || remote_partitions(&coordinator)).await;
             let requests =
-                leaders.into_iter().map(|(leader, partitions)| list_offsets(&node, &image, leader, partitions));
+                leaders.into_iter().map(|(leader, partitions)| readable_offsets(&node, &image, leader, partitions));
             join_all(requests).await.into_iter().flatten().flatten().collect()
         })
     }
@@ -55,21 +56,33 @@ fn remote_partitions(node: &Node) -> BTreeMap<i32, Partitions> {
     leaders
 }
 
-async fn list_offsets(
+async fn readable_offsets(
     node: &Node,
     image: &MetadataImage,
     leader: i32,
     partitions: Partitions,
-) -> Option<HighWatermarks> {
-    let latest =
-        |partition_index| ListOffsetsPartition { partition_index, timestamp: LATEST_TIMESTAMP, ..Default::default() };
-    let topics = partitions.into_iter().map(|(name, indexes)| ListOffsetsTopic {
-        name: name.into(),
-        partitions: indexes.into_iter().map(latest).collect(),
+) -> Option<ReadableOffsets> {
+    let list = |timestamp| list_offsets(node, image, leader, &partitions, timestamp);
+    let (starts, ends) = join(list(EARLIEST_TIMESTAMP), list(LATEST_TIMESTAMP)).await;
+    let starts = starts?;
+    Some(ends?.into_iter().filter_map(|(key, end)| Some((key, *starts.get(&key)?..end))).collect())
+}
+
+async fn list_offsets(
+    node: &Node,
+    image: &MetadataImage,
+    leader: i32,
+    partitions: &Partitions,
+    timestamp: i64,
+) -> Option<BTreeMap<PartitionKey, i64>> {
+    let lookup = |partition_index| ListOffsetsPartition { partition_index, timestamp, ..Default::default() };
+    let topics = partitions.iter().map(|(name, indexes)| ListOffsetsTopic {
+        name: name.as_str().into(),
+        partitions: indexes.iter().copied().map(lookup).collect(),
     });
     let request = ListOffsetsRequest { replica_id: -1, topics: topics.collect(), ..Default::default() };
     let response = tokio::time::timeout(TIMEOUT, node.inter_broker.send(leader, &request, LIST_OFFSETS_VERSION)).await;
-    let mut watermarks = HighWatermarks::new();
+    let mut watermarks = BTreeMap::new();
     for topic in response.ok()?.ok()?.topics {
         let Some(known) = image.topics.by_name(&topic.name) else { continue };
         let found = topic.partitions.iter().filter(|partition| partition.error_code == ErrorCode::None.code());

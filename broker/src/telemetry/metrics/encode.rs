@@ -1,6 +1,7 @@
 //! A thin layer over prometheus-client's encoder for metrics that are collected when they are scraped.
 
 use std::fmt;
+use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use prometheus_client::encoding::{DescriptorEncoder, MetricEncoder};
@@ -50,6 +51,11 @@ impl<'a> Metric<'a> {
         }
         let none = None::<&Exemplar<Vec<(String, String)>, u64>>;
         self.encoder.encode_family(&labels)?.encode_counter(&value, none)
+    }
+
+    /// Writes the only sample of a counter of time.
+    pub(crate) fn seconds(&mut self, value: Duration) -> fmt::Result {
+        self.encoder.encode_counter(&value.as_secs_f64(), None::<&Exemplar<Vec<(String, String)>, u64>>)
     }
 
     /// Writes one gauge sample.

@@ -1,9 +1,10 @@
-//! High watermarks of partitions that other brokers lead.
+//! Log start offsets and high watermarks of partitions that other brokers lead.
 //!
 //! Collectors are synchronous, so the HTTP handler refreshes these before it encodes the metrics.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
+use std::ops::Range;
 use std::sync::OnceLock;
 
 use futures_util::future::BoxFuture;
@@ -11,20 +12,20 @@ use parking_lot::Mutex;
 
 use super::history::PartitionKey;
 
-/// High watermarks by partition.
-pub(crate) type HighWatermarks = BTreeMap<PartitionKey, i64>;
+/// The offsets that consumers can read in each partition: from the log start offset to the high watermark.
+pub(crate) type ReadableOffsets = BTreeMap<PartitionKey, Range<i64>>;
 
-/// Requests high watermarks from partition leaders.
+/// Requests watermarks from partition leaders.
 pub(crate) trait WatermarkSource: Debug + Send + Sync + 'static {
-    /// Returns the high watermarks that leaders report within a timeout.
-    fn fetch(&self) -> BoxFuture<'_, HighWatermarks>;
+    /// Returns the watermarks that leaders report within a timeout.
+    fn fetch(&self) -> BoxFuture<'_, ReadableOffsets>;
 }
 
 /// The result of the latest refresh.
 #[derive(Debug, Default)]
 pub(crate) struct RemoteWatermarks {
     source: OnceLock<Box<dyn WatermarkSource>>,
-    latest: Mutex<HighWatermarks>,
+    latest: Mutex<ReadableOffsets>,
 }
 
 impl RemoteWatermarks {
@@ -41,8 +42,8 @@ impl RemoteWatermarks {
         }
     }
 
-    /// Returns the high watermark of a partition, if its leader reported one.
-    pub(crate) fn get(&self, partition: PartitionKey) -> Option<i64> {
-        self.latest.lock().get(&partition).copied()
+    /// Returns the readable offsets of a partition, if its leader reported them.
+    pub(crate) fn get(&self, partition: PartitionKey) -> Option<Range<i64>> {
+        self.latest.lock().get(&partition).cloned()
     }
 }
