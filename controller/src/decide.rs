@@ -30,6 +30,7 @@ pub mod losses;
 pub mod partitions;
 pub mod producer_ids;
 pub mod reassign;
+pub mod tokens;
 pub mod topics;
 
 /// Maximum partitions created by one request, as in Kafka. Larger requests are rejected before any work is done.

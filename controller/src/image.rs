@@ -8,6 +8,8 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use bytestring::ByteString;
 
+use crate::record::DelegationTokenRecord;
+
 mod acls;
 mod brokers;
 mod configs;
@@ -75,6 +77,11 @@ impl MetadataImage {
     /// Returns a resource's dynamic config, or `None` if it has none.
     pub fn config(&self, resource: &ConfigResource) -> Option<&BTreeMap<String, String>> {
         self.configs.get(resource)
+    }
+
+    /// Returns the delegation tokens by id, including expired ones that have not been deleted yet.
+    pub fn delegation_tokens(&self) -> &ordered::OrderedMap<String, Arc<DelegationTokenRecord>> {
+        &self.configs.tokens
     }
 
     /// Whether both images have the same content, ignoring their indexes.

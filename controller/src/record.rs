@@ -11,12 +11,14 @@ pub mod acl;
 pub mod broker;
 pub mod cluster;
 pub mod config;
+pub mod token;
 pub mod topic;
 
 pub use acl::AclRecord;
 pub use broker::{BrokerChangeRecord, EndpointPart, FeaturePart, RegisterBrokerRecord, UnregisterBrokerRecord};
 pub use cluster::{BrokerEpochRecord, ClusterRecord, FeatureLevelRecord, FormatLevelRecord, ProducerIdsRecord};
 pub use config::ConfigRecord;
+pub use token::{DelegationTokenRecord, RemoveDelegationTokenRecord};
 pub use topic::{
     NO_LEADER_CHANGE, PartitionChangeRecord, PartitionRecord, RemovalRecord, RemoveTopicRecord, TopicRecord,
 };
@@ -124,6 +126,10 @@ metadata_records! {
     14 v 0 level 1 => FormatLevel(FormatLevelRecord),
     /// One entry of the removal history; in snapshots only.
     15 v 0 level 2 => Removal(RemovalRecord),
+    /// Creates a delegation token or changes its expiry time.
+    16 v 0 level 2 => DelegationToken(DelegationTokenRecord),
+    /// Deletes a delegation token.
+    17 v 0 level 2 => RemoveDelegationToken(RemoveDelegationTokenRecord),
 }
 
 impl MetadataRecord {

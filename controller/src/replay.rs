@@ -16,7 +16,7 @@ use crate::{
         PatternType, Removal, ResourceType, SecurityProtocol, TopicImage,
     },
     record::{
-        AclRecord, BrokerChangeRecord, ConfigRecord, MetadataRecord, NO_LEADER_CHANGE, PartitionChangeRecord,
+        AclRecord, BrokerChangeRecord, ConfigRecord, DelegationTokenRecord, MetadataRecord, NO_LEADER_CHANGE, PartitionChangeRecord,
         PartitionRecord, RegisterBrokerRecord, TopicRecord,
     },
 };
@@ -122,6 +122,8 @@ pub fn replay(image: &mut MetadataImage, record: &MetadataRecord) -> Result<(), 
         }),
         MetadataRecord::Config(record) => change_config(image, record)?,
         MetadataRecord::Acl(record) => change_acl(image, record)?,
+        MetadataRecord::DelegationToken(record) => put_token(image, record),
+        MetadataRecord::RemoveDelegationToken(record) => drop(image.configs.tokens.remove(&*record.token_id)),
         MetadataRecord::ProducerIds(record) => {
             image.next_producer_id =
                 check_monotonic("the next producer id", image.next_producer_id, record.next_producer_id)?;
@@ -132,6 +134,18 @@ pub fn replay(image: &mut MetadataImage, record: &MetadataRecord) -> Result<(), 
         }
     }
     Ok(())
+}
+
+fn put_token(image: &mut MetadataImage, record: &DelegationTokenRecord) {
+    let token = DelegationTokenRecord {
+        token_id: copy_string(&record.token_id),
+        fingerprint: copy_string(&record.fingerprint),
+        owner: copy_string(&record.owner),
+        requester: copy_string(&record.requester),
+        renewers: record.renewers.iter().map(copy_string).collect(),
+        ..*record
+    };
+    image.configs.tokens.insert(record.token_id.to_string(), token.into());
 }
 
 fn change_acl(image: &mut MetadataImage, record: &AclRecord) -> Result<(), ReplayError> {

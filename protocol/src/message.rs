@@ -101,6 +101,10 @@ apis! {
     describe_log_dirs DescribeLogDirsRequest DescribeLogDirsResponse;
     sasl_authenticate SaslAuthenticateRequest SaslAuthenticateResponse;
     create_partitions CreatePartitionsRequest CreatePartitionsResponse;
+    create_delegation_token CreateDelegationTokenRequest CreateDelegationTokenResponse;
+    renew_delegation_token RenewDelegationTokenRequest RenewDelegationTokenResponse;
+    expire_delegation_token ExpireDelegationTokenRequest ExpireDelegationTokenResponse;
+    describe_delegation_token DescribeDelegationTokenRequest DescribeDelegationTokenResponse;
     delete_groups DeleteGroupsRequest DeleteGroupsResponse;
     elect_leaders ElectLeadersRequest ElectLeadersResponse;
     incremental_alter_configs IncrementalAlterConfigsRequest IncrementalAlterConfigsResponse;

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 use super::ordered::OrderedMap;
+use crate::record::DelegationTokenRecord;
 
 /// Names of deleted SCRAM users that an image keeps.
 const MAX_DELETED_USERS: usize = 10_000;
@@ -117,6 +118,8 @@ pub struct ConfigsImage {
     by_resource: OrderedMap<ConfigResource, Arc<BTreeMap<String, String>>>,
     /// SCRAM users that have had a credential deleted.
     deleted_users: OrderedMap<ConfigResource, ()>,
+    /// Delegation tokens by id, kept with the other credentials.
+    pub(crate) tokens: OrderedMap<String, Arc<DelegationTokenRecord>>,
 }
 
 impl ConfigsImage {

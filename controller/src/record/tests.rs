@@ -71,6 +71,8 @@ fn every_kind() -> Vec<MetadataRecord> {
         .into(),
         FormatLevelRecord { level: 2 }.into(),
         RemovalRecord { topic_id: id, partition_id: 3, broker_id: 1, partition_epoch: 7 }.into(),
+        DelegationTokenRecord { token_id: "t".into(), renewers: vec!["User:a".into()], ..Default::default() }.into(),
+        RemoveDelegationTokenRecord { token_id: "t".into() }.into(),
     ]
 }
 
@@ -85,7 +87,7 @@ fn records_of_every_kind_round_trip() {
     let records = every_kind();
     assert_eq!(MetadataRecord::decode_all(encoded(&records)).unwrap(), records);
     let kinds: std::collections::BTreeSet<u16> = records.iter().map(MetadataRecord::kind).collect();
-    assert!(kinds.into_iter().eq(1..=15), "every_kind() is missing a record type");
+    assert!(kinds.into_iter().eq(1..=17), "every_kind() is missing a record type");
 }
 
 /// Pins the version 0 encoding of every record. It is stored on disk, so any change needs a new version.

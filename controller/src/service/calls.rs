@@ -30,6 +30,7 @@ use crate::{
         partitions::CreatePartitions,
         producer_ids::AllocateProducerIds,
         reassign::AlterPartitionReassignments,
+        tokens::{AlterToken, CreateToken, RemoveExpiredTokens},
         topics::{CreateTopics, DeleteTopics},
     },
     liveness::{BrokerHeartbeat, HeartbeatOutcome},
@@ -159,6 +160,7 @@ macro_rules! calls {
 }
 
 calls! {
+    AlterToken, CreateToken, RemoveExpiredTokens,
     AllocateProducerIds, AlterConfigs, AlterPartition, AlterPartitionReassignments, AssignDirectories, ChangeBroker, CreateAcls,
     CreatePartitions, CreateTopics, DeleteAcls, DeleteTopics, ElectLeaders, IncrementalAlterConfigs, RegisterBroker, ReportLosses, UnregisterBroker;
     AddVoter, Announce, BrokerHeartbeat, BrokerReport, Describe, DescribeFormat, ForgetNode, LogDiverged, ProbeLog,

@@ -73,6 +73,10 @@ fn oracle(key: ApiKey, half: Half, version: i16, bytes: &[u8]) -> Option<Vec<u8>
         DescribeLogDirs DescribeLogDirsRequest DescribeLogDirsResponse;
         SaslAuthenticate SaslAuthenticateRequest SaslAuthenticateResponse;
         CreatePartitions CreatePartitionsRequest CreatePartitionsResponse;
+        CreateDelegationToken CreateDelegationTokenRequest CreateDelegationTokenResponse;
+        RenewDelegationToken RenewDelegationTokenRequest RenewDelegationTokenResponse;
+        ExpireDelegationToken ExpireDelegationTokenRequest ExpireDelegationTokenResponse;
+        DescribeDelegationToken DescribeDelegationTokenRequest DescribeDelegationTokenResponse;
         DeleteGroups DeleteGroupsRequest DeleteGroupsResponse;
         ElectLeaders ElectLeadersRequest ElectLeadersResponse;
         IncrementalAlterConfigs IncrementalAlterConfigsRequest IncrementalAlterConfigsResponse;

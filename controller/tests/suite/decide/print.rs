@@ -193,6 +193,8 @@ pub(crate) fn record(image: &MetadataImage, before: &MetadataImage, record: &Met
             format!("{verb} acl of {} on {}:{}", record.principal, record.resource_type, record.resource_name)
         }
         MetadataRecord::FormatLevel(record) => format!("format level {}", record.level),
+        MetadataRecord::DelegationToken(record) => format!("{record:?}"),
+        MetadataRecord::RemoveDelegationToken(record) => format!("{record:?}"),
         MetadataRecord::Removal(record) => format!("{record:?}"),
         MetadataRecord::ProducerIds(record) => format!("producer ids up to {}", record.next_producer_id),
         MetadataRecord::BrokerEpoch(record) => format!("next broker epoch {}", record.next_broker_epoch),
