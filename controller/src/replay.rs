@@ -16,8 +16,8 @@ use crate::{
         PatternType, Removal, ResourceType, SecurityProtocol, TopicImage,
     },
     record::{
-        AclRecord, BrokerChangeRecord, ConfigRecord, DelegationTokenRecord, MetadataRecord, NO_LEADER_CHANGE, PartitionChangeRecord,
-        PartitionRecord, RegisterBrokerRecord, TopicRecord,
+        AclRecord, BrokerChangeRecord, ConfigRecord, DelegationTokenRecord, MetadataRecord, NO_LEADER_CHANGE,
+        PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
     },
 };
 

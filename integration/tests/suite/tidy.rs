@@ -293,7 +293,7 @@ fn every_file_is_part_of_its_crate() {
     assert_no_problems(problems, "files that no module declares:");
 }
 
-/// Unsafe code is allowed only in the io_uring driver and for system calls without a safe wrapper. Every block must
+/// Unsafe code is allowed only in the io_uring driver and for C functions without a safe wrapper. Every block must
 /// explain why it is sound.
 #[test]
 fn unsafe_code_is_confined_and_explained() {
@@ -309,10 +309,11 @@ fn unsafe_code_is_confined_and_explained() {
             let explained = before.iter().any(|l| l.contains("SAFETY") || l.contains("# Safety"));
             let allowed =
                 ["uring", "syscall"].iter().any(|module| name.starts_with(&format!("storage/src/io/{module}")));
+            let allowed = allowed || name == "protocol/security/src/sasl/gssapi/credential.rs";
             if !allowed || !explained {
                 problems.push(format!("{name}:{}: {}", number + 1, line.trim()));
             }
         }
     }
-    assert_no_problems(problems, "unsafe outside storage/src/io/{uring, syscall}, or without a SAFETY comment:");
+    assert_no_problems(problems, "unsafe outside the files that CONTRIBUTING.md lists, or without a SAFETY comment:");
 }

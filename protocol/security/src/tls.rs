@@ -9,7 +9,7 @@ mod encrypted_key;
 mod inputs;
 mod java_store;
 mod pem;
-mod principal_rules;
+pub(crate) mod principal_rules;
 mod protocols;
 mod server;
 mod store;

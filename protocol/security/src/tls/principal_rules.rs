@@ -25,7 +25,7 @@ enum Rule {
 }
 
 #[derive(Debug, Clone)]
-enum Piece {
+pub(crate) enum Piece {
     Literal(char),
     Group(usize),
 }
@@ -86,7 +86,7 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
 }
 
 /// Rewrites the escapes that mean something else in Java, whose predefined classes are ASCII.
-fn from_java(pattern: &str) -> String {
+pub(crate) fn from_java(pattern: &str) -> String {
     let (mut rewritten, mut rest) = (String::new(), pattern.chars());
     while let Some(character) = rest.next() {
         match (character == '\\').then(|| rest.next()).flatten() {
@@ -109,7 +109,7 @@ fn from_java(pattern: &str) -> String {
     rewritten
 }
 
-fn parse_replacement(text: &str, pattern: &Regex) -> Option<Vec<Piece>> {
+pub(crate) fn parse_replacement(text: &str, pattern: &Regex) -> Option<Vec<Piece>> {
     let (mut pieces, mut rest) = (Vec::new(), text.chars().peekable());
     let digit = |character: &char| character.to_digit(10).map(|digit| digit as usize);
     while let Some(character) = rest.next() {
@@ -149,7 +149,7 @@ impl PrincipalRules {
 }
 
 /// Replaces every match. Unlike the `regex` crate, Java also finds an empty match directly after another match.
-fn replace_all(name: &str, pattern: &Regex, replacement: &[Piece]) -> String {
+pub(crate) fn replace_all(name: &str, pattern: &Regex, replacement: &[Piece]) -> String {
     let (mut result, mut copied, mut next) = (String::new(), 0, Some(0));
     while let Some(captures) = next.and_then(|at| pattern.captures_at(name, at)) {
         let found = captures.get_match();
@@ -164,7 +164,7 @@ fn replace_all(name: &str, pattern: &Regex, replacement: &[Piece]) -> String {
     result + &name[copied..]
 }
 
-fn expand(replacement: &[Piece], captures: &Captures<'_>, result: &mut String) {
+pub(crate) fn expand(replacement: &[Piece], captures: &Captures<'_>, result: &mut String) {
     for piece in replacement {
         match piece {
             Piece::Literal(character) => result.push(*character),

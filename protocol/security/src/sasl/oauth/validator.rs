@@ -1,0 +1,129 @@
+//! Validation of a JWT's signature and claims.
+
+use std::fmt;
+
+use jsonwebtoken::Validation;
+use serde_json::Value;
+
+use super::excerpt;
+use super::keys::KeySet;
+use crate::Properties;
+use crate::sasl::jaas::LoginModule;
+use crate::sasl::{SaslError, parsed, setting};
+
+/// Maximum length of a token.
+const MAX_TOKEN_BYTES: usize = 64 << 10;
+
+/// The identity in a valid token.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ValidToken {
+    /// The user name, from the claim `sasl.oauthbearer.sub.claim.name`.
+    pub subject: String,
+    /// The `exp` claim, plus the allowed clock skew if it has already passed.
+    pub expiry_ms: i64,
+}
+
+/// Checks bearer tokens for one listener.
+pub struct TokenValidator {
+    keys: KeySet,
+    issuer: Option<String>,
+    /// Comma-separated.
+    audiences: Option<String>,
+    subject_claim: String,
+    skew_ms: i64,
+}
+
+impl fmt::Debug for TokenValidator {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TokenValidator").field("issuer", &self.issuer).finish_non_exhaustive()
+    }
+}
+
+fn rejected(reason: impl fmt::Display) -> SaslError {
+    SaslError::Rejected(format!("the bearer token {reason}"))
+}
+
+impl TokenValidator {
+    /// Reads the `sasl.oauthbearer.*` settings. Does not fetch keys.
+    ///
+    /// # Errors
+    /// A setting is missing or invalid.
+    pub fn new(properties: &Properties, module: &LoginModule) -> Result<Self, SaslError> {
+        let expected = |claim: &str| {
+            let key = format!("sasl.oauthbearer.expected.{claim}");
+            let waiver = format!("sasl.oauthbearer.allow.unverified.{claim}");
+            match setting(properties, &key) {
+                None if !parsed(properties, &waiver, false)? => {
+                    Err(SaslError::Config(format!("set {key}, or {waiver}=true to accept tokens of any {claim}")))
+                }
+                value => Ok(value.map(str::to_owned)),
+            }
+        };
+        Ok(Self {
+            keys: KeySet::new(properties, module)?,
+            issuer: expected("issuer")?,
+            audiences: expected("audience")?,
+            subject_claim: setting(properties, "sasl.oauthbearer.sub.claim.name").unwrap_or("sub").to_owned(),
+            skew_ms: i64::from(parsed(properties, "sasl.oauthbearer.clock.skew.seconds", 30_u32)?) * 1000,
+        })
+    }
+
+    /// Fetches the keys. Blocks.
+    ///
+    /// # Errors
+    /// The endpoint is unavailable or has no usable key.
+    pub fn load_keys(&self) -> Result<(), SaslError> {
+        self.keys.load()
+    }
+
+    /// Validates a token. Blocks when it has to fetch keys.
+    ///
+    /// # Errors
+    /// Names the check that the token fails.
+    pub fn validate(&self, token: &str, now_ms: i64) -> Result<ValidToken, SaslError> {
+        let claims = self.signed_claims(token, now_ms)?;
+        let time_ms = |claim: &Value| claim.as_f64().map(|seconds| (seconds * 1000.0) as i64);
+        let expiry_ms = time_ms(&claims["exp"]).ok_or_else(|| rejected("has no exp claim"))?;
+        if expiry_ms.saturating_add(self.skew_ms) <= now_ms {
+            return Err(rejected("has expired"));
+        }
+        let latest_start = now_ms.saturating_add(self.skew_ms);
+        if claims.get("nbf").is_some_and(|start| time_ms(start).is_none_or(|start| start > latest_start)) {
+            return Err(rejected("is not valid yet"));
+        }
+        let unexpected = |name: &str, claim: &Value| {
+            rejected(format!("has the {name} {}; see sasl.oauthbearer.expected.{name}", excerpt(&claim.to_string())))
+        };
+        if self.issuer.as_ref().is_some_and(|issuer| claims["iss"] != *issuer) {
+            return Err(unexpected("issuer", &claims["iss"]));
+        }
+        let audiences = claims["aud"].as_array().map_or(std::slice::from_ref(&claims["aud"]), Vec::as_slice);
+        let is_named = |expected: &str| !expected.is_empty() && audiences.iter().any(|audience| audience == expected);
+        if self.audiences.as_ref().is_some_and(|expected| !expected.split(',').map(str::trim).any(is_named)) {
+            return Err(unexpected("audience", &claims["aud"]));
+        }
+        let subject = claims[&self.subject_claim].as_str().filter(|subject| !subject.trim().is_empty());
+        let subject = subject.ok_or_else(|| rejected(format!("has no {} claim", self.subject_claim)))?;
+        let expiry_ms = if expiry_ms > now_ms { expiry_ms } else { expiry_ms.saturating_add(self.skew_ms) };
+        Ok(ValidToken { subject: subject.to_owned(), expiry_ms })
+    }
+
+    fn signed_claims(&self, token: &str, now_ms: i64) -> Result<Value, SaslError> {
+        if token.len() > MAX_TOKEN_BYTES {
+            return Err(rejected(format!("has {} bytes; the limit is {MAX_TOKEN_BYTES}", token.len())));
+        }
+        let header = jsonwebtoken::decode_header(token).ok().filter(|header| header.crit.is_none());
+        let header = header.ok_or_else(|| rejected("is not a JWT that is signed by a supported algorithm"))?;
+        // The library would check the claims against the system clock.
+        let mut signature_only = Validation::new(header.alg);
+        (signature_only.validate_exp, signature_only.validate_aud) = (false, false);
+        signature_only.required_spec_claims.clear();
+        let verify = |is_missing| {
+            let keys = self.keys.current(now_ms, is_missing);
+            let mut candidates = keys.iter().filter(|key| key.matches(&header));
+            candidates.find_map(|key| jsonwebtoken::decode::<Value>(token, &key.key, &signature_only).ok())
+        };
+        let verified = verify(false).or_else(|| verify(true));
+        verified.map(|token| token.claims).ok_or_else(|| rejected("is not signed by a key in the JWKS"))
+    }
+}
