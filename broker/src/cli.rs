@@ -37,6 +37,9 @@ struct SettingsArgs {
     /// Set one config key, overriding the file and the environment.
     #[arg(long = "set", value_name = "KEY=VALUE")]
     set: Vec<String>,
+    /// Apply the container image's defaults to unset keys. They open unauthenticated listeners on all interfaces.
+    #[arg(long, value_name = "ROOT", num_args = 0..=1, require_equals = true, default_missing_value = "/")]
+    image_defaults: Option<PathBuf>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -73,6 +76,9 @@ enum ConfigCommand {
     Check {
         /// Configuration file, as for --config.
         file: Option<PathBuf>,
+        /// Skip the checks of this host's directories, addresses, key stores and JAAS file.
+        #[arg(long)]
+        offline: bool,
         #[command(flatten)]
         settings: SettingsArgs,
     },
@@ -108,7 +114,9 @@ pub fn main() -> ExitCode {
     let result = match cli.command {
         None => serve::run(&cli.settings),
         Some(Command::Serve(settings)) => serve::run(&settings),
-        Some(Command::Config { command: ConfigCommand::Check { file, settings } }) => config::check(file, settings),
+        Some(Command::Config { command: ConfigCommand::Check { file, offline, settings } }) => {
+            config::check(file, offline, settings)
+        }
         Some(Command::Cluster { command }) => cluster::run(&command),
         Some(Command::Config { command: ConfigCommand::List { markdown: false } }) => config::explain(None),
         Some(Command::Config { command: ConfigCommand::List { markdown: true } }) => {

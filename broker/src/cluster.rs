@@ -7,3 +7,4 @@ pub(crate) mod lost;
 pub(crate) mod metadata;
 pub(crate) mod peers;
 pub(crate) mod quorum;
+pub(crate) mod unclean_election;

@@ -14,6 +14,7 @@ pub mod layers;
 pub mod listener;
 pub mod live;
 pub mod machine;
+pub(crate) mod overrides;
 mod quorum;
 mod rules;
 pub mod security;

@@ -7,6 +7,8 @@ RUN apt-get update && apt-get install -y --no-install-recommends cmake clang && 
 WORKDIR /src
 COPY . .
 RUN cargo build --release --locked --bin goatq && mkdir -p /out/data && cp target/release/goatq /out/ && strip /out/goatq
+# Where compose files for Kafka mount their volumes. A new volume takes the owner and mode of its mount point.
+RUN cd /out && mkdir -p kafka/data bitnami/kafka/data tmp/kafka-logs tmp/kraft-combined-logs && chmod -R a+rwX kafka bitnami tmp
 
 FROM gcr.io/distroless/cc-debian12:nonroot
 LABEL org.opencontainers.image.title="goatQ" \
@@ -14,9 +16,12 @@ LABEL org.opencontainers.image.title="goatQ" \
       org.opencontainers.image.licenses="Apache-2.0"
 COPY --from=build /out/goatq /usr/local/bin/goatq
 COPY --from=build --chown=65532:65532 /out/data /var/lib/goatq
+COPY --from=build --chown=65532:65532 /out/kafka /var/lib/kafka
+COPY --from=build --chown=65532:65532 /out/bitnami /bitnami
+COPY --from=build --chown=65532:65532 /out/tmp /tmp
 USER 65532:65532
 VOLUME /var/lib/goatq
 EXPOSE 9092 9644
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/local/bin/goatq"]
-CMD ["serve", "--set", "log.dirs=/var/lib/goatq/data", "--set", "listeners=PLAINTEXT://0.0.0.0:9092", "--set", "advertised.listeners=PLAINTEXT://localhost:9092", "--set", "http.listener=0.0.0.0:9644", "--set", "allow.insecure.listeners=true"]
+CMD ["serve", "--image-defaults"]

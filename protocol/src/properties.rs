@@ -17,13 +17,13 @@ pub struct Property {
     pub key: String,
     /// The unescaped value, including trailing whitespace.
     pub value: String,
-    /// Whether the entry has a malformed `\uXXXX` escape, which Java rejects.
+    /// Whether the entry has a malformed Unicode escape, which Java rejects.
     pub has_invalid_escape: bool,
     /// Whether the entry continues past the end of the file, which Java accepts.
     pub is_unfinished: bool,
 }
 
-/// A malformed `\uXXXX` escape. The message omits the entry, which may be a secret.
+/// A malformed Unicode escape. The message omits the entry, which may be a secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("line {line} has a \\u escape without four hexadecimal digits; write a backslash as \\\\")]
 pub struct PropertiesError {

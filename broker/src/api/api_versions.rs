@@ -3,7 +3,7 @@
 //! KIP-511 (client software names, response to unknown versions), KIP-584 (features), KIP-1242 (detecting a client that
 //! reached the wrong cluster or node). The version list is derived entirely from the API table.
 
-use goatq_controller::feature::SupportedFeatures;
+use goatq_controller::feature::{FeatureRange, METADATA_VERSION, SupportedFeatures};
 use goatq_controller::format::FORMAT_FEATURE;
 use goatq_protocol::message::api_versions::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
@@ -36,10 +36,19 @@ pub(crate) async fn handle(cx: &RequestContext, request: ApiVersionsRequest) -> 
     // Before version 4, clients cannot handle a feature whose minimum version is 0 (KAFKA-17011).
     let lowest = if cx.api_version < 4 { 1 } else { 0 };
     let supported = SupportedFeatures::current();
+    // Kafka's tools print UNKNOWN for a metadata version newer than their own, so omit the levels that are not in use.
+    let max = |name: &str, range: FeatureRange| match name {
+        METADATA_VERSION => range.initial.max(image.features.level(name)),
+        _ => range.max,
+    };
     let supported_features = supported
         .iter()
         .filter(|(_, range)| range.min >= lowest)
-        .map(|(name, range)| SupportedFeatureKey { name: name.clone(), min_version: range.min, max_version: range.max })
+        .map(|(name, range)| SupportedFeatureKey {
+            name: name.clone(),
+            min_version: range.min,
+            max_version: max(name, range),
+        })
         .collect();
     // The image does not list format level 1.
     let others = image.features.iter().filter(|(name, _)| **name != FORMAT_FEATURE);

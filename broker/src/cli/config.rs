@@ -7,28 +7,34 @@ use std::process::ExitCode;
 use anyhow::bail;
 
 use super::SettingsArgs;
-use super::load::load;
-use crate::config::LiveConfig;
+use super::load::{Loaded, diagnose, reject};
 use crate::config::describe::documentation;
-use crate::config::key::{Key, Scope, Status, Valid};
-use crate::config::machine::Machine;
-use crate::config::table;
+use crate::config::key::{Key, Kind, Scope, Status, Valid};
+use crate::config::settings::unknown::ZOOKEEPER;
 use crate::config::validator::CLUSTER_WIDE_ONLY;
+use crate::config::{overrides, table};
+use crate::server::assembly::dry_run;
 
 /// Validates the configuration and prints its errors or its settings.
-pub(super) fn check(file: Option<PathBuf>, mut args: SettingsArgs) -> anyhow::Result<ExitCode> {
+pub(super) fn check(file: Option<PathBuf>, offline: bool, mut args: SettingsArgs) -> anyhow::Result<ExitCode> {
     args.config = file.or(args.config);
-    let loaded = load(&args)?;
-    for warning in &loaded.warnings {
-        println!("warning: {warning}");
+    let (Loaded { settings, warnings, .. }, errors) =
+        diagnose(&args, |live| if offline { Vec::new() } else { dry_run(live) })?;
+    // Warnings would bury the one message that matters to a configuration for ZooKeeper mode.
+    if errors.iter().all(|error| error.key != ZOOKEEPER) {
+        warnings.iter().for_each(|warning| println!("warning: {warning}"));
     }
-    let live = LiveConfig::new(loaded.settings, Machine::detect())?;
-    for (name, setting) in live.settings().all() {
-        let secret = table::broker_key(name).is_some_and(|key| key.kind == crate::config::key::Kind::Password);
-        let value = if secret { "[hidden]" } else { &setting.value };
+    reject(errors)?;
+    let mut all = BTreeMap::new();
+    for (name, setting) in settings.all() {
+        all.insert(name, setting);
+    }
+    for (name, setting) in &all {
+        let is_password = overrides::definition(name).is_some_and(|key| key.kind == Kind::Password);
+        let value = if is_password || settings.references.is_resolved(name) { "[hidden]" } else { &setting.value };
         println!("{name} = {value}  ({})", setting.origin);
     }
-    println!("ok: {} keys set, the rest are defaults", live.settings().all().count());
+    println!("ok: {} keys set, the rest are defaults", all.len());
     Ok(ExitCode::SUCCESS)
 }
 

@@ -1,17 +1,19 @@
-//! Collects settings: file, then environment, then command line.
+//! Loads and validates a node's settings, in the same way for every command.
 
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, anyhow};
+use anyhow::{Context, anyhow, ensure};
+use goatq_security::providers;
 
 use super::SettingsArgs;
-use crate::config::Settings;
-use crate::config::settings::{Entry, Origin, Problem, environment, properties, yaml};
+use crate::config::check::list_items;
+use crate::config::machine::Machine;
+use crate::config::settings::sources::{Sources, mounted_file};
+use crate::config::settings::{ConfigErrors, Entry, Origin, Problem, properties, yaml};
+use crate::config::{LiveConfig, Settings};
 
-/// Maximum configuration file size.
-const MAX_FILE: u64 = 4 << 20;
-
-/// Individually validated settings, and any warnings about them.
+/// Settings, and any warnings about them.
 #[derive(Debug)]
 pub(super) struct Loaded {
     pub(super) settings: Settings,
@@ -20,17 +22,16 @@ pub(super) struct Loaded {
     pub(super) file: Option<PathBuf>,
 }
 
-fn read_file(path: &Path) -> anyhow::Result<Vec<Entry>> {
-    let description = || format!("configuration file {}", path.display());
-    let size = std::fs::metadata(path).with_context(description)?.len();
-    if size > MAX_FILE {
-        return Err(anyhow!("larger than {MAX_FILE} bytes")).with_context(description);
+/// Reads a configuration file, and adds the errors of single lines to `errors`.
+fn read_file(path: &Path, errors: &mut Vec<Problem>) -> anyhow::Result<Vec<Entry>> {
+    let text = goatq_protocol::properties::decode(&providers::read_file(path)?);
+    ensure!(!text.contains('\0'), "not a text file in UTF-8, UTF-16 or Latin-1");
+    let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
+    if extension == "yaml" || extension == "yml" {
+        return Ok(yaml::parse(&text, path)?);
     }
-    let text = std::fs::read_to_string(path).with_context(description)?;
-    match path.extension().and_then(|extension| extension.to_str()) {
-        Some("yaml" | "yml") => yaml::parse(&text, path).with_context(description),
-        _ => Ok(properties::parse(&text, path)),
-    }
+    errors.extend(properties::invalid_escapes(&text, path));
+    Ok(properties::parse(&text, path))
 }
 
 fn set_entry(pair: &str) -> anyhow::Result<Entry> {
@@ -39,20 +40,47 @@ fn set_entry(pair: &str) -> anyhow::Result<Entry> {
     Ok(Entry { name, value, origin: Origin::CommandLine })
 }
 
-/// Loads settings from the config file, the environment and the command line.
+/// Loads settings from the config file, the environment and the command line. The error lists every problem.
 pub(super) fn load(args: &SettingsArgs) -> anyhow::Result<Loaded> {
+    let (loaded, errors) = diagnose(args, |_| Vec::new())?;
+    reject(errors).map(|()| loaded)
+}
+
+/// Fails if there are errors.
+pub(super) fn reject(errors: Vec<Problem>) -> anyhow::Result<()> {
+    if errors.is_empty() { Ok(()) } else { Err(ConfigErrors(errors)).context("invalid configuration") }
+}
+
+/// Returns the valid settings and all errors, including those that `check` finds.
+pub(super) fn diagnose(
+    args: &SettingsArgs,
+    check: impl FnOnce(LiveConfig) -> Vec<Problem>,
+) -> anyhow::Result<(Loaded, Vec<Problem>)> {
+    let image_root = args.image_defaults.as_deref();
     let file = args.config.clone().or_else(|| std::env::var_os("GOATQ_CONFIG").map(PathBuf::from));
-    let mut entries = file.as_deref().map(read_file).transpose()?.unwrap_or_default();
-    // Variables that are not valid UTF-8 cannot be goatQ settings.
-    let variables =
-        std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
-    let environment = environment::read(variables);
-    entries.extend(environment.entries);
-    for pair in &args.set {
-        entries.push(set_entry(pair)?);
+    let file = file.or_else(|| mounted_file(image_root?));
+    let mut errors = Vec::new();
+    let entries = match &file {
+        Some(path) => read_file(path, &mut errors).with_context(|| format!("configuration file {}", path.display()))?,
+        None => Vec::new(),
+    };
+    let decode = |text: std::ffi::OsString| goatq_protocol::properties::decode(text.as_bytes());
+    let variables = std::env::vars_os().map(|(name, value)| (decode(name), decode(value))).collect();
+    let command_line = args.set.iter().map(|pair| set_entry(pair)).collect::<anyhow::Result<_>>()?;
+    let sources = Sources::merge(entries, variables, command_line, image_root);
+    errors.extend(sources.errors);
+    let settings = Settings::collect(sources.entries, &mut errors);
+    if let Some(config) = LiveConfig::diagnose(settings.clone(), Machine::detect(), &mut errors) {
+        errors.extend(check(config));
     }
-    let settings = Settings::new(entries).context("invalid configuration")?;
-    let mut warnings = environment.warnings;
-    warnings.extend(settings.warnings().iter().cloned());
-    Ok(Loaded { settings, warnings, file })
+    let mut warnings = [&sources.warnings, settings.warnings()].concat();
+    warnings.extend(even_quorum(&settings));
+    Ok((Loaded { settings, warnings, file }, errors))
+}
+
+fn even_quorum(settings: &Settings) -> Option<Problem> {
+    let key = "controller.quorum.voters";
+    let count = list_items(settings.get(key)?).count();
+    let what = format!("{count} voters survive no more failures than {}; prefer an odd number", count.checked_sub(1)?);
+    count.is_multiple_of(2).then(|| Problem { key: key.to_owned(), origin: settings.origin(key).cloned(), what })
 }

@@ -9,13 +9,21 @@ use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, reload};
 
 use crate::telemetry::loggers::Loggers;
 
-/// The filter used when `GOATQ_LOG` is unset. openraft is restricted because it logs every heartbeat at info and every
-/// connection attempt at warn.
-const DEFAULT_FILTER: &str = "info,openraft=error";
+/// Returns the filter used when `GOATQ_LOG` is unset. openraft is restricted because it logs every heartbeat at info and
+/// every connection attempt at warn.
+fn default_filter() -> String {
+    let level = std::env::var("KAFKA_LOG4J_ROOT_LOGLEVEL").unwrap_or_default().trim().to_ascii_lowercase();
+    let level = match &*level {
+        "fatal" => "error",
+        "off" | "error" | "warn" | "debug" | "trace" => &level,
+        _ => "info",
+    };
+    format!("{level},audit=info,openraft=error")
+}
 
 /// Initializes logging for the process and returns a handle for changing levels.
 pub(super) fn init() -> anyhow::Result<Loggers> {
-    let filter_spec = std::env::var("GOATQ_LOG").unwrap_or_else(|_| DEFAULT_FILTER.to_owned());
+    let filter_spec = std::env::var("GOATQ_LOG").unwrap_or_else(|_| default_filter());
     let filter = EnvFilter::try_new(&filter_spec).with_context(|| format!("GOATQ_LOG={filter_spec}"))?;
     let (filter, handle) = reload::Layer::new(filter);
     let lines: Box<dyn Layer<Registry> + Send + Sync> = if std::io::stderr().is_terminal() {

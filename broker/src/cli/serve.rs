@@ -33,7 +33,10 @@ pub(super) fn run(args: &SettingsArgs) -> anyhow::Result<ExitCode> {
     }
     // Resolve the thread count before spawning any threads.
     let threads = LiveConfig::new(settings.clone(), machine.clone())?.current().network.threads;
-    let (workers, worker_threads) = Workers::start(threads).context("failed to start the network threads")?;
+    // The spare threads sleep until num.network.threads is raised.
+    let (workers, worker_threads) =
+        Workers::start(threads.max(machine.cores)).context("failed to start the network threads")?;
+    workers.set_limit(threads);
     let options = node_options(settings, machine, workers, loggers)?;
     // One thread runs everything except connections: metadata, coordinators, group commit, background tasks and HTTP.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().thread_name("goatq").build()?;

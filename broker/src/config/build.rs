@@ -23,6 +23,9 @@ use crate::replication::throttle::{ThrottleConfig, UNLIMITED};
 /// Cap on durations: effectively infinite, yet small enough that sums do not overflow.
 const MAX_DURATION: Duration = Duration::from_secs(100 * 365 * 86_400);
 
+/// Kafka takes any text as a cluster id. This limit keeps `meta.properties` and the quorum handshake small.
+const MAX_CLUSTER_ID: usize = 1024;
+
 /// Parses config values key by key. Errors name the offending key.
 pub(super) struct ConfigBuilder<'a> {
     pub(super) layers: &'a Layers<'a>,
@@ -120,8 +123,8 @@ impl<'a> ConfigBuilder<'a> {
 
     fn identity(&self) -> BuildResult<IdentityConfig> {
         let cluster_id = self.text("cluster.id");
-        if cluster_id.as_ref().is_some_and(|id| id.parse::<goatq_protocol::Uuid>().is_err()) {
-            return Err(self.invalid("cluster.id", "expected 22 characters of URL-safe base64"));
+        if cluster_id.as_ref().is_some_and(|id| id.len() > MAX_CLUSTER_ID) {
+            return Err(self.invalid("cluster.id", format!("must be at most {MAX_CLUSTER_ID} bytes long")));
         }
         // Orchestrators pass an empty variable when they have no rack to supply.
         let rack = self.text("broker.rack").filter(|rack| !rack.is_empty());
@@ -188,7 +191,14 @@ impl<'a> ConfigBuilder<'a> {
         let bound = self.listener_list("listeners", security)?.into_iter().filter(&predicate).collect::<Vec<_>>();
         let advertised = self.listener_list("advertised.listeners", security)?.into_iter().filter(&predicate);
         let mut advertised: BTreeMap<_, _> = advertised.map(|listener| (listener.name.clone(), listener)).collect();
-        for listener in bound.iter().filter(|listener| listener.host.is_empty()) {
+        for listener in advertised.values_mut().filter(|listener| listener.host.is_empty()) {
+            listener.host.clone_from(&self.machine.host_name);
+        }
+        // Kafka lets advertised.listeners omit a listener on 0.0.0.0.
+        let is_partial = !advertised.is_empty();
+        for listener in
+            bound.iter().filter(|listener| listener.host.is_empty() || (is_partial && listener.is_wildcard()))
+        {
             let with_host_name = Listener { host: self.machine.host_name.clone(), ..listener.clone() };
             advertised.entry(listener.name.clone()).or_insert(with_host_name);
         }

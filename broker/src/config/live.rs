@@ -1,5 +1,7 @@
 //! A running node's configuration: static settings plus dynamic configs.
 
+mod diagnose;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -7,10 +9,11 @@ use parking_lot::RwLock;
 use tokio::sync::watch;
 
 use super::build::{ConfigBuilder, listener_hosts_are_loopback};
+use super::key::Status;
 use super::layers::{Dynamic, Layers};
 use super::machine::Machine;
 use super::settings::{ConfigErrors, Problem, Settings};
-use super::{BrokerConfig, GroupSettings, TopicConfig, rules};
+use super::{BrokerConfig, GroupSettings, TopicConfig, rules, table};
 
 /// The current [`BrokerConfig`], replaced as a whole when a dynamic key changes.
 #[derive(Debug)]
@@ -38,6 +41,9 @@ impl Current {
 
 /// Sets the defaults that depend on the machine or on other settings.
 fn derive_defaults(settings: &mut Settings, machine: &Machine) {
+    if let Some(id) = settings.get("broker.id").filter(|id| !id.trim().starts_with('-')) {
+        settings.derive("node.id", id.to_owned());
+    }
     settings.derive("num.network.threads", machine.cores.to_string());
     // Kafka's fixed buffer size limits a connection to 100 KiB per round trip, so let the kernel autotune. The larger
     // backlog absorbs reconnect storms after a restart.
@@ -73,6 +79,15 @@ fn build(settings: &Settings, dynamic: &Dynamic, machine: &Machine) -> Result<Br
     Err(ConfigErrors(violations.into_iter().map(|(key, message)| problem(key, message)).collect()))
 }
 
+fn warn_about_ignored_keys(before: &Dynamic, after: &Dynamic) {
+    for (before, after) in [(&before.cluster, &after.cluster), (&before.broker, &after.broker)] {
+        let changed = after.keys().filter(|name| before.get(*name) != after.get(*name));
+        for key in changed.filter_map(|name| table::broker_key(name)).filter(|key| key.status == Status::Inert) {
+            tracing::warn!(key = key.name, "dynamic config {} has no effect. {}", key.name, key.doc);
+        }
+    }
+}
+
 impl LiveConfig {
     /// Builds the initial configuration, with no dynamic configs.
     ///
@@ -81,8 +96,12 @@ impl LiveConfig {
     pub fn new(mut settings: Settings, machine: Machine) -> Result<Self, ConfigErrors> {
         derive_defaults(&mut settings, &machine);
         let config = Arc::new(build(&settings, &Dynamic::default(), &machine)?);
+        Ok(Self::of(settings, machine, config))
+    }
+
+    fn of(settings: Settings, machine: Machine, config: Arc<BrokerConfig>) -> Self {
         let current = RwLock::new(Current::new(&settings, Dynamic::default(), config));
-        Ok(Self { settings, machine, current, changes: watch::Sender::new(()) })
+        Self { settings, machine, current, changes: watch::Sender::new(()) }
     }
 
     /// Returns the static settings.
@@ -112,8 +131,10 @@ impl LiveConfig {
     ///
     /// # Errors
     /// Returns the validation errors and keeps the previous values.
-    pub fn apply(&self, dynamic: Dynamic) -> Result<Arc<BrokerConfig>, ConfigErrors> {
+    pub fn apply(&self, mut dynamic: Dynamic) -> Result<Arc<BrokerConfig>, ConfigErrors> {
+        self.settings.references.resolve_dynamic(&mut dynamic).map_err(|problem| ConfigErrors(vec![problem]))?;
         let config = Arc::new(build(&self.settings, &dynamic, &self.machine)?);
+        warn_about_ignored_keys(&self.dynamic(), &dynamic);
         *self.current.write() = Current::new(&self.settings, dynamic, config.clone());
         self.changes.send_replace(());
         Ok(config)

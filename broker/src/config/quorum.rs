@@ -27,10 +27,14 @@ pub(super) fn address(text: &str) -> Result<QuorumAddress, String> {
 /// Fails on a malformed entry, or a duplicate id or address.
 pub(super) fn voters<'a>(items: impl Iterator<Item = &'a str>) -> Result<BTreeMap<i32, QuorumAddress>, String> {
     let mut voters = BTreeMap::new();
-    for item in items {
+    let items: Vec<_> = items.collect();
+    for item in &items {
         let malformed = || format!("{item:?} is not id@host:port");
         let (id, rest) = item.split_once('@').ok_or_else(malformed)?;
         let id = id.trim().parse().ok().filter(|id| *id >= 0).ok_or_else(malformed)?;
+        // A sole voter never connects to its own address, so Kafka takes a wildcard for it.
+        let port = rest.trim_start_matches("0.0.0.0").strip_prefix(':').filter(|_| items.len() == 1);
+        let rest = port.map_or_else(|| rest.to_owned(), |port| format!("localhost:{port}"));
         let address = address(rest.trim()).map_err(|_| malformed())?;
         if address.host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_unspecified()) {
             return Err(format!("{item:?} is not an address that another node could connect to"));
@@ -71,7 +75,7 @@ mod tests {
             (&["a:1"][..], "is not id@host:port"),
             (&["-1@a:1"], "is not id@host:port"),
             (&["1@a"], "is not id@host:port"),
-            (&["1@0.0.0.0:1"], "could connect to"),
+            (&["1@0.0.0.0:1", "2@b:1"], "could connect to"),
             (&["1@a:1", "2@a:1"], "the same address"),
             (&["1@a:1", "1@b:1"], "listed twice"),
         ] {

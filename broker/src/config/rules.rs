@@ -56,9 +56,6 @@ impl Rules<'_> {
         let (node_id, quorum) = (self.config.identity.node_id, &self.config.quorum);
         let (key, servers) = ("controller.quorum.voters", "controller.quorum.bootstrap.servers");
         let (is_voter, count) = (quorum.voters.contains_key(&node_id), quorum.voters.len());
-        self.require(matches!(count, 0 | 1 | 3 | 5), key, || {
-            format!("lists {count} voters; a quorum must have 1, 3 or 5")
-        });
         if quorum.is_controller {
             self.require(is_voter || count == 0, key, || {
                 format!("must include this node ({node_id}), because process.roles includes controller")

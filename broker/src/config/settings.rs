@@ -2,9 +2,12 @@
 
 pub mod environment;
 pub mod properties;
+mod references;
+pub(crate) mod sources;
+pub(crate) mod unknown;
 pub mod yaml;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 
@@ -89,6 +92,7 @@ pub struct Settings {
     /// Defaults that depend on the machine or on other settings.
     defaults: BTreeMap<&'static str, String>,
     warnings: Vec<Problem>,
+    pub(crate) references: references::References,
 }
 
 impl Settings {
@@ -98,7 +102,21 @@ impl Settings {
     /// # Errors
     /// Returns every unknown, invalid or unsupported entry.
     pub fn new(entries: impl IntoIterator<Item = Entry>) -> Result<Self, ConfigErrors> {
-        let (mut settings, mut problems) = (Self::default(), Vec::new());
+        let mut problems = Vec::new();
+        let settings = Self::collect(entries.into_iter().collect(), &mut problems);
+        if problems.is_empty() { Ok(settings) } else { Err(ConfigErrors(problems)) }
+    }
+
+    /// Returns the valid settings, and adds the errors of the others to `problems`. Config providers may block.
+    pub(crate) fn collect(mut entries: Vec<Entry>, problems: &mut Vec<Problem>) -> Self {
+        let mut settings = Self::default();
+        let mut seen = BTreeSet::new();
+        entries.reverse();
+        entries.retain(|entry| seen.insert(entry.name.clone()));
+        entries.reverse();
+        settings.references = references::References::take_providers(&mut entries);
+        settings.warnings = unknown::remove(&mut entries, problems);
+        settings.references.resolve_static(&mut entries, problems);
         for Entry { name, value, origin } in entries {
             let problem = |what: String| Problem { key: name.clone(), origin: Some(origin.clone()), what };
             match validate_entry(&name, &value) {
@@ -115,7 +133,12 @@ impl Settings {
                 Err(what) => problems.push(problem(what)),
             }
         }
-        if problems.is_empty() { Ok(settings) } else { Err(ConfigErrors(problems)) }
+        settings
+    }
+
+    /// Unsets a key. Returns whether it was set.
+    pub(super) fn remove(&mut self, name: &str) -> bool {
+        self.values.remove(name).is_some()
     }
 
     /// Returns the value set for a key.
@@ -159,7 +182,7 @@ fn is_unset(key: &Key, value: &str) -> bool {
 
 /// Looks up an entry's key and validates its value. Returns the key and an optional warning, or an error message.
 fn validate_entry(name: &str, value: &str) -> Result<(&'static Key, Option<String>), String> {
-    let key = table::broker_key(name).ok_or_else(|| unknown_key_message(name))?;
+    let key = table::broker_key(name).ok_or("unknown key")?;
     if is_unset(key, value) {
         return Ok((key, None));
     }
@@ -175,25 +198,5 @@ fn validate_entry(name: &str, value: &str) -> Result<(&'static Key, Option<Strin
             let ignored = key.status == Status::Inert && !is_default;
             Ok((key, ignored.then(|| format!("has no effect. {}", key.doc))))
         }
-    }
-}
-
-/// Builds the error message for an unknown key.
-fn unknown_key_message(name: &str) -> String {
-    if let Some(advice) = table::former_key(name) {
-        return format!("not supported. {advice}");
-    }
-    if name.starts_with("listener.name.") {
-        return "not supported. Per-listener settings are not available in this version.".to_owned();
-    }
-    if table::topic_key(name).is_some() {
-        let default = table::topic_synonyms(name).first();
-        let default = default.map(|(key, _)| format!("; its default for all topics is {key}")).unwrap_or_default();
-        return format!("unknown key: this is a topic config, not a broker config{default}");
-    }
-    let names = table::broker_keys().map(|key| key.name);
-    match table::nearest(name, names) {
-        Some(nearest) => format!("unknown key; did you mean {nearest}?"),
-        None => "unknown key; `goatq config explain` lists all keys".to_owned(),
     }
 }

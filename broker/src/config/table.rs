@@ -23,9 +23,8 @@ const ALWAYS_VERIFIED: &str = "Transactional writes are always verified with the
      read_committed consumers indefinitely.";
 const BY_FEATURE: &str = "The finalized features (group.version, share.version, streams.version) determine which group protocols are \
  enabled.";
-const MANUAL_ELECTION_ONLY: &str = "Automatic unclean elections can lose acknowledged records without an operator's decision. If a partition has no \
- eligible leader, review `goatq cluster unclean` and elect one manually: kafka-leader-election --election-type \
- unclean.";
+const UNCLEAN_ELECTION: &str = "Whether the controller elects an out-of-sync replica when no in-sync or eligible replica is alive. \
+ Acknowledged records that the new leader lacks are lost.";
 const NO_2PC: &str = "Two-phase commit (KIP-939) is not implemented.";
 const OWN_ASSIGNMENT: &str = "Assignments are recomputed immediately after every change.";
 const ONE_ASSIGNOR: &str = "Share groups always use the simple assignor.";
@@ -38,8 +37,6 @@ const OWN_DIRECTORY_FAILURE: &str = "A log directory failure is reported to the 
 const NO_DLQ: &str =
     "Dead-letter queues (KIP-1191) are not implemented: a record that is never accepted is archived and counted.";
 const NO_JAVA: &str = "Names a Java class, which this broker cannot load.";
-const NO_PROVIDERS: &str = "Config providers are Java classes, which this broker cannot load. Use the config file, environment variables \
- (GOATQ_...) or --set.";
 const NO_QUOTAS: &str = "Controller mutation quotas are not implemented.";
 const NO_REPORTERS: &str = "Metrics reporters are Java classes, which this broker cannot load. Scrape /metrics on the HTTP listener \
  instead.";
@@ -55,7 +52,7 @@ const OWN_CHECKPOINTS: &str = "A checkpoint is written within a second once 16 M
 const OWN_METADATA_LOG: &str = "Metadata log segments and snapshots are managed automatically.";
 const OWN_METRICS: &str =
     "Metrics are cumulative since startup and exposed at /metrics; there are no sample windows to configure.";
-const OWN_LEADERS: &str = "Unclean leader elections run only when an operator requests them.";
+const OWN_LEADERS: &str = "The controller runs an enabled unclean election within a second of it becoming possible.";
 const OWN_FETCHERS: &str = "Each follower uses one connection per leader for all partitions.";
 const OWN_PURGATORY: &str = "Completed operations leave the purgatory immediately, so there is nothing to purge.";
 const OWN_RAFT: &str = "The active controller pushes metadata to followers immediately; there is no fetching, lingering or sampling to \

@@ -161,7 +161,9 @@ impl ThreadAssignments {
                 let (work, small) = tracked.sample();
                 requests += if tracked.cold > 0 { 0 } else { small };
                 // Use the target thread, so that a pending migration is not requested again.
-                let worker = tracked.assignment.target.load(Ordering::Relaxed);
+                // A connection leaves a thread that a lower num.network.threads has retired.
+                let worker = tracked.assignment.target.load(Ordering::Relaxed) % busy.len().max(1);
+                tracked.assignment.target.store(worker, Ordering::Relaxed);
                 Load { connection: *connection, worker, work, cold: tracked.cold > 0 }
             })
             .filter(|load| load.work > 0)
@@ -209,7 +211,7 @@ impl LoadSampler {
         let elapsed = now.duration_since(self.at).as_secs_f64().max(1e-6);
         let utilization =
             each.iter().zip(&self.last).map(|(new, old)| new.saturating_sub(*old).as_secs_f64() / elapsed);
-        let utilization = utilization.map(|share| share.min(1.0)).collect();
+        let utilization = utilization.take(self.busy.threads()).map(|share| share.min(1.0)).collect();
         // If the OS does not report idle time, assume one idle core.
         let idle_cores = idle.zip(self.idle).map_or(1.0, |(new, old)| new.saturating_sub(old).as_secs_f64() / elapsed);
         (self.last, self.idle, self.at) = (each, idle, now);
@@ -241,6 +243,9 @@ mod tests {
         assert!(!assignments.tick(0.1, &[0.0, 0.0], 2.0), "no connection was active");
         let workers: Vec<_> = (5..7).map(|id| assignments.assign(id).worker()).collect();
         assert_eq!(workers, [1, 0], "new connections now use both threads");
+        assignments.tick(0.1, &[1.0], 1.0);
+        let returned: Vec<_> = tracked.iter().filter_map(|assignment| assignment.take_migration()).collect();
+        assert_eq!(returned, [0, 0], "connections leave a retired thread");
         assignments.free(0);
         assert_eq!(assignments.inner.lock().assignments.len(), 6);
     }

@@ -9,7 +9,8 @@ use goatq_protocol::Uuid;
 use goatq_storage::log_dir::{LogDir, LogDirError};
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::config::LiveConfig;
+use crate::config::{BrokerConfig, LiveConfig};
+use crate::runtime::threads::offload::Offload;
 
 mod moves;
 
@@ -126,6 +127,23 @@ impl Directories {
             (self.is_cordoned(dir.path()), filled_tenths(dir), counts.get(*dir_index).copied())
         };
         self.healthy().min_by_key(rank).map_or(0, |(dir_index, _)| dir_index)
+    }
+}
+
+/// Multiplier for `num.recovery.threads.per.data.dir`, since recovery threads mostly wait for I/O.
+const RECOVERY_THREAD_MULTIPLIER: usize = 8;
+/// Maximum recovery threads per directory.
+const MAX_RECOVERY_THREADS: usize = 512;
+
+/// Returns the number of threads that open a directory's logs at startup. With inline offload, the caller opens them
+/// sequentially.
+pub(crate) fn recovery_thread_count(config: &BrokerConfig, offload: Offload) -> usize {
+    match offload {
+        Offload::Threads => {
+            config.log.recovery_threads.clamp(1, MAX_RECOVERY_THREADS / RECOVERY_THREAD_MULTIPLIER)
+                * RECOVERY_THREAD_MULTIPLIER
+        }
+        Offload::Inline => 1,
     }
 }
 

@@ -4,6 +4,7 @@
 
 mod cluster;
 mod coordinators;
+mod dry_run;
 pub mod error;
 mod format_marker;
 mod listeners;
@@ -31,6 +32,7 @@ use crate::node::Node;
 use crate::partition::LastAppend;
 use crate::replica::tasks::high_watermarks::checkpoint;
 use crate::telemetry::health::{Health, Phase};
+pub(crate) use dry_run::dry_run;
 pub use error::StartError;
 use listeners::Servers;
 pub use recovery::recover_quorum;

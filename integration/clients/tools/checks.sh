@@ -83,7 +83,7 @@ check share-groups-delete "Deletion of requested share groups .*$group-share.* w
 check delete-records "partition: $topic-0.*low_watermark: 10" delete_records
 check log-dirs "\"partition\":\"$topic-0\"" t LogDirsCommand --describe --topic-list "$topic"
 check broker-api-versions "Produce\\(0\\): 0 to 13" t BrokerApiVersionsCommand
-check features-describe "metadata.version.*FinalizedVersionLevel" tool org.apache.kafka.tools.FeatureCommand --bootstrap-server "$BOOTSTRAP" describe
+check features-describe "metadata.version.*SupportedMaxVersion: 4.3-IV0.*FinalizedVersionLevel: 4.3-IV0" tool org.apache.kafka.tools.FeatureCommand --bootstrap-server "$BOOTSTRAP" describe
 check topics-alter "PartitionCount: 3" eval 't TopicCommand --alter --topic "$topic" --partitions 3; t TopicCommand --describe --topic "$topic"'
 check producer-perf-test "20000 records sent.*99.9th" producer_perf
 check consumer-perf-test "$(date +%Y)-.*, 20[0-9]{3}|, 20000" t ConsumerPerformance --topic "$topic-perf" --num-records 20000 --timeout 60000

@@ -4,6 +4,7 @@
 
 mod admin;
 mod bad_input;
+mod config;
 mod crash;
 mod data_safety;
 mod descriptors;

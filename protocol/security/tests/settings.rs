@@ -1,5 +1,7 @@
 //! Properties files and config providers.
 
+#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "tests use real files, and may panic")]
+
 use goatq_security::{Properties, properties, providers};
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;

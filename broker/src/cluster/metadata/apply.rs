@@ -27,7 +27,7 @@ use crate::cluster::lifecycle::DetectedLoss;
 use crate::config::layers::Dynamic;
 use crate::config::validator::CLUSTER_WIDE_ONLY;
 use crate::config::{LiveConfig, TopicConfig};
-use crate::partition::directories::{Directories, LogLocation};
+use crate::partition::directories::{Directories, LogLocation, recovery_thread_count};
 use crate::partition::{Assignment, Partition, PartitionContext, PartitionName, PartitionRegistry};
 use crate::replication::returning::{self, MissingRecords, Opened};
 use crate::runtime::clock::Clock;
@@ -226,6 +226,8 @@ impl Parts {
         let dynamic = Dynamic { cluster: set(ConfigResource::all_brokers()), broker: set(own) };
         let shared = CLUSTER_WIDE_ONLY.map(|key| (key, dynamic.cluster.get(key).cloned()));
         let Err(error) = self.config.apply(dynamic) else {
+            let threads = recovery_thread_count(&self.config.current(), self.offload);
+            self.directories.open().iter().for_each(|dir| dir.set_recovery_threads(threads));
             tracing::info!("dynamic broker configuration changed");
             return true;
         };

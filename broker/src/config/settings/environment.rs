@@ -1,20 +1,26 @@
-//! Reads settings from environment variables such as `GOATQ_LOG_DIRS` or, as in the Apache Kafka image,
-//! `KAFKA_LOG_DIRS`.
+//! Reads settings from environment variables: `GOATQ_LOG_DIRS`, Bitnami's `KAFKA_CFG_LOG_DIRS` and the `KAFKA_LOG_DIRS`
+//! of the Apache and Confluent images, in descending order of precedence.
 //!
-//! `_` maps to `.`, `__` to `_`, and `___` to `-`. A `GOATQ_` variable overrides the matching `KAFKA_` one.
+//! `_` maps to `.`, `__` to `_`, and `___` to `-`.
 
-use super::{Entry, Origin, Problem};
-use crate::config::table;
+use goatq_protocol::properties;
 
-/// `GOATQ_` variables that are not config keys.
-const RESERVED_VARIABLES: &[&str] = &["GOATQ_CONFIG", "GOATQ_LOG"];
+use super::{Entry, Origin, Problem, unknown};
+use crate::config::{overrides, table};
+
+/// Variables that goatQ reads, but not as config keys.
+const RESERVED_VARIABLES: &[&str] =
+    &["GOATQ_BOOTSTRAP_SERVER", "GOATQ_COMMAND_CONFIG", "GOATQ_CONFIG", "GOATQ_LOG", "KAFKA_LOG4J_ROOT_LOGLEVEL"];
+
+/// Variables whose `-Dname=value` options Kafka's start script passes to the JVM.
+const JVM_VARIABLES: [&str; 2] = ["KAFKA_OPTS", "EXTRA_ARGS"];
 
 /// The settings found in the environment.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Environment {
     /// Settings in ascending order of precedence.
     pub entries: Vec<Entry>,
-    /// Variables that look like settings but match no key.
+    /// Variables that look like settings but are ignored.
     pub warnings: Vec<Problem>,
 }
 
@@ -29,33 +35,86 @@ fn is_service_link(name: &str) -> bool {
     name.contains("SERVICE_HOST")
         || name.contains("SERVICE_PORT")
         || name.strip_prefix("PORT").is_some_and(port)
-        || name.ends_with("_PORT")
+        || (name.ends_with("_PORT") && name != "JMX_PORT")
         || name.contains("_PORT_")
 }
 
-/// Extracts settings from the environment. A `GOATQ_` variable must name a key, which is validated later. An unknown
-/// `KAFKA_` variable is only a warning, because other programs use that prefix too.
+/// Applies the escapes of a properties file, because Kafka's images paste the value into one. Keeps line breaks.
+fn unescape(key: &str, value: &str) -> String {
+    // Kafka's brokers ignore this key, so a value without a line continuation was written for goatQ.
+    if key == "sasl.jaas.config" && !value.contains("\\\n") && !value.contains(" \\ ") {
+        return value.to_owned();
+    }
+    let mut text = "key=".to_owned();
+    for line in value.lines() {
+        let backslashes = line.len() - line.trim_end_matches('\\').len();
+        text.extend([line, if backslashes % 2 == 1 { "\n" } else { "\\n" }]);
+    }
+    let parsed = properties::parse(text.as_bytes()).ok().and_then(|mut entries| entries.remove("key"));
+    parsed.as_deref().unwrap_or(value).trim().to_owned()
+}
+
+/// Returns the Java system properties among `options` that are config keys here, such as the JAAS file.
+fn system_properties(variable: &str, options: &str) -> Vec<Entry> {
+    let entry = |option: &str| {
+        let (name, value) = option.trim_matches(['"', '\'']).strip_prefix("-D")?.split_once('=')?;
+        table::broker_key(name).filter(|_| name.starts_with("java."))?;
+        let value = value.trim_start_matches(['=', '"', '\'']).to_owned();
+        Some(Entry { name: name.to_owned(), value, origin: Origin::Environment(variable.to_owned()) })
+    };
+    options.split_whitespace().filter_map(entry).collect()
+}
+
+/// Extracts settings from the environment. Unknown variables that must not be ignored become entries, which
+/// [`Settings::new`](super::Settings::new) rejects.
 pub fn read(variables: impl Iterator<Item = (String, String)>) -> Environment {
     let mut variables: Vec<_> = variables.collect();
-    variables.sort();
+    variables.sort_by_key(|(name, _)| (name.starts_with("GOATQ_"), name.starts_with("KAFKA_CFG_"), name.clone()));
     let mut found = Environment::default();
-    for (prefix, strict) in [("KAFKA_", false), ("GOATQ_", true)] {
-        for (variable, value) in &variables {
-            let Some(name) = variable.strip_prefix(prefix) else { continue };
-            if RESERVED_VARIABLES.contains(&variable.as_str()) || is_service_link(name) {
+    for (variable, value) in variables {
+        if JVM_VARIABLES.contains(&&*variable) {
+            let entries = system_properties(&variable, &value);
+            // The GSSAPI mechanism reads the location of krb5.conf itself.
+            if !entries.is_empty() || value.contains("-Djava.security.krb5.conf=") {
+                found.entries.extend(entries);
                 continue;
             }
-            let key = key_of(name);
-            let origin = Origin::Environment(variable.clone());
-            if strict || table::broker_key(&key).is_some() || table::former_key(&key).is_some() {
-                found.entries.push(Entry { name: key, value: value.clone(), origin });
-            } else if !name.ends_with("_OPTS") {
-                let what = "is not a configuration key and is ignored".to_owned();
-                found.warnings.push(Problem { key, origin: Some(origin), what });
+        }
+        let upper = variable.to_ascii_uppercase();
+        let split = |prefix: &'static str| Some((prefix, upper.strip_prefix(prefix)?));
+        let Some((prefix, name)) = ["GOATQ_", "KAFKA_CFG_", "KAFKA_"].into_iter().find_map(split) else { continue };
+        if RESERVED_VARIABLES.contains(&&*upper) || is_service_link(name) {
+            continue;
+        }
+        let (key, origin) = (key_of(name), Origin::Environment(variable.clone()));
+        let is_setting =
+            table::broker_key(&key).is_some() || key == unknown::ZOOKEEPER || super::references::is_provider_key(&key);
+        let warning = match variable.starts_with(prefix) {
+            true if is_setting => None,
+            true => unknown::classify(&key, &origin).ok(),
+            false => Some(format!("ignored, because the name is not in upper case: write {upper}")),
+        };
+        match warning {
+            Some(what) => found.warnings.push(Problem { key, origin: Some(origin), what }),
+            None => {
+                let value = if prefix == "GOATQ_" { value.trim().to_owned() } else { unescape(&key, value.trim()) };
+                found.entries.push(Entry { name: key, value, origin });
             }
         }
     }
     found
+}
+
+/// Restores the `_` and `-` of listener and mechanism names in a `listener.name.*` key that came from a variable.
+pub(super) fn respell_override(name: &str, listeners: &[String]) -> Option<String> {
+    let rest = name.strip_prefix("listener.name.")?.replace(['_', '-'], ".");
+    let respelled = |listener: &String| {
+        let listener = listener.to_ascii_lowercase();
+        let key = rest.strip_prefix(&listener.replace(['_', '-'], "."))?.strip_prefix('.')?;
+        let name = format!("listener.name.{listener}.{}", key.replace("scram.sha.", "scram-sha-"));
+        overrides::definition(&name).map(|_| (listener.len(), name))
+    };
+    listeners.iter().filter_map(respelled).max().map(|(_, name)| name)
 }
 
 #[cfg(test)]
@@ -82,7 +141,7 @@ mod tests {
         let entries: Vec<_> = found.entries.iter().map(|e| (e.name.as_str(), e.value.as_str())).collect();
         assert_eq!(entries, [("log.dirs", "/theirs"), ("log.dirs", "/ours"), ("no.such", "1")]);
         let warned: Vec<_> = found.warnings.iter().map(|w| w.key.as_str()).collect();
-        assert_eq!(warned, ["version"]);
+        assert_eq!(warned, ["heap.opts", "version"]);
     }
 
     #[test]

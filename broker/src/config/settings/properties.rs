@@ -4,7 +4,7 @@ use std::path::Path;
 
 use goatq_protocol::properties::{self, Property};
 
-use super::{Entry, Origin};
+use super::{Entry, Origin, Problem};
 
 /// Parses a properties file; any input is valid. As in Java, the last value of a duplicate key wins. `path` is used
 /// only in messages.
@@ -15,6 +15,16 @@ pub fn parse(text: &str, path: &Path) -> Vec<Entry> {
         origin: Origin::File(path.to_owned(), property.line),
     };
     properties::entries(text).into_iter().map(entry).collect()
+}
+
+/// Returns an error for each entry with a malformed Unicode escape.
+pub(crate) fn invalid_escapes(text: &str, path: &Path) -> Vec<Problem> {
+    let problem = |property: Property| Problem {
+        key: property.key,
+        origin: Some(Origin::File(path.to_owned(), property.line)),
+        what: r"\u needs four hexadecimal digits; write a backslash as \\".to_owned(),
+    };
+    properties::entries(text).into_iter().filter(|property| property.has_invalid_escape).map(problem).collect()
 }
 
 #[cfg(test)]

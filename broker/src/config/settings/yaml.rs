@@ -4,10 +4,12 @@ use std::collections::HashSet;
 use std::fmt;
 use std::path::Path;
 
-use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde::de::{Deserialize, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_saphyr::Spanned;
 
 use super::{Entry, Origin};
+use crate::config::key::Kind;
+use crate::config::{check, overrides};
 
 /// Maximum nesting depth, which exceeds the number of components in any key.
 const MAX_DEPTH: usize = 16;
@@ -50,9 +52,20 @@ pub enum YamlError {
 /// An untyped YAML value.
 enum Node {
     Null,
-    Scalar(String),
+    Scalar {
+        /// The text in the file, such as `no` or `1.10`.
+        written: String,
+        /// The value that YAML infers, such as `false` or `1.1`.
+        inferred: String,
+    },
     List(Vec<Node>),
     Map(Vec<(String, Spanned<Node>)>),
+}
+
+impl Node {
+    fn scalar(value: impl ToString) -> Self {
+        Self::Scalar { written: String::new(), inferred: value.to_string() }
+    }
 }
 
 struct NodeVisitor;
@@ -65,23 +78,23 @@ impl<'de> Visitor<'de> for NodeVisitor {
     }
 
     fn visit_bool<E>(self, value: bool) -> Result<Node, E> {
-        Ok(Node::Scalar(value.to_string()))
+        Ok(Node::scalar(value))
     }
 
     fn visit_i64<E>(self, value: i64) -> Result<Node, E> {
-        Ok(Node::Scalar(value.to_string()))
+        Ok(Node::scalar(value))
     }
 
     fn visit_u64<E>(self, value: u64) -> Result<Node, E> {
-        Ok(Node::Scalar(value.to_string()))
+        Ok(Node::scalar(value))
     }
 
     fn visit_f64<E>(self, value: f64) -> Result<Node, E> {
-        Ok(Node::Scalar(value.to_string()))
+        Ok(Node::scalar(value))
     }
 
     fn visit_str<E>(self, value: &str) -> Result<Node, E> {
-        Ok(Node::Scalar(value.to_owned()))
+        Ok(Node::scalar(value))
     }
 
     fn visit_unit<E>(self) -> Result<Node, E> {
@@ -119,6 +132,59 @@ impl<'de> Deserialize<'de> for Node {
     }
 }
 
+/// A second pass over the document, which knows its shape and can therefore request each scalar as a string.
+impl<'de> DeserializeSeed<'de> for &mut Node {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        match self {
+            Node::Null => IgnoredAny::deserialize(deserializer).map(drop),
+            Node::Scalar { written, inferred } => {
+                *written = Option::<String>::deserialize(deserializer)?.unwrap_or_else(|| inferred.clone());
+                Ok(())
+            }
+            Node::List(items) => deserializer.deserialize_seq(Children(items.iter_mut().collect())),
+            Node::Map(entries) => {
+                deserializer.deserialize_map(Children(entries.iter_mut().map(|(_, node)| &mut node.value).collect()))
+            }
+        }
+    }
+}
+
+struct Children<'a>(Vec<&'a mut Node>);
+
+impl<'de> Visitor<'de> for Children<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a list or a map")
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<(), A::Error> {
+        for node in self.0 {
+            seq.next_element_seed(node)?;
+        }
+        seq.next_element::<IgnoredAny>().map(drop)
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
+        for node in self.0 {
+            map.next_key::<String>()?;
+            map.next_value_seed(node)?;
+        }
+        map.next_key::<String>().map(drop)
+    }
+}
+
+/// Returns whether the key takes a boolean or number, and the value is one only in YAML's spelling: `yes`, `0x10`.
+fn needs_inference(name: &str, written: &str, inferred: &str) -> bool {
+    overrides::definition(name).is_some_and(|key| {
+        matches!(key.kind, Kind::Boolean | Kind::Short | Kind::Int | Kind::Long | Kind::Double)
+            && check::check(key, written).is_err()
+            && check::check(key, inferred).is_ok()
+    })
+}
+
 struct Walk<'a> {
     path: &'a Path,
     entries: Vec<Entry>,
@@ -129,11 +195,12 @@ impl Walk<'_> {
     fn add(&mut self, key: String, node: Node, line: usize, depth: usize) -> Result<(), YamlError> {
         let value = match node {
             Node::Null => String::new(),
-            Node::Scalar(text) => text,
+            Node::Scalar { written, inferred } if needs_inference(&key, &written, &inferred) => inferred,
+            Node::Scalar { written, .. } => written,
             Node::List(items) => {
                 let texts: Option<Vec<String>> = items
                     .into_iter()
-                    .map(|item| if let Node::Scalar(text) = item { Some(text) } else { None })
+                    .map(|item| if let Node::Scalar { written, .. } = item { Some(written) } else { None })
                     .collect();
                 texts.ok_or_else(|| YamlError::NotPlain { key: key.clone(), line })?.join(",")
             }
@@ -164,10 +231,14 @@ fn line_of(node: &Spanned<Node>) -> usize {
 /// # Errors
 /// See [`YamlError`].
 pub fn parse(text: &str, path: &Path) -> Result<Vec<Entry>, YamlError> {
-    if text.lines().all(|line| line.trim().is_empty() || line.trim_start().starts_with('#')) {
+    if text.split(['\r', '\n']).all(|line| line.trim().is_empty() || line.trim_start().starts_with('#')) {
         return Ok(Vec::new());
     }
-    let root: Node = serde_saphyr::from_str(text).map_err(|error| YamlError::Syntax(error.to_string()))?;
+    // The snippet would quote neighbouring lines, which may hold passwords.
+    let syntax = |error: serde_saphyr::Error| YamlError::Syntax(error.without_snippet().to_string());
+    let mut root: Node = serde_saphyr::from_str(text).map_err(syntax)?;
+    serde_saphyr::with_deserializer_from_str(text, |document| DeserializeSeed::deserialize(&mut root, document))
+        .map_err(syntax)?;
     let Node::Map(children) = root else { return Err(YamlError::NotAMap) };
     let mut walk = Walk { path, entries: Vec::new(), seen: HashSet::new() };
     for (name, child) in children {

@@ -15,7 +15,7 @@ keys! { pub(super) KEYS:
         "Whether log compaction is enabled.";
     "log.cleaner.io.buffer.load.factor" Double Some("0.9"), Medium Cluster Any, Honoured
         "Maximum load factor of the cleaner's deduplication buffer, from 0 to 1.";
-    "log.cleaner.io.buffer.size" Int Some("524288"), Medium ReadOnly AtLeast(0), Inert OWN_BUFFERS;
+    "log.cleaner.io.buffer.size" Int Some("524288"), Medium Cluster AtLeast(0), Inert OWN_BUFFERS;
     "log.cleaner.io.max.bytes.per.second" Double Some("1.7976931348623157E308"), Medium Cluster Any, Honoured
         "Limit on the log cleaner's combined read and write rate, in bytes per second.";
     "log.cleaner.max.compaction.lag.ms" Long Some("9223372036854775807"), Medium Cluster AtLeast(1), Honoured

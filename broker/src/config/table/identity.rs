@@ -8,14 +8,14 @@ keys! { pub(super) KEYS:
     "broker.heartbeat.interval.ms" Int Some("2000"), Medium ReadOnly Any, Honoured
         "Interval between broker heartbeats to the active controller.";
     "broker.id" Int Some("-1"), High ReadOnly Any, Honoured
-        "Legacy name for node.id. If set, it must equal node.id.";
+        "Legacy name for node.id. If both are set, they must be equal.";
     "broker.rack" Text None, Medium ReadOnly Any, Honoured
         "Rack or zone of this node. Advertised to clients and used for rack-aware replica placement.";
     "broker.session.timeout.ms" Int Some("9000"), Medium ReadOnly Any, Honoured
         "A broker that sends no heartbeat for this long is fenced: it loses leadership and is no longer \
          advertised to clients.";
     "cluster.id" Text None, Medium ReadOnly Any, Honoured
-        "Cluster id: 22 characters of URL-safe base64. Must match any existing data directory. A single-node \
+        "Cluster id: any text, usually a base64 UUID. Must match any existing data directory. A single-node \
          cluster generates one if unset; in a larger cluster, set the same id on every node.";
     "controller.listener.names" List Some("CONTROLLER"), High ReadOnly Any, Honoured
         "Names of the listeners that nodes use to reach the controllers. These are not used as client listeners.";
@@ -40,7 +40,7 @@ keys! { pub(super) KEYS:
         "How long a node waits for a quorum response before it closes the connection and reconnects.";
     "controller.quorum.retry.backoff.ms" Int Some("20"), Low ReadOnly AtLeast(0), Inert OWN_RAFT;
     "controller.quorum.voters" List Some(""), High ReadOnly Any, Honoured
-        "The 1, 3 or 5 voters of the metadata quorum, as id@host:port. Must be the same on all nodes. Leave \
+        "The voters of the metadata quorum, usually 3 or 5, as id@host:port. Must be the same on all nodes. Leave \
          empty on a node that is the only controller.";
     "controller.quota.window.num" Int Some("11"), Low ReadOnly AtLeast(1), Inert NO_QUOTAS;
     "controller.quota.window.size.seconds" Int Some("1"), Low ReadOnly AtLeast(1), Inert NO_QUOTAS;

@@ -88,7 +88,7 @@ keys! { pub(super) KEYS:
         "Largest decompressed size of a batch, bytes. The broker decompresses every produced batch to validate it.";
     "message.max.bytes" Int Some("1048588"), High Cluster AtLeast(0), Honoured
         "Maximum record batch size in bytes, after compression.";
-    "num.recovery.threads.per.data.dir" Int Some("2"), High ReadOnly AtLeast(1), Honoured
+    "num.recovery.threads.per.data.dir" Int Some("2"), High Cluster AtLeast(1), Honoured
         "Log recovery parallelism per directory at startup. Eight times this many logs are opened concurrently, \
          because recovery mostly waits for I/O.";
 }

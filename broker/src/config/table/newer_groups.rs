@@ -10,7 +10,7 @@ use crate::config::key::keys;
 keys! { pub(super) KEYS:
     "errors.deadletterqueue.auto.create.topics.enable" Boolean Some("false"), Medium ReadOnly Any, Inert NO_DLQ;
     "errors.deadletterqueue.topic.name.prefix" Text Some("dlq."), Medium ReadOnly Any, Inert NO_DLQ;
-    "group.consumer.assignment.interval.ms" Int Some("1000"), Medium ReadOnly AtLeast(0), Inert OWN_ASSIGNMENT;
+    "group.consumer.assignment.interval.ms" Int Some("1000"), Medium Cluster AtLeast(0), Inert OWN_ASSIGNMENT;
     "group.consumer.assignor.offload.enable" Boolean Some("true"), Medium ReadOnly Any, Inert OWN_RUNTIME;
     "group.consumer.assignors" List Some("uniform,range"), Medium ReadOnly ListOf(&["uniform", "range"]), Honoured
         "Server-side assignors available to consumer groups: uniform and range. The first is the default.";
@@ -38,12 +38,12 @@ keys! { pub(super) KEYS:
         Inert OWN_SUBSCRIPTIONS;
     "group.consumer.session.timeout.ms" Int Some("45000"), Medium ReadOnly AtLeast(1), Honoured
         "Default session timeout for consumer groups. A member that sends no heartbeat for this long is removed.";
-    "group.share.assignment.interval.ms" Int Some("1000"), Medium ReadOnly AtLeast(0), Inert OWN_ASSIGNMENT;
+    "group.share.assignment.interval.ms" Int Some("1000"), Medium Cluster AtLeast(0), Inert OWN_ASSIGNMENT;
     "group.share.assignor.offload.enable" Boolean Some("true"), Medium ReadOnly Any, Inert OWN_RUNTIME;
     "group.share.assignors" List Some("simple"), Medium ReadOnly ListOf(&["simple"]), Inert ONE_ASSIGNOR;
     "group.share.delivery.count.limit" Int Some("5"), Medium ReadOnly Between(2, 10), Honoured
         "Maximum number of delivery attempts before a share group archives a record.";
-    "group.share.dlq.manager.class.name" Text None, Medium ReadOnly Any, Refused NO_JAVA;
+    "group.share.dlq.manager.class.name" Text None, Medium ReadOnly Any, Inert NO_JAVA;
     "group.share.heartbeat.interval.ms" Int Some("5000"), Medium ReadOnly AtLeast(1), Honoured
         "Default heartbeat interval for share group members.";
     "group.share.initialize.retry.interval.ms" Int Some("30000"), Low ReadOnly AtLeast(1), Inert OWN_SHARE_INIT;
@@ -75,7 +75,7 @@ keys! { pub(super) KEYS:
         "Minimum value of the group config share.session.timeout.ms.";
     "group.share.partition.max.record.locks" Int Some("2000"), Medium ReadOnly Between(100, 10000), Honoured
         "Maximum number of in-flight records per share partition.";
-    "group.share.persister.class.name" Text None, Medium ReadOnly Any, Refused NO_JAVA;
+    "group.share.persister.class.name" Text None, Medium ReadOnly Any, Inert NO_JAVA;
     "group.share.record.lock.duration.ms" Int Some("30000"), Medium ReadOnly Between(1000, 3600000), Honoured
         "How long a share group member holds a record's acquisition lock before the record can be redelivered.";
     "group.share.session.timeout.ms" Int Some("45000"), Medium ReadOnly AtLeast(1), Honoured
@@ -103,7 +103,7 @@ keys! { pub(super) KEYS:
     "group.streams.task.offset.interval.ms" Int Some("60000"), Medium ReadOnly AtLeast(1), Inert NO_STREAMS;
     "group.streams.topology.description.plugin.class" Class None, Medium ReadOnly Any, Refused NO_JAVA;
     "share.coordinator.append.linger.ms" Int Some("-1"), Medium ReadOnly AtLeast(-1), Inert OWN_RUNTIME;
-    "share.coordinator.cached.buffer.max.bytes" Int Some("1048588"), Medium ReadOnly AtLeast(524288), Inert OWN_RUNTIME;
+    "share.coordinator.cached.buffer.max.bytes" Int Some("1048588"), Medium Cluster AtLeast(524288), Inert OWN_RUNTIME;
     "share.coordinator.cold.partition.snapshot.interval.ms" Int Some("300000"), Low ReadOnly AtLeast(1), Inert OWN_STATES;
     "share.coordinator.load.buffer.size" Int Some("5242880"), High ReadOnly AtLeast(1), Honoured
         "Read size in bytes when the share coordinator loads its state.";

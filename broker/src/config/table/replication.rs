@@ -29,7 +29,7 @@ keys! { pub(super) KEYS:
     "num.replica.alter.log.dirs.threads" Int None, High ReadOnly AtLeast(1), Honoured
         "Number of replicas moved between log directories concurrently. Defaults to the number of log \
          directories.";
-    "num.replica.fetchers" Int Some("1"), High ReadOnly AtLeast(1), Inert OWN_FETCHERS;
+    "num.replica.fetchers" Int Some("1"), High Cluster AtLeast(1), Inert OWN_FETCHERS;
     "quota.window.num" Int Some("11"), Low ReadOnly AtLeast(1), Honoured
         "Number of sample windows for client quotas.";
     "quota.window.size.seconds" Int Some("1"), Low ReadOnly AtLeast(1), Honoured

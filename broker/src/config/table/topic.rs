@@ -1,6 +1,6 @@
 //! Topic config keys.
 
-use super::{MANUAL_ELECTION_ONLY, NO_DLQ, NO_TIERING};
+use super::{NO_DLQ, NO_TIERING, UNCLEAN_ELECTION};
 use crate::config::key::Valid::{Any, AnyOf, AtLeast, Between, GzipLevel, OneOf, Ratio, ThrottledReplicas};
 use crate::config::key::keys;
 
@@ -24,7 +24,7 @@ keys! { pub(super) KEYS:
         "Durability of acknowledged records. fsync: records are synced to disk by group commit before they are \
          acknowledged, and survive power loss. page-cache: records survive only a process crash, and \
          flush.messages and flush.ms apply.";
-    "errors.deadletterqueue.group.enable" Boolean Some("false"), Medium Cluster Any, Refused NO_DLQ;
+    "errors.deadletterqueue.group.enable" Boolean Some("false"), Medium Cluster Any, Inert NO_DLQ;
     "file.delete.delay.ms" Long Some("60000"), Medium Cluster AtLeast(0), Honoured
         "How long files of deleted segments stay on disk before they are removed.";
     "flush.messages" Long Some("9223372036854775807"), Medium Cluster AtLeast(1), Honoured
@@ -78,7 +78,7 @@ keys! { pub(super) KEYS:
         "Maximum random jitter subtracted from segment.ms, so that segments do not all roll at once.";
     "segment.ms" Long Some("604800000"), Medium Cluster AtLeast(1), Honoured
         "Age at which the active segment rolls even if it is not full.";
-    "unclean.leader.election.enable" Boolean Some("false"), Medium Cluster Any, Refused MANUAL_ELECTION_ONLY;
+    "unclean.leader.election.enable" Boolean Some("false"), Medium Cluster Any, Honoured UNCLEAN_ELECTION;
 }
 
 /// The broker keys that supply each topic key's default, in order of precedence, with their unit conversion factors.

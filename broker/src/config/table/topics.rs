@@ -1,6 +1,6 @@
 //! Topic creation and deletion.
 
-use super::{MANUAL_ELECTION_ONLY, NO_JAVA};
+use super::{NO_JAVA, UNCLEAN_ELECTION};
 use crate::config::key::Valid::{Any, AtLeast};
 use crate::config::key::keys;
 
@@ -21,5 +21,5 @@ keys! { pub(super) KEYS:
          rejected.";
     "num.partitions" Int Some("1"), Medium ReadOnly AtLeast(1), Honoured
         "Default number of partitions for new topics.";
-    "unclean.leader.election.enable" Boolean Some("false"), High ReadOnly Any, Refused MANUAL_ELECTION_ONLY;
+    "unclean.leader.election.enable" Boolean Some("false"), High Cluster Any, Honoured UNCLEAN_ELECTION;
 }

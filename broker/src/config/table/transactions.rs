@@ -17,7 +17,7 @@ keys! { pub(super) KEYS:
         Inert OWN_TIMEOUTS;
     "transaction.max.timeout.ms" Int Some("900000"), High ReadOnly AtLeast(1), Honoured
         "Longest transaction timeout that InitProducerId accepts.";
-    "transaction.partition.verification.enable" Boolean Some("true"), Low ReadOnly Any, Refused ALWAYS_VERIFIED;
+    "transaction.partition.verification.enable" Boolean Some("true"), Low Cluster Any, Inert ALWAYS_VERIFIED;
     "transaction.remove.expired.transaction.cleanup.interval.ms" Int Some("3600000"), Low ReadOnly AtLeast(1), Honoured
         "How often the coordinator removes transactional ids that have exceeded transactional.id.expiration.ms.";
     "transaction.state.log.load.buffer.size" Int Some("5242880"), High ReadOnly AtLeast(1), Honoured
@@ -31,7 +31,7 @@ keys! { pub(super) KEYS:
          available. If unset, the number of brokers is used, up to three.";
     "transaction.state.log.segment.bytes" Int Some("104857600"), High ReadOnly AtLeast(1), Honoured
         "Segment size of __transaction_state, in bytes.";
-    "transaction.two.phase.commit.enable" Boolean Some("false"), Low ReadOnly Any, Refused NO_2PC;
+    "transaction.two.phase.commit.enable" Boolean Some("false"), Low ReadOnly Any, Inert NO_2PC;
     "transactional.id.expiration.ms" Int Some("604800000"), High ReadOnly AtLeast(1), Honoured
         "How long a transactional id can be unused before it expires.";
 }

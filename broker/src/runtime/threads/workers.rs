@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -23,6 +24,8 @@ pub struct Workers {
     flows: Vec<Arc<Flow>>,
     /// Whether the runtimes have dedicated threads.
     threaded: bool,
+    /// How many of the runtimes may serve connections.
+    limit: Arc<AtomicUsize>,
 }
 
 /// The threads of [`Workers`], to be joined at shutdown.
@@ -38,7 +41,12 @@ impl Workers {
     /// # Panics
     /// Panics if called outside a runtime.
     pub fn current() -> Self {
-        Self { handles: vec![Handle::current()], flows: vec![Arc::default()], threaded: false }
+        Self {
+            handles: vec![Handle::current()],
+            flows: vec![Arc::default()],
+            threaded: false,
+            limit: Arc::new(1.into()),
+        }
     }
 
     /// Starts `count` threads (at least one), each with its own runtime and with batching delays chosen by [`Pace`].
@@ -58,12 +66,22 @@ impl Workers {
             let thread = std::thread::Builder::new().name(format!("net-{number}"));
             threads.push(thread.spawn(move || runtime.block_on(stop.cancelled()))?);
         }
-        Ok((Self { handles, flows, threaded: true }, WorkerThreads { stop, threads }))
+        Ok((
+            Self { handles, flows, threaded: true, limit: Arc::new(count.max(1).into()) },
+            WorkerThreads { stop, threads },
+        ))
     }
 
     /// Returns the number of runtimes.
     pub fn count(&self) -> usize {
         self.handles.len()
+    }
+
+    /// Restricts connections to the first `count` runtimes, or to all if there are fewer. Returns their number.
+    pub(crate) fn set_limit(&self, count: usize) -> usize {
+        let count = count.clamp(1, self.handles.len());
+        self.limit.store(count, Ordering::Relaxed);
+        count
     }
 
     /// Returns whether these are dedicated threads rather than a test's runtime.
@@ -73,7 +91,7 @@ impl Workers {
 
     /// Returns a handle for measuring busy time.
     pub(crate) fn busy(&self) -> Busy {
-        Busy(self.handles.clone())
+        Busy { handles: self.handles.clone(), limit: self.limit.clone() }
     }
 
     /// Returns the traffic counters of thread `worker`, modulo the thread count.
@@ -112,7 +130,10 @@ fn batching_delay(flow: Arc<Flow>) -> impl Fn() + Send + Sync + 'static {
 
 /// Measures the busy time of the runtimes of [`Workers`].
 #[derive(Debug, Clone)]
-pub(crate) struct Busy(Vec<Handle>);
+pub(crate) struct Busy {
+    handles: Vec<Handle>,
+    limit: Arc<AtomicUsize>,
+}
 
 impl Busy {
     /// Returns the total busy time since startup.
@@ -126,12 +147,12 @@ impl Busy {
             let metrics = handle.metrics();
             (0..metrics.num_workers()).map(|worker| metrics.worker_total_busy_duration(worker)).sum()
         };
-        self.0.iter().map(busy_time).collect()
+        self.handles.iter().map(busy_time).collect()
     }
 
-    /// Returns the number of runtimes.
+    /// Returns the number of runtimes that may serve connections.
     pub(crate) fn threads(&self) -> usize {
-        self.0.len()
+        self.limit.load(Ordering::Relaxed)
     }
 }
 

@@ -63,7 +63,7 @@ pub enum StartError {
     Refused(#[from] Refusal),
     /// A multi-node cluster has no `cluster.id`.
     #[error(
-        "cluster.id must be set in a multi-node cluster, to the same 22 characters of URL-safe base64 on every \
+        "cluster.id must be set in a multi-node cluster, to the same value on every \
          node. For a new cluster you can use: {0}"
     )]
     NoClusterId(Uuid),

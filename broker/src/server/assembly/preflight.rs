@@ -62,6 +62,7 @@ impl Contents {
 
 /// Checks that the configured directories belong to this node and fit together. Blocks.
 pub(super) fn check(disk: &dyn Disk, config: &BrokerConfig) -> Result<(), StartError> {
+    check_not_kafkas(disk, config).map_err(refusal)?;
     // Without a known cluster id no directory has one to compare.
     let cluster_id = configured_or_known_cluster(disk, config)?.unwrap_or_default();
     let (mut all, mut ids) = (Vec::new(), BTreeMap::new());
@@ -88,6 +89,25 @@ fn refusal(reason: String) -> StartError {
     goatq_controller::service::StartError::Storage(reason).into()
 }
 
+/// Checks that no directory is Kafka's. This comes first, because the ids in such a directory may mismatch as well.
+fn check_not_kafkas(disk: &dyn Disk, config: &BrokerConfig) -> Result<(), String> {
+    let all: Vec<_> = paths(config).iter().filter_map(|path| Contents::read(disk, path).ok()).collect();
+    let configured = all.iter().find(|dir| dir.path == config.log.metadata_dir);
+    if configured.is_none_or(|dir| dir.has_metadata_log() || dir.has_entry(|name| name == METADATA_MARKER)) {
+        return Ok(());
+    }
+    let is_used = all.iter().any(|dir| dir.has_entry(|name| name.starts_with(OWN_FILE_PREFIX)));
+    match all.iter().find(|dir| dir.has_foreign_metadata_log() || (!is_used && dir.has_partitions())) {
+        Some(dir) => Err(format!(
+            "{} looks like a data directory of Apache Kafka, whose metadata goatQ cannot read. Nothing in it was changed. \
+             Start goatQ on empty directories, and copy the running Kafka cluster with `goatq mirror`, which keeps \
+             offsets: see docs/migration.md",
+            dir.path.display()
+        )),
+        None => Ok(()),
+    }
+}
+
 /// Checks that the node may begin with an empty metadata log, if it has none.
 fn check_metadata_log(config: &BrokerConfig, all: &[Contents]) -> Result<(), String> {
     let configured = all.iter().find(|dir| dir.path == config.log.metadata_dir);
@@ -98,14 +118,6 @@ fn check_metadata_log(config: &BrokerConfig, all: &[Contents]) -> Result<(), Str
             "{metadata_dir}/{CLUSTER_METADATA_DIR} is gone or has lost {QUORUM_STATE}, which holds this node's vote. Put \
              it back. If other nodes hold the metadata, start this node with an empty metadata.log.dir instead; a node \
              that is not a voter only needs that folder and {METADATA_MARKER} removed"
-        ));
-    }
-    let is_used = all.iter().any(|dir| dir.has_entry(|name| name.starts_with(OWN_FILE_PREFIX)));
-    if let Some(dir) = all.iter().find(|dir| dir.has_foreign_metadata_log() || (!is_used && dir.has_partitions())) {
-        return Err(format!(
-            "{} holds logs that goatQ did not write, probably Apache Kafka's, and goatQ cannot read Kafka's metadata. \
-             Choose empty directories and copy the topics with a client such as MirrorMaker",
-            dir.path.display()
         ));
     }
     if let Some(dir) = all.iter().find(|dir| config.quorum.is_controller && dir.has_metadata_log()) {

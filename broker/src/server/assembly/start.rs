@@ -25,7 +25,7 @@ use super::coordinators::{self, Coordinators};
 use super::error::StartError;
 use super::listeners::{Addresses, bind, serve, start_http};
 use super::security::create_initial_user;
-use super::storage::{OpenDirs, configured_or_known_cluster, open_dirs, recovery_thread_count, run_commits};
+use super::storage::{OpenDirs, configured_or_known_cluster, open_dirs, run_commits};
 use super::{format_marker, preflight, replication};
 use crate::cluster::auto_create::AutoCreate;
 use crate::cluster::lifecycle::{
@@ -35,6 +35,7 @@ use crate::cluster::lifecycle::{
 use crate::cluster::lost::LostBrokers;
 use crate::cluster::metadata::applied::AppliedMetadata;
 use crate::cluster::metadata::apply::{Applier, ApplyParts};
+use crate::cluster::unclean_election::UncleanElections;
 use crate::config::machine::Machine;
 use crate::config::settings::Settings;
 use crate::config::{BrokerConfig, LiveConfig};
@@ -42,7 +43,7 @@ use crate::fetch::session::SessionConfig;
 use crate::fetch::{FetchLimits, FetchState};
 use crate::net::Transport;
 use crate::node::Node;
-use crate::partition::directories::Directories;
+use crate::partition::directories::{Directories, recovery_thread_count};
 use crate::partition::{Corruption, PartitionProposal, PartitionRegistry};
 use crate::replica::tasks;
 use crate::replica::tasks::TaskParts;
@@ -168,7 +169,7 @@ async fn start_all(options: NodeOptions, cancel: CancellationToken) -> Result<Ru
     let controller = start_controller(&mut starting, &initial_config, &dirs, options.disk, &all).await?;
     // Taken before other nodes can add to it.
     let local_image = controller.image();
-    let workers = Arc::new(options.workers);
+    let workers = share_workers(&starting, options.workers);
     let peers = serve_peers(&starting, &initial_config, &dirs, &controller, &mut bound, &workers);
     let partitions = Arc::new(PartitionRegistry::default());
     let (reports, mut receivers) = ReportSenders::new();
@@ -378,6 +379,23 @@ fn node(
     })
 }
 
+/// Shares the network threads, and keeps the number in use at `num.network.threads`.
+fn share_workers(starting: &StartupContext, workers: Workers) -> Arc<Workers> {
+    let shared = Arc::new(workers);
+    let workers = shared.clone();
+    let (config, mut changes) = (starting.config.clone(), starting.config.changes());
+    let mut count = config.current().network.threads;
+    starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(async move {
+        while changes.changed().await.is_ok() {
+            if std::mem::replace(&mut count, config.current().network.threads) != count {
+                let threads = workers.set_limit(count);
+                tracing::info!(requested = count, threads, "changed the number of network threads");
+            }
+        }
+    }));
+    shared
+}
+
 fn throttles(config: &BrokerConfig) -> Throttles {
     let replication = &config.replication;
     Throttles::new(replication.leader_throttle, replication.follower_throttle, replication.move_throttle)
@@ -437,6 +455,11 @@ fn start_background_tasks(starting: &StartupContext, node: &Arc<Node>, dirs: &Op
         cancel: starting.cancel.clone(),
     };
     tasks::start(&parts, &starting.tracker);
+    let quorum = &node.config.current().quorum;
+    if quorum.is_controller && !quorum.is_standalone(node.id) {
+        let elections = UncleanElections::new(&node.config).run(node.controller.clone());
+        starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(elections));
+    }
     node.metrics.collect_from(StateCollector::new(Arc::downgrade(node)));
     starting.tracker.spawn(watch_controller(node.controller.clone(), starting.health.clone(), starting.cancel.clone()));
 }

@@ -13,7 +13,6 @@ use goatq_storage::log_dir::{LastShutdown, LogDir, LogDirConfig, LogDirError};
 use tokio_util::task::TaskTracker;
 
 use crate::config::BrokerConfig;
-use crate::runtime::threads::offload::Offload;
 use crate::runtime::threads::workers::Workers;
 
 /// The node's open log directories.
@@ -123,23 +122,6 @@ pub(super) fn open_dirs(
 /// an operator.
 pub(super) fn is_disk_failure(error: &LogDirError) -> bool {
     matches!(error, LogDirError::Poisoned { .. } | LogDirError::Io { .. })
-}
-
-/// Multiplier for `num.recovery.threads.per.data.dir`, since recovery threads mostly wait for I/O.
-const RECOVERY_THREAD_MULTIPLIER: usize = 8;
-/// Maximum recovery threads per directory.
-const MAX_RECOVERY_THREADS: usize = 512;
-
-/// Returns the number of threads that open a directory's logs at startup. With inline offload, the caller opens them
-/// sequentially.
-pub(super) fn recovery_thread_count(config: &BrokerConfig, offload: Offload) -> usize {
-    match offload {
-        Offload::Threads => {
-            config.log.recovery_threads.clamp(1, MAX_RECOVERY_THREADS / RECOVERY_THREAD_MULTIPLIER)
-                * RECOVERY_THREAD_MULTIPLIER
-        }
-        Offload::Inline => 1,
-    }
 }
 
 fn dir_config(

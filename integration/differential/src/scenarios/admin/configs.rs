@@ -109,10 +109,6 @@ fn resource(s: &Sequence) -> (i8, ByteString) {
     }
 }
 
-pub(super) fn enables_unclean_election(name: &str, value: Option<&str>) -> bool {
-    name == "unclean.leader.election.enable" && value == Some("TRUE")
-}
-
 fn describe(s: &Sequence, client: Client) -> Result<()> {
     // Unlike broker ids, group ids that are equal as numbers are different resources.
     let numeric_groups = vec![(GROUP, "1".into()), (GROUP, "01".into())];
@@ -168,12 +164,10 @@ fn alter<R: Request + Clone>(
     build: impl FnOnce(bool) -> R,
 ) -> Result<()> {
     let configs = || resources.iter().flat_map(|resource| &resource.configs);
-    let unclean = configs().any(|config| enables_unclean_election(&config.name, config.value.as_deref()));
     let is_missing = |resource: &AlterConfigsResource| !is_shared(resource) && resource.resource_name != s.name("a");
     let first = &resources[0];
     let broker = (first.resource_type == BROKER).then_some(&*first.resource_name);
-    s.request(client, s.version::<R>(), &build(is_shared(first) || unclean || s.chance(40)))
-        .case("unclean election", unclean)
+    s.request(client, s.version::<R>(), &build(is_shared(first) || s.chance(40)))
         .case("missing resource", resources.iter().any(is_missing))
         .case("client metrics", first.resource_type == CLIENT_METRICS)
         .case("broker", broker.is_some())

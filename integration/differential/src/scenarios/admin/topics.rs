@@ -40,10 +40,8 @@ fn create(s: &Sequence, client: Client) -> Result<()> {
     let rare_names =
         [s.name(s.pick(&["d.e", "d_e"])), longest, "__cluster_metadata".into(), "__consumer_offsets".into()];
     let topics = s.several(0..4, || new_topic(s, if s.chance(25) { s.pick(&rare_names) } else { topic_name(s) }));
-    let mut settings = topics.iter().flat_map(|topic| &topic.configs);
-    let unclean = settings.any(|config| configs::enables_unclean_election(&config.name, config.value.as_deref()));
-    let request = CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: unclean || s.chance(50) };
-    s.request(client, s.version::<CreateTopicsRequest>(), &request).case("unclean election", unclean).check()
+    let request = CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: s.chance(50) };
+    s.request(client, s.version::<CreateTopicsRequest>(), &request).check()
 }
 
 fn new_topic(s: &Sequence, name: ByteString) -> CreatableTopic {

@@ -1,0 +1,54 @@
+//! The start-up checks that depend on the host, for `goatq config check`. They change nothing, so they may run beside
+//! the node itself, and they do not test whether its ports are free.
+
+use std::io;
+use std::net::{ToSocketAddrs, UdpSocket};
+use std::path::Path;
+
+use rustix::fs::{Access, access};
+
+use super::preflight;
+use super::storage::configured_or_known_cluster;
+use crate::config::LiveConfig;
+use crate::config::settings::Problem;
+
+/// Returns the reasons why a node with this configuration would not start on this host. Blocks.
+pub(crate) fn dry_run(live: LiveConfig) -> Vec<Problem> {
+    let (config, disk) = (live.current(), goatq_storage::io::default_disk());
+    let mut problems = Vec::new();
+    let mut report = |key: &str, what: String| {
+        problems.push(Problem { key: key.to_owned(), origin: live.settings().origin(key).cloned(), what });
+    };
+    if let Err(error) = preflight::check(&*disk, &config) {
+        report("log.dirs", error.to_string());
+    } else if let Err(error) = check_writable(&config.log.metadata_dir) {
+        report("log.dirs", format!("cannot write to {}: {error}", config.log.metadata_dir.display()));
+    }
+    let is_alone = config.quorum.is_sole_voter(config.identity.node_id);
+    if !is_alone && matches!(configured_or_known_cluster(&*disk, &config), Ok(None)) {
+        report("cluster.id", "must be set in a multi-node cluster, to the same value on every node".to_owned());
+    }
+    for listener in config.network.listeners.iter().chain(&config.quorum.listeners).filter(|one| !one.is_wildcard()) {
+        if let Err(error) = check_local((&*listener.host, 0)) {
+            report("listeners", format!("cannot bind {listener}: {error}"));
+        }
+    }
+    if let Some(address) = &config.network.http_listener
+        && let Err(error) = check_local(address)
+    {
+        report("http.listener", format!("cannot bind {address}: {error}"));
+    }
+    problems
+}
+
+/// Checks that the node can write to the directory or create it.
+fn check_writable(dir: &Path) -> io::Result<()> {
+    let existing = dir.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
+    Ok(access(existing, Access::WRITE_OK | Access::EXEC_OK)?)
+}
+
+/// Checks that the address belongs to this host.
+fn check_local(address: impl ToSocketAddrs) -> io::Result<()> {
+    let address = address.to_socket_addrs()?.next().ok_or(io::ErrorKind::NotFound)?;
+    UdpSocket::bind((address.ip(), 0)).map(drop)
+}
