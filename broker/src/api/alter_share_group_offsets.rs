@@ -20,6 +20,7 @@ use super::common::submit::{WireError, error_fields, refusal};
 use crate::coordinator::group::consumer::Partitions;
 use crate::coordinator::group::error::GroupError;
 use crate::coordinator::group::share::request::{ShareGroupRequest, ShareGroupResponse};
+use crate::coordinator::placement::Coordinator;
 use crate::coordinator::share::state::UNINITIALIZED_START_OFFSET;
 
 pub(crate) async fn handle(
@@ -39,6 +40,8 @@ async fn alter(
     request: AlterShareGroupOffsetsRequest,
 ) -> Result<AlterShareGroupOffsetsResponse, ErrorCode> {
     cx.check_group(AclOperation::Read, &request.group_id)?;
+    // This is often a group's first request, and franz-go does not retry it after a coordinator error.
+    cx.node.groups.wait_for_shard(&request.group_id).await;
     let image = cx.node.image();
     let mut start_offsets = Vec::new();
     for topic in &request.topics {

@@ -17,6 +17,8 @@ use crate::partition::PartitionRegistry;
 
 /// Retry interval for a partition that this node leads according to the metadata but has not opened yet.
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);
+/// How long a request may wait for its shard to load.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Maps coordinator keys to internal topic partitions and their leaders.
 #[derive(Debug, Clone)]
@@ -88,6 +90,23 @@ pub(crate) trait Coordinator: Send + Sync + 'static {
                     Err(CallError::Loading)
                 }
                 result => result,
+            }
+        }
+    }
+
+    /// Waits a bounded time until the shard of `key` is loaded or known to be on another broker. FindCoordinator can
+    /// name this broker before it has learned of a new internal topic.
+    fn wait_for_shard(&self, key: &str) -> impl Future<Output = ()> + Send {
+        let is_pending = move || {
+            let placement = self.placement();
+            let partition = placement.partition_of(key);
+            placement.with_topic(|_| ()).is_none()
+                || (placement.is_local(partition) && !self.runtime().is_loaded(partition))
+        };
+        async move {
+            let deadline = tokio::time::Instant::now() + LOAD_TIMEOUT;
+            while is_pending() && tokio::time::Instant::now() < deadline {
+                tokio::time::sleep(RETRY_BACKOFF).await;
             }
         }
     }

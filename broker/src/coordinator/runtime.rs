@@ -137,6 +137,12 @@ impl<M: StateMachine> Runtime<M> {
         self.shards.read().contains_key(&partition)
     }
 
+    /// Returns whether the partition has a shard that is no longer loading.
+    pub(crate) fn is_loaded(&self, partition: i32) -> bool {
+        let shard = self.shards.read().get(&partition).cloned();
+        shard.is_some_and(|shard| !matches!(*shard.phase.lock(), Phase::Loading))
+    }
+
     /// Sends a request to a partition's shard and waits for the response.
     ///
     /// # Errors

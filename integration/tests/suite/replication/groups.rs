@@ -92,3 +92,19 @@ fn group_survives_coordinator_failover() {
     drop(successor);
     assert_eq!(writer.failures(), Vec::<String>::new());
 }
+
+#[test]
+fn a_new_coordinator_serves_the_first_share_offset_reset() {
+    use goatq_integration::cluster::send_request;
+    use goatq_protocol::message::alter_share_group_offsets::AlterShareGroupOffsetsRequest;
+    use goatq_protocol::message::find_coordinator::FindCoordinatorRequest;
+
+    let mut cluster = crate::replication::support::cluster(&["offsets.topic.num.partitions=3"]);
+    for group in ["a", "b", "c"] {
+        let find = FindCoordinatorRequest { key: group.into(), ..FindCoordinatorRequest::default() };
+        let found = send_request(cluster.node(1), &find, 3).unwrap();
+        assert_eq!(found.error_code, 0);
+        let reset = AlterShareGroupOffsetsRequest { group_id: group.into(), topics: Vec::new() };
+        assert_eq!(send_request(cluster.node(found.node_id), &reset, 0).unwrap().error_code, 0, "{group}");
+    }
+}
