@@ -5,6 +5,7 @@ pub(crate) mod client;
 pub mod close;
 pub mod connection;
 pub mod deadlines;
+pub(crate) mod dialer;
 pub mod frames;
 pub mod info;
 pub mod limits;

@@ -16,6 +16,9 @@ pub(crate) use crate::args::compare::CompareArgs;
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,
+    /// Kafka client properties with security.protocol and its ssl.* and sasl.* settings
+    #[arg(long, global = true, value_name = "FILE")]
+    pub(crate) command_config: Option<PathBuf>,
 }
 
 /// The subcommands.

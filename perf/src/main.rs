@@ -17,6 +17,7 @@ mod process;
 mod produce;
 mod report;
 mod run;
+mod security;
 mod start;
 mod stats;
 mod table;
@@ -32,7 +33,7 @@ use clap::Parser;
 use crate::args::{Cli, Command};
 
 fn main() -> ExitCode {
-    match run(&Cli::parse().command).and_then(|()| output::check()) {
+    match run(&Cli::parse()).and_then(|()| output::check()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("goatq-perf: {error:#}");
@@ -41,8 +42,11 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(command: &Command) -> Result<()> {
-    match command {
+fn run(cli: &Cli) -> Result<()> {
+    if let Some(path) = &cli.command_config {
+        security::configure(path)?;
+    }
+    match &cli.command {
         Command::Produce(args) => report::emit(&block_on(produce::run(args))?, &args.run),
         Command::Consume(args) => report::emit(&block_on(consume::run(args))?, &args.run),
         Command::EndToEnd(args) => report::emit(&block_on(end_to_end::run(args))?, &args.run),

@@ -1,7 +1,7 @@
 //! A minimal client: one connection with typed, pipelined requests.
 
 use std::collections::BTreeMap;
-use std::io::IoSlice;
+use std::io::{self, IoSlice};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::{Bytes, BytesMut};
@@ -9,9 +9,11 @@ use goatq_protocol::client::{ClientCodec, decode_correlated, response_length};
 use goatq_protocol::message::{ApiVersionsRequest, ApiVersionsResponse};
 use goatq_protocol::wire::{Request, VersionRange, Versioned};
 use goatq_protocol::{ApiKey, ErrorCode, frame};
+use goatq_security::client::RequestChannel;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+
+use crate::security::{self, ReadHalf, WriteHalf};
 
 /// The maximum response size, far above any fetch.max.bytes.
 const MAX_FRAME: usize = 1 << 30;
@@ -31,7 +33,7 @@ pub(crate) struct Versions(BTreeMap<i16, VersionRange>);
 
 /// The half that writes requests.
 pub(crate) struct Sender {
-    stream: OwnedWriteHalf,
+    stream: WriteHalf,
     codec: ClientCodec,
     /// Encoded requests waiting for the next flush.
     unsent: Vec<Bytes>,
@@ -40,7 +42,7 @@ pub(crate) struct Sender {
 
 /// The half that reads responses.
 pub(crate) struct Receiver {
-    stream: OwnedReadHalf,
+    stream: ReadHalf,
     buffer: BytesMut,
 }
 
@@ -48,7 +50,8 @@ impl Connection {
     pub(crate) async fn open(address: &str) -> Result<Self> {
         let stream = TcpStream::connect(address).await.with_context(|| format!("connecting to {address}"))?;
         stream.set_nodelay(true)?;
-        let (read, write) = stream.into_split();
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+        let (read, write) = security::encrypt(stream, host).await?;
         let codec = ClientCodec::new("goatq-perf");
         let sender = Sender { stream: write, codec, unsent: Vec::new(), unsent_bytes: 0 };
         let receiver = Receiver { stream: read, buffer: BytesMut::new() };
@@ -59,6 +62,7 @@ impl Connection {
         let ranges =
             response.api_keys.iter().map(|api| (api.api_key, VersionRange::new(api.min_version, api.max_version)));
         connection.versions = Versions(ranges.collect());
+        security::settings().authenticate(&mut connection, host).await?;
         Ok(connection)
     }
 
@@ -67,6 +71,13 @@ impl Connection {
         let version = self.versions.of::<R>()?;
         let correlation_id = self.sender.send(request, version).await?;
         self.receiver.receive::<R>(correlation_id, version).await
+    }
+}
+
+impl RequestChannel for Connection {
+    async fn round_trip<R: Request + Sync>(&mut self, request: &R, version: i16) -> io::Result<R::Response> {
+        let correlation_id = self.sender.send(request, version).await.map_err(io::Error::other)?;
+        self.receiver.receive::<R>(correlation_id, version).await.map_err(io::Error::other)
     }
 }
 
@@ -112,6 +123,7 @@ impl Sender {
             ensure!(written > 0, "sending: the socket accepted no bytes");
             IoSlice::advance_slices(&mut remaining, written);
         }
+        self.stream.flush().await.context("sending")?;
         self.unsent.clear();
         self.unsent_bytes = 0;
         Ok(())

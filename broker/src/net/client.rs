@@ -1,17 +1,21 @@
 //! An outgoing Kafka connection with one request in flight, for inter-broker requests and the CLI.
 
 use std::io::{self, IoSlice};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use goatq_protocol::client::{ClientCodec, ResponseError, response_length};
 use goatq_protocol::frame::PREFIX_LEN;
 use goatq_protocol::wire::{EncodeError, Request};
-use tokio::time::timeout;
+use goatq_security::client::{ClientSecurity, RequestChannel};
+use tokio::time::{Instant, timeout};
 
-use super::transport::Stream;
+use super::transport::{SaslSession, Stream};
 
 const INITIAL_BUFFER_BYTES: usize = 16 << 10;
+/// The share of a SASL session's lifetime after which the client authenticates again.
+const RENEWAL_POINT: f64 = 0.8;
 
 /// Why a request got no valid response.
 #[derive(Debug, thiserror::Error)]
@@ -38,6 +42,23 @@ pub(crate) struct Client {
 impl Client {
     /// Sends a request and waits for its response. The connection is unusable after an error or cancellation.
     pub(crate) async fn call<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, ClientError> {
+        if let Some(session) = self.stream.sasl_session.take_if(|session| session.renew_at <= Instant::now()) {
+            self.authenticate(&session.security, &session.host).await?;
+        }
+        self.exchange(request, version).await
+    }
+
+    /// Runs the SASL exchange, if `security` has one. Later calls repeat it before the session expires (KIP-368).
+    pub(super) async fn authenticate(&mut self, security: &Arc<ClientSecurity>, host: &str) -> io::Result<()> {
+        let started = Instant::now();
+        let lifetime = Box::pin(security.authenticate(self, host)).await?;
+        let renew_at = lifetime.and_then(|lifetime| started.checked_add(lifetime.mul_f64(RENEWAL_POINT)));
+        self.stream.sasl_session = renew_at
+            .map(|renew_at| Box::new(SaslSession { security: Arc::clone(security), host: host.to_owned(), renew_at }));
+        Ok(())
+    }
+
+    async fn exchange<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, ClientError> {
         let chunks = self.codec.encode(request, version)?;
         self.write_frame(chunks).await?;
         let frame = self.read_frame().await?;
@@ -76,5 +97,14 @@ impl Client {
             }
         }
         Ok(())
+    }
+}
+
+impl RequestChannel for Client {
+    async fn round_trip<R: Request + Sync>(&mut self, request: &R, version: i16) -> io::Result<R::Response> {
+        self.exchange(request, version).await.map_err(|error| match error {
+            ClientError::Io(error) => error,
+            error => io::Error::other(error),
+        })
     }
 }

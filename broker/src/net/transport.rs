@@ -91,6 +91,16 @@ enum Detached {
 #[derive(Debug)]
 pub struct Stream {
     inner: Connected,
+    /// Set on an outgoing connection whose SASL session expires.
+    pub(crate) sasl_session: Option<Box<SaslSession>>,
+}
+
+/// When and how a client authenticates again.
+#[derive(Debug)]
+pub(crate) struct SaslSession {
+    pub(crate) security: Arc<goatq_security::client::ClientSecurity>,
+    pub(crate) host: String,
+    pub(crate) renew_at: tokio::time::Instant,
 }
 
 #[derive(Debug)]
@@ -143,9 +153,9 @@ impl Transport {
             Self::System => {
                 let socket = tokio::net::TcpStream::connect((host, port)).await?;
                 socket.set_nodelay(true)?;
-                Ok(Stream { inner: Connected::Socket(socket) })
+                Ok(Stream::new(Connected::Socket(socket)))
             }
-            Self::StandIn(network) => Ok(Stream { inner: Connected::Pipe(network.connect(host, port).await?) }),
+            Self::StandIn(network) => Ok(Stream::new(Connected::Pipe(network.connect(host, port).await?))),
         }
     }
 }
@@ -253,7 +263,7 @@ impl Incoming {
         let (stream, session) = match self.inner {
             Detached::Socket(stream) => (stream, None),
             Detached::Tls(stream, session) => (stream, Some(session)),
-            Detached::Pipe(pipe) => return Ok(Stream { inner: Connected::Pipe(pipe) }),
+            Detached::Pipe(pipe) => return Ok(Stream::new(Connected::Pipe(pipe))),
         };
         stream.set_nodelay(true)?;
         let keepalive = TcpKeepalive::new().with_time(Duration::from_secs(120));
@@ -267,7 +277,7 @@ impl Incoming {
             Some(session) => Connected::Tls(TlsSocket::new(socket, session)),
             None => Connected::Socket(socket),
         };
-        Ok(Stream { inner })
+        Ok(Stream::new(inner))
     }
 }
 
@@ -289,6 +299,20 @@ impl Stream {
             }
             Connected::Pipe(pipe) => Ok(Incoming { peer: pipe.peer, inner: Detached::Pipe(pipe) }),
         }
+    }
+
+    fn new(inner: Connected) -> Self {
+        Self { inner, sasl_session: None }
+    }
+
+    /// Runs the client's side of the TLS handshake on a new connection.
+    pub(super) async fn start_tls(
+        self,
+        config: Arc<rustls::ClientConfig>,
+        name: rustls::pki_types::ServerName<'static>,
+    ) -> io::Result<Self> {
+        let Connected::Socket(socket) = self.inner else { return Err(io::ErrorKind::Unsupported.into()) };
+        Ok(Self::new(Connected::Tls(TlsSocket::connect(socket, config, name).await?)))
     }
 
     /// Makes dropping the stream reset the connection and discard unsent data.

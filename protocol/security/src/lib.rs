@@ -2,6 +2,7 @@
 //!
 //! Everything is configured with Kafka's setting names. The caller owns the Kafka connection.
 
+pub mod client;
 pub mod providers;
 pub mod sasl;
 pub mod tls;

@@ -6,20 +6,25 @@ use std::io::{self, BufRead, IoSlice, Read, Write};
 use std::net::Shutdown;
 use std::sync::Arc;
 
-use bytes::BytesMut;
+use bytes::{Buf, BytesMut};
 use parking_lot::Mutex;
-use rustls::{ServerConfig, ServerConnection};
+use rustls::pki_types::ServerName;
+use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
 use socket2::SockRef;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
 /// Maximum encrypted bytes buffered ahead of the socket.
 const WRITE_BUFFER_LIMIT: usize = 256 << 10;
+/// Maximum encrypted bytes read with one system call after the handshake. rustls alone would read 4 KiB.
+const READ_BUFFER_BYTES: usize = 64 << 10;
 
 /// TLS session state, without the socket.
 #[derive(Debug)]
 pub(super) struct Session {
-    tls: ServerConnection,
+    tls: Connection,
+    /// Encrypted bytes that rustls has not taken yet. An idle connection holds no buffer.
+    received: BytesMut,
     /// Bytes accepted for writing but not yet reported to the caller, whose write may have been cancelled.
     unreported: usize,
 }
@@ -64,9 +69,12 @@ fn none_if_blocked<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 
 impl Session {
     pub(super) fn new(config: Arc<ServerConfig>) -> io::Result<Box<Self>> {
-        let mut tls = ServerConnection::new(config).map_err(io::Error::other)?;
+        Ok(Self::of(ServerConnection::new(config).map_err(io::Error::other)?.into()))
+    }
+
+    fn of(mut tls: Connection) -> Box<Self> {
         tls.set_buffer_limit(Some(WRITE_BUFFER_LIMIT));
-        Ok(Box::new(Self { tls, unreported: 0 }))
+        Box::new(Self { tls, received: BytesMut::new(), unreported: 0 })
     }
 
     /// Writes pending TLS records. Returns whether all were written.
@@ -79,9 +87,28 @@ impl Session {
         Ok(true)
     }
 
+    /// Passes encrypted bytes, or EOF, to rustls.
+    fn read_records(&mut self, socket: &TcpStream) -> io::Result<()> {
+        if self.tls.is_handshaking() {
+            return self.tls.read_tls(&mut NonBlocking(socket)).map(drop);
+        }
+        let mut received = std::mem::take(&mut self.received);
+        if received.is_empty() {
+            received.reserve(READ_BUFFER_BYTES);
+            socket.try_read_buf(&mut received)?;
+        }
+        let taken = self.tls.read_tls(&mut &received[..])?;
+        // rustls takes nothing after close_notify.
+        if 0 < taken && taken < received.len() {
+            received.advance(taken);
+            self.received = received;
+        }
+        Ok(())
+    }
+
     /// Reads and processes the available TLS records.
     fn receive(&mut self, socket: &TcpStream) -> io::Result<()> {
-        if none_if_blocked(self.tls.read_tls(&mut NonBlocking(socket)))?.is_none() {
+        if none_if_blocked(self.read_records(socket))?.is_none() {
             return Ok(());
         }
         if let Err(error) = self.tls.process_new_packets() {
@@ -119,6 +146,24 @@ impl TlsSocket {
         Self { socket, session: Mutex::new(session) }
     }
 
+    /// Runs the client's side of the handshake.
+    pub(super) async fn connect(
+        socket: TcpStream,
+        config: Arc<ClientConfig>,
+        name: ServerName<'static>,
+    ) -> io::Result<Self> {
+        let tls = ClientConnection::new(config, name).map_err(io::Error::other)?;
+        let socket = Self::new(socket, Session::of(tls.into()));
+        while socket.session.lock().tls.is_handshaking() {
+            if socket.session.lock().plaintext_len()? == Some(0) {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+            socket.wait_for_input().await?;
+        }
+        socket.session.lock().flush(&socket.socket)?;
+        Ok(socket)
+    }
+
     pub(super) fn into_parts(self) -> (TcpStream, Box<Session>) {
         (self.socket, self.session.into_inner())
     }
@@ -143,6 +188,9 @@ impl TlsSocket {
 
     /// Waits for incoming data, flushing pending TLS protocol messages in the meantime.
     async fn wait_for_input(&self) -> io::Result<()> {
+        if !self.session.lock().received.is_empty() {
+            return self.session.lock().receive(&self.socket);
+        }
         let has_pending_output = !self.session.lock().flush(&self.socket)?;
         let interest = if has_pending_output { Interest::READABLE | Interest::WRITABLE } else { Interest::READABLE };
         let ready = self.socket.ready(interest).await?;
@@ -182,10 +230,9 @@ impl TlsSocket {
 mod tests {
     use std::io::{Read, Write};
 
-    use bytes::{Buf, BytesMut};
     use rustls::pki_types::CertificateDer;
     use rustls::pki_types::pem::PemObject;
-    use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+    use rustls::{RootCertStore, StreamOwned};
 
     use super::super::{SocketConfig, Stream, Transport};
     use super::*;
