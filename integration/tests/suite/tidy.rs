@@ -32,12 +32,13 @@ const GENERATED: &[&str] = &["target", "goatq-data", "node_modules", "corpus", "
 const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("protocol", &["goatq-protocol-derive"]),
     ("protocol/derive", &[]),
+    ("protocol/security", &["goatq-protocol"]),
     ("storage", &["goatq-protocol"]),
     ("controller", &["goatq-protocol", "goatq-storage"]),
-    ("broker", &["goatq-protocol", "goatq-storage", "goatq-controller"]),
-    ("integration", &["goatq-protocol", "goatq-storage", "goatq-controller", "goatq-broker"]),
+    ("broker", &["goatq-protocol", "goatq-security", "goatq-storage", "goatq-controller"]),
+    ("integration", &["goatq-protocol", "goatq-security", "goatq-storage", "goatq-controller", "goatq-broker"]),
     ("integration/differential", &["goatq-protocol"]),
-    ("perf", &["goatq-protocol"]),
+    ("perf", &["goatq-protocol", "goatq-security"]),
 ];
 
 /// Modules of pure logic: synchronous, with no clock, randomness, files, sockets or tasks.
@@ -168,7 +169,7 @@ fn crate_dependencies_point_one_way() {
 /// Returns the top-level modules that `code` names, in a file `depth` modules below the crate root.
 fn imported_modules(code: &str, depth: usize) -> Vec<&str> {
     let mut starts = Vec::new();
-    for root in ["crate::tidy::".to_owned(), "super::".repeat(depth)] {
+    for root in ["crate::".to_owned(), "super::".repeat(depth)] {
         for (at, _) in code.match_indices(&root) {
             let path = &code[at + root.len()..];
             starts.push(path);
@@ -190,7 +191,7 @@ fn imported_modules(code: &str, depth: usize) -> Vec<&str> {
 #[test]
 fn modules_import_only_lower_layers() {
     assert_eq!(
-        imported_modules("use crate::tidy::{a::{x, y}, b}; crate::tidy::c::f(super::super::d, super::e)", 2),
+        imported_modules("use crate::{a::{x, y}, b}; crate::c::f(super::super::d, super::e)", 2),
         ["a", "b", "c", "d"]
     );
     let mut problems = Vec::new();
