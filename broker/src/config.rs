@@ -6,6 +6,7 @@
 pub mod broker;
 mod build;
 pub mod check;
+pub(crate) mod client_metrics;
 pub mod describe;
 pub mod group;
 mod jaas;

@@ -50,7 +50,7 @@ const PRODUCERS: u32 = 2;
 
 /// Transactional producers: one bumps its epoch with every transaction and one does not.
 const TXN_PRODUCERS: u32 = 2;
-/// Members in each of the consumer group and the share group.
+/// Members in each of the consumer, share and streams groups.
 const MEMBERS: u32 = 2;
 
 /// The phase of the workload.
@@ -194,6 +194,10 @@ fn clients() -> Vec<(String, Client, u32, PartitionKey)> {
         }
         let name = format!("consumer-{}", partition.1);
         clients.push((name, |shared, task| Box::pin(consumer::run(shared, task)), 0, partition));
+    }
+    for number in 0..MEMBERS {
+        let member: Client = |shared, task| optional_client(member::run_streams, shared, task);
+        clients.push((format!("streams-{number}"), member, number, (LOAD.to_owned(), 0)));
     }
     clients
 }

@@ -11,6 +11,7 @@ use goatq_protocol::message::api_versions::{
 use goatq_protocol::{ApiKey, ErrorCode};
 
 use super::{RequestContext, table};
+use crate::telemetry::clients::ClientSoftware;
 
 /// Builds the version 0 response to an unsupported request version. It lists only the versions of ApiVersions itself.
 pub(super) fn unsupported() -> ApiVersionsResponse {
@@ -31,6 +32,12 @@ pub(crate) async fn handle(cx: &RequestContext, request: ApiVersionsRequest) -> 
     match check(cx, &request) {
         ErrorCode::None => {}
         error => return ApiVersionsResponse { error_code: error.code(), ..ApiVersionsResponse::default() },
+    }
+    if !request.client_software_name.is_empty() {
+        let (name, version) = (&request.client_software_name, &request.client_software_version);
+        cx.connection
+            .keepsake
+            .keep(|| ClientSoftware { name: format!("{name:.255}"), version: format!("{version:.255}") });
     }
     let (image, on_controller) = (cx.node.image(), cx.is_controller_listener());
     // Before version 4, clients cannot handle a feature whose minimum version is 0 (KAFKA-17011).

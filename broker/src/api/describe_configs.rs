@@ -1,8 +1,8 @@
 //! DescribeConfigs (key 32, versions 1-4).
 //!
 //! KIP-226 (sources and synonyms), KIP-569 (types and documentation), KIP-1142. Covers topics, this broker, the
-//! cluster-wide broker defaults (empty name), groups and this node's loggers. goatQ has no client metrics configs, so
-//! those results are empty. Sensitive values are never returned.
+//! cluster-wide broker defaults (empty name), groups, client metrics subscriptions and this node's loggers.
+//! Sensitive values are never returned.
 
 use std::collections::BTreeMap;
 
@@ -18,11 +18,15 @@ use super::RequestContext;
 use super::common::config_resource::{BROKER_LOGGER, Resource, resolve};
 use super::common::distinct::distinct;
 use super::common::submit::WireError;
+use crate::config::client_metrics;
 use crate::config::describe::{self, Described};
-use crate::config::key::Kind;
+use crate::config::key::{Key, Kind};
+use crate::config::layers::Source;
 
 /// Config source reported for logger levels (DYNAMIC_BROKER_LOGGER_CONFIG).
 const LOGGER_SOURCE: i8 = 6;
+/// Config source of the values set on a subscription (DYNAMIC_CLIENT_METRICS_CONFIG).
+const CLIENT_METRICS_SOURCE: i8 = 7;
 
 /// Returns Kafka's code for a config type.
 fn type_id(kind: Kind) -> i8 {
@@ -115,6 +119,30 @@ fn group(cx: &RequestContext, group: &ConfigResource, options: &DescribeOptions<
     cx.node.config.with_layers(|layers| describe::group(overrides, layers, |key| options.includes(key)))
 }
 
+fn subscription(
+    cx: &RequestContext,
+    resource: &ConfigResource,
+    options: &DescribeOptions<'_>,
+) -> Vec<DescribeConfigsResourceResult> {
+    let image = cx.node.image();
+    let entry = |key: &Key| {
+        let own = image.configs.value(resource, key.name);
+        let value = own.or(key.default).map(|text| ByteString::from(describe::canonical(key, text)));
+        let source = if own.is_some() { CLIENT_METRICS_SOURCE } else { Source::Default as i8 };
+        let synonym = DescribeConfigsSynonym { name: key.name.into(), value: value.clone(), source };
+        DescribeConfigsResourceResult {
+            name: key.name.into(),
+            value,
+            config_source: source,
+            synonyms: Vec::from_iter((options.synonyms && own.is_some()).then_some(synonym)),
+            config_type: type_id(key.kind),
+            documentation: options.documentation.then(|| key.doc.into()),
+            ..Default::default()
+        }
+    };
+    client_metrics::KEYS.iter().filter(|key| options.includes(key.name)).map(entry).collect()
+}
+
 fn loggers(cx: &RequestContext, options: &DescribeOptions<'_>) -> Vec<DescribeConfigsResourceResult> {
     let logger = |(name, level): (&'static str, &'static str)| DescribeConfigsResourceResult {
         name: name.into(),
@@ -140,6 +168,9 @@ fn describe(
         Resource::Stored(resource) if resource.kind == ConfigKind::Group => group(cx, &resource, options),
         Resource::Stored(ConfigResource { kind: ConfigKind::ClientMetrics, name }) if name.is_empty() => {
             return invalid("Client metrics subscription name must not be empty");
+        }
+        Resource::Stored(resource) if resource.kind == ConfigKind::ClientMetrics => {
+            return Ok(subscription(cx, &resource, options));
         }
         Resource::Stored(_) => Vec::new(),
     };

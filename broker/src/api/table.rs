@@ -163,6 +163,8 @@ apis! {
     ListTransactions => list_transactions plain;
     ConsumerGroupHeartbeat => consumer_group_heartbeat plain;
     ConsumerGroupDescribe => consumer_group_describe plain;
+    GetTelemetrySubscriptions => get_telemetry_subscriptions plain;
+    PushTelemetry => push_telemetry plain;
     ListConfigResources => list_config_resources plain;
     DescribeTopicPartitions => describe_topic_partitions plain;
     ShareGroupHeartbeat => share_group_heartbeat plain;
@@ -176,9 +178,12 @@ apis! {
     WriteShareGroupState => write_share_group_state plain;
     DeleteShareGroupState => delete_share_group_state plain;
     ReadShareGroupStateSummary => read_share_group_state_summary plain;
+    StreamsGroupHeartbeat => streams_group_heartbeat plain;
+    StreamsGroupDescribe => streams_group_describe plain;
     DescribeShareGroupOffsets => describe_share_group_offsets plain;
     AlterShareGroupOffsets => alter_share_group_offsets plain;
     DeleteShareGroupOffsets => delete_share_group_offsets plain;
+    StreamsGroupTopologyDescriptionUpdate => streams_group_topology_description_update plain;
     UnregisterController => unregister_controller plain;
 }
 

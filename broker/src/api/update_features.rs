@@ -6,6 +6,7 @@
 use goatq_controller::decide::features::{
     FeatureRefusal, FeatureUpdate, UpdateFeatures, UpdateFeaturesError, UpgradeType,
 };
+use goatq_controller::feature::STREAMS_VERSION;
 use goatq_controller::format::FORMAT_FEATURE;
 use goatq_controller::image::AclOperation;
 use goatq_protocol::ErrorCode;
@@ -34,6 +35,9 @@ fn explain(error: &UpdateFeaturesError) -> String {
             error.level
         ),
         (FORMAT_FEATURE, FeatureRefusal::Unsupported) => format!("{error} Upgrade every node first."),
+        (STREAMS_VERSION, FeatureRefusal::OutOfRange { max: 0, .. }) => {
+            format!("{STREAMS_VERSION} needs {FORMAT_FEATURE} 2. Raise that level; doing so enables streams groups.")
+        }
         _ => error.to_string(),
     }
 }

@@ -40,7 +40,7 @@ pub struct Described {
 }
 
 /// Returns a value in canonical form, as Kafka prints it after parsing.
-fn canonical(key: &Key, text: &str) -> String {
+pub(crate) fn canonical(key: &Key, text: &str) -> String {
     let text = text.trim();
     match key.kind {
         Kind::Boolean => text.to_ascii_lowercase(),

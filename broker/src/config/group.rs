@@ -1,5 +1,7 @@
 //! The typed view of one group's configuration.
 
+pub(crate) mod streams;
+
 use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::Duration;

@@ -272,10 +272,14 @@ impl Rules<'_> {
                 "must be 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 (zstd)".to_owned()
             });
         }
-        let (heartbeat, session) = ("group.share.heartbeat.interval.ms", "group.share.session.timeout.ms");
-        self.require(self.number(heartbeat) < self.number(session), heartbeat, || {
-            format!("must be less than {session}")
-        });
+        for (heartbeat, session) in [
+            ("group.share.heartbeat.interval.ms", "group.share.session.timeout.ms"),
+            ("group.streams.heartbeat.interval.ms", "group.streams.session.timeout.ms"),
+        ] {
+            self.require(self.number(heartbeat) < self.number(session), heartbeat, || {
+                format!("must be less than {session}")
+            });
+        }
     }
 }
 

@@ -42,8 +42,8 @@ const NO_REPORTERS: &str = "Metrics reporters are Java classes, which this broke
  instead.";
 const NO_SECURITY: &str = "Not implemented in this version: clients authenticate with SCRAM or PLAIN, and TLS listeners use certificates \
  from a PEM file.";
-const NO_STREAMS: &str = "Streams groups (KIP-1071) are not implemented.";
-const NO_TELEMETRY: &str = "Client telemetry (KIP-714) is not implemented.";
+const NO_WARMUP: &str = "The task assignor uses no warm-up tasks. Set streams.num.standby.replicas for fast failover.";
+const STICKY_ONLY: &str = "Streams groups always use the sticky assignor.";
 const NO_TIERING: &str = "Tiered storage is not implemented: all data stays on local disks.";
 const NO_UNSTABLE: &str = "Unstable API and feature versions cannot be enabled.";
 const OWN_BUFFERS: &str = "The log cleaner uses small fixed-size buffers.";

@@ -133,7 +133,7 @@ fn validates_individual_entries() {
         ("num.io.threads", "0", Err("Value must be at least 1")),
         ("transaction.state.log.replication.factor", "1", Ok(0)),
         ("group.share.max.size", "300", Ok(0)),
-        ("group.streams.max.size", "300", Ok(1)),
+        ("group.streams.num.warmup.replicas", "3", Ok(1)),
         // Values that request unsupported behaviour are rejected.
         ("authorizer.class.name", "", Ok(0)),
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer", Ok(0)),
@@ -412,7 +412,7 @@ fn group_overrides_respect_broker_bounds() {
         ("consumer.heartbeat.interval.ms", "15001", "less than or equal to group.consumer.max.heartbeat.interval.ms"),
         ("share.auto.offset.reset", "by_duration:PT1H", ""),
         ("share.auto.offset.reset", "by_duration:1h", "share.auto.offset.reset"),
-        ("streams.num.standby.replicas", "1", "not supported"),
+        ("streams.num.standby.replicas", "3", "group.streams.max.standby.replicas"),
         ("retention.ms", "1", "Unknown group config name: retention.ms"),
     ];
     for (name, value, expected_error) in cases {

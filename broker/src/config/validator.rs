@@ -8,9 +8,10 @@ use std::sync::Arc;
 use goatq_controller::decide::{ConfigValidator, InvalidConfig};
 use goatq_controller::image::{ConfigKind, ConfigResource};
 
+use super::group::streams::StreamsSettings;
 use super::key::{Key, Kind, Scope, Status};
 use super::layers::{Dynamic, Layers};
-use super::{GroupSettings, LiveConfig, check, table};
+use super::{GroupSettings, LiveConfig, check, client_metrics, table};
 
 /// Validates changes against one node's configuration. All nodes in a cluster use the same table.
 #[derive(Debug)]
@@ -77,7 +78,8 @@ fn check_group(values: &BTreeMap<String, String>, changed: &[&str], layers: &Lay
         }
     }
     let settings = GroupSettings::build(values, layers);
-    for (kind, timeouts) in [("consumer", settings.consumers), ("share", settings.sharers)] {
+    let streams = StreamsSettings::build(Some(values), layers).timeouts;
+    for (kind, timeouts) in [("consumer", settings.consumers), ("share", settings.sharers), ("streams", streams)] {
         if timeouts.session_timeout.as_millis() <= u128::try_from(timeouts.heartbeat_interval_ms).unwrap_or(0) {
             return reject(format!("{kind}.session.timeout.ms must be greater than {kind}.heartbeat.interval.ms"));
         }
@@ -145,8 +147,7 @@ impl ConfigValidator for TableValidator {
             ConfigKind::Topic => check_topic(values, changed),
             ConfigKind::Broker => self.check_broker(&resource.name, values, changed),
             ConfigKind::Group => self.config.with_layers(|layers| check_group(values, changed, layers)),
-            // Reject configs that would be stored but never enforced.
-            ConfigKind::ClientMetrics => reject("Client telemetry (KIP-714) is not supported."),
+            ConfigKind::ClientMetrics => client_metrics::validate(values).map_err(InvalidConfig),
             ConfigKind::ClientQuota => check_quota(values, changed),
             // Generated only by nodes, from AlterUserScramCredentials requests.
             ConfigKind::ScramUser => Ok(()),
@@ -157,7 +158,9 @@ impl ConfigValidator for TableValidator {
         let key = match resource.kind {
             ConfigKind::Topic => table::topic_key(key),
             ConfigKind::Broker => table::broker_key(key),
-            ConfigKind::Group | ConfigKind::ClientMetrics | ConfigKind::ClientQuota | ConfigKind::ScramUser => None,
+            ConfigKind::Group => table::group_key(key),
+            ConfigKind::ClientMetrics => client_metrics::key(key),
+            ConfigKind::ClientQuota | ConfigKind::ScramUser => None,
         };
         let key = key.filter(|key| key.kind == Kind::List)?;
         self.config.with_layers(|layers| match resource.kind {

@@ -1,5 +1,5 @@
 //! The group coordinator: committed offsets, the classic group protocol (KIP-62, 211, 345, 394, 429, 709, 800, 814)
-//! and, in `consumer`, the KIP-848 protocol.
+//! and the protocols in `consumer` (KIP-848), `share` (KIP-932) and `streams` (KIP-1071).
 //!
 //! API handlers call [`GroupCoordinator`], which routes each request to the group's shard: the `__consumer_offsets`
 //! partition that the group id hashes to. A shard is a pure state machine. `shard` dispatches events, `state` and
@@ -22,6 +22,7 @@ pub(crate) mod request;
 mod shard;
 pub(crate) mod share;
 pub(crate) mod state;
+pub(crate) mod streams;
 mod sync;
 #[cfg(test)]
 mod tests;
@@ -64,6 +65,7 @@ use request::{
 };
 use shard::GroupShard;
 use share::request::{ShareGroupRequest, ShareGroupResult};
+use streams::request::{StreamsRequest, StreamsResult};
 
 /// How long a new member's first JoinGroup may wait, as in Kafka.
 const NEW_MEMBER_TIMEOUT: Duration = Duration::from_mins(5);
@@ -86,6 +88,8 @@ pub(crate) struct GroupParts {
     pub(crate) node_id: i32,
     /// Group limits.
     pub(crate) groups: GroupConfig,
+    /// `group.streams.session.timeout.ms`.
+    pub(crate) streams_session_timeout: Duration,
     /// Offset storage settings.
     pub(crate) offsets: OffsetsConfig,
     /// Source of time.
@@ -113,7 +117,7 @@ pub(crate) struct GroupCoordinator {
 impl GroupCoordinator {
     /// Creates a coordinator with no shards; [`follow`](super::placement::follow) loads them.
     pub(crate) fn new(parts: GroupParts) -> Self {
-        let rules = Arc::new(rules(&parts.groups, &parts.offsets));
+        let rules = Arc::new(rules(&parts.groups, &parts.offsets, parts.streams_session_timeout));
         let (for_shards, metrics) = (rules.clone(), parts.metrics);
         let runtime = Runtime::new(RuntimeParts {
             name: "group",
@@ -264,9 +268,22 @@ impl GroupCoordinator {
         }
     }
 
+    /// Routes a streams group request to the group's shard.
+    pub(crate) async fn streams(&self, group: &ByteString, request: StreamsRequest) -> StreamsResult {
+        match self.call(&require_group_id(group)?, GroupRequest::Streams(request)).await? {
+            GroupResponse::Streams(result) => result,
+            _ => Err(GroupError::Unexpected.into()),
+        }
+    }
+
     /// Generates an id for a member that did not supply one.
     pub(crate) fn new_member_id(&self) -> ByteString {
         self.new_uuid().into()
+    }
+
+    /// Generates a client instance id (KIP-714) from the same seeded source as member ids.
+    pub(crate) fn new_client_instance_id(&self) -> Uuid {
+        Uuid::from_random(self.rng.lock().random())
     }
 
     /// Handles LeaveGroup, returning one result per member.
@@ -423,7 +440,7 @@ fn require_group_id(group: &ByteString) -> Result<ByteString, GroupError> {
     if group.is_empty() { Err(GroupError::InvalidGroupId) } else { Ok(group.clone()) }
 }
 
-fn rules(groups: &GroupConfig, offsets: &OffsetsConfig) -> GroupRules {
+fn rules(groups: &GroupConfig, offsets: &OffsetsConfig, streams_session_timeout: Duration) -> GroupRules {
     let ms = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
     let ms32 = |duration: Duration| i32::try_from(duration.as_millis()).unwrap_or(i32::MAX);
     GroupRules {
@@ -446,6 +463,7 @@ fn rules(groups: &GroupConfig, offsets: &OffsetsConfig) -> GroupRules {
         },
         max_share_members: groups.shares.max_sharers,
         share_session_timeout: groups.shares.session_timeout,
+        streams_session_timeout,
     }
 }
 

@@ -25,7 +25,7 @@ pub struct ConnectionInfo {
     pub node: OnceLock<i32>,
     /// The timer for this connection's delayed requests.
     pub timer: LazyTimer,
-    /// A guard that is dropped when the connection closes.
+    /// Values that are dropped when the connection closes.
     pub keepsake: DisconnectGuard,
     /// The pending throttle time.
     pub rest: ThrottleTime,
@@ -48,20 +48,28 @@ impl ThrottleTime {
     }
 }
 
-/// Holds a value that is dropped with the connection, so that its `Drop` can react to the disconnect.
+/// Holds one value per type until the connection closes, so that its `Drop` can react to the disconnect.
 #[derive(Default)]
-pub struct DisconnectGuard(OnceLock<Box<dyn Any + Send + Sync>>);
+pub struct DisconnectGuard(parking_lot::Mutex<Vec<Box<dyn Any + Send + Sync>>>);
 
 impl DisconnectGuard {
-    /// Stores the result of `make`, unless a value is already stored.
+    /// Stores the result of `make`, unless a value of its type is already stored.
     pub fn keep<T: Any + Send + Sync>(&self, make: impl FnOnce() -> T) {
-        self.0.get_or_init(|| Box::new(make()));
+        let mut values = self.0.lock();
+        if !values.iter().any(|value| value.is::<T>()) {
+            values.push(Box::new(make()));
+        }
+    }
+
+    /// Returns a copy of the stored value of this type.
+    pub(crate) fn get<T: Any + Clone>(&self) -> Option<T> {
+        self.0.lock().iter().find_map(|value| value.downcast_ref().cloned())
     }
 }
 
 impl fmt::Debug for DisconnectGuard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.0.get().is_some() { "DisconnectGuard(..)" } else { "DisconnectGuard" })
+        f.write_str(if self.0.lock().is_empty() { "DisconnectGuard" } else { "DisconnectGuard(..)" })
     }
 }
 

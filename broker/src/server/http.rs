@@ -3,6 +3,7 @@
 //! | path | response |
 //! |---|---|
 //! | `/metrics` | OpenMetrics text, or Prometheus's text format for `Accept: text/plain` |
+//! | `/metrics/clients` | the metrics that clients push, as Prometheus text |
 //! | `/livez` | 200 while the process responds |
 //! | `/healthz` | 200 unless a disk or the controller failed |
 //! | `/readyz` | 200 while serving, once all replicas have been in sync since startup; else 503 with the node's state |
@@ -109,6 +110,7 @@ impl HttpServer {
 fn router(state: HttpState) -> Router {
     Router::new()
         .route("/metrics", get(metrics))
+        .route("/metrics/clients", get(client_metrics))
         .route("/livez", get(|| async { "alive\n" }))
         .route("/healthz", get(healthz))
         .route("/readyz", get(readyz))
@@ -127,6 +129,15 @@ async fn metrics(State(state): State<HttpState>, headers: HeaderMap) -> Response
     drop(permit);
     match text {
         Ok(text) => ([(header::CONTENT_TYPE, content_type)], text).into_response(),
+        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")).into_response(),
+    }
+}
+
+async fn client_metrics(State(state): State<HttpState>) -> Response {
+    let _permit = state.scrape.acquire().await;
+    let (metrics, now) = (state.metrics.clone(), state.clock.monotonic());
+    match state.offload.run(move || metrics.clients.encode(now)).await {
+        Ok(text) => ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")).into_response(),
     }
 }

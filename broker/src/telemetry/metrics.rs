@@ -25,6 +25,7 @@ use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::registry::Registry;
 
+use super::clients::ClientTelemetry;
 use coordinator::GroupMetrics;
 use lag::remote::RemoteWatermarks;
 use network::NetworkMetrics;
@@ -49,6 +50,8 @@ pub struct Metrics {
     pub groups: Arc<GroupMetrics>,
     /// Share groups.
     pub shares: Arc<ShareMetrics>,
+    /// The metrics that clients push, served at `/metrics/clients`.
+    pub(crate) clients: ClientTelemetry,
     /// High watermarks of partitions that other brokers lead, for consumer lag.
     pub(crate) remote_watermarks: RemoteWatermarks,
 }
@@ -64,6 +67,7 @@ impl Metrics {
             replication: Arc::default(),
             groups: Arc::default(),
             shares: Arc::default(),
+            clients: ClientTelemetry::default(),
             remote_watermarks: RemoteWatermarks::default(),
         };
         metrics.collect_from(metrics.requests.clone());

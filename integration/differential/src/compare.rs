@@ -18,6 +18,7 @@ const KEYS: &[&str] = &[
     "partition_index",
     "resource_name",
     "resource_type",
+    "subtopology_id",
     "topic",
     "topic_name",
     "transactional_id",
@@ -84,7 +85,11 @@ impl Comparison<'_> {
                 return self.values(path, &Value::batches(kafka), &Value::batches(goatq));
             }
             (Value::Int(1..), Value::Int(1..)) if ENVIRONMENTAL.contains(&field) => true,
-            _ if field.ends_with("error_message") || matches!(field, "documentation" | "throttle_time_ms") => true,
+            _ if field.ends_with("error_message")
+                || matches!(field, "documentation" | "status_detail" | "throttle_time_ms") =>
+            {
+                true
+            }
             _ if is_id(field, kafka) && is_id(field, goatq) => self.ids.pair(kafka, goatq),
             _ => kafka == goatq,
         };

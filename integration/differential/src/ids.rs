@@ -16,7 +16,7 @@ pub(crate) struct IdMap(Vec<(Value, Value)>);
 pub(crate) fn is_id(field: &str, value: &Value) -> bool {
     match value {
         Value::Uuid(id) => !id.is_reserved(),
-        Value::Int(id) if field == "session_id" => *id != 0,
+        Value::Int(id) if matches!(field, "session_id" | "subscription_id") => *id != 0,
         Value::Int(id) => *id >= 0 && field.contains("producer_id"),
         Value::Text(id) => !id.is_empty() && matches!(field, "member_id" | "leader" | "log_dir" | "path"),
         _ => false,

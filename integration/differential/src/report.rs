@@ -96,10 +96,9 @@ impl Report {
 
     /// Lists the advertised API versions for which no response was compared.
     pub(crate) fn never_sent(&self, advertised: &BTreeMap<ApiKey, VersionRange>) -> Vec<String> {
-        let all = advertised.iter().flat_map(|(api, versions)| versions.iter().map(move |version| (api, version)));
-        all.filter(|(api, version)| !self.apis.get(api).is_some_and(|totals| totals.versions.contains(version)))
-            .map(|(api, version)| format!("{api} v{version}"))
-            .collect()
+        missing_versions(advertised, |api, version| {
+            self.apis.get(api).is_some_and(|totals| totals.versions.contains(&version))
+        })
     }
 
     pub(crate) fn print_findings(&self, command: &str) {
@@ -122,4 +121,13 @@ impl Report {
             println!("{api}: {requests} requests in {} versions{codes}", versions.len());
         }
     }
+}
+
+/// Names the advertised API versions for which `is_present` is false.
+pub(crate) fn missing_versions(
+    advertised: &BTreeMap<ApiKey, VersionRange>,
+    is_present: impl Fn(&ApiKey, i16) -> bool,
+) -> Vec<String> {
+    let all = advertised.iter().flat_map(|(api, versions)| versions.iter().map(move |version| (api, version)));
+    all.filter(|(api, version)| !is_present(api, *version)).map(|(api, version)| format!("{api} v{version}")).collect()
 }

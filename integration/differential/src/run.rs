@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use crate::connection::Server;
 use crate::intended::{self, Intended};
 use crate::launch::Launcher;
-use crate::report::Report;
+use crate::report::{Report, missing_versions};
 use crate::scenarios::{self, Scenario};
 use crate::sequence::{Diverged, Sequence};
 
@@ -143,6 +143,14 @@ impl Run {
         if options.scenario.is_empty() { self.report.lock().never_sent(&goatq.advertised) } else { Vec::new() }
     }
 
+    /// Lists the API versions that Kafka advertises and goatQ does not. No intended difference excuses them.
+    fn not_served(&self) -> Vec<String> {
+        let [kafka, goatq] = &self.servers;
+        missing_versions(&kafka.advertised, |api, version| {
+            goatq.advertised.get(api).is_some_and(|served| served.contains(version))
+        })
+    }
+
     fn execute(&self, (name, scenario): Scenario, seed: u64) {
         let (sequence, start) = (self.sequence(name, seed), Instant::now());
         let outcome = catch_unwind(AssertUnwindSafe(|| scenario(&sequence))).unwrap_or_else(|_| Err(anyhow!("panic")));
@@ -165,12 +173,16 @@ impl Run {
         if !never_sent.is_empty() {
             println!("\n== advertised by goatQ but never sent: {}", never_sent.join(", "));
         }
+        let not_served = self.not_served();
+        if !not_served.is_empty() {
+            println!("\n== advertised by Kafka but not by goatQ: {}", not_served.join(", "));
+        }
         let unmatched: Vec<_> =
             self.intended.iter().map(|row| row.line).filter(|line| !report.matched_rows.contains(line)).collect();
         if options.scenario.is_empty() && !unmatched.is_empty() {
             println!("\nnote: the differences on lines {unmatched:?} of docs/kafka-differences.md did not occur");
         }
-        let passed = report.findings() == 0 && never_sent.is_empty();
+        let passed = report.findings() == 0 && never_sent.is_empty() && not_served.is_empty();
         println!(
             "\n{}: {} requests in {:.0?}; {} unlisted differences or failures, {} intended differences",
             if passed { "PASSED" } else { "FAILED" },

@@ -90,7 +90,9 @@ pub struct History {
     /// The last commit acknowledged by each node.
     pub committed_by: BTreeMap<i32, i64>,
     /// The highest acknowledged member commit of each load partition.
-    pub member_commits: BTreeMap<i32, i64>,
+    pub member_commits: BTreeMap<(&'static str, i32), i64>,
+    /// The streams group member that had each active task, by member epoch and partition.
+    pub task_owners: BTreeMap<(i32, i32), String>,
     /// Commits that got no response. They may still take effect, even after later commits.
     pub in_doubt_commits: BTreeSet<i64>,
     /// The time of each partition's last acknowledgement.

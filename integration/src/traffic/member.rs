@@ -1,5 +1,6 @@
 //! A group member that joins, heartbeats, commits consecutive offsets, leaves or vanishes, and rejoins. Each new
-//! incarnation picks the classic or KIP-848 protocol at random, so the group migrates too.
+//! incarnation picks the classic or KIP-848 protocol at random, so the group migrates too. The members of a second
+//! group use the streams protocol.
 //!
 //! Each commit is one higher than the previous committed offset. An acknowledged commit must therefore exceed every
 //! commit acknowledged before it was sent: if two members hold the same partition, the one from the older generation
@@ -7,6 +8,7 @@
 
 mod classic;
 mod consumer;
+mod streams;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -23,9 +25,24 @@ const GROUP: &str = "members";
 /// Retries for the final offsets to become visible.
 const FINAL_RETRIES: u32 = 50;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Protocol {
+    Classic,
+    Consumer,
+    Streams,
+}
+
 pub(super) async fn run(shared: Rc<Shared>, task: Task) {
+    run_member(shared, task, GROUP).await;
+}
+
+pub(super) async fn run_streams(shared: Rc<Shared>, task: Task) {
+    run_member(shared, task, streams::GROUP).await;
+}
+
+async fn run_member(shared: Rc<Shared>, task: Task, group: &'static str) {
     let mut client = Client::once_ready(&shared, task.rng).await;
-    let mut member = Member::new(task.number);
+    let mut member = Member::new(task.number, group);
     loop {
         let last = shared.draining();
         if member.enter(&shared, &mut client).await {
@@ -33,12 +50,14 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
             if still_member && last {
                 break;
             }
+        } else if last && member.is_unsupported {
+            break;
         }
         random_sleep(&mut client.rng, 100).await;
     }
     member.leave(&mut client).await;
     for partition in 0..PARTITIONS {
-        check(&shared, &mut client, partition).await;
+        check(&shared, &mut client, group, partition).await;
     }
 }
 
@@ -46,8 +65,12 @@ struct Member {
     number: u32,
     /// How often it has joined as a new member.
     incarnations: u32,
-    /// It uses the protocol of KIP-848.
-    uses_consumer_protocol: bool,
+    group: &'static str,
+    protocol: Protocol,
+    /// The cluster has no streams groups, because a fault made it form at format level 1.
+    is_unsupported: bool,
+    /// The partitions of its standby tasks.
+    standbys: Vec<i32>,
     /// Empty before it joins.
     id: ByteString,
     /// The coordinator.
@@ -61,12 +84,15 @@ struct Member {
 }
 
 impl Member {
-    fn new(number: u32) -> Self {
+    fn new(number: u32, group: &'static str) -> Self {
         let (id, positions) = (ByteString::new(), BTreeMap::new());
         Self {
             number,
             incarnations: 0,
-            uses_consumer_protocol: false,
+            group,
+            protocol: Protocol::Classic,
+            is_unsupported: false,
+            standbys: Vec::new(),
             id,
             node: 0,
             generation: -1,
@@ -78,15 +104,19 @@ impl Member {
     /// Joins the group and fetches the committed offsets of its assignment. Returns whether that succeeded.
     async fn enter(&mut self, shared: &Shared, client: &mut Client) -> bool {
         self.positions.clear();
-        self.node = coordinator(client, GROUP).await;
+        self.node = coordinator(client, self.group).await;
         if self.id.is_empty() {
             self.incarnations += 1;
-            self.uses_consumer_protocol = client.rng.random_bool(0.5);
+            self.protocol = match self.group {
+                streams::GROUP => Protocol::Streams,
+                _ if client.rng.random_bool(0.5) => Protocol::Consumer,
+                _ => Protocol::Classic,
+            };
         }
-        let assigned = if self.uses_consumer_protocol {
-            self.first_heartbeat(client).await
-        } else {
-            self.join_and_sync(shared, client).await
+        let assigned = match self.protocol {
+            Protocol::Classic => self.join_and_sync(shared, client).await,
+            Protocol::Consumer => self.first_heartbeat(client).await,
+            Protocol::Streams => self.join_streams(shared, client).await,
         };
         let Some(assigned) = assigned else { return false };
         if !self.fetch_positions(client, assigned).await {
@@ -100,10 +130,17 @@ impl Member {
         true
     }
 
+    /// Revokes the partitions that are no longer assigned and takes the new ones. Returns whether that succeeded.
+    async fn adopt(&mut self, client: &mut Client, assigned: Vec<i32>) -> bool {
+        self.positions.retain(|partition, _| assigned.contains(partition));
+        let new = assigned.into_iter().filter(|partition| !self.positions.contains_key(partition)).collect();
+        self.fetch_positions(client, new).await
+    }
+
     /// Fetches the committed offsets of newly assigned partitions. Returns whether that succeeded.
     async fn fetch_positions(&mut self, client: &mut Client, partitions: Vec<i32>) -> bool {
         for partition in partitions {
-            let Some(offset) = committed(client, self.node, GROUP, partition).await else { return false };
+            let Some(offset) = committed(client, self.node, self.group, partition).await else { return false };
             self.positions.insert(partition, offset.max(0));
         }
         true
@@ -124,7 +161,7 @@ impl Member {
             if last {
                 return true;
             }
-            if shared.draining() || !self.heartbeat(client).await {
+            if shared.draining() || !self.heartbeat(shared, client).await {
                 return false;
             }
             match client.rng.random_range(0..40) {
@@ -142,9 +179,11 @@ impl Member {
     }
 
     async fn commit_next(&mut self, shared: &Shared, client: &mut Client, partition: i32) -> bool {
-        let committer = Committer { group: GROUP, member: self.id.clone(), generation: self.generation };
+        let committer = Committer { group: self.group, member: self.id.clone(), generation: self.generation };
         let offset = self.positions.get(&partition).map_or(0, |position| position + 1);
-        let acked = |shared: &Shared| shared.history.borrow().member_commits.get(&partition).copied().unwrap_or(-1);
+        let acked = |shared: &Shared| {
+            shared.history.borrow().member_commits.get(&(self.group, partition)).copied().unwrap_or(-1)
+        };
         let before = acked(shared);
         let code = commit(client, self.node, &committer, (partition, offset)).await;
         let mut history = shared.history.borrow_mut();
@@ -157,7 +196,7 @@ impl Member {
                         format!("stale member was not fenced: commit {partition}:{offset} was accepted after {before}");
                     history.violation(shared.now(), message);
                 }
-                let highest = history.member_commits.entry(partition).or_insert(-1);
+                let highest = history.member_commits.entry((self.group, partition)).or_insert(-1);
                 *highest = (*highest).max(offset);
                 self.positions.insert(partition, offset);
                 true
@@ -172,32 +211,32 @@ impl Member {
         }
     }
 
-    async fn heartbeat(&mut self, client: &mut Client) -> bool {
-        if self.uses_consumer_protocol {
-            self.next_heartbeat(client).await
-        } else {
-            self.classic_heartbeat(client).await
+    async fn heartbeat(&mut self, shared: &Shared, client: &mut Client) -> bool {
+        match self.protocol {
+            Protocol::Classic => self.classic_heartbeat(client).await,
+            Protocol::Consumer => self.next_heartbeat(client).await,
+            Protocol::Streams => self.streams_heartbeat(shared, client).await,
         }
     }
 
     /// Leaves the group. If the request is lost, the session soon expires.
     async fn leave(&mut self, client: &mut Client) {
-        if self.uses_consumer_protocol {
-            self.last_heartbeat(client).await
-        } else {
-            self.leave_group(client).await
+        match self.protocol {
+            Protocol::Classic => self.leave_group(client).await,
+            Protocol::Consumer => self.last_heartbeat(client).await,
+            Protocol::Streams => self.leave_streams(client).await,
         }
         self.id = ByteString::new();
     }
 }
 
 /// Checks that the final committed offset is at least the last acknowledged one.
-async fn check(shared: &Shared, client: &mut Client, partition: i32) {
+async fn check(shared: &Shared, client: &mut Client, group: &'static str, partition: i32) {
     let mut retries = FINAL_RETRIES;
-    let acked = shared.history.borrow().member_commits.get(&partition).copied().unwrap_or(-1);
+    let acked = shared.history.borrow().member_commits.get(&(group, partition)).copied().unwrap_or(-1);
     loop {
-        let node = coordinator(client, GROUP).await;
-        match committed(client, node, GROUP, partition).await {
+        let node = coordinator(client, group).await;
+        match committed(client, node, group, partition).await {
             Some(found) if found >= acked => return,
             Some(found) if retries == 0 => {
                 let message = format!(

@@ -31,7 +31,7 @@ pub(in crate::api) fn describe_error_message(group_id: &str, error: ErrorCode) -
     match error {
         ErrorCode::GroupIdNotFound => Some(format!("Group {group_id} not found.").into()),
         ErrorCode::TopicAuthorizationFailed => {
-            Some("Describing a group requires the Describe permission on indexes its assigned topics.".into())
+            Some("Describing a group requires the Describe permission on all its assigned topics.".into())
         }
         _ => None,
     }

@@ -1,6 +1,6 @@
 //! Group config keys, and the broker keys that set their defaults and bounds.
 
-use super::{NO_STREAMS, OWN_ASSIGNMENT};
+use super::{NO_WARMUP, OWN_ASSIGNMENT};
 use crate::config::key::Valid::{Any, AtLeast, OneOf, ShareStart};
 use crate::config::key::keys;
 
@@ -29,11 +29,24 @@ keys! { pub(super) KEYS:
         "Whether members of the share group may renew acquisition locks.";
     "share.session.timeout.ms" Int Some("45000"), Medium Cluster AtLeast(1), Honoured
         "A member that sends no heartbeat for this long is removed from the share group.";
-    "streams.assignment.interval.ms" Int Some("1000"), Medium Cluster AtLeast(0), Refused NO_STREAMS;
-    "streams.heartbeat.interval.ms" Int Some("5000"), Medium Cluster AtLeast(1), Refused NO_STREAMS;
-    "streams.initial.rebalance.delay.ms" Int Some("3000"), Medium Cluster AtLeast(0), Refused NO_STREAMS;
-    "streams.num.standby.replicas" Int Some("0"), Medium Cluster AtLeast(0), Refused NO_STREAMS;
-    "streams.session.timeout.ms" Int Some("45000"), Medium Cluster AtLeast(1), Refused NO_STREAMS;
+    "streams.acceptable.recovery.lag" Long Some("10000"), Medium Cluster AtLeast(0), Inert NO_WARMUP;
+    "streams.assignment.interval.ms" Int Some("1000"), Medium Cluster AtLeast(0), Honoured
+        "Minimum time between two task assignments of a streams group.";
+    "streams.assignor.name" Text Some("sticky"), Medium Cluster OneOf(&["sticky"]), Honoured
+        "The task assignor of the streams group.";
+    "streams.heartbeat.interval.ms" Int Some("5000"), Medium Cluster AtLeast(1), Honoured
+        "Heartbeat interval for streams group members.";
+    "streams.initial.rebalance.delay.ms" Int Some("3000"), Medium Cluster AtLeast(0), Honoured
+        "Time that a streams group waits for more members before its first assignment.";
+    "streams.num.standby.replicas" Int Some("0"), Medium Cluster AtLeast(0), Honoured
+        "Number of standby tasks for each stateful task.";
+    "streams.num.warmup.replicas" Int Some("2"), Medium Cluster AtLeast(0), Inert NO_WARMUP;
+    "streams.rack.aware.assignment.tags" List Some(""), Low Cluster Any, Honoured
+        "Client tags whose values should differ between the copies of a task.";
+    "streams.session.timeout.ms" Int Some("45000"), Medium Cluster AtLeast(1), Honoured
+        "Time without a heartbeat after which a member is removed from its streams group.";
+    "streams.task.offset.interval.ms" Int Some("60000"), Medium Cluster AtLeast(1), Honoured
+        "Interval at which streams group members report their changelog offsets.";
 }
 
 /// The broker keys that set a group key's default and bounds.
@@ -42,9 +55,9 @@ pub(crate) struct Bounds {
     pub(crate) group: &'static str,
     /// The broker key for the default.
     pub(crate) default: &'static str,
-    /// The broker key for the minimum.
+    /// The broker key for the minimum; empty if there is none.
     pub(crate) min: &'static str,
-    /// The broker key for the maximum.
+    /// The broker key for the maximum; empty if there is none.
     pub(crate) max: &'static str,
 }
 
@@ -90,5 +103,47 @@ pub(super) const BOUNDS: &[Bounds] = &[
         default: "group.share.session.timeout.ms",
         min: "group.share.min.session.timeout.ms",
         max: "group.share.max.session.timeout.ms",
+    },
+    Bounds {
+        group: "streams.assignment.interval.ms",
+        default: "group.streams.assignment.interval.ms",
+        min: "group.streams.min.assignment.interval.ms",
+        max: "group.streams.max.assignment.interval.ms",
+    },
+    Bounds {
+        group: "streams.heartbeat.interval.ms",
+        default: "group.streams.heartbeat.interval.ms",
+        min: "group.streams.min.heartbeat.interval.ms",
+        max: "group.streams.max.heartbeat.interval.ms",
+    },
+    Bounds {
+        group: "streams.initial.rebalance.delay.ms",
+        default: "group.streams.initial.rebalance.delay.ms",
+        min: "",
+        max: "",
+    },
+    Bounds {
+        group: "streams.num.standby.replicas",
+        default: "group.streams.num.standby.replicas",
+        min: "",
+        max: "group.streams.max.standby.replicas",
+    },
+    Bounds {
+        group: "streams.rack.aware.assignment.tags",
+        default: "group.streams.rack.aware.assignment.tags",
+        min: "",
+        max: "",
+    },
+    Bounds {
+        group: "streams.session.timeout.ms",
+        default: "group.streams.session.timeout.ms",
+        min: "group.streams.min.session.timeout.ms",
+        max: "group.streams.max.session.timeout.ms",
+    },
+    Bounds {
+        group: "streams.task.offset.interval.ms",
+        default: "group.streams.task.offset.interval.ms",
+        min: "group.streams.min.task.offset.interval.ms",
+        max: "",
     },
 ];

@@ -1,8 +1,8 @@
 //! The newer group protocols: consumer (KIP-848), share (KIP-932), streams (KIP-1071).
 
 use super::{
-    NO_DLQ, NO_JAVA, NO_STREAMS, ONE_ASSIGNOR, OWN_ASSIGNMENT, OWN_PURGATORY, OWN_RUNTIME, OWN_SHARE_INIT, OWN_STATES,
-    OWN_SUBSCRIPTIONS,
+    NO_DLQ, NO_JAVA, NO_WARMUP, ONE_ASSIGNOR, OWN_ASSIGNMENT, OWN_PURGATORY, OWN_RUNTIME, OWN_SHARE_INIT, OWN_STATES,
+    OWN_SUBSCRIPTIONS, STICKY_ONLY,
 };
 use crate::config::key::Valid::{Any, AtLeast, Between, ListOf, OneOfIgnoringCase};
 use crate::config::key::keys;
@@ -80,28 +80,45 @@ keys! { pub(super) KEYS:
         "How long a share group member holds a record's acquisition lock before the record can be redelivered.";
     "group.share.session.timeout.ms" Int Some("45000"), Medium ReadOnly AtLeast(1), Honoured
         "Default session timeout for share groups. A member that sends no heartbeat for this long is removed.";
-    "group.streams.acceptable.recovery.lag" Long Some("10000"), Medium ReadOnly AtLeast(0), Inert NO_STREAMS;
-    "group.streams.assignment.interval.ms" Int Some("1000"), Medium ReadOnly AtLeast(0), Inert NO_STREAMS;
-    "group.streams.assignor.offload.enable" Boolean Some("true"), Medium ReadOnly Any, Inert NO_STREAMS;
-    "group.streams.assignors" List Some("sticky"), Medium ReadOnly Any, Inert NO_STREAMS;
-    "group.streams.heartbeat.interval.ms" Int Some("5000"), Medium ReadOnly AtLeast(1), Inert NO_STREAMS;
-    "group.streams.initial.rebalance.delay.ms" Int Some("3000"), Medium ReadOnly AtLeast(0), Inert NO_STREAMS;
-    "group.streams.max.assignment.interval.ms" Int Some("15000"), Medium ReadOnly AtLeast(0), Inert NO_STREAMS;
-    "group.streams.max.heartbeat.interval.ms" Int Some("15000"), Medium ReadOnly AtLeast(1), Inert NO_STREAMS;
-    "group.streams.max.session.timeout.ms" Int Some("60000"), Medium ReadOnly AtLeast(1), Inert NO_STREAMS;
-    "group.streams.max.size" Int Some("2147483647"), Medium ReadOnly AtLeast(1), Inert NO_STREAMS;
-    "group.streams.max.standby.replicas" Int Some("2"), Medium ReadOnly AtLeast(0), Inert NO_STREAMS;
-    "group.streams.max.warmup.replicas" Int Some("20"), Medium ReadOnly AtLeast(0), Inert NO_STREAMS;
-    "group.streams.min.assignment.interval.ms" Int Some("0"), Medium ReadOnly AtLeast(0), Inert NO_STREAMS;
-    "group.streams.min.heartbeat.interval.ms" Int Some("5000"), Medium ReadOnly AtLeast(1), Inert NO_STREAMS;
-    "group.streams.min.session.timeout.ms" Int Some("45000"), Medium ReadOnly AtLeast(1), Inert NO_STREAMS;
-    "group.streams.min.task.offset.interval.ms" Int Some("15000"), Medium ReadOnly AtLeast(1), Inert NO_STREAMS;
-    "group.streams.num.standby.replicas" Int Some("0"), Medium ReadOnly AtLeast(0), Inert NO_STREAMS;
-    "group.streams.num.warmup.replicas" Int Some("2"), Medium ReadOnly AtLeast(0), Inert NO_STREAMS;
-    "group.streams.rack.aware.assignment.tags" List Some(""), Low ReadOnly Any, Inert NO_STREAMS;
-    "group.streams.session.timeout.ms" Int Some("45000"), Medium ReadOnly AtLeast(1), Inert NO_STREAMS;
-    "group.streams.task.offset.interval.ms" Int Some("60000"), Medium ReadOnly AtLeast(1), Inert NO_STREAMS;
-    "group.streams.topology.description.plugin.class" Class None, Medium ReadOnly Any, Refused NO_JAVA;
+    "group.streams.acceptable.recovery.lag" Long Some("10000"), Medium ReadOnly AtLeast(0), Inert NO_WARMUP;
+    "group.streams.assignment.interval.ms" Int Some("1000"), Medium ReadOnly AtLeast(0), Honoured
+        "Default minimum time between two task assignments of a streams group.";
+    "group.streams.assignor.offload.enable" Boolean Some("true"), Medium ReadOnly Any, Inert OWN_RUNTIME;
+    "group.streams.assignors" List Some("sticky"), Medium ReadOnly Any, Inert STICKY_ONLY;
+    "group.streams.heartbeat.interval.ms" Int Some("5000"), Medium ReadOnly AtLeast(1), Honoured
+        "Default heartbeat interval for streams group members.";
+    "group.streams.initial.rebalance.delay.ms" Int Some("3000"), Medium ReadOnly AtLeast(0), Honoured
+        "Default time that a streams group waits for more members before its first assignment.";
+    "group.streams.max.assignment.interval.ms" Int Some("15000"), Medium ReadOnly AtLeast(0), Honoured
+        "Maximum value of the group config streams.assignment.interval.ms.";
+    "group.streams.max.heartbeat.interval.ms" Int Some("15000"), Medium ReadOnly AtLeast(1), Honoured
+        "Maximum value of the group config streams.heartbeat.interval.ms.";
+    "group.streams.max.session.timeout.ms" Int Some("60000"), Medium ReadOnly AtLeast(1), Honoured
+        "Maximum value of the group config streams.session.timeout.ms.";
+    "group.streams.max.size" Int Some("2147483647"), Medium ReadOnly AtLeast(1), Honoured
+        "Maximum number of members in a streams group.";
+    "group.streams.max.standby.replicas" Int Some("2"), Medium ReadOnly AtLeast(0), Honoured
+        "Maximum value of the group config streams.num.standby.replicas.";
+    "group.streams.max.warmup.replicas" Int Some("20"), Medium ReadOnly AtLeast(0), Inert NO_WARMUP;
+    "group.streams.min.assignment.interval.ms" Int Some("0"), Medium ReadOnly AtLeast(0), Honoured
+        "Minimum value of the group config streams.assignment.interval.ms.";
+    "group.streams.min.heartbeat.interval.ms" Int Some("5000"), Medium ReadOnly AtLeast(1), Honoured
+        "Minimum value of the group config streams.heartbeat.interval.ms.";
+    "group.streams.min.session.timeout.ms" Int Some("45000"), Medium ReadOnly AtLeast(1), Honoured
+        "Minimum value of the group config streams.session.timeout.ms.";
+    "group.streams.min.task.offset.interval.ms" Int Some("15000"), Medium ReadOnly AtLeast(1), Honoured
+        "Minimum value of the group config streams.task.offset.interval.ms.";
+    "group.streams.num.standby.replicas" Int Some("0"), Medium ReadOnly AtLeast(0), Honoured
+        "Default number of standby tasks for each stateful task.";
+    "group.streams.num.warmup.replicas" Int Some("2"), Medium ReadOnly AtLeast(0), Inert NO_WARMUP;
+    "group.streams.rack.aware.assignment.tags" List Some(""), Low ReadOnly Any, Honoured
+        "Default client tags whose values should differ between the copies of a task.";
+    "group.streams.session.timeout.ms" Int Some("45000"), Medium ReadOnly AtLeast(1), Honoured
+        "Default time without a heartbeat after which a member is removed from its streams group.";
+    "group.streams.task.offset.interval.ms" Int Some("60000"), Medium ReadOnly AtLeast(1), Honoured
+        "Default interval at which streams group members report their changelog offsets.";
+    "group.streams.topology.description.plugin.class" Class None, Medium ReadOnly Any, Inert
+        "The group coordinator keeps topology descriptions itself.";
     "share.coordinator.append.linger.ms" Int Some("-1"), Medium ReadOnly AtLeast(-1), Inert OWN_RUNTIME;
     "share.coordinator.cached.buffer.max.bytes" Int Some("1048588"), Medium Cluster AtLeast(524288), Inert OWN_RUNTIME;
     "share.coordinator.cold.partition.snapshot.interval.ms" Int Some("300000"), Low ReadOnly AtLeast(1), Inert OWN_STATES;

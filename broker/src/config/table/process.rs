@@ -1,6 +1,6 @@
 //! Metrics, telemetry and process-wide settings.
 
-use super::{NO_REPORTERS, NO_TELEMETRY, NO_UNSTABLE, OWN_METRICS, OWN_THREADS};
+use super::{NO_REPORTERS, NO_UNSTABLE, OWN_METRICS, OWN_THREADS};
 use crate::config::key::Valid::{Any, AtLeast};
 use crate::config::key::keys;
 
@@ -16,7 +16,8 @@ keys! { pub(super) KEYS:
     "metrics.recording.level" Text Some("INFO"), Low ReadOnly Any, Inert OWN_METRICS;
     "metrics.sample.window.ms" Long Some("30000"), Low ReadOnly AtLeast(1), Inert OWN_METRICS;
     "server.max.startup.time.ms" Long Some("9223372036854775807"), Medium ReadOnly AtLeast(0), Inert OWN_THREADS;
-    "telemetry.max.bytes" Int Some("1048576"), Low ReadOnly AtLeast(1), Inert NO_TELEMETRY;
+    "telemetry.max.bytes" Int Some("1048576"), Low ReadOnly AtLeast(1), Honoured
+        "Maximum size of the metrics in one client push (KIP-714), compressed and decompressed.";
     "unstable.api.versions.enable" Boolean Some("false"), High ReadOnly Any, Inert NO_UNSTABLE;
     "unstable.feature.versions.enable" Boolean Some("false"), High ReadOnly Any, Inert NO_UNSTABLE;
 }

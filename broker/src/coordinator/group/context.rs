@@ -44,6 +44,8 @@ pub(crate) struct GroupRules {
     pub(crate) max_share_members: usize,
     /// `group.share.session.timeout.ms`: applies to a member until its first heartbeat after the group is loaded.
     pub(crate) share_session_timeout: Duration,
+    /// `group.streams.session.timeout.ms`, which applies likewise.
+    pub(crate) streams_session_timeout: Duration,
 }
 
 /// Identifies a timer.
@@ -57,9 +59,9 @@ pub(crate) enum GroupTimer {
     Sync(ByteString),
     /// Retries writing an empty group's record.
     Store(ByteString),
-    /// Session timeout of a consumer or share group member.
+    /// Session timeout of a consumer, share or streams group member.
     Member(ByteString, ByteString),
-    /// Rebalance timeout of a consumer group member.
+    /// Rebalance timeout of a consumer or streams group member.
     Rebalance(ByteString, ByteString),
     /// Periodic scan for expired offsets and groups.
     Expiry,

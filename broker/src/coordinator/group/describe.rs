@@ -12,6 +12,7 @@ use crate::telemetry::metrics::lag::GroupSnapshot;
 const CLASSIC: &str = "classic";
 const CONSUMER: &str = "consumer";
 const SHARE: &str = "share";
+const STREAMS: &str = "streams";
 
 impl Group {
     fn describe(&self) -> DescribedGroup {
@@ -27,8 +28,8 @@ impl Group {
 }
 
 impl GroupShard {
-    pub(super) fn describe(&self, id: &str) -> Result<DescribedGroup, GroupError> {
-        let missing = match self.consumers.contains_key(id) || self.shares.contains_key(id) {
+    pub(super) fn describe(&self, id: &ByteString) -> Result<DescribedGroup, GroupError> {
+        let missing = match self.has_group(id) {
             true => GroupError::NotClassic,
             false => GroupError::GroupNotFound,
         };
@@ -57,9 +58,15 @@ impl GroupShard {
             state: group.state(),
             kind: SHARE,
         });
+        let streams = self.streams.iter().map(|(id, group)| ListedGroup {
+            group: id.clone(),
+            protocol_type: STREAMS.into(),
+            state: group.state(),
+            kind: STREAMS,
+        });
         let matches_filter =
             |group: &ListedGroup| passes(&filter.types, group.kind) && passes(&filter.states, group.state);
-        classic.chain(consumers).chain(shares).filter(matches_filter).collect()
+        classic.chain(consumers).chain(shares).chain(streams).filter(matches_filter).collect()
     }
 
     /// Returns snapshots of up to `max` groups, for metrics.
@@ -67,6 +74,7 @@ impl GroupShard {
         let classic = self.groups.values().map(|group| (&group.id, group.state.name(), group.member_count()));
         let consumers = self.consumers.iter().map(|(id, group)| (id, group.state().name(), group.member_count()));
         let shares = self.shares.iter().map(|(id, group)| (id, group.state(), group.member_count()));
+        let streams = self.streams.iter().map(|(id, group)| (id, group.state(), group.member_count()));
         let snapshot = |(id, state, members): (&ByteString, &'static str, usize)| {
             let topics = self.offsets.for_group(id).into_iter().flatten();
             let offsets = topics.flat_map(|(topic, partitions)| {
@@ -74,6 +82,6 @@ impl GroupShard {
             });
             GroupSnapshot { group: id.to_string(), state, members, offsets: offsets.collect() }
         };
-        classic.chain(consumers).chain(shares).take(max).map(snapshot).collect()
+        classic.chain(consumers).chain(shares).chain(streams).take(max).map(snapshot).collect()
     }
 }

@@ -16,6 +16,7 @@ use super::request::GroupResponse;
 use super::shard::GroupShard;
 use super::share::ShareGroup;
 use super::state::{Group, GroupState};
+use super::streams::StreamsGroup;
 use crate::coordinator::runtime::machine::CallId;
 
 /// Groups examined per pass, which bounds how long the shard lock is held.
@@ -66,13 +67,16 @@ impl GroupShard {
         let start = self.expiry_cursor.take().map_or(Bound::Unbounded, Bound::Excluded);
         let remaining = (start, Bound::Unbounded);
         let classic = self.groups.range(remaining.clone()).map(|(id, _)| id).take(GROUPS_PER_PASS);
+        let streams = self.streams.range(remaining.clone()).map(|(id, _)| id).take(GROUPS_PER_PASS);
         let consumers = self.consumers.range(remaining).map(|(id, _)| id).take(GROUPS_PER_PASS);
-        let mut ids: Vec<ByteString> = classic.chain(consumers).cloned().collect();
+        let mut ids: Vec<ByteString> = classic.chain(consumers).chain(streams).cloned().collect();
         ids.sort_unstable();
         ids.truncate(GROUPS_PER_PASS);
         for id in &ids {
             if let Some(group) = self.groups.get(id) {
                 self.expire_group(cx, group);
+            } else if let Some(group) = self.streams.get(id) {
+                self.expire_streams(cx, id, group);
             } else {
                 self.expire_consumers(cx, id);
             }
@@ -110,6 +114,13 @@ impl GroupShard {
         }
     }
 
+    fn expire_streams(&self, cx: &mut EventContext<'_>, id: &ByteString, group: &StreamsGroup) {
+        let kept = self.expire_offsets(cx, id, &ExpiryBasis::SinceCommit, |topic| group.is_subscribed(topic));
+        if !kept && group.is_empty() {
+            cx.write_streams_changes(id, group.tombstones());
+        }
+    }
+
     /// Deletes expired offsets that are not in use. Returns whether any offsets remain.
     fn expire_offsets(
         &self,
@@ -143,10 +154,11 @@ impl GroupShard {
                 cx.counts.deletions = cx.counts.deletions.saturating_add(1);
                 cx.write(GroupRecord::offset_tombstone(&own(id), &topic, partition));
             }
-            match (self.consumers.get(id), self.shares.get(id)) {
-                (Some(group), _) => cx.write_consumer_changes(&own(id), group.tombstones()),
-                (None, Some(group)) => cx.write_share_changes(&own(id), group.tombstones()),
-                (None, None) => cx.write(GroupRecord::group_tombstone(&own(id))),
+            match (self.consumers.get(id), self.shares.get(id), self.streams.get(id)) {
+                (Some(group), ..) => cx.write_consumer_changes(&own(id), group.tombstones()),
+                (_, Some(group), _) => cx.write_share_changes(&own(id), group.tombstones()),
+                (.., Some(group)) => cx.write_streams_changes(&own(id), group.tombstones()),
+                (None, None, None) => cx.write(GroupRecord::group_tombstone(&own(id))),
             }
         }
         cx.effects.divisible = true;
@@ -157,8 +169,11 @@ impl GroupShard {
     fn deletion_error(&self, id: &ByteString) -> Option<GroupError> {
         let consumers = self.consumers.get(id).map(ConsumerGroup::is_empty);
         let shares = self.shares.get(id).map(ShareGroup::is_empty);
+        let streams = self.streams.get(id).map(StreamsGroup::is_empty);
         let classic = self.groups.get(id).map(|group| group.state == GroupState::Empty);
-        let Some(is_empty) = consumers.or(shares).or(classic) else { return Some(GroupError::GroupNotFound) };
+        let Some(is_empty) = consumers.or(shares).or(streams).or(classic) else {
+            return Some(GroupError::GroupNotFound);
+        };
         (!is_empty).then_some(GroupError::NonEmptyGroup)
     }
 

@@ -205,6 +205,9 @@ impl GroupShard {
         if let Some(group) = self.consumers.get(&request.group) {
             return group.check_commit(request, &self.metadata);
         }
+        if let Some(group) = self.streams.get(&request.group) {
+            return group.check_commit(request);
+        }
         if self.shares.contains_key(&request.group) {
             return Err(GroupError::GroupNotFound);
         }
@@ -262,6 +265,7 @@ impl GroupShard {
     /// Returns a group's offsets. An unknown group has none, which is not an error.
     pub(super) fn fetch(&self, request: &FetchRequest) -> Result<Vec<FetchedTopic>, GroupError> {
         self.consumers.get(&request.group).map_or(Ok(()), |group| group.check_fetch(request))?;
+        self.streams.get(&request.group).map_or(Ok(()), |group| group.check_fetch(request))?;
         let Some(topics) = &request.topics else { return Ok(self.fetch_all(request)) };
         let fetch = |(topic, topic_id, partitions): &(ByteString, Uuid, Vec<i32>)| {
             let offsets = partitions.iter().map(|partition| {
@@ -328,6 +332,9 @@ impl GroupShard {
     fn offsets_in_use(&self, id: &ByteString) -> Result<IsUsed<'_>, GroupError> {
         if let Some(group) = self.consumers.get(id) {
             return Ok(Box::new(group.subscribes()));
+        }
+        if let Some(group) = self.streams.get(id) {
+            return Ok(Box::new(|topic| group.is_subscribed(topic)));
         }
         let group = self.groups.get(id).ok_or(GroupError::GroupNotFound)?;
         group.check_offset_delete()?;

@@ -1,6 +1,5 @@
 //! `__consumer_offsets` records in Kafka's formats: group metadata (key version 2) and committed offsets (key versions
-//! 0 and 1). Consumer and share group records are in `consumer/records` and `share/records`. Streams group records are
-//! skipped.
+//! 0 and 1). Each of the other group types has its own `records` module.
 
 use std::sync::Arc;
 
@@ -15,8 +14,8 @@ use goatq_protocol::wire::{DecodeError, EncodeError, Versioned};
 
 use super::consumer::Change;
 use super::member::{Member, own, own_bytes};
-use super::share;
 use super::state::Group;
+use super::{share, streams};
 use crate::coordinator::runtime::machine::{EncodedRecord, RecordError};
 
 /// Key version written for offsets.
@@ -26,8 +25,10 @@ const OFFSET_VALUE: i16 = 4;
 const EXPIRING_OFFSET_VALUE: i16 = 1;
 /// Key version of group metadata.
 const GROUP_KEY: i16 = 2;
-/// First key version used by share groups and later protocols.
+/// First key version of share groups.
 const FIRST_SHARE_KEY: i16 = 10;
+/// First key version of streams groups.
+const FIRST_STREAMS_KEY: i16 = 17;
 /// Value version of group metadata.
 const GROUP_VALUE: i16 = 3;
 
@@ -78,6 +79,7 @@ pub(crate) enum GroupRecord {
     Offset { group: ByteString, topic: ByteString, partition: i32, value: Option<StoredOffset> },
     Consumer { group: ByteString, change: Change },
     Share { group: ByteString, change: share::Change },
+    Streams { group: ByteString, change: streams::Change },
 }
 
 impl GroupRecord {
@@ -125,6 +127,7 @@ impl GroupRecord {
                 Ok(EncodedRecord { key, value })
             }
             Self::Consumer { group, change } => change.encode(group),
+            Self::Streams { group, change } => change.encode(group),
             Self::Share { group, change } => change.encode(group),
         }
     }
@@ -144,7 +147,8 @@ impl GroupRecord {
                 let value = value.map(read_group).transpose()?.map(Arc::new);
                 Ok(Some(Self::Group { group: own(&key.group), value }))
             }
-            FIRST_SHARE_KEY.. => share::Change::decode(version, body, value),
+            FIRST_STREAMS_KEY.. => streams::Change::decode(version, body, value),
+            FIRST_SHARE_KEY..FIRST_STREAMS_KEY => share::Change::decode(version, body, value),
             _ => Change::decode(version, body, value),
         }
     }

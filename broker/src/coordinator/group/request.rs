@@ -11,6 +11,7 @@ use super::consumer::{ClassicMetadata, ConsumerState, CurrentAssignment, Partiti
 use super::error::GroupError;
 use super::share::request::{ShareGroupRequest, ShareGroupResult};
 use super::state::GroupState;
+use super::streams::request::{StreamsRequest, StreamsResult};
 use crate::config::group::MemberTimes;
 use crate::partition::TxnWriter;
 
@@ -333,6 +334,7 @@ pub(crate) enum GroupRequest {
     ConsumerLeave(ConsumerLeave),
     DescribeConsumers(ByteString),
     Share(ShareGroupRequest),
+    Streams(StreamsRequest),
     Leave {
         group: ByteString,
         members: Vec<LeavingMember>,
@@ -362,6 +364,7 @@ pub(crate) enum GroupResponse {
     ConsumerHeartbeat(Result<HeartbeatResult, GroupError>),
     DescribeConsumers(Result<DescribedConsumers, GroupError>),
     Share(ShareGroupResult),
+    Streams(StreamsResult),
     /// One outcome per member of the request.
     Leave(Result<Vec<Option<GroupError>>, GroupError>),
     Commit(Result<TopicOutcomes, GroupError>),

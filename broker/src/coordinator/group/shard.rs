@@ -15,16 +15,18 @@ use super::records::{GroupRecord, StoredGroup};
 use super::request::{GroupRequest, GroupResponse, HeartbeatRequest, JoinRequest, LeavingMember, SyncRequest};
 use super::share::{self, ShareGroup};
 use super::state::Group;
+use super::streams::{StreamsGroup, VolatileState};
 use super::uncommitted::UncommittedOffsets;
 use crate::coordinator::runtime::log::WriteError;
 use crate::coordinator::runtime::machine::{CallId, Effects, EncodedRecord, Now, Position, RecordError, StateMachine};
 use crate::telemetry::metrics::coordinator::GroupMetrics;
 
-/// The state determined solely by the log: classic groups, consumer groups, share groups and offsets.
+/// The state determined solely by the log: the groups of each type, and offsets.
 pub(super) type Durable = (
     BTreeMap<ByteString, Option<Arc<StoredGroup>>>,
     BTreeMap<ByteString, ConsumerGroup>,
     BTreeMap<ByteString, ShareGroup>,
+    BTreeMap<ByteString, StreamsGroup>,
     OffsetStore,
 );
 
@@ -33,10 +35,12 @@ pub(super) type Durable = (
 pub(crate) struct GroupShard {
     pub(super) rules: Arc<GroupRules>,
     metrics: Arc<GroupMetrics>,
-    /// Classic groups. A group id appears in only one of this map, [`Self::consumers`] and [`Self::shares`].
+    /// Classic groups. A group id appears in the map of only one group type.
     pub(super) groups: BTreeMap<ByteString, Group>,
     pub(super) consumers: BTreeMap<ByteString, ConsumerGroup>,
     pub(super) shares: BTreeMap<ByteString, ShareGroup>,
+    pub(super) streams: BTreeMap<ByteString, StreamsGroup>,
+    pub(super) streams_volatile: BTreeMap<ByteString, VolatileState>,
     pub(super) offsets: OffsetStore,
     pub(super) uncommitted: UncommittedOffsets,
     /// The newest metadata image attached to any request so far.
@@ -54,6 +58,8 @@ impl GroupShard {
             groups: BTreeMap::new(),
             consumers: BTreeMap::new(),
             shares: BTreeMap::new(),
+            streams: BTreeMap::new(),
+            streams_volatile: BTreeMap::new(),
             offsets: OffsetStore::default(),
             uncommitted: UncommittedOffsets::default(),
             metadata: Arc::default(),
@@ -63,7 +69,7 @@ impl GroupShard {
 
     /// Returns whether the shard has reached its limit on groups of all types.
     pub(super) fn is_full(&self) -> bool {
-        self.groups.len() + self.consumers.len() + self.shares.len() >= self.rules.max_groups
+        self.groups.len() + self.consumers.len() + self.shares.len() + self.streams.len() >= self.rules.max_groups
     }
 
     /// Runs an event handler and collects its effects.
@@ -105,12 +111,16 @@ impl GroupShard {
             run_event.reject_join(call, GroupError::GroupFull, &ByteString::new());
             return;
         }
-        if self.shares.contains_key(&request.group) {
+        let streams = self.streams.get(&request.group);
+        if self.shares.contains_key(&request.group) || streams.is_some_and(|streams| !streams.is_empty()) {
             run_event.reject_join(call, GroupError::InconsistentProtocol, &ByteString::new());
             return;
         }
         if let Some(consumers) = self.consumers.get(&request.group) {
             run_event.write_consumer_changes(&request.group, consumers.tombstones());
+        }
+        if let Some(streams) = streams {
+            run_event.write_streams_changes(&request.group, streams.tombstones());
         }
         let mut group = Group::new(&request.group, Some(run_event.now.wall_ms));
         group.join(run_event, call, request);
@@ -181,7 +191,7 @@ impl GroupShard {
         let groups = self.groups.iter().map(|(id, group)| (id.clone(), group.stored.clone())).collect();
         let consumers = self.consumers.iter().map(|(id, group)| (id.clone(), group.durable())).collect();
         let shares = self.shares.iter().map(|(id, group)| (id.clone(), group.durable())).collect();
-        (groups, consumers, shares, self.offsets.clone())
+        (groups, consumers, shares, self.streams.clone(), self.offsets.clone())
     }
 
     fn replay_consumer(&mut self, id: ByteString, change: Change) {
@@ -211,7 +221,10 @@ impl GroupShard {
     }
 
     pub(super) fn has_group(&self, id: &ByteString) -> bool {
-        self.groups.contains_key(id) || self.consumers.contains_key(id) || self.shares.contains_key(id)
+        self.groups.contains_key(id)
+            || self.consumers.contains_key(id)
+            || self.shares.contains_key(id)
+            || self.streams.contains_key(id)
     }
 }
 
@@ -233,6 +246,7 @@ impl StateMachine for GroupShard {
                 run_event.reply(call, GroupResponse::DescribeConsumers(shard.describe_consumers(&group)));
             }
             GroupRequest::Share(request) => shard.on_share_request(run_event, call, request),
+            GroupRequest::Streams(request) => shard.on_streams_request(run_event, call, request),
             GroupRequest::Leave { group, members } => shard.leave(run_event, call, &group, &members),
             GroupRequest::Commit(request) => shard.commit(run_event, call, &request),
             GroupRequest::Fetch(request) => {
@@ -265,9 +279,11 @@ impl StateMachine for GroupShard {
             GroupTimer::Member(group, member) => {
                 shard.on_consumer_session_timeout(run_event, &group, &member);
                 shard.on_share_session_timeout(run_event, &group, &member);
+                shard.on_streams_session_timeout(run_event, &group, &member);
             }
             GroupTimer::Rebalance(group, member) => {
                 shard.on_consumer_rebalance_timeout(run_event, &group, &member);
+                shard.on_streams_rebalance_timeout(run_event, &group, &member);
             }
             GroupTimer::Store(group) => {
                 if let Some(group) = shard.groups.get_mut(&group).filter(|group| group.needs_store) {
@@ -323,6 +339,7 @@ impl StateMachine for GroupShard {
             }
             shard.consumers.iter().for_each(|(id, group)| group.start_member_timers(run_event, id));
             shard.shares.iter().for_each(|(id, group)| group.start_member_timers(run_event, id));
+            shard.streams.iter().for_each(|(id, group)| group.start_member_timers(run_event, id));
             run_event.set_timer(GroupTimer::Expiry, run_event.rules.expiry_interval);
         })
     }
@@ -348,6 +365,7 @@ impl StateMachine for GroupShard {
             }
             GroupRecord::Consumer { group, change } => self.replay_consumer(group, change),
             GroupRecord::Share { group, change } => self.replay_share(group, change),
+            GroupRecord::Streams { group, change } => self.replay_streams(group, change),
         }
     }
 

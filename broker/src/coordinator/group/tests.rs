@@ -26,9 +26,10 @@ use crate::coordinator::runtime::testing::TestShard;
 use crate::telemetry::metrics::coordinator::GroupMetrics;
 
 /// The session timeout and heartbeat interval of all test groups.
-const TIMEOUTS: MemberTimes = MemberTimes { session_timeout: Duration::from_secs(45), heartbeat_interval_ms: 5_000 };
+pub(super) const TIMEOUTS: MemberTimes =
+    MemberTimes { session_timeout: Duration::from_secs(45), heartbeat_interval_ms: 5_000 };
 
-fn rules() -> GroupRules {
+pub(super) fn rules() -> GroupRules {
     GroupRules {
         min_session_timeout_ms: 6_000,
         max_session_timeout_ms: 1_800_000,
@@ -42,6 +43,7 @@ fn rules() -> GroupRules {
         expiry_interval: Duration::from_mins(10),
         max_share_members: 3,
         share_session_timeout: TIMEOUTS.session_timeout,
+        streams_session_timeout: TIMEOUTS.session_timeout,
         consumers: ConsumerRules {
             session_timeout: TIMEOUTS.session_timeout,
             max_members: 4,
@@ -53,7 +55,7 @@ fn rules() -> GroupRules {
 }
 
 /// Builds metadata from (topic name, partition count) pairs. Topic `t` has id 1, `u` has id 2, and so on.
-fn metadata(topics: &[(String, i32)], changed_index: i64) -> Arc<MetadataImage> {
+pub(super) fn metadata(topics: &[(String, i32)], changed_index: i64) -> Arc<MetadataImage> {
     let mut image = MetadataImage { changed_index, ..MetadataImage::default() };
     for (name, partitions) in topics {
         let topic_id = topic_id(name);
@@ -80,13 +82,13 @@ fn topic_id(name: &str) -> Uuid {
     Uuid::from_u128(u128::from(name.as_bytes()[0] - b's'))
 }
 
-fn shard(rules: GroupRules) -> TestShard<GroupShard> {
+pub(super) fn shard(rules: GroupRules) -> TestShard<GroupShard> {
     let (rules, metrics) = (Arc::new(rules), Arc::new(GroupMetrics::default()));
     TestShard::new(move || GroupShard::new(rules.clone(), metrics.clone()))
 }
 
 /// Checks two invariants: durable state equals a replay of the log, and an idle group matches its stored record.
-fn check_replay(shard: &TestShard<GroupShard>) {
+pub(super) fn check_replay(shard: &TestShard<GroupShard>) {
     let live = shard.machine();
     assert_eq!(live.durable(), shard.replayed().durable(), "live state differs from a replay of the log");
     for group in live.groups.values() {

@@ -12,6 +12,7 @@ use super::start::StartupContext;
 use crate::cluster::inter_broker::InterBrokerClient;
 use crate::cluster::lost::LostBrokers;
 use crate::cluster::metadata::applied::AppliedMetadata;
+use crate::config::group::streams::StreamsSettings;
 use crate::coordinator::group::{GroupCoordinator, GroupParts};
 use crate::coordinator::placement;
 use crate::coordinator::producer_ids::ProducerIds;
@@ -44,9 +45,11 @@ pub(super) fn start(
 ) -> Coordinators {
     let config = starting.config.current();
     let node_id = config.identity.node_id;
+    let streams = starting.config.with_layers(|layers| StreamsSettings::build(None, layers));
     let groups = Arc::new(GroupCoordinator::new(GroupParts {
         node_id,
         groups: config.groups.clone(),
+        streams_session_timeout: streams.timeouts.session_timeout,
         offsets: config.offsets.clone(),
         clock: starting.clock.clone(),
         metrics: starting.metrics.groups.clone(),

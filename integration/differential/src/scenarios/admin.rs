@@ -4,6 +4,7 @@ mod cluster;
 mod configs;
 mod metadata;
 mod replicas;
+mod telemetry;
 mod topics;
 
 use anyhow::Result;
@@ -17,6 +18,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     ("admin/configs", configs::run),
     ("admin/metadata", metadata::run),
     ("admin/replicas", replicas::run),
+    ("admin/telemetry", telemetry::run),
     ("admin/topics", topics::run),
 ];
 

@@ -1,4 +1,4 @@
-//! Classic, consumer and share groups, offsets and share state.
+//! Classic, consumer, share and streams groups, offsets and share state.
 
 mod classic;
 mod consumer;
@@ -7,6 +7,7 @@ mod offsets;
 mod share;
 mod share_fetch;
 mod share_state;
+mod streams;
 
 use super::Scenario;
 
@@ -20,4 +21,6 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     ("groups/share-offsets", share::offsets),
     ("groups/share-redelivery", share_fetch::redelivery),
     ("groups/share-state", share_state::reads_and_writes),
+    ("groups/streams-members", streams::heartbeats),
+    ("groups/streams-topics", streams::topologies),
 ];

@@ -36,9 +36,7 @@ impl Member {
         let request = ConsumerGroupHeartbeatRequest { topic_partitions: Some(owned), ..self.request(self.generation) };
         let Some(update) = self.send_heartbeat(client, &request).await else { return false };
         let Some(assigned) = update else { return true };
-        self.positions.retain(|partition, _| assigned.contains(partition));
-        let new = assigned.into_iter().filter(|partition| !self.positions.contains_key(partition)).collect();
-        self.fetch_positions(client, new).await
+        self.adopt(client, assigned).await
     }
 
     pub(super) async fn last_heartbeat(&self, client: &mut Client) {

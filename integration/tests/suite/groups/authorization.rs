@@ -4,9 +4,14 @@ use goatq_integration::cluster::send_request;
 use goatq_integration::node::{Node, free_port};
 use goatq_protocol::message::create_acls::AclCreation;
 use goatq_protocol::message::describe_share_group_offsets::{ShareOffsetsGroup, ShareOffsetsTopic};
+use goatq_protocol::message::streams_group_heartbeat::{Subtopology, TopicInfo, Topology};
+use goatq_protocol::message::streams_group_topology_description_update::{
+    TopologyDescriptionNode, TopologyDescriptionSubtopology,
+};
 use goatq_protocol::message::{
     ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, CreateAclsRequest, DescribeShareGroupOffsetsRequest,
     SaslAuthenticateRequest, SaslHandshakeRequest, ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
+    StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, StreamsGroupTopologyDescriptionUpdateRequest,
 };
 use goatq_protocol::{ErrorCode, Uuid};
 
@@ -102,4 +107,47 @@ fn share_groups_hide_unauthorized_topics() {
     let groups =
         ada.request(1, &ShareGroupDescribeRequest { group_ids: vec![GROUP.into()], ..Default::default() }).groups;
     assert_eq!((groups[0].error_code, groups[0].members.len()), (denied, 0));
+}
+
+#[test]
+fn streams_groups_act_with_the_permissions_of_the_client() {
+    let (node, mut ada) = start();
+    create_queue(&node, "input");
+    let subtopology = Subtopology {
+        source_topics: vec!["input".into()],
+        state_changelog_topics: vec![TopicInfo { name: "store".into(), ..Default::default() }],
+        ..Default::default()
+    };
+    let join = StreamsGroupHeartbeatRequest {
+        group_id: "app".into(),
+        member_id: "ada".into(),
+        rebalance_timeout_ms: 60_000,
+        topology: Some(Topology { epoch: 0, subtopologies: vec![subtopology] }),
+        active_tasks: Some(Vec::new()),
+        standby_tasks: Some(Vec::new()),
+        warmup_tasks: Some(Vec::new()),
+        ..Default::default()
+    };
+    let denied = ErrorCode::TopicAuthorizationFailed.code();
+    allow_read(&node, TOPIC_RESOURCE, "input");
+    assert_eq!(ada.request(1, &join).error_code, denied);
+    allow_read(&node, TOPIC_RESOURCE, "store");
+    let joined = ada.request(1, &join);
+    assert!(format!("{:?}", joined.status).contains("store (needs the Create permission)"), "{joined:?}");
+    assert!(joined.topology_description_required);
+
+    let (group_id, member_id) = (join.group_id, join.member_id);
+    let mut update = StreamsGroupTopologyDescriptionUpdateRequest { group_id, member_id, ..Default::default() };
+    let nodes = vec![TopologyDescriptionNode { sink_topic: Some("output".into()), ..Default::default() }];
+    update.topology_description.subtopologies.push(TopologyDescriptionSubtopology { nodes, ..Default::default() });
+    assert_eq!(ada.request(0, &update).error_code, 0);
+    let mut describe = |include_topology_description| {
+        let group_ids = vec!["app".into()];
+        let request = StreamsGroupDescribeRequest { group_ids, include_topology_description, ..Default::default() };
+        let group = ada.request(1, &request).groups.remove(0);
+        (group.error_code, group.topology_description)
+    };
+    assert_eq!([describe(false), describe(true)], [(0, None), (denied, None)]);
+    allow_read(&node, TOPIC_RESOURCE, "output");
+    assert_eq!(describe(true), (0, Some(update.topology_description)));
 }

@@ -114,7 +114,7 @@ impl GroupShard {
             self.admit_member(group, request)?;
             return Ok(None);
         }
-        if request.epoch != 0 || self.shares.contains_key(&request.group) {
+        if request.epoch != 0 || self.shares.contains_key(&request.group) || self.streams.contains_key(&request.group) {
             return Err(GroupError::GroupNotFound);
         }
         let upgraded = self.upgraded(&request.group)?;

@@ -160,6 +160,7 @@ pub(super) fn format_response(reply: Result<GroupResponse, CallError>) -> String
             let groups = groups.iter().map(|entry| format!("{}({},{})", entry.group, entry.protocol_type, entry.state));
             groups.collect::<Vec<_>>().join(" ")
         }
+        GroupResponse::Streams(reply) => format!("{reply:?}"),
         GroupResponse::Share(reply) => sharing::format_response(reply),
         GroupResponse::TopicsDeleted => "done".to_owned(),
     }
@@ -242,6 +243,7 @@ fn record(record: &GroupRecord) -> String {
             )
         }
         GroupRecord::Consumer { group, change } => format!("record: group {group} {}", self::change(change)),
+        GroupRecord::Streams { group, change } => format!("record: group {group} {change:?}"),
         GroupRecord::Share { group, change } => format!("record: group {group} {}", sharing::change(change)),
         GroupRecord::Offset { group, topic, partition, value: None } => {
             format!("record: offset {group} {topic}/{partition} ends")

@@ -54,6 +54,11 @@ const GROUP_SETTINGS: Settings = &[
     ("share.delivery.count.limit", &["1", "2", "10", "11"]),
     ("share.isolation.level", &["read_committed", "read_uncommitted", "READ_COMMITTED"]),
     ("share.record.lock.duration.ms", &["14999", "15000", "60000", "60001"]),
+    ("streams.assignment.interval.ms", &["0", "15000", "15001"]),
+    ("streams.heartbeat.interval.ms", &["4999", "5000", "15000", "15001"]),
+    ("streams.initial.rebalance.delay.ms", &["-1", "0", "100000"]),
+    ("streams.num.standby.replicas", &["-1", "0", "2", "3"]),
+    ("streams.session.timeout.ms", &["44999", "45000", "60000", "60001"]),
 ];
 const BROKER_SETTINGS: Settings = &[
     ("compression.type", &["lz4", "none"]),
@@ -64,7 +69,11 @@ const BROKER_SETTINGS: Settings = &[
     ("node.id", &["2"]),
 ];
 const LOGGER_SETTINGS: Settings = &[("root", &["INFO", "FATAL", "info"])];
-const METRICS_SETTINGS: Settings = &[("interval.ms", &["99", "100"])];
+const METRICS_SETTINGS: Settings = &[
+    ("interval.ms", &["99", "100", "3600000", "3600001"]),
+    ("match", &["client_id=a.*", "client_id", "client_id=(", "host=a"]),
+    ("metrics", &["*", "a.,b."]),
+];
 
 pub(super) fn run(s: &Sequence) -> Result<()> {
     let name = s.create_topic("a", 1, &[])?.name;

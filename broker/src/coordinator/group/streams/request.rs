@@ -1,0 +1,117 @@
+//! Streams group requests, responses and their dispatch.
+
+use std::sync::Arc;
+
+use bytestring::ByteString;
+use goatq_controller::image::MetadataImage;
+use goatq_protocol::message::streams_group_describe::DescribedGroup;
+use goatq_protocol::message::streams_group_heartbeat::{Status, TopicInfo};
+use goatq_protocol::message::{
+    StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, StreamsGroupTopologyDescriptionUpdateRequest,
+};
+
+use crate::config::group::streams::StreamsSettings;
+use crate::coordinator::group::context::EventContext;
+use crate::coordinator::group::error::GroupError;
+use crate::coordinator::group::request::GroupResponse;
+use crate::coordinator::group::shard::GroupShard;
+use crate::coordinator::runtime::machine::CallId;
+
+/// A heartbeat that has passed the stateless checks.
+#[derive(Debug, Clone)]
+pub(crate) struct StreamsHeartbeat {
+    pub(crate) request: StreamsGroupHeartbeatRequest,
+    pub(crate) version: i16,
+    pub(crate) client_id: ByteString,
+    pub(crate) client_host: ByteString,
+    pub(crate) settings: StreamsSettings,
+    pub(crate) image: Arc<MetadataImage>,
+}
+
+/// A request about one streams group.
+#[derive(Debug, Clone)]
+pub(crate) enum StreamsRequest {
+    Heartbeat(Box<StreamsHeartbeat>),
+    Describe { group: ByteString, with_description: bool, image: Arc<MetadataImage> },
+    UpdateDescription(StreamsGroupTopologyDescriptionUpdateRequest),
+}
+
+/// The response to the [`StreamsRequest`] variant of the same name.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum StreamsResponse {
+    /// The caller creates `missing_topics` with the member's permissions.
+    Heartbeat {
+        response: Box<StreamsGroupHeartbeatResponse>,
+        missing_topics: Vec<TopicInfo>,
+    },
+    Describe(Box<DescribedGroup>),
+    UpdateDescription,
+}
+
+/// Why a streams group request failed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum StreamsError {
+    #[error(transparent)]
+    Group(#[from] GroupError),
+    #[error("Group {0:.255} is not a streams group. Stop its members or choose another application.id.")]
+    OtherGroupType(ByteString),
+    #[error("{0}")]
+    InvalidRequest(String),
+    #[error("{0}")]
+    InvalidTopology(String),
+}
+
+pub(crate) type StreamsResult = Result<StreamsResponse, StreamsError>;
+
+/// The conditions that a heartbeat response reports.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StatusCode {
+    StaleTopology = 0,
+    MissingSourceTopics = 1,
+    IncorrectlyPartitionedTopics = 2,
+    MissingInternalTopics = 3,
+    ShutdownApplication = 4,
+    AssignmentDelayed = 5,
+    MissingClientTags = 6,
+}
+
+impl StatusCode {
+    pub(super) fn with_detail(self, detail: impl Into<ByteString>) -> Status {
+        Status { status_code: self as i8, status_detail: detail.into() }
+    }
+}
+
+/// Lists the first few items for a message, and counts the others.
+pub(crate) fn summarize(items: impl IntoIterator<Item = impl std::fmt::Display>) -> String {
+    let mut items = items.into_iter();
+    let shown: Vec<String> = items.by_ref().take(5).map(|item| format!("{item:.600}")).collect();
+    match items.count() {
+        0 => shown.join(", "),
+        others => format!("{} and {others} more", shown.join(", ")),
+    }
+}
+
+impl GroupShard {
+    pub(in crate::coordinator::group) fn on_streams_request(
+        &mut self,
+        cx: &mut EventContext<'_>,
+        call: CallId,
+        request: StreamsRequest,
+    ) {
+        let result = match request {
+            StreamsRequest::Heartbeat(heartbeat) if heartbeat.request.member_epoch < 0 => {
+                self.streams_leave(cx, &heartbeat.request)
+            }
+            StreamsRequest::Heartbeat(heartbeat) => self.streams_heartbeat(cx, &heartbeat),
+            StreamsRequest::Describe { group, with_description, image } => {
+                self.update_metadata(&image);
+                self.describe_streams(&group, with_description)
+            }
+            StreamsRequest::UpdateDescription(request) => self.update_topology_description(&request),
+        };
+        match result {
+            Ok(StreamsResponse::Heartbeat { .. }) => cx.reply_committed(call, GroupResponse::Streams(result)),
+            _ => cx.reply(call, GroupResponse::Streams(result)),
+        }
+    }
+}
