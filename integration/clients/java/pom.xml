@@ -15,6 +15,11 @@
       <artifactId>kafka-clients</artifactId>
       <version>${kafka.version}</version>
     </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>kafka-streams</artifactId>
+      <version>${kafka.version}</version>
+    </dependency>
     <!-- Connect's standalone worker with the file source and sink. -->
     <dependency>
       <groupId>org.apache.kafka</groupId>

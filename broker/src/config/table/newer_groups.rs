@@ -81,7 +81,7 @@ keys! { pub(super) KEYS:
     "group.share.session.timeout.ms" Int Some("45000"), Medium ReadOnly AtLeast(1), Honoured
         "Default session timeout for share groups. A member that sends no heartbeat for this long is removed.";
     "group.streams.acceptable.recovery.lag" Long Some("10000"), Medium ReadOnly AtLeast(0), Inert NO_WARMUP;
-    "group.streams.assignment.interval.ms" Int Some("1000"), Medium ReadOnly AtLeast(0), Honoured
+    "group.streams.assignment.interval.ms" Int Some("1000"), Medium Cluster AtLeast(0), Honoured
         "Default minimum time between two task assignments of a streams group.";
     "group.streams.assignor.offload.enable" Boolean Some("true"), Medium ReadOnly Any, Inert OWN_RUNTIME;
     "group.streams.assignors" List Some("sticky"), Medium ReadOnly Any, Inert STICKY_ONLY;

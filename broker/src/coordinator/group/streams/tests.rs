@@ -169,7 +169,7 @@ fn a_static_member_keeps_its_tasks_across_a_restart() {
     assert_eq!(app.heartbeat("b").active_tasks, None);
     app.shard.reload();
     app.send("c", with_epoch(0)).unwrap();
-    assert_eq!((&app.members["c"].1, app.heartbeat("b").active_tasks), (&tasks, None));
+    assert_eq!((app.heartbeat("b").active_tasks, &app.members["c"].1), (None, &tasks));
     assert_eq!(app.send("a", with_epoch(epoch)), Err(GroupError::FencedInstance.into()));
 }
 
