@@ -100,6 +100,7 @@ use crate::security::quotas::QuotaType;
 ///
 /// Handlers are `pub(crate) async fn handle(cx: &RequestContext, request: XRequest) -> XResponse` in `api/<name>.rs`.
 /// They run on the connection's thread and must not block it.
+#[derive(Clone)]
 pub struct RequestContext {
     /// The node handling the request.
     pub node: Arc<Node>,
@@ -127,8 +128,17 @@ impl RequestContext {
         if !self.node.quotas.are_set() {
             return 0;
         }
-        let client = (self.connection.login.principal(), self.client_id.as_deref().unwrap_or_default());
-        let throttle_time = self.node.quotas.record(flow, client, bytes(), self.node.clock.monotonic());
+        let throttle_time = self.node.quotas.record(flow, self.quota_client(), bytes(), self.node.clock.monotonic());
+        self.throttle(throttle_time.max(self.request_throttle_time()))
+    }
+
+    /// Returns the principal and client id, which select the client's quotas.
+    fn quota_client(&self) -> (&str, &str) {
+        (self.connection.login.principal(), self.client_id.as_deref().unwrap_or_default())
+    }
+
+    /// Mutes the connection after the response, and returns the time as `throttle_time_ms`.
+    fn throttle(&self, throttle_time: Duration) -> i32 {
         if !throttle_time.is_zero() {
             self.connection.rest.request(throttle_time);
         }
@@ -140,8 +150,7 @@ impl RequestContext {
         if !self.node.quotas.are_set() {
             return i32::MAX;
         }
-        let client = (self.connection.login.principal(), self.client_id.as_deref().unwrap_or_default());
-        let bytes = self.node.quotas.allowance(QuotaType::Consumed, client, self.node.clock.monotonic());
+        let bytes = self.node.quotas.allowance(QuotaType::Consumed, self.quota_client(), self.node.clock.monotonic());
         i32::try_from(bytes).unwrap_or(i32::MAX)
     }
 
@@ -207,7 +216,7 @@ impl Dispatcher {
         let (node, connection) = (Arc::clone(&self.node), Arc::clone(connection));
         let mut cx = RequestContext { node, connection, api_version, correlation_id, client_id, size };
         if api.versions.contains(api_version) {
-            return Ok((api.handle)(cx, body));
+            return Ok(common::request_quota::start(api, cx, body));
         }
         if api_key == ApiKey::ApiVersions {
             // The client cannot know the supported versions yet, so respond with version 0 (KIP-511).

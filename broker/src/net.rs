@@ -1,15 +1,18 @@
 //! Listeners, connections and framing. This layer is independent of the APIs: a [`Service`] handles the frames.
 
 mod assignments;
+pub(crate) mod certificates;
 pub(crate) mod client;
 pub mod close;
 pub mod connection;
 pub mod deadlines;
 pub(crate) mod dialer;
 pub mod frames;
+pub(crate) mod handshakes;
 pub mod info;
 pub mod limits;
 pub mod outbox;
+pub(crate) mod policy;
 pub mod server;
 pub mod service;
 pub mod timer;

@@ -19,6 +19,7 @@ use crate::coordinator::txn::TxnCoordinator;
 use crate::coordinator::txn::markers::Markers;
 use crate::fetch::FetchState;
 use crate::net::Transport;
+use crate::net::certificates::Certificates;
 use crate::partition::PartitionRegistry;
 use crate::partition::directories::Directories;
 use crate::replication::throttle::Throttles;
@@ -26,6 +27,7 @@ use crate::runtime::clock::Clock;
 use crate::runtime::purgatory::Purgatory;
 use crate::runtime::threads::offload::DecompressionSlots;
 use crate::runtime::threads::offload::Offload;
+use crate::security::audit::AuditLog;
 use crate::security::authorizer::Authorizer;
 use crate::security::quotas::ClientQuotas;
 use crate::security::users::Users;
@@ -62,6 +64,8 @@ pub struct Node {
     /// Bounds the large batches that are decompressed at a time.
     pub(crate) decompression_lock: Arc<DecompressionSlots>,
     pub(crate) transport: Transport,
+    pub(crate) audit: Arc<AuditLog>,
+    pub(crate) certificates: Arc<Certificates>,
     /// Leaders suspected to be down, regardless of the metadata.
     pub(crate) lost_brokers: LostBrokers,
     /// Replication throttles.

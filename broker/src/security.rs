@@ -3,6 +3,7 @@
 //! A listener's security protocol selects which of them apply. [`login`] holds a connection's authentication state,
 //! `users` checks credentials, and `scram` implements the exchange that verifies a password without transmitting it.
 
+pub(crate) mod audit;
 pub(crate) mod authorizer;
 mod config;
 pub mod login;

@@ -1,4 +1,6 @@
-//! AlterClientQuotas (key 49, versions 0-1): sets user and client-id quotas (KIP-546).
+//! AlterClientQuotas (key 49, versions 0-1): sets user, client-id and IP quotas (KIP-546, KIP-612).
+//!
+//! An `ip` entity must be an address. Kafka also accepts a host name.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +16,7 @@ use goatq_protocol::message::describe_client_quotas::QuotaEntity;
 use super::RequestContext;
 use super::common::config_resource::outcome;
 use super::common::submit::{WireError, refusal, submit};
-use crate::security::quotas::entity::{Entity, EntityName};
+use crate::security::quotas::entity::{Entity, EntityName, parse_ip};
 
 /// Largest fraction that Kafka ignores in a quota that must be a whole number.
 const ROUNDING_ERROR: f64 = 1e-6;
@@ -71,7 +73,9 @@ fn changes(entry: &QuotaChanges) -> Vec<ConfigChange> {
         key: op.key.clone(),
         operation: if op.remove { ConfigOperation::Delete } else { ConfigOperation::Set },
         value: Some(
-            if op.value.fract().abs() <= ROUNDING_ERROR { op.value.trunc() } else { op.value }.to_string().into(),
+            if op.value >= 1.0 && op.value.fract() <= ROUNDING_ERROR { op.value.trunc() } else { op.value }
+                .to_string()
+                .into(),
         ),
     };
     entry.ops.iter().map(change).collect()
@@ -82,15 +86,22 @@ fn entity(parts: &[QuotaEntity]) -> Result<Entity, WireError> {
     let mut entity = Entity::default();
     for QuotaEntity { entity_type, entity_name } in parts {
         let part = entity.part(entity_type);
-        let part =
-            part.ok_or_else(|| invalid(format!("Unsupported entity type {entity_type:.100}: use user or client-id.")))?;
+        let part = part.ok_or_else(|| {
+            invalid(format!("Unsupported entity type {entity_type:.100}: use user, client-id or ip."))
+        })?;
         if part.is_some() || entity_name.as_ref().is_some_and(|name| name.is_empty()) {
             return Err(invalid(format!("Quota entity type {entity_type} is duplicated or has an empty name.")));
         }
         *part = Some(entity_name.clone().map_or(EntityName::Default, EntityName::Named));
     }
     if entity == Entity::default() {
-        return Err(invalid("The quota entity is empty; specify a user, a client-id or both.".to_owned()));
+        return Err(invalid("The quota entity is empty; specify a user, a client-id or an ip.".to_owned()));
     }
-    Ok(entity)
+    match &entity.ip {
+        Some(_) if parts.len() > 1 => Err(invalid("An ip cannot be combined with a user or client-id.".to_owned())),
+        Some(EntityName::Named(name)) if parse_ip(name).is_none() => {
+            Err(invalid(format!("{name:.100} is not an IP address.")))
+        }
+        _ => Ok(entity),
+    }
 }

@@ -2,7 +2,7 @@
 //!
 //! KIP-133. Clients since 2.3 use IncrementalAlterConfigs instead. Broker loggers cannot be changed with this API.
 
-use goatq_controller::decide::configs::{AlterConfigs, ConfigOperation};
+use goatq_controller::decide::configs::{AlterConfigs, ConfigChange, ConfigOperation};
 use goatq_controller::image::{AclOperation, ConfigResource};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::alter_configs::{
@@ -13,6 +13,7 @@ use super::RequestContext;
 use super::common::config_resource::{BROKER_LOGGER, Resource, check_form, outcome, resolve};
 use super::common::distinct::duplicates;
 use super::common::submit::{WireError, submit};
+use super::common::tls_update;
 
 fn resource_response(resource: &AlterConfigsResource, error: Option<WireError>) -> AlterConfigsResourceResponse {
     AlterConfigsResourceResponse {
@@ -33,16 +34,31 @@ fn authorized_resource(cx: &RequestContext, resource: &AlterConfigsResource) -> 
     Err((ErrorCode::InvalidRequest, "Broker loggers can only be changed with IncrementalAlterConfigs".into()))
 }
 
+fn as_changes(resource: &AlterConfigsResource) -> Vec<ConfigChange> {
+    let configs = resource.configs.iter().cloned();
+    configs
+        .map(|config| ConfigChange { key: config.name, operation: ConfigOperation::Set, value: config.value })
+        .collect()
+}
+
 pub(crate) async fn handle(cx: &RequestContext, request: AlterConfigsRequest) -> AlterConfigsResponse {
     let (mut responses, mut changes, mut submitted) = (Vec::new(), Vec::new(), Vec::new());
     let identity = |resource: &AlterConfigsResource| (resource.resource_type, resource.resource_name.clone());
     let repeated = duplicates(request.resources.iter().map(identity));
+    let mut affects_tls = false;
     for resource in request.resources {
         let configs = resource.configs.iter().map(|config| (&config.name, config.value.is_none()));
         match check_form(repeated.contains(&identity(&resource)), configs)
             .and_then(|()| authorized_resource(cx, &resource))
         {
             Ok(target) => {
+                match tls_update::check(cx, &target, &as_changes(&resource), true).await {
+                    Ok(is_tls) => affects_tls |= is_tls,
+                    Err(error) => {
+                        responses.push(resource_response(&resource, Some(error)));
+                        continue;
+                    }
+                }
                 let configs = resource.configs.iter().map(|config| (config.name.clone(), config.value.clone()));
                 changes.push((target.clone(), configs.collect()));
                 submitted.push((target, resource));
@@ -53,6 +69,9 @@ pub(crate) async fn handle(cx: &RequestContext, request: AlterConfigsRequest) ->
     if !changes.is_empty() {
         let command = AlterConfigs { resources: changes, validate_only: request.validate_only };
         let result = submit(cx, command, 0).await;
+        if affects_tls {
+            cx.node.certificates.reload(cx.node.offload).await;
+        }
         for (target, resource) in &submitted {
             let error = outcome(&result, target);
             if error.is_none() && !request.validate_only {

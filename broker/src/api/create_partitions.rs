@@ -14,6 +14,7 @@ use goatq_protocol::message::create_partitions::{
 
 use super::RequestContext;
 use super::common::distinct::duplicates;
+use super::common::mutation_quota::MutationQuota;
 use super::common::submit::{refusal, submit};
 
 fn error_code(error: &CreatePartitionsError) -> ErrorCode {
@@ -36,7 +37,13 @@ pub(crate) async fn handle(cx: &RequestContext, request: CreatePartitionsRequest
     let may_alter = |topic: &CreatePartitionsTopic| cx.check_topic(AclOperation::Alter, &topic.name).is_ok();
     let repeated = duplicates(request.topics.iter().map(|topic| topic.name.clone()));
     let unique = request.topics.into_iter().filter(|topic| !repeated.contains(&topic.name));
-    let (allowed, denied): (Vec<_>, Vec<_>) = unique.partition(may_alter);
+    let (mut allowed, denied): (Vec<_>, Vec<_>) = unique.partition(may_alter);
+    let (mut quota, mut throttled) = (MutationQuota::new(cx, cx.api_version >= 3), Vec::new());
+    allowed.retain(|topic| {
+        let existing = cx.node.image().topics.by_name(&topic.name).map_or(usize::MAX, |known| known.partitions.len());
+        let charged = quota.charge(&topic.name, usize::try_from(topic.count).unwrap_or(0).saturating_sub(existing));
+        charged.map_err(|error| throttled.push(result(topic.name.clone(), Some(error)))).is_ok()
+    });
     let names: Vec<_> = allowed.iter().map(|topic| topic.name.clone()).collect();
     let counts: BTreeMap<_, _> = allowed.iter().map(|topic| (topic.name.clone(), topic.count)).collect();
     let topics = allowed.into_iter().map(|topic| MorePartitions {
@@ -62,5 +69,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: CreatePartitionsRequest
     results.extend(repeated.into_iter().map(|name| result(name, Some(code(CreatePartitionsError::Duplicate)))));
     let refused = Some(refusal(ErrorCode::TopicAuthorizationFailed));
     results.extend(denied.into_iter().map(|topic| result(topic.name, refused.clone())));
-    CreatePartitionsResponse { throttle_time_ms: 0, results }
+    results.extend(throttled);
+    let throttle_time_ms = quota.finish(results.iter().map(|topic| (&topic.name, topic.error_code)));
+    CreatePartitionsResponse { throttle_time_ms, results }
 }

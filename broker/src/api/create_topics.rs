@@ -5,7 +5,7 @@
 
 use bytestring::ByteString;
 use goatq_controller::decide::topics::{CreateTopicError, CreateTopics, CreatedTopic, ManualAssignment, NewTopic};
-use goatq_controller::image::AclOperation;
+use goatq_controller::image::{AclOperation, ResourceType};
 use goatq_controller::topic_name::METADATA_TOPIC;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::create_topics::{
@@ -14,6 +14,7 @@ use goatq_protocol::message::create_topics::{
 
 use super::RequestContext;
 use super::common::distinct::duplicates;
+use super::common::mutation_quota::MutationQuota;
 use super::common::submit::{refusal, submit};
 use super::common::topic_error::create_error_code;
 use crate::cluster::auto_create::default_replication_factor;
@@ -40,13 +41,23 @@ fn new_topic(topic: CreatableTopic, default_factor: i16) -> NewTopic {
     }
 }
 
+/// Returns the number of partitions that creating this topic would add.
+fn new_partitions(cx: &RequestContext, topic: &CreatableTopic) -> usize {
+    let count = match topic.num_partitions {
+        _ if cx.node.image().topics.by_name(&topic.name).is_some() => 0,
+        -1 if topic.assignments.is_empty() => cx.node.config.current().topics.num_partitions,
+        count => count,
+    };
+    usize::try_from(count).unwrap_or(topic.assignments.len())
+}
+
 fn failed(name: ByteString, code: ErrorCode, message: ByteString) -> CreatableTopicResult {
     CreatableTopicResult { name, error_code: code.code(), error_message: Some(message), ..Default::default() }
 }
 
 fn created(cx: &RequestContext, name: ByteString, topic: CreatedTopic) -> CreatableTopicResult {
-    if let Err(error) = cx.check_topic(AclOperation::DescribeConfigs, &name) {
-        let (topic_id, topic_config_error_code) = (topic.id, error.code());
+    if !cx.is_authorized(AclOperation::DescribeConfigs, ResourceType::Topic, &name) {
+        let (topic_id, topic_config_error_code) = (topic.id, ErrorCode::TopicAuthorizationFailed.code());
         let configs = Some(Vec::new());
         return CreatableTopicResult { name, topic_id, configs, topic_config_error_code, ..Default::default() };
     }
@@ -82,9 +93,10 @@ pub(crate) async fn handle(cx: &RequestContext, request: CreateTopicsRequest) ->
     let invalid = |name, error: CreateTopicError| failed(name, create_error_code(&error), error.to_string().into());
     let mut rejected: Vec<_> = repeated.iter().map(|name| invalid(name.clone(), CreateTopicError::Duplicate)).collect();
     let mut allowed = Vec::new();
-    let on_cluster = cx.check_cluster(AclOperation::Create);
+    let mut quota = MutationQuota::new(cx, cx.api_version >= 6);
     for topic in request.topics.into_iter().filter(|topic| !repeated.contains(&topic.name)) {
-        match on_cluster.or_else(|_| cx.check_topic(AclOperation::Create, &topic.name)).map_err(refusal) {
+        let authorized = cx.check_topic_creation(&topic.name).map_err(refusal);
+        match authorized.and_then(|()| quota.charge(&topic.name, new_partitions(cx, &topic))) {
             _ if topic.name == METADATA_TOPIC => rejected.push(invalid(topic.name, CreateTopicError::MetadataTopic)),
             Err((code, message)) => rejected.push(failed(topic.name, code, message)),
             Ok(()) => allowed.push(topic),
@@ -110,5 +122,6 @@ pub(crate) async fn handle(cx: &RequestContext, request: CreateTopicsRequest) ->
         Err((code, message)) => names.into_iter().map(|name| failed(name, code, message.clone())).collect(),
     };
     topics.extend(rejected);
-    CreateTopicsResponse { throttle_time_ms: 0, topics }
+    let throttle_time_ms = quota.finish(topics.iter().map(|topic| (&topic.name, topic.error_code)));
+    CreateTopicsResponse { throttle_time_ms, topics }
 }

@@ -12,6 +12,7 @@ use goatq_protocol::message::delete_topics::{DeletableTopicResult, DeleteTopicsR
 
 use super::RequestContext;
 use super::common::distinct::duplicates;
+use super::common::mutation_quota::MutationQuota;
 use super::common::submit::{WireError, refusal, submit};
 
 fn error_code(error: &DeleteTopicError) -> ErrorCode {
@@ -38,7 +39,14 @@ pub(crate) async fn handle(cx: &RequestContext, request: DeleteTopicsRequest) ->
         let responses = requested.map(|topic| result(topic, Some((code, "Topic deletion is disabled.".into()))));
         return DeleteTopicsResponse { throttle_time_ms: 0, responses: responses.collect() };
     }
-    let (topics, mut responses) = admit(cx, requested.collect());
+    let (mut topics, mut responses) = admit(cx, requested.collect());
+    let mut quota = MutationQuota::new(cx, cx.api_version >= 5);
+    topics.retain(|topic| {
+        let image = cx.node.image();
+        let known = topic.name.as_ref().map_or(image.topics.by_id(&topic.id), |name| image.topics.by_name(name));
+        let charged = known.map_or(Ok(()), |known| quota.charge(&known.name, known.partitions.len()));
+        charged.map_err(|error| responses.push(result(topic.clone(), Some(error)))).is_ok()
+    });
     match submit(cx, DeleteTopics { topics: topics.clone() }, request.timeout_ms).await {
         Ok(response) => responses
             .extend(response.topics.into_iter().map(|(topic, outcome)| result(topic, outcome.err().map(wire_error)))),
@@ -51,7 +59,8 @@ pub(crate) async fn handle(cx: &RequestContext, request: DeleteTopicsRequest) ->
             format_args!("id={}", topic.topic_id),
         );
     }
-    DeleteTopicsResponse { throttle_time_ms: 0, responses }
+    let results = responses.iter().filter_map(|topic| Some((topic.name.as_ref()?, topic.error_code)));
+    DeleteTopicsResponse { throttle_time_ms: quota.finish(results), responses }
 }
 
 fn wire_error(error: DeleteTopicError) -> WireError {
@@ -97,7 +106,7 @@ fn admit(cx: &RequestContext, requested: Vec<TopicReference>) -> (Vec<TopicRefer
 
 /// Requires DELETE on the cluster or the topic. Only DESCRIBE reveals whether a name exists and what an id stands for.
 fn authorize(cx: &RequestContext, topic: TopicReference) -> Result<TopicReference, DeletableTopicResult> {
-    if cx.check_cluster(AclOperation::Delete).is_ok() {
+    if cx.may_on_cluster(AclOperation::Delete) {
         return Ok(topic);
     }
     let image = cx.node.image();

@@ -1,4 +1,4 @@
-//! DescribeClientQuotas (key 48, versions 0-1): lists user and client-id quotas (KIP-546).
+//! DescribeClientQuotas (key 48, versions 0-1): lists user, client-id and IP quotas (KIP-546).
 
 use bytestring::ByteString;
 use goatq_controller::image::AclOperation;
@@ -9,10 +9,7 @@ use goatq_protocol::message::describe_client_quotas::{
 
 use super::RequestContext;
 use super::common::submit::WireError;
-use crate::security::quotas::entity::{CLIENT_ID, Entity, EntityName, USER};
-
-/// Entity type of connection quotas. A filter can name it, but matches nothing: such quotas cannot be set.
-const IP: &str = "ip";
+use crate::security::quotas::entity::{CLIENT_ID, Entity, EntityName, IP, USER};
 
 /// A filter on one component of a quota entity.
 enum ComponentFilter {

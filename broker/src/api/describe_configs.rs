@@ -113,6 +113,20 @@ fn broker(cx: &RequestContext, name: &str, options: &DescribeOptions<'_>) -> Res
     }
 }
 
+fn listener_overrides(
+    cx: &RequestContext,
+    only_cluster_wide: bool,
+    options: &DescribeOptions<'_>,
+) -> Vec<DescribeConfigsResourceResult> {
+    let entries = cx.node.config.with_layers(|layers| describe::listener_overrides(layers, only_cluster_wide));
+    let entries = entries.into_iter().filter(|(name, ..)| options.includes(name)).map(|(name, entry, own)| {
+        let mut entry = DescribeConfigsResourceResult { name: name.into(), ..options.encode_entry(entry) };
+        entry.synonyms.iter_mut().take(own).for_each(|synonym| synonym.name = entry.name.clone());
+        entry
+    });
+    entries.collect()
+}
+
 fn group(cx: &RequestContext, group: &ConfigResource, options: &DescribeOptions<'_>) -> Vec<Described> {
     let (image, none) = (cx.node.image(), BTreeMap::new());
     let overrides = image.config(group).unwrap_or(&none);
@@ -161,7 +175,10 @@ fn describe(
     let entries = match resolve(cx, AclOperation::DescribeConfigs, resource.resource_type, &resource.resource_name)? {
         Resource::Loggers => return Ok(loggers(cx, options)),
         Resource::Stored(ConfigResource { kind: ConfigKind::Topic, name }) => topic(cx, &name, options)?,
-        Resource::Stored(ConfigResource { kind: ConfigKind::Broker, name }) => broker(cx, &name, options)?,
+        Resource::Stored(ConfigResource { kind: ConfigKind::Broker, name }) => {
+            let plain = broker(cx, &name, options)?.into_iter().map(|entry| options.encode_entry(entry));
+            return Ok(plain.chain(listener_overrides(cx, name.is_empty(), options)).collect());
+        }
         Resource::Stored(ConfigResource { kind: ConfigKind::Group, name }) if name.is_empty() => {
             return invalid("Group name must not be empty");
         }

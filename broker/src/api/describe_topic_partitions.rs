@@ -36,7 +36,7 @@ pub(crate) async fn handle(
         Page { cx, image: &image, remaining: requested_limit.min(limit).max(1), response: Default::default() };
     let start = request.cursor.unwrap_or(Cursor { topic_name: ByteString::new(), partition_index: 0 });
     if request.topics.is_empty() {
-        let is_visible = |topic: &&Arc<TopicImage>| cx.check_topic(AclOperation::Describe, &topic.name).is_ok();
+        let is_visible = |topic: &&Arc<TopicImage>| cx.may_list_topic(&topic.name);
         for topic in image.topics.iter_from(&start.topic_name).filter(is_visible) {
             if !page.add(&topic.name, Some(topic), start_index(&start, &topic.name)) {
                 break;

@@ -15,6 +15,7 @@ use super::RequestContext;
 use super::common::config_resource::{Resource, check_form, outcome, resolve};
 use super::common::distinct::duplicates;
 use super::common::submit::{WireError, submit};
+use super::common::tls_update;
 use crate::telemetry::loggers::{LoggerError, Loggers};
 
 fn resource_response(resource: &AlterConfigsResource, error: Option<WireError>) -> AlterConfigsResourceResponse {
@@ -77,6 +78,7 @@ pub(crate) async fn handle(
     let (mut responses, mut updates, mut submitted) = (Vec::new(), Vec::new(), Vec::new());
     let identity = |resource: &AlterConfigsResource| (resource.resource_type, resource.resource_name.clone());
     let repeated = duplicates(request.resources.iter().map(identity));
+    let mut affects_tls = false;
     for resource in request.resources {
         let configs = resource.configs.iter().map(|config| {
             let deletes = ConfigOperation::from_id(config.config_operation) == Some(ConfigOperation::Delete);
@@ -86,10 +88,14 @@ pub(crate) async fn handle(
             .and_then(|()| resolve(cx, AclOperation::AlterConfigs, resource.resource_type, &resource.resource_name))
             .and_then(|target| Ok((target, changes(&resource)?)));
         match parsed {
-            Ok((Resource::Stored(target), changes)) => {
-                updates.push((target.clone(), changes));
-                submitted.push((target, resource));
-            }
+            Ok((Resource::Stored(target), changes)) => match tls_update::check(cx, &target, &changes, false).await {
+                Ok(is_tls) => {
+                    affects_tls |= is_tls;
+                    updates.push((target.clone(), changes));
+                    submitted.push((target, resource));
+                }
+                Err(error) => responses.push(resource_response(&resource, Some(error))),
+            },
             Ok((Resource::Loggers, changes)) => {
                 let changed = change_loggers(cx, &changes, request.validate_only);
                 responses.push(resource_response(&resource, changed.err()));
@@ -100,6 +106,9 @@ pub(crate) async fn handle(
     if !updates.is_empty() {
         let command = IncrementalAlterConfigs { resources: updates, validate_only: request.validate_only };
         let result = submit(cx, command, 0).await;
+        if affects_tls {
+            cx.node.certificates.reload(cx.node.offload).await;
+        }
         for (target, resource) in &submitted {
             let error = outcome(&result, target);
             if error.is_none() && !request.validate_only {

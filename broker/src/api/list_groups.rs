@@ -2,7 +2,7 @@
 //!
 //! Version 4 filters by state (KIP-518), 5 by type (KIP-848).
 
-use goatq_controller::image::AclOperation;
+use goatq_controller::image::{AclOperation, ResourceType};
 use goatq_protocol::message::list_groups::{ListGroupsRequest, ListGroupsResponse, ListedGroup};
 
 use super::RequestContext;
@@ -13,8 +13,9 @@ pub(crate) async fn handle(cx: &RequestContext, request: ListGroupsRequest) -> L
     let filter = ListFilter { states: request.states_filter, types: request.types_filter };
     match cx.node.groups.list(filter).await {
         Ok(listed) => {
-            let may_describe_all = cx.check_cluster(AclOperation::Describe).is_ok();
-            let may_describe = |id: &str| may_describe_all || cx.check_group(AclOperation::Describe, id).is_ok();
+            let may_describe_all = cx.may_on_cluster(AclOperation::Describe);
+            let may_describe =
+                |id: &str| may_describe_all || cx.is_authorized(AclOperation::Describe, ResourceType::Group, id);
             let groups = listed.into_iter().filter(|entry| may_describe(&entry.group)).map(|entry| ListedGroup {
                 group_id: entry.group,
                 protocol_type: entry.protocol_type,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use goatq_controller::image::AclOperation;
+use goatq_controller::image::{AclOperation, ResourceType};
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::list_transactions::{ListTransactionsRequest, ListTransactionsResponse, TransactionState};
 
@@ -41,7 +41,8 @@ pub(crate) async fn handle(cx: &RequestContext, request: ListTransactionsRequest
         Err(error) => return error_response(code(error)),
     };
     let matching = listed.into_iter().filter(|txn| pattern.as_ref().is_none_or(|pattern| pattern.matches(&txn.id)));
-    let visible = matching.filter(|txn| cx.check_transaction(AclOperation::Describe, &txn.id).is_ok());
+    let visible =
+        matching.filter(|txn| cx.is_authorized(AclOperation::Describe, ResourceType::TransactionalId, &txn.id));
     let transaction_states = visible.map(|txn| TransactionState {
         transactional_id: txn.id,
         producer_id: txn.producer_id,

@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use super::RequestContext;
 use super::common::authorized;
 use super::common::cluster_view::{advertised_controller, offline_replicas};
+use super::common::mutation_quota::MutationQuota;
 use super::common::partition_error::is_internal;
 use super::common::topic_error::auto_create_code;
 use crate::cluster::auto_create::InternalTopic;
@@ -39,8 +40,7 @@ pub(crate) async fn handle(cx: &RequestContext, request: MetadataRequest) -> Met
         }
         None => {
             let image = cx.node.image();
-            let visible =
-                image.topics.iter().filter(|topic| cx.check_topic(AclOperation::Describe, &topic.name).is_ok());
+            let visible = image.topics.iter().filter(|topic| cx.may_list_topic(&topic.name));
             visible.map(|topic| describe(cx, &image, topic)).collect()
         }
         Some(requested) => describe_requested(cx, requested, request.allow_auto_topic_creation).await,
@@ -152,13 +152,20 @@ async fn find_by_name(cx: &RequestContext, name: ByteString, create_by: Option<I
     if let Some(topic) = image.topics.by_name(&name).filter(|_| allowed.is_ok()) {
         return describe(cx, &image, topic);
     }
-    let may_create = || cx.check_cluster(AclOperation::Create).or_else(|_| cx.check_topic(AclOperation::Create, &name));
-    let error = if let Err(error) = allowed.and_then(|()| create_by.map_or(Ok(()), |_| may_create())) {
+    let error = if let Err(error) = allowed.and_then(|()| create_by.map_or(Ok(()), |_| cx.check_topic_creation(&name)))
+    {
         // Do not reveal whether the topic exists.
         error
     } else if topic_name::check(&name).is_err() {
         ErrorCode::InvalidTopicException
     } else if let Some(deadline) = create_by {
+        let (mut quota, defaults) = (MutationQuota::new(cx, true), cx.node.config.current());
+        if InternalTopic::from_name(&name).is_none()
+            && quota.charge(&name, usize::try_from(defaults.topics.num_partitions).unwrap_or(0)).is_err()
+        {
+            let error_code = ErrorCode::UnknownTopicOrPartition.code();
+            return MetadataResponseTopic { error_code, name: Some(name), ..MetadataResponseTopic::default() };
+        }
         let create = async {
             match InternalTopic::from_name(&name) {
                 Some(topic) => cx.node.auto_create.internal(topic).await,
@@ -169,6 +176,7 @@ async fn find_by_name(cx: &RequestContext, name: ByteString, create_by: Option<I
             // Creation may still complete.
             Err(_) => ErrorCode::UnknownTopicOrPartition,
             Ok(Ok(id)) => {
+                cx.log_change("auto-created topic", &name, format_args!("id={id}"));
                 let image = cx.node.image();
                 if let Some(topic) = image.topics.by_id(&id) {
                     return describe(cx, &image, topic);

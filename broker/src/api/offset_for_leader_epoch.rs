@@ -35,7 +35,9 @@ fn end_of_epoch(
     requested: &OffsetForLeaderPartition,
 ) -> Result<Option<(i32, i64)>, ErrorCode> {
     // A broker's CLUSTER_ACTION covers every topic.
-    cx.check_cluster(AclOperation::ClusterAction).or_else(|_| cx.check_topic(AclOperation::Describe, topic))?;
+    if !cx.may_on_cluster(AclOperation::ClusterAction) {
+        cx.check_topic(AclOperation::Describe, topic)?;
+    }
     let partition = find_leader_partition(cx, topic, requested.partition, requested.current_leader_epoch)?;
     Ok(partition.end_of_epoch(requested.leader_epoch))
 }

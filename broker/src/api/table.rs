@@ -67,7 +67,7 @@ fn decode<M: Versioned>(body: Bytes, version: i16) -> Result<M, Outcome> {
 /// - `staged`: the module exports `start(RequestContext, XRequest) -> Stage`, which creates a future only if the
 ///   request has to wait.
 macro_rules! apis {
-    (@reply plain $cx:ident, $response:expr) => { $cx.reply(&$response) };
+    (@reply plain $cx:ident, $response:expr) => { $cx.throttled_reply($response) };
     (@reply whole $cx:ident, $response:expr) => { $response };
     (@handle $key:ident $module:ident staged) => {
         |cx, body| {

@@ -48,7 +48,8 @@ async fn write_to_partition(
     end: &TxnEnd,
 ) -> WritableTxnMarkerPartitionResult {
     // Brokers have ClusterAction; an operator who aborts a hanging transaction needs only Alter.
-    if let Err(error) = cx.check_cluster(AclOperation::ClusterAction).or_else(|_| cx.check_cluster(AclOperation::Alter))
+    if !cx.may_on_cluster(AclOperation::Alter)
+        && let Err(error) = cx.check_cluster(AclOperation::ClusterAction)
     {
         return WritableTxnMarkerPartitionResult { partition_index: index, error_code: error.code() };
     }

@@ -25,7 +25,7 @@ pub(super) fn check(file: Option<PathBuf>, offline: bool, mut args: SettingsArgs
         warnings.iter().for_each(|warning| println!("warning: {warning}"));
     }
     reject(errors)?;
-    let mut all = BTreeMap::new();
+    let mut all = BTreeMap::from_iter(settings.overrides());
     for (name, setting) in settings.all() {
         all.insert(name, setting);
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::check::list_items;
 use super::key::{Key, Kind, Scope, Status};
 use super::layers::{Layered, Layers, Source};
-use super::table;
+use super::{overrides, table};
 
 /// A key's value in one layer.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -139,4 +139,21 @@ pub fn all_brokers(layers: &Layers<'_>, include: impl Fn(&str) -> bool) -> Vec<D
         described(key, Some(value), values, key.scope == Scope::ReadOnly)
     };
     set.filter(|(key, _)| include(key.name)).map(describe).collect()
+}
+
+/// Describes the settings with a listener prefix, by full name. With each comes the number of leading synonyms that
+/// have the full name too; the others are the values of the plain key.
+pub(crate) fn listener_overrides(layers: &Layers<'_>, only_cluster_wide: bool) -> Vec<(String, Described, usize)> {
+    let is_included = |source| !only_cluster_wide || source == Source::DynamicDefault;
+    let mut found = BTreeMap::new();
+    for (name, value, source) in layers.explicit().filter(|(_, _, source)| is_included(*source)) {
+        let Some(overrides::Override { key, .. }) = overrides::split(name) else { continue };
+        found.entry(name).or_insert((key, Vec::new())).1.insert(0, Layered { name: key.name, value, source });
+    }
+    let entries = found.into_iter().map(|(name, (key, mut values))| {
+        let (own, value) = (values.len(), values.first().map(|layered| layered.value));
+        values.extend(layers.synonyms(key).into_iter().filter(|layered| is_included(layered.source)));
+        (name.to_owned(), described(key, value, values, key.scope == Scope::ReadOnly), own)
+    });
+    entries.collect()
 }

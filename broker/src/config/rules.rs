@@ -25,6 +25,7 @@ pub(super) fn violations(layers: &Layers<'_>, config: &BrokerConfig) -> Vec<Viol
     rules.advertised();
     rules.exposure();
     rules.security();
+    rules.tls();
     rules.network();
     rules.log();
     rules.cleaner();
@@ -151,14 +152,12 @@ impl Rules<'_> {
         let internal_listeners = quorum.listeners.iter().chain(broker_listeners);
         let secured_internal =
             internal_listeners.clone().find(|listener| listener.security != SecurityProtocol::Plaintext).cloned();
-        let with_tls = network.listeners.iter().find(|listener| listener.security.has_tls()).cloned();
         let with_sasl = network.listeners.iter().find(|listener| listener.security.has_sasl()).cloned();
         let unencrypted_sasl =
             |listener: &&Listener| listener.security == SecurityProtocol::SaslPlaintext && !listener.is_loopback();
         let unencrypted_sasl = network.listeners.iter().find(unencrypted_sasl).cloned();
-        let (has_keys, has_plain) = (security.key_store.is_some(), security.mechanisms.contains(&Mechanism::Plain));
+        let has_plain = security.mechanisms.contains(&Mechanism::Plain);
         let has_users = !security.plain_users.is_empty();
-        let is_pem = self.layers.value("ssl.keystore.type").is_some_and(|kind| kind.trim() == "PEM");
         let allowed = self.layers.flag("allow.insecure.listeners").unwrap_or(false);
         self.require(secured_internal.is_none(), "listener.security.protocol.map", || {
             let name = secured_internal.map(|listener| listener.name).unwrap_or_default();
@@ -177,13 +176,6 @@ impl Rules<'_> {
              {inter_broker}"
             )
         });
-        self.require(with_tls.is_none() || has_keys, "ssl.keystore.location", || {
-            let name = with_tls.map(|listener| listener.name).unwrap_or_default();
-            format!("must name a PEM file with the private key and certificate chain for TLS listener {name}")
-        });
-        self.require(!has_keys || is_pem, "ssl.keystore.type", || {
-            "must be PEM; convert a PKCS12 keystore with: openssl pkcs12 -in keystore.p12 -nodes".to_owned()
-        });
         self.require(with_sasl.is_none() || !has_plain || has_users, "sasl.jaas.config", || {
             "must include a PlainLoginModule with users (user_ada=\"password\") when the PLAIN mechanism is \
              enabled"
@@ -199,7 +191,8 @@ impl Rules<'_> {
     fn exposure(&mut self) {
         let allowed = self.layers.flag("allow.insecure.listeners").unwrap_or(false);
         let listeners = self.config.network.listeners.iter().chain(&self.config.quorum.listeners);
-        let exposed = listeners.into_iter().find(|listener| !listener.is_loopback() && !listener.security.has_sasl());
+        let exposed =
+            listeners.into_iter().find(|listener| !listener.is_loopback() && !self.layers.authenticates(listener));
         self.require(allowed || exposed.is_none(), "listeners", || {
             let listener = exposed.map(Listener::to_string).unwrap_or_default();
             format!(
@@ -208,6 +201,15 @@ impl Rules<'_> {
                  if the network is trusted"
             )
         });
+    }
+
+    fn tls(&mut self) {
+        for listener in self.config.network.listeners.iter().chain(&self.config.quorum.listeners) {
+            let is_complete = !listener.security.has_tls() || self.layers.has_private_key(listener);
+            self.require(is_complete, "ssl.keystore.location", || {
+                format!("must name a file with the private key and certificate chain for listener {}", listener.name)
+            });
+        }
     }
 
     fn network(&mut self) {

@@ -12,7 +12,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use super::key::{Key, Kind, Status};
-use super::{check, table};
+use super::{check, overrides, table};
 
 /// The origin of a setting.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -89,6 +89,8 @@ pub struct Setting {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Settings {
     values: BTreeMap<&'static str, Setting>,
+    /// Values whose names have a listener prefix.
+    overrides: BTreeMap<String, Setting>,
     /// Defaults that depend on the machine or on other settings.
     defaults: BTreeMap<&'static str, String>,
     warnings: Vec<Problem>,
@@ -122,6 +124,10 @@ impl Settings {
             match validate_entry(&name, &value) {
                 Ok((key, warning)) => {
                     settings.warnings.extend(warning.map(problem));
+                    if overrides::split(&name).is_some() {
+                        settings.overrides.insert(name, Setting { value, origin });
+                        continue;
+                    }
                     // An empty value unsets a key that has no default, overriding earlier entries. Storing it would
                     // mask the key's synonyms.
                     if is_unset(key, &value) {
@@ -133,27 +139,33 @@ impl Settings {
                 Err(what) => problems.push(problem(what)),
             }
         }
+        settings.warnings.extend(overrides::warnings(&settings));
         settings
     }
 
     /// Unsets a key. Returns whether it was set.
     pub(super) fn remove(&mut self, name: &str) -> bool {
-        self.values.remove(name).is_some()
+        self.values.remove(name).or(self.overrides.remove(name)).is_some()
     }
 
     /// Returns the value set for a key.
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.values.get(name).map(|setting| setting.value.as_str())
+        self.values.get(name).or(self.overrides.get(name)).map(|setting| setting.value.as_str())
     }
 
     /// Returns where a key was set.
     pub fn origin(&self, name: &str) -> Option<&Origin> {
-        self.values.get(name).map(|setting| &setting.origin)
+        self.values.get(name).or(self.overrides.get(name)).map(|setting| &setting.origin)
     }
 
     /// Returns all explicit settings, sorted by name.
     pub fn all(&self) -> impl Iterator<Item = (&'static str, &Setting)> {
         self.values.iter().map(|(name, setting)| (*name, setting))
+    }
+
+    /// Returns the settings with a listener prefix, which [`Self::all`] omits.
+    pub(crate) fn overrides(&self) -> impl Iterator<Item = (&str, &Setting)> {
+        self.overrides.iter().map(|(name, setting)| (name.as_str(), setting))
     }
 
     /// Returns a key's default on this machine.
@@ -182,7 +194,7 @@ fn is_unset(key: &Key, value: &str) -> bool {
 
 /// Looks up an entry's key and validates its value. Returns the key and an optional warning, or an error message.
 fn validate_entry(name: &str, value: &str) -> Result<(&'static Key, Option<String>), String> {
-    let key = table::broker_key(name).ok_or("unknown key")?;
+    let key = overrides::definition(name).ok_or("unknown key")?;
     if is_unset(key, value) {
         return Ok((key, None));
     }

@@ -13,6 +13,7 @@ mod process;
 mod replication;
 mod security;
 mod tiering;
+mod tls;
 mod topic;
 mod topics;
 mod transactions;
@@ -37,7 +38,6 @@ const OWN_DIRECTORY_FAILURE: &str = "A log directory failure is reported to the 
 const NO_DLQ: &str =
     "Dead-letter queues (KIP-1191) are not implemented: a record that is never accepted is archived and counted.";
 const NO_JAVA: &str = "Names a Java class, which this broker cannot load.";
-const NO_QUOTAS: &str = "Controller mutation quotas are not implemented.";
 const NO_REPORTERS: &str = "Metrics reporters are Java classes, which this broker cannot load. Scrape /metrics on the HTTP listener \
  instead.";
 const NO_SECURITY: &str = "Not implemented in this version: clients authenticate with SCRAM or PLAIN, and TLS listeners use certificates \
@@ -85,6 +85,7 @@ const BROKER: &[&[Key]] = &[
     balancer::KEYS,
     newer_groups::KEYS,
     security::KEYS,
+    tls::KEYS,
     tiering::KEYS,
     process::KEYS,
 ];

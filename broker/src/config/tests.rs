@@ -115,7 +115,7 @@ fn validates_individual_entries() {
             Err("a topic config, not a broker config; its default for all topics is log.retention.ms"),
         ),
         ("zookeeper.connect", "h:2181", Err("not supported. There is no ZooKeeper")),
-        ("listener.name.internal.max.connections", "3", Err("not supported. Per-listener settings")),
+        ("listener.name.internal.max.connections", "x", Err("Not a number")),
         ("auto.create.topics.enable", "FALSE", Ok(0)),
         ("auto.create.topics.enable", "no", Err("Expected value to be either true or false")),
         ("compression.type", "zip", Err("String must be one of: uncompressed, zstd, lz4, snappy, gzip, producer")),
@@ -139,7 +139,7 @@ fn validates_individual_entries() {
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer", Ok(0)),
         ("authorizer.class.name", "my.Authorizer", Err("String must be one of")),
         ("sasl.enabled.mechanisms", "GSSAPI", Err("String must be one of: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512")),
-        ("ssl.client.auth", "required", Err("Not implemented in this version")),
+        ("ssl.client.auth", "always", Err("must be one of")),
         ("remote.log.storage.system.enable", "true", Ok(1)),
         ("create.topic.policy.class.name", "a.B", Err("Names a Java class")),
     ];
@@ -240,8 +240,8 @@ fn validates_listener_security() {
     const PLAIN: (&str, &str) = ("sasl.enabled.mechanisms", "PLAIN");
     const ADA: (&str, &str) = ("sasl.jaas.config", "PlainLoginModule required user_ada=\"secret\";");
     let cases: &[Case<'_>] = &[
-        (&[("listeners", "SSL://127.0.0.1:1")], Err("must name a PEM file")),
-        (&[("listeners", "SSL://127.0.0.1:1"), KEYSTORE], Err("must be PEM")),
+        (&[("listeners", "SSL://127.0.0.1:1")], Err("must name a file")),
+        (&[("listeners", "SSL://10.0.0.1:1"), KEYSTORE, ("ssl.client.auth", "required")], Ok(())),
         (&[("listeners", "SSL://127.0.0.1:1"), KEYSTORE, PEM], Ok(())),
         (&[("listeners", "SSL://10.0.0.1:1"), KEYSTORE, PEM], Err("can be reached from other machines")),
         (&[("listeners", "SASL_SSL://10.0.0.1:1"), KEYSTORE, PEM], Ok(())),

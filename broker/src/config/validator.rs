@@ -11,7 +11,8 @@ use goatq_controller::image::{ConfigKind, ConfigResource};
 use super::group::streams::StreamsSettings;
 use super::key::{Key, Kind, Scope, Status};
 use super::layers::{Dynamic, Layers};
-use super::{GroupSettings, LiveConfig, check, client_metrics, table};
+use super::{GroupSettings, LiveConfig, check, client_metrics, overrides, table};
+use crate::security::quotas::entity::Entity;
 
 /// Validates changes against one node's configuration. All nodes in a cluster use the same table.
 #[derive(Debug)]
@@ -87,26 +88,43 @@ fn check_group(values: &BTreeMap<String, String>, changed: &[&str], layers: &Lay
     Ok(())
 }
 
-/// Validates client quotas. Only byte rates are accepted, because other quota types would not be enforced.
-fn check_quota(values: &BTreeMap<String, String>, changed: &[&str]) -> Checked {
+/// Validates the quotas of one entity.
+fn check_quota(resource: &ConfigResource, values: &BTreeMap<String, String>, changed: &[&str]) -> Checked {
+    let is_ip = Entity::from_resource(resource).is_some_and(|entity| entity.ip.is_some());
     for name in changed {
-        let rate = values.get(*name).and_then(|value| value.parse::<u64>().ok());
-        // Quotas are doubles on the wire, where the largest long is rounded up.
-        let rate = rate.filter(|rate| *rate as f64 <= i64::MAX as f64);
-        match *name {
-            "producer_byte_rate" | "consumer_byte_rate" if rate.is_some_and(|rate| rate > 0) => {}
-            "producer_byte_rate" | "consumer_byte_rate" => {
-                return reject(format!("{name} is a whole number of bytes a second, from 1 to 2^63"));
+        let value: f64 = values.get(*name).and_then(|value| value.parse().ok()).unwrap_or_default();
+        let is_whole = |highest: f64| value.fract() == 0.0 && value <= highest;
+        let (is_valid, expected) = match (*name, is_ip) {
+            // Quotas are doubles on the wire, where the largest long is rounded up.
+            ("producer_byte_rate" | "consumer_byte_rate", false) => {
+                (is_whole(i64::MAX as f64), "a whole number of bytes a second, from 1 to 2^63")
             }
-            "request_percentage" | "controller_mutation_rate" | "connection_creation_rate" => {
-                return reject(format!(
-                    "{name} is not supported; the supported quotas are producer_byte_rate and consumer_byte_rate"
-                ));
-            }
+            ("request_percentage" | "controller_mutation_rate", false) => (!value.is_nan(), "a number above 0"),
+            ("connection_creation_rate", true) => (is_whole(i32::MAX.into()), "a whole number from 1 to 2^31 - 1"),
             _ => return reject(format!("Invalid configuration key {name:.100}")),
+        };
+        if !is_valid || value <= 0.0 {
+            return reject(format!("{name} is {expected}"));
         }
     }
     Ok(())
+}
+
+/// Checks Kafka's rules for where a listener's settings can be changed.
+fn check_listener_scope(name: &str, key: &Key, is_cluster_wide: bool) -> Checked {
+    let has_prefix = name != key.name;
+    let is_store = ["ssl.key.", "ssl.keystore.", "ssl.certificate.", "ssl.truststore."]
+        .iter()
+        .any(|start| name.starts_with(start));
+    if has_prefix && !overrides::is_per_listener(key.name) {
+        reject(format!("{} applies to all listeners; set it without the prefix", key.name))
+    } else if is_store {
+        reject(format!("{name} can be updated only for one listener; use listener.name.LISTENER.{name}"))
+    } else if is_cluster_wide && key.name.starts_with("ssl.") {
+        reject(format!("{name} cannot be a cluster-wide default; specify a broker id"))
+    } else {
+        Ok(())
+    }
 }
 
 impl TableValidator {
@@ -117,12 +135,13 @@ impl TableValidator {
 
     fn check_broker(&self, name: &str, values: &BTreeMap<String, String>, changed: &[&str]) -> Checked {
         for changed in changed {
-            let Some(key) = table::broker_key(changed) else {
+            let Some(key) = overrides::definition(changed) else {
                 return reject(format!("Unknown broker config name: {changed}"));
             };
             if key.scope == Scope::ReadOnly {
                 return reject(format!("Cannot update these configs dynamically: [{changed}]"));
             }
+            check_listener_scope(changed, key, name.is_empty())?;
             if !name.is_empty() && CLUSTER_WIDE_ONLY.contains(&key.name) {
                 return reject(format!(
                     "{changed} cannot be set per broker, because all brokers must agree on it. Set it as a \
@@ -148,16 +167,17 @@ impl ConfigValidator for TableValidator {
             ConfigKind::Broker => self.check_broker(&resource.name, values, changed),
             ConfigKind::Group => self.config.with_layers(|layers| check_group(values, changed, layers)),
             ConfigKind::ClientMetrics => client_metrics::validate(values).map_err(InvalidConfig),
-            ConfigKind::ClientQuota => check_quota(values, changed),
+            ConfigKind::ClientQuota => check_quota(resource, values, changed),
             // Generated only by nodes, from AlterUserScramCredentials requests.
             ConfigKind::ScramUser => Ok(()),
         }
     }
 
     fn list_base(&self, resource: &ConfigResource, key: &str) -> Option<String> {
+        let name = key;
         let key = match resource.kind {
             ConfigKind::Topic => table::topic_key(key),
-            ConfigKind::Broker => table::broker_key(key),
+            ConfigKind::Broker => overrides::definition(key),
             ConfigKind::Group => table::group_key(key),
             ConfigKind::ClientMetrics => client_metrics::key(key),
             ConfigKind::ClientQuota | ConfigKind::ScramUser => None,
@@ -165,14 +185,14 @@ impl ConfigValidator for TableValidator {
         let key = key.filter(|key| key.kind == Kind::List)?;
         self.config.with_layers(|layers| match resource.kind {
             ConfigKind::Topic => layers.topic_default(key).map(|text| text.into_owned()),
-            _ => Some(layers.value(key.name).unwrap_or_default().to_owned()),
+            _ => Some(layers.inherited(name).unwrap_or_default().to_owned()),
         })
     }
 
     fn is_sensitive(&self, kind: ConfigKind, key: &str) -> bool {
         let key = match kind {
             ConfigKind::Topic => table::topic_key(key),
-            ConfigKind::Broker => table::broker_key(key),
+            ConfigKind::Broker => overrides::definition(key),
             ConfigKind::Group => table::group_key(key),
             ConfigKind::ScramUser => return true,
             ConfigKind::ClientMetrics | ConfigKind::ClientQuota => return false,

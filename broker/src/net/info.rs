@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::timer::LazyTimer;
+use crate::security::audit::Actor;
 use crate::security::login::Login;
 
 /// A connection's peer, listener and authentication state.
@@ -29,6 +30,13 @@ pub struct ConnectionInfo {
     pub keepsake: DisconnectGuard,
     /// The pending throttle time.
     pub rest: ThrottleTime,
+}
+
+impl ConnectionInfo {
+    /// Identifies the peer for the audit log.
+    pub(crate) fn actor(&self) -> Actor<'_> {
+        Actor { principal: self.login.principal(), peer: self.peer, listener: &self.listener }
+    }
 }
 
 /// How long to mute a connection, starting with its next response.

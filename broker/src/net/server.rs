@@ -15,11 +15,13 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use super::assignments::ThreadAssignments;
+use super::assignments::{ThreadAssignment, ThreadAssignments};
 use super::close::{CloseReason, Fault};
 use super::connection::{Connection, ConnectionConfig, Ended, Shared};
+use super::handshakes::Handshake;
 use super::info::{ConnectionInfo, DisconnectGuard, ThrottleTime};
 use super::limits::{Accepting, Admission, ConnectionLimits, LimitConfig};
+use super::policy::ListenerPolicy;
 use super::service::Service;
 use super::timer::LazyTimer;
 use super::transport::{Incoming, Listener, SocketConfig, Transport};
@@ -40,6 +42,7 @@ const RESERVE_DIVISOR: usize = 8;
 pub struct BoundListeners {
     transport: Transport,
     listeners: Vec<(String, Listener, ListenerSecurity)>,
+    policies: BTreeMap<String, Arc<ListenerPolicy>>,
 }
 
 /// The security requirements of a listener.
@@ -98,7 +101,12 @@ struct State {
 impl BoundListeners {
     /// Creates an empty set of listeners on the given transport.
     pub fn of(transport: Transport) -> Self {
-        Self { transport, listeners: Vec::new() }
+        Self { transport, ..Self::default() }
+    }
+
+    /// Sets the admission rules of the listener called `name`.
+    pub(crate) fn set_policy(&mut self, name: &str, policy: ListenerPolicy) {
+        self.policies.insert(name.to_owned(), Arc::new(policy));
     }
 
     /// Binds one more listener called `name`. Needs a runtime, which then runs its acceptor.
@@ -156,6 +164,7 @@ impl BoundListeners {
                 kill: kill.clone(),
                 counts: state.shared.metrics.listener(&name),
                 login: security.login,
+                policy: self.policies.get(&name).cloned(),
                 name,
             };
             tracker.spawn(acceptor.run(listener));
@@ -210,6 +219,7 @@ struct Acceptor {
     counts: Arc<ListenerCounts>,
     /// Whether clients must authenticate.
     login: bool,
+    policy: Option<Arc<ListenerPolicy>>,
     name: String,
 }
 
@@ -218,6 +228,7 @@ struct Slot {
     state: Arc<State>,
     connection: u64,
     ip: IpAddr,
+    policy: Option<Arc<ListenerPolicy>>,
     counts: Arc<ListenerCounts>,
 }
 
@@ -247,7 +258,8 @@ impl Acceptor {
             // Subscribe before checking the limits, so that a slot freed in between is not missed.
             let freed = self.state.slot_freed.notified();
             let accepting = self.state.limits.lock().may_accept(&self.name, self.state.started.elapsed());
-            match accepting {
+            let policy = self.policy.as_ref().filter(|_| accepting == Accepting::Now);
+            match policy.map_or(accepting, |policy| policy.may_accept()) {
                 Accepting::Now => return listener.accept().await,
                 Accepting::WhenOneCloses => freed.await,
                 Accepting::After(time) => tokio::time::sleep(time).await,
@@ -258,18 +270,31 @@ impl Acceptor {
     fn admit(&self, incoming: Incoming) {
         let state = &self.state;
         let peer = incoming.peer;
-        if state.limits.lock().on_accept(&self.name, peer.ip()) == Admission::RefuseAddress {
-            self.counts.refused.add(1);
-            if let Some(suppressed) = state.on_line("refused") {
-                tracing::warn!(%peer, listener = self.name, suppressed, "connection rejected: too many connections from this address (max.connections.per.ip)");
+        if let Some(policy) = &self.policy
+            && let Some(delay) = policy.throttle_time(peer.ip())
+        {
+            if let Some(closing) = policy.close_later(incoming, delay) {
+                self.tracker.spawn(state.shared.drain.clone().run_until_cancelled_owned(closing));
             }
-            return;
+            return self.refuse(peer, "connection_creation_rate");
+        }
+        if state.limits.lock().on_accept(&self.name, peer.ip()) == Admission::RefuseAddress {
+            return self.refuse(peer, "max.connections.per.ip");
+        }
+        if let Some(policy) = &self.policy {
+            policy.on_accept(peer.ip());
         }
         self.counts.accepted.add(1);
         self.counts.connections.add(1);
         let id = state.next_id.fetch_add(1, Ordering::Relaxed);
-        let slot = Slot { state: Arc::clone(state), connection: id, ip: peer.ip(), counts: Arc::clone(&self.counts) };
-        let info = Arc::new(ConnectionInfo {
+        let slot = Slot {
+            state: Arc::clone(state),
+            connection: id,
+            ip: peer.ip(),
+            policy: self.policy.clone(),
+            counts: Arc::clone(&self.counts),
+        };
+        let info = ConnectionInfo {
             id,
             listener: self.name.clone(),
             peer,
@@ -278,12 +303,20 @@ impl Acceptor {
             timer: LazyTimer::default(),
             keepsake: DisconnectGuard::default(),
             rest: ThrottleTime::default(),
-        });
+        };
         let assignment = state.assignments.assign(id);
-        let worker = assignment.worker();
-        let connection = Box::new(Connection::new(info, Arc::clone(&state.shared), assignment));
-        let running = ConnectionTask { slot, tracker: self.tracker.clone(), kill: self.kill.clone() };
-        running.spawn_on(worker, incoming, connection);
+        let task = ConnectionTask { slot, tracker: self.tracker.clone(), kill: self.kill.clone() };
+        match self.policy.as_ref().and_then(|policy| policy.handshakes.as_ref()) {
+            Some(handshakes) => task.start_with_tls(handshakes.begin(id), incoming, info, assignment),
+            None => task.start(incoming, info, assignment),
+        }
+    }
+
+    fn refuse(&self, peer: SocketAddr, limit: &'static str) {
+        self.counts.refused.add(1);
+        if let Some(suppressed) = self.state.on_line(limit) {
+            tracing::warn!(%peer, listener = self.name, suppressed, "connection rejected: too many connections from this address ({limit})");
+        }
     }
 }
 
@@ -295,6 +328,31 @@ struct ConnectionTask {
 }
 
 impl ConnectionTask {
+    fn start(self, incoming: Incoming, info: ConnectionInfo, assignment: Arc<ThreadAssignment>) {
+        let worker = assignment.worker();
+        let connection = Connection::new(Arc::new(info), Arc::clone(&self.slot.state.shared), assignment);
+        self.spawn_on(worker, incoming, Box::new(connection));
+    }
+
+    /// Runs the TLS handshake on the connection's thread, and then the connection.
+    fn start_with_tls(
+        self,
+        handshake: Handshake,
+        incoming: Incoming,
+        mut info: ConnectionInfo,
+        assignment: Arc<ThreadAssignment>,
+    ) {
+        let (state, worker) = (Arc::clone(&self.slot.state), assignment.worker());
+        let task = self.tracker.clone().track_future(async move {
+            let shared = &self.slot.state.shared;
+            let secured = handshake.run(incoming, &mut info, shared.config.deadlines.login, &self.slot.counts);
+            if let Some(incoming) = shared.drain.run_until_cancelled(secured).await.flatten() {
+                self.start(incoming, info, assignment);
+            }
+        });
+        state.workers.spawn_on(worker, Box::pin(task));
+    }
+
     /// Runs the connection on thread `worker`.
     fn spawn_on(self, worker: usize, incoming: Incoming, connection: Box<Connection>) {
         let state = Arc::clone(&self.slot.state);
@@ -339,6 +397,9 @@ impl Drop for Slot {
     fn drop(&mut self) {
         self.state.assignments.free(self.connection);
         self.state.limits.lock().on_close(self.ip);
+        if let Some(policy) = &self.policy {
+            policy.on_close(self.ip);
+        }
         self.counts.connections.add(-1);
         self.state.slot_freed.notify_waiters();
     }

@@ -18,6 +18,7 @@ use rustix::io::Errno;
 #[cfg(target_os = "linux")]
 use rustix::net::SendFlags;
 use rustls::ServerConfig;
+use rustls::pki_types::CertificateDer;
 pub use simulated::{Network, NetworkListener, Pipe};
 use simulated::{PipeReader, PipeWriter};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
@@ -255,6 +256,12 @@ impl Listener {
 }
 
 impl Incoming {
+    /// Starts the server's side of TLS on an OS socket.
+    pub(super) fn with_tls(self, config: Arc<ServerConfig>) -> io::Result<Self> {
+        let Detached::Socket(socket) = self.inner else { return Err(io::ErrorKind::Unsupported.into()) };
+        Ok(Self { inner: Detached::Tls(socket, Session::new(config)?), peer: self.peer })
+    }
+
     /// Registers the socket with the current runtime.
     ///
     /// # Errors
@@ -282,6 +289,12 @@ impl Incoming {
 }
 
 impl Stream {
+    /// Completes the TLS handshake and returns the peer's verified certificate, if it sent one.
+    pub(super) async fn finish_handshake(&mut self) -> io::Result<Option<CertificateDer<'static>>> {
+        let Connected::Tls(socket) = &self.inner else { return Err(io::ErrorKind::Unsupported.into()) };
+        socket.finish_handshake().await
+    }
+
     /// Deregisters the socket so that another runtime can attach it. Unread data is preserved.
     ///
     /// # Errors

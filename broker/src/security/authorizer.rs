@@ -1,4 +1,4 @@
-//! ACL authorization (KIP-11, KIP-290), with the semantics of Kafka's `StandardAuthorizer`.
+//! ACL authorization (KIP-11, KIP-290, KIP-1276), with the semantics of Kafka's `StandardAuthorizer`.
 //!
 //! Deny overrides allow, and anything not allowed is denied. Super users may do everything. Read, Write, Delete and
 //! Alter imply Describe, and AlterConfigs implies DescribeConfigs; these implications apply only to allow rules.
@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use bytestring::ByteString;
 use goatq_controller::image::{Acl, AclOperation, AclsImage, PatternType, ResourceType};
+use ipnet::IpNet;
 use parking_lot::RwLock;
 
 /// Matches every principal.
@@ -53,17 +54,45 @@ struct Rules {
 #[derive(Debug)]
 struct Rule {
     principal: ByteString,
-    /// `None` matches any host.
-    address: Option<IpAddr>,
+    /// `None` matches no client.
+    hosts: Option<Hosts>,
     operation: AclOperation,
     allows: bool,
+}
+
+/// The host of an ACL.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Hosts {
+    Any,
+    Network(IpNet),
+}
+
+impl Hosts {
+    /// Parses `*`, an IP address or a network in CIDR notation.
+    pub(crate) fn parse(host: &str) -> Option<Self> {
+        if host == WILDCARD {
+            return Some(Self::Any);
+        }
+        let network = host.parse().or_else(|_| host.parse::<IpAddr>().map(IpNet::from)).ok()?;
+        // Clients' addresses are never IPv4-mapped.
+        let address = network.addr().to_canonical();
+        let mapping_bits = if address == network.addr() { 0 } else { 96 };
+        IpNet::new(address, network.prefix_len().checked_sub(mapping_bits)?).ok().map(Self::Network)
+    }
+
+    fn contains(self, address: IpAddr) -> bool {
+        match self {
+            Self::Any => true,
+            Self::Network(network) => network.contains(&address),
+        }
+    }
 }
 
 impl Rule {
     /// Returns whether the rule applies to this client and operation.
     fn applies_to(&self, client: PrincipalContext<'_>, operation: AclOperation) -> bool {
         let principal_matches = &*self.principal == client.principal || &*self.principal == WILDCARD_PRINCIPAL;
-        principal_matches && self.address.is_none_or(|address| address == client.address) && self.covers(operation)
+        principal_matches && self.hosts.is_some_and(|hosts| hosts.contains(client.address)) && self.covers(operation)
     }
 
     fn covers(&self, operation: AclOperation) -> bool {
@@ -78,17 +107,14 @@ impl Rule {
 }
 
 impl Rules {
-    fn new(acls: &AclsImage) -> Self {
+    fn new<'a>(acls: impl Iterator<Item = &'a Acl>) -> Self {
         let mut rules = Self::default();
-        for acl in acls.iter() {
-            // A host that is not a valid IP address matches no client.
-            let address = if &*acl.host == WILDCARD { None } else { acl.host.parse().ok() };
-            if address.is_none() && &*acl.host != WILDCARD {
-                continue;
-            }
+        for acl in acls {
+            // As in Kafka, a host name matches no client, but the resource then has an ACL.
+            let hosts = Hosts::parse(&acl.host);
             rules.names(acl).entry(acl.resource_name.clone()).or_default().push(Rule {
                 principal: acl.principal.clone(),
-                address,
+                hosts,
                 operation: acl.operation,
                 allows: acl.allows,
             });
@@ -138,7 +164,7 @@ impl Authorizer {
 
     /// Replaces the ACLs with those in the metadata.
     pub(crate) fn update(&self, acls: &AclsImage) {
-        *self.rules.write() = Arc::new(Rules::new(acls));
+        *self.rules.write() = Arc::new(Rules::new(acls.iter()));
     }
 
     /// Returns whether the client may perform the operation on the resource.
@@ -188,23 +214,13 @@ mod tests {
     const OPERATIONS: [AclOperation; 10] =
         [All, Read, Write, Create, Delete, Alter, Describe, ClusterAction, DescribeConfigs, AlterConfigs];
     const NAMES: [&str; 7] = ["*", "", "a", "ab", "abc", "b", "é"];
-    const HOSTS: [&str; 3] = ["*", "10.0.0.1", "10.0.0.2"];
+    const HOSTS: [&str; 6] = ["*", "10.0.0.1", "10.0.0.2", "10.0.0.0/30", "10.0.1.0/24", "localhost"];
     const USERS: [&str; 3] = ["User:*", "User:ada", "User:bob"];
 
     fn authorizer(acls: &[Acl], open_without_rules: bool) -> Authorizer {
         let authorizer =
             Authorizer::new(AccessConfig { super_users: BTreeSet::from(["User:root".to_owned()]), open_without_rules });
-        let mut rules = Rules::default();
-        for acl in acls {
-            let address = acl.host.parse().ok();
-            rules.names(acl).entry(acl.resource_name.clone()).or_default().push(Rule {
-                principal: acl.principal.clone(),
-                address,
-                operation: acl.operation,
-                allows: acl.allows,
-            });
-        }
-        *authorizer.rules.write() = Arc::new(rules);
+        *authorizer.rules.write() = Arc::new(Rules::new(acls.iter()));
         authorizer
     }
 
@@ -224,7 +240,7 @@ mod tests {
                 };
                 acl.allows == allows
                     && ["User:*", user].contains(&&*acl.principal)
-                    && ["*", from].contains(&&*acl.host)
+                    && ["*", "10.0.0.0/30", from].contains(&&*acl.host)
                     && (acl.operation == All || implied.contains(&acl.operation))
             })
         };
@@ -264,6 +280,23 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn networks_contain_their_addresses() {
+        for (host, inside, outside) in [
+            ("10.1.2.3/16", "10.1.255.255", "10.2.0.0"),
+            ("0.0.0.0/0", "192.0.2.1", "::1"),
+            ("2001:db8::/32", "2001:db8:1::1", "2001:db9::"),
+            ("0:0:0:0:0:0:0:1", "::1", "::2"),
+            ("::ffff:10.0.0.0/104", "10.9.9.9", "11.0.0.0"),
+        ] {
+            let contains = |address: &str| Hosts::parse(host).unwrap().contains(address.parse().unwrap());
+            assert!(contains(inside) && !contains(outside), "{host}");
+        }
+        assert!(
+            ["10.0.0.0/33", "10.0.0/8", "::/129", "host/8", "/"].into_iter().all(|host| Hosts::parse(host).is_none())
+        );
     }
 
     #[test]

@@ -46,6 +46,11 @@ impl Login {
         Self { principal, step: Mutex::new(step), raw_tokens: AtomicBool::new(false) }
     }
 
+    /// Creates the state of a connection that a client certificate has authenticated.
+    pub(crate) fn of_certificate(user: &str) -> Self {
+        Self { principal: format!("User:{user}").into(), ..Self::new(false) }
+    }
+
     /// Returns the principal as `Type:name`, or an empty string before authentication.
     pub fn principal(&self) -> &str {
         self.principal.get().map_or("", String::as_str)

@@ -11,6 +11,7 @@ pub const ROOT: &str = "root";
 /// The log targets that can have their own level.
 const NAMES: &[&str] = &[
     ROOT,
+    "audit",
     "goatq_broker",
     "goatq_broker::api",
     "goatq_broker::coordinator",

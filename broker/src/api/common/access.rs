@@ -1,4 +1,7 @@
 //! Authorization checks for handlers, each returning the matching Kafka error code.
+//!
+//! The `check_` methods write denials to the audit log. The others are for filtering a listing, and for a permission
+//! that has an alternative.
 
 use goatq_controller::image::{AclOperation, ResourceType};
 use goatq_protocol::ErrorCode;
@@ -27,12 +30,42 @@ impl RequestContext {
         access.is_none_or(|access| access.allows_any(self.principal_context(), operation, kind))
     }
 
+    /// Returns whether the client is authorized for `operation` on the cluster.
+    pub(in crate::api) fn may_on_cluster(&self, operation: AclOperation) -> bool {
+        self.is_authorized(operation, ResourceType::Cluster, CLUSTER)
+    }
+
+    /// Returns whether a listing may show this topic to the client.
+    pub(in crate::api) fn may_list_topic(&self, name: &str) -> bool {
+        self.is_authorized(AclOperation::Describe, ResourceType::Topic, name)
+    }
+
+    fn authorize(&self, operation: AclOperation, kind: ResourceType, name: &str) -> bool {
+        let is_authorized = self.is_authorized(operation, kind, name);
+        if !is_authorized {
+            self.node.audit.denied(
+                self.connection.actor(),
+                format_args!("{operation:?}"),
+                format_args!("{kind:?}:{name}"),
+            );
+        }
+        is_authorized
+    }
+
+    /// Authorizes the creation of a topic, which needs Create on the cluster or the topic.
+    ///
+    /// # Errors
+    /// Returns `TOPIC_AUTHORIZATION_FAILED` if denied.
+    pub(in crate::api) fn check_topic_creation(&self, name: &str) -> Result<(), ErrorCode> {
+        if self.may_on_cluster(AclOperation::Create) { Ok(()) } else { self.check_topic(AclOperation::Create, name) }
+    }
+
     /// Authorizes `operation` on a topic.
     ///
     /// # Errors
     /// Returns `TOPIC_AUTHORIZATION_FAILED` if denied.
     pub(in crate::api) fn check_topic(&self, operation: AclOperation, name: &str) -> Result<(), ErrorCode> {
-        let is_authorized = self.is_authorized(operation, ResourceType::Topic, name);
+        let is_authorized = self.authorize(operation, ResourceType::Topic, name);
         is_authorized.then_some(()).ok_or(ErrorCode::TopicAuthorizationFailed)
     }
 
@@ -41,7 +74,7 @@ impl RequestContext {
     /// # Errors
     /// Returns `GROUP_AUTHORIZATION_FAILED` if denied.
     pub(in crate::api) fn check_group(&self, operation: AclOperation, id: &str) -> Result<(), ErrorCode> {
-        let is_authorized = self.is_authorized(operation, ResourceType::Group, id);
+        let is_authorized = self.authorize(operation, ResourceType::Group, id);
         is_authorized.then_some(()).ok_or(ErrorCode::GroupAuthorizationFailed)
     }
 
@@ -50,7 +83,7 @@ impl RequestContext {
     /// # Errors
     /// Returns `TRANSACTIONAL_ID_AUTHORIZATION_FAILED` if denied.
     pub(in crate::api) fn check_transaction(&self, operation: AclOperation, id: &str) -> Result<(), ErrorCode> {
-        let is_authorized = self.is_authorized(operation, ResourceType::TransactionalId, id);
+        let is_authorized = self.authorize(operation, ResourceType::TransactionalId, id);
         is_authorized.then_some(()).ok_or(ErrorCode::TransactionalIdAuthorizationFailed)
     }
 
@@ -59,7 +92,7 @@ impl RequestContext {
     /// # Errors
     /// Returns `CLUSTER_AUTHORIZATION_FAILED` if denied.
     pub(in crate::api) fn check_cluster(&self, operation: AclOperation) -> Result<(), ErrorCode> {
-        let is_authorized = self.is_authorized(operation, ResourceType::Cluster, CLUSTER);
+        let is_authorized = self.authorize(operation, ResourceType::Cluster, CLUSTER);
         is_authorized.then_some(()).ok_or(ErrorCode::ClusterAuthorizationFailed)
     }
 }

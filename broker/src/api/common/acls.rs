@@ -10,6 +10,7 @@ use goatq_protocol::message::create_acls::AclCreation;
 use super::access::CLUSTER;
 use super::submit::{WireError, refusal, submit};
 use crate::api::RequestContext;
+use crate::security::authorizer::Hosts;
 
 /// Wildcard value for a filter field.
 const ANY: i8 = 1;
@@ -94,7 +95,7 @@ fn allows(permission: i8) -> Option<bool> {
 }
 
 /// Validates an ACL creation entry and converts it to an ACL.
-pub(in crate::api) fn parse_acl(new: &AclCreation) -> Result<Acl, WireError> {
+pub(in crate::api) fn parse_acl(cx: &RequestContext, new: &AclCreation) -> Result<Acl, WireError> {
     let Some(resource_type) = ResourceType::from_id(new.resource_type) else { return invalid("Invalid resourceType") };
     let Some(pattern_type) = PatternType::from_id(new.resource_pattern_type) else {
         return invalid("Invalid patternType");
@@ -109,6 +110,13 @@ pub(in crate::api) fn parse_acl(new: &AclCreation) -> Result<Acl, WireError> {
     }
     if !new.principal.contains(':') {
         return invalid("The principal must have the form Type:name, such as User:alice.");
+    }
+    if new.host.contains('/') && Hosts::parse(&new.host).is_none() {
+        return invalid(format!("The host {:.100} is not a network in CIDR notation, such as 10.0.0.0/8.", new.host));
+    }
+    if new.host.contains('/') && cx.node.image().features.format_level() < 2 {
+        let message = "CIDR hosts need format level 2, because older nodes ignore them. Finish the upgrade first.";
+        return Err((ErrorCode::UnsupportedVersion, message.into()));
     }
     let (resource_name, principal, host) = (new.resource_name.clone(), new.principal.clone(), new.host.clone());
     Ok(Acl { resource_type, resource_name, pattern_type, principal, host, operation, allows })

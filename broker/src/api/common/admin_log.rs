@@ -1,4 +1,4 @@
-//! Logs each successful administrative change with the principal that requested it.
+//! Writes each successful administrative change to the audit log.
 //!
 //! The node that received the request writes the line. A request that times out is not logged, although it may still
 //! take effect.
@@ -10,22 +10,13 @@ use goatq_controller::image::{Acl, ConfigKind, ConfigResource};
 
 use crate::api::RequestContext;
 use crate::config::key::Kind;
-use crate::config::table::{broker_key, group_key, topic_key};
-
-/// Longer fields are truncated.
-const MAX_FIELD_BYTES: usize = 1024;
+use crate::config::overrides;
+use crate::config::table::{group_key, topic_key};
 
 impl RequestContext {
     /// Logs that the client performed `action` on `resource`. No argument may contain a secret.
     pub(in crate::api) fn log_change(&self, action: &'static str, resource: impl Display, details: impl Display) {
-        // Both log formats escape string fields. The text format would not escape `%` fields.
-        tracing::info!(
-            principal = bounded(self.connection.login.principal()),
-            peer = %self.connection.peer,
-            resource = bounded(resource),
-            details = Some(bounded(details)).filter(|details| !details.is_empty()),
-            "{action}"
-        );
+        self.node.audit.change(self.connection.actor(), action, resource, details);
     }
 
     /// Logs a change to one config key. Hides the values of passwords and of unknown keys.
@@ -59,19 +50,10 @@ fn is_sensitive(kind: ConfigKind, key: &str) -> bool {
     let definition = match kind {
         ConfigKind::Topic => topic_key(key),
         ConfigKind::Group => group_key(key),
-        ConfigKind::Broker => broker_key(key),
+        ConfigKind::Broker => overrides::definition(key),
         _ => None,
     };
     definition.is_none_or(|definition| definition.kind == Kind::Password)
-}
-
-fn bounded(value: impl Display) -> String {
-    let mut text = value.to_string();
-    if text.len() > MAX_FIELD_BYTES {
-        text.truncate(text.floor_char_boundary(MAX_FIELD_BYTES));
-        text.push_str("...");
-    }
-    text
 }
 
 #[cfg(test)]
@@ -84,10 +66,5 @@ mod tests {
             assert!(is_sensitive(ConfigKind::Broker, key), "{key}");
         }
         assert!(!is_sensitive(ConfigKind::Broker, "log.retention.ms"));
-    }
-
-    #[test]
-    fn long_fields_are_truncated_between_characters() {
-        assert_eq!(bounded("€".repeat(1000)), "€".repeat(341) + "...");
     }
 }

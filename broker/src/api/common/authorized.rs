@@ -35,7 +35,7 @@ pub(in crate::api) fn on_group(cx: &RequestContext, requested: bool, id: &str) -
 
 /// Operations allowed on the cluster. A principal without Describe on the cluster is shown none.
 pub(in crate::api) fn on_cluster(cx: &RequestContext, requested: bool) -> i32 {
-    if requested && cx.check_cluster(Describe).is_err() {
+    if requested && !cx.may_on_cluster(Describe) {
         return 0;
     }
     if requested { bits(cx, CLUSTER_OPERATIONS, ResourceType::Cluster, CLUSTER) } else { NOT_REQUESTED }

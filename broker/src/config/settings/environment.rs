@@ -87,8 +87,9 @@ pub fn read(variables: impl Iterator<Item = (String, String)>) -> Environment {
             continue;
         }
         let (key, origin) = (key_of(name), Origin::Environment(variable.clone()));
-        let is_setting =
-            table::broker_key(&key).is_some() || key == unknown::ZOOKEEPER || super::references::is_provider_key(&key);
+        let is_setting = overrides::definition(&key).is_some()
+            || key == unknown::ZOOKEEPER
+            || super::references::is_provider_key(&key);
         let warning = match variable.starts_with(prefix) {
             true if is_setting => None,
             true => unknown::classify(&key, &origin).ok(),

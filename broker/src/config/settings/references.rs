@@ -57,7 +57,7 @@ impl References {
 
     /// Resolves dynamic passwords, which keeps them out of the metadata log. Other keys are left alone, because
     /// DescribeConfigs would reveal the node's files and environment. Blocks.
-    pub(in crate::config) fn resolve_dynamic(&self, dynamic: &mut Dynamic) -> Result<(), Problem> {
+    pub(crate) fn resolve_dynamic(&self, dynamic: &mut Dynamic) -> Result<(), Problem> {
         let providers = Providers::new(&self.providers).map_err(problem)?;
         for (name, value) in dynamic.cluster.iter_mut().chain(&mut dynamic.broker) {
             if overrides::definition(name).is_some_and(|key| key.kind == Kind::Password) {

@@ -1,6 +1,6 @@
 //! Node identity and the metadata quorum.
 
-use super::{NO_QUOTAS, OWN_METADATA_LOG, OWN_RAFT, OWN_START};
+use super::{OWN_METADATA_LOG, OWN_RAFT, OWN_START};
 use crate::config::key::Valid::{Any, AtLeast, ListOf};
 use crate::config::key::keys;
 
@@ -42,8 +42,10 @@ keys! { pub(super) KEYS:
     "controller.quorum.voters" List Some(""), High ReadOnly Any, Honoured
         "The voters of the metadata quorum, usually 3 or 5, as id@host:port. Must be the same on all nodes. Leave \
          empty on a node that is the only controller.";
-    "controller.quota.window.num" Int Some("11"), Low ReadOnly AtLeast(1), Inert NO_QUOTAS;
-    "controller.quota.window.size.seconds" Int Some("1"), Low ReadOnly AtLeast(1), Inert NO_QUOTAS;
+    "controller.quota.window.num" Int Some("11"), Low ReadOnly AtLeast(1), Honoured
+        "Number of windows of controller_mutation_rate that a client may use in one burst.";
+    "controller.quota.window.size.seconds" Int Some("1"), Low ReadOnly AtLeast(1), Honoured
+        "Length of each window for controller mutation quotas, in seconds.";
     "controller.socket.timeout.ms" Int Some("30000"), Medium ReadOnly Any, Inert OWN_RAFT;
     "early.start.listeners" List None, High ReadOnly Any, Inert OWN_START;
     "initial.broker.registration.timeout.ms" Int Some("60000"), Medium ReadOnly Any, Inert

@@ -1,4 +1,4 @@
-//! TLS, SASL, delegation tokens, authorisation.
+//! SASL, delegation tokens, authorisation.
 
 use super::{NO_JAVA, NO_SECURITY, STANDARD_AUTHORIZER};
 use crate::config::key::Valid::{Any, AtLeast, Between, ListOf, OneOf, OneOfIgnoringCase};
@@ -76,34 +76,6 @@ keys! { pub(super) KEYS:
     "sasl.server.callback.handler.class" Class None, Medium ReadOnly Any, Refused NO_SECURITY;
     "sasl.server.max.receive.size" Int Some("524288"), Medium ReadOnly Any, Refused NO_SECURITY;
     "security.providers" Text None, Low ReadOnly Any, Refused NO_JAVA;
-    "ssl.allow.dn.changes" Boolean Some("false"), Low ReadOnly Any, Refused NO_SECURITY;
-    "ssl.allow.san.changes" Boolean Some("false"), Low ReadOnly Any, Refused NO_SECURITY;
-    "ssl.cipher.suites" List Some(""), Medium ReadOnly Any, Refused NO_SECURITY;
-    "ssl.client.auth" Text Some("none"), Medium ReadOnly OneOf(&["required", "requested", "none"]), Refused NO_SECURITY;
-    "ssl.enabled.protocols" List Some("TLSv1.2,TLSv1.3"), Medium ReadOnly Any, Refused NO_SECURITY;
-    "ssl.endpoint.identification.algorithm" Text Some("https"), Low ReadOnly Any, Refused NO_SECURITY;
-    "ssl.engine.factory.class" Class None, Low ReadOnly Any, Refused NO_SECURITY;
-    "ssl.key.password" Password None, Medium ReadOnly Any, Refused NO_SECURITY;
-    "ssl.keymanager.algorithm" Text Some("SunX509"), Medium ReadOnly Any, Refused NO_SECURITY;
-    "ssl.keystore.certificate.chain" Password None, Medium ReadOnly Any, Honoured
-        "PEM certificate chain for TLS listeners, with the server certificate first.";
-    "ssl.keystore.key" Password None, Medium ReadOnly Any, Honoured
-        "Unencrypted PEM private key for ssl.keystore.certificate.chain.";
-    "ssl.keystore.location" Text None, Medium ReadOnly Any, Honoured
-        "Path to a PEM file with the private key and certificate chain for TLS listeners. Reloaded when it \
-         changes.";
-    "ssl.keystore.password" Password None, Medium ReadOnly Any, Refused NO_SECURITY;
-    "ssl.keystore.type" Text Some("JKS"), Medium ReadOnly Any, Honoured
-        "Keystore format. Must be PEM if a keystore is configured.";
-    "ssl.principal.mapping.rules" Text Some("DEFAULT"), Low ReadOnly Any, Refused NO_SECURITY;
-    "ssl.protocol" Text Some("TLSv1.3"), Medium ReadOnly Any, Refused NO_SECURITY;
-    "ssl.provider" Text None, Medium ReadOnly Any, Refused NO_SECURITY;
-    "ssl.secure.random.implementation" Text None, Low ReadOnly Any, Refused NO_SECURITY;
-    "ssl.trustmanager.algorithm" Text Some("PKIX"), Medium ReadOnly Any, Refused NO_SECURITY;
-    "ssl.truststore.certificates" Password None, Medium ReadOnly Any, Refused NO_SECURITY;
-    "ssl.truststore.location" Text None, Medium ReadOnly Any, Refused NO_SECURITY;
-    "ssl.truststore.password" Password None, Medium ReadOnly Any, Refused NO_SECURITY;
-    "ssl.truststore.type" Text Some("JKS"), Medium ReadOnly Any, Refused NO_SECURITY;
     "super.users" Text None, Medium ReadOnly Any, Honoured
         "Semicolon-separated principals (User:name) that bypass ACLs. User:ANONYMOUS covers every \
          unauthenticated connection, including other brokers on the inter-broker listener.";

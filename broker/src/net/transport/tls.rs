@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, BytesMut};
 use parking_lot::Mutex;
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
 use socket2::SockRef;
 use tokio::io::Interest;
@@ -154,18 +154,25 @@ impl TlsSocket {
     ) -> io::Result<Self> {
         let tls = ClientConnection::new(config, name).map_err(io::Error::other)?;
         let socket = Self::new(socket, Session::of(tls.into()));
-        while socket.session.lock().tls.is_handshaking() {
-            if socket.session.lock().plaintext_len()? == Some(0) {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            }
-            socket.wait_for_input().await?;
-        }
-        socket.session.lock().flush(&socket.socket)?;
+        socket.finish_handshake().await?;
         Ok(socket)
     }
 
     pub(super) fn into_parts(self) -> (TcpStream, Box<Session>) {
         (self.socket, self.session.into_inner())
+    }
+
+    /// Completes the handshake and returns the peer's certificate.
+    pub(super) async fn finish_handshake(&self) -> io::Result<Option<CertificateDer<'static>>> {
+        while self.session.lock().tls.is_handshaking() {
+            if self.session.lock().plaintext_len()? == Some(0) {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+            self.wait_for_input().await?;
+        }
+        let mut session = self.session.lock();
+        session.flush(&self.socket)?;
+        Ok(session.tls.peer_certificates().and_then(<[_]>::first).cloned())
     }
 
     /// See [`ReadSide::readable`](super::ReadSide::readable).
@@ -230,17 +237,19 @@ impl TlsSocket {
 mod tests {
     use std::io::{Read, Write};
 
-    use rustls::pki_types::CertificateDer;
     use rustls::pki_types::pem::PemObject;
     use rustls::{RootCertStore, StreamOwned};
 
     use super::super::{SocketConfig, Stream, Transport};
     use super::*;
-    use crate::security::tls::{CertResolver, KeyStore};
 
     const PEM: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/localhost.pem");
     /// More than the socket and session buffers hold.
     const BYTES: usize = 5 << 20;
+
+    fn server_config() -> Arc<ServerConfig> {
+        goatq_security::tls::ServerTls::new(&[("ssl.keystore.location".into(), PEM.into())].into()).unwrap().config()
+    }
 
     fn byte(at: usize) -> u8 {
         u8::try_from(at % 251).unwrap()
@@ -286,7 +295,7 @@ mod tests {
 
     #[tokio::test]
     async fn tls_session_survives_migration() {
-        let tls = CertResolver::read(KeyStore::File(PEM.into())).unwrap().server_config().unwrap();
+        let tls = server_config();
         let listener = Transport::System.bind("127.0.0.1:0".parse().unwrap(), &SocketConfig::default()).unwrap();
         let listener = listener.with_tls(Some(tls));
         let address = listener.address();
@@ -300,7 +309,7 @@ mod tests {
 
     #[tokio::test]
     async fn plaintext_input_fails_with_an_alert() {
-        let tls = CertResolver::read(KeyStore::File(PEM.into())).unwrap().server_config().unwrap();
+        let tls = server_config();
         let listener = Transport::System.bind("127.0.0.1:0".parse().unwrap(), &SocketConfig::default()).unwrap();
         let listener = listener.with_tls(Some(tls));
         let mut client = std::net::TcpStream::connect(listener.address()).unwrap();

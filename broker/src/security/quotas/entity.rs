@@ -1,13 +1,16 @@
 //! Client quota entities.
 
+use std::net::IpAddr;
+
 use bytestring::ByteString;
 use goatq_controller::image::{ConfigKind, ConfigResource};
 
-/// A user, a client id, or both. Stored in the metadata as a config resource.
+/// A user, a client id, both, or an IP address. Stored in the metadata as a config resource.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Entity {
     pub(crate) user: Option<EntityName>,
     pub(crate) client_id: Option<EntityName>,
+    pub(crate) ip: Option<EntityName>,
 }
 
 /// A specific name, or the default for names without their own quota.
@@ -20,12 +23,24 @@ pub(crate) enum EntityName {
 /// Kafka's entity type names.
 pub(crate) const USER: &str = "user";
 pub(crate) const CLIENT_ID: &str = "client-id";
+pub(crate) const IP: &str = "ip";
+
+/// Parses an IP address, with or without brackets. An IPv4-mapped address becomes IPv4, as peers' addresses do.
+pub(crate) fn parse_ip(name: &str) -> Option<IpAddr> {
+    name.trim_matches(['[', ']']).parse().ok().as_ref().map(IpAddr::to_canonical)
+}
 
 impl Entity {
+    /// Returns the entity of an address in its canonical spelling, or the default for all addresses.
+    pub(super) fn of_ip(ip: Option<IpAddr>) -> Self {
+        let name = ip.map_or(EntityName::Default, |ip| EntityName::Named(ip.to_string().into()));
+        Self { ip: Some(name), ..Self::default() }
+    }
+
     /// Returns the entity's components with their entity type names.
     pub(crate) fn parts(&self) -> impl Iterator<Item = (&'static str, &EntityName)> {
-        let (user, client_id) = (self.user.as_ref().map(|entity_name| (USER, entity_name)), self.client_id.as_ref());
-        user.into_iter().chain(client_id.map(|entity_name| (CLIENT_ID, entity_name)))
+        let parts = [(USER, &self.user), (CLIENT_ID, &self.client_id), (IP, &self.ip)];
+        parts.into_iter().filter_map(|(entity_type, name)| Some((entity_type, name.as_ref()?)))
     }
 
     /// Returns the component for an entity type name, or `None` if the type is unknown.
@@ -33,6 +48,7 @@ impl Entity {
         match name {
             USER => Some(&mut self.user),
             CLIENT_ID => Some(&mut self.client_id),
+            IP => Some(&mut self.ip),
             _ => None,
         }
     }
@@ -77,8 +93,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn entities_round_trip_through_metadata(user in entity_name(), client_id in entity_name()) {
-            let entity = Entity { user, client_id };
+        fn entities_round_trip_through_metadata(user in entity_name(), client_id in entity_name(), ip in entity_name()) {
+            let entity = Entity { user, client_id, ip };
             prop_assume!(entity != Entity::default());
             prop_assert_eq!(Entity::from_resource(&entity.resource()), Some(entity));
         }

@@ -11,6 +11,8 @@ use super::preflight;
 use super::storage::configured_or_known_cluster;
 use crate::config::LiveConfig;
 use crate::config::settings::Problem;
+use crate::net::certificates;
+use crate::security::tls::TlsError;
 
 /// Returns the reasons why a node with this configuration would not start on this host. Blocks.
 pub(crate) fn dry_run(live: LiveConfig) -> Vec<Problem> {
@@ -23,6 +25,11 @@ pub(crate) fn dry_run(live: LiveConfig) -> Vec<Problem> {
         report("log.dirs", error.to_string());
     } else if let Err(error) = check_writable(&config.log.metadata_dir) {
         report("log.dirs", format!("cannot write to {}: {error}", config.log.metadata_dir.display()));
+    }
+    if let Err(TlsError { listener, cause }) = certificates::load(&live) {
+        let own = format!("listener.name.{}.{}", listener.to_lowercase(), cause.key);
+        let key = if live.settings().get(&own).is_some() { &own } else { cause.key };
+        report(key, format!("{} (listener {listener})", cause.reason));
     }
     let is_alone = config.quorum.is_sole_voter(config.identity.node_id);
     if !is_alone && matches!(configured_or_known_cluster(&*disk, &config), Ok(None)) {

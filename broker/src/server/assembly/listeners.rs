@@ -5,16 +5,15 @@ use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::Arc;
 
-use rustls::ServerConfig;
-
 use super::cluster::PeerServers;
 use super::error::StartError;
 use super::network::{limits, net_config, sockets};
-use super::security::certificates;
 use super::start::StartupContext;
 use crate::api::Dispatcher;
 use crate::config::BrokerConfig;
 use crate::config::listener::Listener;
+use crate::net::handshakes::Handshakes;
+use crate::net::policy::ListenerPolicy;
 use crate::net::server::{BoundListeners, ListenerSecurity, Server};
 use crate::node::Node;
 use crate::runtime::threads::workers::Workers;
@@ -56,27 +55,36 @@ pub(super) struct Bound {
 pub(super) type Addresses = BTreeMap<String, SocketAddr>;
 
 /// Binds all listeners. Returns them with the client addresses and the controller addresses.
-pub(super) async fn bind(
+pub(super) fn bind(
     starting: &StartupContext,
     config: &BrokerConfig,
 ) -> Result<(Bound, Addresses, Addresses), StartError> {
-    let tls = certificates(starting, config).await?;
-    let (clients, client_addresses) = bind_all(starting, config, &config.network.listeners, tls.as_ref())?;
-    let (nodes, controller_addresses) = bind_all(starting, config, &config.quorum.listeners, None)?;
+    starting.metrics.collect_from(starting.audit.clone());
+    starting.metrics.collect_from(starting.certificates.clone());
+    starting.tracker.spawn(starting.certificates.clone().watch(starting.offload, starting.cancel.clone()));
+    let (clients, client_addresses) = bind_all(starting, config, &config.network.listeners)?;
+    let (nodes, controller_addresses) = bind_all(starting, config, &config.quorum.listeners)?;
     Ok((Bound { clients, nodes }, client_addresses, controller_addresses))
+}
+
+fn policy(starting: &StartupContext, listener: &str) -> ListenerPolicy {
+    let StartupContext { config, clock, quotas, audit, certificates, .. } = starting;
+    let failure_delay = config.current().security.failure_delay;
+    let handshakes = certificates.of(listener).map(|tls| Handshakes::new(tls, audit.clone(), failure_delay));
+    ListenerPolicy::new(listener, config.clone(), clock.clone(), quotas.clone(), handshakes)
 }
 
 fn bind_all(
     starting: &StartupContext,
     config: &BrokerConfig,
     listeners: &[Listener],
-    tls: Option<&Arc<ServerConfig>>,
 ) -> Result<(BoundListeners, Addresses), StartError> {
     let (mut bound, sockets) = (BoundListeners::of(starting.transport.clone()), sockets(&config.network));
     let mut addresses = BTreeMap::new();
     for listener in listeners {
-        let tls = tls.filter(|_| listener.security.has_tls()).cloned();
-        let security = ListenerSecurity { tls, login: listener.security.has_sasl() };
+        bound.set_policy(&listener.name, policy(starting, &listener.name));
+        // The policy runs TLS, with the certificates that are current for each connection.
+        let security = ListenerSecurity { tls: None, login: listener.security.has_sasl() };
         let address = match bound.bind(&listener.name, resolve(listener)?, &sockets, &security) {
             // Fall back to IPv4 on hosts without IPv6.
             Err(_) if listener.host.is_empty() => {

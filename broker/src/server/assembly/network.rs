@@ -1,5 +1,8 @@
 //! Derives the network layer's settings from the broker configuration.
 
+use std::time::Duration;
+
+use crate::config::LiveConfig;
 use crate::config::broker::NetworkConfig;
 use crate::net::connection::ConnectionConfig;
 use crate::net::deadlines::DeadlineConfig;
@@ -7,6 +10,7 @@ use crate::net::limits::LimitConfig;
 use crate::net::server::NetConfig;
 use crate::net::transport::SocketConfig;
 use crate::runtime::budget::MemoryBudget;
+use crate::security::quotas::ClientQuotas;
 
 /// Returns the connection limits, all of which can be updated dynamically.
 pub(super) fn limits(config: &NetworkConfig) -> LimitConfig {
@@ -17,6 +21,13 @@ pub(super) fn limits(config: &NetworkConfig) -> LimitConfig {
         max_creation_rate: config.max_connection_creation_rate,
         exempt: (config.listeners.len() > 1).then(|| config.inter_broker_listener.clone()),
     }
+}
+
+/// Creates the quota meters with the configured windows.
+pub(super) fn client_quotas(config: &LiveConfig) -> ClientQuotas {
+    let keys = ["controller.quota.window.num", "controller.quota.window.size.seconds"];
+    let burst = config.with_layers(|layers| keys.iter().filter_map(|key| layers.get::<u64>(key).ok()).product());
+    ClientQuotas::new(config.current().network.quota_windows, Duration::from_secs(burst))
 }
 
 /// Returns the socket options.

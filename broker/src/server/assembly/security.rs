@@ -1,29 +1,12 @@
-//! Loads the TLS certificates and creates the initial SCRAM user.
-
-use std::sync::Arc;
+//! Creates the initial SCRAM user.
 
 use goatq_controller::decide::configs::IncrementalAlterConfigs;
-use rustls::ServerConfig;
 
 use super::error::StartError;
-use super::start::StartupContext;
-use crate::config::BrokerConfig;
 use crate::node::Node;
 use crate::security::Secret;
 use crate::security::scram::Credential;
-use crate::security::tls::CertResolver;
 use crate::security::users::{resource, store_credential};
-
-/// Builds the TLS server config if a keystore is configured, and starts watching the file for changes.
-pub(super) async fn certificates(
-    starting: &StartupContext,
-    config: &BrokerConfig,
-) -> Result<Option<Arc<ServerConfig>>, StartError> {
-    let Some(store) = config.security.key_store.clone() else { return Ok(None) };
-    let resolver = starting.offload.run(move || CertResolver::read(store)).await?;
-    starting.tracker.spawn(Arc::clone(&resolver).watch_keystore(starting.offload, starting.cancel.clone()));
-    Ok(Some(resolver.server_config()?))
-}
 
 /// Creates the SCRAM user of `sasl.jaas.config`, unless the cluster has that user or has deleted it.
 pub(super) async fn create_initial_user(node: &Node) -> Result<(), StartError> {

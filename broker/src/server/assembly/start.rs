@@ -24,6 +24,7 @@ use super::cluster::{join, registration as registration_of, serve_peers, start_c
 use super::coordinators::{self, Coordinators};
 use super::error::StartError;
 use super::listeners::{Addresses, bind, serve, start_http};
+use super::network::client_quotas;
 use super::security::create_initial_user;
 use super::storage::{OpenDirs, configured_or_known_cluster, open_dirs, run_commits};
 use super::{format_marker, preflight, replication};
@@ -42,6 +43,7 @@ use crate::config::{BrokerConfig, LiveConfig};
 use crate::fetch::session::SessionConfig;
 use crate::fetch::{FetchLimits, FetchState};
 use crate::net::Transport;
+use crate::net::certificates::Certificates;
 use crate::node::Node;
 use crate::partition::directories::{Directories, recovery_thread_count};
 use crate::partition::{Corruption, PartitionProposal, PartitionRegistry};
@@ -52,6 +54,7 @@ use crate::runtime::clock::Clock;
 use crate::runtime::purgatory::Purgatory;
 use crate::runtime::threads::offload::Offload;
 use crate::runtime::threads::workers::Workers;
+use crate::security::audit::AuditLog;
 use crate::security::authorizer::Authorizer;
 use crate::security::quotas::ClientQuotas;
 use crate::security::users::Users;
@@ -103,6 +106,8 @@ pub(super) struct StartupContext {
     pub(super) commit_purgatory: Arc<Purgatory>,
     pub(super) quotas: Arc<ClientQuotas>,
     pub(super) access: Option<Arc<Authorizer>>,
+    pub(super) audit: Arc<AuditLog>,
+    pub(super) certificates: Arc<Certificates>,
     pub(super) tracker: TaskTracker,
     commits: TaskTracker,
     pub(super) cancel: CancellationToken,
@@ -110,6 +115,31 @@ pub(super) struct StartupContext {
 }
 
 impl StartupContext {
+    async fn new(options: &NodeOptions, cancel: CancellationToken) -> Result<Self, StartError> {
+        let config = Arc::new(LiveConfig::new(options.settings.clone(), options.machine.clone())?);
+        let (initial_config, live) = (config.current(), config.clone());
+        let mut seeds = StdRng::from_seed(options.seed);
+        Ok(Self {
+            certificates: options.offload.run(move || Certificates::new(live)).await?,
+            audit: Arc::new(AuditLog::new(options.clock.clone())),
+            quotas: Arc::new(client_quotas(&config)),
+            config,
+            clock: options.clock.clone(),
+            offload: options.offload,
+            transport: options.transport.clone(),
+            metrics: Arc::new(Metrics::new()),
+            health: Arc::default(),
+            entropy: Entropy::from_seed(next_seed(&mut seeds)),
+            seeds,
+            commit_purgatory: Purgatory::new(MAX_COMMIT_WAITERS),
+            access: initial_config.security.access.clone().map(|config| Arc::new(Authorizer::new(config))),
+            tracker: TaskTracker::new(),
+            commits: TaskTracker::new(),
+            cancel,
+            injected_bug: options.planted,
+        })
+    }
+
     pub(super) fn seed(&mut self) -> [u8; 32] {
         next_seed(&mut self.seeds)
     }
@@ -140,29 +170,11 @@ pub(super) async fn start(options: NodeOptions) -> Result<RunningNode, StartErro
 }
 
 async fn start_all(options: NodeOptions, cancel: CancellationToken) -> Result<RunningNode, StartError> {
-    let config = Arc::new(LiveConfig::new(options.settings, options.machine)?);
-    let initial_config = config.current();
-    let mut seeds = StdRng::from_seed(options.seed);
-    let mut starting = StartupContext {
-        config,
-        clock: options.clock,
-        offload: options.offload,
-        transport: options.transport,
-        metrics: Arc::new(Metrics::new()),
-        health: Arc::default(),
-        entropy: Entropy::from_seed(next_seed(&mut seeds)),
-        seeds,
-        commit_purgatory: Purgatory::new(MAX_COMMIT_WAITERS),
-        quotas: Arc::new(ClientQuotas::new(initial_config.network.quota_windows)),
-        access: initial_config.security.access.clone().map(|config| Arc::new(Authorizer::new(config))),
-        tracker: TaskTracker::new(),
-        commits: TaskTracker::new(),
-        cancel,
-        injected_bug: options.planted,
-    };
+    let mut starting = StartupContext::new(&options, cancel).await?;
+    let initial_config = starting.config.current();
     let http_address = start_http(&starting, &initial_config).await?;
     check_directories(&starting, options.disk.clone()).await?;
-    let (mut bound, addresses, quorum_addresses) = bind(&starting, &initial_config).await?;
+    let (mut bound, addresses, quorum_addresses) = bind(&starting, &initial_config)?;
     let dirs = open_directories(&mut starting, options.disk.clone(), &options.workers).await?;
     starting.enter("metadata");
     let all = addresses.iter().chain(&quorum_addresses).map(|(name, address)| (name.clone(), *address)).collect();
@@ -186,6 +198,7 @@ async fn start_all(options: NodeOptions, cancel: CancellationToken) -> Result<Ru
     .await?;
     starting.tracker.spawn(applier.run(controller.watch(), starting.cancel.clone()));
     applied.wait_for(controller.image().applied_index).await;
+    starting.certificates.reload(starting.offload).await;
     let node = node(&mut starting, directories, controller, partitions, applied, options.loggers);
     start_background_tasks(&starting, &node, &dirs);
     replication::start(&starting, &node, (receivers.proposals, receivers.corruptions));
@@ -360,6 +373,8 @@ fn node(
         offload: starting.offload,
         decompression_lock: Arc::default(),
         transport: starting.transport.clone(),
+        audit: starting.audit.clone(),
+        certificates: starting.certificates.clone(),
         lost_brokers: lost,
         throttles: Arc::new(throttles(&initial_config)),
         quotas: starting.quotas.clone(),

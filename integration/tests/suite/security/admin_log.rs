@@ -19,7 +19,7 @@ fn changes_by(node: &Node, principal: &str) -> Vec<[String; 3]> {
     let log = node.log();
     let lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
     lines
-        .filter(|line| line["principal"] == principal && line["target"].as_str().unwrap().ends_with("admin_log"))
+        .filter(|line| line["principal"] == principal && line["target"] == "audit" && line["event"] == "change")
         .map(|line| ["message", "resource", "details"].map(|field| line[field].as_str().unwrap_or("").to_owned()))
         .collect()
 }
