@@ -62,3 +62,11 @@ install_python_packages() {
   [ -x "$1/bin/pip" ] || python3 -m venv "$1"
   "$1/bin/pip" install --quiet --disable-pip-version-check "${@:2}"
 }
+
+# What the gssapi feature needs to build, and a KDC and librdkafka's plugin to test it.
+require_kerberos() {
+  PATH=$PATH:/usr/sbin
+  require krb5-config:libkrb5-dev krb5kdc:krb5-kdc kadmin.local:krb5-admin-server kinit:krb5-user
+  [[ $(ldconfig -p) =~ libclang(-[0-9]+)?\.so ]] || install_packages libclang-dev
+  [ -n "$(find /usr/lib* -maxdepth 3 -name 'libgssapiv2.so*')" ] || install_packages libsasl2-modules-gssapi-mit
+}

@@ -14,6 +14,7 @@ pub(crate) mod common;
 pub(crate) mod consumer_group_describe;
 pub(crate) mod consumer_group_heartbeat;
 pub(crate) mod create_acls;
+pub(crate) mod create_delegation_token;
 pub(crate) mod create_partitions;
 pub(crate) mod create_topics;
 pub(crate) mod delete_acls;
@@ -26,6 +27,7 @@ pub(crate) mod describe_acls;
 pub(crate) mod describe_client_quotas;
 pub(crate) mod describe_cluster;
 pub(crate) mod describe_configs;
+pub(crate) mod describe_delegation_token;
 pub(crate) mod describe_groups;
 pub(crate) mod describe_log_dirs;
 pub(crate) mod describe_producers;
@@ -36,6 +38,7 @@ pub(crate) mod describe_transactions;
 pub(crate) mod describe_user_scram_credentials;
 pub(crate) mod elect_leaders;
 pub(crate) mod end_txn;
+pub(crate) mod expire_delegation_token;
 pub(crate) mod fetch;
 pub(crate) mod find_coordinator;
 pub(crate) mod get_telemetry_subscriptions;
@@ -60,6 +63,7 @@ pub(crate) mod push_telemetry;
 pub(crate) mod read_share_group_state;
 pub(crate) mod read_share_group_state_summary;
 pub(crate) mod remove_raft_voter;
+pub(crate) mod renew_delegation_token;
 pub(crate) mod sasl_authenticate;
 pub(crate) mod sasl_handshake;
 pub(crate) mod share_acknowledge;
@@ -208,9 +212,7 @@ impl Dispatcher {
             HeaderError::Malformed(error) => CloseReason::InvalidRequest(error.to_string()),
         })?;
         let RequestHeader { api_key, api_version, correlation_id, client_id } = header;
-        if !connection.login.admits(api_key) {
-            return Err(CloseReason::NotProved(api_key));
-        }
+        self.node.sasl.admit(connection, api_key)?;
         let api = table::find(api_key.code()).filter(|api| !self.of_controller || api.is_on_controllers());
         let api = api.ok_or(CloseReason::UnknownApi(api_key.code()))?;
         let (node, connection) = (Arc::clone(&self.node), Arc::clone(connection));

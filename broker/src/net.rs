@@ -13,6 +13,7 @@ pub mod info;
 pub mod limits;
 pub mod outbox;
 pub(crate) mod policy;
+pub(crate) mod sasl;
 pub mod server;
 pub mod service;
 pub mod timer;

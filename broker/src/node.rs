@@ -20,6 +20,7 @@ use crate::coordinator::txn::markers::Markers;
 use crate::fetch::FetchState;
 use crate::net::Transport;
 use crate::net::certificates::Certificates;
+use crate::net::sasl::SaslServer;
 use crate::partition::PartitionRegistry;
 use crate::partition::directories::Directories;
 use crate::replication::throttle::Throttles;
@@ -30,7 +31,6 @@ use crate::runtime::threads::offload::Offload;
 use crate::security::audit::AuditLog;
 use crate::security::authorizer::Authorizer;
 use crate::security::quotas::ClientQuotas;
-use crate::security::users::Users;
 use crate::share::Shares;
 use crate::telemetry::loggers::Loggers;
 use crate::telemetry::metrics::Metrics;
@@ -74,8 +74,8 @@ pub struct Node {
     pub(crate) quotas: Arc<ClientQuotas>,
     /// The ACL authorizer; `None` allows everything.
     pub(crate) access: Option<Arc<Authorizer>>,
-    /// The credentials that clients can authenticate with.
-    pub(crate) users: Users,
+    /// Authenticates clients.
+    pub(crate) sasl: Arc<SaslServer>,
 }
 
 impl Node {

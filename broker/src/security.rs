@@ -7,9 +7,11 @@ pub(crate) mod audit;
 pub(crate) mod authorizer;
 mod config;
 pub mod login;
+pub(crate) mod mechanisms;
 pub(crate) mod quotas;
 pub(crate) mod scram;
 pub(crate) mod tls;
+pub(crate) mod tokens;
 pub(crate) mod users;
 
 pub use config::SecurityConfig;
@@ -27,7 +29,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// A SASL mechanism.
+/// A SASL mechanism that uses passwords.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mechanism {
     /// The client sends its password (RFC 4616).

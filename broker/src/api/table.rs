@@ -21,7 +21,9 @@ pub(crate) struct Api {
 }
 
 /// APIs that Kafka's tools send directly to a controller (`--bootstrap-controller`).
-const CONTROLLER_APIS: [ApiKey; 17] = [
+const CONTROLLER_APIS: [ApiKey; 19] = [
+    ApiKey::SaslHandshake,
+    ApiKey::SaslAuthenticate,
     ApiKey::ApiVersions,
     ApiKey::DescribeAcls,
     ApiKey::CreateAcls,
@@ -144,6 +146,10 @@ apis! {
     DescribeLogDirs => describe_log_dirs plain;
     SaslAuthenticate => sasl_authenticate plain;
     CreatePartitions => create_partitions plain;
+    CreateDelegationToken => create_delegation_token plain;
+    RenewDelegationToken => renew_delegation_token plain;
+    ExpireDelegationToken => expire_delegation_token plain;
+    DescribeDelegationToken => describe_delegation_token plain;
     DeleteGroups => delete_groups plain;
     ElectLeaders => elect_leaders plain;
     IncrementalAlterConfigs => incremental_alter_configs plain;

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use super::BrokerConfig;
 use super::layers::Layers;
 use super::listener::{Listener, SecurityProtocol};
-use crate::security::Mechanism;
 
 /// A violated constraint: the key to fix and the error message.
 pub(super) type Violation = (&'static str, String);
@@ -30,6 +29,7 @@ pub(super) fn violations(layers: &Layers<'_>, config: &BrokerConfig) -> Vec<Viol
     rules.log();
     rules.cleaner();
     rules.groups();
+    rules.violations.extend(super::sasl::violations(layers, config));
     rules.violations
 }
 
@@ -152,13 +152,6 @@ impl Rules<'_> {
         let internal_listeners = quorum.listeners.iter().chain(broker_listeners);
         let secured_internal =
             internal_listeners.clone().find(|listener| listener.security != SecurityProtocol::Plaintext).cloned();
-        let with_sasl = network.listeners.iter().find(|listener| listener.security.has_sasl()).cloned();
-        let unencrypted_sasl =
-            |listener: &&Listener| listener.security == SecurityProtocol::SaslPlaintext && !listener.is_loopback();
-        let unencrypted_sasl = network.listeners.iter().find(unencrypted_sasl).cloned();
-        let has_plain = security.mechanisms.contains(&Mechanism::Plain);
-        let has_users = !security.plain_users.is_empty();
-        let allowed = self.layers.flag("allow.insecure.listeners").unwrap_or(false);
         self.require(secured_internal.is_none(), "listener.security.protocol.map", || {
             let name = secured_internal.map(|listener| listener.name).unwrap_or_default();
             format!(
@@ -175,15 +168,6 @@ impl Rules<'_> {
                 "must include {nodes}, the principal other brokers use for replication and coordination on \
              {inter_broker}"
             )
-        });
-        self.require(with_sasl.is_none() || !has_plain || has_users, "sasl.jaas.config", || {
-            "must include a PlainLoginModule with users (user_ada=\"password\") when the PLAIN mechanism is \
-             enabled"
-                .to_owned()
-        });
-        self.require(unencrypted_sasl.is_none() || !has_plain || allowed, "sasl.enabled.mechanisms", || {
-            let listener = unencrypted_sasl.map(|listener| listener.to_string()).unwrap_or_default();
-            format!("PLAIN sends passwords unencrypted on {listener}: use SASL_SSL, or enable only SCRAM")
         });
     }
 

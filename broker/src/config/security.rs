@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use super::build::{BuildResult, ConfigBuilder};
-use super::jaas;
+use super::sasl::{JAAS, MECHANISMS, inline_modules, listed_users, own_user};
 use crate::security::Secret;
 use crate::security::authorizer::AccessConfig;
 use crate::security::tls::KeyStore;
@@ -13,41 +13,18 @@ pub use crate::security::SecurityConfig;
 
 impl ConfigBuilder<'_> {
     pub(super) fn security_config(&self) -> BuildResult<SecurityConfig> {
-        let key = "sasl.enabled.mechanisms";
-        let mechanism = |name: &str| name.parse().map_err(|error| self.invalid(key, error));
         let mut config = SecurityConfig {
-            mechanisms: self.layers.list(key).map(mechanism).collect::<BuildResult<_>>()?,
+            mechanisms: self.layers.list(MECHANISMS).filter_map(|name| name.parse().ok()).collect(),
             failure_delay: self.ms("connection.failed.authentication.delay.ms")?,
             key_store: self.key_store(),
             access: self.access()?,
             ..SecurityConfig::default()
         };
-        let key = "sasl.jaas.config";
-        // Errors must not include the value, which contains passwords.
-        let redacted_error =
-            |why: String| super::check::InvalidValue { key: key.to_owned(), value: "[hidden]".to_owned(), why };
-        let modules =
-            jaas::parse(&self.text(key).unwrap_or_default()).map_err(|error| redacted_error(error.to_string()))?;
-        for module in modules {
-            let option = |name: &str| module.options.iter().find(|(given, _)| given == name).map(|(_, value)| value);
+        for module in inline_modules(&self.text(JAAS).unwrap_or_default())? {
             match &*module.class {
-                "PlainLoginModule" => {
-                    let users = module.options.iter().filter_map(|(name, password)| {
-                        Some((name.strip_prefix("user_")?.to_owned(), Secret(password.clone())))
-                    });
-                    config.plain_users.extend(users);
-                }
-                "ScramLoginModule" => {
-                    let user = option("username").zip(option("password"));
-                    let (user, password) =
-                        user.ok_or_else(|| redacted_error("username or password is missing".to_owned()))?;
-                    config.first_user = Some((user.clone(), Secret(password.clone())));
-                }
-                other => {
-                    return Err(redacted_error(format!(
-                        "{other} is not supported; use PlainLoginModule or ScramLoginModule"
-                    )));
-                }
+                "PlainLoginModule" => config.plain_users.extend(listed_users(&module)),
+                "ScramLoginModule" => config.first_user = own_user(&module).or(config.first_user),
+                _ => {}
             }
         }
         Ok(config)

@@ -138,7 +138,7 @@ fn validates_individual_entries() {
         ("authorizer.class.name", "", Ok(0)),
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer", Ok(0)),
         ("authorizer.class.name", "my.Authorizer", Err("String must be one of")),
-        ("sasl.enabled.mechanisms", "GSSAPI", Err("String must be one of: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512")),
+        ("sasl.enabled.mechanisms", "DIGEST-MD5", Err("String must be one of: PLAIN, SCRAM-SHA-256, SCRAM-SHA-512")),
         ("ssl.client.auth", "always", Err("must be one of")),
         ("remote.log.storage.system.enable", "true", Ok(1)),
         ("create.topic.policy.class.name", "a.B", Err("Names a Java class")),
@@ -249,7 +249,7 @@ fn validates_listener_security() {
         (&[("listeners", "SASL_PLAINTEXT://127.0.0.1:1"), PLAIN], Err("with users")),
         (&[("listeners", "SASL_PLAINTEXT://127.0.0.1:1"), PLAIN, ADA], Ok(())),
         (&[("listeners", "SASL_PLAINTEXT://10.0.0.1:1"), PLAIN, ADA], Err("sends passwords unencrypted")),
-        (&[("sasl.jaas.config", "Krb5LoginModule required secret=\"x\";")], Err("Krb5LoginModule is not supported")),
+        (&[("sasl.jaas.config", "LdapLoginModule required secret=\"x\";")], Err("LdapLoginModule is not supported")),
         (&[("sasl.jaas.config", "ScramLoginModule required username=ada;")], Err("password is missing")),
         (
             &[("listeners", "SASL_PLAINTEXT://127.0.0.1:1,CONTROLLER://127.0.0.1:2"), THREE_VOTERS, ("node.id", "1")],

@@ -11,7 +11,7 @@ use super::{Mechanism, Secret};
 /// A node's SASL, TLS and authorizer settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SecurityConfig {
-    /// `sasl.enabled.mechanisms`.
+    /// The password mechanisms in `sasl.enabled.mechanisms`. A listener may have other mechanisms and users.
     pub mechanisms: Vec<Mechanism>,
     /// SASL/PLAIN users, from `sasl.jaas.config`.
     pub plain_users: BTreeMap<String, Secret>,

@@ -93,9 +93,18 @@ impl Credential {
 
     /// Derives a credential from a plaintext password, with Kafka's default (minimum) iteration count.
     pub(crate) fn from_password(hash: Hash, password: &str, salt: Vec<u8>) -> Self {
-        let iterations = NonZeroU32::new(ITERATIONS.start().unsigned_abs()).unwrap_or(NonZeroU32::MIN);
-        let salted = hash.salted(password, &salt, iterations);
-        Self::from_salted(hash, &salted, salt, *ITERATIONS.start())
+        Self::dummy(salt).with_password(hash, password)
+    }
+
+    /// Derives the credential of another password, with the same salt and iteration count.
+    pub(crate) fn with_password(&self, hash: Hash, password: &str) -> Self {
+        let iterations = NonZeroU32::new(self.iterations.unsigned_abs()).unwrap_or(NonZeroU32::MIN);
+        Self::from_salted(hash, &hash.salted(password, &self.salt, iterations), self.salt.clone(), self.iterations)
+    }
+
+    /// Whether the credential was derived from this password.
+    pub(crate) fn matches(&self, hash: Hash, password: &str) -> bool {
+        constant_time_eq(&self.with_password(hash, password).stored_key, &self.stored_key)
     }
 
     /// Creates a credential that matches no password.
@@ -150,8 +159,8 @@ pub(crate) struct Challenge {
 }
 
 impl Challenge {
-    /// Processes the client-first message. `find` looks up the user's credential; `nonce` must be random. Returns the
-    /// exchange state and the server-first message.
+    /// Processes the client-first message. `find` looks up a credential, given the name and whether that is a
+    /// delegation token's id. `nonce` must be random. Returns the exchange state and the server-first message.
     ///
     /// # Errors
     /// See [`ScramError`].
@@ -159,7 +168,7 @@ impl Challenge {
         hash: Hash,
         first: &[u8],
         nonce: &str,
-        find: impl FnOnce(&str) -> Credential,
+        find: impl FnOnce(&str, bool) -> Credential,
     ) -> Result<(Self, String), ScramError> {
         let first = str::from_utf8(first).map_err(|_| ScramError::Malformed)?;
         let mut parts = first.splitn(3, ',');
@@ -178,7 +187,7 @@ impl Challenge {
             Some(Some(other)) if other == user => {}
             _ => return Err(ScramError::Authorization),
         }
-        let credential = find(&user);
+        let credential = find(&user, attributes.any(|extension| extension.eq_ignore_ascii_case("tokenauth=true")));
         let nonce = format!("{client_nonce}{nonce}");
         let server_first = format!("r={nonce},s={},i={}", BASE64.encode(&credential.salt), credential.iterations);
         let header = first[..first.len() - bare.len()].to_owned();
@@ -186,6 +195,16 @@ impl Challenge {
             Self { hash, user, header, nonce, auth_message: format!("{bare},{server_first}"), credential },
             server_first,
         ))
+    }
+
+    /// Returns the user name or token id of the client-first message.
+    pub(crate) fn user(&self) -> &str {
+        &self.user
+    }
+
+    /// Returns the same exchange, expecting the proof of `password` instead.
+    pub(crate) fn with_password(&self, password: &str) -> Self {
+        Self { credential: self.credential.with_password(self.hash, password), ..self.clone() }
     }
 
     /// Verifies the client-final message. Returns the authenticated user and the server-final message.
@@ -223,7 +242,7 @@ impl Challenge {
 }
 
 /// Compares two values without leaking, through timing, where they differ.
-fn constant_time_eq(a: &[u8], b: &[u8]) -> bool {
+pub(super) fn constant_time_eq(a: &[u8], b: &[u8]) -> bool {
     let key = hmac::Key::new(hmac::HMAC_SHA256, b"compare");
     hmac::verify(&key, a, hmac::sign(&key, b).as_ref()).is_ok()
 }
@@ -256,7 +275,7 @@ mod tests {
                         p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=";
     const SERVER_FINAL: &str = "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=";
 
-    fn pencil(_: &str) -> Credential {
+    fn pencil(_: &str, _: bool) -> Credential {
         Credential::from_password(Hash::Sha256, "pencil", BASE64.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap())
     }
 
@@ -323,7 +342,9 @@ mod tests {
             assert!(finish(NONCE, bad).is_err(), "{bad}");
         }
         let unknown_user =
-            Challenge::new(Hash::Sha256, CLIENT_FIRST.as_bytes(), NONCE, |_| Credential::dummy(vec![1; 16])).unwrap().0;
+            Challenge::new(Hash::Sha256, CLIENT_FIRST.as_bytes(), NONCE, |_, _| Credential::dummy(vec![1; 16]))
+                .unwrap()
+                .0;
         assert_eq!(unknown_user.finish(CLIENT_FINAL.as_bytes()), Err(ScramError::InvalidCredentials));
     }
 }

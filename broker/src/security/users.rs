@@ -1,9 +1,10 @@
 //! User credentials and SASL authentication.
 //!
 //! SCRAM users are stored in the metadata and shared by all nodes (`kafka-configs.sh --entity-type users`). PLAIN users
-//! come from each node's config.
+//! come from each node's config. An identity provider or a KDC vouches for the others.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::hmac;
@@ -12,14 +13,19 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use goatq_controller::decide::configs::{ConfigChange, ConfigOperation};
 use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
+use goatq_security::sasl::SaslError;
+use goatq_security::sasl::gssapi::{Accepted, AcceptorExchange};
+use goatq_security::sasl::oauth::{TokenValidator, parse_initial_response};
 use parking_lot::Mutex;
 use rand::Rng;
 use rand::rngs::StdRng;
 
-use super::scram::{Challenge, Credential, Hash, ScramError};
-use super::{Mechanism, Secret, SecurityConfig};
-use crate::telemetry::log_limiter::LogLimiter;
+use super::Secret;
+use super::mechanisms::{EnabledMechanism, SaslConfig, Verifier};
+use super::scram::{Challenge, Credential, Hash, ScramError, constant_time_eq};
 
+/// The error that a client with an invalid bearer token receives (RFC 7628).
+pub(crate) const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
 /// Random bytes per nonce.
 const NONCE: usize = 18;
 /// Salt length in bytes.
@@ -27,94 +33,148 @@ const SALT: usize = 16;
 
 /// The state of a SASL exchange.
 #[derive(Debug)]
-pub(crate) enum Exchange {
-    /// Waiting for the client's first message.
-    Started(Mechanism),
-    /// Waiting for the client's SCRAM proof.
-    Challenged(Challenge),
+pub(crate) struct Exchange {
+    pub(crate) mechanism: Arc<EnabledMechanism>,
+    /// The principal that the client has named, or an empty string. Only for the audit log.
+    pub(crate) claimed: String,
+    /// Set while awaiting the SCRAM proof, with whether the client named a delegation token.
+    scram: Option<(Challenge, bool)>,
+    kerberos: Option<AcceptorExchange>,
+    is_token_rejected: bool,
+}
+
+impl Exchange {
+    pub(crate) fn new(mechanism: Arc<EnabledMechanism>) -> Box<Self> {
+        Box::new(Self { mechanism, claimed: String::new(), scram: None, kerberos: None, is_token_rejected: false })
+    }
+}
+
+/// An authenticated client.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Identity {
+    pub(crate) principal: String,
+    /// When the credential expires.
+    pub(crate) expiry_ms: Option<i64>,
+    pub(crate) is_delegated: bool,
+}
+
+impl Identity {
+    fn user(name: &str) -> Self {
+        Self { principal: format!("User:{name}"), expiry_ms: None, is_delegated: false }
+    }
 }
 
 /// The result of one SASL step.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct SaslStep {
-    /// The bytes to send to the client.
-    pub(crate) response: Bytes,
-    /// The user, once authenticated.
-    pub(crate) user: Option<String>,
+pub(crate) enum SaslStep {
+    /// The broker sends this token and awaits another.
+    Challenge(Bytes),
+    /// The broker sends this token, and the client is authenticated.
+    Complete(Bytes, Identity),
+    /// The broker sends [`INVALID_TOKEN`], which the client acknowledges before authentication fails.
+    TokenRejected(SaslError),
+    RejectionAcknowledged,
 }
 
 /// Why authentication failed. The details are logged but not sent to the client.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum AuthenticationError {
-    /// The SCRAM exchange failed.
     #[error(transparent)]
     Scram(#[from] ScramError),
-    /// The message is not three NUL-separated strings.
-    #[error("malformed SASL/PLAIN message")]
+    #[error(transparent)]
+    Kerberos(#[from] SaslError),
+    #[error("malformed SASL message")]
     Malformed,
-    /// The user is unknown or the password is wrong.
     #[error("unknown user or wrong password")]
     InvalidCredentials,
+    #[error("the authorization id differs from the bearer token's subject")]
+    AuthorizationId,
+    #[error("the delegation token is unknown or has expired")]
+    DelegationToken,
 }
+
+type StepResult = Result<SaslStep, AuthenticationError>;
 
 /// Authenticates clients against the known users.
 #[derive(Debug)]
 pub(crate) struct Users {
-    pub(crate) mechanisms: Vec<Mechanism>,
+    pub(crate) config: SaslConfig,
     /// How long to delay the response after a failed authentication.
     pub(crate) failure_delay: Duration,
-    /// PLAIN users and their password hashes.
-    plain: BTreeMap<String, hmac::Tag>,
-    /// The HMAC key for those hashes, generated per process.
+    /// Derives the salts of names that have no stored credential. Generated per process.
     key: hmac::Key,
     rng: Mutex<StdRng>,
-    failure_log: Mutex<LogLimiter>,
 }
 
 impl Users {
-    pub(crate) fn new(config: &SecurityConfig, mut rng: StdRng) -> Self {
+    pub(crate) fn new(config: SaslConfig, failure_delay: Duration, mut rng: StdRng) -> Self {
         let mut secret = [0; 32];
         rng.fill_bytes(&mut secret);
-        let key = hmac::Key::new(hmac::HMAC_SHA256, &secret);
-        let hashed =
-            |(user, Secret(password)): (&String, &Secret)| (user.clone(), hmac::sign(&key, password.as_bytes()));
-        Self {
-            mechanisms: config.mechanisms.clone(),
-            failure_delay: config.failure_delay,
-            plain: config.plain_users.iter().map(hashed).collect(),
-            key,
-            rng: Mutex::new(rng),
-            failure_log: Mutex::default(),
+        Self { config, failure_delay, key: hmac::Key::new(hmac::HMAC_SHA256, &secret), rng: Mutex::new(rng) }
+    }
+
+    /// Processes the client's next token. May block.
+    pub(crate) fn authenticate(
+        &self,
+        exchange: &mut Exchange,
+        token: &[u8],
+        image: &MetadataImage,
+        now_ms: i64,
+    ) -> StepResult {
+        match &exchange.mechanism.clone().verifier {
+            Verifier::Plain(users) => plain(exchange, users, token),
+            Verifier::Scram { hash, node_user } => match exchange.scram.take() {
+                None => self.scram_challenge(exchange, *hash, token, image),
+                Some((challenge, true)) => self.delegation_proof(&challenge, token, image, now_ms),
+                Some((challenge, false)) => scram_proof(&challenge, node_user.as_ref(), token),
+            },
+            Verifier::Bearer(validator) => bearer(exchange, validator, token, now_ms),
+            Verifier::Kerberos(acceptor) => Ok(match acceptor.step(&mut exchange.kerberos, token)? {
+                Accepted::Challenge(challenge) => SaslStep::Challenge(challenge.into()),
+                Accepted::User(user) => SaslStep::Complete(Bytes::new(), Identity::user(&user)),
+            }),
         }
     }
 
-    /// Processes the client's next token. Returns the result and the next exchange state, which is `None` on
-    /// completion.
-    ///
-    /// # Errors
-    /// See [`AuthenticationError`].
-    pub(crate) fn authenticate(
-        &self,
-        exchange: Exchange,
-        token: &[u8],
-        image: &MetadataImage,
-    ) -> Result<(SaslStep, Option<Exchange>), AuthenticationError> {
-        let (user, response) = match exchange {
-            Exchange::Started(Mechanism::Plain) => (self.plain_user(token)?, String::new()),
-            Exchange::Started(Mechanism::Scram(hash)) => {
-                let nonce = BASE64.encode(self.random::<NONCE>());
-                let find = |user: &str| credential(image, hash, user).unwrap_or_else(|| self.dummy_credential(user));
-                let (challenge, response) = Challenge::new(hash, token, &nonce, find)?;
-                return Ok((SaslStep { response: response.into(), user: None }, Some(Exchange::Challenged(challenge))));
-            }
-            Exchange::Challenged(challenge) => challenge.finish(token)?,
+    fn scram_challenge(&self, exchange: &mut Exchange, hash: Hash, first: &[u8], image: &MetadataImage) -> StepResult {
+        let mut names_token = false;
+        let find = |user: &str, is_token: bool| {
+            names_token = is_token;
+            exchange.claimed = format!("{}:{user}", if is_token { "DelegationToken" } else { "User" });
+            credential(image, hash, user)
+                .filter(|_| !is_token)
+                .unwrap_or_else(|| self.dummy_credential(&exchange.claimed))
         };
-        Ok((SaslStep { response: response.into(), user: Some(user) }, None))
+        let (challenge, response) = Challenge::new(hash, first, &BASE64.encode(self.random::<NONCE>()), find)?;
+        exchange.scram = Some((challenge, names_token));
+        Ok(SaslStep::Challenge(response.into()))
     }
 
-    /// Rate-limits the logging of failures. Returns the number of suppressed lines if this one should be logged.
-    pub(crate) fn on_failure(&self, now: Duration) -> Option<u64> {
-        self.failure_log.lock().on_line("login", now)
+    fn delegation_proof(&self, challenge: &Challenge, proof: &[u8], image: &MetadataImage, now_ms: i64) -> StepResult {
+        let token = image.delegation_tokens().get(challenge.user()).filter(|token| !token.is_expired(now_ms));
+        let (token, config) = token.zip(self.config.tokens.as_ref()).ok_or(AuthenticationError::DelegationToken)?;
+        let (_, response) = challenge.with_password(&BASE64.encode(config.hmac(&token.token_id))).finish(proof)?;
+        let (principal, expiry_ms) = (token.owner.to_string(), Some(token.expiry_timestamp_ms));
+        Ok(SaslStep::Complete(response.into(), Identity { principal, expiry_ms, is_delegated: true }))
+    }
+
+    /// Whether a SCRAM user, or a PLAIN user of the HTTP port, has this password.
+    pub(crate) fn has_password(&self, user: &str, password: &str, image: &MetadataImage) -> bool {
+        let in_config = |enabled: &Arc<EnabledMechanism>| match &enabled.verifier {
+            Verifier::Plain(users) => is_plain_password(users, user, password),
+            _ => false,
+        };
+        let in_metadata =
+            |hash| credential(image, hash, user).unwrap_or_else(|| self.dummy_credential(user)).matches(hash, password);
+        self.config.http.iter().any(in_config) || Hash::ALL.into_iter().any(in_metadata)
+    }
+
+    /// Returns the subject of a bearer token that is valid for the HTTP port. May block.
+    pub(crate) fn bearer_subject(&self, token: &str, now_ms: i64) -> Option<String> {
+        self.config.http.iter().find_map(|enabled| match &enabled.verifier {
+            Verifier::Bearer(validator) => validator.validate(token, now_ms).ok().map(|token| token.subject),
+            _ => None,
+        })
     }
 
     /// Generates a salt for a new password.
@@ -122,30 +182,59 @@ impl Users {
         self.random::<SALT>().to_vec()
     }
 
-    fn random<const N: usize>(&self) -> [u8; N] {
+    pub(crate) fn random<const N: usize>(&self) -> [u8; N] {
         let mut bytes = [0; N];
         self.rng.lock().fill_bytes(&mut bytes);
         bytes
     }
 
-    fn dummy_credential(&self, user: &str) -> Credential {
-        let salt = hmac::sign(&self.key, user.as_bytes());
+    fn dummy_credential(&self, name: &str) -> Credential {
+        let salt = hmac::sign(&self.key, name.as_bytes());
         Credential::dummy(salt.as_ref().iter().copied().take(SALT).collect())
     }
+}
 
-    fn plain_user(&self, token: &[u8]) -> Result<String, AuthenticationError> {
-        let token = std::str::from_utf8(token).map_err(|_| AuthenticationError::Malformed)?;
-        let parts: Vec<&str> = token.split('\0').collect();
-        let [authzid, user, password] = parts[..] else { return Err(AuthenticationError::Malformed) };
-        // Do the same work for an unknown user, so that timing reveals nothing.
-        let unknown = hmac::sign(&self.key, &[]);
-        let known = self.plain.get(user).filter(|_| !password.is_empty());
-        let password_matches = hmac::verify(&self.key, password.as_bytes(), known.unwrap_or(&unknown).as_ref()).is_ok();
-        let authzid_matches = authzid.is_empty() || authzid == user;
-        if password_matches && authzid_matches && known.is_some() {
-            Ok(user.to_owned())
-        } else {
-            Err(AuthenticationError::InvalidCredentials)
+/// Accepts the stored password and, for the node's own user, the configured one.
+fn scram_proof(challenge: &Challenge, node_user: Option<&(String, Secret)>, proof: &[u8]) -> StepResult {
+    let (user, response) = challenge.clone().finish(proof).or_else(|error| match node_user {
+        Some((user, Secret(password))) if user == challenge.user() => challenge.with_password(password).finish(proof),
+        _ => Err(error),
+    })?;
+    Ok(SaslStep::Complete(response.into(), Identity::user(&user)))
+}
+
+fn plain(exchange: &mut Exchange, users: &BTreeMap<String, Secret>, token: &[u8]) -> StepResult {
+    let token = std::str::from_utf8(token).map_err(|_| AuthenticationError::Malformed)?;
+    let parts: Vec<&str> = token.splitn(4, '\0').collect();
+    let [authzid, user, password] = parts[..] else { return Err(AuthenticationError::Malformed) };
+    exchange.claimed = format!("User:{user}");
+    if is_plain_password(users, user, password) && (authzid.is_empty() || authzid == user) {
+        Ok(SaslStep::Complete(Bytes::new(), Identity::user(user)))
+    } else {
+        Err(AuthenticationError::InvalidCredentials)
+    }
+}
+
+/// Does the same work for an unknown user, so that timing reveals nothing.
+fn is_plain_password(users: &BTreeMap<String, Secret>, user: &str, password: &str) -> bool {
+    let expected = users.get(user).map_or("", |Secret(expected)| expected);
+    constant_time_eq(password.as_bytes(), expected.as_bytes()) && !expected.is_empty()
+}
+
+fn bearer(exchange: &mut Exchange, validator: &TokenValidator, message: &[u8], now_ms: i64) -> StepResult {
+    if exchange.is_token_rejected {
+        return Ok(SaslStep::RejectionAcknowledged);
+    }
+    let (authzid, token) = parse_initial_response(message).ok_or(AuthenticationError::Malformed)?;
+    match validator.validate(token, now_ms) {
+        Ok(token) if authzid.is_empty() || authzid == token.subject => {
+            let identity = Identity { expiry_ms: Some(token.expiry_ms), ..Identity::user(&token.subject) };
+            Ok(SaslStep::Complete(Bytes::new(), identity))
+        }
+        Ok(_) => Err(AuthenticationError::AuthorizationId),
+        Err(reason) => {
+            exchange.is_token_rejected = true;
+            Ok(SaslStep::TokenRejected(reason))
         }
     }
 }
@@ -172,23 +261,19 @@ mod tests {
 
     use super::*;
 
-    fn users() -> Users {
-        let config = SecurityConfig {
-            plain_users: BTreeMap::from([("ada".to_owned(), Secret("secret".to_owned()))]),
-            ..SecurityConfig::default()
-        };
-        Users::new(&config, StdRng::seed_from_u64(1))
+    fn first_step(verifier: Verifier, token: &str) -> StepResult {
+        let users = Users::new(SaslConfig::default(), Duration::ZERO, StdRng::seed_from_u64(1));
+        let mut exchange = Exchange::new(EnabledMechanism::new(verifier, None));
+        users.authenticate(&mut exchange, token.as_bytes(), &MetadataImage::default(), 0)
     }
 
     #[test]
     fn plain_passwords() {
-        let (users, image) = (users(), MetadataImage::default());
-        let authenticate = |token: &str| {
-            let step = users.authenticate(Exchange::Started(Mechanism::Plain), token.as_bytes(), &image);
-            step.map(|(step, _)| step.user.unwrap_or_default())
-        };
-        assert_eq!(authenticate("\0ada\0secret"), Ok("ada".to_owned()));
-        assert_eq!(authenticate("ada\0ada\0secret"), Ok("ada".to_owned()));
+        let users = BTreeMap::from([("ada".to_owned(), Secret("secret".to_owned()))]);
+        let authenticate = |token| first_step(Verifier::Plain(users.clone()), token);
+        for right in ["\0ada\0secret", "ada\0ada\0secret"] {
+            assert_eq!(authenticate(right), Ok(SaslStep::Complete(Bytes::new(), Identity::user("ada"))));
+        }
         for wrong in ["bob\0ada\0secret", "\0ada\0Secret", "\0ada\0", "\0bob\0secret", "\0\0", "\0bob\0"] {
             assert_eq!(authenticate(wrong), Err(AuthenticationError::InvalidCredentials), "{wrong:?}");
         }
@@ -199,10 +284,9 @@ mod tests {
 
     #[test]
     fn unknown_user_gets_a_stable_salt() {
-        let (users, image) = (users(), MetadataImage::default());
         let authenticate = |first: &str| {
-            let step = users.authenticate(Exchange::Started(Mechanism::Scram(Hash::Sha512)), first.as_bytes(), &image);
-            let response = step.unwrap().0.response;
+            let step = first_step(Verifier::Scram { hash: Hash::Sha512, node_user: None }, first);
+            let Ok(SaslStep::Challenge(response)) = step else { panic!("{step:?}") };
             String::from_utf8(response.to_vec()).unwrap().split_once(",s=").unwrap().1.to_owned()
         };
         assert_eq!(authenticate("n,,n=eve,r=a"), authenticate("n,,n=eve,r=b"));

@@ -12,7 +12,7 @@ mod network;
 mod preflight;
 mod recovery;
 mod replication;
-mod security;
+mod sasl;
 pub mod start;
 mod storage;
 #[cfg(test)]

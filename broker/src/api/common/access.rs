@@ -40,7 +40,8 @@ impl RequestContext {
         self.is_authorized(AclOperation::Describe, ResourceType::Topic, name)
     }
 
-    fn authorize(&self, operation: AclOperation, kind: ResourceType, name: &str) -> bool {
+    /// Like [`Self::is_authorized`], but logs a denial.
+    pub(in crate::api) fn authorize(&self, operation: AclOperation, kind: ResourceType, name: &str) -> bool {
         let is_authorized = self.is_authorized(operation, kind, name);
         if !is_authorized {
             self.node.audit.denied(

@@ -25,7 +25,7 @@ use super::coordinators::{self, Coordinators};
 use super::error::StartError;
 use super::listeners::{Addresses, bind, serve, start_http};
 use super::network::client_quotas;
-use super::security::create_initial_user;
+use super::sasl;
 use super::storage::{OpenDirs, configured_or_known_cluster, open_dirs, run_commits};
 use super::{format_marker, preflight, replication};
 use crate::cluster::auto_create::AutoCreate;
@@ -44,6 +44,7 @@ use crate::fetch::session::SessionConfig;
 use crate::fetch::{FetchLimits, FetchState};
 use crate::net::Transport;
 use crate::net::certificates::Certificates;
+use crate::net::sasl::SaslServer;
 use crate::node::Node;
 use crate::partition::directories::{Directories, recovery_thread_count};
 use crate::partition::{Corruption, PartitionProposal, PartitionRegistry};
@@ -57,7 +58,6 @@ use crate::runtime::threads::workers::Workers;
 use crate::security::audit::AuditLog;
 use crate::security::authorizer::Authorizer;
 use crate::security::quotas::ClientQuotas;
-use crate::security::users::Users;
 use crate::server::report;
 use crate::server::scrape::StateCollector;
 use crate::telemetry::health::{Health, Phase};
@@ -107,6 +107,7 @@ pub(super) struct StartupContext {
     pub(super) quotas: Arc<ClientQuotas>,
     pub(super) access: Option<Arc<Authorizer>>,
     pub(super) audit: Arc<AuditLog>,
+    pub(super) sasl: Arc<SaslServer>,
     pub(super) certificates: Arc<Certificates>,
     pub(super) tracker: TaskTracker,
     commits: TaskTracker,
@@ -119,15 +120,19 @@ impl StartupContext {
         let config = Arc::new(LiveConfig::new(options.settings.clone(), options.machine.clone())?);
         let (initial_config, live) = (config.current(), config.clone());
         let mut seeds = StdRng::from_seed(options.seed);
+        let (metrics, audit) = (Arc::new(Metrics::new()), Arc::new(AuditLog::new(options.clock.clone())));
+        let users = sasl::load_users(&config, options.offload, options.seed).await?;
+        let sasl = SaslServer::new(users, options.clock.clone(), metrics.clone(), audit.clone(), options.offload);
         Ok(Self {
             certificates: options.offload.run(move || Certificates::new(live)).await?,
-            audit: Arc::new(AuditLog::new(options.clock.clone())),
+            sasl: Arc::new(sasl),
+            audit,
             quotas: Arc::new(client_quotas(&config)),
             config,
             clock: options.clock.clone(),
             offload: options.offload,
             transport: options.transport.clone(),
-            metrics: Arc::new(Metrics::new()),
+            metrics,
             health: Arc::default(),
             entropy: Entropy::from_seed(next_seed(&mut seeds)),
             seeds,
@@ -203,7 +208,7 @@ async fn start_all(options: NodeOptions, cancel: CancellationToken) -> Result<Ru
     start_background_tasks(&starting, &node, &dirs);
     replication::start(&starting, &node, (receivers.proposals, receivers.corruptions));
     replication::start_moves(&mut starting, &node, receivers.misplaced_tx);
-    create_initial_user(&node).await?;
+    sasl::start(&starting, &node).await?;
     let servers = serve(&starting, &node, bound, peers, workers);
     if let Some(registration) = &registration {
         start_broker_lifecycle(&starting, &node, registration, (receivers.misplaced, receivers.losses)).await?;
@@ -379,7 +384,7 @@ fn node(
         throttles: Arc::new(throttles(&initial_config)),
         quotas: starting.quotas.clone(),
         access: starting.access.clone(),
-        users: Users::new(&initial_config.security, StdRng::from_seed(starting.seed())),
+        sasl: starting.sasl.clone(),
         loggers,
         partitions,
         groups,

@@ -1,0 +1,88 @@
+//! Loads the SASL settings, creates the bootstrap SCRAM users and deletes expired delegation tokens.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use aws_lc_rs::digest;
+use goatq_controller::decide::configs::IncrementalAlterConfigs;
+use goatq_controller::decide::tokens::RemoveExpiredTokens;
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+
+use super::error::StartError;
+use super::start::StartupContext;
+use crate::config::LiveConfig;
+use crate::config::settings::{ConfigErrors, Problem};
+use crate::node::Node;
+use crate::runtime::threads::offload::Offload;
+use crate::security::Secret;
+use crate::security::scram::{Credential, Hash};
+use crate::security::users::{Users, resource, store_credential};
+
+pub(super) async fn load_users(
+    config: &Arc<LiveConfig>,
+    offload: Offload,
+    mut seed: [u8; 32],
+) -> Result<Users, StartError> {
+    let live = config.clone();
+    let sasl = offload.run(move || live.load_sasl()).await.map_err(|error| {
+        let origin = config.settings().origin(&error.key).cloned();
+        ConfigErrors(vec![Problem { key: error.key, origin, what: error.why }])
+    })?;
+    // Clients see nonces, so they come from a stream that nothing else uses.
+    let derived = digest::digest(&digest::SHA256, &seed);
+    seed.copy_from_slice(derived.as_ref());
+    Ok(Users::new(sasl, config.current().security.failure_delay, StdRng::from_seed(seed)))
+}
+
+/// Creates the bootstrap users and starts deleting expired tokens.
+pub(super) async fn start(starting: &StartupContext, node: &Arc<Node>) -> Result<(), StartError> {
+    for (user, passwords) in &node.sasl.users.config.bootstrap_users {
+        create_user(node, user, passwords).await?;
+    }
+    if let Some(tokens) = &node.sasl.users.config.tokens {
+        let (controller, clock, interval) = (node.controller.clone(), node.clock.clone(), tokens.check_interval);
+        starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(async move {
+            loop {
+                tokio::time::sleep(interval).await;
+                let now_ms = clock.wall_ms();
+                while controller.image().delegation_tokens().values().any(|token| token.is_expired(now_ms))
+                    && let Ok(count @ 1..) = controller.submit(RemoveExpiredTokens { now_ms }).await
+                {
+                    tracing::info!(count, "deleted expired delegation tokens");
+                }
+            }
+        }));
+    }
+    Ok(())
+}
+
+/// Creates a SCRAM user, unless the cluster has that user or has deleted it.
+async fn create_user(node: &Node, user: &str, passwords: &BTreeMap<Hash, Secret>) -> Result<(), StartError> {
+    let config = node.config.current();
+    let is_known = || {
+        let image = node.controller.image();
+        image.config(&resource(user)).is_some() || image.configs.was_user_deleted(user)
+    };
+    if is_known() {
+        return Ok(());
+    }
+    // A node that is only a controller may still have stale metadata. A command without effect brings it up to date.
+    node.submit(IncrementalAlterConfigs { resources: Vec::new(), validate_only: true }).await?;
+    if !config.quorum.is_broker && !node.applied.wait_for(node.controller.describe().await?.applied_index).await {
+        let reason = "this node has not caught up with the metadata log; start it again";
+        return Err(StartError::FirstUser(user.to_owned(), reason.to_owned()));
+    }
+    if is_known() {
+        return Ok(());
+    }
+    let change = |(&hash, Secret(password)): (&Hash, &Secret)| {
+        store_credential(hash, &Credential::from_password(hash, password, node.sasl.users.salt()))
+    };
+    let resources = vec![(resource(user), passwords.iter().map(change).collect())];
+    let command = IncrementalAlterConfigs { resources, validate_only: false };
+    for (_, outcome) in node.submit(command).await?.resources {
+        outcome.map_err(|error| StartError::FirstUser(user.to_owned(), error.to_string()))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,29 @@
+"""Fixtures that all test modules share."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from harness import Java
+from providers import start_kdc
+
+
+@pytest.fixture(scope="session")
+def kdc(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
+    """The directory of a running KDC. The default ticket cache has a ticket for ada."""
+    directory = tmp_path_factory.mktemp("kdc")
+    files = {"KRB5_CONFIG": "krb5.conf", "KRB5_KDC_PROFILE": "krb5.conf", "KRB5CCNAME": "tickets", "KRB5RCACHEDIR": ""}
+    with pytest.MonkeyPatch.context() as patch:
+        for variable, name in files.items():
+            patch.setenv(variable, str(directory / name))
+        with start_kdc(directory):
+            yield directory
+
+
+@pytest.fixture(scope="session")
+def java(tmp_path_factory: pytest.TempPathFactory, kdc: Path) -> Iterator[Java]:
+    client = Java(tmp_path_factory.mktemp("java"), kdc / "krb5.conf")
+    with client.process:
+        yield client
+        client.process.kill()

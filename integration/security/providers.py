@@ -1,0 +1,106 @@
+"""The servers that vouch for clients: MIT's KDC, and an OAuth token endpoint with its JWKS."""
+
+import base64
+import json
+import ssl
+import subprocess
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+import jwt
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
+
+from harness import attempt, free_port, run, wait_until
+
+REALM = "GOATQ.TEST"
+ISSUER = "https://issuer.test"
+SERVICE = f"kafka/localhost@{REALM}"
+
+
+@contextmanager
+def start_kdc(directory: Path) -> Iterator[None]:
+    """Runs a KDC, and writes krb5.conf and a NAME.keytab for each principal. The environment must name that file."""
+    address = f"127.0.0.1:{free_port()}"
+    (directory / "krb5.conf").write_text(f"""[libdefaults]
+default_realm = {REALM}
+dns_lookup_kdc = false
+dns_canonicalize_hostname = false
+qualify_shortname = ""
+[realms]
+{REALM} = {{
+  kdc = {address}
+  kdc_listen = {address}
+  kdc_tcp_listen = {address}
+  database_name = {directory}/database
+  key_stash_file = {directory}/stash
+}}
+""")
+    run("kdb5_util", "create", "-s", "-P", "master")
+    for principal in [SERVICE, "other/localhost", "ada", "eve", "batch/ADA"]:
+        run("kadmin.local", "addprinc", "-randkey", principal)
+        run("kadmin.local", "ktadd", "-k", directory / f"{principal.split('/')[0]}.keytab", principal)
+    with subprocess.Popen(["krb5kdc", "-n"]) as process:
+        try:
+            wait_until(lambda: attempt("kinit", "-kt", directory / "ada.keytab", "ada") == "ok", "the KDC to start")
+            yield
+        finally:
+            process.kill()
+
+
+class IdentityProvider:
+    """Issues tokens to any client whose secret is "secret", and publishes the keys named in `published`."""
+
+    def __init__(self) -> None:
+        self.keys: dict[str, rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey] = {
+            "RS256": rsa.generate_private_key(65537, 2048),
+            "ES256": ec.generate_private_key(ec.SECP256R1()),
+        }
+        self.published = ["RS256"]
+
+    def token(self, algorithm: str = "RS256", lifetime: int = 3600, **claims: object) -> str:
+        now = int(time.time())
+        claims = {"iss": ISSUER, "aud": "kafka", "sub": "ada", "iat": now - 600, "exp": now + lifetime} | claims
+        return jwt.encode(claims, self.keys.get(algorithm, ""), algorithm, {"kid": algorithm})
+
+    def jwks(self) -> object:
+        keys = ((name, jwt.get_algorithm_by_name(name), self.keys[name].public_key()) for name in self.published)
+        return {"keys": [algorithm.to_jwk(key, as_dict=True) | {"kid": name} for name, algorithm, key in keys]}
+
+    @contextmanager
+    def serve(self, key_and_certificate: Path | None = None, port: int = 0) -> Iterator[str]:
+        """Yields the URL, which answers GET with the JWKS and POST with a token."""
+        provider = self
+
+        class Handler(BaseHTTPRequestHandler):
+            def do_GET(self) -> None:
+                self.respond(200, provider.jwks())
+
+            def do_POST(self) -> None:
+                form = self.rfile.read(int(self.headers["Content-Length"]))
+                client, secret = base64.b64decode(self.headers["Authorization"].split()[1]).decode().split(":")
+                if secret == "secret" and b"grant_type=client_credentials" in form:
+                    self.respond(200, {"access_token": provider.token(sub=client)})
+                else:
+                    self.respond(401, {"error": "invalid_client"})
+
+            def respond(self, status: int, document: object) -> None:
+                body = json.dumps(document).encode()
+                self.send_response_only(status)
+                self.send_header("Content-Length", str(len(body)))
+                self.end_headers()
+                self.wfile.write(body)
+
+        with ThreadingHTTPServer(("127.0.0.1", port), Handler) as server:
+            if key_and_certificate:
+                context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+                context.load_cert_chain(key_and_certificate)
+                server.socket = context.wrap_socket(server.socket, server_side=True)
+            threading.Thread(target=server.serve_forever, args=[0.05]).start()
+            try:
+                yield f"{'https' if key_and_certificate else 'http'}://127.0.0.1:{server.server_port}/"
+            finally:
+                server.shutdown()
