@@ -201,9 +201,11 @@ fn load(layers: &Layers<'_>, config: &BrokerConfig, is_check: bool) -> Result<Sa
     let mut hashes: Vec<Hash> = config.security.scram().collect();
     for Listener { name, .. } in sasl_listeners(config) {
         let (is_internal, is_controller) = (is_internal(config, name), config.quorum.listener_names.contains(name));
+        let is_for_clients = !is_controller && (!is_internal || config.network.listeners.len() == 1);
         for mechanism in enabled(layers, name) {
             let entry = Entry::read(layers, name, &mechanism)?;
-            let enabled = entry.enable(is_internal, is_check)?;
+            // A SCRAM user that was deleted stays deleted on a listener that nodes share with clients.
+            let enabled = entry.enable(is_internal && (!is_for_clients || mechanism == "PLAIN"), is_check)?;
             if let Verifier::Scram { hash, .. } = enabled.verifier {
                 hashes.push(hash);
                 // Kafka ignores the user name of other listeners, so it is often a placeholder.
@@ -212,7 +214,7 @@ fn load(layers: &Layers<'_>, config: &BrokerConfig, is_check: bool) -> Result<Sa
                     sasl.bootstrap_users.entry(user).or_default().insert(hash, password);
                 }
             }
-            if !is_controller && (!is_internal || config.network.listeners.len() == 1) {
+            if is_for_clients {
                 sasl.http.push(enabled.clone());
             }
             sasl.listeners.entry(name.clone()).or_default().push(enabled);

@@ -27,6 +27,10 @@ const KEYS: &[&str] = &[
 
 /// Fields that depend on the clock or the host. Only "positive or not" is compared.
 const ENVIRONMENTAL: &[&str] = &[
+    "expiry_timestamp",
+    "expiry_timestamp_ms",
+    "issue_timestamp",
+    "issue_timestamp_ms",
     "last_caught_up_timestamp",
     "last_fetch_timestamp",
     "last_timestamp",
@@ -85,6 +89,8 @@ impl Comparison<'_> {
                 return self.values(path, &Value::batches(kafka), &Value::batches(goatq));
             }
             (Value::Int(1..), Value::Int(1..)) if ENVIRONMENTAL.contains(&field) => true,
+            // Record batches have a `max_timestamp` too, which must be equal.
+            (Value::Int(1..), Value::Int(1..)) if matches!(path, ".max_timestamp_ms" | ".tokens.max_timestamp") => true,
             _ if field.ends_with("error_message")
                 || matches!(field, "documentation" | "status_detail" | "throttle_time_ms") =>
             {

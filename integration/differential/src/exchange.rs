@@ -23,11 +23,14 @@ const METADATA_WRITES: &[ApiKey] = &[
     ApiKey::AlterPartitionReassignments,
     ApiKey::AlterUserScramCredentials,
     ApiKey::CreateAcls,
+    ApiKey::CreateDelegationToken,
     ApiKey::CreatePartitions,
     ApiKey::CreateTopics,
     ApiKey::DeleteAcls,
     ApiKey::DeleteTopics,
+    ApiKey::ExpireDelegationToken,
     ApiKey::IncrementalAlterConfigs,
+    ApiKey::RenewDelegationToken,
 ];
 
 /// Kafka's response and goatQ's; `None` where the server closed the connection.

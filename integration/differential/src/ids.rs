@@ -18,7 +18,8 @@ pub(crate) fn is_id(field: &str, value: &Value) -> bool {
         Value::Uuid(id) => !id.is_reserved(),
         Value::Int(id) if matches!(field, "session_id" | "subscription_id") => *id != 0,
         Value::Int(id) => *id >= 0 && field.contains("producer_id"),
-        Value::Text(id) => !id.is_empty() && matches!(field, "member_id" | "leader" | "log_dir" | "path"),
+        Value::Text(id) => !id.is_empty() && matches!(field, "member_id" | "leader" | "log_dir" | "path" | "token_id"),
+        Value::Bytes(id) => !id.is_empty() && field == "hmac",
         _ => false,
     }
 }

@@ -40,7 +40,9 @@ pub enum Operation {
     DescribeConfigs,
     AlterConfigs,
     IdempotentWrite,
-    TwoPhaseCommit = 15,
+    CreateTokens,
+    DescribeTokens,
+    TwoPhaseCommit,
 }
 
 /// An ACL without its principal.
@@ -66,6 +68,16 @@ impl Permission {
     /// Allows an operation on a transactional id.
     pub fn transactional_id(name: &str, operation: Operation) -> Self {
         Self::new(5, name, operation)
+    }
+
+    /// Allows an operation on all delegation tokens.
+    pub fn tokens(operation: Operation) -> Self {
+        Self::new(6, "*", operation)
+    }
+
+    /// Allows an operation on a user.
+    pub fn user(name: &str, operation: Operation) -> Self {
+        Self::new(7, &format!("User:{name}"), operation)
     }
 
     /// Extends the ACL to every resource whose name starts with this one's.

@@ -6,6 +6,7 @@ pub mod high_watermark;
 pub mod in_sync;
 pub mod metadata;
 pub mod one_leader;
+pub(super) mod tokens;
 pub mod topics;
 
 use std::sync::Arc;

@@ -22,6 +22,7 @@ use tokio::sync::Notify;
 use super::clock::SimClock;
 use super::defect::Defect;
 use super::disk_faults::DiskStatus;
+use super::invariants::tokens::SASL_PORT;
 use super::nemesis::RESERVE;
 use super::net::SimNetwork;
 
@@ -293,15 +294,22 @@ fn settings(id: i32, spec: &ClusterSpec) -> Vec<(&'static str, String)> {
         ("controller.quorum.bootstrap.servers", servers.join(","))
     };
     let text = |value: &str| value.to_owned();
+    let advertised = format!("PLAINTEXT://{0}:{PORT},CONTROLLER://{0}:9093,SASL_PLAINTEXT://{0}:{SASL_PORT}", host(id));
     let mut settings = vec![
         ("node.id", id.to_string()),
         ("cluster.id", text(CLUSTER_ID)),
         ("log.dirs", text(DATA)),
         ("metadata.log.dir", text(metadata_dir(spec))),
         ("log.dir.reserve.bytes", RESERVE.to_string()),
-        ("listeners", format!("PLAINTEXT://0.0.0.0:{PORT},CONTROLLER://0.0.0.0:9093")),
-        ("advertised.listeners", format!("PLAINTEXT://{0}:{PORT},CONTROLLER://{0}:9093", host(id))),
+        (
+            "listeners",
+            format!("PLAINTEXT://0.0.0.0:{PORT},CONTROLLER://0.0.0.0:9093,SASL_PLAINTEXT://0.0.0.0:{SASL_PORT}"),
+        ),
+        ("advertised.listeners", advertised),
         ("allow.insecure.listeners", text("true")),
+        ("listener.name.sasl_plaintext.sasl.enabled.mechanisms", text("PLAIN")),
+        ("listener.name.sasl_plaintext.plain.sasl.jaas.config", text("PlainLoginModule required user_ada=secret;")),
+        ("delegation.token.secret.key", text("secret")),
         ("http.listener", text("")),
         quorum,
         ("controller.quorum.election.timeout.ms", text("300")),

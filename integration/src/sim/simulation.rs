@@ -171,6 +171,7 @@ impl Simulation {
             let at = Duration::from_millis(rng.random_range(1_000..5_000));
             (Machine::new(id, &spec, rng.random()), at)
         });
+        invariants::tokens::add_client(&mut sim, &shared);
         for (name, client) in traffic::create_clients(&shared) {
             sim.client(name, async move {
                 client.await;

@@ -7,6 +7,7 @@ mod admin;
 mod admin_log;
 mod quotas;
 mod sasl;
+mod sessions;
 
 use std::fmt::{Debug, Write};
 use std::net::SocketAddr;

@@ -31,6 +31,9 @@ pub(crate) fn dry_run(live: LiveConfig) -> Vec<Problem> {
         let key = if live.settings().get(&own).is_some() { &own } else { cause.key };
         report(key, format!("{} (listener {listener})", cause.reason));
     }
+    if let Err(error) = live.check_sasl() {
+        report(&error.key, error.why);
+    }
     let is_alone = config.quorum.is_sole_voter(config.identity.node_id);
     if !is_alone && matches!(configured_or_known_cluster(&*disk, &config), Ok(None)) {
         report("cluster.id", "must be set in a multi-node cluster, to the same value on every node".to_owned());

@@ -4,6 +4,7 @@ mod acls;
 mod credentials;
 mod quotas;
 mod sasl;
+mod tokens;
 
 use anyhow::Result;
 use goatq_protocol::wire::Request;
@@ -16,6 +17,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     ("security/credentials", credentials::run),
     ("security/quotas", quotas::run),
     ("security/sasl", sasl::run),
+    ("security/tokens", tokens::run),
 ];
 
 /// Returns the super user, a user who lacks one cluster permission, and a user who has only one.
