@@ -54,6 +54,7 @@ pub(crate) mod list_offsets;
 pub(crate) mod list_partition_reassignments;
 pub(crate) mod list_transactions;
 pub(crate) mod metadata;
+mod mirror;
 pub(crate) mod offset_commit;
 pub(crate) mod offset_delete;
 pub(crate) mod offset_fetch;
@@ -213,10 +214,13 @@ impl Dispatcher {
         })?;
         let RequestHeader { api_key, api_version, correlation_id, client_id } = header;
         self.node.sasl.admit(connection, api_key)?;
-        let api = table::find(api_key.code()).filter(|api| !self.of_controller || api.is_on_controllers());
-        let api = api.ok_or(CloseReason::UnknownApi(api_key.code()))?;
         let (node, connection) = (Arc::clone(&self.node), Arc::clone(connection));
         let mut cx = RequestContext { node, connection, api_version, correlation_id, client_id, size };
+        if (api_key, api_version) == (ApiKey::Envelope, crate::mirror::wire::VERSION) && !self.of_controller {
+            return Ok(Started::Running(Box::pin(mirror::handle(cx, body))));
+        }
+        let api = table::find(api_key.code()).filter(|api| !self.of_controller || api.is_on_controllers());
+        let api = api.ok_or(CloseReason::UnknownApi(api_key.code()))?;
         if api.versions.contains(api_version) {
             return Ok(common::request_quota::start(api, cx, body));
         }

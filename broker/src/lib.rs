@@ -6,6 +6,7 @@
 //! - [`server`]: starts and stops a node, and serves metrics and health over HTTP.
 //! - [`api`]: one handler per Kafka API.
 //! - [`node`]: the state that handlers use.
+//! - `mirror`: copies of other clusters' topics.
 //! - `share`: share partitions and share sessions.
 //! - `coordinator`: the group, transaction and share coordinators.
 //! - `replica`: fetching from leaders, ISR changes, repair, moves, retention and compaction.
@@ -28,6 +29,7 @@ mod compat;
 pub mod config;
 pub(crate) mod coordinator;
 pub mod fetch;
+mod mirror;
 pub mod net;
 pub mod node;
 pub mod partition;

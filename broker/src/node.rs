@@ -18,6 +18,7 @@ use crate::coordinator::share::ShareCoordinator;
 use crate::coordinator::txn::TxnCoordinator;
 use crate::coordinator::txn::markers::Markers;
 use crate::fetch::FetchState;
+use crate::mirror::Mirrors;
 use crate::net::Transport;
 use crate::net::certificates::Certificates;
 use crate::net::sasl::SaslServer;
@@ -53,6 +54,7 @@ pub struct Node {
     pub(crate) share_states: Arc<ShareCoordinator>,
     /// The records acquired by share group members.
     pub(crate) shares: Arc<Shares>,
+    pub(crate) mirrors: Arc<Mirrors>,
     /// Writes transaction markers.
     pub(crate) markers: Arc<Markers>,
     /// Sends transaction requests to other brokers.

@@ -16,6 +16,7 @@ mod error;
 mod handover;
 mod leading;
 mod listener;
+mod mirrored;
 mod read;
 pub mod registry;
 mod replica;
@@ -136,6 +137,8 @@ pub struct Partition {
     admissions: Mutex<VerificationGuards>,
     /// The leader epoch in which client appends are rejected because of a handover.
     handing_over: AtomicI32,
+    /// Whether only a mirror may append.
+    mirrored: AtomicBool,
     failed: AtomicBool,
     closed: AtomicBool,
     /// Whether other nodes have replicas.
@@ -180,6 +183,7 @@ impl Partition {
             leader_id: AtomicI32::new(NONE),
             leader_epoch: AtomicI32::new(NONE),
             handing_over: AtomicI32::new(NONE),
+            mirrored: AtomicBool::new(false),
             failed: AtomicBool::new(false),
             closed: AtomicBool::new(false),
             replicated: AtomicBool::new(false),

@@ -27,6 +27,7 @@ pub mod directories;
 pub mod elect_leaders;
 pub mod features;
 pub mod losses;
+pub mod mirrors;
 pub mod partitions;
 pub mod producer_ids;
 pub mod reassign;

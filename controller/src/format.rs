@@ -3,7 +3,7 @@
 //! | level | adds |
 //! |---|---|
 //! | 1 | the formats of release a26beba |
-//! | 2 | the format level record, the removal history in snapshots, `.goatq-format` in log directories |
+//! | 2 | the format level record, the removal history in snapshots, `.goatq-format` in log directories, mirrors |
 //!
 //! Each record type names its level in the table of [`crate::record`]. [`crate::replay::replay`] rejects a record above
 //! the cluster's level, and the leader replays every record before it proposes it, so such a record never reaches the

@@ -11,6 +11,7 @@ pub mod acl;
 pub mod broker;
 pub mod cluster;
 pub mod config;
+pub mod mirror;
 pub mod token;
 pub mod topic;
 
@@ -18,6 +19,9 @@ pub use acl::AclRecord;
 pub use broker::{BrokerChangeRecord, EndpointPart, FeaturePart, RegisterBrokerRecord, UnregisterBrokerRecord};
 pub use cluster::{BrokerEpochRecord, ClusterRecord, FeatureLevelRecord, FormatLevelRecord, ProducerIdsRecord};
 pub use config::ConfigRecord;
+pub use mirror::{
+    MirrorAclRecord, MirrorProducerIdsRecord, MirrorRecord, MirrorTopicRecord, SourceProperty, StoppedPartition,
+};
 pub use token::{DelegationTokenRecord, RemoveDelegationTokenRecord};
 pub use topic::{
     NO_LEADER_CHANGE, PartitionChangeRecord, PartitionRecord, RemovalRecord, RemoveTopicRecord, TopicRecord,
@@ -130,6 +134,14 @@ metadata_records! {
     16 v 0 level 2 => DelegationToken(DelegationTokenRecord),
     /// Deletes a delegation token.
     17 v 0 level 2 => RemoveDelegationToken(RemoveDelegationTokenRecord),
+    /// Creates, replaces or deletes a mirror.
+    18 v 0 level 2 => Mirror(MirrorRecord),
+    /// Sets the state of a mirrored topic.
+    19 v 0 level 2 => MirrorTopic(MirrorTopicRecord),
+    /// Creates or deletes a mirrored ACL.
+    20 v 0 level 2 => MirrorAcl(MirrorAclRecord),
+    /// Divides producer ids between this cluster and the sources of its mirrors.
+    21 v 0 level 2 => MirrorProducerIds(MirrorProducerIdsRecord),
 }
 
 impl MetadataRecord {

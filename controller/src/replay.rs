@@ -4,20 +4,20 @@
 //! produces. An inconsistent record, such as a partition of an unknown topic, means that the log does not match the
 //! image, and stops the node.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytestring::ByteString;
-use goatq_protocol::Uuid;
+use goatq_protocol::{Uuid, wire::Versioned};
 
 use crate::{
     format::{FORMAT_FEATURE, UnsupportedFormat, check_supported},
     image::{
         Acl, AclOperation, BrokerImage, ConfigKind, ConfigResource, Endpoint, MetadataImage, PartitionImage,
-        PatternType, Removal, ResourceType, SecurityProtocol, TopicImage,
+        PatternType, ProducerIdRanges, Removal, ResourceType, SecurityProtocol, TopicImage,
     },
     record::{
-        AclRecord, BrokerChangeRecord, ConfigRecord, DelegationTokenRecord, MetadataRecord, NO_LEADER_CHANGE,
-        PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
+        AclRecord, BrokerChangeRecord, ConfigRecord, DelegationTokenRecord, MetadataRecord, MirrorTopicRecord,
+        NO_LEADER_CHANGE, PartitionChangeRecord, PartitionRecord, RegisterBrokerRecord, TopicRecord,
     },
 };
 
@@ -121,9 +121,16 @@ pub fn replay(image: &mut MetadataImage, record: &MetadataRecord) -> Result<(), 
             partition_epoch: record.partition_epoch,
         }),
         MetadataRecord::Config(record) => change_config(image, record)?,
-        MetadataRecord::Acl(record) => change_acl(image, record)?,
         MetadataRecord::DelegationToken(record) => put_token(image, record),
         MetadataRecord::RemoveDelegationToken(record) => drop(image.configs.tokens.remove(&*record.token_id)),
+        MetadataRecord::Acl(record) => change_acl(image, record, None)?,
+        MetadataRecord::Mirror(record) if record.removed => image.topics.mirrors.remove(record.id),
+        MetadataRecord::Mirror(record) => drop(image.topics.mirrors.mirrors.insert(record.id, copy_record(record))),
+        MetadataRecord::MirrorTopic(record) => change_mirrored_topic(image, record)?,
+        MetadataRecord::MirrorAcl(record) => change_acl(image, &record.acl, Some(record.mirror_id))?,
+        MetadataRecord::MirrorProducerIds(record) => {
+            image.topics.mirrors.producer_ids = Some(ProducerIdRanges::new(record.allocated));
+        }
         MetadataRecord::ProducerIds(record) => {
             image.next_producer_id =
                 check_monotonic("the next producer id", image.next_producer_id, record.next_producer_id)?;
@@ -148,7 +155,7 @@ fn put_token(image: &mut MetadataImage, record: &DelegationTokenRecord) {
     image.configs.tokens.insert(record.token_id.to_string(), token.into());
 }
 
-fn change_acl(image: &mut MetadataImage, record: &AclRecord) -> Result<(), ReplayError> {
+fn change_acl(image: &mut MetadataImage, record: &AclRecord, mirror: Option<Uuid>) -> Result<(), ReplayError> {
     let unknown = |what, number: i8| ReplayError::Unknown { what, number: number.into() };
     let acl = Acl {
         resource_type: ResourceType::from_id(record.resource_type)
@@ -160,11 +167,35 @@ fn change_acl(image: &mut MetadataImage, record: &AclRecord) -> Result<(), Repla
         operation: AclOperation::from_id(record.operation).ok_or(unknown("operation", record.operation))?,
         allows: record.allows,
     };
+    match mirror.filter(|_| !record.removed) {
+        Some(mirror) => image.topics.mirrors.acls.insert(acl.clone(), mirror),
+        None => image.topics.mirrors.acls.remove(&acl),
+    };
     match record.removed {
         true => image.acls.remove(&acl),
         false => image.acls.add(acl),
     }
     Ok(())
+}
+
+fn change_mirrored_topic(image: &mut MetadataImage, record: &MirrorTopicRecord) -> Result<(), ReplayError> {
+    for (index, epoch) in record.leader_epochs.iter().enumerate() {
+        let partition = image.topics.partition_mut(&record.topic_id, index);
+        let partition = partition.ok_or(ReplayError::NoTopic(record.topic_id))?;
+        check_monotonic("a leader epoch", partition.leader_epoch.into(), (*epoch).into())?;
+        partition.leader_epoch = *epoch;
+        partition.partition_epoch = increment("a partition epoch", partition.partition_epoch)?;
+    }
+    let state = MirrorTopicRecord { leader_epochs: Vec::new(), ..record.clone() };
+    image.topics.mirrors.topics.insert(record.topic_id, copy_record(&state));
+    Ok(())
+}
+
+/// Copies a record so that it does not keep its source buffer alive.
+fn copy_record<R: Versioned + Clone>(record: &R) -> Arc<R> {
+    let bytes = record.to_bytes(R::VERSIONS.max).ok();
+    let copy = bytes.and_then(|bytes| R::from_bytes(bytes.to_vec().into(), R::VERSIONS.max).ok());
+    Arc::new(copy.unwrap_or_else(|| record.clone()))
 }
 
 /// Copies a string so that it does not keep its source buffer alive.

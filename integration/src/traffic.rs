@@ -19,6 +19,7 @@ mod deleter;
 mod group;
 pub mod history;
 mod member;
+pub(crate) mod mirror;
 mod mover;
 mod producer;
 mod share_consumer;

@@ -14,7 +14,7 @@ use goatq_protocol::message::add_partitions_to_txn::{
 };
 
 use super::RequestContext;
-use super::common::partition_error::is_internal;
+use super::common::partition_error::{is_internal, is_mirrored};
 use super::common::txn_error::{code, code_for};
 use crate::coordinator::txn::request::AddRequest;
 use crate::coordinator::txn::state::TopicPartition;
@@ -62,6 +62,9 @@ async fn add(
         // A client must not have markers written to the logs of coordinators.
         if !from_broker && (is_internal(topic) || cx.check_topic(AclOperation::Write, topic).is_err()) {
             return Some(ErrorCode::TopicAuthorizationFailed);
+        }
+        if !from_broker && is_mirrored(&image, topic) {
+            return Some(ErrorCode::PolicyViolation);
         }
         let exists = image.topics.by_name(topic).is_some_and(|topic| topic.partition(*index).is_some());
         (!exists).then_some(ErrorCode::UnknownTopicOrPartition)

@@ -15,6 +15,7 @@ use goatq_protocol::message::create_partitions::{
 use super::RequestContext;
 use super::common::distinct::duplicates;
 use super::common::mutation_quota::MutationQuota;
+use super::common::partition_error::{MIRRORED, is_mirrored};
 use super::common::submit::{refusal, submit};
 
 fn error_code(error: &CreatePartitionsError) -> ErrorCode {
@@ -37,7 +38,10 @@ pub(crate) async fn handle(cx: &RequestContext, request: CreatePartitionsRequest
     let may_alter = |topic: &CreatePartitionsTopic| cx.check_topic(AclOperation::Alter, &topic.name).is_ok();
     let repeated = duplicates(request.topics.iter().map(|topic| topic.name.clone()));
     let unique = request.topics.into_iter().filter(|topic| !repeated.contains(&topic.name));
-    let (mut allowed, denied): (Vec<_>, Vec<_>) = unique.partition(may_alter);
+    let (allowed, denied): (Vec<_>, Vec<_>) = unique.partition(may_alter);
+    let image = cx.node.image();
+    let (mirrored, mut allowed): (Vec<_>, Vec<_>) =
+        allowed.into_iter().partition(|topic| is_mirrored(&image, &topic.name));
     let (mut quota, mut throttled) = (MutationQuota::new(cx, cx.api_version >= 3), Vec::new());
     allowed.retain(|topic| {
         let existing = cx.node.image().topics.by_name(&topic.name).map_or(usize::MAX, |known| known.partitions.len());
@@ -67,6 +71,9 @@ pub(crate) async fn handle(cx: &RequestContext, request: CreatePartitionsRequest
         }
     }
     results.extend(repeated.into_iter().map(|name| result(name, Some(code(CreatePartitionsError::Duplicate)))));
+    results.extend(
+        mirrored.into_iter().map(|topic| result(topic.name, Some((ErrorCode::PolicyViolation, MIRRORED.into())))),
+    );
     let refused = Some(refusal(ErrorCode::TopicAuthorizationFailed));
     results.extend(denied.into_iter().map(|topic| result(topic.name, refused.clone())));
     results.extend(throttled);

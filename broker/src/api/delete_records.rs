@@ -67,7 +67,7 @@ fn delete(cx: &RequestContext, topic: &str, requested: &DeleteRecordsPartition) 
     }
     let partition = find_leader_partition(cx, topic, requested.partition_index, -1)?;
     let config = partition.config();
-    if config.compact && !config.delete {
+    if (config.compact && !config.delete) || partition.is_mirrored() {
         return Err(ErrorCode::PolicyViolation);
     }
     let high_watermark = partition.high_watermark();

@@ -26,7 +26,7 @@ use goatq_protocol::wire::Records;
 use goatq_protocol::{ApiKey, ErrorCode};
 use tokio::time::Instant;
 
-use super::common::partition_error::{append_code, commit_code, is_internal, leader_hint, not_hosted_code};
+use super::common::partition_error::{MIRRORED, append_code, commit_code, is_internal, leader_hint, not_hosted_code};
 use super::{RequestContext, Stage};
 use crate::net::{CloseReason, Outcome};
 use crate::partition::validate::{RefusalKind, ValidationMode};
@@ -305,6 +305,9 @@ impl AppendStage<'_> {
         };
         if is_internal(name) {
             return Err(ErrorCode::InvalidTopicException.into());
+        }
+        if partition.is_mirrored() && partition.is_leader() {
+            return Err(Failure { message: Some(MIRRORED.into()), ..ErrorCode::PolicyViolation.into() });
         }
         partition.counts().produce_requests.add(1);
         let cost = offload::cost(partition, data.records.as_ref());

@@ -2,6 +2,7 @@
 
 use goatq_controller::Controller;
 use goatq_controller::decide::producer_ids::{AllocateProducerIds, AllocateProducerIdsError, PRODUCER_ID_BLOCK};
+use goatq_controller::image::ProducerIdRanges;
 use goatq_controller::service::SubmitError;
 use tokio::sync::Mutex;
 
@@ -40,8 +41,10 @@ impl ProducerIds {
     /// See [`ProducerIdError`]. The caller may retry.
     pub(crate) async fn next(&self) -> Result<i64, ProducerIdError> {
         let mut block = self.block.lock().await;
-        if block.0 >= block.1 {
-            let image = self.controller.image();
+        let image = self.controller.image();
+        // The source of a mirror uses low ids too.
+        let is_outdated = image.topics.mirrors().producer_ids().is_some() && block.0 < ProducerIdRanges::FIRST_LOCAL;
+        if block.0 >= block.1 || is_outdated {
             let broker_epoch = image.brokers.get(self.node_id).ok_or(ProducerIdError::NotRegistered)?.epoch;
             let count = PRODUCER_ID_BLOCK;
             let command = AllocateProducerIds { broker_id: self.node_id, broker_epoch, count };

@@ -90,7 +90,7 @@ impl Partition {
         permit: impl FnOnce() -> Result<(), AppendError>,
     ) -> Result<Appended, AppendError> {
         let leader = self.leader.lock();
-        let Some(state) = leader.as_ref() else { return Err(AppendError::NotLeader) };
+        let Some(state) = leader.as_ref().filter(|_| !self.is_mirrored()) else { return Err(AppendError::NotLeader) };
         let (epoch, alone) = (state.epoch(), state.is_alone());
         if origin == Origin::Client && self.is_handing_over(epoch) {
             return Err(AppendError::HandsOver { leader_epoch: epoch });

@@ -8,6 +8,7 @@ mod dry_run;
 pub mod error;
 mod format_marker;
 mod listeners;
+mod mirrors;
 mod network;
 mod preflight;
 mod recovery;

@@ -3,6 +3,7 @@
 mod cluster;
 mod groups;
 pub(crate) mod leaders;
+mod mirrors;
 mod process;
 mod quorum;
 mod storage;
@@ -228,6 +229,7 @@ impl Collector for StateCollector {
         view.storage(&mut encoder)?;
         view.topic_gauges(&mut encoder)?;
         view.in_sync_gauges(&mut encoder)?;
+        view.mirrors(&mut encoder)?;
         view.waiting(&mut encoder)?;
         view.groups(&mut encoder, &mut self.lag.lock())
     }

@@ -126,6 +126,10 @@ impl Command for DeleteAcls {
 }
 
 pub(crate) fn acl_record(acl: &Acl, removed: bool) -> MetadataRecord {
+    acl_body(acl, removed).into()
+}
+
+pub(crate) fn acl_body(acl: &Acl, removed: bool) -> AclRecord {
     AclRecord {
         resource_type: acl.resource_type.id(),
         resource_name: acl.resource_name.clone(),
@@ -136,7 +140,6 @@ pub(crate) fn acl_record(acl: &Acl, removed: bool) -> MetadataRecord {
         allows: acl.allows,
         removed,
     }
-    .into()
 }
 
 #[cfg(test)]

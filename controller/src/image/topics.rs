@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytestring::ByteString;
 use goatq_protocol::Uuid;
 
-use super::{Removal, RemovalHistory, ordered::OrderedMap};
+use super::{MirrorsImage, Removal, RemovalHistory, ordered::OrderedMap};
 use crate::topic_name;
 
 /// The leader of a partition that has none.
@@ -112,6 +112,7 @@ pub struct TopicsImage {
     by_folded: OrderedMap<ByteString, ByteString>,
     partitions: usize,
     removals: RemovalHistory,
+    pub(crate) mirrors: MirrorsImage,
 }
 
 impl TopicsImage {
@@ -160,6 +161,11 @@ impl TopicsImage {
         &self.removals
     }
 
+    /// The mirrors that copy topics from other clusters.
+    pub fn mirrors(&self) -> &MirrorsImage {
+        &self.mirrors
+    }
+
     pub(crate) fn add_removal(&mut self, removal: Removal) {
         self.removals.add(removal);
     }
@@ -191,6 +197,9 @@ impl TopicsImage {
             self.by_folded.remove(&*folded);
         }
         self.partitions -= topic.partitions.len();
+        if self.mirrors.is_read_only(*id) {
+            self.mirrors.topics.remove(id);
+        }
         Some(topic)
     }
 

@@ -5,6 +5,10 @@ use goatq_protocol::Uuid;
 
 fn every_kind() -> Vec<MetadataRecord> {
     let id = Uuid::from_u128(500);
+    cluster_kinds(id).into_iter().chain(mirror_kinds(id)).collect()
+}
+
+fn cluster_kinds(id: Uuid) -> Vec<MetadataRecord> {
     let endpoint = EndpointPart { listener: "PLAINTEXT".into(), host: "h".into(), port: 9092, security_protocol: 1 };
     let feature = FeaturePart { name: "metadata.version".into(), min: 7, max: 33 };
     vec![
@@ -76,6 +80,18 @@ fn every_kind() -> Vec<MetadataRecord> {
     ]
 }
 
+fn mirror_kinds(id: Uuid) -> [MetadataRecord; 4] {
+    let properties = vec![SourceProperty { key: "k".into(), value: "v".into() }];
+    let stopped = vec![StoppedPartition { partition: 1, reason: "r".into() }];
+    [
+        MirrorRecord { name: "m".into(), id, source: "s".into(), properties, acls: true, ..Default::default() }.into(),
+        MirrorTopicRecord { topic_id: id, name: "t".into(), stopped, leader_epochs: vec![2], ..Default::default() }
+            .into(),
+        MirrorAclRecord { mirror_id: id, acl: AclRecord::default() }.into(),
+        MirrorProducerIdsRecord { allocated: 1_000 }.into(),
+    ]
+}
+
 fn encoded(records: &[MetadataRecord]) -> Bytes {
     let mut out = BytesMut::new();
     records.iter().for_each(|record| record.encode(&mut out).unwrap());
@@ -87,7 +103,7 @@ fn records_of_every_kind_round_trip() {
     let records = every_kind();
     assert_eq!(MetadataRecord::decode_all(encoded(&records)).unwrap(), records);
     let kinds: std::collections::BTreeSet<u16> = records.iter().map(MetadataRecord::kind).collect();
-    assert!(kinds.into_iter().eq(1..=17), "every_kind() is missing a record type");
+    assert!(kinds.into_iter().eq(1..=21), "every_kind() is missing a record type");
 }
 
 /// Pins the version 0 encoding of every record. It is stored on disk, so any change needs a new version.

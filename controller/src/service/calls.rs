@@ -27,6 +27,7 @@ use crate::{
         elect_leaders::ElectLeaders,
         features::UpdateFeatures,
         losses::ReportLosses,
+        mirrors::{ChangeMirror, CreateMirror},
         partitions::CreatePartitions,
         producer_ids::AllocateProducerIds,
         reassign::AlterPartitionReassignments,
@@ -161,6 +162,7 @@ macro_rules! calls {
 
 calls! {
     AlterToken, CreateToken, RemoveExpiredTokens,
+    ChangeMirror, CreateMirror,
     AllocateProducerIds, AlterConfigs, AlterPartition, AlterPartitionReassignments, AssignDirectories, ChangeBroker, CreateAcls,
     CreatePartitions, CreateTopics, DeleteAcls, DeleteTopics, ElectLeaders, IncrementalAlterConfigs, RegisterBroker, ReportLosses, UnregisterBroker;
     AddVoter, Announce, BrokerHeartbeat, BrokerReport, Describe, DescribeFormat, ForgetNode, LogDiverged, ProbeLog,

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use anyhow::Context;
 use clap::{Args, Parser, Subcommand};
 use goatq_integration::sim::defect::Defect;
-use goatq_integration::sim::simulation::{Options, Report, run};
+use goatq_integration::sim::simulation::{Options, Report, run, run_mirror};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
@@ -25,6 +25,35 @@ struct Cli {
     /// Simulate operator mistakes (wiped, swapped or restored disks, changed settings) instead of machine faults.
     #[arg(long, global = true)]
     operator: bool,
+    /// Add a second cluster that mirrors the first and is promoted.
+    #[arg(long, global = true, conflicts_with = "operator")]
+    mirror: bool,
+}
+
+/// The kind of simulation.
+#[derive(Clone, Copy)]
+enum Mode {
+    Faults,
+    Operator,
+    Mirror,
+}
+
+impl Mode {
+    fn new(is_operator: bool, is_mirror: bool) -> Self {
+        match (is_operator, is_mirror) {
+            (true, _) => Self::Operator,
+            (_, true) => Self::Mirror,
+            _ => Self::Faults,
+        }
+    }
+
+    fn flag(self) -> Option<&'static str> {
+        match self {
+            Self::Faults => None,
+            Self::Operator => Some("--operator"),
+            Self::Mirror => Some("--mirror"),
+        }
+    }
 }
 
 #[derive(Subcommand)]
@@ -81,10 +110,11 @@ struct SeedArgs {
 }
 
 fn main() -> anyhow::Result<ExitCode> {
-    let Cli { command, operator } = Cli::parse();
-    let (run_once, run_twice) = (|seed| run_once(seed, operator), |seed| run_twice(seed, operator));
+    let Cli { command, operator, mirror } = Cli::parse();
+    let mode = Mode::new(operator, mirror);
+    let (run_once, run_twice) = (|seed| run_once(seed, mode), |seed| run_twice(seed, mode));
     let passed = match command {
-        Task::Replay { seed, loud, defect } => return Ok(replay(seed, operator, Options { loud, defect })),
+        Task::Replay { seed, loud, defect } => return Ok(replay(seed, mode, Options { loud, defect })),
         Task::Hunt { defect, within, first } => hunt(defect, first, within)?,
         Task::Run(SeedArgs { seeds, first, jobs }) => run_seeds(first, seeds, jobs, OnFailure::Continue, run_once)?,
         Task::Soak { first, jobs } => run_seeds(first, u64::MAX - first, jobs, OnFailure::Stop, run_once)?,
@@ -94,14 +124,18 @@ fn main() -> anyhow::Result<ExitCode> {
 }
 
 /// Runs one simulation in this process. All randomness derives from the seed.
-fn replay(seed: u64, operator: bool, options: Options) -> ExitCode {
+fn replay(seed: u64, mode: Mode, options: Options) -> ExitCode {
     mad_turmoil::rand::set_rng(StdRng::seed_from_u64(seed));
     tracing_subscriber::fmt()
         .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
         .with_ansi(std::io::stdout().is_terminal())
         .without_time()
         .init();
-    let report = if operator { goatq_integration::sim::operator::run(seed, options) } else { run(seed, options) };
+    let report = match mode {
+        Mode::Faults => run(seed, options),
+        Mode::Operator => goatq_integration::sim::operator::run(seed, options),
+        Mode::Mirror => run_mirror(seed, options),
+    };
     let Report { trace, elapsed: lasted, faults, acked, violations, lines, .. } = report;
     let verdict = if violations.is_empty() { "good" } else { "BAD" };
     println!("seed {seed}: {verdict}, trace {trace:016x}, {lasted:?}, {faults} faults, {acked} records acknowledged");
@@ -117,21 +151,21 @@ fn replay(seed: u64, operator: bool, options: Options) -> ExitCode {
 }
 
 /// Runs one simulation in a child process.
-fn run_once(seed: u64, operator: bool) -> anyhow::Result<bool> {
-    let output = child(seed, operator, None)?;
+fn run_once(seed: u64, mode: Mode) -> anyhow::Result<bool> {
+    let output = child(seed, mode, None)?;
     let text = String::from_utf8_lossy(&output.stdout);
     if output.status.success() {
         print!("{text}");
         return Ok(true);
     }
     print!("{}\n{}", text, String::from_utf8_lossy(&output.stderr));
-    let flag = if operator { " --operator" } else { "" };
-    println!("seed {seed}: {}. To run it again: goatq-sim replay {seed}{flag}", output.status);
+    let flag = mode.flag().unwrap_or_default();
+    println!("seed {seed}: {}. To run it again: goatq-sim replay {seed} {flag}", output.status);
     Ok(false)
 }
 
-fn run_twice(seed: u64, operator: bool) -> anyhow::Result<bool> {
-    let (first, second) = (child(seed, operator, None)?, child(seed, operator, None)?);
+fn run_twice(seed: u64, mode: Mode) -> anyhow::Result<bool> {
+    let (first, second) = (child(seed, mode, None)?, child(seed, mode, None)?);
     let same = first == second;
     let line = String::from_utf8_lossy(&first.stdout);
     print!(
@@ -146,7 +180,7 @@ fn run_twice(seed: u64, operator: bool) -> anyhow::Result<bool> {
 /// Returns whether any simulation detects the defect.
 fn hunt(defect: Defect, first: u64, within: u64) -> anyhow::Result<bool> {
     for seed in (first..).zip(0..within).map(|(seed, _)| seed) {
-        let output = child(seed, defect.needs_operator(), Some(defect))?;
+        let output = child(seed, Mode::new(defect.needs_operator(), false), Some(defect))?;
         if !output.status.success() {
             let text = String::from_utf8_lossy(&output.stdout);
             let shown = text
@@ -161,9 +195,9 @@ fn hunt(defect: Defect, first: u64, within: u64) -> anyhow::Result<bool> {
     Ok(false)
 }
 
-fn child(seed: u64, operator: bool, defect: Option<Defect>) -> anyhow::Result<Output> {
+fn child(seed: u64, mode: Mode, defect: Option<Defect>) -> anyhow::Result<Output> {
     let mut command = Command::new(std::env::current_exe()?);
-    command.arg("replay").arg(seed.to_string()).args(operator.then_some("--operator"));
+    command.arg("replay").arg(seed.to_string()).args(mode.flag());
     if let Some(defect) = defect {
         command.args(["--defect", defect.name()]);
     }

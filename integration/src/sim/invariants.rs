@@ -5,6 +5,7 @@ pub mod coordinators;
 pub mod high_watermark;
 pub mod in_sync;
 pub mod metadata;
+pub(super) mod mirror;
 pub mod one_leader;
 pub(super) mod tokens;
 pub mod topics;

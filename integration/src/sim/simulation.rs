@@ -7,8 +7,11 @@
 //! 4. The history is checked against the nodes' state.
 
 mod disks;
+mod mirror;
 mod network;
 mod scenarios;
+
+pub use mirror::run_mirror;
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -78,7 +81,7 @@ pub struct Options {
 /// Runs the simulation for a seed.
 pub fn run(seed: u64, options: Options) -> Report {
     let mut simulation = Simulation::new(seed, options);
-    let outcome = simulation.run_phases();
+    let outcome = simulation.run_faults().and_then(|()| simulation.verify());
     Report::new(seed, &simulation.shared, simulation.sim.elapsed(), simulation.injections, outcome)
 }
 
@@ -127,6 +130,8 @@ struct Simulation {
     /// The active network fault and its end time.
     network_fault: Option<(Fault, Duration)>,
     injections: usize,
+    /// In a mirror run, the cluster that copies this one.
+    destination: Option<mirror::Destination>,
     last_check: Duration,
     last_trace: Duration,
 }
@@ -194,17 +199,19 @@ impl Simulation {
             down: Vec::new(),
             network_fault: None,
             injections: 0,
+            destination: None,
             last_check: Duration::ZERO,
             last_trace: Duration::ZERO,
         }
     }
 
-    /// Runs all phases. The error describes a violation.
-    fn run_phases(&mut self) -> Result<(), String> {
+    /// Runs the phases before the final checks. The error describes a violation.
+    fn run_faults(&mut self) -> Result<(), String> {
         self.run_until("the cluster has started", |simulation| {
             simulation.shared.ready.get() && simulation.all_serving()
         })?;
         let end = self.sim.elapsed() + Duration::from_millis(self.rng.random_range(4_000..12_000));
+        let end = if self.destination.is_some() { end + mirror::EXTRA_LOAD } else { end };
         while self.sim.elapsed() < end {
             let next = self.sim.elapsed() + self.nemesis.pause();
             while self.sim.elapsed() < next {
@@ -219,8 +226,7 @@ impl Simulation {
         self.run_until("all nodes are serving", |simulation| simulation.all_serving())?;
         self.run_until("all partitions are fully replicated", |simulation| simulation.fully_replicated())?;
         self.run_until("all clients have finished", |simulation| simulation.shared.working.get() == 0)?;
-        self.run_until("all partitions are fully replicated", |simulation| simulation.fully_replicated())?;
-        self.verify()
+        self.run_until("all partitions are fully replicated", |simulation| simulation.fully_replicated())
     }
 
     /// Steps the simulation until the condition holds, or fails on timeout.
@@ -251,6 +257,7 @@ impl Simulation {
                 self.disks.clear_lost();
             }
             self.drive_isr_race(&nodes, now);
+            self.step_destination(now)?;
             for invariant in &mut self.invariants {
                 invariant.check(&nodes)?;
             }

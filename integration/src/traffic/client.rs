@@ -73,6 +73,11 @@ impl Client {
         client
     }
 
+    /// Directs a new client to another cluster.
+    pub(super) fn with_nodes(self, nodes: Vec<i32>) -> Self {
+        Self { nodes, ..self }
+    }
+
     /// Picks a random node.
     pub fn random_node(&mut self) -> i32 {
         self.nodes[self.rng.random_range(0..self.nodes.len())]
@@ -83,7 +88,17 @@ impl Client {
     /// # Errors
     /// Fails if there is no response. The request may still have been processed.
     pub async fn request<R: Request>(&mut self, node: i32, request: &R, version: i16) -> io::Result<R::Response> {
-        let response = timeout(REQUEST_TIMEOUT, self.exchange(node, request, version)).await;
+        self.request_within(REQUEST_TIMEOUT, node, request, version).await
+    }
+
+    pub(super) async fn request_within<R: Request>(
+        &mut self,
+        limit: Duration,
+        node: i32,
+        request: &R,
+        version: i16,
+    ) -> io::Result<R::Response> {
+        let response = timeout(limit, self.exchange(node, request, version)).await;
         let response = response.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
         if response.is_err() {
             self.connections.remove(&node);

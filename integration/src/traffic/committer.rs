@@ -14,7 +14,7 @@ use super::client::Client;
 use super::group::{self, Committer, committed, coordinator};
 use super::{Shared, Task, random_sleep};
 
-const GROUP: &str = "group";
+pub(super) const GROUP: &str = "group";
 /// Retries for the final offset to become visible.
 const FINAL_RETRIES: u32 = 50;
 

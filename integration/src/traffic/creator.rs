@@ -45,7 +45,7 @@ pub(super) async fn run(shared: Rc<Shared>, task: Task) {
 }
 
 /// Retries until the topic exists.
-async fn create(
+pub(super) async fn create(
     shared: &Shared,
     client: &mut Client,
     (name, configs): (&str, &[(&'static str, String)]),

@@ -28,6 +28,11 @@ fn operator_mistakes_neither_delete_nor_fork_data() {
     simulator(&["run", "--operator", "--seeds", "16"]);
 }
 
+#[test]
+fn a_promoted_mirror_matches_its_source() {
+    simulator(&["run", "--mirror", "--seeds", "2"]);
+}
+
 /// A voter with a new disk restarts, so the leader handles two of its announcements at once.
 #[test]
 fn a_voter_that_announces_twice_regains_its_vote() {

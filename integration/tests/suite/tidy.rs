@@ -61,6 +61,7 @@ const PURE: &[&str] = &[
     "broker/src/fetch/planner.rs",
     "broker/src/replica/fetcher/session.rs",
     "broker/src/replication",
+    "broker/src/mirror/cursor.rs",
     "broker/src/partition/validate.rs",
     "broker/src/cluster/quorum/backoff.rs",
     "broker/src/cluster/quorum/identity.rs",
@@ -76,7 +77,7 @@ const UNFINISHED: &[&str] = &["TODO", "FIXME", "XXX", "todo!(", "unimplemented!(
 const LAYERS: &[(&str, &str)] = &[
     (
         "broker/src/",
-        "main lib compat cli server api node share coordinator replica cluster partition fetch net config security \
+        "main lib compat cli server api node mirror share coordinator replica cluster partition fetch net config security \
          replication telemetry runtime",
     ),
     ("storage/src/", "lib compat log_dir log commit producer segment cache layout health io types config error"),

@@ -20,6 +20,15 @@ pub(in crate::api) fn is_internal(topic: &str) -> bool {
     INTERNAL_TOPICS.contains(&topic)
 }
 
+/// The message of the `POLICY_VIOLATION` that a change to a mirrored topic gets.
+pub(in crate::api) const MIRRORED: &str =
+    "The topic is a read-only mirror until `goatq mirror promote` makes it writable.";
+
+/// Returns whether the topic is mirrored and not promoted.
+pub(in crate::api) fn is_mirrored(image: &MetadataImage, topic: &str) -> bool {
+    image.topics.id_of(topic).is_some_and(|id| image.topics.mirrors().is_read_only(id))
+}
+
 /// Returns the error code for a partition this broker does not host, depending on whether it exists in the metadata.
 pub(in crate::api) fn not_hosted_code(image: &MetadataImage, topic: &str, index: i32) -> ErrorCode {
     match image.topics.by_name(topic).and_then(|topic| topic.partition(index)) {

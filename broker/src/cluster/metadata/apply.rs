@@ -215,7 +215,13 @@ impl Parts {
     }
 
     fn topic_config(&self, topic: &str, image: &MetadataImage) -> Arc<TopicConfig> {
-        self.config.topic(image.config(&ConfigResource::topic(topic)))
+        let mut config = self.config.topic(image.config(&ConfigResource::topic(topic)));
+        if image.topics.id_of(topic).is_some_and(|id| image.topics.mirrors().is_read_only(id)) {
+            // The log start offset follows the source's instead.
+            let log = &mut Arc::make_mut(&mut config).log;
+            (log.retention_ms, log.retention_bytes) = (-1, -1);
+        }
+        config
     }
 
     /// Applies the dynamic broker config. If it conflicts with this node's settings, applies only the keys that all
@@ -440,7 +446,10 @@ impl Parts {
         let topic = image.topics.by_id(&key.id);
         let assigned = topic.and_then(|topic| topic.partition(key.index));
         if let (Some(partition), Some(assigned)) = (partition, assigned) {
+            let is_mirrored = image.topics.mirrors().is_read_only(key.id);
+            partition.set_mirrored(is_mirrored || partition.is_mirrored());
             partition.assign(assignment(assigned), self.clock.monotonic());
+            partition.set_mirrored(is_mirrored);
             self.report_directory(key, assigned);
         }
     }

@@ -42,6 +42,9 @@ pub(crate) fn plan(before: &MetadataImage, after: &MetadataImage, node_id: i32) 
     let mut plan = Plan { acls: delta.acls, ..Plan::default() };
     for change in &delta.topics {
         plan_topic(&mut plan, change, node_id);
+        if before.topics.mirrors().is_read_only(change.id) && !after.topics.mirrors().is_read_only(change.id) {
+            plan.reconfigure.insert(change.name.to_string());
+        }
     }
     for resource in delta.configs {
         match resource.kind {

@@ -368,6 +368,7 @@ fn node(
         coordinators::start(starting, &controller, &partitions, (&applied, &lost));
     Arc::new(Node {
         id: initial_config.identity.node_id,
+        mirrors: super::mirrors::start(starting, (&controller, &applied), (&partitions, &directories), &groups),
         auto_create: AutoCreate::new(controller.clone(), config.clone(), applied.clone()),
         producer_ids,
         fetch: FetchState::new(fetch_limits(&initial_config), starting.seed()),

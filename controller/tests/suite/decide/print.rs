@@ -195,6 +195,10 @@ pub(crate) fn record(image: &MetadataImage, before: &MetadataImage, record: &Met
         MetadataRecord::FormatLevel(record) => format!("format level {}", record.level),
         MetadataRecord::DelegationToken(record) => format!("{record:?}"),
         MetadataRecord::RemoveDelegationToken(record) => format!("{record:?}"),
+        MetadataRecord::Mirror(_)
+        | MetadataRecord::MirrorTopic(_)
+        | MetadataRecord::MirrorAcl(_)
+        | MetadataRecord::MirrorProducerIds(_) => format!("{record:?}"),
         MetadataRecord::Removal(record) => format!("{record:?}"),
         MetadataRecord::ProducerIds(record) => format!("producer ids up to {}", record.next_producer_id),
         MetadataRecord::BrokerEpoch(record) => format!("next broker epoch {}", record.next_broker_epoch),

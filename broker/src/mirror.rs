@@ -1,0 +1,173 @@
+//! Mirrors: read-only copies of another cluster's topics, with the same offsets, until they are promoted.
+//!
+//! The leader of a mirrored partition fetches from the source as a consumer, and its followers replicate as usual. Each
+//! group coordinator copies the offsets of its own groups. One broker copies topics, configs and ACLs.
+//!
+//! 1. A record in a mirrored log is the source's record at that offset.
+//! 2. Batches carry this cluster's leader epochs, and an epoch starts where its leader's log ended.
+//! 3. Only the mirror appends before promotion, and it never appends afterwards: promotion starts a new leader epoch.
+//! 4. No local producer has the id of a mirrored one ([`goatq_controller::image::ProducerIdRanges`]).
+//! 5. A copied group offset is not above the partition's high watermark.
+//! 6. Every leader of a promoted partition aborts the source's open transactions.
+
+mod acls;
+mod create;
+mod cursor;
+mod fetcher;
+mod link;
+mod offsets;
+mod promote;
+mod source;
+mod status;
+mod topics;
+pub(crate) mod wire;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use goatq_controller::Controller;
+use goatq_controller::decide::mirrors::{ChangeMirror, MirrorChange};
+use goatq_controller::image::MetadataImage;
+use goatq_controller::record::MirrorRecord;
+use goatq_protocol::{ErrorCode, Uuid};
+use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::cluster::auto_create::AutoCreate;
+use crate::cluster::inter_broker::InterBrokerClient;
+use crate::cluster::metadata::applied::AppliedMetadata;
+use crate::config::LiveConfig;
+use crate::coordinator::group::GroupCoordinator;
+use crate::net::Transport;
+use crate::partition::PartitionRegistry;
+use crate::partition::directories::Directories;
+use crate::runtime::clock::Clock;
+use crate::runtime::threads::offload::Offload;
+use link::Link;
+use wire::{MirrorCall, MirrorError};
+
+/// How often topics, configs, ACLs and group offsets are copied.
+const SYNC_INTERVAL: Duration = Duration::from_secs(5);
+/// Delay before retrying after a failure.
+const RETRY_BACKOFF: Duration = Duration::from_millis(250);
+/// How long a broker may work on another broker's call.
+pub(crate) const PEER_WAIT: Duration = Duration::from_secs(20);
+
+/// A local topic id and a partition index.
+type PartitionId = (Uuid, i32);
+
+/// A mirror and its task.
+type RunningLink = (Arc<Link>, AbortOnDropHandle<()>);
+
+/// The mirrors that run on a broker, by id.
+#[derive(Default)]
+pub(crate) struct Links(Mutex<BTreeMap<Uuid, RunningLink>>);
+
+/// One broker's part in all mirrors.
+pub(crate) struct Mirrors {
+    pub(crate) node_id: i32,
+    pub(crate) config: Arc<LiveConfig>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) controller: Controller,
+    pub(crate) applied: AppliedMetadata,
+    pub(crate) partitions: Arc<PartitionRegistry>,
+    pub(crate) directories: Arc<Directories>,
+    pub(crate) groups: Arc<GroupCoordinator>,
+    pub(crate) auto_create: AutoCreate,
+    pub(crate) peers: InterBrokerClient,
+    pub(crate) transport: Transport,
+    pub(crate) offload: Offload,
+    pub(crate) links: Links,
+}
+
+impl Mirrors {
+    /// Starts and stops mirrors as the metadata changes, until cancelled.
+    pub(crate) async fn run(self: Arc<Self>, cancel: CancellationToken) {
+        let mut images = self.applied.watch();
+        let mut settled = BTreeMap::new();
+        while self.config.current().quorum.is_broker {
+            let image = images.borrow_and_update().clone();
+            self.update_links(&image);
+            let is_settled = self.abort_source_transactions(&image, &mut settled);
+            tokio::select! {
+                biased;
+                () = cancel.cancelled() => break,
+                changed = images.changed() => if changed.is_err() { break },
+                () = tokio::time::sleep(RETRY_BACKOFF), if !is_settled => {}
+            }
+        }
+        self.links.0.lock().clear();
+    }
+
+    fn update_links(self: &Arc<Self>, image: &MetadataImage) {
+        let mirrors = image.topics.mirrors();
+        let mut links = self.links.0.lock();
+        links.retain(|_, (link, _)| mirrors.by_name(&link.mirror.name) == Some(&link.mirror));
+        for mirror in mirrors.iter().filter(|mirror| !mirror.promoted) {
+            if links.contains_key(&mirror.id) {
+                continue;
+            }
+            match Link::new(self, mirror.clone()).map(Arc::new) {
+                Ok(link) => {
+                    let task = AbortOnDropHandle::new(tokio::spawn(link::run(self.clone(), link.clone())));
+                    links.insert(mirror.id, (link, task));
+                }
+                Err(error) => tracing::error!(mirror = &*mirror.name, %error, "cannot start mirror"),
+            }
+        }
+    }
+
+    /// Keeps invariant 6. `settled` holds the leader epoch in which each partition was done. Returns whether all are.
+    fn abort_source_transactions(&self, image: &MetadataImage, settled: &mut BTreeMap<PartitionId, i32>) -> bool {
+        let Some(ids) = image.topics.mirrors().producer_ids() else { return true };
+        let before = std::mem::take(settled);
+        let mut complete = true;
+        for partition in self.partitions.all() {
+            let (id, epoch) = ((partition.topic_id(), partition.index()), partition.leader_epoch());
+            if partition.check_leader(epoch).is_err() || partition.is_mirrored() {
+                continue;
+            }
+            if before.get(&id) == Some(&epoch)
+                || partition.abort_mirrored_transactions(ids, self.clock.wall_ms()).is_ok()
+            {
+                settled.insert(id, epoch);
+            } else {
+                complete = false;
+            }
+        }
+        complete
+    }
+
+    /// Looks up a mirror by name.
+    pub(crate) fn find(&self, name: &str) -> Result<Arc<MirrorRecord>, MirrorError> {
+        let found = self.applied.image().topics.mirrors().by_name(name).cloned();
+        found.ok_or_else(|| {
+            MirrorError::new(ErrorCode::ResourceNotFound, format!("There is no mirror named {name:.100}."))
+        })
+    }
+
+    fn link(&self, mirror_id: Uuid) -> Result<Arc<Link>, MirrorError> {
+        let found = self.links.0.lock().get(&mirror_id).map(|(link, _)| link.clone());
+        found.ok_or_else(|| MirrorError::unavailable(format!("the mirror is not running on broker {}", self.node_id)))
+    }
+
+    /// Deletes a mirror and, with `topics`, its read-only topics.
+    pub(crate) async fn delete(&self, name: &str, topics: bool) -> Result<(), MirrorError> {
+        self.change(self.find(name)?.id, MirrorChange::Delete { topics }).await.map(drop)
+    }
+
+    /// Submits a change and waits until this node has applied it. Returns a message for each topic that failed.
+    async fn change(&self, mirror_id: Uuid, change: MirrorChange) -> Result<Vec<String>, MirrorError> {
+        let failures = self.controller.submit(ChangeMirror { mirror_id, change }).await??;
+        self.applied.wait_for(self.controller.image().applied_index).await;
+        Ok(failures)
+    }
+
+    async fn call_peer<T: DeserializeOwned>(&self, broker: i32, call: &MirrorCall) -> Result<T, MirrorError> {
+        let response = self.peers.send(broker, &call.request(), wire::VERSION).await;
+        response.map_err(|error| MirrorError::unavailable(format!("broker {broker}: {error}")))?.result()
+    }
+}

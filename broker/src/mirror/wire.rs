@@ -1,0 +1,234 @@
+//! The requests that administer mirrors. Kafka has no API for them, so they travel as JSON in a private version of
+//! Envelope, which Kafka's brokers do not serve and ApiVersions does not list.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+
+use bytes::Bytes;
+use bytestring::ByteString;
+use goatq_controller::decide::mirrors::{CreateMirror, MirrorChangeError};
+use goatq_controller::service::SubmitError;
+use goatq_protocol::wire::Message;
+use goatq_protocol::{ErrorCode, Uuid};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+/// The private version of Envelope.
+pub(crate) const VERSION: i16 = 10_000;
+
+/// A [`MirrorCall`] as JSON. It may hold credentials, so it has no `Debug`.
+#[derive(Clone, Message)]
+#[message(key = Envelope, versions = "10000", flexible = "10000+")]
+pub(crate) struct MirrorRequest {
+    pub(crate) json: Bytes,
+}
+
+/// The call's `Result` as JSON.
+#[derive(Debug, Clone, Message)]
+#[message(key = Envelope, versions = "10000", flexible = "10000+")]
+pub(crate) struct MirrorResponse {
+    json: Bytes,
+}
+
+impl MirrorResponse {
+    pub(crate) fn new<T: Serialize>(result: &Result<T, MirrorError>) -> Self {
+        Self { json: serde_json::to_vec(result).unwrap_or_default().into() }
+    }
+
+    /// Decodes the result, whose type the [`MirrorCall`] variant names.
+    pub(crate) fn result<T: DeserializeOwned>(&self) -> Result<T, MirrorError> {
+        serde_json::from_slice(&self.json)
+            .map_err(|error| MirrorError::invalid(format!("invalid response: {error}")))?
+    }
+}
+
+/// An operation on mirrors.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum MirrorCall {
+    /// Returns a [`Survey`].
+    Create(CreateMirror),
+    /// Returns a list of [`MirrorStatus`].
+    Status { name: Option<String> },
+    /// Makes one attempt and returns a [`Promotion`].
+    Promote(Promote),
+    /// Returns nothing.
+    Delete { name: String, topics: bool },
+    /// Between brokers: returns a [`BrokerReport`], once the metadata is applied up to the index.
+    Report { mirror_id: Uuid, applied_index: i64 },
+    /// Between brokers: copies the final group offsets of these topics and returns [`CopiedOffsets`].
+    CopyOffsets { mirror_id: Uuid, applied_index: i64, ends: EndOffsets },
+}
+
+impl MirrorCall {
+    pub(crate) fn request(&self) -> MirrorRequest {
+        MirrorRequest { json: serde_json::to_vec(self).unwrap_or_default().into() }
+    }
+}
+
+/// Why an operation failed: a Kafka error code and a message for the operator.
+#[derive(Debug, Clone, Serialize, Deserialize, thiserror::Error)]
+#[error("{message}")]
+pub(crate) struct MirrorError {
+    pub(crate) code: i16,
+    pub(crate) message: String,
+}
+
+impl MirrorError {
+    pub(crate) fn new(code: ErrorCode, message: impl Display) -> Self {
+        Self { code: code.code(), message: message.to_string() }
+    }
+
+    pub(crate) fn invalid(message: impl Display) -> Self {
+        Self::new(ErrorCode::InvalidRequest, message)
+    }
+
+    pub(super) fn unavailable(message: impl Display) -> Self {
+        Self::new(ErrorCode::BrokerNotAvailable, message)
+    }
+}
+
+impl From<SubmitError> for MirrorError {
+    fn from(error: SubmitError) -> Self {
+        Self::unavailable(error)
+    }
+}
+
+impl From<MirrorChangeError> for MirrorError {
+    fn from(error: MirrorChangeError) -> Self {
+        match error {
+            MirrorChangeError::Exists => Self::new(ErrorCode::DuplicateResource, error),
+            MirrorChangeError::Unknown => Self::new(ErrorCode::ResourceNotFound, error),
+            _ => Self::invalid(error),
+        }
+    }
+}
+
+/// What a new mirror finds in its source.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Survey {
+    pub(crate) source_cluster_id: ByteString,
+    /// The topics to create, with their partition counts.
+    pub(crate) topics: BTreeMap<ByteString, i32>,
+    pub(crate) groups: BTreeSet<ByteString>,
+    pub(crate) acls: usize,
+    /// What the mirror cannot carry over.
+    pub(crate) not_copied: Vec<String>,
+}
+
+/// The state of a mirror or of one of its partitions.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum MirrorState {
+    /// The leader has not yet compared its log with the source's.
+    #[default]
+    Starting,
+    Mirroring,
+    /// Copying fails for a reason that may pass.
+    Retrying,
+    /// The source's log does not continue this one.
+    Stopped,
+    Promoted,
+}
+
+impl MirrorState {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Starting => "starting",
+            Self::Mirroring => "mirroring",
+            Self::Retrying => "retrying",
+            Self::Stopped => "stopped",
+            Self::Promoted => "promoted",
+        }
+    }
+}
+
+/// A mirror as clients see it.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct MirrorStatus {
+    pub(crate) name: String,
+    pub(crate) source: String,
+    pub(crate) source_cluster_id: String,
+    pub(crate) state: MirrorState,
+    /// The sum of the known lags, in offsets.
+    pub(crate) lag: i64,
+    /// Failures other than those of single partitions.
+    pub(crate) problems: Vec<String>,
+    pub(crate) partitions: Vec<PartitionStatus>,
+}
+
+/// A mirrored partition as clients see it.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct PartitionStatus {
+    pub(crate) topic: ByteString,
+    pub(crate) partition: i32,
+    pub(crate) state: MirrorState,
+    /// The local high watermark, or -1 if the leader did not report.
+    pub(crate) end_offset: i64,
+    /// The source's high watermark in the last fetch response.
+    pub(crate) source_end_offset: Option<i64>,
+    pub(crate) lag: Option<i64>,
+    pub(crate) message: Option<String>,
+}
+
+/// The options of a promotion.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Promote {
+    pub(crate) name: String,
+    /// A pattern of the topics to promote. Without one, the whole mirror ends.
+    pub(crate) topics: Option<String>,
+    /// Promote what has been copied, without contacting the source.
+    pub(crate) force: bool,
+    pub(crate) dry_run: bool,
+}
+
+/// The result of an attempt to promote.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Promotion {
+    pub(crate) promoted: bool,
+    pub(crate) topics: usize,
+    pub(crate) partitions: usize,
+    pub(crate) aborted_transactions: usize,
+    /// What prevents the promotion.
+    pub(crate) blockers: Vec<String>,
+    pub(crate) warnings: Vec<String>,
+}
+
+/// One broker's view of a mirror.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct BrokerReport {
+    /// The partitions that the broker leads.
+    pub(crate) partitions: Vec<PartitionReport>,
+    pub(crate) problems: Vec<String>,
+    /// Bytes that the broker has copied.
+    pub(crate) bytes: u64,
+}
+
+/// A leader's view of a mirrored partition.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(crate) struct PartitionReport {
+    pub(crate) status: PartitionStatus,
+    pub(super) topic_id: Uuid,
+    pub(super) leader_epoch: i32,
+    /// The source's leader epoch in which the logs were last compared.
+    pub(super) source_epoch: i32,
+    pub(super) log_start: i64,
+    pub(super) log_end: i64,
+    /// The stored ids of the source's producers that have an open transaction.
+    pub(super) open_producers: Vec<i64>,
+}
+
+/// Offsets by topic and partition.
+pub(crate) type EndOffsets = BTreeMap<ByteString, BTreeMap<i32, i64>>;
+
+/// What one broker did to the offsets of the groups that it coordinates.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct CopiedOffsets {
+    /// The partitions of `__consumer_offsets` that it covered.
+    pub(super) shards: BTreeSet<i32>,
+    /// The groups whose offsets changed.
+    pub(super) changed: Vec<ByteString>,
+    /// The groups that have offsets for the topics and members on the source.
+    pub(super) active: Vec<ByteString>,
+    pub(super) problems: Vec<String>,
+}

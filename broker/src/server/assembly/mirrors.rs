@@ -1,0 +1,44 @@
+//! Builds the node's part in mirrors.
+
+use std::sync::Arc;
+
+use goatq_controller::Controller;
+
+use super::replication;
+use super::start::StartupContext;
+use crate::cluster::auto_create::AutoCreate;
+use crate::cluster::inter_broker::InterBrokerClient;
+use crate::cluster::lost::LostBrokers;
+use crate::cluster::metadata::applied::AppliedMetadata;
+use crate::coordinator::group::GroupCoordinator;
+use crate::mirror::{Links, Mirrors, PEER_WAIT};
+use crate::partition::PartitionRegistry;
+use crate::partition::directories::Directories;
+
+pub(super) fn start(
+    starting: &StartupContext,
+    (controller, applied): (&Controller, &AppliedMetadata),
+    (partitions, directories): (&Arc<PartitionRegistry>, &Arc<Directories>),
+    groups: &Arc<GroupCoordinator>,
+) -> Arc<Mirrors> {
+    let config = starting.config.current();
+    // A connection that closes while idle must not make Metadata report its broker as lost.
+    let routing = (starting.transport.clone(), applied.clone(), LostBrokers::default());
+    let mirrors = Arc::new(Mirrors {
+        node_id: config.identity.node_id,
+        config: starting.config.clone(),
+        clock: starting.clock.clone(),
+        controller: controller.clone(),
+        applied: applied.clone(),
+        partitions: partitions.clone(),
+        directories: directories.clone(),
+        groups: groups.clone(),
+        auto_create: AutoCreate::new(controller.clone(), starting.config.clone(), applied.clone()),
+        peers: InterBrokerClient::new(replication::peers(&config, routing, ("mirror", PEER_WAIT))),
+        transport: starting.transport.clone(),
+        offload: starting.offload,
+        links: Links::default(),
+    });
+    starting.tracker.spawn(mirrors.clone().run(starting.cancel.clone()));
+    mirrors
+}

@@ -1,0 +1,119 @@
+use super::*;
+use crate::decide::configs::ConfigOperation;
+use crate::decide::topics::{DeleteTopics, TopicReference};
+use crate::decide::{ConfigValidator, InvalidConfig, TopicDefaults, acls::CreateAcls};
+use crate::entropy::Entropy;
+use crate::feature::SupportedFeatures;
+use crate::image::{AclOperation, ConfigKind, PatternType, ResourceType, records};
+use crate::record::{FormatLevelRecord, RegisterBrokerRecord, SourceProperty};
+use crate::replay::replay;
+
+#[derive(Debug)]
+struct AnyConfig;
+
+impl ConfigValidator for AnyConfig {
+    fn validate(&self, _: &ConfigResource, _: &BTreeMap<String, String>, _: &[&str]) -> Result<(), InvalidConfig> {
+        Ok(())
+    }
+
+    fn list_base(&self, _: &ConfigResource, _: &str) -> Option<String> {
+        None
+    }
+
+    fn is_sensitive(&self, _: ConfigKind, _: &str) -> bool {
+        false
+    }
+}
+
+struct Cluster {
+    image: MetadataImage,
+    entropy: Entropy,
+}
+
+impl Cluster {
+    fn with_mirror() -> Self {
+        let mut cluster = Self { image: MetadataImage::default(), entropy: Entropy::from_seed([1; 32]) };
+        let properties = vec![SourceProperty { key: "ssl.key.password".into(), value: "s3cret".into() }];
+        let mirror =
+            MirrorRecord { name: "m".into(), source_cluster_id: "other".into(), properties, ..Default::default() };
+        let create = CreateMirror { mirror, replace: false, validate_only: false };
+        assert_eq!(cluster.run(create.clone()), Err(MirrorChangeError::FormatLevel));
+        let broker = RegisterBrokerRecord { fenced: false, log_dirs: vec![Uuid::from_u128(500)], ..Default::default() };
+        replay(&mut cluster.image, &broker.into()).unwrap();
+        replay(&mut cluster.image, &FormatLevelRecord { level: 2 }.into()).unwrap();
+        cluster.run(create).unwrap();
+        cluster
+    }
+
+    /// Applies a command, and checks that a snapshot restores the result.
+    fn run<C: Command>(&mut self, command: C) -> C::Response {
+        let (defaults, supported) = (&TopicDefaults::default(), &SupportedFeatures::new([]));
+        let decision = command.decide(&mut Context {
+            image: &self.image,
+            validator: &AnyConfig,
+            defaults,
+            supported,
+            entropy: &mut self.entropy,
+        });
+        decision.records.iter().for_each(|record| replay(&mut self.image, record).unwrap());
+        let mut restored = MetadataImage::default();
+        records(&self.image).for_each(|record| replay(&mut restored, &record).unwrap());
+        assert_eq!(restored, self.image);
+        assert!(!format!("{restored:?}").contains("s3cret"));
+        decision.response
+    }
+
+    fn change(&mut self, change: MirrorChange) -> Result<Vec<String>, MirrorChangeError> {
+        self.run(ChangeMirror { mirror_id: self.image.topics.mirrors().by_name("m").unwrap().id, change })
+    }
+
+    fn add(&mut self, name: &str) -> Option<Uuid> {
+        assert_eq!(self.change(MirrorChange::AddTopics(vec![(NewTopic::named(name), Uuid::ZERO)])), Ok(vec![]));
+        self.image.topics.id_of(name)
+    }
+}
+
+#[test]
+fn a_promoted_topic_is_out_of_the_mirrors_reach() {
+    let mut cluster = Cluster::with_mirror();
+    let (a, _) = (cluster.add("a").unwrap(), cluster.add("b"));
+    let promote = |id, whole| MirrorChange::Promote { topics: vec![(id, vec![41])], whole };
+    assert_eq!(cluster.change(promote(a, true)), Err(MirrorChangeError::TopicsChanged));
+    cluster.change(promote(a, false)).unwrap();
+    assert_eq!(cluster.image.topics.by_id(&a).unwrap().partitions[0].leader_epoch, 42);
+
+    let before = cluster.image.clone();
+    let set = ConfigChange { key: "k".into(), operation: ConfigOperation::Set, value: Some("v".into()) };
+    cluster.change(MirrorChange::Configure(vec![(ConfigResource::topic("a"), vec![set])])).unwrap();
+    cluster
+        .change(MirrorChange::AddPartitions(vec![MorePartitions { name: "a".into(), count: 2, assignments: None }]))
+        .unwrap();
+    assert_eq!(cluster.image, before);
+
+    cluster.run(DeleteTopics { topics: vec![TopicReference::name("a"), TopicReference::name("b")] });
+    assert_eq!(cluster.add("a"), None);
+    let b = cluster.add("b").unwrap();
+    cluster.change(promote(b, true)).unwrap();
+    assert_eq!(cluster.image.topics.mirrors().by_name("m").unwrap().properties, []);
+    cluster.change(MirrorChange::Delete { topics: true }).unwrap();
+    assert_eq!(cluster.image.topics.id_of("b"), Some(b));
+}
+
+#[test]
+fn a_mirror_deletes_only_its_own_acls() {
+    let acl = |name: &str| Acl {
+        resource_type: ResourceType::Topic,
+        resource_name: name.into(),
+        pattern_type: PatternType::Literal,
+        principal: "User:a".into(),
+        host: "*".into(),
+        operation: AclOperation::Read,
+        allows: true,
+    };
+    let mut cluster = Cluster::with_mirror();
+    cluster.run(CreateAcls { acls: vec![acl("local")] }).unwrap();
+    for add in [true, false] {
+        cluster.change(MirrorChange::Acls(vec![(acl("local"), add), (acl("copied"), add)])).unwrap();
+        assert_eq!(["local", "copied"].map(|name| cluster.image.acls.contains(&acl(name))), [true, add]);
+    }
+}

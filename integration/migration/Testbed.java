@@ -1,0 +1,195 @@
+import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.ObjectMapper;
+import java.lang.ProcessBuilder.Redirect;
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.ArrayList;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.Callable;
+import java.util.concurrent.ExecutionException;
+import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.admin.OffsetSpec;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.common.TopicPartition;
+import org.apache.kafka.common.Uuid;
+import org.apache.kafka.common.serialization.ByteArraySerializer;
+
+/** One Kafka node and three goatQ nodes on loopback. They end with this process. */
+final class Testbed {
+    private static final long STARTED = System.nanoTime();
+    private static final int TIMEOUT_SECONDS = 600;
+    private static final Set<Integer> USED_PORTS = new HashSet<>();
+
+    final Path work;
+    final long bytes;
+    final String kafka = freeAddress();
+    final List<String> brokers = List.of(freeAddress(), freeAddress(), freeAddress());
+    final String goatq = String.join(",", brokers);
+    final Process[] nodes = new Process[3];
+    private final String binary;
+    private final String kafkaScript;
+
+    /** Takes the goatq binary, kafka.sh, a work directory and the data size in MiB. */
+    Testbed(String[] arguments) throws Exception {
+        binary = arguments[0];
+        kafkaScript = arguments[1];
+        work = Path.of(arguments[2]);
+        bytes = Long.parseLong(arguments[3]) << 20;
+        Runtime.getRuntime().addShutdownHook(new Thread(() -> {
+            ProcessHandle.current().descendants().forEach(ProcessHandle::destroyForcibly);
+            ProcessHandle.current().children().forEach(child -> child.onExit().join());
+        }));
+        Thread.setDefaultUncaughtExceptionHandler((thread, error) -> {
+            error.printStackTrace();
+            System.exit(1);
+        });
+    }
+
+    static String freeAddress() throws Exception {
+        try (var socket = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
+            return USED_PORTS.add(socket.getLocalPort()) ? "127.0.0.1:" + socket.getLocalPort() : freeAddress();
+        }
+    }
+
+    static double now() {
+        return (System.nanoTime() - STARTED) / 1e9;
+    }
+
+    static void report(String format, Object... values) {
+        System.out.printf("%6.1f s  %s%n", now(), format.formatted(values));
+    }
+
+    static void check(boolean condition, Object failure) {
+        if (!condition) {
+            throw new AssertionError(failure);
+        }
+    }
+
+    /** Polls until the condition holds. A failed admin call counts as not yet. */
+    static void until(String what, Callable<Boolean> condition) throws Exception {
+        Exception last = null;
+        for (double deadline = now() + TIMEOUT_SECONDS; now() < deadline; Thread.sleep(100)) {
+            try {
+                if (condition.call()) {
+                    return;
+                }
+            } catch (ExecutionException error) {
+                last = error;
+            }
+        }
+        throw new AssertionError("timed out waiting until " + what, last);
+    }
+
+    String write(String name, String text) throws Exception {
+        return Files.writeString(work.resolve(name), text).toString();
+    }
+
+    private static ProcessBuilder command(List<String> words) {
+        var builder = new ProcessBuilder(words);
+        builder.environment().keySet().removeIf(name -> name.matches("GOATQ.*|LOG"));
+        return builder;
+    }
+
+    Process spawn(String name, String... words) throws Exception {
+        var log = Redirect.appendTo(work.resolve(name + ".log").toFile());
+        return command(List.of(words)).redirectErrorStream(true).redirectOutput(log).start();
+    }
+
+    Process spawnJava(String name, String option, String mainClass, String properties) throws Exception {
+        return spawn(name, "java", "-Xmx1G", option, "-cp", System.getProperty("java.class.path"),
+            "-Dlog4j2.configurationFile=" + System.getProperty("log4j2.configurationFile"),
+            mainClass, write(name + ".properties", properties));
+    }
+
+    /** Starts Kafka. {@code listeners} are further ones, each after a comma. */
+    Admin startKafka(String listeners, String settings) throws Exception {
+        var controller = freeAddress();
+        var extra = write("kafka.properties",
+            "listeners=PLAINTEXT://%s,CONTROLLER://%s%s\n%s".formatted(kafka, controller, listeners, settings));
+        var process = spawn("kafka", "env", "DATA=" + work.resolve("data/kafka"), "EXTRA=" + extra,
+            "CTRL_PORT=" + controller.split(":")[1], kafkaScript, "run");
+        until("Kafka has started", () -> {
+            check(process.isAlive(), "Kafka has exited");
+            return Files.readString(work.resolve("kafka.log")).contains("Kafka Server started");
+        });
+        return Admin.create(Map.of("bootstrap.servers", kafka));
+    }
+
+    /** Starts an empty goatQ cluster, in place of any earlier one. */
+    Admin startGoatq(String settings) throws Exception {
+        for (var node : nodes) {
+            if (node != null) {
+                node.destroyForcibly().waitFor();
+            }
+        }
+        var data = work.resolve("data/goatq");
+        spawn("cleanup", "rm", "-rf", data.toString()).waitFor();
+        var controllers = List.of(freeAddress(), freeAddress(), freeAddress());
+        var voters = "0@%s,1@%s,2@%s".formatted(controllers.toArray());
+        var clusterId = Uuid.randomUuid();
+        for (int id = 0; id < nodes.length; id++) {
+            write("goatq-" + id + ".properties", """
+                node.id=%d
+                cluster.id=%s
+                log.dirs=%s/%1$d
+                listeners=PLAINTEXT://%s,CONTROLLER://%s
+                controller.quorum.voters=%s
+                http.listener=
+                min.insync.replicas=2
+                """.formatted(id, clusterId, data, brokers.get(id), controllers.get(id), voters) + settings);
+            startNode(id);
+        }
+        var admin = Admin.create(Map.of("bootstrap.servers", goatq));
+        until("goatQ has started", () -> admin.describeCluster().nodes().get().size() == nodes.length);
+        return admin;
+    }
+
+    void startNode(int id) throws Exception {
+        var name = "goatq-" + id;
+        nodes[id] = spawn(name, binary, "serve", "--config", work.resolve(name + ".properties").toString());
+    }
+
+    /** Runs {@code goatq mirror} and returns its JSON output. */
+    JsonNode mirror(String... arguments) throws Exception {
+        var words = new ArrayList<>(List.of(binary, "mirror"));
+        words.addAll(List.of(arguments));
+        words.addAll(List.of("--bootstrap-server", goatq, "--json", "--yes"));
+        var process = command(words).redirectError(Redirect.INHERIT).start();
+        var output = new ObjectMapper().readTree(process.getInputStream());
+        check(process.waitFor() <= 1 && !output.isMissingNode(), "failed: " + words);
+        return output;
+    }
+
+    static KafkaProducer<byte[], byte[]> producer(String servers, Map<String, Object> settings) {
+        var all = new HashMap<String, Object>(Map.of("bootstrap.servers", servers, "batch.size", 256 << 10));
+        all.putAll(settings);
+        return new KafkaProducer<>(all, new ByteArraySerializer(), new ByteArraySerializer());
+    }
+
+    static void createTopic(Admin admin, String name, int partitions, Map<String, String> configs) throws Exception {
+        admin.createTopics(List.of(new NewTopic(name, partitions, (short) 1).configs(configs))).all().get();
+        until(name + " has leaders", () -> offsets(admin, name, OffsetSpec.latest()).size() == partitions);
+    }
+
+    static Map<TopicPartition, Long> offsets(Admin admin, String topic, OffsetSpec spec) throws Exception {
+        var request = new HashMap<TopicPartition, OffsetSpec>();
+        for (var partition : admin.describeTopics(List.of(topic)).allTopicNames().get().get(topic).partitions()) {
+            request.put(new TopicPartition(topic, partition.partition()), spec);
+        }
+        var offsets = new HashMap<TopicPartition, Long>();
+        admin.listOffsets(request).all().get().forEach((partition, found) -> offsets.put(partition, found.offset()));
+        return offsets;
+    }
+
+    /** Returns the sum of a topic's end offsets. */
+    static long total(Admin admin, String topic) throws Exception {
+        return offsets(admin, topic, OffsetSpec.latest()).values().stream().mapToLong(Long::longValue).sum();
+    }
+}
