@@ -19,7 +19,6 @@ use crate::coordinator::txn::TxnCoordinator;
 use crate::coordinator::txn::markers::Markers;
 use crate::fetch::FetchState;
 use crate::mirror::Mirrors;
-use crate::net::Transport;
 use crate::net::certificates::Certificates;
 use crate::net::sasl::SaslServer;
 use crate::partition::PartitionRegistry;
@@ -64,8 +63,6 @@ pub struct Node {
     pub(crate) loggers: Loggers,
     pub(crate) offload: Offload,
     /// Bounds the large batches that are decompressed at a time.
-    pub(crate) decompression_lock: Arc<DecompressionSlots>,
-    pub(crate) transport: Transport,
     pub(crate) audit: Arc<AuditLog>,
     pub(crate) certificates: Arc<Certificates>,
     /// Leaders suspected to be down, regardless of the metadata.

@@ -40,8 +40,10 @@ def in_background(work: Callable[[], None]) -> Future[None]:
 
 
 class Load:
-    def __init__(self, bootstrap: str) -> None:
+    def __init__(self, bootstrap: str, prefix: str = "", security: dict[str, str] | None = None) -> None:
+        self.source, self.sink, self.group = prefix + SOURCE, prefix + SINK, prefix + GROUP
         self.config: dict[str, Any] = {"bootstrap.servers": bootstrap, "reconnect.backoff.max.ms": 500, "log_level": 0}
+        self.config |= security or {}
         self.acknowledged: Records = {}
         self.commits = 0
         self.failed_transactions: list[str] = []
@@ -60,7 +62,7 @@ class Load:
         producer = Producer(self.config | {"enable.idempotence": True, "compression.type": "lz4"})
         sent = 0
         while not self.stop_producing.wait(0.01):
-            producer.produce(SOURCE, f"{sent:0200}".encode(), partition=sent % PARTITIONS, on_delivery=delivered)
+            producer.produce(self.source, f"{sent:0200}".encode(), partition=sent % PARTITIONS, on_delivery=delivered)
             producer.poll(0)
             sent += 1
         producer.flush(TIMEOUT_S)
@@ -69,10 +71,10 @@ class Load:
     def copy(self) -> None:
         """After any error both clients start again from the committed offsets, as an application would."""
         while not self.stop_copying.is_set():
-            producer, consumer = Producer(self.config | {"transactional.id": "copier"}), self.consumer(GROUP)
+            producer, consumer = Producer(self.config | {"transactional.id": self.group}), self.consumer(self.group)
             try:
                 producer.init_transactions(TRANSACTION_CALL_TIMEOUT_S)
-                consumer.subscribe([SOURCE])
+                consumer.subscribe([self.source])
                 while not self.stop_copying.is_set():
                     self.copy_batch(producer, consumer)
             except KafkaException as error:
@@ -89,14 +91,14 @@ class Load:
         messages = [first, *(message for message in consumer.consume(1000, 0.2) if not message.error())]
         if self.commits % 5 == 0:
             producer.begin_transaction()
-            producer.produce(SINK, b"-1")
+            producer.produce(self.sink, b"-1")
             producer.flush(TRANSACTION_CALL_TIMEOUT_S)
             producer.abort_transaction(TRANSACTION_CALL_TIMEOUT_S)
         producer.begin_transaction()
         for message in messages:
-            producer.produce(SINK, message.value())
+            producer.produce(self.sink, message.value())
         last = {message.partition() or 0: message.offset() or 0 for message in messages}
-        offsets = [TopicPartition(SOURCE, partition, offset + 1) for partition, offset in last.items()]
+        offsets = [TopicPartition(self.source, partition, offset + 1) for partition, offset in last.items()]
         producer.send_offsets_to_transaction(offsets, generation, TRANSACTION_CALL_TIMEOUT_S)
         producer.commit_transaction(TRANSACTION_CALL_TIMEOUT_S)
         self.commits += 1
@@ -141,11 +143,11 @@ class Load:
         """Ends the load. Each record must be at its acknowledged offset, and must have been copied exactly once."""
         self.stop_producing.set()
         self.producing.result()
-        check(self.read(SOURCE) == self.acknowledged, "the source topic differs from what was acknowledged")
-        group, total = self.consumer(GROUP), len(self.acknowledged)
-        partitions = [TopicPartition(SOURCE, partition) for partition in range(PARTITIONS)]
+        check(self.read(self.source) == self.acknowledged, "the source topic differs from what was acknowledged")
+        group, total = self.consumer(self.group), len(self.acknowledged)
+        partitions = [TopicPartition(self.source, partition) for partition in range(PARTITIONS)]
         self.wait("the group has caught up", lambda: sum(p.offset for p in group.committed(partitions, 10)) == total)
         group.close()
         self.stop()
         self.copying.result(TIMEOUT_S)
-        until("the sink has each record once", lambda: sorted(self.read(SINK).values()) == list(range(total)))
+        until("the sink has each record once", lambda: sorted(self.read(self.sink).values()) == list(range(total)))

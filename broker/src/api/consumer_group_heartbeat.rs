@@ -104,7 +104,7 @@ async fn join_or_heartbeat(cx: &RequestContext, request: ConsumerGroupHeartbeatR
 
 /// Lets the coordinator check which topics the client may describe.
 fn describable_topics(cx: &RequestContext) -> TopicFilter {
-    let Some(access) = cx.node.access.clone() else { return TopicFilter::default() };
+    let Some(access) = cx.authorizer().cloned() else { return TopicFilter::default() };
     let (principal, address) = (cx.connection.login.principal().to_owned(), cx.connection.peer.ip().to_canonical());
     TopicFilter::new(move |topic| {
         access.allows(

@@ -70,10 +70,11 @@ pub(super) fn diagnose(
     let sources = Sources::merge(entries, variables, command_line, image_root);
     errors.extend(sources.errors);
     let settings = Settings::collect(sources.entries, &mut errors);
+    let mut warnings = [&sources.warnings, settings.warnings()].concat();
     if let Some(config) = LiveConfig::diagnose(settings.clone(), Machine::detect(), &mut errors) {
+        warnings.extend(config.inter_node_warnings());
         errors.extend(check(config));
     }
-    let mut warnings = [&sources.warnings, settings.warnings()].concat();
     warnings.extend(even_quorum(&settings));
     Ok((Loaded { settings, warnings, file }, errors))
 }

@@ -11,10 +11,10 @@ use goatq_protocol::message::fetch::{FetchRequest, FetchResponse};
 use goatq_protocol::wire::Request;
 use tokio::time::timeout;
 
+use super::dialer::NodeDialer;
 use super::lost::LostBrokers;
 use super::metadata::applied::AppliedMetadata;
 use crate::net::client::{Client, ClientError};
-use crate::net::transport::Transport;
 
 /// The Fetch version used between brokers.
 pub(crate) const FETCH_VERSION: i16 = 17;
@@ -75,7 +75,7 @@ pub(crate) struct PeerConfig {
 
 /// Connects over TCP to the endpoints that brokers have registered.
 pub(crate) struct TcpPeers {
-    pub(crate) transport: Transport,
+    pub(crate) dialer: NodeDialer,
     pub(crate) applied: AppliedMetadata,
     pub(crate) lost: LostBrokers,
     pub(crate) config: PeerConfig,
@@ -90,7 +90,7 @@ impl TcpPeers {
         let image = self.applied.image();
         let registered = image.brokers.get(broker).ok_or(PeerError::NoEndpoint(broker))?;
         let endpoint = registered.endpoint(&self.config.listener).ok_or(PeerError::NoEndpoint(broker))?;
-        let connecting = self.transport.connect(&endpoint.host, endpoint.port);
+        let connecting = self.dialer.connect(endpoint);
         let connected = timeout(self.config.timeout, connecting).await.map_err(|_| PeerError::Timeout)?;
         let stream = connected.inspect_err(|_| self.lost.mark_lost(broker))?;
         self.lost.mark_reachable(broker);

@@ -1,14 +1,19 @@
 //! The network layer of the metadata quorum.
 //!
 //! Requests between nodes use Kafka's framing (size, header, body) on the listener named in
-//! `controller.listener.names`, with private API keys ([`frame`]). Each connection starts with a mutual identity check
-//! ([`identity`]); requests sent before it are rejected. The client side is [`transport`], built on [`lane`]s; the
-//! server side is [`service`].
+//! `controller.listener.names`, with private API keys ([`frame`]). After the listener's TLS and SASL handshakes, each
+//! connection starts with a mutual identity check ([`identity`]), and every request is authorized ([`access`]). The
+//! client side is [`transport`], built on [`lane`]s; the server side is [`service`]. In a secured cluster, brokers
+//! [poll](poller) for the requests that controllers would otherwise connect to send.
 
+pub(crate) mod access;
 pub(crate) mod backoff;
 pub(crate) mod frame;
+mod handler;
 pub(crate) mod identity;
 pub(crate) mod lane;
+mod mailbox;
+pub(crate) mod poller;
 pub(crate) mod service;
 pub(crate) mod transport;
 

@@ -46,6 +46,10 @@ impl SecurityMap {
         }
         Ok(Self(map))
     }
+
+    pub(super) fn protocol(&self, listener: &str) -> Option<SecurityProtocol> {
+        self.0.get(listener).copied()
+    }
 }
 
 /// A bound or advertised listener.

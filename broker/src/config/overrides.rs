@@ -65,7 +65,7 @@ fn is_security_key(key: &str) -> bool {
 
 /// Returns whether listeners can have their own value for this key.
 pub(super) fn is_per_listener(key: &str) -> bool {
-    is_security_key(key) || ["max.connections", "max.connection.creation.rate"].contains(&key)
+    is_security_key(key) || ["max.connections", "max.connection.creation.rate", "super.users"].contains(&key)
 }
 
 /// Returns a warning for each override that has no effect.

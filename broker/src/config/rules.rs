@@ -23,7 +23,6 @@ pub(super) fn violations(layers: &Layers<'_>, config: &BrokerConfig) -> Vec<Viol
     rules.listeners();
     rules.advertised();
     rules.exposure();
-    rules.security();
     rules.tls();
     rules.network();
     rules.log();
@@ -100,8 +99,11 @@ impl Rules<'_> {
         let has_inter_broker = self.config.network.listeners.iter().any(|listener| listener.name == *inter_broker);
         let quorum_listeners = quorum.listeners.clone();
         let protocol = self.layers.value("security.inter.broker.protocol").unwrap_or("PLAINTEXT").trim().to_owned();
-        self.require(protocol == SecurityProtocol::Plaintext.name(), "security.inter.broker.protocol", || {
-            format!("{protocol} is not supported in this version; use PLAINTEXT")
+        let has_protocol = |listener: &Listener| listener.name == *inter_broker && listener.security.name() == protocol;
+        let is_default = protocol == SecurityProtocol::Plaintext.name();
+        let is_consistent = is_default || !is_broker || self.config.network.listeners.iter().any(has_protocol);
+        self.require(is_consistent, "security.inter.broker.protocol", || {
+            format!("the inter-broker listener {inter_broker} does not use {protocol}")
         });
         self.require(has_client_listener || !is_broker, "listeners", || {
             "must include at least one non-controller listener".to_owned()
@@ -139,36 +141,6 @@ impl Rules<'_> {
                 format!("must give a routable address for listener {listener}, which binds all interfaces")
             });
         }
-    }
-
-    /// Checks the TLS, SASL and authorizer settings that the listeners require.
-    fn security(&mut self) {
-        let (node_id, quorum, network) = (self.config.identity.node_id, &self.config.quorum, &self.config.network);
-        let security = &self.config.security;
-        let inter_broker = network.inter_broker_listener.clone();
-        let is_inter_broker = |listener: &&Listener| listener.name == network.inter_broker_listener;
-        let broker_listeners =
-            network.listeners.iter().filter(is_inter_broker).filter(|_| !quorum.is_standalone(node_id));
-        let internal_listeners = quorum.listeners.iter().chain(broker_listeners);
-        let secured_internal =
-            internal_listeners.clone().find(|listener| listener.security != SecurityProtocol::Plaintext).cloned();
-        self.require(secured_internal.is_none(), "listener.security.protocol.map", || {
-            let name = secured_internal.map(|listener| listener.name).unwrap_or_default();
-            format!(
-                "{name} carries inter-node traffic, which must use PLAINTEXT in this version: give clients a \
-                 separate listener, and set inter.broker.listener.name to a PLAINTEXT one"
-            )
-        });
-        let nodes = "User:ANONYMOUS";
-        let is_alone = quorum.is_standalone(node_id) || !quorum.is_broker;
-        let brokers_authorized =
-            security.access.as_ref().is_none_or(|access| is_alone || access.super_users.contains(nodes));
-        self.require(brokers_authorized, "super.users", || {
-            format!(
-                "must include {nodes}, the principal other brokers use for replication and coordination on \
-             {inter_broker}"
-            )
-        });
     }
 
     /// Requires an explicit opt-in for unauthenticated listeners that are reachable from other machines.

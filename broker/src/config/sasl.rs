@@ -252,7 +252,6 @@ impl LiveConfig {
     }
 
     /// Returns a listener's `sasl.enabled.mechanisms`.
-    #[expect(dead_code, reason = "remove with the first caller")]
     pub(crate) fn sasl_mechanisms(&self, listener: &str) -> Vec<String> {
         self.with_layers(|layers| enabled(layers, listener))
     }
@@ -261,7 +260,6 @@ impl LiveConfig {
     ///
     /// # Errors
     /// The JAAS configuration is invalid, or has no login module for the mechanism.
-    #[expect(dead_code, reason = "remove with the first caller")]
     pub(crate) fn sasl_login(&self, listener: &str, mechanism: &str) -> Result<Properties, InvalidValue> {
         let Entry { mut properties, modules, .. } =
             self.with_layers(|layers| Entry::read(layers, listener, mechanism))?;

@@ -40,8 +40,6 @@ const NO_DLQ: &str =
 const NO_JAVA: &str = "Names a Java class, which this broker cannot load.";
 const NO_REPORTERS: &str = "Metrics reporters are Java classes, which this broker cannot load. Scrape /metrics on the HTTP listener \
  instead.";
-const NO_SECURITY: &str = "Not implemented in this version: clients authenticate with SCRAM or PLAIN, and TLS listeners use certificates \
- from a PEM file.";
 const NO_WARMUP: &str = "The task assignor uses no warm-up tasks. Set streams.num.standby.replicas for fast failover.";
 const STICKY_ONLY: &str = "Streams groups always use the sticky assignor.";
 const NO_TIERING: &str = "Tiered storage is not implemented: all data stays on local disks.";

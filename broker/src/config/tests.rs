@@ -213,7 +213,7 @@ fn validates_cross_key_constraints() {
             &[("advertised.listeners", "PLAINTEXT://0.0.0.0:1")],
             Err("a wildcard address, which clients cannot connect to"),
         ),
-        (&[("security.inter.broker.protocol", "SASL_SSL")], Err("SASL_SSL is not supported")),
+        (&[("security.inter.broker.protocol", "SASL_SSL")], Err("does not use SASL_SSL")),
         (&[("process.roles", "controller,broker"), ("node.id", "7"), ("broker.id", "7")], Ok(())),
         (&[("node.id", "7"), ("broker.id", "8")], Err("differs from node.id (7)")),
         (&[("controller.quorum.voters", "1@localhost:9093")], Ok(())),
@@ -253,10 +253,10 @@ fn validates_listener_security() {
         (&[("sasl.jaas.config", "ScramLoginModule required username=ada;")], Err("password is missing")),
         (
             &[("listeners", "SASL_PLAINTEXT://127.0.0.1:1,CONTROLLER://127.0.0.1:2"), THREE_VOTERS, ("node.id", "1")],
-            Err("carries inter-node traffic"),
+            Ok(()),
         ),
         (&[AUTHORIZER, ("super.users", "User:ada")], Ok(())),
-        (&[AUTHORIZER, ("super.users", "User:ada"), LISTENERS], Err("must include User:ANONYMOUS")),
+        (&[AUTHORIZER, ("super.users", "User:ada"), LISTENERS], Ok(())),
         (&[AUTHORIZER, ("super.users", "User:ada; User:ANONYMOUS"), LISTENERS], Ok(())),
     ];
     check_cases(cases);

@@ -77,7 +77,6 @@ impl SaslServer {
     }
 
     /// Serves a SaslHandshake v1 or SaslAuthenticate frame while the node is starting. Returns `None` for other frames.
-    #[expect(dead_code, reason = "remove with the first caller")]
     pub(crate) fn serve(
         self: &Arc<Self>,
         connection: &Arc<ConnectionInfo>,

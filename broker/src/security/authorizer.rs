@@ -41,6 +41,8 @@ pub(crate) struct PrincipalContext<'a> {
 #[derive(Debug, Default)]
 pub(crate) struct Authorizer {
     config: AccessConfig,
+    /// `listener.name.<listener>.super.users` by listener.
+    listener_super_users: BTreeMap<String, BTreeSet<String>>,
     rules: RwLock<Arc<Rules>>,
 }
 
@@ -159,7 +161,17 @@ impl Rules {
 impl Authorizer {
     /// Creates an authorizer with no ACLs.
     pub(crate) fn new(config: AccessConfig) -> Self {
-        Self { config, rules: RwLock::default() }
+        Self { config, ..Self::default() }
+    }
+
+    pub(crate) fn with_listener_super_users(self, listener_super_users: BTreeMap<String, BTreeSet<String>>) -> Self {
+        Self { listener_super_users, ..self }
+    }
+
+    /// Returns whether the principal is a super user everywhere or on this listener.
+    pub(crate) fn is_super_user(&self, principal: &str, listener: &str) -> bool {
+        self.config.super_users.contains(principal)
+            || self.listener_super_users.get(listener).is_some_and(|users| users.contains(principal))
     }
 
     /// Replaces the ACLs with those in the metadata.

@@ -31,6 +31,9 @@ plugin.discovery=service_load
 plugin.path=$work
 consumer.max.poll.records=5000
 P
+for client in "" producer. consumer. admin.; do
+  sed "s/^/$client/" "${COMMAND_CONFIG:-/dev/null}" >>"$work/worker.properties"
+done
 cat >"$work/source.properties" <<P
 name=$prefix-source
 connector.class=org.apache.kafka.connect.file.FileStreamSourceConnector

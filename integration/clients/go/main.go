@@ -4,6 +4,7 @@ package main
 import (
 	"context"
 	"crypto/sha256"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"os"
@@ -24,6 +25,7 @@ const (
 
 var (
 	bootstrap = kgo.SeedBrokers(os.Getenv("BOOTSTRAP"))
+	security  = kgo.DialTLSConfig(mutualTLS())
 	prefix    = os.Getenv("PREFIX") + "-" + name
 	codecs    = map[string]kgo.CompressionCodec{
 		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(),
@@ -59,7 +61,7 @@ func expected() string {
 }
 
 func client(opts ...kgo.Opt) *kgo.Client {
-	c, err := kgo.NewClient(append(opts, bootstrap, kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))...)
+	c, err := kgo.NewClient(append(opts, bootstrap, security, kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))...)
 	if err != nil {
 		panic(err)
 	}
@@ -224,7 +226,7 @@ func (c *checks) offsetCommit() (string, error) {
 
 // Copies 100 records, and commits the offsets that they were read at with them.
 func (c *checks) copy(source, target, group string, end kgo.TransactionEndTry) error {
-	session, err := kgo.NewGroupTransactSession(bootstrap, kgo.TransactionalID(group), kgo.ConsumerGroup(group),
+	session, err := kgo.NewGroupTransactSession(bootstrap, security, kgo.TransactionalID(group), kgo.ConsumerGroup(group),
 		kgo.ConsumeTopics(source), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.RequireStableFetchOffsets())
 	if err != nil {
 		return err
@@ -423,4 +425,17 @@ func main() {
 	if failed > 0 {
 		os.Exit(1)
 	}
+}
+
+// mutualTLS returns nil without CLIENT_PEM. The CA comes from SSL_CERT_FILE.
+func mutualTLS() *tls.Config {
+	path := os.Getenv("CLIENT_PEM")
+	if path == "" {
+		return nil
+	}
+	identity, err := tls.LoadX509KeyPair(path, path)
+	if err != nil {
+		panic(err)
+	}
+	return &tls.Config{Certificates: []tls.Certificate{identity}}
 }

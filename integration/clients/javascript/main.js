@@ -1,5 +1,6 @@
 // The checks of ../README.md with kafkajs, a client written in JavaScript alone.
 import { createHash } from 'node:crypto'
+import { readFileSync } from 'node:fs'
 import * as zstd from '@bokuweb/zstd-wasm'
 import kafkajs from 'kafkajs'
 import lz4 from 'lz4-napi'
@@ -10,7 +11,9 @@ const NAME = 'kafkajs'
 const RECORDS = 1000
 const PARTITIONS = 3
 const prefix = `${process.env.PREFIX ?? 'matrix'}-${NAME}`
-const kafka = new Kafka({ brokers: [process.env.BOOTSTRAP], clientId: NAME, logLevel: logLevel.ERROR })
+const identity = process.env.CLIENT_PEM && readFileSync(process.env.CLIENT_PEM)
+const ssl = identity && { key: identity, cert: identity, ca: readFileSync(process.env.CA) }
+const kafka = new Kafka({ brokers: [process.env.BOOTSTRAP], ssl, clientId: NAME, logLevel: logLevel.ERROR })
 
 // kafkajs brings gzip and takes the other codecs as plug-ins.
 CompressionCodecs[CompressionTypes.Snappy] = () => ({

@@ -9,6 +9,9 @@ from checks import Checks
 
 NAME = "confluent-kafka"
 COMMON = {"bootstrap.servers": os.environ["BOOTSTRAP"]}
+if identity := os.environ.get("CLIENT_PEM"):
+    COMMON |= {"security.protocol": "SSL", "ssl.ca.location": os.environ["CA"]}
+    COMMON |= {"ssl.certificate.location": identity, "ssl.key.location": identity}
 admin_client = AdminClient(COMMON)
 
 

@@ -10,6 +10,9 @@ from checks import Checks
 
 NAME = "kafka-python"
 COMMON = {"bootstrap_servers": os.environ["BOOTSTRAP"]}
+if identity := os.environ.get("CLIENT_PEM"):
+    COMMON |= {"security_protocol": "SSL", "ssl_cafile": os.environ["CA"]}
+    COMMON |= {"ssl_certfile": identity, "ssl_keyfile": identity}
 admin_client = KafkaAdminClient(**COMMON)
 
 

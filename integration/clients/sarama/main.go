@@ -4,6 +4,7 @@ package main
 import (
 	"context"
 	"crypto/sha256"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"os"
@@ -154,6 +155,8 @@ type check struct {
 
 func (c check) run() (string, error) {
 	config := sarama.NewConfig()
+	config.Net.TLS.Config = mutualTLS()
+	config.Net.TLS.Enable = config.Net.TLS.Config != nil
 	config.Net.MaxOpenRequests = 1
 	config.Metadata.Retry.Max = 40
 	config.Producer.Retry.Max = 40
@@ -201,4 +204,17 @@ func main() {
 		}
 	}
 	os.Exit(status)
+}
+
+// mutualTLS returns nil without CLIENT_PEM. The CA comes from SSL_CERT_FILE.
+func mutualTLS() *tls.Config {
+	path := os.Getenv("CLIENT_PEM")
+	if path == "" {
+		return nil
+	}
+	identity, err := tls.LoadX509KeyPair(path, path)
+	if err != nil {
+		panic(err)
+	}
+	return &tls.Config{Certificates: []tls.Certificate{identity}}
 }

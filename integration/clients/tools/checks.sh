@@ -11,7 +11,9 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 failed=0
 
+security=(${COMMAND_CONFIG:+--command-config "$COMMAND_CONFIG"})
 tool() { # class args...
+  [[ $* != *"$BOOTSTRAP"* ]] || set -- "$1" "${security[@]}" "${@:2}"
   java -Xmx256M -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dorg.slf4j.simpleLogger.defaultLogLevel=error -cp "$LIBS/*" "$@" 2>>"$work/err"
 }
 t() { local class=$1; shift; tool "org.apache.kafka.tools.$class" "$@" --bootstrap-server "$BOOTSTRAP"; }
@@ -33,7 +35,7 @@ share_groups() { t consumer.group.ShareGroupCommand "$@"; }
 verifiable_producer() { t VerifiableProducer --topic "$topic" --max-messages 200 --acks -1; }
 verifiable_consumer() {
   timeout 60 java -Xmx256M -Dorg.slf4j.simpleLogger.defaultLogLevel=error -cp "$LIBS/*" org.apache.kafka.tools.VerifiableConsumer \
-    --bootstrap-server "$BOOTSTRAP" --topic "$topic" --group-id "$group" --reset-policy earliest --max-messages 200 2>>"$work/err"
+    "${security[@]}" --bootstrap-server "$BOOTSTRAP" --topic "$topic" --group-id "$group" --reset-policy earliest --max-messages 200 2>>"$work/err"
 }
 console_producer() { seq 1 50 | t ConsoleProducer --topic "$topic"; echo "status $?"; }
 delete_records() {

@@ -5,6 +5,7 @@
 
 mod admin;
 mod admin_log;
+mod nodes;
 mod quotas;
 mod sasl;
 mod sessions;

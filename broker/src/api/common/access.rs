@@ -3,16 +3,27 @@
 //! The `check_` methods write denials to the audit log. The others are for filtering a listing, and for a permission
 //! that has an alternative.
 
+use std::sync::Arc;
+
 use goatq_controller::image::{AclOperation, ResourceType};
 use goatq_protocol::ErrorCode;
 
 use crate::api::RequestContext;
-use crate::security::authorizer::PrincipalContext;
+use crate::security::authorizer::{Authorizer, PrincipalContext};
 
 /// The cluster's ACL resource name.
 pub(in crate::api) const CLUSTER: &str = "kafka-cluster";
 
 impl RequestContext {
+    /// Returns the authorizer, or `None` if the client may do everything.
+    pub(in crate::api) fn authorizer(&self) -> Option<&Arc<Authorizer>> {
+        let connection = &self.connection;
+        self.node
+            .access
+            .as_ref()
+            .filter(|access| !access.is_super_user(connection.login.principal(), &connection.listener))
+    }
+
     fn principal_context(&self) -> PrincipalContext<'_> {
         let connection = &self.connection;
         PrincipalContext { principal: connection.login.principal(), address: connection.peer.ip().to_canonical() }
@@ -20,14 +31,12 @@ impl RequestContext {
 
     /// Returns whether the client is authorized for `operation` on the resource.
     pub(in crate::api) fn is_authorized(&self, operation: AclOperation, kind: ResourceType, name: &str) -> bool {
-        let access = self.node.access.as_ref();
-        access.is_none_or(|access| access.allows(self.principal_context(), operation, kind, name))
+        self.authorizer().is_none_or(|access| access.allows(self.principal_context(), operation, kind, name))
     }
 
     /// Returns whether the client is authorized for `operation` on at least one resource of this type.
     pub(in crate::api) fn is_authorized_for_any(&self, operation: AclOperation, kind: ResourceType) -> bool {
-        let access = self.node.access.as_ref();
-        access.is_none_or(|access| access.allows_any(self.principal_context(), operation, kind))
+        self.authorizer().is_none_or(|access| access.allows_any(self.principal_context(), operation, kind))
     }
 
     /// Returns whether the client is authorized for `operation` on the cluster.

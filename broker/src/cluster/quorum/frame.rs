@@ -11,13 +11,15 @@ use goatq_protocol::wire::Message;
 
 /// The first private API key, far above Kafka's.
 const FIRST_KEY: i16 = 30_000;
+/// Poll's distance from the first key, above those of the quorum requests.
+const POLL: i16 = 31;
 /// The version of all private APIs.
 const VERSION: i16 = 0;
 /// Size of a request header with a null client id.
 const HEADER: usize = 10;
 
-/// Maximum response size in bytes.
-pub(crate) const MAX_RESPONSE: usize = 64 << 20;
+/// Maximum response size in bytes. A Poll response carries a request.
+pub(crate) const MAX_RESPONSE: usize = MAX_REQUEST + (1 << 10);
 /// Maximum request size in bytes. Fits the largest possible metadata log entry.
 pub(crate) const MAX_REQUEST: usize = goatq_controller::raft::entry::MAX_ENTRY + (1 << 20);
 
@@ -26,21 +28,25 @@ pub(crate) const MAX_REQUEST: usize = goatq_controller::raft::entry::MAX_ENTRY +
 pub(crate) enum Key {
     /// The identity handshake.
     Hello,
+    /// A broker's poll for the controller's requests.
+    Poll,
     /// A quorum request.
     Quorum(RequestKind),
 }
 
 impl Key {
-    fn id(self) -> i16 {
+    pub(super) fn id(self) -> i16 {
         match self {
             Self::Hello => FIRST_KEY,
+            Self::Poll => FIRST_KEY + POLL,
             Self::Quorum(kind) => FIRST_KEY.saturating_add(kind.id()),
         }
     }
 
-    fn from_id(id: i16) -> Option<Self> {
+    pub(super) fn from_id(id: i16) -> Option<Self> {
         match id.checked_sub(FIRST_KEY)? {
             0 => Some(Self::Hello),
+            POLL => Some(Self::Poll),
             kind => RequestKind::from_id(kind).map(Self::Quorum),
         }
     }
@@ -183,4 +189,35 @@ pub(crate) struct HelloResponse {
     pub(crate) node_id: i32,
     /// The id of the responder's metadata log directory.
     pub(crate) directory_id: Uuid,
+}
+
+/// Returns the outcome of the controller's previous request on this connection, and waits for the next.
+#[derive(Debug, Clone, PartialEq, Message)]
+#[message(versions = "0", flexible = "0+")]
+pub(crate) struct PollRequest {
+    /// The id of the broker's metadata log directory.
+    pub(crate) directory_id: Uuid,
+    /// Whether this connection carries log entries and snapshots, or heartbeats and calls.
+    pub(crate) is_for_log: bool,
+    /// Why there is no response.
+    pub(crate) error: Option<ByteString>,
+    /// The response body.
+    pub(crate) response: Bytes,
+}
+
+/// The controller's next request or, if it has none, the quorum leader.
+#[derive(Debug, Clone, PartialEq, Message)]
+#[message(versions = "0", flexible = "0+")]
+pub(crate) struct PollResponse {
+    /// The request's API key, or 0.
+    pub(crate) key: i16,
+    /// The request body.
+    pub(crate) request: Bytes,
+    /// The leader's node id, or -1.
+    #[field(default = "-1")]
+    pub(crate) leader_id: i32,
+    /// The leader's host on this connection's listener.
+    pub(crate) leader_host: ByteString,
+    /// The leader's port.
+    pub(crate) leader_port: i32,
 }

@@ -1,7 +1,7 @@
 //! Pure checks of the identities that two nodes exchange in the handshake.
 //!
-//! The cluster id, node id and directory id must match what is expected. Certificate authentication also belongs here,
-//! once it exists.
+//! The cluster id, node id and directory id must match what is expected. These checks catch configuration mistakes;
+//! [`access`](super::access) decides who may act as a node.
 
 use goatq_protocol::Uuid;
 

@@ -17,6 +17,7 @@ use goatq_protocol::wire::Versioned;
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
@@ -24,7 +25,9 @@ use super::backoff::Backoff;
 use super::frame::{self, HelloRequest, HelloResponse, Key};
 use super::identity;
 use super::identity::Identity;
-use crate::net::transport::{ReadSide, Stream, Transport, WriteSide};
+use super::mailbox::Mailboxes;
+use crate::cluster::dialer::NodeDialer;
+use crate::net::transport::{ReadSide, Stream, WriteSide};
 
 /// Maximum queued requests, and maximum in-flight requests, per connection.
 pub(super) const QUEUE: usize = 64;
@@ -67,25 +70,48 @@ impl Outgoing {
 /// State shared by all lanes of this node.
 pub(super) struct Shared {
     pub(super) own: Identity,
-    pub(super) transport: Transport,
+    pub(super) dialer: NodeDialer,
     /// Minimum time to wait for a response before closing the connection.
     pub(super) overdue: Duration,
     pub(super) jitter_rng: Mutex<StdRng>,
     /// Notified when a node drops or refuses connections.
     pub(super) losses: OnceLock<LossListener>,
+    pub(super) mailboxes: Mailboxes,
+    /// The runtime for connection tasks.
+    pub(super) runtime: Handle,
     /// Nodes that are currently being probed.
     probing: Mutex<BTreeSet<u64>>,
 }
 
 impl Shared {
-    pub(super) fn new(own: Identity, transport: Transport, overdue: Duration, seed: [u8; 32]) -> Self {
+    pub(super) fn new(own: Identity, dialer: NodeDialer, overdue: Duration, seed: [u8; 32]) -> Self {
         let jitter_rng = Mutex::new(StdRng::from_seed(seed));
-        Self { own, transport, overdue, jitter_rng, losses: OnceLock::new(), probing: Mutex::default() }
+        Self {
+            own,
+            dialer,
+            overdue,
+            jitter_rng,
+            losses: OnceLock::new(),
+            mailboxes: Mailboxes::default(),
+            runtime: Handle::current(),
+            probing: Mutex::default(),
+        }
     }
 
     fn report_loss(&self, target: u64, loss: Loss) {
         if let Some(listener) = self.losses.get() {
             listener(target, loss);
+        }
+    }
+
+    /// Reports that a node closed or refused a connection and may be down. Probes it if it was connected until now.
+    pub(super) fn lost(self: &Arc<Self>, target: u64, node: &QuorumNode, loss: Loss) {
+        if target >= UNKNOWN_NODE {
+            return;
+        }
+        self.report_loss(target, loss);
+        if loss == Loss::Ended {
+            self.runtime.spawn(self.clone().probe(target, node.clone()));
         }
     }
 
@@ -107,8 +133,7 @@ impl Shared {
     /// Returns whether all of a node's endpoints refuse connections.
     async fn is_refused(&self, node: &QuorumNode) -> bool {
         for endpoint in &node.endpoints {
-            let connected = self.transport.connect(&endpoint.host, endpoint.port).await;
-            if connected.err().is_none_or(|error| error.kind() != io::ErrorKind::ConnectionRefused) {
+            if !self.dialer.is_refused(endpoint).await {
                 return false;
             }
         }
@@ -193,26 +218,15 @@ impl Lane {
         }
     }
 
-    /// Reports that the node closed or refused a connection and may be down. Probes it if it was connected until now.
-    fn lost(&self, node: &QuorumNode, loss: Loss) {
-        if self.target >= UNKNOWN_NODE {
-            return;
-        }
-        self.shared.report_loss(self.target, loss);
-        if loss == Loss::Ended {
-            tokio::spawn(self.shared.clone().probe(self.target, node.clone()));
-        }
-    }
-
     /// Connects and performs the handshake.
     async fn establish(&self, node: &QuorumNode) -> Result<Stream, String> {
         let mut last_error = "the node has no known endpoint".to_owned();
-        for endpoint in &node.endpoints {
-            let mut stream = match self.shared.transport.connect(&endpoint.host, endpoint.port).await {
+        for endpoint in self.shared.dialer.select(&node.endpoints) {
+            let mut stream = match self.shared.dialer.connect_quorum(endpoint).await {
                 Ok(stream) => stream,
                 Err(error) => {
                     if error.kind() == io::ErrorKind::ConnectionRefused {
-                        self.lost(node, Loss::Refused);
+                        self.shared.lost(self.target, node, Loss::Refused);
                     }
                     last_error = format!("{}:{}: {error}", endpoint.host, endpoint.port);
                     continue;
@@ -245,7 +259,7 @@ impl Lane {
             }
             received.reserve(512);
             if read.read(&mut received).await.map_err(broken)? == 0 {
-                return Err("the peer closed the connection during the handshake".to_owned());
+                return Err("the peer closed the connection during the handshake; see its log".to_owned());
             }
         };
         let response = HelloResponse::from_bytes(response, 0).map_err(|error| error.to_string())?;
@@ -260,14 +274,15 @@ impl Lane {
         identity::check(own, &other, expected_id, node.directory_id).map_err(|error| error.to_string())
     }
 
-    /// Sends and receives until an error occurs, the node's address changes, or all senders are dropped. Returns a
-    /// request that needs a new connection, or the reason for the failure.
+    /// Sends and receives until an error occurs, the node's address changes, the SASL session ends, or all senders are
+    /// dropped. Returns a request that needs a new connection, or the reason for the failure.
     async fn exchange(
         &mut self,
         mut stream: Stream,
         node: QuorumNode,
         first: Outgoing,
     ) -> (Option<Outgoing>, Option<String>) {
+        let renew_at = stream.sasl_session.as_ref().map(|session| session.renew_at);
         let (read, write) = stream.split();
         let mut pipeline = Pipeline { read, write, out: VecDeque::new(), in_flight: VecDeque::new(), next_id: 1 };
         let mut received = BytesMut::new();
@@ -278,14 +293,20 @@ impl Lane {
                     pipeline.fail("the node's address changed");
                     return (Some(outgoing), None);
                 }
-                pipeline.push(outgoing, self.shared.overdue);
+                if renew_at.is_none_or(|at| Instant::now() < at) {
+                    pipeline.push(outgoing, self.shared.overdue);
+                } else if pipeline.in_flight.is_empty() {
+                    return (Some(outgoing), None);
+                } else {
+                    next = Some(outgoing);
+                }
             }
             received.reserve(4096);
             tokio::select! {
                 read = pipeline.read.read(&mut received) => match read {
                     Ok(0) => {
                         let idle = pipeline.in_flight.is_empty();
-                        self.lost(&node, Loss::Ended);
+                        self.shared.lost(self.target, &node, Loss::Ended);
                         // Closing an idle connection is not a failure.
                         if idle {
                             return (None, None);
@@ -294,7 +315,7 @@ impl Lane {
                     }
                     Ok(_) => if let Err(fault) = pipeline.dispatch_responses(&mut received) { break fault.to_string() },
                     Err(error) => {
-                        self.lost(&node, Loss::Ended);
+                        self.shared.lost(self.target, &node, Loss::Ended);
                         break error.to_string();
                     }
                 },
@@ -302,7 +323,7 @@ impl Lane {
                     Ok(count) => pipeline.written(count),
                     Err(error) => break error.to_string(),
                 },
-                outgoing = self.queue.recv(), if pipeline.in_flight.len() < QUEUE => match outgoing {
+                outgoing = self.queue.recv(), if next.is_none() && pipeline.in_flight.len() < QUEUE => match outgoing {
                     Some(outgoing) => next = Some(outgoing),
                     None => return (None, None),
                 },
@@ -311,7 +332,7 @@ impl Lane {
         };
         self.failure_log.on_failure(self.target, &reason);
         pipeline.fail(&reason);
-        (None, Some(reason))
+        (next, Some(reason))
     }
 }
 

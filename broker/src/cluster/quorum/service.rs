@@ -1,7 +1,7 @@
 //! Handles quorum requests on the controller listeners and passes all other requests to the client service.
 //!
 //! It starts before the rest of the node, because no quorum can form without it and no node can start without a quorum.
-//! Client requests wait in the meantime, as they would in a listener's backlog.
+//! It serves SASL in the meantime; other client requests wait, as they would in a listener's backlog.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,19 +9,21 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use goatq_controller::Controller;
-use goatq_controller::raft::network::QuorumRequest;
-use goatq_controller::raft::pieces::{Assembled, Assembly, Piece, PieceResponse};
-use goatq_controller::raft::snapshot::SnapshotData;
-use goatq_controller::raft::wire::{self, RequestKind, WireRequest, WireResponse};
+use goatq_controller::raft::network::Loss;
+use goatq_controller::raft::wire;
 use goatq_protocol::Uuid;
 use goatq_protocol::wire::Versioned;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::frame::{self, HelloRequest, HelloResponse, Key, Request};
+use super::access::PeerAccess;
+use super::frame::{self, HelloRequest, HelloResponse, Key, PollRequest, PollResponse, Request};
+use super::handler::RequestHandler;
 use super::identity;
-use super::identity::Identity;
+use super::identity::{Identity, IdentityError};
+use super::lane::Shared;
+use super::transport::Peers;
 use crate::net::{CloseReason, ConnectionInfo, Outcome, Reply, Service, Started};
 use crate::telemetry::log_limiter::LogLimiter;
 
@@ -37,25 +39,34 @@ pub(crate) struct PeerService {
 }
 
 struct Quorum {
-    own: Identity,
+    shared: Arc<Shared>,
+    access: PeerAccess,
     controller: Controller,
-    /// A snapshot that is being received.
-    assembly: Mutex<Assembly>,
+    handler: RequestHandler,
     refusals: Mutex<LogLimiter>,
     started: Instant,
 }
 
 impl PeerService {
-    /// Creates the service for the local node `own` and its `controller`.
-    pub(crate) fn new(own: Identity, controller: Controller, listeners: BTreeSet<String>, clients: Ready) -> Self {
-        let (assembly, refusals) = (Mutex::default(), Mutex::default());
-        let quorum = Quorum { own, controller, assembly, refusals, started: Instant::now() };
+    /// Creates the service for the local `controller` and its transport.
+    pub(crate) fn new(
+        peers: &Peers,
+        controller: Controller,
+        access: PeerAccess,
+        listeners: BTreeSet<String>,
+        clients: Ready,
+    ) -> Self {
+        let (shared, handler) = (peers.shared(), RequestHandler::new(controller.clone()));
+        let quorum =
+            Quorum { shared, access, controller, handler, refusals: Mutex::default(), started: Instant::now() };
         Self { quorum: Arc::new(quorum), listeners, clients }
     }
 
     /// Returns whether the frame is a quorum request on a listener that accepts those.
-    fn is_quorum_request(&self, frame: &[u8], listener: &str) -> bool {
-        frame::is_quorum_frame(frame) && self.listeners.contains(listener)
+    fn is_quorum_request(&self, frame: &[u8], connection: &ConnectionInfo) -> bool {
+        frame::is_quorum_frame(frame)
+            && self.listeners.contains(&connection.listener)
+            && !connection.login.expects_raw_token()
     }
 }
 
@@ -68,12 +79,17 @@ impl Service for PeerService {
     }
 
     fn call(&self, connection: &Arc<ConnectionInfo>, frame: Bytes) -> Started {
-        if self.is_quorum_request(&frame, &connection.listener) {
-            return self.quorum.start(connection, frame);
-        }
         let clients = self.clients.borrow().clone();
+        if self.is_quorum_request(&frame, connection) {
+            return self.quorum.start(connection, frame, clients.is_some());
+        }
         if let Some(clients) = clients {
             return clients.call(connection, frame);
+        }
+        if self.listeners.contains(&connection.listener)
+            && let Some(started) = self.quorum.access.sasl.serve(connection, &frame, self.quorum.controller.image())
+        {
+            return started;
         }
         let (mut clients, connection) = (self.clients.clone(), connection.clone());
         let later = async move {
@@ -100,25 +116,30 @@ fn invalid(reason: impl ToString) -> Started {
 }
 
 impl Quorum {
-    fn start(self: &Arc<Self>, connection: &Arc<ConnectionInfo>, frame: Bytes) -> Started {
+    fn start(self: &Arc<Self>, connection: &Arc<ConnectionInfo>, frame: Bytes, has_acls: bool) -> Started {
+        if !self.access.sasl.has_session(connection) {
+            return invalid("quorum request received without SASL authentication");
+        }
         let Request { key, correlation_id, body } = match frame::decode_request(frame) {
             Ok(request) => request,
             Err(fault) => return invalid(fault),
         };
-        let kind = match key {
-            Key::Hello => return self.hello(connection, correlation_id, body),
-            Key::Quorum(kind) => kind,
-        };
-        if connection.node.get().is_none() {
-            return invalid("quorum request received before the handshake");
+        if let Err(reason) = self.access.authorize(connection, has_acls) {
+            return Started::Done(reply(correlation_id, Err(&reason)));
         }
+        let kind = match (key, connection.node.get()) {
+            (Key::Hello, _) => return self.hello(connection, correlation_id, body),
+            (_, None) => return invalid("quorum request received before the handshake"),
+            (Key::Poll, Some(node)) => return self.poll(connection, *node, correlation_id, body),
+            (Key::Quorum(kind), Some(_)) => kind,
+        };
         let request = match wire::decode_request(kind, body) {
             Ok(request) => request,
             Err(fault) => return invalid(fault),
         };
         let quorum = self.clone();
         let response = async move {
-            match quorum.respond(kind, request).await {
+            match quorum.handler.respond(kind, request).await {
                 Ok(body) => reply(correlation_id, Ok(body)),
                 Err(reason) => reply(correlation_id, Err(&reason)),
             }
@@ -145,14 +166,16 @@ impl Quorum {
         } else {
             connection.node.set(other.node_id).ok();
         }
-        let own = &self.own;
+        let own = &self.shared.own;
         let response = HelloResponse {
-            refused: checked.err().map(Into::into),
+            refused: None,
             cluster_id: own.cluster_id.as_str().into(),
             node_id: own.node_id,
             directory_id: own.directory_id,
         };
-        match response.to_bytes(0) {
+        // A rejected peer does not learn the cluster id.
+        let refusal = |reason: String| HelloResponse { refused: Some(reason.into()), ..HelloResponse::default() };
+        match checked.err().map_or(response, refusal).to_bytes(0) {
             Ok(body) => Started::Done(reply(correlation_id, Ok(body))),
             Err(error) => invalid(error),
         }
@@ -163,33 +186,57 @@ impl Quorum {
     fn check(&self, other: &Identity, target: i32, checks_history: bool) -> Result<(), String> {
         let known = self.controller.member(other.node_id).filter(|(_, voter)| *voter && !checks_history);
         let known = known.map_or(Uuid::ZERO, |(node, _)| node.directory_id);
-        if target >= 0 && target != self.own.node_id {
-            return Err(format!("the connection was meant for node {target}, but this is node {}", self.own.node_id));
+        if target >= 0 && target != self.shared.own.node_id {
+            return Err(format!(
+                "the connection was meant for node {target}, but this is node {}",
+                self.shared.own.node_id
+            ));
         }
-        identity::check(&self.own, other, None, known).map_err(|error| error.to_string())
-    }
-
-    async fn respond(&self, kind: RequestKind, request: WireRequest) -> Result<Bytes, String> {
-        let response = match request {
-            WireRequest::Whole(request) => WireResponse::Whole(self.handle(request).await?),
-            WireRequest::Piece(piece) => self.receive_snapshot_chunk(piece).await?,
-        };
-        wire::encode_response(&response).map_err(|fault| format!("failed to encode the {kind:?} response: {fault}"))
-    }
-
-    async fn handle(&self, request: QuorumRequest) -> Result<goatq_controller::raft::network::QuorumResponse, String> {
-        self.controller.handle(request).await.map_err(|error| error.to_string())
-    }
-
-    async fn receive_snapshot_chunk(&self, piece: Piece) -> Result<WireResponse, String> {
-        let assembled = self.assembly.lock().take(&piece).map_err(|error| error.to_string())?;
-        match assembled {
-            Assembled::Next(next) => Ok(WireResponse::Piece(PieceResponse::Next(next))),
-            Assembled::Whole(bytes) => {
-                let data = SnapshotData::Memory(bytes);
-                let request = QuorumRequest::Snapshot { vote: piece.vote, meta: piece.meta, data };
-                Ok(WireResponse::Whole(self.handle(request).await?))
+        identity::check(&self.shared.own, other, None, known).map_err(|error| match error {
+            IdentityError::Cluster { node, given, .. } => {
+                format!("INCONSISTENT_CLUSTER_ID: node {node} belongs to cluster {given}, and its peer to another")
             }
+            error => error.to_string(),
+        })
+    }
+
+    fn poll(self: &Arc<Self>, connection: &ConnectionInfo, node: i32, correlation_id: i32, body: Bytes) -> Started {
+        let (Ok(poll), Ok(node)) = (PollRequest::from_bytes(body, 0), u64::try_from(node)) else {
+            return invalid("malformed Poll request");
+        };
+        let mailbox = self.shared.mailboxes.open(node, connection.id, &poll);
+        connection.keepsake.keep(|| MailboxGuard { shared: self.shared.clone(), node, connection: connection.id });
+        let (quorum, listener) = (self.clone(), connection.listener.clone());
+        let response = async move {
+            let response = match mailbox.exchange(poll).await {
+                Some((key, request)) => PollResponse { key: key.id(), request, ..PollResponse::default() },
+                None => quorum.name_leader(&listener).unwrap_or_default(),
+            };
+            reply(correlation_id, response.to_bytes(0).map_err(|_| "failed to encode the Poll response"))
+        };
+        Started::Running(response.boxed())
+    }
+
+    fn name_leader(&self, listener: &str) -> Option<PollResponse> {
+        let leader_id = self.controller.status().leader?;
+        let (leader, _) = self.controller.member(leader_id)?;
+        let endpoint = leader.endpoints.into_iter().find(|endpoint| endpoint.listener == listener)?;
+        let (leader_host, leader_port) = (endpoint.host, endpoint.port.into());
+        Some(PollResponse { leader_id, leader_host, leader_port, ..PollResponse::default() })
+    }
+}
+
+/// Closes a mailbox with its connection, and reports that the broker may be down.
+struct MailboxGuard {
+    shared: Arc<Shared>,
+    node: u64,
+    connection: u64,
+}
+
+impl Drop for MailboxGuard {
+    fn drop(&mut self) {
+        if let Some(node) = self.shared.mailboxes.close(self.node, self.connection) {
+            self.shared.lost(self.node, &node, Loss::Ended);
         }
     }
 }

@@ -17,13 +17,12 @@ use goatq_controller::raft::wire::{self, RequestKind, WireResponse};
 use goatq_controller::raft::{SnapshotMeta, Vote};
 use goatq_controller::service::QuorumNode;
 use parking_lot::Mutex;
-use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
 use super::frame::Key;
 use super::identity::Identity;
 use super::lane::{FailureLog, Lane, Outgoing, QUEUE, RequestError, Shared};
-use crate::net::transport::Transport;
+use crate::cluster::dialer::NodeDialer;
 use crate::telemetry::metrics::quorum::QuorumTraffic;
 
 /// Maximum number of peer nodes.
@@ -89,23 +88,18 @@ pub(crate) struct Peers {
 struct Inner {
     shared: Arc<Shared>,
     lanes: Mutex<HashMap<(u64, LaneKind), LaneHandle>>,
-    /// The runtime for connection tasks.
-    runtime: Handle,
     traffic: Arc<QuorumTraffic>,
 }
 
 impl Peers {
     /// Creates the transport. Must be called on the runtime that will run the connections.
-    pub(crate) fn new(own: Identity, transport: Transport, overdue: Duration, seed: [u8; 32]) -> Self {
-        let shared = Arc::new(Shared::new(own, transport, overdue, seed));
-        Self {
-            inner: Arc::new(Inner {
-                shared,
-                lanes: Mutex::default(),
-                runtime: Handle::current(),
-                traffic: Arc::default(),
-            }),
-        }
+    pub(crate) fn new(own: Identity, dialer: NodeDialer, overdue: Duration, seed: [u8; 32]) -> Self {
+        let shared = Arc::new(Shared::new(own, dialer, overdue, seed));
+        Self { inner: Arc::new(Inner { shared, lanes: Mutex::default(), traffic: Arc::default() }) }
+    }
+
+    pub(super) fn shared(&self) -> Arc<Shared> {
+        self.inner.shared.clone()
     }
 
     /// Returns the request and response counters.
@@ -132,7 +126,7 @@ impl Inner {
         }
         let (sender, queue) = mpsc::channel(QUEUE);
         let lane = Lane { target, shared: self.shared.clone(), queue, failure_log: FailureLog::default() };
-        self.runtime.spawn(lane.run());
+        self.shared.runtime.spawn(lane.run());
         let handle = LaneHandle { sender, in_flight: Arc::default() };
         let selected = (handle.sender.clone(), InFlightGuard::on(&handle));
         lanes.insert((target, kind), handle);
@@ -147,14 +141,17 @@ impl Inner {
         deadline: Duration,
     ) -> Result<WireResponse, RequestError> {
         let not_sent = |reason: &str| RequestError { reason: reason.to_owned(), sent: false };
-        let (lane, _in_flight) = self.lane(target, candidates).ok_or_else(|| not_sent("too many peer nodes"))?;
+        let mailbox =
+            self.shared.mailboxes.sender(target, node, candidates == [LaneKind::Raft]).map(|queue| (queue, None));
+        let lane = mailbox.or_else(|| self.lane(target, candidates).map(|(queue, guard)| (queue, Some(guard))));
+        let (lane, _in_flight) = lane.ok_or_else(|| not_sent("too many peer nodes"))?;
         let (reply, response) = oneshot::channel();
         self.traffic.on_request(&body);
         let outgoing = Outgoing { key: Key::Quorum(kind), body, node: node.clone(), deadline, reply };
         lane.try_send(outgoing).map_err(|_| not_sent("the request queue for the node is full"))?;
         let lost = |reason: &str| RequestError { reason: reason.to_owned(), sent: true };
         let response = tokio::time::timeout(deadline, response).await.map_err(|_| lost("request timed out"))?;
-        let body = response.map_err(|_| lost("this node is shutting down"))??;
+        let body = response.map_err(|_| lost("the connection closed"))??;
         self.traffic.on_response(&body);
         wire::decode_response(kind, body).map_err(|fault| lost(&fault.to_string()))
     }

@@ -53,7 +53,7 @@ keys! { pub(super) KEYS:
     "security.inter.broker.protocol" Text Some("PLAINTEXT"),
         Medium ReadOnly OneOf(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]), Honoured
         "Selects the inter-broker listener by security protocol, as an alternative to \
-         inter.broker.listener.name. This version supports only PLAINTEXT.";
+         inter.broker.listener.name.";
     "socket.connection.setup.timeout.max.ms" Long Some("30000"), Medium ReadOnly Any, Inert OWN_SOCKETS;
     "socket.connection.setup.timeout.ms" Long Some("10000"), Medium ReadOnly Any, Inert OWN_SOCKETS;
     "socket.listen.backlog.size" Int Some("50"), Medium ReadOnly AtLeast(1), Honoured

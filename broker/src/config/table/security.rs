@@ -1,6 +1,6 @@
 //! SASL, delegation tokens, authorisation.
 
-use super::{NO_JAVA, NO_SECURITY, STANDARD_AUTHORIZER};
+use super::{NO_JAVA, STANDARD_AUTHORIZER};
 use crate::config::key::Valid::{Any, AnyOf, AtLeast, Between, OneOf, OneOfIgnoringCase};
 use crate::config::key::keys;
 
@@ -82,8 +82,10 @@ keys! { pub(super) KEYS:
     "sasl.login.refresh.window.jitter" Double Some("0.05"), Medium ReadOnly Any, Inert ON_DEMAND;
     "sasl.login.retry.backoff.max.ms" Long Some("10000"), Low ReadOnly Any, Inert ON_DEMAND;
     "sasl.login.retry.backoff.ms" Long Some("100"), Low ReadOnly Any, Inert ON_DEMAND;
-    "sasl.mechanism.controller.protocol" Text Some("GSSAPI"), High ReadOnly Any, Refused NO_SECURITY;
-    "sasl.mechanism.inter.broker.protocol" Text Some("GSSAPI"), Medium ReadOnly Any, Refused NO_SECURITY;
+    "sasl.mechanism.controller.protocol" Text Some("GSSAPI"), High ReadOnly Any, Honoured
+        "SASL mechanism for connections to controllers. If unset and GSSAPI is not enabled, the first enabled one.";
+    "sasl.mechanism.inter.broker.protocol" Text Some("GSSAPI"), Medium ReadOnly Any, Honoured
+        "SASL mechanism for connections to brokers. If unset and GSSAPI is not enabled, the first enabled one.";
     "sasl.oauthbearer.allow.unverified.audience" Boolean Some("false"), Medium ReadOnly Any, Honoured
         "Whether bearer tokens of any audience are valid when no expected audience is set.";
     "sasl.oauthbearer.allow.unverified.issuer" Boolean Some("false"), Medium ReadOnly Any, Honoured
@@ -135,5 +137,5 @@ keys! { pub(super) KEYS:
     "security.providers" Text None, Low ReadOnly Any, Refused NO_JAVA;
     "super.users" Text None, Medium ReadOnly Any, Honoured
         "Semicolon-separated principals (User:name) that bypass ACLs. User:ANONYMOUS covers every \
-         unauthenticated connection, including other brokers on the inter-broker listener.";
+         unauthenticated connection. With a listener.name prefix, the key adds super users on that listener only.";
 }

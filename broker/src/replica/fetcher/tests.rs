@@ -20,6 +20,7 @@ use tempfile::TempDir;
 use tokio::sync::mpsc;
 
 use super::*;
+use crate::cluster::dialer::NodeDialer;
 use crate::cluster::lost::LostBrokers;
 use crate::cluster::peers::{PeerConfig, TcpPeers};
 use crate::fetch::planner::{Isolation, ReadBounds};
@@ -107,7 +108,7 @@ fn parts(leader: &RunningNode, partitions: Arc<PartitionRegistry>) -> FetcherPar
         max_response_bytes: 1 << 20,
         client_id: "follower".into(),
     };
-    let (transport, applied) = (node.transport.clone(), node.applied.clone());
+    let (dialer, applied) = (NodeDialer::new(crate::net::Transport::System, node.config.clone()), node.applied.clone());
     FetcherParts {
         config: FetcherConfig {
             node_id: FOLLOWER,
@@ -118,7 +119,7 @@ fn parts(leader: &RunningNode, partitions: Arc<PartitionRegistry>) -> FetcherPar
             max_backoff: Duration::from_millis(100),
         },
         partitions,
-        peers: Arc::new(TcpPeers { transport, applied: applied.clone(), lost: LostBrokers::default(), config }),
+        peers: Arc::new(TcpPeers { dialer, applied: applied.clone(), lost: LostBrokers::default(), config }),
         applied,
         clock: node.clock.clone(),
         offload: Offload::Threads,

@@ -12,7 +12,7 @@ use goatq_controller::decide::brokers::RegisterBroker;
 use goatq_controller::feature::SupportedFeatures;
 use goatq_controller::image::Endpoint;
 use goatq_controller::planted::Planted;
-use goatq_controller::service::{ClusterConfig, LocalNode, MetadataStorage, QuorumNode, QuorumTiming};
+use goatq_controller::service::{ClusterConfig, LocalNode, MetadataStorage, QuorumNode, QuorumTiming, UNKNOWN_NODE};
 use goatq_protocol::Uuid;
 use goatq_storage::config::Durability;
 use goatq_storage::health::DirHealth;
@@ -27,13 +27,15 @@ use super::storage::OpenDirs;
 use crate::cluster::lifecycle;
 use crate::cluster::lifecycle::Registration;
 use crate::cluster::metadata::applied::AppliedMetadata;
+use crate::cluster::quorum::access::PeerAccess;
 use crate::cluster::quorum::frame::MAX_REQUEST;
 use crate::cluster::quorum::identity::Identity;
+use crate::cluster::quorum::poller;
 use crate::cluster::quorum::service::{PeerService, Ready};
 use crate::cluster::quorum::transport::Peers;
 use crate::config::BrokerConfig;
 use crate::config::broker::QuorumAddress;
-use crate::config::listener::Listener;
+use crate::config::listener::{Listener, SecurityProtocol};
 use crate::config::validator::TableValidator;
 use crate::net::connection::ConnectionConfig;
 use crate::net::server::{NetConfig, Server};
@@ -65,13 +67,15 @@ pub(super) fn identity(config: &BrokerConfig, dirs: &OpenDirs) -> Identity {
     }
 }
 
-fn quorum_endpoint(listener: &str, address: &QuorumAddress) -> Endpoint {
-    let listener = if listener.is_empty() { "CONTROLLER" } else { listener };
+/// Returns a controller's endpoint on the first of `controller.listener.names`.
+fn quorum_endpoint(config: &BrokerConfig, address: &QuorumAddress) -> Endpoint {
+    let name = config.quorum.listener_names.first().map_or("CONTROLLER", String::as_str);
+    let own = config.quorum.listeners.iter().find(|listener| listener.name == name);
     Endpoint {
-        listener: listener.into(),
+        listener: name.into(),
         host: address.host.as_str().into(),
         port: address.port,
-        ..Endpoint::default()
+        security: own.map(|listener| listener.security).unwrap_or_default(),
     }
 }
 
@@ -96,11 +100,7 @@ pub(super) fn endpoint(
 fn own_endpoints(config: &BrokerConfig, addresses: &BTreeMap<String, SocketAddr>) -> Vec<Endpoint> {
     let quorum = &config.quorum;
     if let Some(address) = quorum.voters.get(&config.identity.node_id) {
-        return if quorum.listeners.is_empty() {
-            Vec::new()
-        } else {
-            vec![quorum_endpoint(controller_listener_name(config), address)]
-        };
+        return if quorum.listeners.is_empty() { Vec::new() } else { vec![quorum_endpoint(config, address)] };
     }
     if quorum.is_controller {
         return quorum.listeners.iter().map(|listener| endpoint(listener, &quorum.advertised, addresses)).collect();
@@ -108,10 +108,6 @@ fn own_endpoints(config: &BrokerConfig, addresses: &BTreeMap<String, SocketAddr>
     let network = &config.network;
     let listener = network.listeners.iter().find(|listener| listener.name == network.inter_broker_listener);
     listener.map(|listener| endpoint(listener, &network.advertised, addresses)).into_iter().collect()
-}
-
-fn controller_listener_name(config: &BrokerConfig) -> &str {
-    config.quorum.listener_names.first().map_or("", String::as_str)
 }
 
 /// Builds the controller's configuration.
@@ -124,13 +120,7 @@ pub(super) fn cluster_config(
     let quorum = &config.quorum;
     // Omit directory ids: voters do not know each other's, and all must bootstrap with the same voter set.
     let voter = |(id, address): (&i32, &QuorumAddress)| {
-        (
-            *id,
-            QuorumNode {
-                directory_id: Uuid::ZERO,
-                endpoints: vec![quorum_endpoint(controller_listener_name(config), address)],
-            },
-        )
+        (*id, QuorumNode { directory_id: Uuid::ZERO, endpoints: vec![quorum_endpoint(config, address)] })
     };
     let sole_voter = quorum.is_sole_voter(own.node_id);
     let timing = if quorum.is_standalone(own.node_id) {
@@ -146,11 +136,7 @@ pub(super) fn cluster_config(
     ClusterConfig {
         cluster_id: Some(own.cluster_id.as_str().into()),
         voters: if sole_voter { BTreeMap::new() } else { quorum.voters.iter().map(voter).collect() },
-        servers: quorum
-            .servers
-            .iter()
-            .map(|address| quorum_endpoint(controller_listener_name(config), address))
-            .collect(),
+        servers: quorum.servers.iter().map(|address| quorum_endpoint(config, address)).collect(),
         endpoints: own_endpoints(config, addresses),
         auto_join: quorum.auto_join,
         session_timeout: quorum.session_timeout,
@@ -173,7 +159,7 @@ pub(super) async fn start_controller(
     dirs: &OpenDirs,
     disk: Arc<dyn Disk>,
     addresses: &BTreeMap<String, SocketAddr>,
-) -> Result<Controller, StartError> {
+) -> Result<(Controller, Arc<Peers>), StartError> {
     let own = identity(config, dirs);
     let mut cluster = cluster_config(config, &own, addresses, (starting.seed(), starting.injected_bug));
     let topics = starting.config.topic(None);
@@ -181,15 +167,25 @@ pub(super) async fn start_controller(
     cluster.topic_defaults.synced = topics.log.durability == Durability::Fsync;
     let storage = metadata_storage(disk, dirs, starting.offload);
     let validator = Arc::new(TableValidator::new(starting.config.clone()));
-    let peers = Arc::new(Peers::new(own, starting.transport.clone(), config.quorum.request_timeout, starting.seed()));
+    let peers = Arc::new(Peers::new(own, starting.dialer.clone(), config.quorum.request_timeout, starting.seed()));
     let has_partitions = dirs.data.iter().any(|dir| !dir.found().is_empty());
     let local = LocalNode { is_controller: config.quorum.is_controller, has_partitions };
     starting.metrics.collect_from(peers.traffic());
-    let controller = Controller::start_on_node(cluster, local, storage, validator, peers).await?;
+    let controller = Controller::start_on_node(cluster, local, storage, validator, peers.clone()).await?;
+    if starting.config.polls_controllers() {
+        let polling = poller::run(peers.clone(), controller.clone(), configured_controllers(config));
+        starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(polling));
+    }
     let disks = dirs.all().iter().map(|dir| dir.health().clone()).collect();
     let report = report_problems(controller.clone(), disks, starting.health.clone());
     starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(report));
-    Ok(controller)
+    Ok((controller, peers))
+}
+
+fn configured_controllers(config: &BrokerConfig) -> BTreeMap<u64, QuorumNode> {
+    let voters = config.quorum.voters.iter().map(|(id, address)| (u64::from(id.unsigned_abs()), address));
+    let node = |address| QuorumNode { endpoints: vec![quorum_endpoint(config, address)], ..QuorumNode::default() };
+    voters.chain((UNKNOWN_NODE..).zip(&config.quorum.servers)).map(|(id, address)| (id, node(address))).collect()
 }
 
 pub(super) fn metadata_storage(disk: Arc<dyn Disk>, dirs: &OpenDirs, offload: Offload) -> MetadataStorage {
@@ -224,21 +220,28 @@ pub(super) struct PeerServers {
     pub(super) client_service: ClientServiceSender,
 }
 
-/// Starts serving other nodes on the controller listeners or, on a broker-only node, on the inter-broker listener.
+/// Starts serving other nodes on the controller listeners or, on a plaintext broker, the inter-broker listener.
 pub(super) fn serve_peers(
     starting: &StartupContext,
     config: &BrokerConfig,
-    dirs: &OpenDirs,
+    transport: &Peers,
     controller: &Controller,
     bound: &mut Bound,
     workers: &Arc<Workers>,
 ) -> PeerServers {
     let client_service = ClientServiceSender::new(None);
+    let plaintext = config.quorum.listeners.iter().filter(|listener| listener.security == SecurityProtocol::Plaintext);
+    let access = PeerAccess {
+        sasl: starting.sasl.clone(),
+        authorizer: starting.access.clone(),
+        audit: starting.audit.clone(),
+        open_listeners: plaintext.map(|listener| listener.name.clone()).collect(),
+    };
     let service = |listeners: BTreeSet<String>, clients: Ready| {
-        Arc::new(PeerService::new(identity(config, dirs), controller.clone(), listeners, clients))
+        Arc::new(PeerService::new(transport, controller.clone(), access.clone(), listeners, clients))
     };
     let network = starting.metrics.network.clone();
-    if !config.quorum.is_controller {
+    if !config.quorum.is_controller && !starting.config.polls_controllers() {
         let listeners = BTreeSet::from([config.network.inter_broker_listener.clone()]);
         let service = service(listeners, client_service.subscribe());
         let clients = std::mem::take(&mut bound.clients);

@@ -64,7 +64,7 @@ pub(super) fn start(
         clock: starting.clock.clone(),
         timeout: MARKER_TIMEOUT,
     });
-    let routing = (starting.transport.clone(), applied.clone(), lost.clone());
+    let routing = (starting.dialer.clone(), applied.clone(), lost.clone());
     let new_client = |purpose| Arc::new(InterBrokerClient::new(replication::peers(&config, routing.clone(), purpose)));
     // Adding partitions uses a short timeout so that a dead broker does not stall producers. Markers get the full
     // marker timeout.

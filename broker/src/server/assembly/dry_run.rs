@@ -34,6 +34,9 @@ pub(crate) fn dry_run(live: LiveConfig) -> Vec<Problem> {
     if let Err(error) = live.check_sasl() {
         report(&error.key, error.why);
     }
+    for Problem { key, what, .. } in live.check_peer_credentials() {
+        report(&key, what);
+    }
     let is_alone = config.quorum.is_sole_voter(config.identity.node_id);
     if !is_alone && matches!(configured_or_known_cluster(&*disk, &config), Ok(None)) {
         report("cluster.id", "must be set in a multi-node cluster, to the same value on every node".to_owned());

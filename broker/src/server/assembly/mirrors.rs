@@ -23,7 +23,7 @@ pub(super) fn start(
 ) -> Arc<Mirrors> {
     let config = starting.config.current();
     // A connection that closes while idle must not make Metadata report its broker as lost.
-    let routing = (starting.transport.clone(), applied.clone(), LostBrokers::default());
+    let routing = (starting.dialer.clone(), applied.clone(), LostBrokers::default());
     let mirrors = Arc::new(Mirrors {
         node_id: config.identity.node_id,
         config: starting.config.clone(),

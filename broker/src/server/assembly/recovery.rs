@@ -16,6 +16,7 @@ use tokio_util::task::TaskTracker;
 use super::cluster::{cluster_config, identity, metadata_storage};
 use super::storage::{OpenDirs, open_dirs, run_commits};
 use super::{NodeOptions, preflight};
+use crate::cluster::dialer::NodeDialer;
 use crate::cluster::quorum::transport::Peers;
 use crate::config::LiveConfig;
 use crate::partition::directories::recovery_thread_count;
@@ -28,7 +29,7 @@ type LocalReplicas = BTreeMap<(Uuid, i32), LocalReplica>;
 /// # Errors
 /// The node is running or has no metadata log, the quorum is not lost, or a running voter has a newer log.
 pub async fn recover_quorum(options: NodeOptions, confirm: impl FnOnce(&str) -> bool) -> anyhow::Result<()> {
-    let live = LiveConfig::new(options.settings.clone(), options.machine.clone())?;
+    let live = Arc::new(LiveConfig::new(options.settings.clone(), options.machine.clone())?);
     let config = live.current();
     ensure!(
         options.disk.exists(&config.log.metadata_dir.join(CLUSTER_METADATA_DIR))?,
@@ -67,7 +68,7 @@ pub async fn recover_quorum(options: NodeOptions, confirm: impl FnOnce(&str) -> 
 
 async fn recover(
     options: &NodeOptions,
-    live: &LiveConfig,
+    live: &Arc<LiveConfig>,
     dirs: &OpenDirs,
     confirm: impl FnOnce(&str) -> bool,
 ) -> anyhow::Result<()> {
@@ -75,7 +76,8 @@ async fn recover(
     let (own, id) = (identity(&config, dirs), config.identity.node_id);
     let cluster = cluster_config(&config, &own, &BTreeMap::new(), (options.seed, None));
     let survivor = Survivor::open(cluster, &metadata_storage(options.disk.clone(), dirs, options.offload)).await?;
-    let transport = Peers::new(own, options.transport.clone(), config.quorum.request_timeout, options.seed);
+    let dialer = NodeDialer::new(options.transport.clone(), Arc::clone(live));
+    let transport = Peers::new(own, dialer, config.quorum.request_timeout, options.seed);
     let (peers, voters) = (survivor.probe_peers(&transport).await, survivor.voters());
     ensure!(
         !survivor.has_quorum(&peers),

@@ -10,11 +10,11 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use tokio_util::sync::CancellationToken;
 
 use super::start::StartupContext;
+use crate::cluster::dialer::NodeDialer;
 use crate::cluster::lost::LostBrokers;
 use crate::cluster::metadata::applied::AppliedMetadata;
 use crate::cluster::peers::{PeerConfig, Peers, TcpPeers};
 use crate::config::{BrokerConfig, LiveConfig};
-use crate::net::Transport;
 use crate::node::Node;
 use crate::partition::{Corruption, PartitionContext, PartitionProposal};
 use crate::replica::fetcher::{FetcherConfig, FetcherParts, ReplicaFetchers};
@@ -62,7 +62,7 @@ pub(super) fn start(
         injected_bug: starting.injected_bug,
     };
     tracker.spawn(in_sync.run(proposed, cancel.clone()));
-    let routing = (node.transport.clone(), node.applied.clone(), node.lost_brokers.clone());
+    let routing = (starting.dialer.clone(), node.applied.clone(), node.lost_brokers.clone());
     let peers: Arc<dyn Peers> =
         Arc::new(peers(&node.config.current(), routing, ("fetcher", node.config.current().replication.fetch_max_wait)));
     tracker.spawn(fetchers(node, peers.clone()).run(cancel.clone()));
@@ -111,7 +111,7 @@ async fn watch_throttle_rates(config: Arc<LiveConfig>, throttles: Arc<Throttles>
 /// a request.
 pub(super) fn peers(
     config: &BrokerConfig,
-    (transport, applied, lost): (Transport, AppliedMetadata, LostBrokers),
+    (dialer, applied, lost): (NodeDialer, AppliedMetadata, LostBrokers),
     (purpose, max_wait): (&str, Duration),
 ) -> TcpPeers {
     let replication = &config.replication;
@@ -123,7 +123,7 @@ pub(super) fn peers(
         max_response_bytes: usize::try_from(replication.fetch_response_bytes).unwrap_or(0).saturating_add(batch),
         client_id: format!("broker-{}-{purpose}", config.identity.node_id).into(),
     };
-    TcpPeers { transport, applied, lost, config }
+    TcpPeers { dialer, applied, lost, config }
 }
 
 fn fetchers(node: &Node, peers: Arc<dyn Peers>) -> ReplicaFetchers {

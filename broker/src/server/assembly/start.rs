@@ -29,6 +29,7 @@ use super::sasl;
 use super::storage::{OpenDirs, configured_or_known_cluster, open_dirs, run_commits};
 use super::{format_marker, preflight, replication};
 use crate::cluster::auto_create::AutoCreate;
+use crate::cluster::dialer::NodeDialer;
 use crate::cluster::lifecycle::{
     DetectedLoss, Registration, catch_up, clear_loss_markers, drain_losses, report_directories, report_later_losses,
     report_losses, send_heartbeats, wait_unfenced,
@@ -38,7 +39,7 @@ use crate::cluster::metadata::applied::AppliedMetadata;
 use crate::cluster::metadata::apply::{Applier, ApplyParts};
 use crate::cluster::unclean_election::UncleanElections;
 use crate::config::machine::Machine;
-use crate::config::settings::Settings;
+use crate::config::settings::{ConfigErrors, Settings};
 use crate::config::{BrokerConfig, LiveConfig};
 use crate::fetch::session::SessionConfig;
 use crate::fetch::{FetchLimits, FetchState};
@@ -98,6 +99,7 @@ pub(super) struct StartupContext {
     pub(super) clock: Arc<dyn Clock>,
     pub(super) offload: Offload,
     pub(super) transport: Transport,
+    pub(super) dialer: NodeDialer,
     pub(super) metrics: Arc<Metrics>,
     pub(super) health: Arc<Health>,
     pub(super) entropy: Entropy,
@@ -123,8 +125,18 @@ impl StartupContext {
         let (metrics, audit) = (Arc::new(Metrics::new()), Arc::new(AuditLog::new(options.clock.clone())));
         let users = sasl::load_users(&config, options.offload, options.seed).await?;
         let sasl = SaslServer::new(users, options.clock.clone(), metrics.clone(), audit.clone(), options.offload);
+        let certificates = options.offload.run(move || Certificates::new(live)).await?;
+        let live = config.clone();
+        let problems = options.offload.run(move || live.check_peer_credentials()).await;
+        if !problems.is_empty() {
+            return Err(ConfigErrors(problems).into());
+        }
+        let authorizer =
+            |access| Arc::new(Authorizer::new(access).with_listener_super_users(config.listener_super_users()));
         Ok(Self {
-            certificates: options.offload.run(move || Certificates::new(live)).await?,
+            certificates,
+            dialer: NodeDialer::new(options.transport.clone(), config.clone()),
+            access: initial_config.security.access.clone().map(authorizer),
             sasl: Arc::new(sasl),
             audit,
             quotas: Arc::new(client_quotas(&config)),
@@ -137,7 +149,6 @@ impl StartupContext {
             entropy: Entropy::from_seed(next_seed(&mut seeds)),
             seeds,
             commit_purgatory: Purgatory::new(MAX_COMMIT_WAITERS),
-            access: initial_config.security.access.clone().map(|config| Arc::new(Authorizer::new(config))),
             tracker: TaskTracker::new(),
             commits: TaskTracker::new(),
             cancel,
@@ -183,11 +194,11 @@ async fn start_all(options: NodeOptions, cancel: CancellationToken) -> Result<Ru
     let dirs = open_directories(&mut starting, options.disk.clone(), &options.workers).await?;
     starting.enter("metadata");
     let all = addresses.iter().chain(&quorum_addresses).map(|(name, address)| (name.clone(), *address)).collect();
-    let controller = start_controller(&mut starting, &initial_config, &dirs, options.disk, &all).await?;
+    let (controller, transport) = start_controller(&mut starting, &initial_config, &dirs, options.disk, &all).await?;
     // Taken before other nodes can add to it.
     let local_image = controller.image();
     let workers = share_workers(&starting, options.workers);
-    let peers = serve_peers(&starting, &initial_config, &dirs, &controller, &mut bound, &workers);
+    let peers = serve_peers(&starting, &initial_config, &transport, &controller, &mut bound, &workers);
     let partitions = Arc::new(PartitionRegistry::default());
     let (reports, mut receivers) = ReportSenders::new();
     let directories = Arc::new(Directories::new(dirs.data.clone(), dirs.failed.clone(), starting.config.clone()));
@@ -378,7 +389,6 @@ fn node(
         directories,
         offload: starting.offload,
         decompression_lock: Arc::default(),
-        transport: starting.transport.clone(),
         audit: starting.audit.clone(),
         certificates: starting.certificates.clone(),
         lost_brokers: lost,

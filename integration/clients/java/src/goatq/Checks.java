@@ -49,8 +49,18 @@ public final class Checks {
 
     final String bootstrap = System.getenv("BOOTSTRAP");
     final String prefix = System.getenv().getOrDefault("PREFIX", "matrix") + "-" + NAME;
-    final Admin admin = Admin.create(Map.<String, Object>of("bootstrap.servers", bootstrap));
+    final Admin admin = Admin.create(connection());
     private int failed;
+
+    Map<String, Object> connection() {
+        String identity = System.getenv("CLIENT_PEM");
+        if (identity == null) {
+            return Map.of("bootstrap.servers", bootstrap);
+        }
+        return Map.of("bootstrap.servers", bootstrap, "security.protocol", "SSL",
+                "ssl.keystore.type", "PEM", "ssl.keystore.location", identity,
+                "ssl.truststore.type", "PEM", "ssl.truststore.location", System.getenv("CA"));
+    }
 
     public static void main(String[] args) {
         Checks checks = new Checks();
@@ -130,7 +140,7 @@ public final class Checks {
 
     void produce(String topic, String codec, int from, int to, long base) throws Exception {
         Properties p = new Properties();
-        p.put("bootstrap.servers", bootstrap);
+        p.putAll(connection());
         p.put("compression.type", codec);
         p.put("linger.ms", "20");
         List<Future<RecordMetadata>> sent = new ArrayList<>();
@@ -148,7 +158,7 @@ public final class Checks {
 
     private KafkaConsumer<String, String> consumer(String group, String assignor) {
         Properties p = new Properties();
-        p.put("bootstrap.servers", bootstrap);
+        p.putAll(connection());
         p.put("group.id", group);
         p.put("auto.offset.reset", "earliest");
         p.put("enable.auto.commit", "false");
@@ -300,7 +310,7 @@ public final class Checks {
 
     KafkaProducer<String, String> transactional(String id) {
         Properties p = new Properties();
-        p.put("bootstrap.servers", bootstrap);
+        p.putAll(connection());
         p.put("transactional.id", id);
         var producer = new KafkaProducer<>(p, new StringSerializer(), new StringSerializer());
         producer.initTransactions();
@@ -338,7 +348,7 @@ public final class Checks {
         copy(source, target, group, true);
         check(committed(group) == 100, "a committed transaction commits its offsets");
         Properties p = new Properties();
-        p.put("bootstrap.servers", bootstrap);
+        p.putAll(connection());
         p.put("isolation.level", "read_committed");
         List<String> lines = new ArrayList<>();
         try (var consumer = new KafkaConsumer<>(p, new StringDeserializer(), new StringDeserializer())) {

@@ -49,7 +49,7 @@ final class Shares {
 
     private KafkaShareConsumer<String, String> consumer(String group, String topic, String mode) {
         Properties p = new Properties();
-        p.put("bootstrap.servers", checks.bootstrap);
+        p.putAll(checks.connection());
         p.put("group.id", group);
         p.put("share.acknowledgement.mode", mode);
         p.put("max.poll.records", "50");

@@ -1,0 +1,114 @@
+//! A controller's requests to brokers that poll for them ([`poller`](super::poller)).
+//!
+//! Each polling connection has a mailbox. A Poll response carries one request, and the next Poll carries its response.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use goatq_controller::service::QuorumNode;
+use goatq_protocol::Uuid;
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, oneshot};
+
+use super::frame::{Key, PollRequest};
+use super::lane::{Outgoing, QUEUE, RequestError};
+
+/// How long a Poll waits for a request.
+pub(super) const MAX_WAIT: Duration = Duration::from_millis(500);
+
+/// The mailboxes by node id and connection id. The listener's connection limit bounds their number.
+#[derive(Default)]
+pub(super) struct Mailboxes(Mutex<BTreeMap<(u64, u64), Arc<Mailbox>>>);
+
+pub(super) struct Mailbox {
+    directory_id: Uuid,
+    is_for_log: bool,
+    sender: mpsc::Sender<Outgoing>,
+    delivery: tokio::sync::Mutex<Delivery>,
+    /// The broker's endpoints, once a request has named them.
+    node: Mutex<Option<QuorumNode>>,
+}
+
+struct Delivery {
+    queue: mpsc::Receiver<Outgoing>,
+    in_flight: Option<oneshot::Sender<Result<Bytes, RequestError>>>,
+}
+
+impl Mailboxes {
+    /// Returns a connection's mailbox, which its first Poll creates.
+    pub(super) fn open(&self, node: u64, connection: u64, poll: &PollRequest) -> Arc<Mailbox> {
+        let create = || {
+            let (sender, queue) = mpsc::channel(QUEUE);
+            let delivery = Delivery { queue, in_flight: None }.into();
+            let PollRequest { directory_id, is_for_log, .. } = *poll;
+            Arc::new(Mailbox { directory_id, is_for_log, sender, delivery, node: Mutex::default() })
+        };
+        Arc::clone(self.0.lock().entry((node, connection)).or_insert_with(create))
+    }
+
+    /// Fails a closed connection's requests. Returns the broker's endpoints if the connection was in use.
+    pub(super) fn close(&self, node: u64, connection: u64) -> Option<QuorumNode> {
+        self.0.lock().remove(&(node, connection))?.node.lock().take()
+    }
+
+    /// Returns the queue of the node's newest connection, because an older one may be half open.
+    pub(super) fn sender(&self, id: u64, node: &QuorumNode, is_for_log: bool) -> Option<mpsc::Sender<Outgoing>> {
+        let mailboxes = self.0.lock();
+        let mut own = mailboxes.range((id, 0)..=(id, u64::MAX)).rev().map(|(_, mailbox)| mailbox);
+        let has_disk = |mailbox: &Mailbox| node.directory_id.is_zero() || node.directory_id == mailbox.directory_id;
+        own.find(|mailbox| mailbox.is_for_log == is_for_log && has_disk(mailbox)).map(|mailbox| mailbox.sender.clone())
+    }
+}
+
+impl Mailbox {
+    /// Completes the request in flight with the response in `poll`, and waits up to [`MAX_WAIT`] for the next one.
+    pub(super) async fn exchange(&self, poll: PollRequest) -> Option<(Key, Bytes)> {
+        let mut delivery = self.delivery.lock().await;
+        if let Some(reply) = delivery.in_flight.take() {
+            let error = poll.error.map(|reason| RequestError { reason: reason.to_string(), sent: true });
+            reply.send(error.map_or(Ok(poll.response), Err)).ok();
+        }
+        loop {
+            let outgoing = tokio::time::timeout(MAX_WAIT, delivery.queue.recv()).await.ok()??;
+            if !outgoing.reply.is_closed() {
+                *self.node.lock() = Some(outgoing.node);
+                delivery.in_flight = Some(outgoing.reply);
+                return Some((outgoing.key, outgoing.body));
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn poll(response: &'static str) -> PollRequest {
+        PollRequest { directory_id: Uuid::from_u128(7), is_for_log: true, error: None, response: response.into() }
+    }
+
+    fn send(mailboxes: &Mailboxes, disk: u128) -> Option<oneshot::Receiver<Result<Bytes, RequestError>>> {
+        let node = QuorumNode { directory_id: Uuid::from_u128(disk), endpoints: Vec::new() };
+        let (sender, (reply, response)) = (mailboxes.sender(4, &node, true)?, oneshot::channel());
+        sender.try_send(Outgoing { key: Key::Hello, body: "request".into(), node, deadline: MAX_WAIT, reply }).ok()?;
+        Some(response)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_response_counts_only_on_the_connection_of_its_request() {
+        let mailboxes = Mailboxes::default();
+        let old = mailboxes.open(4, 1, &poll(""));
+        assert!(send(&mailboxes, 8).is_none(), "another disk");
+        let first = send(&mailboxes, 7).unwrap();
+        assert_eq!(old.exchange(poll("")).await, Some((Key::Hello, "request".into())));
+        let new = mailboxes.open(4, 2, &poll("late"));
+        let second = send(&mailboxes, 7).unwrap();
+        assert!(new.exchange(poll("late")).await.is_some());
+        assert_eq!(new.exchange(poll("second")).await, None);
+        assert_eq!(second.await.unwrap(), Ok("second".into()));
+        drop(old);
+        assert!(mailboxes.close(4, 1).is_some() && first.await.is_err());
+    }
+}
