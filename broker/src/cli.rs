@@ -6,12 +6,24 @@
 #[macro_use]
 mod output;
 
+mod acl;
 mod cluster;
 mod config;
+mod connect;
+mod dev;
 mod dump;
+mod exit;
+mod group;
 mod load;
 mod logging;
+mod parse;
+mod progress;
+mod prompt;
+mod quota;
 mod serve;
+mod table;
+mod topic;
+mod user;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -46,6 +58,25 @@ struct SettingsArgs {
 enum Command {
     /// Start a node (the default command).
     Serve(SettingsArgs),
+    /// Run a local cluster for development.
+    Dev(dev::Dev),
+    #[command(hide = true)]
+    DevNode(SettingsArgs),
+    /// Manage topics, and produce and consume records.
+    #[command(alias = "topics")]
+    Topic(connect::Remote<topic::TopicCommand>),
+    /// Inspect and manage consumer, share and Streams groups.
+    #[command(alias = "groups")]
+    Group(connect::Remote<group::GroupCommand>),
+    /// Manage SCRAM users.
+    #[command(alias = "users")]
+    User(connect::Remote<user::UserCommand>),
+    /// Manage access control lists.
+    #[command(alias = "acls")]
+    Acl(Box<connect::Remote<acl::AclCommand>>),
+    /// Manage client quotas.
+    #[command(alias = "quotas")]
+    Quota(connect::Remote<quota::QuotaCommand>),
     /// Check or explain configuration.
     Config {
         #[command(subcommand)]
@@ -117,6 +148,13 @@ pub fn main() -> ExitCode {
         Some(Command::Config { command: ConfigCommand::Check { file, offline, settings } }) => {
             config::check(file, offline, settings)
         }
+        Some(Command::Dev(arguments)) => dev::run(&arguments),
+        Some(Command::DevNode(settings)) => dev::run_node(&settings),
+        Some(Command::Topic(remote)) => remote.run(topic::run),
+        Some(Command::Group(remote)) => remote.run(group::run),
+        Some(Command::User(remote)) => remote.run(user::run),
+        Some(Command::Acl(remote)) => remote.run(acl::run),
+        Some(Command::Quota(remote)) => remote.run(quota::run),
         Some(Command::Cluster { command }) => cluster::run(&command),
         Some(Command::Config { command: ConfigCommand::List { markdown: false } }) => config::explain(None),
         Some(Command::Config { command: ConfigCommand::List { markdown: true } }) => {

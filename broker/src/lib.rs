@@ -4,6 +4,7 @@
 //!
 //! - [`cli`]: the `goatq` command.
 //! - [`server`]: starts and stops a node, and serves metrics and health over HTTP.
+//! - `admin`: administrative operations as a Kafka client, for the command line and the console.
 //! - [`api`]: one handler per Kafka API.
 //! - [`node`]: the state that handlers use.
 //! - `mirror`: copies of other clusters' topics.
@@ -22,6 +23,7 @@
 //!
 //! See `docs/architecture.md` for an overview.
 
+mod admin;
 pub mod api;
 pub mod cli;
 mod cluster;

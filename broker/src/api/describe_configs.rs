@@ -2,7 +2,7 @@
 //!
 //! KIP-226 (sources and synonyms), KIP-569 (types and documentation), KIP-1142. Covers topics, this broker, the
 //! cluster-wide broker defaults (empty name), groups, client metrics subscriptions and this node's loggers.
-//! Sensitive values are never returned.
+//! Sensitive values are never returned. Unlike Kafka, a broker also reports `ssl.certificate.expiry` on request.
 
 use std::collections::BTreeMap;
 
@@ -22,6 +22,7 @@ use crate::config::client_metrics;
 use crate::config::describe::{self, Described};
 use crate::config::key::{Key, Kind};
 use crate::config::layers::Source;
+use crate::net::certificates::CERTIFICATE_EXPIRY;
 
 /// Config source reported for logger levels (DYNAMIC_BROKER_LOGGER_CONFIG).
 const LOGGER_SOURCE: i8 = 6;
@@ -167,6 +168,15 @@ fn loggers(cx: &RequestContext, options: &DescribeOptions<'_>) -> Vec<DescribeCo
     cx.node.loggers.all().into_iter().filter(|(name, _)| options.includes(name)).map(logger).collect()
 }
 
+fn certificate_expiry(cx: &RequestContext, options: &DescribeOptions<'_>) -> Option<DescribeConfigsResourceResult> {
+    options.keys?.iter().find(|key| **key == CERTIFICATE_EXPIRY).map(|key| DescribeConfigsResourceResult {
+        name: key.clone(),
+        value: Some(cx.node.certificates.describe_expiry().into()),
+        read_only: true,
+        ..Default::default()
+    })
+}
+
 fn describe(
     cx: &RequestContext,
     resource: &DescribeConfigsResource,
@@ -177,7 +187,8 @@ fn describe(
         Resource::Stored(ConfigResource { kind: ConfigKind::Topic, name }) => topic(cx, &name, options)?,
         Resource::Stored(ConfigResource { kind: ConfigKind::Broker, name }) => {
             let plain = broker(cx, &name, options)?.into_iter().map(|entry| options.encode_entry(entry));
-            return Ok(plain.chain(listener_overrides(cx, name.is_empty(), options)).collect());
+            let expiry = certificate_expiry(cx, options).filter(|_| !name.is_empty());
+            return Ok(plain.chain(listener_overrides(cx, name.is_empty(), options)).chain(expiry).collect());
         }
         Resource::Stored(ConfigResource { kind: ConfigKind::Group, name }) if name.is_empty() => {
             return invalid("Group name must not be empty");

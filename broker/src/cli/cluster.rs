@@ -1,8 +1,9 @@
-//! `goatq cluster`: status, balancing, broker draining and unclean elections. Uses the Kafka protocol like any other
-//! client.
+//! `goatq cluster`: health, configs, replica placement and membership. Except for `recover`, the commands use the Kafka
+//! protocol like any other client.
 
-mod balance;
-mod connection;
+mod configs;
+mod members;
+mod partitions;
 mod rebalance;
 mod recover;
 mod report;
@@ -11,44 +12,92 @@ mod unclean;
 mod upgrade;
 
 use std::process::ExitCode;
+use std::time::Duration;
 
-use anyhow::{Context, bail};
-use clap::{Args, Subcommand};
-use goatq_protocol::ErrorCode;
-use goatq_protocol::message::describe_quorum::{
-    DescribeQuorumPartition, DescribeQuorumRequestPartition, DescribeQuorumRequestTopic,
-};
-use goatq_protocol::message::{
-    DescribeClusterRequest, DescribeClusterResponse, DescribeQuorumRequest, ListPartitionReassignmentsRequest,
-    ListPartitionReassignmentsResponse, MetadataRequest, MetadataResponse,
-};
+use clap::Subcommand;
+use goatq_protocol::message::add_raft_voter::Listener;
+pub(super) use partitions::wait_for_moves;
 
-use connection::Connection;
+use super::connect::{ClientArgs, Remote};
+use super::exit;
+use crate::admin::Admin;
+use crate::admin::doctor::CHECKS;
 
-/// Timeout sent in admin requests, in milliseconds.
-const TIMEOUT_MS: i32 = 30_000;
-
-/// The cluster to connect to.
-#[derive(Debug, Args)]
-pub(super) struct Server {
-    /// Comma-separated brokers as host:port. The first reachable one is used.
-    #[arg(long, short, value_name = "HOST:PORT", default_value = "127.0.0.1:9092")]
-    bootstrap_server: String,
-}
+/// How long `wait` and `unregister` wait without `--wait`.
+const DEFAULT_WAIT: Duration = Duration::from_secs(300);
 
 /// Cluster administration commands.
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
     /// Show nodes, leaders, the quorum, and partitions that are offline, under-replicated or being reassigned.
-    Status {
+    Status(ClientArgs),
+    /// Find risks to data and availability, and print their remedies.
+    Doctor {
+        /// Comma-separated checks whose findings to leave out.
+        #[arg(long, value_name = "CHECK", value_delimiter = ',', value_parser = CHECKS)]
+        ignore: Vec<String>,
         #[command(flatten)]
-        server: Server,
-        /// Print JSON instead of a table.
-        #[arg(long)]
-        json: bool,
+        args: ClientArgs,
     },
-    /// Rebuild a lost metadata quorum from this stopped node. Takes the node's own configuration.
-    Recover(recover::Recover),
+    /// Wait until the cluster is ready, for five minutes unless --wait says otherwise.
+    Wait {
+        /// The number of brokers that must be up.
+        #[arg(long, value_name = "N", default_value_t = 1)]
+        brokers: usize,
+        /// Also wait until every partition has a leader and all replicas are in sync.
+        #[arg(long)]
+        healthy: bool,
+        #[command(flatten)]
+        args: ClientArgs,
+    },
+    /// Show and change the dynamic configs of brokers and groups.
+    Config(Remote<configs::ConfigCommand>),
+    /// Balance replicas, disk usage and leaders across brokers now, without waiting for the automatic balancer.
+    Balance {
+        /// Print the planned moves and their reasons without applying them.
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        args: ClientArgs,
+    },
+    /// Move partitions to the given brokers or log directory.
+    Move(partitions::Move),
+    /// Return each partition's leadership to its first replica.
+    ElectLeaders(ClientArgs),
+    /// Move all replicas off live or dead brokers and stop assigning them new ones.
+    Drain(rebalance::Drain),
+    /// Remove drained brokers from the cluster once they have stopped.
+    Unregister {
+        #[command(flatten)]
+        brokers: members::Brokers,
+        #[command(flatten)]
+        args: ClientArgs,
+    },
+    /// Give a running controller a vote in the metadata quorum.
+    AddVoter {
+        /// Id of the node.
+        id: i32,
+        /// Its controller listener, such as CONTROLLER://10.0.0.4:9093.
+        #[arg(value_parser = members::listener)]
+        listener: Listener,
+        #[command(flatten)]
+        args: ClientArgs,
+    },
+    /// Take a controller's vote away.
+    RemoveVoter {
+        /// Id of the node.
+        id: i32,
+        #[command(flatten)]
+        args: ClientArgs,
+    },
+    /// Abort the hanging transactions that doctor found in a topic.
+    #[command(alias = "abort-transaction")]
+    AbortTransactions {
+        /// Name of the topic.
+        topic: String,
+        #[command(flatten)]
+        args: ClientArgs,
+    },
     /// List partitions with no eligible leader. With --elect, run an unclean election (may lose data).
     Unclean {
         /// Limit to this topic.
@@ -58,93 +107,56 @@ pub(super) enum ClusterCommand {
         #[arg(long)]
         elect: bool,
         #[command(flatten)]
-        server: Server,
+        args: ClientArgs,
     },
-    /// Balance replicas, disk usage and leaders across brokers now, without waiting for the automatic balancer.
-    Balance {
-        #[command(flatten)]
-        server: Server,
-        /// Print the planned moves and their reasons without applying them.
-        #[arg(long)]
-        dry_run: bool,
-    },
-    /// Move all replicas off a live or dead broker and stop assigning it new ones.
-    Drain {
-        /// Id of the broker.
-        broker: i32,
-        #[command(flatten)]
-        server: Server,
-        /// Print the planned moves without applying them.
-        #[arg(long)]
-        dry_run: bool,
-        /// Return immediately and let the active controller move the replicas (see balancer.mode).
-        #[arg(long, conflicts_with = "dry_run")]
-        no_wait: bool,
-        /// Cancel the drain, so the broker can be assigned replicas again.
-        #[arg(long, conflicts_with_all = ["dry_run", "no_wait"])]
-        undo: bool,
-    },
+    /// Rebuild a lost metadata quorum from this stopped node. Takes the node's own configuration.
+    Recover(recover::Recover),
     /// Raise the format level after all nodes were upgraded. Older releases cannot run in the cluster afterwards.
     Upgrade(upgrade::Upgrade),
 }
 
 /// Runs a command.
 pub(super) fn run(command: &ClusterCommand) -> anyhow::Result<ExitCode> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(async {
-        match command {
-            ClusterCommand::Status { server, json } => status::run(server, *json).await,
-            ClusterCommand::Recover(arguments) => recover::run(arguments).await,
-            ClusterCommand::Balance { server, dry_run } => rebalance::balance(server, *dry_run).await,
-            ClusterCommand::Drain { broker, server, undo: true, .. } => rebalance::undo(server, *broker).await,
-            ClusterCommand::Drain { broker, server, dry_run: true, .. } => {
-                rebalance::drain_dry_run(server, *broker).await
-            }
-            ClusterCommand::Drain { broker, server, no_wait, .. } => rebalance::drain(server, *broker, !no_wait).await,
-            ClusterCommand::Upgrade(arguments) => upgrade::run(arguments).await,
-            ClusterCommand::Unclean { topic, elect, server } => {
-                let mut connection = Connection::open(&server.bootstrap_server).await?;
-                unclean::run(&mut connection, topic.as_deref(), *elect).await
-            }
+    use ClusterCommand as Command;
+    match command {
+        Command::Status(args) => pass_or_fail(args, async |admin| status::run(admin, args).await),
+        Command::Doctor { ignore, args } => args.run(async |admin| status::doctor(admin, args, ignore).await),
+        Command::Wait { brokers, healthy, args } => {
+            let mut args = args.clone();
+            args.wait.get_or_insert(DEFAULT_WAIT);
+            args.run(async |admin| status::wait(admin, &args, *brokers, *healthy).await)
         }
-    })
-}
-
-/// Converts a non-zero response error code into an error.
-fn check_error(code: i16, message: Option<&str>) -> anyhow::Result<()> {
-    if code == ErrorCode::None.code() {
-        return Ok(());
+        Command::Config(remote) => remote.run(configs::run),
+        Command::Balance { dry_run, args } => {
+            pass_or_fail(args, async |admin| rebalance::balance(admin, args, *dry_run).await)
+        }
+        Command::Move(command) => command.args.run(async |admin| command.run(admin).await),
+        Command::ElectLeaders(args) => args.run(async |admin| partitions::elect_leaders(admin, args).await),
+        Command::Drain(command) => pass_or_fail(&command.args, async |admin| command.run(admin).await),
+        Command::Unregister { brokers, args } => {
+            args.run(async |admin| members::run_unregister(admin, args, brokers).await)
+        }
+        Command::AddVoter { id, listener, args } => {
+            args.run(async |admin| members::add_voter(admin, args, *id, listener).await)
+        }
+        Command::RemoveVoter { id, args } => args.run(async |admin| members::remove_voter(admin, args, *id).await),
+        Command::AbortTransactions { topic, args } => {
+            args.run(async |admin| partitions::abort_transactions(admin, args, topic).await)
+        }
+        Command::Unclean { topic, elect, args } => {
+            pass_or_fail(args, async |admin| unclean::run(admin, args, topic.as_deref(), *elect).await)
+        }
+        Command::Recover(arguments) => {
+            tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(recover::run(arguments))
+        }
+        Command::Upgrade(command) => command.args.run(async |admin| command.run(admin).await),
     }
-    let name = ErrorCode::from_code(code).map_or("unknown error", |code| code.name());
-    bail!("{name} ({code}): {}", message.unwrap_or("no error message"))
 }
 
-async fn metadata(connection: &mut Connection) -> anyhow::Result<MetadataResponse> {
-    let request = MetadataRequest { topics: None, allow_auto_topic_creation: false, ..MetadataRequest::default() };
-    connection.send(&request, 12).await
-}
-
-async fn quorum(connection: &mut Connection) -> anyhow::Result<DescribeQuorumPartition> {
-    let partitions = vec![DescribeQuorumRequestPartition { partition_index: 0 }];
-    let topics = vec![DescribeQuorumRequestTopic { topic_name: "__cluster_metadata".into(), partitions }];
-    let response = connection.send(&DescribeQuorumRequest { topics }, 2).await?;
-    check_error(response.error_code, response.error_message.as_deref())?;
-    let partition = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
-    partition.context("the DescribeQuorum response contains no partition")
-}
-
-/// Describes all brokers, including fenced ones.
-async fn brokers(connection: &mut Connection) -> anyhow::Result<DescribeClusterResponse> {
-    let all = DescribeClusterRequest { include_fenced_brokers: true, ..DescribeClusterRequest::default() };
-    let cluster = connection.send(&all, 2).await?;
-    check_error(cluster.error_code, cluster.error_message.as_deref())?;
-    Ok(cluster)
-}
-
-/// Lists the ongoing partition reassignments.
-async fn reassignments(connection: &mut Connection) -> anyhow::Result<ListPartitionReassignmentsResponse> {
-    let reassignments = ListPartitionReassignmentsRequest { timeout_ms: TIMEOUT_MS, topics: None };
-    let reassignments = connection.send(&reassignments, 0).await?;
-    check_error(reassignments.error_code, reassignments.error_message.as_deref())?;
-    Ok(reassignments)
+/// Runs a command that exits with 1 on any failure, which scripts rely on.
+fn pass_or_fail(
+    args: &ClientArgs,
+    command: impl AsyncFnOnce(&Admin) -> anyhow::Result<ExitCode>,
+) -> anyhow::Result<ExitCode> {
+    args.run(command).map(|code| exit::success_if(code == ExitCode::SUCCESS))
 }

@@ -1,4 +1,4 @@
-//! Replacements for `print!`, `println!` and `eprintln!` that do not panic. They shadow the standard macros in every
+//! Replacements for the `print!` family of macros that do not panic. They shadow the standard macros in every
 //! module declared after this one.
 //!
 //! When the reader closes the pipe, as `head` does, the command discards its output, finishes its work and keeps its
@@ -7,6 +7,8 @@
 use std::fmt::Arguments;
 use std::io::{self, Write};
 use std::sync::OnceLock;
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 macro_rules! print {
     ($($argument:tt)+) => { $crate::cli::output::to_stdout(format_args!($($argument)+)) };
@@ -17,25 +19,35 @@ macro_rules! println {
     ($($argument:tt)+) => { print!("{}\n", format_args!($($argument)+)) };
 }
 
+macro_rules! eprint {
+    ($($argument:tt)+) => { $crate::cli::output::to_stderr(format_args!($($argument)+)) };
+}
+
 macro_rules! eprintln {
-    ($($argument:tt)+) => { $crate::cli::output::line_to_stderr(format_args!($($argument)+)) };
+    ($($argument:tt)+) => { eprint!("{}\n", format_args!($($argument)+)) };
 }
 
 /// The first error on standard output. Nothing is written after it.
 static STDOUT_ERROR: OnceLock<io::Error> = OnceLock::new();
 
 pub(super) fn to_stdout(text: Arguments<'_>) {
+    bytes_to_stdout(text.to_string().as_bytes());
+}
+
+/// Writes bytes that need not be text. Returns false once standard output has failed or was closed.
+pub(super) fn bytes_to_stdout(bytes: &[u8]) -> bool {
     let mut stdout = io::stdout().lock();
     if STDOUT_ERROR.get().is_none()
-        && let Err(error) = stdout.write_fmt(text).and_then(|()| stdout.flush())
+        && let Err(error) = stdout.write_all(bytes).and_then(|()| stdout.flush())
     {
         STDOUT_ERROR.get_or_init(|| error);
     }
+    STDOUT_ERROR.get().is_none()
 }
 
-pub(super) fn line_to_stderr(text: Arguments<'_>) {
+pub(super) fn to_stderr(text: Arguments<'_>) {
     // There is nowhere to report this error.
-    let _ = writeln!(io::stderr(), "{text}");
+    let _ = io::stderr().write_fmt(text);
 }
 
 /// Fails if output was lost for another reason than a closed pipe.
@@ -44,4 +56,12 @@ pub(super) fn check() -> anyhow::Result<()> {
         Some(error) => anyhow::bail!("cannot write to standard output: {error}"),
         None => Ok(()),
     }
+}
+
+/// Whether the reader has closed the pipe. A command that has nothing to write would not notice otherwise.
+pub(super) fn is_reader_gone() -> bool {
+    let stdout = io::stdout();
+    let mut polled = [PollFd::new(&stdout, PollFlags::OUT)];
+    poll(&mut polled, Some(&Timespec::default())).is_ok()
+        && polled[0].revents().intersects(PollFlags::ERR | PollFlags::HUP)
 }

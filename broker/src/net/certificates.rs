@@ -18,6 +18,8 @@ use crate::security::tls::TlsError;
 use crate::telemetry::metrics::encode::Metric;
 use crate::telemetry::metrics::topics::Count;
 
+/// A read-only broker config for `goatq cluster doctor`, which DescribeConfigs returns only when a request names it.
+pub(crate) const CERTIFICATE_EXPIRY: &str = "ssl.certificate.expiry";
 /// How often the files are compared with their loaded content.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -93,6 +95,16 @@ impl Certificates {
                 && (*name == config.network.inter_broker_listener || config.quorum.listener_names.contains(name));
             tls.check_update(&layers, serves_nodes).map_err(|cause| TlsError { listener: name.clone(), cause })
         })
+    }
+
+    /// Returns the value of [`CERTIFICATE_EXPIRY`]: a list of `LISTENER:STORE:UNIX_SECONDS`.
+    pub(crate) fn describe_expiry(&self) -> String {
+        let entries = self.listeners.iter().flat_map(|tls| {
+            let expiry = tls.context.expiry();
+            let stores = [("keystore", expiry.key_store), ("truststore", expiry.trust_store)];
+            stores.into_iter().filter_map(|(store, time)| Some(format!("{}:{store}:{}", tls.listener.name, time?)))
+        });
+        entries.collect::<Vec<_>>().join(",")
     }
 }
 

@@ -42,10 +42,15 @@ pub(crate) struct Client {
 impl Client {
     /// Sends a request and waits for its response. The connection is unusable after an error or cancellation.
     pub(crate) async fn call<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, ClientError> {
+        self.renew_session().await?;
+        self.exchange(request, version).await
+    }
+
+    async fn renew_session(&mut self) -> io::Result<()> {
         if let Some(session) = self.stream.sasl_session.take_if(|session| session.renew_at <= Instant::now()) {
             self.authenticate(&session.security, &session.host).await?;
         }
-        self.exchange(request, version).await
+        Ok(())
     }
 
     /// Runs the SASL exchange, if `security` has one. Later calls repeat it before the session expires (KIP-368).
@@ -63,6 +68,13 @@ impl Client {
         self.write_frame(chunks).await?;
         let frame = self.read_frame().await?;
         Ok(self.codec.decode(frame, version)?)
+    }
+
+    /// Like [`Client::call`], for an encoded request. Returns the response frame without its length prefix.
+    pub(crate) async fn call_encoded(&mut self, request: Vec<Bytes>) -> Result<Bytes, ClientError> {
+        self.renew_session().await?;
+        self.write_frame(request).await?;
+        self.read_frame().await
     }
 
     async fn write_frame(&mut self, chunks: Vec<Bytes>) -> io::Result<()> {

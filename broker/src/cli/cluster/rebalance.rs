@@ -1,187 +1,159 @@
 //! `goatq cluster balance` and `goatq cluster drain`, using the same planner as the controller's balancer.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Context;
-use goatq_controller::balance::{DRAIN, Goals, Limits, Load, Plan, ReplicaChange, plan};
-use goatq_protocol::message::describe_configs::DescribeConfigsResource;
-use goatq_protocol::message::elect_leaders::TopicPartitions;
-use goatq_protocol::message::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
-use goatq_protocol::message::{
-    DescribeConfigsRequest, DescribeLogDirsRequest, ElectLeadersRequest, IncrementalAlterConfigsRequest,
-};
+use clap::Args;
+use goatq_controller::balance::{Goals, Limits, Plan, ReplicaChange, plan};
+use goatq_protocol::ErrorCode;
+use serde_json::json;
 
-use super::balance::{ClusterResponses, reassignment};
-use super::connection::Connection;
-use super::{Server, TIMEOUT_MS, brokers, check_error, metadata, reassignments};
+use super::members::{Brokers, confirm_unregister, unregister};
+use crate::admin::Admin;
+use crate::cli::connect::ClientArgs;
+use crate::cli::exit;
+use crate::cli::progress::Progress;
+use crate::cli::table::{count, size};
 
-/// Interval between checks on reassignment progress.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// The broker config resource type.
-const BROKER: i8 = 4;
-/// IncrementalAlterConfigs operations on list values.
-const APPEND: i8 = 2;
-const SUBTRACT: i8 = 3;
+/// Interval between rounds of planning.
+const PLAN_INTERVAL: Duration = Duration::from_millis(500);
+/// How many plans in a row may be outdated by the controller's own moves or by deleted topics.
+const MAX_STALE_PLANS: usize = 5;
 
-/// Balances the cluster.
-pub(super) async fn balance(server: &Server, dry_run: bool) -> anyhow::Result<ExitCode> {
-    let mut connection = Connection::open(&server.bootstrap_server).await?;
+#[derive(Debug, Args)]
+pub(in crate::cli) struct Drain {
+    #[command(flatten)]
+    brokers: Brokers,
+    /// Print the planned moves without applying them.
+    #[arg(long, group = "mode")]
+    dry_run: bool,
+    /// Return immediately and let the active controller move the replicas (see balancer.mode).
+    #[arg(long, group = "mode")]
+    no_wait: bool,
+    /// Cancel the drain, so the brokers can be assigned replicas again.
+    #[arg(long, group = "mode")]
+    undo: bool,
+    /// Afterwards, wait until the brokers are stopped and remove them from the cluster.
+    #[arg(long, group = "mode")]
+    unregister: bool,
+    #[command(flatten)]
+    pub(super) args: ClientArgs,
+}
+
+pub(super) async fn balance(admin: &Admin, args: &ClientArgs, dry_run: bool) -> anyhow::Result<ExitCode> {
     if dry_run {
-        let load = fetch_load(&mut connection, None).await?;
-        return Ok(print_plan(&plan(&load, Goals::Even, &Limits::UNBOUNDED)));
+        return print_plan(args, &plan(&admin.load(&[]).await?, Goals::Even, &Limits::UNBOUNDED));
     }
-    let stuck = rebalance_until_done(&mut connection, Goals::Even).await?;
-    Ok(if stuck == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let done = rebalance_until_done(admin, args, Goals::Even, &[]).await?;
+    print_json(args, &done)?;
+    Ok(exit::success_if(done.stuck.is_empty()))
 }
 
-/// Prints the moves that draining a broker would make.
-pub(super) async fn drain_dry_run(server: &Server, broker: i32) -> anyhow::Result<ExitCode> {
-    let mut connection = Connection::open(&server.bootstrap_server).await?;
-    let load = fetch_load(&mut connection, Some(broker)).await?;
-    Ok(print_plan(&plan(&load, Goals::Repair, &Limits::UNBOUNDED)))
-}
-
-/// Drains a broker. It stops receiving new replicas immediately.
-pub(super) async fn drain(server: &Server, broker: i32, wait: bool) -> anyhow::Result<ExitCode> {
-    let mut connection = Connection::open(&server.bootstrap_server).await?;
-    set_drained(&mut connection, broker, APPEND).await?;
-    if !wait {
-        println!(
-            "broker {broker} is marked for draining and gets no new replicas; run goatq cluster status to follow \
-         progress"
-        );
-        return Ok(ExitCode::SUCCESS);
+impl Drain {
+    pub(super) async fn run(&self, admin: &Admin) -> anyhow::Result<ExitCode> {
+        let (args, ids) = (&self.args, self.brokers.resolve(admin).await?);
+        if ids.is_empty() {
+            args.note("no broker matches");
+            return print_json(args, &Plan::default());
+        }
+        if self.dry_run {
+            return print_plan(args, &plan(&admin.load(&ids).await?, Goals::Repair, &Limits::UNBOUNDED));
+        }
+        if self.unregister {
+            confirm_unregister(admin, args, &ids).await?;
+        }
+        admin.set_drained(&ids, !self.undo).await?;
+        if self.undo || self.no_wait {
+            let state = match self.undo {
+                true => "can be assigned replicas again; run goatq cluster balance to move some to it now",
+                false => "is marked for draining and gets no new replicas; run goatq cluster status to follow progress",
+            };
+            ids.iter().for_each(|id| args.note(format!("broker {id} {state}")));
+            return print_json(args, &Plan::default());
+        }
+        let done = rebalance_until_done(admin, args, Goals::Repair, &ids).await?;
+        let counts = admin.replica_counts(&ids).await?;
+        counts.iter().for_each(|(id, replicas)| args.note(format!("broker {id} has {replicas} replicas")));
+        let empty = counts.values().all(|replicas| *replicas == 0);
+        if empty && self.unregister {
+            unregister(admin, args, &ids).await?;
+        }
+        print_json(args, &done)?;
+        Ok(exit::success_if(empty))
     }
-    rebalance_until_done(&mut connection, Goals::Repair).await?;
-    let load = fetch_load(&mut connection, None).await?;
-    let remaining = load.partitions.iter().filter(|partition| partition.replicas.contains(&broker)).count();
-    println!("broker {broker} has {remaining} replicas");
-    Ok(if remaining == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-}
-
-/// Cancels a drain, so the broker can be assigned replicas again.
-pub(super) async fn undo(server: &Server, broker: i32) -> anyhow::Result<ExitCode> {
-    let mut connection = Connection::open(&server.bootstrap_server).await?;
-    set_drained(&mut connection, broker, SUBTRACT).await?;
-    println!("broker {broker} can be assigned replicas again; run goatq cluster balance to move some to it now");
-    Ok(ExitCode::SUCCESS)
 }
 
 /// Plans and applies changes until none remain, allowing for concurrent reassignments from other sources. Returns the
-/// number of partitions that cannot be moved.
-async fn rebalance_until_done(connection: &mut Connection, goals: Goals) -> anyhow::Result<usize> {
-    let mut reassigned = 0;
+/// applied changes and the partitions that cannot be moved.
+async fn rebalance_until_done(
+    admin: &Admin,
+    args: &ClientArgs,
+    goals: Goals,
+    draining: &[i32],
+) -> anyhow::Result<Plan> {
+    let (mut changes, mut stale_plans, mut progress) = (Vec::new(), 0, Progress::new());
     loop {
-        let load = fetch_load(connection, None).await?;
+        let load = admin.load(draining).await?;
         let plan = plan(&load, goals, &Limits::default());
-        if plan.changes.is_empty() && !load.is_moving() {
-            print_stuck(&plan);
-            println!("{reassigned} partitions reassigned, {} cannot be moved", plan.stuck.len());
-            return Ok(plan.stuck.len());
-        }
-        plan.changes.iter().for_each(print_change);
-        reassigned += plan.changes.len();
         if !plan.changes.is_empty() {
-            change(connection, &plan.changes).await?;
+            match admin.apply_changes(&plan.changes).await {
+                Ok(()) => stale_plans = 0,
+                Err(error) if stale_plans < MAX_STALE_PLANS && error.code.is_some_and(is_stale_plan) => {
+                    stale_plans += 1
+                }
+                Err(error) => return Err(error.into()),
+            }
+            progress.clear();
+            plan.changes.iter().for_each(|change| print_change(args, change));
+            changes.extend(plan.changes);
+        } else if !load.is_moving() {
+            progress.clear();
+            print_stuck(args, &plan);
+            args.note(format!("{} partitions reassigned, {} cannot be moved", changes.len(), plan.stuck.len()));
+            return Ok(Plan { changes, ..plan });
         }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-}
-
-/// Fetches the current cluster load, treating `drained` as an additional draining broker.
-async fn fetch_load(connection: &mut Connection, drained: Option<i32>) -> anyhow::Result<Load> {
-    let cluster = brokers(connection).await?;
-    let mut directories = BTreeMap::new();
-    for broker in cluster.brokers.iter().filter(|broker| !broker.is_fenced) {
-        // Skip unreachable brokers: replica and leader counts can be balanced without partition sizes.
-        let address = format!("{}:{}", broker.host, broker.port);
-        let Ok(mut broker_connection) = Connection::open(&address).await else { continue };
-        if let Ok(response) = broker_connection.send(&DescribeLogDirsRequest { topics: None }, 5).await {
-            directories.insert(broker.broker_id, response.results);
+        let moves = admin.reassignments().await?;
+        let left = size(admin.bytes_to_copy(&moves).await?);
+        let mut text = format!("moving {}, {left} left to copy", count(moves.len(), "partition"));
+        for (id, replicas) in admin.replica_counts(draining).await? {
+            text += &format!("; broker {id} has {}", count(replicas, "replica"));
         }
+        progress.update(text);
+        tokio::time::sleep(PLAN_INTERVAL).await;
     }
-    let mut all_drained = all_drained(connection).await?;
-    all_drained.extend(drained);
-    let (moving, metadata) = (reassignments(connection).await?, metadata(connection).await?);
-    Ok(ClusterResponses { cluster, metadata, reassignments: moving, directories, drained: all_drained }.load())
 }
 
-async fn all_drained(connection: &mut Connection) -> anyhow::Result<BTreeSet<i32>> {
-    let resource = DescribeConfigsResource {
-        resource_type: BROKER,
-        configuration_keys: Some(vec![DRAIN.into()]),
-        ..DescribeConfigsResource::default()
-    };
-    let request = DescribeConfigsRequest { resources: vec![resource], ..DescribeConfigsRequest::default() };
-    let response = connection.send(&request, 4).await?;
-    let mut drained = BTreeSet::new();
-    for result in &response.results {
-        check_error(result.error_code, result.error_message.as_deref())?;
-        let values = result.configs.iter().filter_map(|config| config.value.as_deref());
-        drained.extend(values.flat_map(|value| value.split(',')).filter_map(|id| id.trim().parse::<i32>().ok()));
-    }
-    Ok(drained)
+fn is_stale_plan(code: ErrorCode) -> bool {
+    matches!(code, ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidReplicationFactor)
 }
 
-async fn set_drained(connection: &mut Connection, broker: i32, operation: i8) -> anyhow::Result<()> {
-    let config =
-        AlterableConfig { name: DRAIN.into(), config_operation: operation, value: Some(broker.to_string().into()) };
-    let resource = AlterConfigsResource { resource_type: BROKER, resource_name: "".into(), configs: vec![config] };
-    let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    for response in connection.send(&request, 1).await?.responses {
-        check_error(response.error_code, response.error_message.as_deref())?;
-    }
-    Ok(())
-}
-
-/// Submits the reassignments, and runs a preferred leader election for partitions whose replicas were only reordered.
-async fn change(connection: &mut Connection, changes: &[ReplicaChange]) -> anyhow::Result<()> {
-    let response = connection.send(&reassignment(changes), 1).await?;
-    check_error(response.error_code, response.error_message.as_deref())?;
-    for topic in &response.responses {
-        for partition in &topic.partitions {
-            let partition_name = || format!("{}-{}", topic.name, partition.partition_index);
-            check_error(partition.error_code, partition.error_message.as_deref()).with_context(partition_name)?;
-        }
-    }
-    let reordered = changes.iter().filter(|change| change.is_order());
-    let partitions: Vec<TopicPartitions> = reordered
-        .map(|change| TopicPartitions { topic: change.topic.clone(), partitions: vec![change.partition] })
-        .collect();
-    if !partitions.is_empty() {
-        let request =
-            ElectLeadersRequest { election_type: 0, topic_partitions: Some(partitions), timeout_ms: TIMEOUT_MS };
-        let response = connection.send(&request, 2).await?;
-        check_error(response.error_code, None)?;
-    }
-    Ok(())
-}
-
-fn print_plan(plan: &Plan) -> ExitCode {
-    plan.changes.iter().for_each(print_change);
-    print_stuck(plan);
+fn print_plan(args: &ClientArgs, plan: &Plan) -> anyhow::Result<ExitCode> {
+    plan.changes.iter().for_each(|change| print_change(args, change));
+    print_stuck(args, plan);
     let moved = plan.changes.iter().filter(|change| !change.is_order());
-    let bytes: u64 = moved.clone().map(|change| change.bytes).sum();
-    let (changes, moves) = (plan.changes.len(), moved.count());
-    println!(
-        "{changes} partitions would change, {moves} of them would move ({} MiB), {} would stay",
-        bytes >> 20,
-        plan.stuck.len()
-    );
-    ExitCode::SUCCESS
+    let mib = moved.clone().map(|change| change.bytes).sum::<u64>() >> 20;
+    let (changes, moves, stuck) = (plan.changes.len(), moved.count(), plan.stuck.len());
+    args.note(format!("{changes} partitions would change, {moves} of them would move ({mib} MiB), {stuck} would stay"));
+    print_json(args, plan)
 }
 
-fn print_change(change: &ReplicaChange) {
-    println!("{}-{}: {:?} -> {:?}, {}", change.topic, change.partition, change.from, change.to, change.reason);
+fn print_json(args: &ClientArgs, plan: &Plan) -> anyhow::Result<ExitCode> {
+    let changes = plan.changes.iter().map(|ReplicaChange { topic, partition, from, to, reason, .. }| {
+        json!({ "topic": topic, "partition": partition, "from": from, "to": to, "reason": reason.to_string() })
+    });
+    let stuck = plan.stuck.iter().map(|(topic, partition, _)| json!({ "topic": topic, "partition": partition }));
+    args.finish(&json!({ "changes": Vec::from_iter(changes), "stuck": Vec::from_iter(stuck) }), String::new)
 }
 
-fn print_stuck(plan: &Plan) {
+fn print_change(args: &ClientArgs, ReplicaChange { topic, partition, from, to, reason, .. }: &ReplicaChange) {
+    args.note(format!("{topic}-{partition}: {from:?} -> {to:?}, {reason}"));
+}
+
+fn print_stuck(args: &ClientArgs, plan: &Plan) {
     for (topic, partition, reason) in &plan.stuck {
-        println!(
+        args.note(format!(
             "{topic}-{partition}: stays in place although {reason}: no eligible broker is available, or the \
              partition has no leader"
-        );
+        ));
     }
 }

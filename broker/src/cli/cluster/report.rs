@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use goatq_protocol::message::describe_quorum::{DescribeQuorumPartition, DescribeQuorumReplica};
-use goatq_protocol::message::{DescribeClusterResponse, ListPartitionReassignmentsResponse, MetadataResponse};
 use serde::Serialize;
+
+use crate::admin::cluster::{self, Cluster, QuorumReplica, Reassignment};
+use crate::admin::topics::Topic;
+use crate::cli::table::list;
 
 /// Maximum number of partitions listed in the text output.
 const MAX_LISTED_PARTITIONS: usize = 20;
@@ -72,28 +74,28 @@ struct PartitionRow {
 
 /// The admin responses that describe the cluster.
 pub(super) struct StatusResponses<'a> {
-    pub(super) cluster: &'a DescribeClusterResponse,
-    pub(super) metadata: &'a MetadataResponse,
-    pub(super) quorum: &'a DescribeQuorumPartition,
-    pub(super) reassignments: &'a ListPartitionReassignmentsResponse,
+    pub(super) cluster: &'a Cluster,
+    pub(super) topics: &'a [Topic],
+    pub(super) quorum: &'a cluster::Quorum,
+    pub(super) reassignments: &'a [Reassignment],
 }
 
 impl Report {
     /// Builds the report.
     pub(super) fn from_responses(responses: &StatusResponses<'_>, problems: Vec<String>) -> Self {
         let quorum = responses.quorum;
-        let ids = |replicas: &[DescribeQuorumReplica]| replicas.iter().map(|replica| replica.replica_id).collect();
+        let ids = |replicas: &[QuorumReplica]| replicas.iter().map(|replica| replica.id).collect();
         let mut report = Report {
-            cluster_id: responses.cluster.cluster_id.to_string(),
+            cluster_id: responses.cluster.id.clone(),
             quorum: Quorum {
-                leader: quorum.leader_id,
-                epoch: quorum.leader_epoch,
+                leader: quorum.leader,
+                epoch: quorum.epoch,
                 high_watermark: quorum.high_watermark,
-                voters: ids(&quorum.current_voters),
+                voters: ids(&quorum.voters),
                 observers: ids(&quorum.observers),
             },
             nodes: Vec::new(),
-            topics: responses.metadata.topics.len(),
+            topics: responses.topics.len(),
             partitions: 0,
             leaderless: 0,
             under_replicated: 0,
@@ -108,22 +110,19 @@ impl Report {
     }
 
     fn count(&mut self, responses: &StatusResponses<'_>, nodes: &mut BTreeMap<i32, NodeRow>) {
-        let mut reassignments = BTreeMap::new();
-        for topic in &responses.reassignments.topics {
-            for partition in &topic.partitions {
-                reassignments.insert((&*topic.name, partition.partition_index), partition);
-            }
-        }
-        for topic in &responses.metadata.topics {
-            let name = topic.name.as_deref().unwrap_or_default();
+        let moves = responses.reassignments.iter();
+        let reassignments: BTreeMap<_, _> = moves.map(|moved| ((&*moved.topic, moved.partition), moved)).collect();
+        for topic in responses.topics {
+            let name = topic.name.as_str();
             for partition in &topic.partitions {
                 self.partitions += 1;
-                let (replicas, in_sync) = (&partition.replica_nodes, &partition.isr_nodes);
-                let (leaderless, is_under_replicated) = (partition.leader_id < 0, in_sync.len() < replicas.len());
+                let leader = partition.leader.unwrap_or(-1);
+                let (replicas, in_sync) = (&partition.replicas, &partition.isr);
+                let (leaderless, is_under_replicated) = (leader < 0, in_sync.len() < replicas.len());
                 self.leaderless += usize::from(leaderless);
                 self.under_replicated += usize::from(is_under_replicated);
-                self.not_preferred += usize::from(!leaderless && replicas.first() != Some(&partition.leader_id));
-                if let Some(leader) = nodes.get_mut(&partition.leader_id) {
+                self.not_preferred += usize::from(!leaderless && replicas.first() != Some(&leader));
+                if let Some(leader) = nodes.get_mut(&leader) {
                     leader.leads += 1;
                 }
                 for replica in replicas {
@@ -132,16 +131,16 @@ impl Report {
                         node.in_sync += usize::from(in_sync.contains(replica));
                     }
                 }
-                let moves = reassignments.get(&(name, partition.partition_index));
+                let moves = reassignments.get(&(name, partition.partition));
                 if leaderless || is_under_replicated || moves.is_some() {
                     self.troubled.push(PartitionRow {
                         topic: name.to_owned(),
-                        partition: partition.partition_index,
-                        leader: partition.leader_id,
+                        partition: partition.partition,
+                        leader,
                         replicas: replicas.clone(),
                         in_sync: in_sync.clone(),
-                        adding: moves.map(|moves| moves.adding_replicas.clone()).unwrap_or_default(),
-                        removing: moves.map(|moves| moves.removing_replicas.clone()).unwrap_or_default(),
+                        adding: moves.map(|moves| moves.adding.clone()).unwrap_or_default(),
+                        removing: moves.map(|moves| moves.removing.clone()).unwrap_or_default(),
                     });
                 }
             }
@@ -153,30 +152,24 @@ fn nodes(responses: &StatusResponses<'_>) -> BTreeMap<i32, NodeRow> {
     let mut nodes: BTreeMap<i32, NodeRow> = BTreeMap::new();
     for broker in &responses.cluster.brokers {
         let row = NodeRow {
-            id: broker.broker_id,
+            id: broker.id,
             address: Some(format!("{}:{}", broker.host, broker.port)),
-            rack: broker.rack.as_ref().map(ToString::to_string),
-            fenced: Some(broker.is_fenced),
+            rack: broker.rack.clone(),
+            fenced: Some(broker.fenced),
             ..NodeRow::default()
         };
-        nodes.insert(broker.broker_id, row);
+        nodes.insert(broker.id, row);
     }
     let quorum = responses.quorum;
-    for (role, replicas) in [("voter", &quorum.current_voters), ("observer", &quorum.observers)] {
+    for (role, replicas) in [("voter", &quorum.voters), ("observer", &quorum.observers)] {
         for replica in replicas {
-            let id = replica.replica_id;
+            let id = replica.id;
             let row = nodes.entry(id).or_insert_with(|| NodeRow { id, ..NodeRow::default() });
-            row.quorum = Some(if id == quorum.leader_id { "leader" } else { role });
-            let known = replica.log_end_offset >= 0;
-            row.metadata_lag = known.then(|| quorum.high_watermark.saturating_sub(replica.log_end_offset).max(0));
+            row.quorum = Some(if id == quorum.leader { "leader" } else { role });
+            row.metadata_lag = replica.lag;
         }
     }
     nodes
-}
-
-/// Formats ids as `1,2,3`.
-fn list(ids: &[i32]) -> String {
-    ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
 impl fmt::Display for Report {

@@ -1,0 +1,104 @@
+//! `goatq topic`: the subcommands, and those that only read metadata.
+
+mod change;
+mod consume;
+mod produce;
+
+use std::process::ExitCode;
+
+use clap::Subcommand;
+
+use super::connect::ClientArgs;
+use super::table::{self, Table, list, optional, size};
+use crate::admin::Admin;
+use crate::admin::topics::{TopicDetail, TopicSummary};
+
+#[derive(Debug, Subcommand)]
+pub(super) enum TopicCommand {
+    /// List topics with their size and health.
+    #[command(alias = "ls")]
+    List {
+        /// Include internal topics.
+        #[arg(long, short)]
+        internal: bool,
+    },
+    /// Create topics.
+    Create(change::Create),
+    /// Show a topic's configs, partitions, replicas and offsets.
+    Describe {
+        /// Name of the topic.
+        topic: String,
+        /// Include the configs that have their default value.
+        #[arg(long, short)]
+        all: bool,
+    },
+    /// Change the configs, partition count or replication factor of topics.
+    Alter(change::Alter),
+    /// Delete topics with their records.
+    #[command(alias = "rm")]
+    Delete(change::Delete),
+    /// Delete a topic's oldest records.
+    Trim(change::Trim),
+    /// Write one record per line of standard input.
+    Produce(produce::Produce),
+    /// Print a topic's records.
+    Consume(consume::Consume),
+}
+
+pub(super) async fn run(admin: &Admin, args: &ClientArgs, command: &TopicCommand) -> anyhow::Result<ExitCode> {
+    match command {
+        TopicCommand::List { internal } => {
+            let mut topics = admin.list_topics().await?;
+            topics.retain(|topic| *internal || !topic.internal);
+            args.finish(&topics, || summaries(&topics))
+        }
+        TopicCommand::Describe { topic, all } => {
+            let topic = admin.describe_topic(topic).await?;
+            args.finish(&topic, || description(&topic, *all))
+        }
+        TopicCommand::Create(command) => command.run(admin, args).await,
+        TopicCommand::Alter(command) => command.run(admin, args).await,
+        TopicCommand::Delete(command) => command.run(admin, args).await,
+        TopicCommand::Trim(command) => command.run(admin, args).await,
+        TopicCommand::Produce(command) => command.run(admin, args).await,
+        TopicCommand::Consume(command) => command.run(admin, args).await,
+    }
+}
+
+fn summaries(topics: &[TopicSummary]) -> String {
+    let mut table = Table::new(&["TOPIC", "PARTITIONS", "REPLICAS", "SIZE", "HEALTH"]);
+    for topic in topics {
+        let health = match (topic.offline, topic.under_replicated) {
+            (0, 0) => "ok".to_owned(),
+            (0, behind) => format!("{behind} under-replicated"),
+            (offline, _) => format!("{offline} offline"),
+        };
+        table.row(&[
+            &topic.name,
+            &topic.partitions,
+            &topic.replication_factor,
+            &optional(topic.bytes.map(size)),
+            &health,
+        ]);
+    }
+    table.or("No topics. Create one with `goatq topic create NAME`.")
+}
+
+fn description(topic: &TopicDetail, all: bool) -> String {
+    let configs = topic.configs.as_ref().map(|configs| table::configs(configs, all));
+    let configs = configs.as_deref().unwrap_or("This user may not describe the topic's configs.\n");
+    let mut table = Table::new(&["PARTITION", "LEADER", "REPLICAS", "IN-SYNC", "START", "END", "SIZE"]);
+    for partition in &topic.partitions {
+        let state = &partition.state;
+        table.row(&[
+            &state.partition,
+            &optional(state.leader),
+            &list(&state.replicas),
+            &list(&state.isr),
+            &optional(partition.start_offset),
+            &optional(partition.end_offset),
+            &optional(partition.bytes.map(size)),
+        ]);
+    }
+    format!("Topic {} (id {})\n\n{configs}\n{table}", topic.name, topic.id)
+}
