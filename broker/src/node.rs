@@ -63,6 +63,7 @@ pub struct Node {
     pub(crate) loggers: Loggers,
     pub(crate) offload: Offload,
     /// Bounds the large batches that are decompressed at a time.
+    pub(crate) decompression_lock: Arc<DecompressionSlots>,
     pub(crate) audit: Arc<AuditLog>,
     pub(crate) certificates: Arc<Certificates>,
     /// Leaders suspected to be down, regardless of the metadata.
