@@ -13,6 +13,7 @@ pub(crate) mod elections;
 mod error;
 mod format;
 pub(crate) mod groups;
+mod mirrors;
 pub(crate) mod offsets;
 pub(crate) mod placement;
 pub(crate) mod produce;

@@ -16,6 +16,7 @@ mod exit;
 mod group;
 mod load;
 mod logging;
+mod mirror;
 mod parse;
 mod progress;
 mod prompt;
@@ -74,6 +75,9 @@ enum Command {
     /// Manage access control lists.
     #[command(alias = "acls")]
     Acl(Box<connect::Remote<acl::AclCommand>>),
+    /// Copy a Kafka or goatQ cluster with the same offsets, to migrate or as a standby.
+    #[command(alias = "mirrors")]
+    Mirror(connect::Remote<mirror::MirrorCommand>),
     /// Manage client quotas.
     #[command(alias = "quotas")]
     Quota(connect::Remote<quota::QuotaCommand>),
@@ -154,6 +158,7 @@ pub fn main() -> ExitCode {
         Some(Command::Group(remote)) => remote.run(group::run),
         Some(Command::User(remote)) => remote.run(user::run),
         Some(Command::Acl(remote)) => remote.run(acl::run),
+        Some(Command::Mirror(remote)) => remote.run(mirror::run),
         Some(Command::Quota(remote)) => remote.run(quota::run),
         Some(Command::Cluster { command }) => cluster::run(&command),
         Some(Command::Config { command: ConfigCommand::List { markdown: false } }) => config::explain(None),

@@ -12,11 +12,12 @@ use super::cluster::Cluster;
 use super::configs::{ConfigEntry, Resource, describe_request, entries, value_of};
 use super::topics::Topic;
 use super::{Admin, AdminError, ErrorKind, Result, Target, check, single};
+use crate::mirror::wire::MirrorState;
 use crate::net::certificates::CERTIFICATE_EXPIRY;
 use crate::runtime::clock::{Clock, SystemClock};
 
 /// The values of [`Finding::check`].
-pub(crate) const CHECKS: [&str; 9] = [
+pub(crate) const CHECKS: [&str; 10] = [
     "quorum",
     "brokers",
     "partitions",
@@ -26,6 +27,7 @@ pub(crate) const CHECKS: [&str; 9] = [
     "disks",
     "transactions",
     "certificates",
+    "mirrors",
 ];
 /// The most names that a summary lists.
 const MAX_EXAMPLES: usize = 5;
@@ -95,12 +97,24 @@ impl Admin {
         findings.extend(disks);
         findings.extend(or_skipped("transactions", transactions));
         findings.extend(certificates);
+        findings.extend(or_skipped("mirrors", self.check_mirrors().await));
         findings.sort_by_key(|finding| finding.severity);
         Ok(findings)
     }
 
     async fn check_quorum(&self, cluster: &Cluster) -> Result<Vec<Finding>> {
         Ok(nodes::quorum(&self.quorum().await?, cluster))
+    }
+
+    async fn check_mirrors(&self) -> Result<Vec<Finding>> {
+        let findings = self.mirrors().await?.into_iter().filter_map(|mirror| {
+            let is_stopped = mirror.partitions.iter().any(|partition| partition.state == MirrorState::Stopped);
+            let severity = if is_stopped { Severity::Critical } else { Severity::Warning };
+            let summary = format!("mirror {} does not copy everything", mirror.name);
+            let remedy = "Run `goatq mirror status`, and see docs/migration.md.";
+            Finding::new(severity, "mirrors", summary, remedy).affecting(mirror.all_problems().iter())
+        });
+        Ok(findings.collect())
     }
 
     async fn check_topic_configs(&self, topics: &[Topic]) -> Result<Vec<Finding>> {

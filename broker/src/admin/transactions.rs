@@ -13,6 +13,7 @@ use super::configs::{Resource, value_of};
 use super::error::check_partition;
 use super::topics::{Topic, by_leader};
 use super::{Admin, Result, Target, check, single};
+use crate::mirror::wire::MirrorState;
 use crate::runtime::clock::{Clock, SystemClock};
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -46,6 +47,11 @@ impl Admin {
             let max_timeout_ms = value_of(&configs, "transaction.max.timeout.ms").unwrap_or(i64::MAX);
             let idle_since = SystemClock::new().wall_ms().saturating_sub(max_timeout_ms);
             suspects.retain(|open| open.last_timestamp < idle_since);
+            // The coordinators of a mirrored topic are in its source.
+            let mirrored = self.mirrors().await.unwrap_or_default().into_iter().flat_map(|mirror| mirror.partitions);
+            let mirrored: BTreeSet<_> =
+                mirrored.filter(|status| status.state != MirrorState::Promoted).map(|status| status.topic).collect();
+            suspects.retain(|open| !mirrored.contains(open.topic.as_str()));
             for broker in brokers {
                 self.remove_coordinated(Target::Broker(broker), &mut suspects).await?;
             }

@@ -172,7 +172,9 @@ impl Source {
     /// Opens a connection. It reads the key and trust stores anew, so renewed certificates take effect.
     pub(super) async fn connect(&self, address: &Address) -> Result<Connection, MirrorError> {
         let properties = self.mirror.properties.iter().map(|entry| (entry.key.to_string(), entry.value.to_string()));
-        let properties: BTreeMap<_, _> = properties.collect();
+        let mut properties: BTreeMap<_, _> = properties.collect();
+        // Without this key, missing credentials would be taken from the broker's own JAAS file.
+        properties.entry("sasl.username".to_owned()).or_default();
         let security = self.offload.run(move || ClientSecurity::new(&properties)).await.map_err(|error| {
             MirrorError::new(ErrorCode::InvalidConfig, format!("the broker cannot use the source's settings: {error}"))
         })?;

@@ -157,6 +157,23 @@ pub(crate) struct MirrorStatus {
     pub(crate) partitions: Vec<PartitionStatus>,
 }
 
+impl MirrorStatus {
+    /// Returns the mirror's problems and those of its partitions. Partitions with the same message share a line.
+    pub(crate) fn all_problems(&self) -> Vec<String> {
+        let mut by_message: BTreeMap<&str, Vec<&PartitionStatus>> = BTreeMap::new();
+        for partition in &self.partitions {
+            if let Some(message) = &partition.message {
+                by_message.entry(message).or_default().push(partition);
+            }
+        }
+        let lines = by_message.iter().map(|(message, partitions)| {
+            let more = if partitions.len() > 1 { format!(" and {} more", partitions.len() - 1) } else { String::new() };
+            format!("{}-{}{more}: {message}", partitions[0].topic, partitions[0].partition)
+        });
+        lines.chain(self.problems.iter().cloned()).collect()
+    }
+}
+
 /// A mirrored partition as clients see it.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct PartitionStatus {

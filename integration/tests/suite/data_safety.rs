@@ -2,5 +2,5 @@
 
 mod quarantine;
 mod refusals;
-mod support;
+pub(crate) mod support;
 mod upgrade;

@@ -13,6 +13,7 @@ mod elasticity;
 mod fetch;
 mod fetch_sessions;
 mod groups;
+mod mirror;
 mod output;
 mod quorum;
 mod reference;

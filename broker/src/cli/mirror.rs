@@ -1,0 +1,236 @@
+//! `goatq mirror`: copies another cluster with the same offsets, and promotes the copy.
+
+use std::fmt::Write;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::Context;
+use clap::{Args, Subcommand};
+use goatq_controller::decide::mirrors::CreateMirror;
+use goatq_controller::record::{MirrorRecord, SourceProperty};
+use goatq_security::client::read_properties;
+use tokio::time::{Instant, sleep};
+
+use super::connect::ClientArgs;
+use super::progress::Progress;
+use super::table::{Table, escape};
+use crate::admin::Admin;
+use crate::mirror::wire::{MirrorCall, MirrorState, MirrorStatus, PartitionStatus, Promote, Promotion, Survey};
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+#[derive(Debug, Subcommand)]
+pub(super) enum MirrorCommand {
+    /// Start copying topics, group offsets and ACLs from a Kafka or goatQ cluster.
+    Create(CreateArgs),
+    /// Show the lag and problems of mirrors. Exits with 1 if a mirror has a problem.
+    #[command(visible_alias = "list")]
+    Status {
+        /// The mirror [default: all].
+        name: Option<String>,
+        /// Show each partition instead of each topic.
+        #[arg(long)]
+        partitions: bool,
+    },
+    /// Check that nothing is behind, stop copying and make the topics writable. Stop the source's clients first.
+    Promote(PromoteArgs),
+    /// Delete a mirror. Promoted topics and copied ACLs stay.
+    Delete {
+        /// The mirror.
+        name: String,
+        /// Also delete this cluster's copies of the topics that are not promoted.
+        #[arg(long)]
+        delete_topics: bool,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(super) struct CreateArgs {
+    /// A name for the mirror.
+    name: String,
+    /// Bootstrap servers of the cluster to copy, as the brokers of this cluster reach them.
+    #[arg(long, value_name = "HOST:PORT,...")]
+    source: String,
+    /// Client properties with TLS and SASL settings for the source. Stores that they name must exist on every broker.
+    #[arg(long, value_name = "FILE")]
+    source_config: Option<PathBuf>,
+    /// Topics to copy: names or regular expressions, separated by commas.
+    #[arg(long, value_name = "PATTERNS", default_value = ".*")]
+    topics: Vec<String>,
+    /// Topics to leave out.
+    #[arg(long, value_name = "PATTERNS")]
+    exclude_topics: Vec<String>,
+    /// Groups whose offsets to copy.
+    #[arg(long, value_name = "PATTERNS", default_value = ".*")]
+    groups: Vec<String>,
+    /// Do not copy ACLs.
+    #[arg(long)]
+    no_acls: bool,
+    /// If the mirror exists, replace all its settings, for example to change a password.
+    #[arg(long)]
+    replace: bool,
+    /// List what would be copied and what cannot be, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct PromoteArgs {
+    /// The mirror.
+    name: String,
+    /// Promote only these topics, and keep copying the others.
+    #[arg(long, value_name = "PATTERNS")]
+    topics: Vec<String>,
+    /// Promote without contacting the source. Records and offsets that are not copied yet are lost.
+    #[arg(long)]
+    force: bool,
+    /// Run the checks once without promoting.
+    #[arg(long)]
+    dry_run: bool,
+    /// How long to wait for the checks to pass.
+    #[arg(long, value_name = "DURATION", default_value = "90s", value_parser = super::parse::duration)]
+    timeout: Duration,
+}
+
+pub(super) async fn run(admin: &Admin, client: &ClientArgs, command: &MirrorCommand) -> anyhow::Result<ExitCode> {
+    match command {
+        MirrorCommand::Create(arguments) => create(client, admin, arguments).await,
+        MirrorCommand::Promote(arguments) => promote(client, admin, arguments).await,
+        MirrorCommand::Status { name, partitions } => {
+            let mirrors: Vec<MirrorStatus> = admin.mirror(&MirrorCall::Status { name: name.clone() }).await?;
+            let texts: Vec<_> = mirrors.iter().map(|mirror| status_text(mirror, *partitions)).collect();
+            client.print(&mirrors, || {
+                if texts.is_empty() { "There are no mirrors.".to_owned() } else { texts.join("\n") }
+            })?;
+            Ok(ExitCode::from(u8::from(mirrors.iter().any(|mirror| !mirror.all_problems().is_empty()))))
+        }
+        MirrorCommand::Delete { name, delete_topics } => {
+            if *delete_topics {
+                client.confirm(format!("Delete mirror {name} and its read-only topics in this cluster?"))?;
+            }
+            admin.mirror::<()>(&MirrorCall::Delete { name: name.clone(), topics: *delete_topics }).await?;
+            client.print(&serde_json::json!({ "deleted": name }), || format!("Deleted mirror {name}."))?;
+            Ok(ExitCode::SUCCESS)
+        }
+    }
+}
+
+/// Joins comma-separated patterns into one. A comma in `{1,3}` or `[a,b]` separates nothing.
+fn any_of(lists: &[String]) -> String {
+    let mut depth = 0;
+    let is_separator = |character: char| {
+        depth += i32::from("{[".contains(character)) - i32::from("}]".contains(character));
+        character == ',' && depth <= 0
+    };
+    lists.join(",").split(is_separator).map(str::trim).collect::<Vec<_>>().join("|")
+}
+
+/// Formats a list under a heading, or nothing if it is empty.
+fn section(heading: &str, lines: &[String]) -> String {
+    let mut text = if lines.is_empty() { String::new() } else { format!("{heading}:\n") };
+    for line in lines {
+        let _ = writeln!(text, "  {}", escape(line));
+    }
+    text
+}
+
+async fn create(client: &ClientArgs, admin: &Admin, arguments: &CreateArgs) -> anyhow::Result<ExitCode> {
+    let properties = arguments.source_config.as_deref().map(read_properties).transpose().context("--source-config")?;
+    let properties =
+        properties.into_iter().flatten().map(|(key, value)| SourceProperty { key: key.into(), value: value.into() });
+    let mirror = MirrorRecord {
+        name: arguments.name.clone().into(),
+        source: arguments.source.clone().into(),
+        properties: properties.collect(),
+        topics: any_of(&arguments.topics).into(),
+        excluded_topics: any_of(&arguments.exclude_topics).into(),
+        groups: any_of(&arguments.groups).into(),
+        acls: !arguments.no_acls,
+        ..MirrorRecord::default()
+    };
+    let command = CreateMirror { mirror, replace: arguments.replace, validate_only: arguments.dry_run };
+    let survey: Survey = admin.mirror(&MirrorCall::Create(command)).await?;
+    client.print(&survey, || {
+        let topics = survey.topics.iter().filter(|_| arguments.dry_run);
+        let topics: Vec<_> = topics.map(|(name, partitions)| format!("{name}: {partitions} partition(s)")).collect();
+        format!(
+            "Mirror {} {} {} new topic(s), {} group(s) and {} ACL(s) from cluster {}.\n{}{}",
+            arguments.name,
+            if arguments.dry_run { "would copy" } else { "is copying" },
+            survey.topics.len(),
+            survey.groups.len(),
+            survey.acls,
+            survey.source_cluster_id.escape_debug(),
+            section("Topics", &topics),
+            section("Not copied", &survey.not_copied),
+        )
+    })?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn status_text(mirror: &MirrorStatus, by_partition: bool) -> String {
+    let mut table =
+        Table::new(&["TOPIC", if by_partition { "PARTITION" } else { "PARTITIONS" }, "STATE", "END OFFSET", "LAG"]);
+    for rows in mirror.partitions.chunk_by(|a, b| !by_partition && a.topic == b.topic) {
+        let sum = |value: fn(&PartitionStatus) -> Option<i64>| {
+            rows.iter()
+                .try_fold(0_i64, |sum, row| Some(sum.saturating_add(value(row)?)))
+                .map_or("-".to_owned(), |sum| sum.to_string())
+        };
+        let worst_first = [MirrorState::Stopped, MirrorState::Retrying, MirrorState::Starting];
+        let state =
+            worst_first.into_iter().find(|state| rows.iter().any(|row| row.state == *state)).unwrap_or(rows[0].state);
+        let partitions = if by_partition { rows[0].partition.to_string() } else { rows.len().to_string() };
+        let end = sum(|row| (row.end_offset >= 0).then_some(row.end_offset));
+        table.row(&[&rows[0].topic, &partitions, &state.name(), &end, &sum(|row| row.lag)]);
+    }
+    let problems = section("Problems (see docs/migration.md)", &mirror.all_problems());
+    format!(
+        "Mirror {} of {}: {}\n{}\n{problems}",
+        mirror.name,
+        mirror.source.escape_debug(),
+        mirror.state.name(),
+        table.to_string().trim_end()
+    )
+}
+
+async fn promote(client: &ClientArgs, admin: &Admin, arguments: &PromoteArgs) -> anyhow::Result<ExitCode> {
+    let PromoteArgs { name, topics, force, dry_run, timeout } = arguments;
+    if !dry_run {
+        let loss = if *force { " Records that are not copied yet will be missing." } else { "" };
+        client.confirm(format!("Promoted topics cannot follow the source again.{loss} Promote mirror {name}?"))?;
+    }
+    let topics = (!topics.is_empty()).then(|| any_of(topics));
+    let call = MirrorCall::Promote(Promote { name: name.clone(), topics, force: *force, dry_run: *dry_run });
+    let (started, mut progress) = (Instant::now(), Progress::new());
+    let promotion = loop {
+        let promotion: Promotion = admin.mirror(&call).await?;
+        match promotion.blockers.first().filter(|_| !dry_run && started.elapsed() < *timeout) {
+            Some(blocker) => progress.update(format!("waiting: {blocker}")),
+            None => break promotion,
+        }
+        sleep(RETRY_INTERVAL).await;
+    };
+    drop(progress);
+    client.print(&promotion, || {
+        let Promotion { topics, partitions, aborted_transactions, blockers, warnings, .. } = &promotion;
+        if !blockers.is_empty() {
+            return section("Not promoted", blockers) + "Stop the source's clients and try again. If the source is lost, use --force.";
+        }
+        let (promoted, aborted) = if *dry_run { ("Would promote", "abort") } else { ("Promoted", "aborted") };
+        format!(
+            "{promoted} {topics} topic(s) with {partitions} partition(s), and {aborted} {aborted_transactions} open transaction(s).\n{}",
+            section("Warnings", warnings)
+        )
+    })?;
+    Ok(ExitCode::from(u8::from(!promotion.blockers.is_empty())))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn commas_separate_patterns_outside_brackets() {
+        assert_eq!(super::any_of(&["a, b.*".to_owned(), "c{1,2}[,x]".to_owned()]), "a|b.*|c{1,2}[,x]");
+    }
+}
