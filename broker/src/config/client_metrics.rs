@@ -17,7 +17,7 @@ keys! { pub(crate) KEYS:
 }
 
 /// Looks up a key by name.
-pub(super) fn key(name: &str) -> Option<&'static Key> {
+fn key(name: &str) -> Option<&'static Key> {
     KEYS.iter().find(|key| key.name == name)
 }
 

@@ -178,9 +178,7 @@ impl ConfigValidator for TableValidator {
         let key = match resource.kind {
             ConfigKind::Topic => table::topic_key(key),
             ConfigKind::Broker => overrides::definition(key),
-            ConfigKind::Group => table::group_key(key),
-            ConfigKind::ClientMetrics => client_metrics::key(key),
-            ConfigKind::ClientQuota | ConfigKind::ScramUser => None,
+            ConfigKind::Group | ConfigKind::ClientMetrics | ConfigKind::ClientQuota | ConfigKind::ScramUser => None,
         };
         let key = key.filter(|key| key.kind == Kind::List)?;
         self.config.with_layers(|layers| match resource.kind {

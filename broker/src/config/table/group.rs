@@ -1,6 +1,6 @@
 //! Group config keys, and the broker keys that set their defaults and bounds.
 
-use super::{NO_WARMUP, OWN_ASSIGNMENT};
+use super::{NO_WARMUP, OWN_ASSIGNMENT, STICKY_ONLY};
 use crate::config::key::Valid::{Any, AtLeast, OneOf, ShareStart};
 use crate::config::key::keys;
 
@@ -32,8 +32,7 @@ keys! { pub(super) KEYS:
     "streams.acceptable.recovery.lag" Long Some("10000"), Medium Cluster AtLeast(0), Inert NO_WARMUP;
     "streams.assignment.interval.ms" Int Some("1000"), Medium Cluster AtLeast(0), Honoured
         "Minimum time between two task assignments of a streams group.";
-    "streams.assignor.name" Text Some("sticky"), Medium Cluster OneOf(&["sticky"]), Honoured
-        "The task assignor of the streams group.";
+    "streams.assignor.name" Text Some("sticky"), Medium Cluster OneOf(&["sticky"]), Inert STICKY_ONLY;
     "streams.heartbeat.interval.ms" Int Some("5000"), Medium Cluster AtLeast(1), Honoured
         "Heartbeat interval for streams group members.";
     "streams.initial.rebalance.delay.ms" Int Some("3000"), Medium Cluster AtLeast(0), Honoured

@@ -108,7 +108,7 @@ impl VolatileState {
     pub(super) fn record(&mut self, request: &StreamsGroupHeartbeatRequest) {
         if request.shutdown_application && self.shutdown_requester.is_none() {
             let (group, member) = (&request.group_id, &request.member_id);
-            tracing::warn!(?group, ?member, "streams group member requested the shutdown of its application");
+            tracing::warn!(%group, %member, "streams group member requested the shutdown of its application");
             self.shutdown_requester = Some(own(member));
         }
         let copy = |offsets: &[TaskOffset]| {

@@ -85,7 +85,7 @@ impl StreamsGroup {
     }
 
     fn remove_member(&self, cx: &mut EventContext<'_>, id: &ByteString, member: &ByteString, reason: &str) {
-        tracing::info!(group = ?id, ?member, reason, "removing member from streams group");
+        tracing::info!(group = %id, %member, reason, "removing member from streams group");
         // These timers retry the removal if the write fails.
         cx.set_timer(GroupTimer::Member(id.clone(), member.clone()), RETRY_BACKOFF);
         cx.set_timer(GroupTimer::Rebalance(id.clone(), member.clone()), RETRY_BACKOFF);
