@@ -140,20 +140,22 @@ impl<'a> ConfigBuilder<'a> {
             advertised.entry(listener.name.clone()).or_insert(with_host_name);
         }
         let has_role = |role: &str| self.layers.list("process.roles").any(|given| given == role);
+        let key = "controller.quorum.voters";
+        let voters = quorum::voters(self.layers.list(key)).map_err(|reason| self.invalid(key, reason))?;
+        let own_address = voters.get(&self.int("node.id")?);
         let key = "controller.quorum.bootstrap.servers";
         let mut servers = Vec::new();
         for item in self.layers.list(key) {
             let address = quorum::address(item).map_err(|reason| self.invalid(key, reason))?;
             let this_node = |listener: &Listener| quorum::is_own_address(listener, &address, &self.machine.host_name);
-            if !listeners.iter().chain(advertised.values()).any(this_node) {
+            if own_address != Some(&address) && !listeners.iter().chain(advertised.values()).any(this_node) {
                 servers.push(address);
             }
         }
-        let key = "controller.quorum.voters";
         Ok(QuorumConfig {
             is_broker: has_role("broker"),
             is_controller: has_role("controller"),
-            voters: quorum::voters(self.layers.list(key)).map_err(|reason| self.invalid(key, reason))?,
+            voters,
             servers,
             listeners,
             advertised,

@@ -302,6 +302,7 @@ fn validates_roles_against_voters() {
     check_cases(cases);
     let sole_voter = |pairs: &[(&str, &str)]| live(pairs).unwrap().current().quorum.is_sole_voter(1);
     assert!(sole_voter(&[]) && sole_voter(&[LISTENERS, ("controller.quorum.voters", "1@a:2")]));
+    assert!(sole_voter(&[LISTENERS, ("controller.quorum.voters", "1@a:2"), (servers.0, "a:2")]));
     assert!(!sole_voter(&[LISTENERS, THREE_VOTERS]) && !sole_voter(&[broker, servers]));
 
     let peers = |pairs: &[(&str, &str)]| live(pairs).unwrap().current().quorum.peers();

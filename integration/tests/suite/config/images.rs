@@ -78,6 +78,10 @@ fn bitnami_users_can_log_in() {
     let host = Host::new("KAFKA_CFG_NODE_ID=0 KAFKA_CLIENT_USERS=app,etl@east KAFKA_CLIENT_PASSWORDS_FILE=words");
     let logins = [("PLAIN", "app", "a\"b\\"), ("SCRAM-SHA-256", "app", "a\"b\\"), ("SCRAM-SHA-512", "etl@east", "c")];
     assert_logins(&host.file("words", "a\"b\\,c\n"), &logins);
+    let node = "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=INTERNAL:SASL_PLAINTEXT KAFKA_CLIENT_PASSWORDS=a
+        KAFKA_CFG_ADVERTISED_LISTENERS=INTERNAL://:9092 KAFKA_CFG_CONTROLLER_QUORUM_VOTERS=1@localhost:1";
+    Host::new(node).accepts(IMAGE, &["listener.name.internal.plain.sasl.jaas.config = [hidden]"]);
+    Host::new(&format!("{node},2@localhost:2")).rejects("--image-defaults=.", &["KAFKA_INTER_BROKER_PASSWORD: must"]);
     Host::new("KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://127.0.0.1:0").rejects("", &["no default password"]);
 }
 

@@ -5,6 +5,9 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use rand::TryRng;
+use rand::rngs::SysRng;
+
 use super::{Sources, from_image, from_variable};
 use crate::config::check::list_items;
 
@@ -145,27 +148,43 @@ impl Sources {
             Role::Controller => (self.node_user("KAFKA_CONTROLLER", "controller_user"), "KAFKA_CONTROLLER_PASSWORD"),
         };
         let users = if role == Role::Controller { Vec::new() } else { self.client_users() };
-        let is_complete = if role == Role::Client { !users.is_empty() } else { login.is_some() };
+        let has_passwords = !users.is_empty() || self.variable_or_file(variable).is_some();
+        if self.get(JAAS_FILE).or(self.get("sasl.jaas.config")).is_some() && !has_passwords {
+            return;
+        }
         let jaas_key = |mechanism: &str| format!("{prefix}.{mechanism}.sasl.jaas.config");
-        let has_own_jaas = self.get(JAAS_FILE).or(self.get("sasl.jaas.config")).is_some()
-            || list_items(&mechanisms).any(|mechanism| self.get(&jaas_key(mechanism)).is_some());
+        let has_own_jaas = list_items(&mechanisms).any(|mechanism| self.get(&jaas_key(mechanism)).is_some());
+        let lacks_users = !has_passwords && role != Role::Controller;
+        let lacks_login = login.is_none() && role != Role::Client;
         for mechanism in list_items(&mechanisms) {
             let module = match mechanism {
                 "plain" => "plain.PlainLoginModule",
                 "scram-sha-256" | "scram-sha-512" => "scram.ScramLoginModule",
                 _ => continue,
             };
-            if is_complete {
+            if !lacks_users && !lacks_login {
                 self.fill(&jaas_key(mechanism), jaas_entry(module, login.as_ref(), &users), from_variable(variable));
             } else if !has_own_jaas {
-                self.fail(variable, "must be set for SASL, because goatQ has no default password".to_owned());
+                let missing = if lacks_login { variable } else { "KAFKA_CLIENT_PASSWORDS" };
+                self.fail(missing, "must be set for SASL, because goatQ has no default password".to_owned());
             }
         }
     }
 
     fn node_user(&mut self, prefix: &str, default_name: &str) -> Option<User> {
         let name = self.variable_or_file(&format!("{prefix}_USER")).unwrap_or_else(|| default_name.to_owned());
-        Some((name, self.variable_or_file(&format!("{prefix}_PASSWORD"))?))
+        let password = self.variable_or_file(&format!("{prefix}_PASSWORD")).or_else(|| self.private_password(&name))?;
+        Some((name, password))
+    }
+
+    /// Returns a password for a node that logs in to no other node. Single-node files rarely set one.
+    fn private_password(&mut self, name: &str) -> Option<String> {
+        if self.list("process.roles").count() < 2 || self.list("controller.quorum.voters").count() != 1 {
+            return None;
+        }
+        let client = self.client_users().into_iter().find(|(client, _)| client == name);
+        let random = || Some(format!("{:016x}{:016x}", SysRng.try_next_u64().ok()?, SysRng.try_next_u64().ok()?));
+        client.map(|(_, password)| password).or_else(random)
     }
 
     fn client_users(&mut self) -> Vec<User> {
