@@ -8,7 +8,8 @@ WORKDIR /src
 COPY . .
 RUN cargo build --release --locked --bin goatq && mkdir -p /out/data && cp target/release/goatq /out/ && strip /out/goatq
 # Where compose files for Kafka mount their volumes. A new volume takes the owner and mode of its mount point.
-RUN cd /out && mkdir -p kafka/data bitnami/kafka/data tmp/kafka-logs tmp/kraft-combined-logs && chmod -R a+rwX kafka bitnami tmp
+RUN cd /out && mkdir -p kafka/data bitnami/kafka/data tmp/kafka-logs tmp/kraft-combined-logs \
+    && chmod -R 1777 kafka bitnami tmp
 
 FROM gcr.io/distroless/cc-debian12:nonroot
 LABEL org.opencontainers.image.title="goatQ" \

@@ -52,7 +52,8 @@ keys! { pub(super) KEYS:
     "java.security.auth.login.config" Text None, Medium ReadOnly Any, Honoured
         "Path to a JAAS file with a KafkaServer section. Also taken from -Djava.security.auth.login.config in \
          KAFKA_OPTS.";
-    "principal.builder.class" Class None, Medium ReadOnly Any, Refused NO_JAVA;
+    "principal.builder.class" Class None, Medium Cluster
+        OneOf(&["org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"]), Inert BUILT_IN;
     "sasl.client.callback.handler.class" Class None, Medium ReadOnly Any, Refused NO_JAVA;
     "sasl.enabled.mechanisms" List Some("SCRAM-SHA-256,SCRAM-SHA-512"), Medium ReadOnly
         AnyOf(&["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER", "GSSAPI"]), Honoured
@@ -61,25 +62,25 @@ keys! { pub(super) KEYS:
         "Users in Kafka's JAAS format. Define PLAIN users with `PlainLoginModule required \
          user_ada=\"password\";` and an initial SCRAM user with `ScramLoginModule required username=\"admin\" \
          password=\"password\";`. Create further SCRAM users with kafka-configs.sh.";
-    "sasl.kerberos.kinit.cmd" Text Some("/usr/bin/kinit"), Medium ReadOnly Any, Inert ON_DEMAND;
-    "sasl.kerberos.min.time.before.relogin" Long Some("60000"), Medium ReadOnly Any, Inert ON_DEMAND;
+    "sasl.kerberos.kinit.cmd" Text Some("/usr/bin/kinit"), Medium Cluster Any, Inert ON_DEMAND;
+    "sasl.kerberos.min.time.before.relogin" Long Some("60000"), Medium Cluster Any, Inert ON_DEMAND;
     "sasl.kerberos.principal.to.local.rules" List Some("DEFAULT"), Medium ReadOnly Any, Honoured
         "Rules that map a Kerberos principal to a user name. DEFAULT takes the first component of a principal in \
          the default realm.";
     "sasl.kerberos.service.name" Text None, Medium ReadOnly Any, Honoured
         "The Kerberos service name of other nodes; kafka if unset.";
-    "sasl.kerberos.ticket.renew.jitter" Double Some("0.05"), Medium ReadOnly Any, Inert ON_DEMAND;
-    "sasl.kerberos.ticket.renew.window.factor" Double Some("0.8"), Medium ReadOnly Any, Inert ON_DEMAND;
+    "sasl.kerberos.ticket.renew.jitter" Double Some("0.05"), Medium Cluster Any, Inert ON_DEMAND;
+    "sasl.kerberos.ticket.renew.window.factor" Double Some("0.8"), Medium Cluster Any, Inert ON_DEMAND;
     "sasl.login.callback.handler.class" Class None, Medium ReadOnly OneOf(LOGIN_HANDLERS), Honoured BUILT_IN;
     "sasl.login.class" Class None, Medium ReadOnly Any, Refused NO_JAVA;
     "sasl.login.connect.timeout.ms" Int None, Low ReadOnly Any, Honoured
         "Timeout for connecting to the identity provider; 4000 if unset.";
     "sasl.login.read.timeout.ms" Int None, Low ReadOnly Any, Honoured
         "Timeout for the identity provider's response; 4000 if unset.";
-    "sasl.login.refresh.buffer.seconds" Short Some("300"), Medium ReadOnly Any, Inert ON_DEMAND;
-    "sasl.login.refresh.min.period.seconds" Short Some("60"), Medium ReadOnly Any, Inert ON_DEMAND;
-    "sasl.login.refresh.window.factor" Double Some("0.8"), Medium ReadOnly Any, Inert ON_DEMAND;
-    "sasl.login.refresh.window.jitter" Double Some("0.05"), Medium ReadOnly Any, Inert ON_DEMAND;
+    "sasl.login.refresh.buffer.seconds" Short Some("300"), Medium Cluster Any, Inert ON_DEMAND;
+    "sasl.login.refresh.min.period.seconds" Short Some("60"), Medium Cluster Any, Inert ON_DEMAND;
+    "sasl.login.refresh.window.factor" Double Some("0.8"), Medium Cluster Any, Inert ON_DEMAND;
+    "sasl.login.refresh.window.jitter" Double Some("0.05"), Medium Cluster Any, Inert ON_DEMAND;
     "sasl.login.retry.backoff.max.ms" Long Some("10000"), Low ReadOnly Any, Inert ON_DEMAND;
     "sasl.login.retry.backoff.ms" Long Some("100"), Low ReadOnly Any, Inert ON_DEMAND;
     "sasl.mechanism.controller.protocol" Text Some("GSSAPI"), High ReadOnly Any, Honoured

@@ -36,6 +36,7 @@ fn harmless_keys_warn_and_likely_mistakes_fail() {
         "confluent.license.topic=licenses",
         "my.plugin.setting=1",
         "inter.broker.protocol.version=3.7",
+        "principal.builder.class=org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder",
         "max.request.size=5",
         "metric.reporters=org.apache.kafka.common.metrics.JmxReporter",
         "zookeeper.connect=localhost:1\nprocess.roles=broker,controller",
@@ -49,6 +50,7 @@ fn harmless_keys_warn_and_likely_mistakes_fail() {
         ("retention.ms=-1", "log.retention.ms"),
         ("KAFKA_NODE_ID=3", "environment variable"),
         ("log.dirs=C:\\users", "four hexadecimal digits"),
+        ("principal.builder.class=a.B", "must be one of"),
         ("create.topic.policy.class.name=a.B", "Java class"),
     ] {
         properties(line).rejects("-c server", &[cause]);
