@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 
-use super::key::{Key, Kind, Status};
+use super::key::{Key, Status};
 use super::{check, overrides, table};
 
 /// The origin of a setting.
@@ -203,10 +203,7 @@ fn validate_entry(name: &str, value: &str) -> Result<(&'static Key, Option<Strin
         Status::Refused if is_default => Ok((key, None)),
         Status::Refused => Err(format!("not supported. {}", key.doc)),
         Status::Honoured | Status::Inert => {
-            // Java classes are compared by name only, never loaded.
-            if key.kind != Kind::Class {
-                check::check(key, value).map_err(|error| error.to_string())?;
-            }
+            check::check(key, value).map_err(|error| error.to_string())?;
             let ignored = key.status == Status::Inert && !is_default;
             Ok((key, ignored.then(|| format!("has no effect. {}", key.doc))))
         }

@@ -1,7 +1,6 @@
 //! TLS.
 
-use super::NO_JAVA;
-use crate::config::key::Valid::{Any, OneOfIgnoringCase};
+use crate::config::key::Valid::{Any, OneOf, OneOfIgnoringCase};
 use crate::config::key::keys;
 
 const NO_JSSE: &str = "Selects a part of Java's TLS implementation; goatQ uses rustls with AWS-LC.";
@@ -21,7 +20,8 @@ keys! { pub(super) KEYS:
         "Enabled TLS versions. Versions before TLSv1.2 are always disabled.";
     "ssl.endpoint.identification.algorithm" Text Some("https"), Low Cluster Any, Honoured
         "With https, the node checks the host name in other nodes' certificates. Empty disables the check.";
-    "ssl.engine.factory.class" Class None, Low Cluster Any, Refused NO_JAVA;
+    "ssl.engine.factory.class" Class None, Low Cluster
+        OneOf(&["org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"]), Inert NO_JSSE;
     "ssl.key.location" Text None, Medium Cluster Any, Honoured
         "Path to a PEM private key, such as cert-manager's tls.key. An alternative to ssl.keystore.location.";
     "ssl.key.password" Password None, Medium Cluster Any, Honoured

@@ -51,6 +51,7 @@ fn harmless_keys_warn_and_likely_mistakes_fail() {
         ("KAFKA_NODE_ID=3", "environment variable"),
         ("log.dirs=C:\\users", "four hexadecimal digits"),
         ("principal.builder.class=a.B", "must be one of"),
+        ("listener.name.a.plain.sasl.server.callback.handler.class=a.B", "must be one of"),
         ("create.topic.policy.class.name=a.B", "Java class"),
     ] {
         properties(line).rejects("-c server", &[cause]);
