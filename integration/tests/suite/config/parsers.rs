@@ -1,7 +1,5 @@
 //! Properties files and config providers.
 
-#![allow(clippy::disallowed_methods, clippy::unwrap_used, reason = "tests use real files, and may panic")]
-
 use goatq_security::{Properties, properties, providers};
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
@@ -42,7 +40,7 @@ fn providers_read_the_environment_files_and_directories() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().display();
     std::fs::write(dir.path().join("secrets"), "a\\:b=${env:PATH}\n").unwrap();
-    assert_eq!(resolve("", "<${env:CARGO_PKG_NAME}>").unwrap(), "<goatq-security>");
+    assert_eq!(resolve("", "<${env:CARGO_PKG_NAME}>").unwrap(), "<goatq-integration>");
     assert_eq!(resolve("", &format!("${{file:{path}/secrets:a:b}}")).unwrap(), "${env:PATH}");
     let allowed = format!("config.providers.dir.param.allowed.paths=/nowhere,{path}");
     assert_eq!(resolve(&allowed, &format!("${{dir:{path}:secrets}}")).unwrap(), "a\\:b=${env:PATH}\n");
@@ -104,6 +102,6 @@ proptest! {
 
     #[test]
     fn only_references_to_declared_providers_change(pieces in vec("[a${}:\u{e9}]{0,8}\\}", 0..4)) {
-        prop_assert_eq!(resolve("", &pieces.join("${env:CARGO_PKG_NAME}")), Ok(pieces.join("goatq-security")));
+        prop_assert_eq!(resolve("", &pieces.join("${env:CARGO_PKG_NAME}")), Ok(pieces.join("goatq-integration")));
     }
 }
