@@ -11,6 +11,20 @@ use crate::value::Value;
 
 /// Characters of a request or response that the summary shows. A replay shows all of them.
 const MAX_LINE: usize = 900;
+/// The APIs that need no ACL, or that filter their response instead of returning an authorization error.
+const NEVER_DENIED: &[ApiKey] = &[
+    ApiKey::ApiVersions,
+    ApiKey::SaslHandshake,
+    ApiKey::SaslAuthenticate,
+    ApiKey::GetTelemetrySubscriptions,
+    ApiKey::PushTelemetry,
+    ApiKey::RenewDelegationToken,
+    ApiKey::ExpireDelegationToken,
+    ApiKey::DescribeDelegationToken,
+    ApiKey::DescribeCluster,
+    ApiKey::ListGroups,
+    ApiKey::ListTransactions,
+];
 
 /// The title under which similar differences or failures are grouped.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -99,6 +113,15 @@ impl Report {
         missing_versions(advertised, |api, version| {
             self.apis.get(api).is_some_and(|totals| totals.versions.contains(&version))
         })
+    }
+
+    /// Lists the APIs of both servers for which Kafka never returned an authorization error.
+    pub(crate) fn never_denied(&self, kafka: &BTreeMap<ApiKey, VersionRange>) -> Vec<String> {
+        let is_denial = |&code: &i16| Value::Error(code).to_string().ends_with("AUTHORIZATION_FAILED");
+        let apis = self.apis.iter().filter(|(api, _)| kafka.contains_key(api) && !NEVER_DENIED.contains(api));
+        apis.filter(|(_, totals)| !totals.codes.keys().any(is_denial))
+            .map(|(api, _)| format!("{api} without permission"))
+            .collect()
     }
 
     pub(crate) fn print_findings(&self, command: &str) {

@@ -139,8 +139,11 @@ impl Run {
     }
 
     fn never_sent(&self, options: &Options) -> Vec<String> {
-        let [_, goatq] = &self.servers;
-        if options.scenario.is_empty() { self.report.lock().never_sent(&goatq.advertised) } else { Vec::new() }
+        if !options.scenario.is_empty() {
+            return Vec::new();
+        }
+        let ([kafka, goatq], report) = (&self.servers, self.report.lock());
+        [report.never_sent(&goatq.advertised), report.never_denied(&kafka.advertised)].concat()
     }
 
     /// Lists the API versions that Kafka advertises and goatQ does not. No intended difference excuses them.
