@@ -39,13 +39,20 @@ pub(crate) struct Exchange {
     pub(crate) claimed: String,
     /// Set while awaiting the SCRAM proof, with whether the client named a delegation token.
     scram: Option<(Challenge, bool)>,
-    kerberos: Option<AcceptorExchange>,
+    /// A Kerberos context is not `Sync`.
+    kerberos: Mutex<Option<AcceptorExchange>>,
     is_token_rejected: bool,
 }
 
 impl Exchange {
     pub(crate) fn new(mechanism: Arc<EnabledMechanism>) -> Box<Self> {
-        Box::new(Self { mechanism, claimed: String::new(), scram: None, kerberos: None, is_token_rejected: false })
+        Box::new(Self {
+            mechanism,
+            claimed: String::new(),
+            scram: None,
+            kerberos: None.into(),
+            is_token_rejected: false,
+        })
     }
 }
 
@@ -129,7 +136,7 @@ impl Users {
                 Some((challenge, false)) => scram_proof(&challenge, node_user.as_ref(), token),
             },
             Verifier::Bearer(validator) => bearer(exchange, validator, token, now_ms),
-            Verifier::Kerberos(acceptor) => Ok(match acceptor.step(&mut exchange.kerberos, token)? {
+            Verifier::Kerberos(acceptor) => Ok(match acceptor.step(exchange.kerberos.get_mut(), token)? {
                 Accepted::Challenge(challenge) => SaslStep::Challenge(challenge.into()),
                 Accepted::User(user) => SaslStep::Complete(Bytes::new(), Identity::user(&user)),
             }),
