@@ -126,10 +126,10 @@ def librdkafka(settings: Settings, until: Callable[[], bool] = lambda: True) -> 
         results.clear()
         producer.produce("logins", b"librdkafka", on_delivery=lambda error, _: results.append(error))
         wait_until(lambda: producer.poll(0.05) and results, "a delivery report")
-        return results != [None] or until()
+        return any(results) or until()
 
     wait_until(produce, "the end of the run")
-    return "ok" if results == [None] else str(results)
+    return str(results) if any(results) else "ok"
 
 
 def kcat(settings: Settings) -> str:

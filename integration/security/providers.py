@@ -91,6 +91,7 @@ class IdentityProvider:
                 body = json.dumps(document).encode()
                 self.send_response_only(status)
                 self.send_header("Content-Length", str(len(body)))
+                self.send_header("Content-Type", "application/json")
                 self.end_headers()
                 self.wfile.write(body)
 

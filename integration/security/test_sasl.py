@@ -252,6 +252,35 @@ def test_delegation_tokens(broker, java, goatq, mechanism):
     assert hmac not in broker.node.log()
 
 
+@pytest.mark.parametrize("mechanism", ["OAUTHBEARER", "GSSAPI"])
+def test_a_broker_logs_in_to_its_controller(broker, kdc, tmp_path_factory, mechanism):
+    port, controller_port = free_port(), free_port()
+    shared = {
+        "cluster.id": "goats-goats-goats-goaw",
+        "controller.quorum.voters": f"1@localhost:{controller_port}",
+        "listener.security.protocol.map": "CONTROLLER:SASL_PLAINTEXT,INTERNAL:SASL_PLAINTEXT",
+        "inter.broker.listener.name": "INTERNAL",
+        "sasl.enabled.mechanisms": mechanism,
+        "sasl.mechanism.controller.protocol": mechanism,
+        "sasl.mechanism.inter.broker.protocol": mechanism,
+        "sasl.jaas.config": f"""{OAUTH} clientId=kafka clientSecret=secret;
+            {KERBEROS} keyTab="{kdc}/kafka.keytab" principal="{SERVICE}";""",
+        "sasl.oauthbearer.token.endpoint.url": broker.token_url,
+        JWKS_URL: broker.token_url,
+        "super.users": "User:kafka",
+    }
+
+    def start(node_id, role, listener):
+        own = {"node.id": node_id, "process.roles": role, "listeners": listener}
+        return start_node(tmp_path_factory.mktemp(role), AUTHORIZER | CLAIMS | shared | own)
+
+    with (
+        start(1, "controller", f"CONTROLLER://localhost:{controller_port}") as controller,
+        start(2, "broker", f"INTERNAL://localhost:{port}"),
+    ):
+        assert "User:kafka" in controller.log()
+
+
 def test_config_check_names_the_cause(tmp_path, kdc, stores):
     def keytab(path):
         return {"sasl.jaas.config": f'{KERBEROS} keyTab="{path}" principal="{SERVICE}";'}

@@ -4,6 +4,9 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use goatq_controller::image::{MetadataImage, records};
+use goatq_controller::record::{DelegationTokenRecord, FormatLevelRecord};
+use goatq_controller::replay::replay;
 use goatq_integration::node::{Node, free_port};
 use goatq_integration::peer::Peer;
 use goatq_protocol::ErrorCode;
@@ -109,6 +112,17 @@ fn a_token_survives_a_restart_and_ends_at_its_expiry_time() {
     assert_eq!(owner.request(&renewal, 2).unwrap().unwrap().expiry_timestamp_ms, token.max_timestamp_ms);
     owner.request(&ExpireDelegationTokenRequest { hmac, expiry_time_period_ms: 0 }, 2).unwrap();
     wait_until(|| present(&token) == REFUSED);
+}
+
+#[test]
+fn tokens_need_format_level_2_and_are_in_snapshots() {
+    let token = DelegationTokenRecord { token_id: "t".into(), renewers: vec!["User:a".into()], ..Default::default() };
+    let (mut image, mut loaded) = (MetadataImage::default(), MetadataImage::default());
+    assert!(replay(&mut image, &token.clone().into()).is_err());
+    replay(&mut image, &FormatLevelRecord { level: 2 }.into()).unwrap();
+    replay(&mut image, &token.clone().into()).unwrap();
+    records(&image).for_each(|record| replay(&mut loaded, &record).unwrap());
+    assert_eq!(**loaded.delegation_tokens().get("t").unwrap(), token);
 }
 
 #[test]
