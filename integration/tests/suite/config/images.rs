@@ -1,12 +1,9 @@
 //! The conventions of the Apache, Confluent and Bitnami images.
 
 use std::process::{Child, Stdio};
-use std::time::Duration;
 
-use goatq_integration::client;
-use goatq_integration::cluster::{metadata, wait_until};
+use goatq_integration::cluster::metadata;
 use goatq_integration::node::{Node, free_ports};
-use rdkafka::consumer::{BaseConsumer, Consumer};
 
 use super::Host;
 
@@ -66,10 +63,12 @@ fn assert_logins(host: &Host, logins: &[(&str, &str, &str)]) {
     );
     let _node = Running(host.goatq(&args).env("GOATQ_LOG", "warn").stdout(Stdio::null()).spawn().unwrap());
     for (mechanism, user, password) in logins {
-        let mut config = client::config_at(&format!("127.0.0.1:{}", ports[1]));
-        config.set("security.protocol", "SASL_PLAINTEXT").set("sasl.mechanism", *mechanism);
-        let client: BaseConsumer = config.set("sasl.username", *user).set("sasl.password", *password).create().unwrap();
-        wait_until(mechanism, || Ok(client.fetch_metadata(None, Duration::from_secs(2)).ok())).unwrap();
+        let command = format!(
+            "topic list --wait 60s -b 127.0.0.1:{} -X security.protocol=SASL_PLAINTEXT -X sasl.mechanism={mechanism} \
+             -X sasl.username={user} -X sasl.password={password}",
+            ports[1]
+        );
+        Host::new("").run(&command, true, &[]);
     }
 }
 
