@@ -293,6 +293,7 @@ def test_config_check_names_the_cause(tmp_path, kdc, stores):
             ("PLAIN", {"java.security.auth.login.config": missing}, "No such file"),
             ("PLAIN", {"java.security.auth.login.config": broken}, "line 3, column 1"),
             ("PLAIN", {"listener.name.sasl_plaintext.plain.sasl.jaas.config": f'{PLAIN} a="hunter2'}, "closing quote"),
+            ("SCRAM-SHA-512", {"sasl.server.callback.handler.class": "example.Custom"}, "must be one of"),
             ("OAUTHBEARER", CLAIMS, JWKS_URL),
             ("OAUTHBEARER", CLAIMS | {JWKS_URL: f"file:{missing}"}, "No such file"),
             ("OAUTHBEARER", CLAIMS | {JWKS_URL: f"file:{broken}"}, "JSON Web Key Set"),

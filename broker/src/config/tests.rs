@@ -438,6 +438,8 @@ fn honoured_keys_are_read() {
         include_str!("build.rs"),
         include_str!("rules.rs"),
         include_str!("security.rs"),
+        include_str!("sasl.rs"),
+        &sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../protocol/security/src/sasl"), &["tests.rs"]),
         include_str!("live.rs"),
         include_str!("topic.rs"),
         include_str!("group.rs"),

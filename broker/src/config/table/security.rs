@@ -4,7 +4,7 @@ use super::{NO_JAVA, STANDARD_AUTHORIZER};
 use crate::config::key::Valid::{Any, AnyOf, AtLeast, Between, OneOf, OneOfIgnoringCase};
 use crate::config::key::keys;
 
-const BUILT_IN: &str = "Optional. Accepts only Kafka's own classes, whose behavior is built in.";
+const BUILT_IN: &str = "The behavior of Kafka's own classes is built in. Other classes are refused.";
 const NO_ASSERTIONS: &str = "A node requests its own token with a client secret, or reads it from a file.";
 const ON_DEMAND: &str = "A node refreshes its ticket or token when it logs in to another node.";
 const SERVER_HANDLERS: &[&str] = &[
@@ -71,7 +71,7 @@ keys! { pub(super) KEYS:
         "The Kerberos service name of other nodes; kafka if unset.";
     "sasl.kerberos.ticket.renew.jitter" Double Some("0.05"), Medium Cluster Any, Inert ON_DEMAND;
     "sasl.kerberos.ticket.renew.window.factor" Double Some("0.8"), Medium Cluster Any, Inert ON_DEMAND;
-    "sasl.login.callback.handler.class" Class None, Medium ReadOnly OneOf(LOGIN_HANDLERS), Honoured BUILT_IN;
+    "sasl.login.callback.handler.class" Class None, Medium ReadOnly OneOf(LOGIN_HANDLERS), Inert BUILT_IN;
     "sasl.login.class" Class None, Medium ReadOnly Any, Refused NO_JAVA;
     "sasl.login.connect.timeout.ms" Int None, Low ReadOnly Any, Honoured
         "Timeout for connecting to the identity provider; 4000 if unset.";
@@ -122,8 +122,8 @@ keys! { pub(super) KEYS:
         "The minimum time between JWKS fetches.";
     "sasl.oauthbearer.jwks.endpoint.url" Text None, Medium ReadOnly Any, Honoured
         "The https:, http: or file: URL of the public keys that sign bearer tokens.";
-    "sasl.oauthbearer.jwt.retriever.class" Class None, Medium ReadOnly OneOf(RETRIEVERS), Honoured BUILT_IN;
-    "sasl.oauthbearer.jwt.validator.class" Class None, Medium ReadOnly OneOf(VALIDATORS), Honoured BUILT_IN;
+    "sasl.oauthbearer.jwt.retriever.class" Class None, Medium ReadOnly OneOf(RETRIEVERS), Inert BUILT_IN;
+    "sasl.oauthbearer.jwt.validator.class" Class None, Medium ReadOnly OneOf(VALIDATORS), Inert BUILT_IN;
     "sasl.oauthbearer.scope" Text None, Medium ReadOnly Any, Honoured
         "The scope that this node requests for its own token.";
     "sasl.oauthbearer.scope.claim.name" Text Some("scope"), Low ReadOnly Any, Inert
@@ -132,7 +132,7 @@ keys! { pub(super) KEYS:
         "The claim of a bearer token that holds the user name.";
     "sasl.oauthbearer.token.endpoint.url" Text None, Medium ReadOnly Any, Honoured
         "The https:, http: or file: URL of the token with which this node logs in to other nodes.";
-    "sasl.server.callback.handler.class" Class None, Medium ReadOnly OneOf(SERVER_HANDLERS), Honoured BUILT_IN;
+    "sasl.server.callback.handler.class" Class None, Medium ReadOnly OneOf(SERVER_HANDLERS), Inert BUILT_IN;
     "sasl.server.max.receive.size" Int Some("524288"), Medium ReadOnly Any, Inert
         "Requests before authentication are limited to 512 KiB.";
     "security.providers" Text None, Low ReadOnly Any, Refused NO_JAVA;

@@ -63,14 +63,12 @@ impl KeySet {
     pub(super) fn new(properties: &Properties, module: &LoginModule) -> Result<Self, SaslError> {
         let endpoint = Endpoint::new(properties, URL, module)?;
         let limit = if endpoint.is_file() { FILE_REFRESH_MS } else { u64::MAX };
-        let ms = |name: &str, default: u64| {
-            parsed(properties, &format!("sasl.oauthbearer.jwks.endpoint.{name}"), default).map(|ms| ms.min(limit))
-        };
+        let ms = |key: &str, default: u64| parsed(properties, key, default).map(|ms| ms.min(limit));
         Ok(Self {
             endpoint,
-            refresh_ms: ms("refresh.ms", 3_600_000)?,
-            min_backoff_ms: ms("retry.backoff.ms", 100)?,
-            max_backoff_ms: ms("retry.backoff.max.ms", 10_000)?,
+            refresh_ms: ms("sasl.oauthbearer.jwks.endpoint.refresh.ms", 3_600_000)?,
+            min_backoff_ms: ms("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", 100)?,
+            max_backoff_ms: ms("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", 10_000)?,
             keys: Mutex::default(),
             schedule: Mutex::default(),
         })

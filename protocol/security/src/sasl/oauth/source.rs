@@ -34,14 +34,15 @@ fn form(properties: &Properties, module: &LoginModule) -> Result<Form, SaslError
         true => char::from(byte).to_string(),
         false => format!("%{byte:02X}"),
     };
-    let credential = |name: &str, option: &str| {
-        let key = format!("sasl.oauthbearer.client.credentials.client.{name}");
-        let value = setting(properties, &key).or(module.option(option));
-        let value = value.or(setting(properties, &format!("sasl.oauthbearer.client.{name}")));
+    let credential = |key: &str, option: &str| {
+        let librdkafka_key = key.replace("client.credentials.", "");
+        let value = setting(properties, key).or(module.option(option)).or(setting(properties, &librdkafka_key));
         let value = value.ok_or_else(|| SaslError::Config(format!("{URL} needs {key}, or the JAAS option {option}")));
         value.map(|value| if is_encoded { value.bytes().map(encode).collect() } else { value.to_owned() })
     };
-    let basic = BASE64.encode([credential("id", "clientId")?, credential("secret", "clientSecret")?].join(":"));
+    let id = credential("sasl.oauthbearer.client.credentials.client.id", "clientId")?;
+    let secret = credential("sasl.oauthbearer.client.credentials.client.secret", "clientSecret")?;
+    let basic = BASE64.encode([id, secret].join(":"));
     let scope = setting(properties, "sasl.oauthbearer.scope").or(module.option("scope"));
     let mut fields = vec![("grant_type", "client_credentials".to_owned())];
     fields.extend(scope.map(|scope| ("scope", scope.to_owned())));

@@ -49,20 +49,16 @@ impl TokenValidator {
     /// # Errors
     /// A setting is missing or invalid.
     pub fn new(properties: &Properties, module: &LoginModule) -> Result<Self, SaslError> {
-        let expected = |claim: &str| {
-            let key = format!("sasl.oauthbearer.expected.{claim}");
-            let waiver = format!("sasl.oauthbearer.allow.unverified.{claim}");
-            match setting(properties, &key) {
-                None if !parsed(properties, &waiver, false)? => {
-                    Err(SaslError::Config(format!("set {key}, or {waiver}=true to accept tokens of any {claim}")))
-                }
-                value => Ok(value.map(str::to_owned)),
+        let expected = |key: &str, waiver: &str| match setting(properties, key) {
+            None if !parsed(properties, waiver, false)? => {
+                Err(SaslError::Config(format!("set {key}, or {waiver}=true to accept any value")))
             }
+            value => Ok(value.map(str::to_owned)),
         };
         Ok(Self {
             keys: KeySet::new(properties, module)?,
-            issuer: expected("issuer")?,
-            audiences: expected("audience")?,
+            issuer: expected("sasl.oauthbearer.expected.issuer", "sasl.oauthbearer.allow.unverified.issuer")?,
+            audiences: expected("sasl.oauthbearer.expected.audience", "sasl.oauthbearer.allow.unverified.audience")?,
             subject_claim: setting(properties, "sasl.oauthbearer.sub.claim.name").unwrap_or("sub").to_owned(),
             skew_ms: i64::from(parsed(properties, "sasl.oauthbearer.clock.skew.seconds", 30_u32)?) * 1000,
         })
