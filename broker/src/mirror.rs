@@ -17,6 +17,7 @@ mod fetcher;
 mod link;
 mod offsets;
 mod promote;
+mod security;
 mod source;
 mod status;
 mod topics;

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use goatq_controller::decide::mirrors::{CreateMirror, MirrorChangeError};
-use goatq_controller::record::{MirrorRecord, SourceProperty};
+use goatq_controller::record::MirrorRecord;
 use goatq_controller::topic_name;
 use goatq_protocol::ErrorCode;
 use goatq_protocol::message::{DescribeClientQuotasRequest, DescribeUserScramCredentialsRequest};
@@ -37,18 +37,7 @@ fn validate(mirror: &mut MirrorRecord) -> Result<(), MirrorError> {
             "A mirror can have {MAX_PROPERTIES} security settings, each of {MAX_VALUE_BYTES} bytes."
         )));
     }
-    // These settings would let the caller have any file of the broker sent to a server of its choice.
-    let sends_file = |entry: &&SourceProperty| {
-        let is_file_url = entry.key.ends_with(".url") && !entry.value.trim().to_ascii_lowercase().starts_with("http");
-        entry.key.starts_with("sasl.") && (is_file_url || entry.key.ends_with(".file"))
-    };
-    match mirror.properties.iter().find(sends_file) {
-        Some(entry) => Err(MirrorError::invalid(format!(
-            "A mirror cannot read {} from a file. Use a client id and secret.",
-            entry.key
-        ))),
-        None => Ok(()),
-    }
+    Ok(())
 }
 
 /// Formats `what: names; remedy`, unless there are no names.

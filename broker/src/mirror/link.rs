@@ -74,7 +74,7 @@ pub(super) struct Link {
 impl Link {
     pub(super) fn new(mirrors: &Mirrors, mirror: Arc<MirrorRecord>) -> Result<Self, MirrorError> {
         Ok(Self {
-            source: Source::new(mirror.clone(), mirrors.transport.clone(), mirrors.offload)?,
+            source: Source::new(mirror.clone(), mirrors)?,
             topics: pattern(&mirror.topics)?,
             excluded_topics: pattern(&mirror.excluded_topics)?,
             groups: pattern(&mirror.groups)?,

@@ -14,11 +14,12 @@ use goatq_protocol::message::metadata::{MetadataResponsePartition, MetadataRespo
 use goatq_protocol::message::{ApiVersionsRequest, ListOffsetsRequest, MetadataRequest, MetadataResponse};
 use goatq_protocol::wire::Request;
 use goatq_protocol::{ApiKey, ErrorCode};
-use goatq_security::client::ClientSecurity;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::wire::{EndOffsets, MirrorError};
+use super::{Mirrors, security};
+use crate::config::LiveConfig;
 use crate::net::client::{Client, ClientError};
 use crate::net::{Transport, dialer};
 use crate::runtime::threads::offload::Offload;
@@ -152,6 +153,7 @@ impl Connection {
 /// Connects to the brokers of one source.
 pub(super) struct Source {
     mirror: Arc<MirrorRecord>,
+    config: Arc<LiveConfig>,
     transport: Transport,
     offload: Offload,
     bootstrap: Vec<Address>,
@@ -161,23 +163,19 @@ pub(super) struct Source {
 }
 
 impl Source {
-    pub(super) fn new(mirror: Arc<MirrorRecord>, transport: Transport, offload: Offload) -> Result<Self, MirrorError> {
+    pub(super) fn new(mirror: Arc<MirrorRecord>, mirrors: &Mirrors) -> Result<Self, MirrorError> {
         let servers = mirror.source.split(',').map(str::trim).filter(|server| !server.is_empty());
         let bootstrap = servers.map(Address::parse).collect::<Option<Vec<_>>>().filter(|servers| !servers.is_empty());
         let bootstrap =
             bootstrap.ok_or_else(|| MirrorError::invalid("The source must be a comma-separated list of host:port."))?;
-        Ok(Self { mirror, transport, offload, bootstrap, known: Mutex::default(), idle: Mutex::default() })
+        let (config, transport, offload) = (mirrors.config.clone(), mirrors.transport.clone(), mirrors.offload);
+        Ok(Self { mirror, config, transport, offload, bootstrap, known: Mutex::default(), idle: Mutex::default() })
     }
 
     /// Opens a connection. It reads the key and trust stores anew, so renewed certificates take effect.
     pub(super) async fn connect(&self, address: &Address) -> Result<Connection, MirrorError> {
-        let properties = self.mirror.properties.iter().map(|entry| (entry.key.to_string(), entry.value.to_string()));
-        let mut properties: BTreeMap<_, _> = properties.collect();
-        // Without this key, missing credentials would be taken from the broker's own JAAS file.
-        properties.entry("sasl.username".to_owned()).or_default();
-        let security = self.offload.run(move || ClientSecurity::new(&properties)).await.map_err(|error| {
-            MirrorError::new(ErrorCode::InvalidConfig, format!("the broker cannot use the source's settings: {error}"))
-        })?;
+        let (mirror, config) = (self.mirror.clone(), self.config.clone());
+        let security = self.offload.run(move || security::load(&mirror, &config)).await?;
         let stream = timeout(CONNECT_TIMEOUT, self.transport.connect(&address.host, address.port)).await;
         let stream =
             stream.map_err(|_| address.failure("timed out connecting"))?.map_err(|error| address.failure(error))?;

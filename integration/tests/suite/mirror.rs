@@ -225,3 +225,26 @@ fn mistakes_are_named_and_credentials_stay_hidden() {
         fails(&guarded, command, "CLUSTER_AUTHORIZATION_FAILED");
     }
 }
+
+#[test]
+fn a_mirror_uses_only_the_files_and_urls_that_the_broker_allows() {
+    let folder = tempfile::tempdir().unwrap();
+    let [listed, unlisted, config] =
+        ["listed", "unlisted", "config"].map(|name| folder.path().join(name).display().to_string());
+    [&listed, &unlisted].iter().for_each(|file| std::fs::write(file, "s3cret").unwrap());
+    let node = start(&[&format!("mirror.allowed.credentials={listed}")], &[]);
+    let refused = "must be listed in mirror.allowed.credentials";
+    for (setting, message) in [
+        (format!("sasl.oauthbearer.token.endpoint.url=file:{unlisted}"), refused),
+        (format!("sasl.oauthbearer.token.endpoint.url=http://{}/", node.http()), refused),
+        (format!("sasl.jaas.config=Krb5LoginModule required keyTab=\"{unlisted}\";"), "keyTab must be listed"),
+        ("sasl.mechanism=gssapi".to_owned(), refused),
+        (format!("ssl.keystore.location={unlisted}"), refused),
+        (format!("ssl.keystore.location={listed}"), "cannot use the source's settings"),
+        (format!("ssl.truststore.location={unlisted}"), "is not in PEM"),
+    ] {
+        std::fs::write(&config, format!("security.protocol=SSL\n{setting}")).unwrap();
+        let (succeeded, output) = goatq(&node, &format!("{} --source-config {config}", create(&node)));
+        assert!(!succeeded && output.contains(message) && !output.contains("s3cret"), "{setting}: {output}");
+    }
+}

@@ -26,6 +26,9 @@ keys! { pub(super) KEYS:
     "leader.replication.throttled.rate" Long Some("9223372036854775807"), Medium Cluster AtLeast(0), Honoured
         "Maximum bytes per second this broker sends to out-of-sync followers of the replicas in \
          leader.replication.throttled.replicas.";
+    "mirror.allowed.credentials" List Some(""), Low ReadOnly Any, Honoured
+        "Key store paths, keytab paths and OAuth URLs that a mirror may use for its source. Add GSSAPI to allow \
+         Kerberos.";
     "num.replica.alter.log.dirs.threads" Int None, High ReadOnly AtLeast(1), Honoured
         "Number of replicas moved between log directories concurrently. Defaults to the number of log \
          directories.";
