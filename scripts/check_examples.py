@@ -41,6 +41,8 @@ start_server() {
   disown
   set +m
   while pids=$(server_pids); do
+    # The nodes of `goatq dev` are children with their own process groups.
+    pids+="|$(pgrep --delimiter '|' --parent "${pids//|/,}" || echo none)"
     [[ $(ss -Hltnp) =~ pid=($pids), ]] && return
     sleep 0.1
   done

@@ -1,6 +1,6 @@
 //! `goatq dev`: a cluster of child processes on loopback, which end with this process.
 
-use std::fs::{self, DirBuilder, OpenOptions};
+use std::fs::{self, DirBuilder, OpenOptions, TryLockError};
 use std::io;
 use std::net::{Ipv4Addr, TcpListener};
 use std::os::unix::fs::DirBuilderExt;
@@ -97,6 +97,8 @@ pub(super) fn run(dev: &Dev) -> anyhow::Result<ExitCode> {
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (ports, root) = (dev.ports()?, dev.root()?);
+    let lock = OpenOptions::new().read(true).open(&root)?;
+    ensure!(!matches!(lock.try_lock(), Err(TryLockError::WouldBlock)), "another goatq dev uses {}", root.display());
     let result = runtime.block_on(dev.run_until_signal(&root, &ports));
     if dev.data_dir.is_none() {
         fs::remove_dir_all(&root).with_context(|| format!("cannot delete {}", root.display()))?;

@@ -1,0 +1,111 @@
+//! The commands that connect to a cluster, run as processes against real nodes.
+
+mod cluster;
+mod dev;
+mod groups;
+mod security;
+mod terminal;
+mod topics;
+
+use std::io::{Seek, Write};
+use std::process::{Command, Output};
+
+use goatq_integration::client::{self, CLIENT_TIMEOUT};
+use goatq_integration::cluster::wait_until;
+use goatq_integration::node::{Node, binary};
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+use serde_json::Value;
+
+/// Settings that make coordinators quick to start.
+const SMALL: [&str; 4] = [
+    "offsets.topic.num.partitions=3",
+    "transaction.state.log.num.partitions=1",
+    "share.coordinator.state.topic.num.partitions=1",
+    "group.initial.rebalance.delay.ms=0",
+];
+
+/// Runs `goatq` with the flags that select a cluster. Command lines are split at spaces.
+struct Cli {
+    flags: String,
+}
+
+impl Cli {
+    fn of(node: &Node) -> Self {
+        Self { flags: format!("-b {}", node.bootstrap()) }
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = Command::new(binary().unwrap());
+        command.env_clear().args(line.split(' ')).args(self.flags.split_whitespace());
+        command
+    }
+
+    fn output(&self, line: &str, input: &[u8]) -> Output {
+        let mut file = tempfile::tempfile().unwrap();
+        file.write_all(input).and_then(|()| file.rewind()).unwrap();
+        self.command(line).stdin(file).output().unwrap()
+    }
+
+    #[track_caller]
+    fn pipe(&self, line: &str, input: impl AsRef<[u8]>) -> String {
+        let output = self.output(line, input.as_ref());
+        assert!(output.status.success(), "{line}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    #[track_caller]
+    fn ok(&self, line: &str) -> String {
+        self.pipe(line, "")
+    }
+
+    #[track_caller]
+    fn json(&self, line: &str) -> Value {
+        serde_json::from_str(&self.ok(&format!("{line} --json"))).unwrap()
+    }
+
+    #[track_caller]
+    fn fails(&self, line: &str, code: i32, message: &str) {
+        let output = self.output(line, b"");
+        let explained = String::from_utf8_lossy(&output.stderr).contains(message);
+        assert!(output.status.code() == Some(code) && explained, "{line}: {output:?}");
+    }
+
+    /// Waits until the output contains `text`, in which one space stands for any padding. Returns the exit code.
+    #[track_caller]
+    fn shows(&self, line: &str, text: &str) -> Option<i32> {
+        let shown = wait_until(text, || {
+            let output = self.output(line, b"");
+            let words = String::from_utf8_lossy(&output.stdout).split_whitespace().collect::<Vec<_>>().join(" ");
+            anyhow::ensure!(words.contains(text), "{line}: {output:?}");
+            Ok(Some(output.status.code()))
+        });
+        shown.unwrap()
+    }
+}
+
+fn start() -> (Node, Cli) {
+    let node = Node::start(&SMALL).unwrap();
+    let cli = Cli::of(&node);
+    cli.ok("cluster wait");
+    (node, cli)
+}
+
+/// Returns one field of every element of a JSON array.
+fn column(rows: &Value, field: &str) -> Value {
+    rows.as_array().unwrap().iter().map(|row| row[field].clone()).collect()
+}
+
+fn numbers(range: std::ops::Range<i32>) -> String {
+    range.map(|number| format!("{number}\n")).collect()
+}
+
+/// Opens a transaction with one old record, whose value is the transactional id.
+fn open_transaction(node: &Node, topic: &str, id: &str) -> BaseProducer {
+    let mut config = client::config(node);
+    let producer: BaseProducer =
+        config.set("transactional.id", id).set("transaction.timeout.ms", "600000").create().unwrap();
+    producer.init_transactions(CLIENT_TIMEOUT).and_then(|()| producer.begin_transaction()).unwrap();
+    producer.send(BaseRecord::<str, _>::to(topic).payload(id).timestamp(1000)).unwrap();
+    producer.flush(CLIENT_TIMEOUT).unwrap();
+    producer
+}

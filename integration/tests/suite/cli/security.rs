@@ -1,0 +1,148 @@
+//! `--command-config`, `goatq user`, `goatq acl` and `goatq quota`, over TLS and SCRAM.
+
+use goatq_integration::node::free_port;
+use serde_json::json;
+use tempfile::TempDir;
+
+use super::*;
+
+/// A node with a SASL_SSL listener whose certificate expires in ten days. `root` is its super user.
+struct Secured {
+    _node: Node,
+    address: String,
+    files: TempDir,
+}
+
+impl Secured {
+    fn start() -> Self {
+        let (files, address) = (tempfile::tempdir().unwrap(), format!("127.0.0.1:{}", free_port().unwrap()));
+        let arguments = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 10 -subj /CN=broker \
+                         -addext subjectAltName=IP:127.0.0.1 -keyout key.pem -out cert.pem";
+        assert!(
+            Command::new("openssl").args(arguments.split(' ')).current_dir(&files).output().unwrap().status.success()
+        );
+        let settings = [
+            &format!("ssl.certificate.location={}/cert.pem", files.path().display()),
+            &format!("ssl.key.location={}/key.pem", files.path().display()),
+            "sasl.enabled.mechanisms=SCRAM-SHA-256,SCRAM-SHA-512",
+            &jaas("root", "secret"),
+            "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+            "super.users=User:ANONYMOUS;User:root",
+            "connections.max.reauth.ms=3000",
+        ];
+        let node = Node::start_with_listener(Some(&format!("SASL_SSL://{address}")), &[&SMALL[..], &settings].concat());
+        let secured = Self { _node: node.unwrap(), address, files };
+        secured.login("root", "secret").ok("cluster wait --wait 1m");
+        secured
+    }
+
+    fn login(&self, user: &str, password: &str) -> Cli {
+        let (dir, address, jaas) = (self.files.path().display(), &self.address, jaas(user, password));
+        let text = format!(
+            "bootstrap.servers={address}\nsecurity.protocol=SASL_SSL\nssl.truststore.type=PEM\n\
+             ssl.truststore.location={dir}/cert.pem\nsasl.mechanism=SCRAM-SHA-512\n{jaas}\n"
+        );
+        std::fs::write(format!("{dir}/{user}.properties"), text).unwrap();
+        Cli { flags: format!("--command-config {dir}/{user}.properties") }
+    }
+}
+
+fn jaas(user: &str, password: &str) -> String {
+    let module = "org.apache.kafka.common.security.scram.ScramLoginModule";
+    format!("sasl.jaas.config={module} required username=\"{user}\" password=\"{password}\";")
+}
+
+#[test]
+fn every_command_family_connects_securely() {
+    let secured = Secured::start();
+    let root = secured.login("root", "secret");
+    root.ok("topic produce t --value v");
+    // This outlasts the SASL session, and must not need a retry.
+    assert_eq!(root.ok("topic consume t --idle-timeout 4s --wait 0"), "v\n");
+    let cluster =
+        ["status", "balance", "drain 9", "unregister 9 -y", "unclean", "upgrade", "elect-leaders", "config list"];
+    for line in cluster.into_iter().chain(["abort-transactions t", "move t --cancel", "remove-voter 9"]) {
+        root.json(&format!("cluster {line}"));
+    }
+    root.shows(
+        "cluster doctor",
+        "WARNING certificates: node 1: a certificate in the keystore of listener SASL_SSL expires",
+    );
+    root.fails("topic list -X security.protocol=PLAINTEXT", 3, "--command-config");
+    root.fails("topic list -X ssl.truststore.location=/missing.pem", 1, "/missing.pem");
+    let mut by_variables = Cli { flags: String::new() }.command("topic consume t -e");
+    by_variables.env("GOATQ_BOOTSTRAP_SERVER", &secured.address);
+    by_variables.env("GOATQ_COMMAND_CONFIG", secured.files.path().join("root.properties"));
+    assert_eq!(by_variables.output().unwrap().stdout, b"v\n");
+}
+
+#[test]
+fn passwords_are_set_replaced_and_deleted() {
+    let secured = Secured::start();
+    let root = secured.login("root", "secret");
+    root.fails("user create app", 2, "--password-file");
+    root.fails("user create app --password-file -", 1, "needs a password");
+    root.pipe("user create app --password-file -", "first one\r\n");
+    root.fails("user create app", 6, "already exists");
+    root.pipe("user create app --password-file - --if-not-exists", "ignored");
+    root.shows("user list", "app SCRAM-SHA-256,SCRAM-SHA-512");
+    let old = secured.login("app", "first one");
+    old.ok("topic list -X sasl.mechanism=SCRAM-SHA-256");
+    old.fails("user list", 4, "ACL on the cluster");
+    let mut update = root.command("user update app -m scram-sha-512 --password-env SECRET");
+    assert!(update.env("SECRET", "second").output().unwrap().status.success());
+    old.fails("topic list", 4, "uthentication failed");
+    old.fails("topic list -X sasl.mechanism=SCRAM-SHA-256", 4, "uthentication failed");
+    let new = secured.login("app", "second");
+    new.ok("topic list");
+    root.fails("user delete app", 2, "--yes");
+    root.ok("user delete app -y");
+    new.fails("topic list", 4, "uthentication failed");
+    root.fails("user delete app -y", 5, "not found");
+    assert_eq!(root.json("user delete app --if-exists")["status"], "absent");
+}
+
+#[test]
+fn acls_grant_and_revoke_access() {
+    let secured = Secured::start();
+    let (root, app) = (secured.login("root", "secret"), secured.login("app", "secret"));
+    root.pipe("user create app --password-file - --update", "secret");
+    root.ok("topic create app.events private");
+    app.fails("topic produce app.events --value v", 4, "ACL on the topic");
+    for _ in 0..2 {
+        root.ok("acl create --allow-principal app --producer --consumer --topic app. --group app. --resource-pattern-type PREFIXED");
+    }
+    let operations = column(&root.json("acl list --principal User:app --topic app."), "operation");
+    assert_eq!(operations, json!(["read", "write", "create", "describe"]));
+    app.ok("topic produce app.events --value v");
+    assert_eq!(app.ok("topic consume app.events -e -g app.reader"), "v\n");
+    assert_eq!(column(&app.json("topic list"), "name"), json!(["app.events"]));
+    assert_eq!(app.json("topic describe app.events")["configs"], json!(null));
+    assert_eq!(app.json("group describe app.reader")["lag"], 0);
+    app.fails("group describe other", 4, "ACL on the group");
+    assert_eq!(app.shows("cluster doctor --ignore replication-factor", "SKIPPED quorum: permission denied"), Some(1));
+
+    root.ok("acl create --deny-principal app --operation Read --topic * --host 127.0.0.1");
+    app.fails("topic consume app.events -e", 4, "ACL on the topic");
+    root.fails("acl create --allow-principal app --consumer --topic app.*", 2, "prefixed");
+    root.fails("acl delete -y", 2, "select the ACLs");
+    root.fails("acl delete --principal app", 2, "Delete 6 ACLs?");
+    assert_eq!(column(&root.json("acl delete --deny-principal app -y"), "resource_name"), json!(["*"]));
+    assert_eq!(app.ok("topic consume app.events -e"), "v\n");
+}
+
+#[test]
+fn quotas_are_set_and_removed() {
+    let secured = Secured::start();
+    let root = secured.login("root", "secret");
+    root.ok("quota set --user app --default-client-id producer_byte_rate=1.5MiB,consumer-byte-rate=2MB/s");
+    root.ok("quota set --ip 192.0.2.1 connection_creation_rate=10");
+    root.shows("quota list --user app", "app <default> - producer_byte_rate 1572864");
+    root.fails("quota set --user app speed=1", 2, "producer_byte_rate");
+    root.fails("quota set request_percentage=50", 2, "--user");
+    root.fails("quota delete --ip 192.0.2.1", 2, "--yes");
+    root.ok("quota delete --ip 192.0.2.1 -y");
+    root.ok("quota delete --user app --default-client-id producer_byte_rate -y");
+    let left = json!([{ "entity": { "user": "app", "client-id": null }, "values": { "consumer_byte_rate": 2e6 } }]);
+    assert_eq!(root.json("quota list"), left);
+}

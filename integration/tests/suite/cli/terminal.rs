@@ -1,0 +1,38 @@
+//! Prompts and output on a pseudo-terminal, which util-linux's `script` provides.
+
+use std::io::Read;
+use std::process::Stdio;
+
+use super::*;
+
+/// Types each answer when its prompt appears. Returns the exit code and everything that the terminal showed.
+fn converse(cli: &Cli, line: &str, answers: &[(&str, &str)]) -> (i32, String) {
+    let mut script = Command::new("script");
+    script.args(["-qec", &format!("timeout --foreground 60 \"$BINARY\" {line} {}", cli.flags), "/dev/null"]);
+    script.env("BINARY", binary().unwrap()).env("SHELL", "/bin/sh").env_remove("GOATQ_COMMAND_CONFIG");
+    let mut process = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let (mut terminal, mut screen) = (process.stdout.take().unwrap(), String::new());
+    for (prompt, answer) in answers {
+        while !screen.ends_with(prompt) {
+            assert_eq!(terminal.by_ref().take(1).read_to_string(&mut screen).unwrap(), 1, "no {prompt} in {screen}");
+        }
+        writeln!(process.stdin.as_ref().unwrap(), "{answer}").unwrap();
+    }
+    terminal.read_to_string(&mut screen).unwrap();
+    (process.wait().unwrap().code().unwrap(), screen)
+}
+
+#[test]
+fn prompts_default_to_no_and_secrets_and_control_bytes_stay_off_the_screen() {
+    let (_node, cli) = start();
+    cli.pipe("topic produce t", b"\x1b[2J\xff");
+    assert_eq!(converse(&cli, "topic consume t -e", &[]), (0, "\\u{1b}[2J\\xff\r\n".to_owned()));
+    for (answer, code) in [("", 2), ("no", 2), ("Y", 0)] {
+        assert_eq!(converse(&cli, "topic delete t", &[("[y/N] ", answer)]).0, code);
+    }
+    for (repeated, expected) in [("s3cret!", 2), ("s3cret", 0)] {
+        let (code, screen) =
+            converse(&cli, "user create app", &[("Password: ", "s3cret"), ("the password: ", repeated)]);
+        assert!(code == expected && !screen.contains("s3cret"), "{screen}");
+    }
+}

@@ -1,0 +1,124 @@
+//! `goatq topic`.
+
+use std::collections::BTreeSet;
+use std::io::{BufRead, BufReader};
+use std::process::Stdio;
+
+use goatq_integration::node::free_port;
+use serde_json::json;
+
+use super::*;
+
+#[test]
+fn topics_are_created_changed_and_deleted() {
+    let (_node, cli) = start();
+    let created = cli.json("topic create a b -p 2 -c cleanup.policy=[compact,delete] -c retention.ms=5000");
+    assert_eq!(column(&created, "status"), json!(["created", "created"]));
+    cli.fails("topic create a c", 6, "already exists");
+    cli.ok("topic create a -p 9 --if-not-exists");
+    cli.ok("topic create b -p 4 -c retention.ms=7000 --update");
+    assert_eq!(column(&cli.json("topic list"), "partitions"), json!([2, 4, 1]));
+    cli.shows("topic describe b", "cleanup.policy topic compact,delete retention.ms topic 7000");
+    cli.ok("topic alter b -p 5 --delete-config retention.ms");
+    cli.shows("topic describe b --all", "retention.ms default 604800000");
+    cli.shows("topic list", "b 5 1 0 B ok");
+
+    cli.fails("topic alter b -p 1", 1, "INVALID_PARTITIONS");
+    cli.fails("topic alter b -r 2", 1, "too few brokers");
+    cli.fails("topic create d -c retention.ms=soon", 1, "retention.ms");
+    cli.fails("topic consume a -p 2", 5, "no partition 2");
+    cli.fails("topic consume typo", 5, "topic typo: not found");
+    cli.fails("topic delete a", 2, "--yes");
+    cli.fails("topic delete a typo --yes", 5, "typo");
+    assert_eq!(column(&cli.json("topic delete a typo -y --if-exists"), "status"), json!(["deleted", "absent"]));
+    assert_eq!(column(&cli.json("topic list"), "name"), json!(["b", "c"]));
+}
+
+#[test]
+fn an_unreachable_cluster_fails_at_once_or_is_awaited() {
+    let (mut node, cli) = start();
+    let with_dead_broker = Cli { flags: format!("-b 127.0.0.1:{},{}", free_port().unwrap(), node.bootstrap()) };
+    with_dead_broker.ok("topic list");
+    node.kill().unwrap();
+    cli.fails("topic list", 3, "cannot connect to any broker");
+    cli.fails("cluster status", 1, "cannot connect to any broker");
+    let waiting = cli.command("topic create late --wait 2m").stdout(Stdio::piped()).spawn().unwrap();
+    node.restart().unwrap();
+    assert!(waiting.wait_with_output().unwrap().stdout.starts_with(b"Created topic late"));
+}
+
+#[test]
+fn records_keep_their_bytes() {
+    let (_node, cli) = start();
+    cli.pipe("topic produce t -K : -H a=1 -H b:2 -Z", b"k:v:w\r\ngone:\n:\xff\x1b");
+    assert_eq!(cli.output("topic consume t -e", b"").stdout, b"v:w\n\n\xff\x1b\n");
+    assert_eq!(cli.ok(r"topic consume t -n 1 -f %t/%p@%o\t%k=%v;%h%%"), "t/0@0\tk=v:w;a=1,b=2%");
+    let lines = cli.ok("topic consume t -e --json");
+    let records: Value = lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()).collect();
+    assert_eq!(column(&records, "value"), json!(["v:w", null, { "base64": "/xs=" }]));
+    assert_eq!(records[0]["headers"][1], json!({ "key": "b", "value": "2" }));
+    cli.fails("topic produce t -K : --value k:v --value bare", 1, "line 2 has no key separator");
+    assert_eq!(cli.json("topic produce t --value last"), json!({ "partition": 0, "offset": 4 }));
+}
+
+#[test]
+fn positions_select_records_and_trim_deletes_them() {
+    let (_node, cli) = start();
+    cli.ok("topic create t -c max.message.bytes=2000");
+    cli.pipe("topic produce t", numbers(0..1000));
+    cli.fails(&format!("topic produce t --value {}", "x".repeat(2000)), 1, "max.message.bytes");
+    let positions =
+        [("start", 0), ("990", 990), ("-3", 997), ("end", 1000), ("5000", 1000), ("1h", 0), ("2999-01-01", 1000)];
+    for (position, first) in positions {
+        assert_eq!(cli.ok(&format!("topic consume t -e -o {position}")), numbers(first..1000), "{position}");
+    }
+    cli.fails("topic consume t -o -1 -n 2 --idle-timeout 100ms", 1, "after 1 of 2 records");
+    cli.fails("topic trim t --before -10", 2, "990 records");
+    assert_eq!(cli.json("topic trim t --before -10 -y"), json!([{ "partition": 0, "from": 0, "to": 990 }]));
+    assert_eq!(cli.ok("topic consume t -e"), numbers(990..1000));
+}
+
+#[test]
+fn keys_map_to_the_same_partitions_as_in_other_clients() {
+    let (node, cli) = start();
+    cli.ok("topic create ours theirs -p 7");
+    let keys: Vec<_> = (0..60).map(|n| format!("{n}{}", "é-".repeat(n % 9))).collect();
+    for (codec, keys) in ["gzip", "snappy", "lz4", "zstd"].into_iter().zip(keys.chunks(15)) {
+        let mut config = client::config(&node);
+        let producer: BaseProducer =
+            config.set("partitioner", "murmur2").set("compression.type", codec).create().unwrap();
+        keys.iter().for_each(|key| producer.send(BaseRecord::to("theirs").key(key).payload(&[b'v'; 200])).unwrap());
+        producer.flush(CLIENT_TIMEOUT).unwrap();
+    }
+    cli.pipe("topic produce ours -K :", keys.join(":v\n") + ":v");
+    let [ours, theirs] = ["ours", "theirs"].map(|topic| cli.ok(&format!(r"topic consume {topic} -e -f %k:%p\n")));
+    assert_eq!(ours.lines().count(), keys.len());
+    assert_eq!(BTreeSet::from_iter(ours.lines()), BTreeSet::from_iter(theirs.lines()));
+}
+
+#[test]
+fn read_committed_hides_aborted_and_open_transactions() {
+    let (node, cli) = start();
+    cli.ok("topic create t -c retention.ms=-1");
+    open_transaction(&node, "t", "aborted").abort_transaction(CLIENT_TIMEOUT).unwrap();
+    open_transaction(&node, "t", "committed").commit_transaction(CLIENT_TIMEOUT).unwrap();
+    cli.shows("topic consume t -e --read-committed", "committed");
+    let _open = open_transaction(&node, "t", "open");
+    assert_eq!(cli.ok("topic consume t -e --read-committed"), "committed\n");
+    assert_eq!(cli.ok("topic consume t -e"), "aborted\ncommitted\nopen\n");
+}
+
+#[test]
+fn consume_follows_new_partitions_and_ends_with_its_reader() {
+    let (_node, cli) = start();
+    cli.ok("topic produce t --value first");
+    let mut consumer = cli.command("topic consume t --idle-timeout 2m").stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(consumer.stdout.take().unwrap()).lines();
+    assert_eq!(lines.next().unwrap().unwrap(), "first");
+    cli.ok("topic alter t -p 2");
+    cli.ok("topic produce t -p 1 --value second");
+    assert_eq!(lines.next().unwrap().unwrap(), "second");
+    drop(lines);
+    wait_until("the consumer exits", || Ok(consumer.try_wait()?)).unwrap();
+    assert!(consumer.wait().unwrap().success());
+}
