@@ -145,7 +145,7 @@ enum LogCommand {
 
 /// Parses and runs the command line, printing errors to standard error.
 pub fn main() -> ExitCode {
-    let cli = Cli::parse();
+    let cli = Cli::parse_from(connect::with_flags_last(std::env::args_os().collect()));
     let result = match cli.command {
         None => serve::run(&cli.settings),
         Some(Command::Serve(settings)) => serve::run(&settings),

@@ -113,7 +113,8 @@ pub(crate) fn check(code: i16, message: Option<&str>) -> Result<()> {
         return Ok(());
     }
     let mut error = AdminError::from(code);
-    let has_remedy = matches!(error.kind, ErrorKind::Denied | ErrorKind::Conflict);
+    let has_remedy =
+        matches!(error.kind, ErrorKind::Denied | ErrorKind::Conflict) || code == ErrorCode::MessageTooLarge;
     if let Some(message) = message.filter(|message| !has_remedy && !message.is_empty() && *message != code.name()) {
         message.trim_end_matches('.').clone_into(&mut error.message);
     }

@@ -44,7 +44,7 @@ pub(super) enum ClusterCommand {
         /// The number of brokers that must be up.
         #[arg(long, value_name = "N", default_value_t = 1)]
         brokers: usize,
-        /// Also wait until every partition has a leader and all replicas are in sync.
+        /// Also wait until every partition has a leader, all replicas are in sync and all voters respond.
         #[arg(long)]
         healthy: bool,
         #[command(flatten)]

@@ -1,5 +1,6 @@
 //! The flags of every command that connects to a cluster, and its connections.
 
+use std::ffi::OsString;
 use std::fmt::Display;
 use std::io;
 use std::path::PathBuf;
@@ -10,7 +11,8 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use futures_util::future::BoxFuture;
-use goatq_protocol::client::ClientCodec;
+use goatq_protocol::client::{ClientCodec, ResponseError};
+use goatq_protocol::message::DescribeClusterRequest;
 use goatq_security::client::ClientSecurity;
 use goatq_security::{Properties, properties, providers};
 use serde::Serialize;
@@ -21,12 +23,13 @@ use super::table::escape;
 use super::{exit, parse, prompt};
 use crate::admin::cluster::Broker;
 use crate::admin::{self, Admin, AdminError, Connection, Connector, ErrorKind};
-use crate::net::client::Client;
+use crate::net::client::{Client, ClientError};
 use crate::net::dialer;
 use crate::net::transport::Transport;
 
 const DEFAULT_SERVER: &str = "127.0.0.1:9092";
 const CLIENT_ID: &str = "goatq-cluster";
+/// Limits a TCP connect, and also the first response of a bootstrap broker.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
 /// How long an operation retries without `--wait`. It covers a failover after `broker.session.timeout.ms`.
 const DEFAULT_RETRY: Duration = Duration::from_secs(20);
@@ -54,6 +57,27 @@ pub(super) struct ClientArgs {
     /// Do not ask for confirmation.
     #[arg(long, short, global = true, help_heading = HEADING)]
     pub(super) yes: bool,
+}
+
+/// Moves the flags of [`ClientArgs`] behind the subcommand, so that `goatq -b HOST topic list` works, as in an alias.
+pub(super) fn with_flags_last(mut arguments: Vec<OsString>) -> Vec<OsString> {
+    let common = ClientArgs::augment_args(clap::Command::new("goatq"));
+    let mut end = 1;
+    while let Some(text) = arguments.get(end).and_then(|argument| argument.to_str()) {
+        let name = text.split('=').next().unwrap_or(text);
+        let Some(flag) = common.get_arguments().find(|flag| {
+            flag.get_long().is_some_and(|long| name == format!("--{long}"))
+                || flag.get_short().is_some_and(|short| name == format!("-{short}"))
+        }) else {
+            break;
+        };
+        end += 1 + usize::from(name == text && flag.get_action().takes_values());
+    }
+    let last = arguments.iter().position(|argument| argument == "--").unwrap_or(arguments.len());
+    if end < last {
+        arguments[1..last].rotate_left(end - 1);
+    }
+    arguments
 }
 
 // A family of subcommands that all connect.
@@ -127,20 +151,11 @@ impl ClientArgs {
         let client_id = properties.get("client.id").map_or(CLIENT_ID, String::as_str);
         let servers = self.bootstrap_server.as_ref().or(properties.get("bootstrap.servers"));
         let servers = parse::addresses(servers.map_or(DEFAULT_SERVER, String::as_str)).map_err(exit::Usage)?;
-        let probe_timeout = CONNECT_TIMEOUT * servers.len() as u32 + Duration::from_secs(1);
         let admin =
             Admin::new(Arc::new(TcpConnector { servers, security }), client_id, self.wait.unwrap_or(DEFAULT_RETRY));
         let (deadline, mut progress) = (Instant::now() + self.wait.unwrap_or_default(), Progress::new());
         loop {
-            let error = match timeout(probe_timeout, admin.try_cluster()).await {
-                Ok(Ok(_)) => return Ok(admin),
-                Ok(Err(error)) => error,
-                Err(_) => AdminError::new(
-                    ErrorKind::Unreachable,
-                    "the node accepts connections but does not respond: it has no metadata quorum or is still \
-                     starting. Its /readyz endpoint gives the reason",
-                ),
-            };
+            let Err(error) = admin.try_cluster().await else { return Ok(admin) };
             if Instant::now() >= deadline {
                 let hint =
                     "Name a running broker with -b HOST:PORT. A listener with TLS or SASL needs --command-config";
@@ -199,7 +214,7 @@ impl ClientArgs {
                     Outcome { name, status, error: None }
                 }
                 Err(error) => {
-                    let named = if error.message.contains(name) { error.clone() } else { error.clone().about(name) };
+                    let named = if names.len() == 1 { error.clone() } else { error.clone().about(name) };
                     failure = failure.or(Some(exit::report(&named.into())));
                     Outcome { name, status: "failed", error: Some(error) }
                 }
@@ -217,32 +232,54 @@ struct TcpConnector {
 }
 
 impl TcpConnector {
-    async fn open(&self, host: &str, port: u16) -> io::Result<Box<dyn Connection>> {
-        let connected = async {
-            let stream = timeout(CONNECT_TIMEOUT, Transport::System.connect(host, port)).await;
-            dialer::secure(stream.map_err(|_| io::ErrorKind::TimedOut)??, host, &self.security).await
-        };
-        let stream =
-            connected.await.map_err(|error| io::Error::new(error.kind(), format!("{host}:{port}: {error}")))?;
-        let codec = ClientCodec::new(CLIENT_ID);
-        Ok(Box::new(Client { stream, codec, read_timeout: READ_TIMEOUT, max_response_bytes: MAX_RESPONSE_BYTES }))
+    /// With `probe`, also checks that the broker responds, so that the caller can try the next one.
+    async fn open(&self, host: &str, port: u16, probe: bool) -> io::Result<Box<dyn Connection>> {
+        match self.client(host, port, probe).await {
+            Ok(client) => Ok(Box::new(client)),
+            Err(error) => Err(io::Error::new(error.kind(), format!("{host}:{port}: {error}"))),
+        }
     }
+
+    async fn client(&self, host: &str, port: u16, probe: bool) -> io::Result<Client> {
+        let stream = timeout(CONNECT_TIMEOUT, Transport::System.connect(host, port)).await;
+        let stream = dialer::secure(stream.map_err(|_| io::ErrorKind::TimedOut)??, host, &self.security).await?;
+        let codec = ClientCodec::new(CLIENT_ID);
+        let mut client =
+            Client { stream, codec, read_timeout: CONNECT_TIMEOUT, max_response_bytes: MAX_RESPONSE_BYTES };
+        if probe {
+            client.call(&DescribeClusterRequest::default(), 0).await.map_err(explain_probe)?;
+        }
+        client.read_timeout = READ_TIMEOUT;
+        Ok(client)
+    }
+}
+
+fn explain_probe(error: ClientError) -> io::Error {
+    io::Error::other(match error {
+        ClientError::Timeout => {
+            "the node accepts connections but does not respond: it has no metadata quorum or is still starting. Its \
+             /readyz endpoint gives the reason"
+        }
+        ClientError::Io(error) if error.kind() == io::ErrorKind::UnexpectedEof => "the broker closed the connection",
+        ClientError::Response(ResponseError::Length { .. }) => "this is not a Kafka listener",
+        error => return io::Error::other(error),
+    })
 }
 
 impl Connector for TcpConnector {
     fn connect<'a>(&'a self, broker: Option<&'a Broker>) -> BoxFuture<'a, io::Result<Box<dyn Connection>>> {
         Box::pin(async move {
             if let Some(broker) = broker {
-                return self.open(&broker.host, broker.port).await;
+                return self.open(&broker.host, broker.port, false).await;
             }
             let mut failures = Vec::new();
             for (host, port) in &self.servers {
-                match self.open(host, *port).await {
+                match self.open(host, *port, true).await {
                     Err(error) if error.kind() != io::ErrorKind::PermissionDenied => failures.push(error.to_string()),
                     result => return result,
                 }
             }
-            Err(io::Error::other(failures.join("; ")))
+            Err(io::Error::other(failures.join("\n")))
         })
     }
 }

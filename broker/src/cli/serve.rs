@@ -108,7 +108,7 @@ fn raise_open_files() {
     }
 }
 
-/// Returns the kcat options needed for a listener's security protocol.
+/// Returns the client flags needed for a listener's security protocol.
 fn client_options(security: SecurityProtocol) -> String {
     let mut options = String::new();
     if security != SecurityProtocol::Plaintext {
@@ -146,8 +146,8 @@ fn print_banner(node: &RunningNode) {
         let host =
             if address.ip().is_unspecified() { format!("localhost:{}", address.port()) } else { address.to_string() };
         println!("Try it, in another terminal:");
-        println!("  echo hello | kcat -b {host} -P -t greetings{options}");
-        println!("  kcat -b {host} -C -t greetings -o beginning -e{options}");
+        println!("  echo hello | goatq topic produce greetings -b {host}{options}");
+        println!("  goatq topic consume greetings --exit -b {host}{options}");
     }
     println!("Stop it with Ctrl-C.");
 }

@@ -56,6 +56,26 @@ pub(super) fn escape(text: &str) -> String {
     escaped
 }
 
+/// Escapes text that starts in column `indent`, and wraps it on a terminal. A `command` stays on one line.
+pub(super) fn wrap(text: &str, indent: usize) -> String {
+    let columns = rustix::termios::tcgetwinsize(std::io::stdout()).map_or(0, |size| usize::from(size.ws_col));
+    let (mut wrapped, mut column, mut quoted) = (String::new(), indent, false);
+    let is_break = |character: char| {
+        quoted ^= character == '`';
+        character == ' ' && !quoted
+    };
+    for word in escape(text).split_inclusive(is_break) {
+        let width = word.chars().count();
+        if columns > 0 && column > indent && column + width > columns {
+            wrapped += &format!("\n{:indent$}", "");
+            column = indent;
+        }
+        wrapped += word;
+        column += width;
+    }
+    wrapped
+}
+
 /// Formats ids as `1,2,3`.
 pub(super) fn list(ids: &[i32]) -> String {
     ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")

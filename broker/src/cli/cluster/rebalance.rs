@@ -99,7 +99,8 @@ async fn rebalance_until_done(
             match admin.apply_changes(&plan.changes).await {
                 Ok(()) => stale_plans = 0,
                 Err(error) if stale_plans < MAX_STALE_PLANS && error.code.is_some_and(is_stale_plan) => {
-                    stale_plans += 1
+                    stale_plans += 1;
+                    continue;
                 }
                 Err(error) => return Err(error.into()),
             }

@@ -10,7 +10,10 @@ use crate::admin::doctor::{Finding, Severity};
 use crate::cli::connect::ClientArgs;
 use crate::cli::exit;
 use crate::cli::progress::{Progress, poll};
-use crate::cli::table::{count, escape};
+use crate::cli::table::{count, escape, wrap};
+
+/// The width of the severity column.
+const INDENT: usize = 10;
 
 /// Prints the report. Exits with a failure if the cluster has no quorum.
 pub(super) async fn run(admin: &Admin, args: &ClientArgs) -> anyhow::Result<ExitCode> {
@@ -43,7 +46,8 @@ pub(super) async fn doctor(admin: &Admin, args: &ClientArgs, ignore: &[String]) 
         let mut text = String::new();
         for Finding { severity, check, summary, remedy } in &findings {
             let severity = format!("{severity:?}").to_uppercase();
-            text += &format!("{severity:<8}  {check}: {}\n{:<8}  {}\n\n", escape(summary), "", escape(remedy));
+            let (summary, remedy) = (wrap(&format!("{check}: {summary}"), INDENT), wrap(remedy, INDENT));
+            text += &format!("{severity:INDENT$}{summary}\n{:INDENT$}{remedy}\n\n", "");
         }
         text + &match (risks, skipped) {
             (0, 0) => "No risks found.".to_owned(),
@@ -60,14 +64,19 @@ pub(super) async fn wait(admin: &Admin, args: &ClientArgs, brokers: usize, healt
         if live < brokers {
             return Ok(Some(format!("waiting for brokers: {live} of {brokers} are up")));
         }
-        if !admin.quorum().await?.has_majority {
+        let quorum = admin.quorum().await?;
+        if !quorum.has_majority {
             return Ok(Some("waiting for a metadata quorum".to_owned()));
         }
         let topics = if healthy { admin.topics(None).await? } else { Vec::new() };
         let partitions = topics.iter().flat_map(|topic| &topic.partitions);
         let behind =
             partitions.filter(|partition| partition.leader.is_none() || partition.is_under_replicated()).count();
-        Ok((behind > 0).then(|| format!("waiting for {}", count(behind, "offline or under-replicated partition"))))
+        if behind > 0 {
+            return Ok(Some(format!("waiting for {}", count(behind, "offline or under-replicated partition"))));
+        }
+        let silent = quorum.voters.iter().find(|voter| healthy && !voter.responsive);
+        Ok(silent.map(|voter| format!("waiting for voter {}", voter.id)))
     })
     .await?;
     args.finish(&json!({ "ready": true }), || "The cluster is ready.")

@@ -152,6 +152,13 @@ impl Alter {
             }
         }
         args.for_each(&self.topics, async |name| {
+            // The broker ignores an unknown key in a deletion.
+            if !self.delete_config.is_empty()
+                && let Ok(known) = admin.configs(&Resource::Topic(name.to_owned())).await
+                && let Some(key) = self.delete_config.iter().find(|key| !known.iter().any(|entry| entry.name == **key))
+            {
+                return Err(AdminError::new(ErrorKind::Invalid, format!("the topic has no config {key}")));
+            }
             if let Some(total) = self.partitions
                 && admin.topic(name).await?.partitions.len() as i32 != total
             {

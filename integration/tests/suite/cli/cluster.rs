@@ -70,7 +70,7 @@ fn a_node_joins_is_drained_and_leaves() {
     cli.fails("cluster unregister 5 -y", 1, "broker 5 has 1 replica");
     assert_eq!(cli.json("cluster drain --from-id 4")["stuck"], json!([]));
     cli.fails("cluster unregister 5 -y --wait 0", 1, "waiting for broker 5 to be stopped");
-    fifth.kill().unwrap();
+    fifth.terminate().unwrap();
 
     let replicas = || cli.json("topic describe t")["partitions"][0]["replicas"].as_array().unwrap().clone();
     cli.ok("cluster move t --to 5,1 --no-wait");

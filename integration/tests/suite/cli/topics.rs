@@ -24,6 +24,7 @@ fn topics_are_created_changed_and_deleted() {
     cli.shows("topic list", "b 5 1 0 B ok");
 
     cli.fails("topic alter b -p 1", 1, "INVALID_PARTITIONS");
+    cli.fails("topic alter b --delete-config retension.ms", 1, "no config retension.ms");
     cli.fails("topic alter b -r 2", 1, "too few brokers");
     cli.fails("topic create d -c retention.ms=soon", 1, "retention.ms");
     cli.fails("topic consume a -p 2", 5, "no partition 2");
@@ -37,8 +38,9 @@ fn topics_are_created_changed_and_deleted() {
 #[test]
 fn an_unreachable_cluster_fails_at_once_or_is_awaited() {
     let (mut node, cli) = start();
-    let with_dead_broker = Cli { flags: format!("-b 127.0.0.1:{},{}", free_port().unwrap(), node.bootstrap()) };
-    with_dead_broker.ok("topic list");
+    let (bare, closed, http) = (Cli { flags: String::new() }, free_port().unwrap(), node.http());
+    assert_eq!(bare.ok(&format!("--json -b 127.0.0.1:{closed},{http},{} topic list", node.bootstrap())), "[]\n");
+    bare.fails(&format!("--bootstrap-server={http} cluster doctor"), 3, "not a Kafka listener");
     node.kill().unwrap();
     cli.fails("topic list", 3, "cannot connect to any broker");
     cli.fails("cluster status", 1, "cannot connect to any broker");
