@@ -27,6 +27,11 @@ pub(super) fn run(s: &Sequence) -> Result<()> {
         principal_name: s.user_name(s.pick(&users)),
     };
     let mut hmacs = vec![Bytes::from("unknown"), expired_token(s, owner)?];
+    for (client, other) in [(owner, users[1]), (users[1], owner), (users[2], owner)] {
+        let (owner_principal_type, owner_principal_name) = (Some("User".into()), Some(s.user_name(other)));
+        let request = CreateDelegationTokenRequest { owner_principal_type, owner_principal_name, ..Default::default() };
+        hmacs.push(s.send(client, 3, &request)?.hmac);
+    }
     for _ in 0..80 {
         let (client, hmac) = (s.mostly(s.pick(&users), &[ADMIN]), s.pick(&hmacs));
         match s.range(0..5) {
