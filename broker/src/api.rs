@@ -24,6 +24,7 @@ pub(crate) mod delete_share_group_offsets;
 pub(crate) mod delete_share_group_state;
 pub(crate) mod delete_topics;
 pub(crate) mod describe_acls;
+pub(crate) mod describe_activity;
 pub(crate) mod describe_client_quotas;
 pub(crate) mod describe_cluster;
 pub(crate) mod describe_configs;
@@ -41,6 +42,7 @@ pub(crate) mod end_txn;
 pub(crate) mod expire_delegation_token;
 pub(crate) mod fetch;
 pub(crate) mod find_coordinator;
+pub(crate) mod forward;
 pub(crate) mod get_telemetry_subscriptions;
 pub(crate) mod heartbeat;
 pub(crate) mod incremental_alter_configs;
@@ -216,8 +218,13 @@ impl Dispatcher {
         self.node.sasl.admit(connection, api_key)?;
         let (node, connection) = (Arc::clone(&self.node), Arc::clone(connection));
         let mut cx = RequestContext { node, connection, api_version, correlation_id, client_id, size };
-        if (api_key, api_version) == (ApiKey::Envelope, crate::mirror::wire::VERSION) && !self.of_controller {
-            return Ok(Started::Running(Box::pin(mirror::handle(cx, body))));
+        if api_key == ApiKey::Envelope && !self.of_controller {
+            return match api_version {
+                crate::mirror::wire::VERSION => Ok(Started::Running(Box::pin(mirror::handle(cx, body)))),
+                forward::VERSION => Ok(Started::Running(Box::pin(forward::handle(cx, body)))),
+                describe_activity::VERSION => Ok(Started::Done(cx.reply(&describe_activity::handle(&cx)))),
+                _ => Err(CloseReason::UnknownApi(api_key.code())),
+            };
         }
         let api = table::find(api_key.code()).filter(|api| !self.of_controller || api.is_on_controllers());
         let api = api.ok_or(CloseReason::UnknownApi(api_key.code()))?;

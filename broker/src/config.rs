@@ -9,6 +9,7 @@ pub mod check;
 pub(crate) mod client_metrics;
 pub mod describe;
 pub mod group;
+pub(crate) mod http;
 mod inter_node;
 pub mod key;
 pub mod layers;

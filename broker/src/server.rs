@@ -1,6 +1,7 @@
-//! Assembles a running node from its parts, and serves its metrics and health over HTTP.
+//! Assembles a running node from its parts, and serves its metrics, health and console over HTTP.
 
 pub mod assembly;
+mod console;
 pub mod http;
 pub(crate) mod report;
 pub(crate) mod scrape;

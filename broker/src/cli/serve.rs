@@ -135,8 +135,14 @@ fn print_banner(node: &RunningNode) {
         println!("  quorum   {name}://{address}");
     }
     println!("  data     {}", dirs.join(", "));
-    if let Some(http) = node.http_address() {
-        println!("  metrics  http://{http}/metrics  (health: /healthz, /readyz)");
+    if let Some(http) = node.http_address()
+        && let Some(settings) = shared.config.http()
+    {
+        let scheme = if settings.has_tls { "https" } else { "http" };
+        println!("  metrics  {scheme}://{http}/metrics  (health: /healthz, /readyz)");
+        if settings.has_console(http) {
+            println!("  console  {scheme}://{http}/");
+        }
     }
     let listeners = config.network.listeners.iter();
     if let Some(listener) = listeners.min_by_key(|listener| (listener.security.has_sasl(), listener.security.has_tls()))

@@ -89,7 +89,9 @@ impl TcpPeers {
     pub(crate) async fn dial(&self, broker: i32) -> Result<TcpConnection, PeerError> {
         let image = self.applied.image();
         let registered = image.brokers.get(broker).ok_or(PeerError::NoEndpoint(broker))?;
-        let endpoint = registered.endpoint(&self.config.listener).ok_or(PeerError::NoEndpoint(broker))?;
+        // A node that is only a controller need not name an inter-broker listener.
+        let first = registered.endpoints.first().filter(|_| self.config.listener.is_empty());
+        let endpoint = registered.endpoint(&self.config.listener).or(first).ok_or(PeerError::NoEndpoint(broker))?;
         let connecting = self.dialer.connect(endpoint);
         let connected = timeout(self.config.timeout, connecting).await.map_err(|_| PeerError::Timeout)?;
         let stream = connected.inspect_err(|_| self.lost.mark_lost(broker))?;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::BrokerConfig;
+use super::http::LOGIN_LISTENER;
 use super::layers::Layers;
 use super::listener::{Listener, SecurityProtocol};
 
@@ -183,6 +184,11 @@ impl Rules<'_> {
         if let Some(address) = network.http_listener.clone() {
             let port = address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
             self.require(port.is_some(), "http.listener", || format!("{address:?} is not host:port"));
+        }
+        let named = self.layers.value(LOGIN_LISTENER).map(str::trim).filter(|name| !name.is_empty());
+        if let Some(name) = named.filter(|_| self.config.quorum.is_broker) {
+            let exists = network.listeners.iter().any(|listener| listener.name.eq_ignore_ascii_case(name));
+            self.require(exists, LOGIN_LISTENER, || format!("{name} is not one of this broker's listeners"));
         }
     }
 

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use goatq_security::Properties;
 use goatq_security::tls::{self, ClientTls, ServerTls};
 use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
@@ -11,6 +12,7 @@ use prometheus_client::encoding::DescriptorEncoder;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::LiveConfig;
+use crate::config::http::tls_listener;
 use crate::config::layers::{Dynamic, Layers};
 use crate::config::listener::Listener;
 use crate::runtime::threads::offload::Offload;
@@ -27,8 +29,10 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(crate) struct ListenerTls {
     listener: Listener,
-    pub(super) context: ServerTls,
-    pub(super) failed_handshakes: Count,
+    /// For the HTTP port, the Kafka listener whose settings it inherits.
+    inherits: Option<Listener>,
+    pub(crate) context: ServerTls,
+    pub(crate) failed_handshakes: Count,
     reload_error: Mutex<Option<tls::TlsError>>,
 }
 
@@ -44,14 +48,19 @@ pub(crate) struct Certificates {
 /// Loads the stores of every TLS listener. Blocks.
 pub(crate) fn load(live: &LiveConfig) -> Result<Vec<Arc<ListenerTls>>, TlsError> {
     let config = live.current();
-    let load = |listener: &Listener| {
-        let context = ServerTls::new(&live.with_layers(|layers| layers.tls_properties(listener)))
+    let load = |listener: &Listener, inherits: Option<Listener>| {
+        let context = ServerTls::new(&live.with_layers(|layers| properties(layers, listener, inherits.as_ref())))
             .map_err(|cause| TlsError { listener: listener.name.clone(), cause })?;
         let (failed_handshakes, reload_error) = Default::default();
-        Ok(Arc::new(ListenerTls { listener: listener.clone(), context, failed_handshakes, reload_error }))
+        Ok(Arc::new(ListenerTls { listener: listener.clone(), inherits, context, failed_handshakes, reload_error }))
     };
     let listeners = config.network.listeners.iter().chain(&config.quorum.listeners);
-    listeners.filter(|listener| listener.security.has_tls()).map(load).collect()
+    let http = live.http().filter(|http| http.has_tls).map(|http| load(&tls_listener(), Some(http.login_listener)));
+    listeners.filter(|listener| listener.security.has_tls()).map(|listener| load(listener, None)).chain(http).collect()
+}
+
+fn properties(layers: &Layers<'_>, listener: &Listener, inherits: Option<&Listener>) -> Properties {
+    inherits.map_or_else(|| layers.tls_properties(listener), |login| layers.http_tls_properties(login))
 }
 
 impl Certificates {
@@ -110,7 +119,8 @@ impl Certificates {
 
 impl ListenerTls {
     fn reload(&self, layers: &Layers<'_>) {
-        let (listener, reloaded) = (&self.listener.name, self.context.update(&layers.tls_properties(&self.listener)));
+        let (listener, reloaded) =
+            (&self.listener.name, self.context.update(&properties(layers, &self.listener, self.inherits.as_ref())));
         let previous = std::mem::replace(&mut *self.reload_error.lock(), reloaded.clone().err());
         match reloaded {
             Ok(true) => tracing::info!(listener, subject = self.context.subject(), "reloaded TLS certificates"),
@@ -124,7 +134,7 @@ impl ListenerTls {
 
     /// Applies Kafka's checks for a dynamic update (KIP-226, KIP-978).
     fn check_update(&self, layers: &Layers<'_>, serves_nodes: bool) -> Result<(), tls::TlsError> {
-        let mut properties = layers.tls_properties(&self.listener);
+        let mut properties = properties(layers, &self.listener, self.inherits.as_ref());
         let (old, new) = (&self.context, ServerTls::new(&properties)?);
         let require = |key: &'static str, change: String| match properties.get(key) {
             Some(value) if value.trim().eq_ignore_ascii_case("true") => Ok(()),

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::timer::LazyTimer;
+use crate::config::http::HTTP_LISTENER;
 use crate::security::audit::Actor;
 use crate::security::login::Login;
 
@@ -33,9 +34,13 @@ pub struct ConnectionInfo {
 }
 
 impl ConnectionInfo {
+    /// The id for a request of an HTTP client. Its `listener` only selects endpoints, and grants nothing.
+    pub(crate) const FORWARDED_ID: u64 = u64::MAX;
+
     /// Identifies the peer for the audit log.
     pub(crate) fn actor(&self) -> Actor<'_> {
-        Actor { principal: self.login.principal(), peer: self.peer, listener: &self.listener }
+        let listener = if self.id == Self::FORWARDED_ID { HTTP_LISTENER } else { &self.listener };
+        Actor { principal: self.login.principal(), peer: self.peer, listener }
     }
 }
 
@@ -50,7 +55,7 @@ impl ThrottleTime {
     }
 
     /// Takes the pending throttle time, if any.
-    pub(super) fn take(&self) -> Option<Duration> {
+    pub(crate) fn take(&self) -> Option<Duration> {
         let is_pending = self.0.load(Ordering::Relaxed) > 0;
         is_pending.then(|| Duration::from_millis(self.0.swap(0, Ordering::Relaxed)))
     }

@@ -204,14 +204,12 @@ impl SaslServer {
     }
 
     /// Checks a PLAIN or SCRAM user's password for the HTTP port. Returns the principal.
-    #[expect(dead_code, reason = "remove with the first caller")]
     pub(crate) async fn verify_password(&self, user: &str, password: &str, image: SharedImage) -> Option<String> {
         let (user, password) = (user.to_owned(), password.to_owned());
         self.verify_http(move |users, _| users.has_password(&user, &password, &image).then_some(user)).await
     }
 
     /// Checks a bearer token for the HTTP port. Returns the principal.
-    #[expect(dead_code, reason = "remove with the first caller")]
     pub(crate) async fn verify_bearer(&self, token: &str) -> Option<String> {
         let token = token.to_owned();
         self.verify_http(move |users, now_ms| users.bearer_subject(&token, now_ms)).await

@@ -7,6 +7,7 @@ mod coordinators;
 mod dry_run;
 pub mod error;
 mod format_marker;
+mod http;
 mod listeners;
 mod mirrors;
 mod network;

@@ -1,4 +1,4 @@
-//! HTTP endpoints for metrics and health, on loopback by default.
+//! HTTP endpoints for metrics, health and the console, on loopback by default.
 //!
 //! | path | response |
 //! |---|---|
@@ -7,35 +7,45 @@
 //! | `/livez` | 200 while the process responds |
 //! | `/healthz` | 200 unless a disk or the controller failed |
 //! | `/readyz` | 200 while serving, once all replicas have been in sync since startup; else 503 with the node's state |
+//! | any other | the console and its API |
 //!
 //! Both health routes add a `degraded:` line for a lost quorum and for each full disk. The status code stays the same:
 //! a restart fixes neither, and the node can still serve reads.
 //!
 //! The server handles up to 64 connections at a time, each for up to a minute.
 
-mod connection;
+pub(super) mod connection;
+pub(super) mod error;
+pub(super) mod login;
+mod sessions;
 
 use std::future::IntoFuture;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
+use super::console::Console;
+use crate::admin::ErrorKind;
+use crate::net::certificates::ListenerTls;
 use crate::net::transport::{SocketConfig, listen};
 use crate::runtime::clock::Clock;
 use crate::runtime::threads::offload::Offload;
 use crate::telemetry::health::{Health, Phase};
 use crate::telemetry::metrics::{Metrics, plain_text};
-use connection::BoundedListener;
+use connection::{BoundedListener, Peer};
+use error::HttpError;
+use login::Authenticator;
 
 /// State shared by the HTTP handlers.
 #[derive(Clone)]
@@ -50,12 +60,47 @@ pub struct HttpState {
     offload: Offload,
     /// Serializes scrapes so that they never occupy more than one thread.
     scrape: Arc<Semaphore>,
+    access: Arc<Access>,
+}
+
+/// What the port serves, and to whom. The health routes never need a login.
+pub(super) struct Access {
+    pub(super) tls: Option<Arc<ListenerTls>>,
+    pub(super) protects_metrics: bool,
+    pub(super) has_console: bool,
+    pub(super) services: OnceLock<NodeServices>,
+}
+
+/// The parts that need a started node.
+pub(super) struct NodeServices {
+    pub(super) logins: Authenticator,
+    pub(super) console: Console,
+}
+
+impl Access {
+    fn services(&self) -> error::Result<&NodeServices> {
+        self.services.get().ok_or_else(|| HttpError::new(ErrorKind::Unreachable, "the node is starting; see /readyz"))
+    }
+
+    async fn authorize_scrape(&self, peer: &Peer, headers: &HeaderMap) -> error::Result<()> {
+        if !self.protects_metrics {
+            return Ok(());
+        }
+        let visitor = self.services()?.logins.visitor(peer, headers)?;
+        visitor.authorize_scrape().await
+    }
 }
 
 impl HttpState {
     /// Creates the handler state.
-    pub(crate) fn new(health: Arc<Health>, metrics: Arc<Metrics>, clock: Arc<dyn Clock>, offload: Offload) -> Self {
-        Self { health, metrics, clock, offload, scrape: Arc::new(Semaphore::new(1)) }
+    pub(super) fn new(
+        health: Arc<Health>,
+        metrics: Arc<Metrics>,
+        clock: Arc<dyn Clock>,
+        offload: Offload,
+        access: Arc<Access>,
+    ) -> Self {
+        Self { health, metrics, clock, offload, scrape: Arc::new(Semaphore::new(1)), access }
     }
 }
 
@@ -92,7 +137,8 @@ impl HttpServer {
 
     /// Serves until cancelled, then completes in-flight requests without waiting for idle connections.
     pub async fn serve(self, state: HttpState, cancel: CancellationToken) {
-        let served = axum::serve(BoundedListener::new(self.listener), router(state));
+        let listener = BoundedListener::new(self.listener, state.access.tls.clone());
+        let served = axum::serve(listener, router(state).into_make_service_with_connect_info::<Peer>());
         let served = served.with_graceful_shutdown(cancel.clone().cancelled_owned());
         let grace_period = async {
             cancel.cancelled().await;
@@ -111,10 +157,34 @@ fn router(state: HttpState) -> Router {
     Router::new()
         .route("/metrics", get(metrics))
         .route("/metrics/clients", get(client_metrics))
+        .route_layer(from_fn_with_state(state.clone(), protect_metrics))
         .route("/livez", get(|| async { "alive\n" }))
         .route("/healthz", get(healthz))
         .route("/readyz", get(readyz))
+        .fallback(console)
         .with_state(state)
+}
+
+async fn console(State(state): State<HttpState>, ConnectInfo(peer): ConnectInfo<Peer>, request: Request) -> Response {
+    if !state.access.has_console {
+        return (StatusCode::NOT_FOUND, "not found; the console is off (console.enable)\n").into_response();
+    }
+    match state.access.services() {
+        Ok(NodeServices { logins, console }) => console.respond(logins, &peer, request).await,
+        Err(error) => error.into_response(),
+    }
+}
+
+async fn protect_metrics(
+    State(state): State<HttpState>,
+    ConnectInfo(peer): ConnectInfo<Peer>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if let Err(error) = state.access.authorize_scrape(&peer, request.headers()).await {
+        return ([(header::WWW_AUTHENTICATE, r#"Basic realm="goatQ", charset="UTF-8""#)], error).into_response();
+    }
+    next.run(request).await
 }
 
 async fn metrics(State(state): State<HttpState>, headers: HeaderMap) -> Response {

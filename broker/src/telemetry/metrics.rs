@@ -4,6 +4,7 @@
 //! is collected at scrape time; only events are counted as they happen. Clients cannot create unbounded label
 //! cardinality.
 
+pub(crate) mod activity;
 pub mod coordinator;
 pub(crate) mod encode;
 pub mod histogram;
@@ -38,6 +39,8 @@ use topics::TopicMetrics;
 #[derive(Debug)]
 pub struct Metrics {
     registry: Mutex<Registry>,
+    /// Recent history, for the console.
+    pub(crate) activity: Mutex<activity::Activity>,
     /// Requests by API.
     pub requests: Arc<RequestMetrics>,
     /// Traffic by topic.
@@ -61,6 +64,7 @@ impl Metrics {
     pub fn new() -> Self {
         let metrics = Self {
             registry: Mutex::new(Registry::default()),
+            activity: Mutex::default(),
             requests: Arc::default(),
             topics: Arc::default(),
             network: Arc::default(),

@@ -5,6 +5,7 @@
 
 mod admin;
 mod admin_log;
+mod forwarding;
 mod nodes;
 mod quotas;
 mod sasl;

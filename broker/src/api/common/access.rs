@@ -17,11 +17,8 @@ pub(in crate::api) const CLUSTER: &str = "kafka-cluster";
 impl RequestContext {
     /// Returns the authorizer, or `None` if the client may do everything.
     pub(in crate::api) fn authorizer(&self) -> Option<&Arc<Authorizer>> {
-        let connection = &self.connection;
-        self.node
-            .access
-            .as_ref()
-            .filter(|access| !access.is_super_user(connection.login.principal(), &connection.listener))
+        let actor = self.connection.actor();
+        self.node.access.as_ref().filter(|access| !access.is_super_user(actor.principal, actor.listener))
     }
 
     fn principal_context(&self) -> PrincipalContext<'_> {

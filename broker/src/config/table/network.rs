@@ -1,7 +1,7 @@
 //! Listeners, connections, requests.
 
 use super::{OWN_SOCKETS, OWN_THREADS};
-use crate::config::key::Valid::{Any, AtLeast, OneOf};
+use crate::config::key::Valid::{Any, AtLeast, OneOf, OneOfIgnoringCase};
 use crate::config::key::keys;
 
 keys! { pub(super) KEYS:
@@ -13,8 +13,20 @@ keys! { pub(super) KEYS:
          the port can then read, write and delete all data.";
     "connections.max.idle.ms" Long Some("600000"), Medium ReadOnly Any, Honoured
         "A connection that sends nothing for this long is closed.";
+    "console.allowed.hosts" List Some(""), Medium ReadOnly Any, Honoured
+        "Host names under which the console responds, besides IP addresses, localhost and the hosts of this node's \
+         listeners. *.example.com matches subdomains.";
+    "console.enable" Text Some("auto"), Medium ReadOnly OneOfIgnoringCase(&["auto", "true", "false"]), Honoured
+        "Serves the console and its JSON API on http.listener. With auto, only if that is a loopback address.";
+    "http.authentication.enable" Boolean Some("false"), Medium ReadOnly Any, Honoured
+        "Requires a login and Describe on the cluster for /metrics. Health probes never need a login.";
     "http.listener" Text Some("127.0.0.1:9644"), Medium ReadOnly Any, Honoured
-        "Address of the HTTP server for /metrics, /healthz, /livez and /readyz. Empty disables it.";
+        "Address of the HTTP server for the console, /metrics, /healthz, /livez and /readyz. Empty disables it.";
+    "http.login.listener.name" Text None, Low ReadOnly Any, Honoured
+        "The listener whose authentication and TLS settings apply to the HTTP server. By default, one that \
+         authenticates clients if there is one.";
+    "http.ssl.enable" Boolean Some("false"), Medium ReadOnly Any, Honoured
+        "Makes the HTTP server use TLS, with the login listener's key unless listener.name.http.ssl.* gives another.";
     "inter.broker.listener.name" Text None, Medium ReadOnly Any, Honoured
         "Name of the listener used for inter-broker traffic. Must be defined in listeners.";
     "listener.security.protocol.map" Text Some("SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT"),

@@ -1,4 +1,4 @@
-//! Listener setup. HTTP starts first; the Kafka listeners are bound next, and served once the node is ready.
+//! Binds the Kafka listeners, and serves them once the node is ready.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,24 +17,8 @@ use crate::net::policy::ListenerPolicy;
 use crate::net::server::{BoundListeners, ListenerSecurity, Server};
 use crate::node::Node;
 use crate::runtime::threads::workers::Workers;
-use crate::server::http::{HttpServer, HttpState};
 use crate::server::scrape::leaders::LeaderWatermarks;
 use crate::telemetry::metrics::idle::IdleCollector;
-
-/// Starts the HTTP server. It comes up first so that probes can see startup progress.
-pub(super) async fn start_http(
-    starting: &StartupContext,
-    config: &BrokerConfig,
-) -> Result<Option<SocketAddr>, StartError> {
-    let Some(address) = &config.network.http_listener else { return Ok(None) };
-    let failed = |source| StartError::Http { address: address.clone(), source };
-    let server = HttpServer::bind(address).await.map_err(failed)?;
-    let bound = server.address();
-    let state =
-        HttpState::new(starting.health.clone(), starting.metrics.clone(), starting.clock.clone(), starting.offload);
-    starting.tracker.spawn(server.serve(state, starting.cancel.clone()));
-    Ok(Some(bound))
-}
 
 fn resolve(listener: &Listener) -> Result<SocketAddr, StartError> {
     let host = if listener.host.is_empty() { "::" } else { &listener.host };

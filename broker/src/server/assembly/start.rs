@@ -23,7 +23,8 @@ use super::RunningNode;
 use super::cluster::{join, registration as registration_of, serve_peers, start_controller};
 use super::coordinators::{self, Coordinators};
 use super::error::StartError;
-use super::listeners::{Addresses, bind, serve, start_http};
+use super::http::start_http;
+use super::listeners::{Addresses, bind, serve};
 use super::network::client_quotas;
 use super::sasl;
 use super::storage::{OpenDirs, configured_or_known_cluster, open_dirs, run_commits};
@@ -188,7 +189,7 @@ pub(super) async fn start(options: NodeOptions) -> Result<RunningNode, StartErro
 async fn start_all(options: NodeOptions, cancel: CancellationToken) -> Result<RunningNode, StartError> {
     let mut starting = StartupContext::new(&options, cancel).await?;
     let initial_config = starting.config.current();
-    let http_address = start_http(&starting, &initial_config).await?;
+    let http = start_http(&starting).await?;
     check_directories(&starting, options.disk.clone()).await?;
     let (mut bound, addresses, quorum_addresses) = bind(&starting, &initial_config)?;
     let dirs = open_directories(&mut starting, options.disk.clone(), &options.workers).await?;
@@ -220,6 +221,7 @@ async fn start_all(options: NodeOptions, cancel: CancellationToken) -> Result<Ru
     replication::start(&starting, &node, (receivers.proposals, receivers.corruptions));
     replication::start_moves(&mut starting, &node, receivers.misplaced_tx);
     sasl::start(&starting, &node).await?;
+    let http_address = http.map(|http| http.attach(&mut starting, &node));
     let servers = serve(&starting, &node, bound, peers, workers);
     if let Some(registration) = &registration {
         start_broker_lifecycle(&starting, &node, registration, (receivers.misplaced, receivers.losses)).await?;

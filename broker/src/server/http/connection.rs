@@ -1,17 +1,24 @@
-//! Limits the number and lifetime of HTTP connections.
+//! Accepts HTTP connections, with TLS if configured, and limits their number and lifetime.
 
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use axum::serve::Listener;
+use axum::extract::connect_info::Connected;
+use axum::serve::{IncomingStream, Listener};
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, MaybeDone};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep};
+use tokio_rustls::TlsAcceptor;
+
+use crate::net::certificates::ListenerTls;
 
 /// Maximum concurrent connections; further ones wait to be accepted.
 const MAX_CONNECTIONS: usize = 64;
@@ -25,13 +32,14 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(200);
 /// A listener that enforces the connection count and time limits.
 pub(super) struct BoundedListener {
     inner: TcpListener,
+    tls: Option<Arc<ListenerTls>>,
     permits: Arc<Semaphore>,
     idle_timeout: Duration,
 }
 
 impl BoundedListener {
-    pub(super) fn new(inner: TcpListener) -> Self {
-        Self { inner, permits: Arc::new(Semaphore::new(MAX_CONNECTIONS)), idle_timeout: IDLE_TIMEOUT }
+    pub(super) fn new(inner: TcpListener, tls: Option<Arc<ListenerTls>>) -> Self {
+        Self { inner, tls, permits: Arc::new(Semaphore::new(MAX_CONNECTIONS)), idle_timeout: IDLE_TIMEOUT }
     }
 }
 
@@ -44,9 +52,15 @@ impl Listener for BoundedListener {
             // The semaphore is never closed. Accept only when a slot is free.
             let Ok(permit) = Arc::clone(&self.permits).acquire_owned().await else { continue };
             match self.inner.accept().await {
-                Ok((inner, peer)) => {
+                Ok((stream, address)) => {
+                    let address = SocketAddr::new(address.ip().to_canonical(), address.port());
+                    let peer = Peer { address, certified_user: Arc::default(), is_active: Arc::default() };
+                    let inner = MaybeDone::Future(open(stream, self.tls.clone(), peer.clone()).boxed());
                     let deadline = Box::pin(tokio::time::sleep(self.idle_timeout));
-                    return (BoundedStream { inner, deadline, responded: false, _permit: permit }, peer);
+                    return (
+                        BoundedStream { inner, peer, accepted_at: Instant::now(), deadline, _permit: permit },
+                        address,
+                    );
                 }
                 Err(error) => {
                     tracing::debug!(%error, "failed to accept HTTP connection; retrying");
@@ -61,46 +75,95 @@ impl Listener for BoundedListener {
     }
 }
 
+/// What handlers know of a connection.
+#[derive(Clone)]
+pub(in crate::server) struct Peer {
+    pub(in crate::server) address: SocketAddr,
+    certified_user: Arc<OnceLock<String>>,
+    /// Whether the connection has earned its full lifetime.
+    is_active: Arc<AtomicBool>,
+}
+
+impl Peer {
+    /// Returns the user that the client's verified certificate maps to.
+    pub(super) fn certified_user(&self) -> Option<&str> {
+        self.certified_user.get().map(String::as_str)
+    }
+
+    /// Lifts the idle timeout, for a request that may take longer.
+    pub(in crate::server) fn extend_deadline(&self) {
+        self.is_active.store(true, Ordering::Relaxed);
+    }
+}
+
+impl Connected<IncomingStream<'_, BoundedListener>> for Peer {
+    fn connect_info(stream: IncomingStream<'_, BoundedListener>) -> Self {
+        stream.io().peer.clone()
+    }
+}
+
+trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
+
+/// Runs the TLS handshake, if the port uses TLS.
+async fn open(stream: TcpStream, tls: Option<Arc<ListenerTls>>, peer: Peer) -> io::Result<Box<dyn Socket>> {
+    stream.set_nodelay(true)?;
+    let Some(tls) = tls else { return Ok(Box::new(stream)) };
+    let stream = TlsAcceptor::from(tls.context.config()).accept(stream).await.inspect_err(|error| {
+        tls.failed_handshakes.add(1);
+        tracing::debug!(peer = %peer.address, %error, "TLS handshake failed on the HTTP port");
+    })?;
+    if let Some(user) = tls.context.principal(stream.get_ref().1.peer_certificates()).map_err(io::Error::other)? {
+        peer.certified_user.get_or_init(|| user);
+    }
+    Ok(Box::new(stream))
+}
+
 /// A connection that fails once its deadline passes.
 pub(super) struct BoundedStream {
-    inner: TcpStream,
+    /// The connection's own task drives the handshake, so that a slow client does not delay others.
+    inner: MaybeDone<BoxFuture<'static, io::Result<Box<dyn Socket>>>>,
+    peer: Peer,
+    accepted_at: Instant,
     deadline: Pin<Box<Sleep>>,
-    responded: bool,
     _permit: OwnedSemaphorePermit,
 }
 
 impl BoundedStream {
-    fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
-        match self.deadline.as_mut().poll(cx) {
-            Poll::Ready(()) => Err(io::ErrorKind::TimedOut.into()),
-            Poll::Pending => Ok(()),
+    fn socket(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Pin<&mut Box<dyn Socket>>>> {
+        if self.peer.is_active.swap(false, Ordering::Relaxed) {
+            self.deadline.as_mut().reset(self.accepted_at + LIFETIME);
         }
+        if self.deadline.as_mut().poll(cx).is_ready() {
+            return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+        }
+        ready!(Pin::new(&mut self.inner).poll(cx));
+        Poll::Ready(match &mut self.inner {
+            MaybeDone::Done(Ok(socket)) => Ok(Pin::new(socket)),
+            _ => Err(io::ErrorKind::ConnectionAborted.into()),
+        })
     }
 }
 
 impl AsyncRead for BoundedStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        self.check(cx)?;
-        Pin::new(&mut self.inner).poll_read(cx, buffer)
+        ready!(self.socket(cx))?.poll_read(cx, buffer)
     }
 }
 
 impl AsyncWrite for BoundedStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        if !self.responded {
-            self.responded = true;
-            self.deadline.as_mut().reset(Instant::now() + LIFETIME);
-        }
-        self.check(cx)?;
-        Pin::new(&mut self.inner).poll_write(cx, bytes)
+        self.peer.extend_deadline();
+        ready!(self.socket(cx))?.poll_write(cx, bytes)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.inner).poll_flush(cx)
+        ready!(self.socket(cx))?.poll_flush(cx)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.inner).poll_shutdown(cx)
+        ready!(self.socket(cx))?.poll_shutdown(cx)
     }
 }
 
@@ -114,7 +177,7 @@ mod tests {
         let inner = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = inner.local_addr().unwrap();
         let permits = Arc::new(Semaphore::new(1));
-        let mut listener = BoundedListener { inner, permits, idle_timeout: Duration::from_millis(20) };
+        let mut listener = BoundedListener { inner, tls: None, permits, idle_timeout: Duration::from_millis(20) };
         let (_first, _second) =
             (TcpStream::connect(address).await.unwrap(), TcpStream::connect(address).await.unwrap());
         let (mut silent, _) = listener.accept().await;

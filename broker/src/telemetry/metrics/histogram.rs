@@ -56,7 +56,35 @@ fn upper_bound(bucket: usize) -> u64 {
     ((SUBS as u64 + sub + 1) << (exponent - SUB_BITS)) - 1
 }
 
+/// The bucket counts of the active window at one moment.
+#[derive(Default)]
+pub(super) struct Snapshot {
+    window: usize,
+    counts: Vec<u32>,
+}
+
+impl Snapshot {
+    /// Returns a quantile, in milliseconds, of the durations since `earlier` or since a rotation in between.
+    pub(super) fn quantile_since(&self, earlier: &Self, quantile: f64) -> Option<f64> {
+        let before =
+            |bucket: usize| earlier.counts.get(bucket).copied().filter(|_| earlier.window == self.window).unwrap_or(0);
+        let mut added = self.counts.iter().enumerate().map(|(at, count)| u64::from(count.wrapping_sub(before(at))));
+        let rank = ((added.clone().sum::<u64>() as f64 * quantile).ceil() as u64).max(1);
+        let mut seen = 0;
+        let bucket = added.position(|count| {
+            seen += count;
+            seen >= rank
+        })?;
+        Some(upper_bound(bucket) as f64 / 1000.0)
+    }
+}
+
 impl Histogram {
+    pub(super) fn snapshot(&self) -> Snapshot {
+        let window = self.active.load(Ordering::Relaxed) & 1;
+        Snapshot { window, counts: self.windows[window].iter().map(|count| count.load(Ordering::Relaxed)).collect() }
+    }
+
     /// Records one duration.
     pub fn observe(&self, duration: Duration) {
         let us = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);

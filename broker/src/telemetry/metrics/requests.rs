@@ -12,7 +12,7 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 
 use super::encode::Metric;
-use super::histogram::Histogram;
+use super::histogram::{Histogram, Snapshot};
 
 /// API keys have gaps, but none is above this.
 const KEYS: usize = 128;
@@ -124,6 +124,11 @@ impl RequestMetrics {
                 histogram.rotate();
             }
         }
+    }
+
+    /// Returns the total times of an API's requests.
+    pub(super) fn total_times(&self, key: ApiKey) -> Snapshot {
+        self.used().find(|(name, _)| *name == key.name()).map(|(_, api)| api.total.snapshot()).unwrap_or_default()
     }
 
     fn used(&self) -> impl Iterator<Item = (&'static str, &ApiMetrics)> {

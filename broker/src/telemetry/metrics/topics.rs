@@ -105,6 +105,13 @@ impl TopicMetrics {
         topics.entry(name.to_owned()).or_default().clone()
     }
 
+    /// Returns the bytes in, bytes out and records in of all topics together.
+    pub(super) fn traffic(&self) -> [u64; 3] {
+        self.topics.read().values().chain([&self.overflow]).fold([0; 3], |[bytes_in, bytes_out, records], topic| {
+            [bytes_in + topic.bytes_in.get(), bytes_out + topic.bytes_out.get(), records + topic.messages_in.get()]
+        })
+    }
+
     /// Removes a deleted topic; its counts stay in the totals.
     pub fn remove(&self, name: &str) {
         if let Some(counts) = self.topics.write().remove(name) {

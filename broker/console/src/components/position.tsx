@@ -1,0 +1,55 @@
+// Form fields for a place in a partition's log.
+import { useState } from "preact/hooks";
+import { dateTime } from "../format";
+import type { Position } from "../types";
+import { Field, type Fields } from "./forms";
+
+const LABELS = { start: "Earliest", end: "Latest", offset: "Offset", timestamp: "Time", shift: "Relative" };
+
+export function PositionFields({ label, kinds }: { label: string; kinds: (keyof typeof LABELS)[] }) {
+  const [kind, setKind] = useState<string | undefined>(kinds[0]);
+  const [hourAgo] = useState(() => dateTime(Date.now() - 3_600_000).slice(0, 19));
+  return (
+    <>
+      <Field label={label}>
+        <select name="position" onChange={(event) => setKind(event.currentTarget.value)}>
+          {kinds.map((value) => (
+            <option key={value} value={value}>
+              {LABELS[value]}
+            </option>
+          ))}
+        </select>
+      </Field>
+      {kind === "offset" && (
+        <Field label="Offset">
+          <input name="at" type="number" min={0} required />
+        </Field>
+      )}
+      {kind === "shift" && (
+        <Field label="Shift by">
+          <input name="at" type="number" placeholder="-100" required />
+        </Field>
+      )}
+      {kind === "timestamp" && (
+        <Field label="Local time">
+          <input name="at" type="datetime-local" step={1} defaultValue={hourAgo} required />
+        </Field>
+      )}
+    </>
+  );
+}
+
+export function positionOf(field: Fields): Position {
+  switch (field("position")) {
+    case "offset":
+      return { offset: Number(field("at")) };
+    case "shift":
+      return { shift: Number(field("at")) };
+    case "timestamp":
+      return { timestamp: Math.max(0, new Date(field("at")).getTime()) };
+    case "start":
+      return "start";
+    default:
+      return "end";
+  }
+}

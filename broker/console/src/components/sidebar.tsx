@@ -1,0 +1,86 @@
+import { call, toFailure } from "../api";
+import type { Session } from "../types";
+import { announce } from "./toast";
+
+/** The sections, each with the SVG path of its icon. */
+const SECTIONS = {
+  Overview: "M3 12h4l3-8 4 16 3-8h4",
+  Brokers: "M4 4h16v6H4zM4 14h16v6H4zM7.5 7h.1M7.5 17h.1",
+  Topics: "M12 3l9 5-9 5-9-5zM3 12l9 5 9-5M3 16l9 5 9-5",
+  Groups: "M9 3h6v6H9zM3 16h6v5H3zM15 16h6v5h-6zM12 9v3M6 16v-4h12v4",
+  Mirrors: "M9 9h11v11H9zM5 15H4V4h11v1",
+  Reassignments: "M4 8h16l-4-4M20 16H4l4 4",
+  Users: "M12 4a4 4 0 100 8 4 4 0 000-8M4 21c1-7 15-7 16 0",
+  ACLs: "M12 3l8 3c0 8-2 12-8 15-6-3-8-7-8-15zM9 12l2 2 4-5",
+};
+
+export function applyTheme() {
+  document.documentElement.dataset.theme = localStorage.getItem("theme") ?? "system";
+}
+
+function ThemePicker() {
+  return (
+    <select
+      aria-label="Theme"
+      value={document.documentElement.dataset.theme}
+      onChange={(event) => {
+        localStorage.setItem("theme", event.currentTarget.value);
+        applyTheme();
+      }}
+    >
+      <option value="system">System theme</option>
+      <option value="light">Light theme</option>
+      <option value="dark">Dark theme</option>
+    </select>
+  );
+}
+
+const logOut = () =>
+  call("DELETE", "session").then(
+    () => location.reload(),
+    (error) => announce(toFailure(error).message),
+  );
+
+export function Sidebar({ session, path }: { session: Session; path: string }) {
+  return (
+    <aside>
+      <div class="brand">
+        <img src="icon.svg" alt="" width="30" height="30" />
+        goatQ
+      </div>
+      <nav aria-label="Main">
+        {Object.entries(SECTIONS).map(([label, icon]) => {
+          const section = label.toLowerCase();
+          return (
+            <a
+              key={label}
+              href={`#/${section}`}
+              aria-current={[path, `${path}s`].includes(section) ? "page" : undefined}
+            >
+              <svg viewBox="0 0 24 24" aria-hidden="true">
+                <path d={icon} />
+              </svg>
+              {label}
+            </a>
+          );
+        })}
+      </nav>
+      <div class="account">
+        {session.methods.length > 0 && (
+          <div class="row spread">
+            <strong>{session.principal?.replace(/^User:/, "")}</strong>
+            {!session.methods.includes("certificate") && (
+              <button class="link" onClick={logOut}>
+                Log out
+              </button>
+            )}
+          </div>
+        )}
+        <ThemePicker />
+        <span class="muted">
+          Node {session.node} · version {session.version}
+        </span>
+      </div>
+    </aside>
+  );
+}

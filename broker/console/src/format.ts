@@ -1,0 +1,34 @@
+// Formats numbers and times.
+
+const UNKNOWN = "–";
+const whole = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
+const short = new Intl.NumberFormat("en", { maximumSignificantDigits: 3 });
+const abbreviated = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 3 });
+
+export const count = (n: number | null) => (n === null ? UNKNOWN : whole.format(n));
+export const compact = (n: number) => abbreviated.format(n);
+export const millis = (n: number) => (n < 1000 ? `${short.format(n)} ms` : `${short.format(n / 1000)} s`);
+export const plural = (n: number, noun: string) => `${count(n)} ${noun}${n === 1 ? "" : "s"}`;
+export const words = (name: string) => name.replaceAll("_", " ").toLowerCase();
+/** Capitalizes a message, unless it starts with a name such as a config key, and ends it with a period. */
+export const sentence = (text: string) =>
+  text.replace(/^[a-z](?=[a-z]* )/, (c) => c.toUpperCase()).replace(/\.?$/, ".");
+export const ids = (list: number[]) => list.join(", ") || UNKNOWN;
+
+export function bytes(n: number | null): string {
+  if (n === null) return UNKNOWN;
+  const exponent = Math.min(5, Math.floor(Math.log10(Math.max(n, 1)) / 3));
+  return `${short.format(n / 1000 ** exponent)} ${["B", "kB", "MB", "GB", "TB", "PB"][exponent]}`;
+}
+
+/** Formats a timestamp in local time. Producers may set any 64-bit number. */
+export function dateTime(ms: number): string {
+  if (ms < 0) return UNKNOWN;
+  const local = new Date(ms - new Date(ms).getTimezoneOffset() * 60_000);
+  return Number.isNaN(local.getTime()) ? String(ms) : local.toISOString().replace("T", " ").slice(0, -1);
+}
+
+/** Adds the known values; null if there are none. */
+export function sum(values: (number | null)[]): number | null {
+  return values.reduce((total, value) => (value === null ? total : (total ?? 0) + value), null);
+}

@@ -1,0 +1,89 @@
+// The entry point: login, routing by the URL's fragment, and keyboard shortcuts.
+import "uplot/dist/uPlot.min.css";
+import "./styles/base.css";
+import "./styles/layout.css";
+import "./styles/components.css";
+import { type FunctionComponent, render } from "preact";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useQuery } from "./api";
+import { Empty, ErrorState, Loading, Page } from "./components/layout";
+import { applyTheme, Sidebar } from "./components/sidebar";
+import { Toast } from "./components/toast";
+import { Acls } from "./pages/acls";
+import { BrokerPage, Brokers } from "./pages/brokers";
+import { GroupPage } from "./pages/group";
+import { Groups } from "./pages/groups";
+import { Login } from "./pages/login";
+import { Mirrors } from "./pages/mirrors";
+import { Overview } from "./pages/overview";
+import { Reassignments } from "./pages/reassignments";
+import { TopicPage } from "./pages/topic";
+import { Topics } from "./pages/topics";
+import { Users } from "./pages/users";
+import type { Session } from "./types";
+
+const PAGES = new Map<string, FunctionComponent<{ name: string; tab?: string }>>([
+  ["overview", Overview],
+  ["brokers", Brokers],
+  ["broker", BrokerPage],
+  ["topics", Topics],
+  ["topic", TopicPage],
+  ["groups", Groups],
+  ["group", GroupPage],
+  ["mirrors", Mirrors],
+  ["reassignments", Reassignments],
+  ["users", Users],
+  ["acls", Acls],
+]);
+
+const NotFound = () => (
+  <Page title="Not found">
+    <Empty title="There is no such page">
+      <a href="#/overview">Go to the overview</a>
+    </Empty>
+  </Page>
+);
+
+function currentRoute() {
+  const [path, search] = location.hash.slice(2).split("?");
+  const query = new URLSearchParams(search);
+  return { path: path || "overview", name: query.get("name") ?? "", tab: query.get("tab") ?? undefined };
+}
+
+function Shell({ session }: { session: Session }) {
+  const [{ path, name, tab }, setRoute] = useState(currentRoute);
+  const main = useRef<HTMLElement>(null);
+  useLayoutEffect(() => {
+    const update = () => setRoute(currentRoute());
+    addEventListener("hashchange", update);
+    return () => removeEventListener("hashchange", update);
+  }, []);
+  useEffect(() => {
+    main.current?.focus();
+    scrollTo(0, 0);
+  }, [path, name]);
+  const Current = PAGES.get(path) ?? NotFound;
+  return (
+    <div class="shell">
+      <Sidebar session={session} path={path} />
+      <main ref={main} tabIndex={-1}>
+        <Current key={name} name={name} tab={tab} />
+      </main>
+      <Toast />
+    </div>
+  );
+}
+
+function App() {
+  const { data: session, error } = useQuery<Session>("session", 15_000);
+  if (!session) return error ? <ErrorState error={error} /> : <Loading />;
+  return session.principal === null ? <Login session={session} /> : <Shell key={session.principal} session={session} />;
+}
+
+addEventListener("keydown", (event) => {
+  if (event.key !== "/" || document.activeElement?.closest("input, textarea, select, dialog")) return;
+  event.preventDefault();
+  document.querySelector<HTMLElement>("input[type=search]")?.focus();
+});
+applyTheme();
+render(<App />, document.getElementById("app") ?? document.body);

@@ -1,0 +1,158 @@
+import { useMemo, useState } from "preact/hooks";
+import { call, url, useQuery } from "../api";
+import { Chart } from "../components/chart";
+import { Action, Field, type Fields, Form } from "../components/forms";
+import { Alert, Card, Empty, Loaded, Page, Stats } from "../components/layout";
+import { TopicLink } from "../components/links";
+import { PositionFields, positionOf } from "../components/position";
+import { number, Table, text } from "../components/table";
+import { compact, count, ids, plural } from "../format";
+import { lagHistory, recordLag } from "../lag";
+import type { Group, GroupOffset, Member, OffsetChange, ResetPlan } from "../types";
+
+const partitionId = (row: { topic: string; partition: number }) => `${row.topic} ${row.partition}`;
+
+function ResetForm({ group: { name, offsets, members } }: { group: Group }) {
+  const [plan, setPlan] = useState<ResetPlan>();
+  const submit = async (field: Fields) => {
+    const [topic, partition] = [field("topic"), field("partition")];
+    if (partition && !topic) throw new Error("Choose the topic that the partition belongs to.");
+    const topics = topic ? [{ topic, partitions: partition ? [Number(partition)] : [] }] : [];
+    const result = await call<ResetPlan>("POST", url("group/reset", { name }), {
+      topics,
+      position: positionOf(field),
+      dry_run: !plan,
+    });
+    setPlan(result);
+    return plan ? `Reset ${plural(result.changes.length, "offset")}.` : null;
+  };
+  return (
+    <Form button={plan ? "Reset" : "Preview"} destructive={!!plan} submit={submit}>
+      {members.length > 0 && (
+        <p class="notice warn">Stop the group's {plural(members.length, "member")} before you reset its offsets.</p>
+      )}
+      <div class="columns" onInput={() => setPlan(undefined)}>
+        <Field label="Topic">
+          <select name="topic">
+            <option value="">All topics</option>
+            {[...new Set(offsets.map(({ topic }) => topic))].map((topic) => (
+              <option key={topic}>{topic}</option>
+            ))}
+          </select>
+        </Field>
+        <Field label="Partition">
+          <input name="partition" type="number" min={0} placeholder="All" />
+        </Field>
+        <PositionFields label="Reset to" kinds={["start", "end", "timestamp", "offset", "shift"]} />
+      </div>
+      {plan && (
+        <Card>
+          <Table<OffsetChange>
+            rows={plan.changes}
+            id={partitionId}
+            empty={<Empty title="Nothing to reset" />}
+            columns={[
+              text("Topic", (row) => row.topic),
+              text("Partition", (row) => row.partition),
+              number("From", (row) => row.from),
+              number("To", (row) => row.to),
+            ]}
+          />
+        </Card>
+      )}
+    </Form>
+  );
+}
+
+function GroupActions({ group }: { group: Group }) {
+  const remove = async () => {
+    await call("DELETE", url("group", { name: group.name }));
+    location.hash = "#/groups";
+    return `Deleted group ${group.name}.`;
+  };
+  return (
+    <>
+      <Action label="Delete group" kind="danger">
+        <Form button="Delete" destructive submit={remove}>
+          <p>
+            This deletes <strong>{group.name}</strong> and its committed offsets.
+          </p>
+        </Form>
+      </Action>
+      <Action label="Reset offsets" kind="primary">
+        <ResetForm group={group} />
+      </Action>
+    </>
+  );
+}
+
+export function GroupPage({ name }: { name: string }) {
+  const query = useQuery<Group>(url("group", { name }), 2000);
+  useMemo(() => query.data && recordLag([query.data], false), [query.data]);
+  const history = lagHistory(name);
+  return (
+    <Page title={name} parent="Groups" actions={query.data && <GroupActions group={query.data} />}>
+      <Loaded query={query}>
+        {(group) => (
+          <>
+            <Alert error={group.error} />
+            <Stats
+              values={{
+                State: group.state,
+                Type: group.type,
+                Members: group.members.length,
+                "Total lag": count(group.lag),
+                Coordinator: `Broker ${group.coordinator}`,
+              }}
+            />
+            <Chart
+              title="Lag over time"
+              times={history.map(({ time }) => time)}
+              series={{ Records: history.map(({ lag }) => lag) }}
+              format={compact}
+            />
+            <Card title="Offsets">
+              <Table<GroupOffset>
+                rows={group.offsets}
+                id={partitionId}
+                empty={<Empty title="No committed offsets" />}
+                columns={[
+                  text(
+                    "Topic",
+                    (row) => row.topic,
+                    (row) => <TopicLink name={row.topic} />,
+                  ),
+                  text("Partition", (row) => row.partition),
+                  text("Member", (row) => row.member),
+                  number("Committed", (row) => row.committed),
+                  number("End offset", (row) => row.end_offset),
+                  number("Lag", (row) => row.lag),
+                ]}
+              />
+            </Card>
+            <Card title="Members">
+              <Table<Member>
+                rows={group.members}
+                id={(member) => member.id}
+                empty={<Empty title="No members">No consumer is connected.</Empty>}
+                columns={[
+                  text("Member", (member) => member.id),
+                  text("Client id", (member) => member.client_id),
+                  text("Host", (member) => member.host),
+                  {
+                    title: "Assignment",
+                    class: "wrap",
+                    value: (member) =>
+                      Object.entries(member.assignment)
+                        .map(([topic, partitions]) => `${topic}: ${ids(partitions)}`)
+                        .join("; "),
+                  },
+                ]}
+              />
+            </Card>
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
+}

@@ -1,0 +1,66 @@
+import { useQuery } from "../api";
+import { Badge, Card, Empty, Loaded, Page, type Tone } from "../components/layout";
+import { TopicLink } from "../components/links";
+import { number, Table, text } from "../components/table";
+import { count } from "../format";
+import type { Mirror, MirrorPartition } from "../types";
+
+const TONES: Record<string, Tone> = { mirroring: "good", retrying: "warn", stopped: "bad" };
+
+const badge = ({ state }: { state: string }) => <Badge tone={TONES[state]}>{state}</Badge>;
+
+function MirrorCard({ mirror }: { mirror: Mirror }) {
+  return (
+    <Card
+      title={mirror.name}
+      aside={
+        <div class="row">
+          From {mirror.source} · lag {count(mirror.lag)}
+          {badge(mirror)}
+        </div>
+      }
+    >
+      {mirror.problems.map((problem) => (
+        <p class="notice warn">{problem}</p>
+      ))}
+      <Table<MirrorPartition>
+        rows={mirror.partitions}
+        id={(row) => `${row.topic} ${row.partition}`}
+        search="Search partitions"
+        empty={<Empty title="No mirrored topics" />}
+        columns={[
+          text(
+            "Topic",
+            (row) => row.topic,
+            (row) => <TopicLink name={row.topic} />,
+          ),
+          text("Partition", (row) => row.partition),
+          text("State", (row) => row.state, badge),
+          { title: "Problem", class: "wrap", value: (row) => row.message },
+          number("Source end offset", (row) => row.source_end_offset),
+          number("End offset", (row) => row.end_offset),
+          number("Lag", (row) => row.lag),
+        ]}
+      />
+    </Card>
+  );
+}
+
+export function Mirrors() {
+  const query = useQuery<Mirror[]>("mirrors", 3000);
+  return (
+    <Page title="Mirrors" note="Topics that this cluster copies from another one">
+      <Loaded query={query}>
+        {(mirrors) =>
+          mirrors.length === 0 ? (
+            <Empty title="No mirrors">
+              Copy a Kafka or goatQ cluster with <code>goatq mirror create</code>.
+            </Empty>
+          ) : (
+            mirrors.map((mirror) => <MirrorCard key={mirror.name} mirror={mirror} />)
+          )
+        }
+      </Loaded>
+    </Page>
+  );
+}

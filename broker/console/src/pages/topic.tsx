@@ -1,0 +1,124 @@
+import { call, url, useQuery } from "../api";
+import { Configs } from "../components/configs";
+import { Action, Field, type Fields, Form } from "../components/forms";
+import { Badge, Card, Loaded, Page } from "../components/layout";
+import { actions, number, Table, text } from "../components/table";
+import { bytes, ids, plural, sum } from "../format";
+import type { Partition, Topic } from "../types";
+import { GroupTable } from "./groups";
+import { Messages } from "./messages";
+import { Produce } from "./produce";
+import { Reassign } from "./reassignments";
+
+const TABS = { messages: "Messages", partitions: "Partitions", groups: "Consumers", configs: "Configs" };
+
+function TopicActions({ topic: { name, partitions } }: { topic: Topic }) {
+  const grow = async (field: Fields) => {
+    await call("PATCH", url("topic", { name }), { partitions: Number(field("total")) });
+    return `Added partitions to ${name}.`;
+  };
+  const remove = async (field: Fields) => {
+    if (field("name").trim() !== name) throw new Error(`Type ${name} to confirm.`);
+    await call("DELETE", url("topic", { name }));
+    location.hash = "#/topics";
+    return `Deleted topic ${name}.`;
+  };
+  return (
+    <>
+      <Action label="Delete topic" kind="danger">
+        <Form button="Delete" destructive submit={remove}>
+          <p>
+            This deletes <strong>{name}</strong> and all its records.
+          </p>
+          <Field label="Type the topic's name to confirm">
+            <input name="name" required autocomplete="off" />
+          </Field>
+        </Form>
+      </Action>
+      <Action label="Add partitions">
+        <Form button="Add" submit={grow}>
+          <p>
+            The topic has {plural(partitions.length, "partition")}. Adding more changes which partition a key maps to,
+            and cannot be undone.
+          </p>
+          <Field label="New total">
+            <input name="total" type="number" min={partitions.length + 1} required />
+          </Field>
+        </Form>
+      </Action>
+      <Produce topic={name} partitions={partitions.length} />
+    </>
+  );
+}
+
+function state({ leader, isr, replicas }: Partition) {
+  if (leader === null) return <Badge tone="bad">Offline</Badge>;
+  return isr.length < replicas.length ? (
+    <Badge tone="warn">Under-replicated</Badge>
+  ) : (
+    <Badge tone="good">In sync</Badge>
+  );
+}
+
+function Partitions({ topic }: { topic: Topic }) {
+  return (
+    <Card>
+      <Table<Partition>
+        rows={topic.partitions}
+        id={(row) => row.partition}
+        columns={[
+          text("Partition", (row) => row.partition),
+          text("State", (row) => (row.leader === null ? 0 : row.isr.length / row.replicas.length), state),
+          text("Leader", (row) => row.leader),
+          text("Replicas", (row) => ids(row.replicas)),
+          text("ISR", (row) => ids(row.isr)),
+          number("Start offset", (row) => row.start_offset),
+          number("End offset", (row) => row.end_offset),
+          number("Size", (row) => row.bytes, bytes),
+          actions((row) => <Reassign topic={topic.name} partition={row} />),
+        ]}
+      />
+    </Card>
+  );
+}
+
+function summary({ partitions }: Topic) {
+  const size = sum(partitions.map((partition) => partition.bytes));
+  return [
+    plural(partitions.length, "partition"),
+    `replication factor ${partitions[0]?.replicas.length}`,
+    size !== null && bytes(size),
+  ]
+    .filter(Boolean)
+    .join(" · ");
+}
+
+export function TopicPage({ name, tab = "messages" }: { name: string; tab?: string }) {
+  const query = useQuery<Topic>(url("topic", { name }));
+  return (
+    <Page
+      title={name}
+      parent="Topics"
+      note={query.data && summary(query.data)}
+      actions={query.data && <TopicActions topic={query.data} />}
+    >
+      <Loaded query={query}>
+        {(topic) => (
+          <>
+            <nav class="tabs" aria-label="Topic">
+              {Object.entries(TABS).map(([key, label]) => (
+                <a key={key} href={url("#/topic", { name, tab: key })} aria-current={key === tab ? "page" : undefined}>
+                  {label}
+                </a>
+              ))}
+            </nav>
+            {tab === "messages" && <Messages topic={name} partitions={topic.partitions.length} />}
+            {tab === "partitions" && <Partitions topic={topic} />}
+            {tab === "groups" && <GroupTable topic={name} />}
+            {tab === "configs" && <Configs kind="topic" name={name} />}
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
+}

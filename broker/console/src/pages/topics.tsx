@@ -1,0 +1,88 @@
+import { useState } from "preact/hooks";
+import { call, useQuery } from "../api";
+import { Action, Field, type Fields, Form, optionalNumber, pairs, Toggle } from "../components/forms";
+import { Badge, Card, Empty, Loaded, Page } from "../components/layout";
+import { TopicLink } from "../components/links";
+import { number, Table, text } from "../components/table";
+import { bytes, count } from "../format";
+import type { TopicSummary } from "../types";
+
+function CreateTopic() {
+  const submit = async (field: Fields) => {
+    const name = field("name").trim();
+    await call("POST", "topics", {
+      name,
+      partitions: optionalNumber(field("partitions")),
+      replication_factor: optionalNumber(field("replicas")),
+      configs: Object.fromEntries(pairs(field("configs"))),
+    });
+    return `Created topic ${name}.`;
+  };
+  return (
+    <Action label="Create topic" kind="primary">
+      <Form button="Create" submit={submit}>
+        <Field label="Name">
+          <input name="name" required autocomplete="off" />
+        </Field>
+        <div class="columns">
+          <Field label="Partitions">
+            <input name="partitions" type="number" min={1} placeholder="Cluster default" />
+          </Field>
+          <Field label="Replication factor">
+            <input name="replicas" type="number" min={1} placeholder="Cluster default" />
+          </Field>
+        </div>
+        <Field label="Configs, one per line">
+          <textarea name="configs" rows={3} placeholder="cleanup.policy=compact" />
+        </Field>
+      </Form>
+    </Action>
+  );
+}
+
+function health({ offline, under_replicated }: TopicSummary) {
+  if (offline) return <Badge tone="bad">{count(offline)} offline</Badge>;
+  if (under_replicated) return <Badge tone="warn">{count(under_replicated)} under-replicated</Badge>;
+  return <Badge tone="good">Healthy</Badge>;
+}
+
+export function Topics() {
+  const query = useQuery<TopicSummary[]>("topics");
+  const [showsInternal, setShowsInternal] = useState(false);
+  return (
+    <Page title="Topics" actions={<CreateTopic />}>
+      <Card>
+        <Loaded query={query}>
+          {(topics) => (
+            <Table<TopicSummary>
+              rows={topics.filter((topic) => showsInternal || !topic.internal)}
+              id={(topic) => topic.name}
+              search="Search topics"
+              tools={<Toggle label="Show internal topics" checked={showsInternal} set={setShowsInternal} />}
+              empty={
+                <Empty title="No topics">
+                  Create one to get started. The list shows only topics that you may describe.
+                </Empty>
+              }
+              columns={[
+                text(
+                  "Name",
+                  (topic) => topic.name,
+                  (topic) => <TopicLink name={topic.name} />,
+                ),
+                text(
+                  "Health",
+                  (topic) => (topic.offline ? "offline" : topic.under_replicated ? "under-replicated" : ""),
+                  health,
+                ),
+                number("Partitions", (topic) => topic.partitions),
+                number("Replication factor", (topic) => topic.replication_factor),
+                number("Size", (topic) => topic.bytes, bytes),
+              ]}
+            />
+          )}
+        </Loaded>
+      </Card>
+    </Page>
+  );
+}

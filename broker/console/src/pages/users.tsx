@@ -1,0 +1,108 @@
+import { call, url, useQuery } from "../api";
+import { Action, Field, type Fields, Form } from "../components/forms";
+import { Card, Empty, Loaded, Page } from "../components/layout";
+import { actions, Table, text } from "../components/table";
+import type { Quota, User } from "../types";
+
+const Password = () => (
+  <Field label="Password">
+    <input name="password" type="password" autocomplete="new-password" required />
+  </Field>
+);
+
+function UserActions({ name, credentials }: User) {
+  const change = async (field: Fields) => {
+    await call("PUT", url("user", { name }), {
+      password: field("password"),
+      mechanisms: credentials.map(({ mechanism }) => mechanism),
+      iterations: Math.max(...credentials.map(({ iterations }) => iterations)),
+    });
+    return `Changed the password of ${name}.`;
+  };
+  const remove = async () => {
+    await call("DELETE", url("user", { name }));
+    return `Deleted user ${name}.`;
+  };
+  return (
+    <>
+      <Action label="Change password" title={`Change the password of ${name}`}>
+        <Form button="Save" submit={change}>
+          <Password />
+        </Form>
+      </Action>
+      <Action label="Delete" title="Delete user" kind="danger">
+        <Form button="Delete" destructive submit={remove}>
+          <p>
+            <strong>{name}</strong> will no longer be able to log in. The user's ACLs remain.
+          </p>
+        </Form>
+      </Action>
+    </>
+  );
+}
+
+const entries = (map: Quota["entity" | "values"]) =>
+  Object.entries(map)
+    .map(([key, value]) => `${key}=${value ?? "(default)"}`)
+    .join(", ");
+
+export function Users() {
+  const users = useQuery<User[]>("users");
+  const quotas = useQuery<Quota[]>("quotas");
+  const create = async (field: Fields) => {
+    const name = field("name").trim();
+    if (users.data?.some((user) => user.name === name)) throw new Error(`User ${name} already exists.`);
+    await call("PUT", url("user", { name }), { password: field("password") });
+    return `Created user ${name}.`;
+  };
+  const button = (
+    <Action label="Create user" kind="primary">
+      <Form button="Create" submit={create}>
+        <Field label="Name">
+          <input name="name" required autocomplete="off" />
+        </Field>
+        <Password />
+      </Form>
+    </Action>
+  );
+  return (
+    <Page title="Users" note="SCRAM credentials stored in the cluster" actions={users.data && button}>
+      <Card>
+        <Loaded query={users}>
+          {(rows) => (
+            <Table<User>
+              rows={rows}
+              id={(user) => user.name}
+              search="Search users"
+              empty={<Empty title="No users">Create one for each application that logs in with SCRAM.</Empty>}
+              columns={[
+                text("Name", (user) => user.name),
+                text("Mechanisms", (user) => user.credentials.map(({ mechanism }) => mechanism).join(", ")),
+                actions((user) => <UserActions {...user} />),
+              ]}
+            />
+          )}
+        </Loaded>
+      </Card>
+      <Card title="Quotas">
+        <Loaded query={quotas}>
+          {(rows) => (
+            <Table<Quota>
+              rows={rows}
+              id={(quota) => JSON.stringify(quota.entity)}
+              empty={
+                <Empty title="No quotas">
+                  Limit a user or client with <code>goatq quota set</code>.
+                </Empty>
+              }
+              columns={[
+                text("Applies to", (quota) => entries(quota.entity)),
+                { title: "Limits", class: "wrap", value: (quota) => entries(quota.values) },
+              ]}
+            />
+          )}
+        </Loaded>
+      </Card>
+    </Page>
+  );
+}

@@ -1,0 +1,67 @@
+// Reads a topic page by page, or follows its end.
+import { useEffect, useState } from "preact/hooks";
+import { call, toFailure, url } from "./api";
+import type { Failure, KafkaRecord, Payload, Position, RecordPage } from "./types";
+
+export const PAGE_RECORDS = 500;
+const MAX_KEPT_RECORDS = 2000;
+const MAX_KEPT_CHARACTERS = 32 << 20;
+const TAIL_INTERVAL_MS = 500;
+
+export interface Search {
+  partitions: number[];
+  position: Position;
+  filter: string;
+  read_committed: boolean;
+}
+
+/** A read that starts anew, or continues after `earlier`. */
+export interface Read {
+  search: Search;
+  earlier?: RecordPage;
+  mode: "page" | "tail" | "paused";
+}
+
+const length = (payload: Payload) => (typeof payload === "string" ? payload : (payload?.base64 ?? "")).length;
+
+/** Joins two pages, dropping the earliest records beyond the limits. */
+function append(earlier: RecordPage | undefined, page: RecordPage): RecordPage {
+  if (!earlier) return page;
+  const records = [...earlier.records, ...page.records].slice(-MAX_KEPT_RECORDS);
+  const size = ({ key, value, headers }: KafkaRecord) =>
+    headers.reduce((total, header) => total + length(header.value), length(key) + length(value));
+  let kept = 0;
+  const lastDropped = records.findLastIndex((record) => (kept += size(record)) > MAX_KEPT_CHARACTERS);
+  return { ...page, records: records.slice(lastDropped + 1), scanned: earlier.scanned + page.scanned };
+}
+
+export function useRecords(topic: string, read: Read) {
+  const [state, setState] = useState<{ page?: RecordPage; error?: Failure; busy?: boolean }>({});
+  useEffect(() => {
+    let page = read.earlier;
+    let timer: number | undefined;
+    const request = new AbortController();
+    const next = async () => {
+      try {
+        // A tail that cannot keep up skips to the end.
+        const start = read.mode === "tail" && !page?.at_end ? { position: "end" } : { cursor: page?.cursor };
+        const body = { ...read.search, ...start, limit: PAGE_RECORDS };
+        page = append(page, await call<RecordPage>("POST", url("records/read", { topic }), body, request.signal));
+        setState({ page });
+      } catch (thrown) {
+        if (request.signal.aborted) return;
+        const error = toFailure(thrown);
+        setState({ page, error });
+        if (error.kind !== "unreachable" && error.kind !== "throttled") return;
+      }
+      if (read.mode === "tail") timer = setTimeout(next, TAIL_INTERVAL_MS);
+    };
+    setState({ page, busy: read.mode === "page" });
+    if (read.mode !== "paused") void next();
+    return () => {
+      clearTimeout(timer);
+      request.abort();
+    };
+  }, [topic, read]);
+  return state;
+}

@@ -1,0 +1,227 @@
+// The responses of the JSON API (docs/console-api.md).
+
+export interface Failure {
+  kind: string;
+  code: string | null;
+  message: string;
+}
+
+export interface Session {
+  principal: string | null;
+  methods: ("password" | "token" | "certificate")[];
+  node: number;
+  version: string;
+}
+
+export interface Broker {
+  id: number;
+  host: string;
+  port: number;
+  rack: string | null;
+  fenced: boolean;
+  leaders: number;
+  replicas: number;
+}
+
+export interface Cluster {
+  id: string;
+  brokers: Broker[];
+  topics: number;
+  partitions: number;
+  offline: number;
+  under_replicated: number;
+}
+
+export interface QuorumReplica {
+  id: number;
+  lag: number | null;
+  responsive: boolean;
+}
+
+export interface Quorum {
+  leader: number;
+  epoch: number;
+  high_watermark: number;
+  has_majority: boolean;
+  voters: QuorumReplica[];
+  observers: QuorumReplica[];
+}
+
+export interface LogDir {
+  broker: number;
+  path: string;
+  offline: boolean;
+  total_bytes: number | null;
+  free_bytes: number | null;
+}
+
+export interface Finding {
+  severity: "critical" | "warning" | "skipped";
+  check: string;
+  summary: string;
+  remedy: string;
+}
+
+export interface Sample {
+  time: number;
+  bytes_in: number;
+  bytes_out: number;
+  records_in: number;
+  produce_p50_ms: number | null;
+  produce_p99_ms: number | null;
+}
+
+export interface BrokerActivity {
+  broker: number;
+  samples: Sample[];
+  problems: string[];
+  error: Failure | null;
+}
+
+export interface TopicSummary {
+  name: string;
+  internal: boolean;
+  partitions: number;
+  replication_factor: number;
+  under_replicated: number;
+  offline: number;
+  bytes: number | null;
+}
+
+export interface Partition {
+  partition: number;
+  leader: number | null;
+  replicas: number[];
+  isr: number[];
+  start_offset: number | null;
+  end_offset: number | null;
+  bytes: number | null;
+}
+
+export interface Topic {
+  name: string;
+  id: string;
+  internal: boolean;
+  partitions: Partition[];
+}
+
+export interface ConfigEntry {
+  name: string;
+  value: string | null;
+  source: string;
+  read_only: boolean;
+  sensitive: boolean;
+}
+
+export type Position = "start" | "end" | { offset: number } | { timestamp: number } | { shift: number };
+
+export type Payload = null | string | { base64: string };
+
+export interface KafkaRecord {
+  partition: number;
+  offset: number;
+  timestamp: number;
+  key: Payload;
+  value: Payload;
+  headers: { key: string; value: Payload }[];
+}
+
+export interface RecordPage {
+  records: KafkaRecord[];
+  scanned: number;
+  at_end: boolean;
+  cursor: unknown;
+}
+
+interface GroupListing {
+  name: string;
+  type: string;
+  state: string;
+  coordinator: number;
+  lag: number | null;
+  error: Failure | null;
+}
+
+export interface GroupSummary extends GroupListing {
+  members: number;
+  topics: string[];
+}
+
+export interface Member {
+  id: string;
+  client_id: string;
+  host: string;
+  assignment: Record<string, number[]>;
+}
+
+export interface GroupOffset {
+  topic: string;
+  partition: number;
+  committed: number | null;
+  end_offset: number | null;
+  lag: number | null;
+  member: string | null;
+}
+
+export interface Group extends GroupListing {
+  members: Member[];
+  offsets: GroupOffset[];
+}
+
+export interface OffsetChange {
+  topic: string;
+  partition: number;
+  from: number | null;
+  to: number;
+}
+
+export interface ResetPlan {
+  changes: OffsetChange[];
+}
+
+export interface Reassignment {
+  topic: string;
+  partition: number;
+  replicas: number[];
+  adding: number[];
+  removing: number[];
+}
+
+export interface User {
+  name: string;
+  credentials: { mechanism: string; iterations: number }[];
+}
+
+export interface Quota {
+  entity: Record<string, string | null>;
+  values: Record<string, number>;
+}
+
+export interface Acl {
+  principal: string;
+  host: string;
+  resource_type: string;
+  resource_name: string;
+  pattern_type: string;
+  operation: string;
+  permission: string;
+}
+
+export interface MirrorPartition {
+  topic: string;
+  partition: number;
+  state: string;
+  end_offset: number;
+  source_end_offset: number | null;
+  lag: number | null;
+  message: string | null;
+}
+
+export interface Mirror {
+  name: string;
+  source: string;
+  state: string;
+  lag: number;
+  problems: string[];
+  partitions: MirrorPartition[];
+}

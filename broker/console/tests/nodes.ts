@@ -1,0 +1,212 @@
+// Starts goatq processes and calls their HTTP ports.
+import assert from "node:assert/strict";
+import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtempSync, rmSync } from "node:fs";
+import http from "node:http";
+import https from "node:https";
+import { type AddressInfo, createServer } from "node:net";
+import { tmpdir } from "node:os";
+import { join, resolve } from "node:path";
+import { text } from "node:stream/consumers";
+import { setTimeout as delay } from "node:timers/promises";
+
+export const GOATQ = resolve(process.env.INIT_CWD ?? ".", process.env.GOATQ ?? resolve("../../target/debug/goatq"));
+export const PASSWORD = "pass:wörd 1";
+export const scratch = mkdtempSync(join(tmpdir(), "goatq-"));
+
+const children: ChildProcess[] = [];
+export const stopAll = () => children.forEach((child) => child.kill("SIGKILL"));
+process.on("exit", () => {
+  stopAll();
+  rmSync(scratch, { recursive: true, maxRetries: 5 });
+});
+for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
+
+export function background(command: string, args: string[]) {
+  const child = spawn(command, args, { cwd: scratch, env: { PATH: process.env.PATH } });
+  children.push(child);
+  child.stdout.resume();
+  child.stderr.resume();
+  return child;
+}
+
+/** Repeats `attempt` until it does not throw. */
+export async function eventually<T>(attempt: () => T | Promise<T>, timeoutMs = 60_000): Promise<T> {
+  const deadline = Date.now() + timeoutMs;
+  for (;;) {
+    try {
+      return await attempt();
+    } catch (error) {
+      if (Date.now() > deadline) throw error;
+      await delay(150);
+    }
+  }
+}
+
+async function freePorts(count: number): Promise<number[]> {
+  const servers = Array.from({ length: count }, () => createServer().listen(0, "127.0.0.1"));
+  await Promise.all(servers.map((server) => once(server, "listening")));
+  const ports = servers.map((server) => (server.address() as AddressInfo).port);
+  await Promise.all(servers.map((server) => once(server.close(), "close")));
+  return ports;
+}
+
+type Settings = Record<string, string | number | boolean>;
+type Options = https.RequestOptions & { body?: string };
+
+export class Node {
+  log = "";
+  readonly url: string;
+  readonly process;
+
+  constructor(
+    readonly kafkaPort: number,
+    httpPort: number,
+    settings: Settings,
+    readonly defaults: Options = {},
+  ) {
+    this.url = `${settings["http.ssl.enable"] ? "https" : "http"}://127.0.0.1:${httpPort}`;
+    const all = {
+      "log.dirs": join(scratch, `node-${children.length}`),
+      "http.listener": `127.0.0.1:${httpPort}`,
+      "offsets.topic.num.partitions": 3,
+      "group.initial.rebalance.delay.ms": 0,
+      ...settings,
+    };
+    this.process = background(GOATQ, [
+      "serve",
+      ...Object.entries(all).flatMap(([key, value]) => ["--set", `${key}=${value}`]),
+    ]);
+    for (const stream of [this.process.stdout, this.process.stderr]) stream.on("data", (data) => (this.log += data));
+  }
+
+  async ready() {
+    const probe = async () =>
+      this.process.exitCode ?? assert.equal((await this.request("/readyz")).status, 200, this.log);
+    await eventually(probe);
+    assert.equal(this.process.exitCode, null, this.log);
+    return this;
+  }
+
+  async request(path: string, options: Options = {}) {
+    const headers = {
+      "Content-Type": "application/json",
+      "Content-Length": Buffer.byteLength(options.body ?? ""),
+      ...options.headers,
+    };
+    const request = (this.url.startsWith("https") ? https : http).request(this.url + path, {
+      agent: false,
+      ...this.defaults,
+      ...options,
+      headers,
+    });
+    const [response] = (await once(request.end(options.body), "response")) as [http.IncomingMessage];
+    return { status: response.statusCode, headers: response.headers, body: await text(response) };
+  }
+
+  /** Calls the API with the credentials of `user`, which a node without logins ignores. */
+  callAs(user: string, method: string, path: string, body?: unknown, options?: Options) {
+    return this.request(`/api/v1/${path}`, {
+      method,
+      auth: `${user}:${PASSWORD}`,
+      body: JSON.stringify(body),
+      ...options,
+    });
+  }
+
+  /** Calls the API as the super user, and expects success. */
+  async call(method: string, path: string, body?: unknown) {
+    const response = await this.callAs("admin", method, path, body);
+    assert.equal(response.status, 200, `${method} ${path}: ${response.body}`);
+    return JSON.parse(response.body);
+  }
+
+  /** Creates a group by committing the start offsets of a topic. */
+  createGroup(name: string, topic: string) {
+    return eventually(() =>
+      this.call("POST", `group/reset?${new URLSearchParams({ name })}`, {
+        topics: [{ topic, partitions: [] }],
+        position: "start",
+      }),
+    );
+  }
+}
+
+export async function startNode(
+  settings: (kafkaPort: number, httpPort: number) => Settings = () => ({}),
+  defaults?: Options,
+) {
+  const [kafkaPort, httpPort] = await freePorts(2);
+  return new Node(
+    kafkaPort,
+    httpPort,
+    { listeners: `PLAINTEXT://127.0.0.1:${kafkaPort}`, ...settings(kafkaPort, httpPort) },
+    defaults,
+  ).ready();
+}
+
+export const SECURITY = {
+  "sasl.enabled.mechanisms": "SCRAM-SHA-256",
+  "sasl.mechanism.inter.broker.protocol": "SCRAM-SHA-256",
+  "sasl.mechanism.controller.protocol": "SCRAM-SHA-256",
+  "sasl.jaas.config": `org.apache.kafka.common.security.scram.ScramLoginModule required username="admin" password="${PASSWORD}";`,
+  "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+  "super.users": "User:admin",
+};
+
+/** Starts one node per entry of `roles`, with SCRAM on every listener and ACLs. */
+export async function startCluster(roles: string[], settings: Settings = {}) {
+  const ports = await freePorts(roles.length * 4);
+  const voters = roles.flatMap((role, index) =>
+    role.includes("controller") ? `${index + 1}@127.0.0.1:${ports[index * 4]}` : [],
+  );
+  const nodes = roles.map((role, index) => {
+    const [controller, client, internal, httpPort] = ports.slice(index * 4);
+    return new Node(client, httpPort, {
+      ...SECURITY,
+      "node.id": index + 1,
+      "cluster.id": "q1Sh-9_ISia_zwGINzRvyQ",
+      "process.roles": role,
+      "broker.rack": `zone-${"abcd"[index]}`,
+      listeners: role
+        .replace("broker", `CLIENT://127.0.0.1:${client},INTERNAL://127.0.0.1:${internal}`)
+        .replace("controller", `CONTROLLER://127.0.0.1:${controller}`),
+      "listener.security.protocol.map": "CLIENT:SASL_PLAINTEXT,INTERNAL:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+      "inter.broker.listener.name": "INTERNAL",
+      "controller.listener.names": "CONTROLLER",
+      "controller.quorum.voters": voters.join(),
+      ...settings,
+    });
+  });
+  return Promise.all(nodes.map((node) => node.ready()));
+}
+
+/** Runs a goatq command against a node of `startCluster`, as the super user. */
+export async function command(node: Node, ...args: string[]) {
+  const properties = [
+    "security.protocol=SASL_PLAINTEXT",
+    "sasl.mechanism=SCRAM-SHA-256",
+    `sasl.jaas.config=${SECURITY["sasl.jaas.config"]}`,
+  ];
+  const child = background(GOATQ, [
+    ...args,
+    "-b",
+    `127.0.0.1:${node.kafkaPort}`,
+    ...properties.flatMap((property) => ["-X", property]),
+  ]);
+  const [errors, [code]] = await Promise.all([text(child.stderr), once(child, "exit")]);
+  assert.equal(code, 0, errors);
+}
+
+export function allow(user: string, operation: string, topic: string, host = "*") {
+  return {
+    principal: `User:${user}`,
+    host,
+    resource_type: "topic",
+    resource_name: topic,
+    pattern_type: "literal",
+    operation,
+    permission: "allow",
+  };
+}

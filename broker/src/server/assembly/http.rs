@@ -1,0 +1,88 @@
+//! Starts the HTTP server, and adds logins and the console once the node can serve them.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use tokio_util::sync::CancellationToken;
+
+use super::error::StartError;
+use super::replication::peers;
+use super::start::StartupContext;
+use crate::cluster::inter_broker::InterBrokerClient;
+use crate::cluster::lost::LostBrokers;
+use crate::config::http::{HTTP_LISTENER, HttpConfig};
+use crate::node::Node;
+use crate::server::console::Console;
+use crate::server::http::login::Authenticator;
+use crate::server::http::{Access, HttpServer, HttpState, NodeServices};
+use crate::telemetry::health::Health;
+use crate::telemetry::metrics::activity::{INTERVAL_MS, Reading};
+
+/// How long a broker may work on a forwarded request.
+const FORWARD_WAIT: Duration = Duration::from_secs(30);
+
+/// An HTTP server that so far serves only what needs no login.
+pub(super) struct StartedHttp {
+    address: SocketAddr,
+    config: HttpConfig,
+    access: Arc<Access>,
+}
+
+/// Starts the HTTP server. It comes up first so that probes can see startup progress.
+pub(super) async fn start_http(starting: &StartupContext) -> Result<Option<StartedHttp>, StartError> {
+    let address = starting.config.current().network.http_listener.clone();
+    let Some((address, config)) = address.zip(starting.config.http()) else { return Ok(None) };
+    let server = HttpServer::bind(&address).await.map_err(|source| StartError::Http { address, source })?;
+    let address = server.address();
+    let access = Arc::new(Access {
+        tls: starting.certificates.of(HTTP_LISTENER),
+        protects_metrics: config.protects_metrics,
+        has_console: config.has_console(address),
+        services: OnceLock::new(),
+    });
+    if !address.ip().is_loopback() {
+        if access.has_console && config.mechanisms.is_none() && !config.requires_certificate {
+            tracing::warn!(%address, "the console is reachable from other machines, and no listener authenticates clients");
+        } else if (access.has_console || access.protects_metrics) && !config.has_tls {
+            tracing::warn!(%address, "HTTP logins are not encrypted; set http.ssl.enable=true or use a TLS proxy");
+        }
+    }
+    let (health, metrics) = (starting.health.clone(), starting.metrics.clone());
+    let state = HttpState::new(health, metrics, starting.clock.clone(), starting.offload, access.clone());
+    starting.tracker.spawn(server.serve(state, starting.cancel.clone()));
+    Ok(Some(StartedHttp { address, config, access }))
+}
+
+impl StartedHttp {
+    /// Connects the server to the node, and returns its address.
+    pub(super) fn attach(self, starting: &mut StartupContext, node: &Arc<Node>) -> SocketAddr {
+        // A broker of an older release closes the connection on a forwarded request, and must not count as lost.
+        let routing = (starting.dialer.clone(), node.applied.clone(), LostBrokers::default());
+        let brokers = InterBrokerClient::new(peers(&node.config.current(), routing, ("console", FORWARD_WAIT)));
+        self.access.services.get_or_init(|| NodeServices {
+            console: Console::new(&self.config, brokers, starting.cancel.clone()),
+            logins: Authenticator::new(node, self.config, starting.seed()),
+        });
+        starting.tracker.spawn(sample_activity(node.clone(), starting.health.clone(), starting.cancel.clone()));
+        self.address
+    }
+}
+
+/// Runs even where the console is off, because the consoles of other nodes show this broker too.
+async fn sample_activity(node: Arc<Node>, health: Arc<Health>, cancel: CancellationToken) {
+    let read = || Reading::new(&node.metrics, node.clock.monotonic());
+    let mut earlier = read();
+    loop {
+        // Wake at a multiple of the interval that is at least half an interval away.
+        let pause_ms = INTERVAL_MS * 3 / 2 - (node.clock.wall_ms() + INTERVAL_MS / 2).rem_euclid(INTERVAL_MS);
+        let pause = tokio::time::sleep(Duration::from_millis(pause_ms.unsigned_abs()));
+        if cancel.run_until_cancelled(pause).await.is_none() {
+            return;
+        }
+        let (later, mut activity) = (read(), node.metrics.activity.lock());
+        activity.record(&earlier, &later, node.clock.wall_ms());
+        activity.problems = health.problems();
+        earlier = later;
+    }
+}

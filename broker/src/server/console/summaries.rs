@@ -1,0 +1,101 @@
+//! Condenses admin results, so that pages need not download every partition and offset.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use serde::Serialize;
+
+use crate::admin::cluster::Broker;
+use crate::admin::groups::{Group, GroupListing};
+use crate::admin::{Admin, AdminError, ErrorKind, Result, Target, check};
+use crate::api::describe_activity::{DescribeActivityRequest, VERSION};
+use crate::telemetry::metrics::activity::Activity;
+
+/// How long one broker may delay the charts.
+const ACTIVITY_TIMEOUT: Duration = Duration::from_secs(3);
+
+#[derive(Default, Serialize)]
+pub(super) struct ClusterSummary {
+    id: String,
+    brokers: Vec<BrokerSummary>,
+    topics: usize,
+    partitions: usize,
+    offline: usize,
+    under_replicated: usize,
+}
+
+#[derive(Serialize)]
+struct BrokerSummary {
+    #[serde(flatten)]
+    broker: Broker,
+    leaders: usize,
+    replicas: usize,
+}
+
+#[derive(Serialize)]
+pub(super) struct BrokerActivity {
+    broker: i32,
+    #[serde(flatten)]
+    activity: Activity,
+    error: Option<AdminError>,
+}
+
+#[derive(Serialize)]
+pub(super) struct GroupSummary {
+    #[serde(flatten)]
+    listing: GroupListing,
+    members: usize,
+    topics: BTreeSet<String>,
+    lag: Option<i64>,
+    error: Option<AdminError>,
+}
+
+pub(super) async fn cluster(admin: &Admin) -> Result<ClusterSummary> {
+    let (cluster, topics) = (admin.cluster().await?, admin.topics(None).await?);
+    let empty = |broker: Broker| (broker.id, BrokerSummary { broker, leaders: 0, replicas: 0 });
+    let mut brokers: BTreeMap<_, _> = cluster.brokers.into_iter().map(empty).collect();
+    let mut summary = ClusterSummary { id: cluster.id, topics: topics.len(), ..Default::default() };
+    for partition in topics.iter().flat_map(|topic| &topic.partitions) {
+        summary.partitions += 1;
+        summary.offline += usize::from(partition.leader.is_none());
+        summary.under_replicated += usize::from(partition.is_under_replicated());
+        for id in &partition.replicas {
+            let Some(broker) = brokers.get_mut(id) else { continue };
+            broker.replicas += 1;
+            broker.leaders += usize::from(partition.leader == Some(*id));
+        }
+    }
+    Ok(ClusterSummary { brokers: brokers.into_values().collect(), ..summary })
+}
+
+pub(super) async fn activity(admin: &Admin) -> Result<Vec<BrokerActivity>> {
+    let describe = |broker| async move {
+        match activity_of(admin, broker).await {
+            Ok(activity) => Ok(BrokerActivity { broker, activity, error: None }),
+            Err(error) if error.kind == ErrorKind::Denied => Err(error),
+            Err(error) => Ok(BrokerActivity { broker, activity: Activity::default(), error: Some(error) }),
+        }
+    };
+    join_all(admin.cluster().await?.live_brokers().into_iter().map(describe)).await.into_iter().collect()
+}
+
+async fn activity_of(admin: &Admin, id: i32) -> Result<Activity> {
+    let sent = admin.send(Target::Broker(id), &DescribeActivityRequest {}, VERSION);
+    let silent = |_| AdminError::new(ErrorKind::Unreachable, format!("broker {id} does not respond"));
+    let response = tokio::time::timeout(ACTIVITY_TIMEOUT, sent).await.map_err(silent)??;
+    check(response.error_code, None)?;
+    let malformed = |error| AdminError::new(ErrorKind::Failed, format!("broker {id} sent an invalid report: {error}"));
+    serde_json::from_slice(&response.activity).map_err(malformed)
+}
+
+pub(super) async fn groups(admin: &Admin) -> Result<Vec<GroupSummary>> {
+    let summary = |group: Group| GroupSummary {
+        listing: group.listing,
+        members: group.members.len(),
+        topics: group.offsets.into_iter().map(|offset| offset.topic).collect(),
+        lag: group.lag,
+        error: group.error,
+    };
+    Ok(admin.groups(None).await?.into_iter().map(summary).collect())
+}
