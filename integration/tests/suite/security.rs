@@ -5,11 +5,13 @@
 
 mod admin;
 mod admin_log;
+mod audit;
 mod forwarding;
 mod nodes;
 mod quotas;
 mod sasl;
 mod sessions;
+mod tls;
 
 use std::fmt::{Debug, Write};
 use std::net::SocketAddr;

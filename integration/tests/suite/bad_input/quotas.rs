@@ -28,7 +28,12 @@ pub(crate) const ROWS: &[Row] = &[
     row("a quota with no entity", |b| alter(b, &[], RATE, 1.0), "42 INVALID_REQUEST"),
     row("a quota for an unknown entity type", |b| alter(b, &[("cat", None)], RATE, 1.0), "42 INVALID_REQUEST"),
     row("a quota for an empty user name", |b| alter(b, &[("user", Some(""))], RATE, 1.0), "42 INVALID_REQUEST"),
-    row("a request time quota", |b| alter(b, ADA, "request_percentage", 50.0), "42 INVALID_REQUEST").kafka("0 NONE"),
+    row("a request time quota", |b| alter(b, ADA, "request_percentage", 50.0), "0 NONE"),
+    row(
+        "a connection quota for a network",
+        |b| alter(b, &[("ip", Some("10.0.0.0/8"))], "connection_creation_rate", 1.0),
+        "42 INVALID_REQUEST",
+    ),
     row("an exact quota filter without a name", |b| describe(b, &[("user", 0, None)]), "42 INVALID_REQUEST"),
     row("a default quota filter with a name", |b| describe(b, &[("user", 1, Some("x"))]), "42 INVALID_REQUEST"),
     row("a quota filter with an unknown match type", |b| describe(b, &[("user", 9, None)]), "42 INVALID_REQUEST"),

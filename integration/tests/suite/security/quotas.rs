@@ -1,4 +1,4 @@
-//! Enforcement of byte-rate quotas.
+//! Enforcement of quotas.
 
 use goatq_integration::cluster::{create_topic, metadata, send_request, wait_until};
 use goatq_integration::node::Node;
@@ -127,4 +127,70 @@ fn a_producer_is_muted_before_its_pipelined_requests_start() {
     assert!(peer.read_response::<ProduceResponse>(1, 9).unwrap().unwrap().throttle_time_ms > 0);
     let next = send_request(&node, &produce_request(1), 9).unwrap();
     assert_eq!(next.responses[0].partition_responses[0].base_offset, 2);
+}
+
+#[test]
+fn request_time_throttles_clients_but_not_followers() {
+    let node = start("producer_byte_rate");
+    set_quota(&node, "request_percentage", 1e-7);
+    send_request(&node, &ListGroupsRequest::default(), 4).unwrap();
+    let window_ms = 1_000_000;
+    assert_eq!(send_request(&node, &MetadataRequest::default(), 12).unwrap().throttle_time_ms, window_ms);
+    assert_eq!(send_request(&node, &produce_request(1), 9).unwrap().throttle_time_ms, window_ms);
+    let fetch = |replica_id| send_request(&node, &FetchRequest { replica_id, ..Default::default() }, 12).unwrap();
+    assert_eq!([-1, 7].map(|id| fetch(id).throttle_time_ms), [window_ms, 0]);
+}
+
+#[test]
+fn mutations_over_the_quota_are_rejected_and_old_clients_are_delayed() {
+    const EXCEEDED: i16 = goatq_protocol::ErrorCode::ThrottlingQuotaExceeded.code();
+    let (node, timeout_ms) = (Node::start(&[]).unwrap(), 15_000);
+    set_quota(&node, "controller_mutation_rate", 0.001);
+    let create = |names: &[&str], replication_factor, version| {
+        let topic = |name: &&str| create_topics::CreatableTopic {
+            name: (*name).into(),
+            num_partitions: 1,
+            replication_factor,
+            ..Default::default()
+        };
+        let request =
+            CreateTopicsRequest { topics: names.iter().map(topic).collect(), timeout_ms, validate_only: false };
+        let response = send_request(&node, &request, version).unwrap();
+        // Each partition costs 1,000 seconds.
+        (
+            Vec::from_iter(response.topics.iter().map(|topic| topic.error_code)),
+            (response.throttle_time_ms + 500_000) / 1_000_000,
+        )
+    };
+    assert_eq!(create(&["invalid"], 9, 7), (vec![38], 0));
+    assert_eq!(create(&["a", "b"], 1, 7), (vec![0, EXCEEDED], 1));
+    assert_eq!(create(&["b"], 1, 5), (vec![0], 2));
+    let topics = vec![create_partitions::CreatePartitionsTopic { name: "a".into(), count: 2, assignments: None }];
+    let grow = CreatePartitionsRequest { topics, timeout_ms, validate_only: false };
+    assert_eq!([3, 2].map(|version| send_request(&node, &grow, version).unwrap().results[0].error_code), [EXCEEDED, 0]);
+    let delete = DeleteTopicsRequest { topic_names: vec!["a".into()], timeout_ms, ..Default::default() };
+    assert_eq!(
+        [5, 4].map(|version| send_request(&node, &delete, version).unwrap().responses[0].error_code),
+        [EXCEEDED, 0]
+    );
+}
+
+#[test]
+fn connections_over_the_quota_of_their_address_are_closed() {
+    let node = Node::start(&["quota.window.num=101"]).unwrap();
+    let entity = vec![QuotaEntity { entity_type: "ip".into(), entity_name: Some("::ffff:127.0.0.1".into()) }];
+    let entries = vec![QuotaChanges { entity, ..quota("connection_creation_rate", 1.0) }];
+    send_request(&node, &AlterClientQuotasRequest { entries, validate_only: false }, 1).unwrap();
+    let served = (0..200).take_while(|_| send_request(&node, &ApiVersionsRequest::default(), 0).is_ok());
+    assert_eq!(served.count(), 100);
+}
+
+#[test]
+fn a_listener_has_its_own_connection_rate() {
+    let node = Node::start(&["listener.name.plaintext.max.connection.creation.rate=10"]).unwrap();
+    let started = std::time::UNIX_EPOCH.elapsed().unwrap();
+    for _ in 0..22 {
+        send_request(&node, &ApiVersionsRequest::default(), 0).unwrap();
+    }
+    assert!((std::time::UNIX_EPOCH.elapsed().unwrap() - started).as_secs() >= 1);
 }

@@ -13,7 +13,7 @@ type Entity = &'static [(&'static str, Option<&'static str>)];
 
 const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
-const KEYS: [&str; 2] = ["producer_byte_rate", "consumer_byte_rate"];
+const KEYS: [&str; 4] = ["producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate"];
 const ODD_NAME: &str = "b,=%2C é";
 const ENTITIES: [Entity; 6] = [
     &[(USER, Some("a"))],
@@ -31,6 +31,7 @@ pub(super) fn run(s: &Sequence) -> Result<()> {
     let result = (0..130).try_for_each(|_| match s.range(0..20) {
         0..9 => alter(s, s.pick(&clients)),
         9 => validate_unsupported(s),
+        10 => validate_connection_rate(s),
         _ => describe(s, s.pick(&clients)),
     });
     let removals = KEYS.map(|key| QuotaChange { key: key.into(), value: 0.0, remove: true });
@@ -59,12 +60,17 @@ fn alter(s: &Sequence, client: Client) -> Result<()> {
     s.check(client, &AlterClientQuotasRequest { entries, validate_only })
 }
 
+/// Only validates, because the quota would throttle the other scenarios.
+fn validate_connection_rate(s: &Sequence) -> Result<()> {
+    let key = s.mostly("connection_creation_rate", &KEYS).into();
+    let change = QuotaChange { key, value: s.pick(&[1.0, 100.0, 0.0, 1.5, 3e9]), remove: false };
+    let entries = vec![entry(s, &[("ip", None)], vec![change])];
+    s.check(ADMIN, &AlterClientQuotasRequest { entries, validate_only: true })
+}
+
 /// Validates a quota that only Kafka accepts.
 fn validate_unsupported(s: &Sequence) -> Result<()> {
-    let cases: [(&str, Entity, &str, f64); 5] = [
-        ("other quota types", ENTITIES[0], "request_percentage", 50.5),
-        ("other quota types", ENTITIES[0], "controller_mutation_rate", 1.0),
-        ("other quota types", &[("ip", None)], "connection_creation_rate", 100.0),
+    let cases: [(&str, Entity, &str, f64); 2] = [
         ("NaN", ENTITIES[0], KEYS[0], f64::NAN),
         ("repeated entity type", &[(USER, Some("a")), (USER, Some("b"))], KEYS[0], 1.0),
     ];
