@@ -1,5 +1,4 @@
 //! Reads the input as mapping rules, as a key store or trust store, and as a client's certificate.
-//! `security/testdata/tls` is a good seed corpus.
 
 #![no_main]
 

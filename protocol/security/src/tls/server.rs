@@ -143,7 +143,7 @@ fn build(inputs: &Inputs) -> Result<Context, TlsError> {
         leaf.iter().flat_map(distinguished_name::alternative_names).map(ToString::to_string).collect();
     let expiry =
         Expiry { key_store: store::first_expiry(chain), trust_store: trusted.as_deref().and_then(store::first_expiry) };
-    let verifier = verifier(inputs, trusted, &provider)?;
+    let verifier = verifier(inputs, trusted, chain, &provider)?;
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&versions)
         .map_err(|error| TlsError::new(protocols::PROTOCOLS, error))?
@@ -161,6 +161,7 @@ fn build(inputs: &Inputs) -> Result<Context, TlsError> {
 fn verifier(
     inputs: &Inputs,
     trusted: Option<Certificates>,
+    own_chain: &[CertificateDer<'static>],
     provider: &Arc<CryptoProvider>,
 ) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
     let key = "ssl.client.auth";
@@ -170,9 +171,13 @@ fn verifier(
         "required" => true,
         other => return Err(TlsError::new(key, format_args!("{other:?} is not required, requested or none"))),
     };
-    let trusted = trusted.ok_or_else(|| {
-        TlsError::new("ssl.truststore.location", "must name the CAs of client certificates when ssl.client.auth is set")
-    })?;
+    // Java would fall back to the public CAs, which issue certificates to anyone.
+    let trusted = trusted.unwrap_or_else(|| {
+        tracing::warn!(
+            "ssl.client.auth is set without ssl.truststore.location; trusting only the server's certificate"
+        );
+        own_chain.iter().take(1).cloned().collect()
+    });
     let trust = Trust::new(trusted, provider);
     let mut issuers = trust.issuers();
     if issuers.iter().map(|name| name.as_ref().len() + 2).sum::<usize>() > MAX_ISSUER_BYTES {

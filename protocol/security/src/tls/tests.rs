@@ -100,7 +100,6 @@ fn errors_name_the_setting_and_the_cause() {
         ("keystore.location=keytool.jks keystore.password=store-secret", "ssl.key.password: keytool.jks cannot"),
         ("truststore.location=trust.jks truststore.password=wrong", "ssl.truststore.password: trust.jks cannot"),
         ("truststore.location=node.key", "ssl.truststore.location: node.key contains no certificate"),
-        ("truststore.location=", "ssl.truststore.location: must name the CAs"),
         ("enabled.protocols=TLSv1.1", "ssl.enabled.protocols: must include"),
         ("cipher.suites=TLS_RSA_WITH_AES_128_CBC_SHA", "ssl.cipher.suites: must include one of TLS_AES_"),
         ("cipher.suites=TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", "ssl.cipher.suites: has no suite"),
@@ -160,6 +159,13 @@ fn client_auth_decides_whether_a_certificate_is_needed() {
     let requested = server("client.auth=requested");
     assert_eq!([login(&requested, &without), login(&requested, &client(""))], ["anonymous", NODE]);
     assert!(login(&requested, &client("certificate.location=expired.crt")).contains("Expired"));
+}
+
+#[test]
+fn a_server_without_a_trust_store_trusts_only_its_own_certificate() {
+    let server = server("truststore.location= keystore.location=openssl.p12 keystore.password=store-secret");
+    assert_eq!(login(&server, &client("")), NODE);
+    assert!(login(&server, &client("certificate.location=chained.crt")).contains("UnknownIssuer"));
 }
 
 #[test]
