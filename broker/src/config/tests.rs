@@ -448,6 +448,9 @@ fn honoured_keys_are_read() {
         include_str!("table/group.rs"),
         include_str!("../cluster/unclean_election.rs"),
         include_str!("../../../protocol/security/src/providers.rs"),
+        include_str!("../net/certificates.rs"),
+        include_str!("../server/assembly/network.rs"),
+        &sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../protocol/security/src/tls"), &["tests.rs"]),
     ];
     let sources = sources.concat();
     let topic_defaults: BTreeSet<_> =

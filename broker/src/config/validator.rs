@@ -174,16 +174,15 @@ impl ConfigValidator for TableValidator {
     }
 
     fn list_base(&self, resource: &ConfigResource, key: &str) -> Option<String> {
-        let name = key;
-        let key = match resource.kind {
+        let definition = match resource.kind {
             ConfigKind::Topic => table::topic_key(key),
             ConfigKind::Broker => overrides::definition(key),
             ConfigKind::Group | ConfigKind::ClientMetrics | ConfigKind::ClientQuota | ConfigKind::ScramUser => None,
         };
-        let key = key.filter(|key| key.kind == Kind::List)?;
+        let definition = definition.filter(|definition| definition.kind == Kind::List)?;
         self.config.with_layers(|layers| match resource.kind {
-            ConfigKind::Topic => layers.topic_default(key).map(|text| text.into_owned()),
-            _ => Some(layers.inherited(name).unwrap_or_default().to_owned()),
+            ConfigKind::Topic => layers.topic_default(definition).map(|text| text.into_owned()),
+            _ => Some(layers.inherited(key).unwrap_or_default().to_owned()),
         })
     }
 

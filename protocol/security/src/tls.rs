@@ -1,7 +1,7 @@
 //! Key stores, trust stores and TLS contexts.
 //!
 //! [`ServerTls`] and [`ClientTls`] turn Kafka's `ssl.*` settings into rustls configurations, and replace them when the
-//! settings or the files change. The content of a store determines its format, whatever `ssl.*.type` says.
+//! settings or the files change. The content of a store determines its format.
 
 mod client;
 mod distinguished_name;

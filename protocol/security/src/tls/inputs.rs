@@ -55,6 +55,11 @@ pub(super) struct Inputs {
 impl Inputs {
     pub(super) fn read(properties: &Properties) -> Result<Self, TlsError> {
         let mut inputs = Self { properties: properties.clone(), sources: BTreeMap::new() };
+        for key in ["ssl.keystore.type", "ssl.truststore.type"] {
+            if inputs.get(key).is_some_and(|kind| kind.eq_ignore_ascii_case("PKCS11")) {
+                return Err(TlsError::new(key, "PKCS11 tokens are not supported; use a PEM, PKCS12 or JKS file"));
+            }
+        }
         for keys in [KEY, CHAIN, TRUST] {
             let Some((key, value)) = keys.iter().find_map(|key| Some((*key, inputs.get(key)?))) else { continue };
             // This is librdkafka's name for the system's CAs.

@@ -100,6 +100,7 @@ fn errors_name_the_setting_and_the_cause() {
         ("keystore.location=keytool.jks keystore.password=store-secret", "ssl.key.password: keytool.jks cannot"),
         ("truststore.location=trust.jks truststore.password=wrong", "ssl.truststore.password: trust.jks cannot"),
         ("truststore.location=node.key", "ssl.truststore.location: node.key contains no certificate"),
+        ("keystore.type=PKCS11", "ssl.keystore.type: PKCS11 tokens are not supported"),
         ("enabled.protocols=TLSv1.1", "ssl.enabled.protocols: must include"),
         ("cipher.suites=TLS_RSA_WITH_AES_128_CBC_SHA", "ssl.cipher.suites: must include one of TLS_AES_"),
         ("cipher.suites=TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", "ssl.cipher.suites: has no suite"),
