@@ -1,3 +1,4 @@
+{{- include "goatq.plan" . }}
 {{- if .Values.serviceAccount.create }}
 apiVersion: v1
 kind: ServiceAccount
@@ -54,4 +55,17 @@ spec:
             matchLabels: {{- include "goatq.selector" . | nindent 14 }}
       ports:
         - { port: controller, protocol: TCP }
+    {{- if .Values.plan.listeners.interbroker }}
+    - from:
+        - podSelector:
+            matchLabels: {{- include "goatq.selector" . | nindent 14 }}
+        - podSelector:
+            matchLabels: {{- include "goatq.adminSelector" . | nindent 14 }}
+      ports:
+        - { port: interbroker, protocol: TCP }
+    {{- end }}
+    {{- if .Values.externalAccess.enabled }}
+    - ports:
+        - { port: external, protocol: TCP }
+    {{- end }}
 {{- end }}

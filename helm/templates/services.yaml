@@ -1,3 +1,4 @@
+{{- include "goatq.plan" . }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -22,6 +23,14 @@ metadata:
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 spec:
-  selector: {{- include "goatq.selector" . | nindent 4 }}
+  selector:
+    {{- include "goatq.selector" . | nindent 4 }}
+    {{- if .Values.controller.controllerOnly }}
+    app.kubernetes.io/component: broker
+    {{- end }}
   ports:
     - { name: client, port: {{ .Values.service.ports.client }}, targetPort: client }
+    {{- with .Values.plan.listeners.interbroker }}
+    # For the hooks.
+    - { name: interbroker, port: {{ .containerPort }}, targetPort: interbroker }
+    {{- end }}

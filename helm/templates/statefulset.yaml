@@ -1,130 +1,164 @@
-{{- include "goatq.check" . }}
+{{- include "goatq.plan" . }}
+{{- $plan := .Values.plan }}
+{{- range $role, $pool := $plan.pools }}
+{{- if $pool.ids }}
+{{- $values := $pool.values }}
+{{- $allNodes := include "goatq.selector" $ }}
+{{- $ownPool := printf "%s\napp.kubernetes.io/component: %s" $allNodes $role }}
+{{- /* A dedicated controller may share a Kubernetes node or zone with a broker. */}}
+{{- $spreadFrom := ternary $allNodes $ownPool $plan.pools.controller.isBroker }}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ include "goatq.name" . }}
-  labels: {{- include "goatq.labels" . | nindent 4 }}
+  name: {{ $pool.name }}
+  labels: {{- include "goatq.labels" $ | nindent 4 }}
+  # The next upgrade reads these.
   annotations:
-    goatq/nodes: {{ .Values.controller.replicaCount | quote }}
+    goatq/nodes: {{ len $pool.ids | quote }}
+    goatq/brokers: {{ quote $pool.isBroker }}
+    goatq/replicated: {{ quote $plan.replicated }}
+    goatq/node-security: {{ include "goatq.nodeSecurity" $ | quote }}
 spec:
-  replicas: {{ .Values.controller.replicaCount }}
-  serviceName: {{ include "goatq.name" . }}-headless
+  replicas: {{ len $pool.ids }}
+  {{- with $values.minId }}
+  ordinals: { start: {{ int . }} }
+  {{- end }}
+  serviceName: {{ $plan.name }}-headless
   podManagementPolicy: Parallel
   selector:
-    matchLabels: {{- include "goatq.selector" . | nindent 6 }}
-  {{- if .Values.controller.persistence.enabled }}
-  persistentVolumeClaimRetentionPolicy: {{- toYaml .Values.controller.persistence.retentionPolicy | nindent 4 }}
+    {{- /* Selectors are immutable, and the controllers' predates the component label. */}}
+    matchLabels: {{- ternary $allNodes $ownPool (eq $role "controller") | nindent 6 }}
+  {{- if $values.persistence.enabled }}
+  persistentVolumeClaimRetentionPolicy: {{- toYaml $values.persistence.retentionPolicy | nindent 4 }}
   volumeClaimTemplates:
     - metadata:
         name: data
-        labels: {{- include "goatq.selector" . | nindent 10 }}
+        labels: {{- $allNodes | nindent 10 }}
       spec:
-        accessModes: {{- toYaml .Values.controller.persistence.accessModes | nindent 10 }}
-        {{- with .Values.controller.persistence.storageClass }}
+        accessModes: {{- toYaml $values.persistence.accessModes | nindent 10 }}
+        {{- with $values.persistence.storageClass }}
         storageClassName: {{ . | quote }}
         {{- end }}
         resources:
           requests:
-            storage: {{ .Values.controller.persistence.size }}
+            storage: {{ $values.persistence.size }}
   {{- end }}
   template:
     metadata:
-      labels:
-        {{- include "goatq.selector" . | nindent 8 }}
-        {{- with .Values.controller.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+      labels: {{- merge (fromYaml $allNodes) ($values.podLabels | default dict) (fromYaml $ownPool) | toYaml | nindent 8 }}
       annotations:
-        checksum/config: {{ include "goatq.properties" . | sha256sum }}
-        {{- with .Values.controller.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
+        {{- /* Names that follow from the domain change together, so the first stands for all and growth restarts no pod. */}}
+        {{- $external := and $pool.namedAfterPods (first $pool.external) | default $pool.external }}
+        checksum/config: {{ list (include "goatq.properties" (list $ $pool)) $external | toJson | sha256sum | quote }}
+        {{- with $values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
-      serviceAccountName: {{ include "goatq.serviceAccount" . }}
-      automountServiceAccountToken: false
-      enableServiceLinks: false
-      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
-      securityContext: {{- toYaml .Values.podSecurityContext | nindent 8 }}
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ . }}
-        {{- end }}
-      {{- end }}
-      {{- with .Values.controller.priorityClassName }}
-      priorityClassName: {{ . }}
-      {{- end }}
-      {{- with .Values.controller.nodeSelector }}
-      nodeSelector: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.controller.tolerations }}
-      tolerations: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- if .Values.controller.topologySpreadConstraints }}
-      topologySpreadConstraints: {{- toYaml .Values.controller.topologySpreadConstraints | nindent 8 }}
-      {{- else if .Values.rack.fromTopologyLabel }}
+      {{- include "goatq.podFields" (list $ $values) | nindent 6 }}
+      terminationGracePeriodSeconds: {{ $.Values.terminationGracePeriodSeconds }}
+      {{- if $values.topologySpreadConstraints }}
+      topologySpreadConstraints: {{- toYaml $values.topologySpreadConstraints | nindent 8 }}
+      {{- else if $.Values.rack.fromTopologyLabel }}
       topologySpreadConstraints:
         - maxSkew: 1
-          topologyKey: {{ .Values.rack.fromTopologyLabel }}
+          topologyKey: {{ $.Values.rack.fromTopologyLabel }}
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
-            matchLabels: {{- include "goatq.selector" . | nindent 14 }}
+            matchLabels: {{- $spreadFrom | nindent 14 }}
       {{- end }}
+      {{- if $values.affinity }}
+      affinity: {{- toYaml $values.affinity | nindent 8 }}
+      {{- else if $values.podAntiAffinityPreset }}
+      {{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" (dict "matchLabels" (fromYaml $spreadFrom)) }}
       affinity:
-        {{- if .Values.controller.affinity }}
-        {{- toYaml .Values.controller.affinity | nindent 8 }}
-        {{- else }}
         podAntiAffinity:
+          {{- if eq $values.podAntiAffinityPreset "hard" }}
+          requiredDuringSchedulingIgnoredDuringExecution: {{- list $term | toYaml | nindent 12 }}
+          {{- else }}
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
-              podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
-                labelSelector:
-                  matchLabels: {{- include "goatq.selector" . | nindent 20 }}
-        {{- end }}
+              podAffinityTerm: {{- toYaml $term | nindent 16 }}
+          {{- end }}
+      {{- end }}
       containers:
         - name: goatq
-          image: {{ include "goatq.image" . }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          image: {{ include "goatq.image" $ }}
+          imagePullPolicy: {{ $.Values.image.pullPolicy }}
           args:
             - serve
             - --config
             - /etc/goatq/goatq.properties
             - --set
             - node.id=$(POD_INDEX)
+            {{- if $pool.isBroker }}
             - --set
-            - advertised.listeners={{ .Values.listeners.client.name }}://$(POD_NAME).{{ include "goatq.name" . }}-headless.{{ .Release.Namespace }}.svc:{{ .Values.listeners.client.containerPort }}
+            - advertised.listeners={{ include "goatq.advertisedListeners" (list $ $pool) }}
+            {{- end }}
           env:
             - name: POD_NAME
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
-            # The pod index, from 0, is the node id.
+            # The pod's ordinal is the node id.
             - name: POD_INDEX
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } }
-            {{- with .Values.rack.fromTopologyLabel }}
+            {{- if $pool.external }}
+            - name: HOST_IP
+              valueFrom: { fieldRef: { fieldPath: status.hostIP } }
+            {{- end }}
+            {{- with $.Values.rack.fromTopologyLabel }}
             # Empty, meaning no rack, if the Kubernetes node lacks the label.
             - name: GOATQ_BROKER_RACK
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['{{ . }}']" } }
             {{- end }}
-            {{- with .Values.controller.extraEnvVars }}{{ toYaml . | nindent 12 }}{{ end }}
+            {{- with $.Values.existingKraftSecret }}
+            - name: GOATQ_CLUSTER_ID
+              valueFrom: { secretKeyRef: { name: {{ quote . }}, key: cluster-id } }
+            {{- end }}
+            {{- /* A plaintext broker needs none of these, and an image of release a26beba would reject them. */}}
+            {{- if or $plan.listeners.interbroker (not $pool.isBroker) }}
+            {{- $own := printf "$(POD_NAME).%s:%v" $plan.domain $plan.nodeListener.containerPort }}
+            {{- include "goatq.adminEnv" (list $ (ternary $own "" $pool.isBroker)) | nindent 12 }}
+            {{- end }}
+            {{- if $plan.plain }}
+            {{- range $n, $user := $plan.users }}
+            - { name: PASSWORD_{{ $n }}, valueFrom: {{ include "goatq.passwordSource" . }} }
+            {{- end }}
+            {{- end }}
+            {{- with $pool.extraEnvVars }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
-            - { name: client, containerPort: {{ .Values.listeners.client.containerPort }} }
-            - { name: controller, containerPort: {{ .Values.listeners.controller.containerPort }} }
-            - { name: http, containerPort: {{ .Values.http.port }} }
+            {{- range $name, $listener := $pool.listeners }}
+            - { name: {{ $name }}, containerPort: {{ .containerPort }} }
+            {{- end }}
+            - { name: http, containerPort: {{ $.Values.http.port }} }
+          {{- $scheme := ternary "HTTP" "HTTPS" (empty $.Values.http.tls) }}
           # A pod is ready once its replicas are in sync. That can take hours, so there is no startup probe to time
           # out. /healthz reports a failed start.
           readinessProbe:
-            httpGet: { path: /readyz, port: http }
+            httpGet: { path: /readyz, port: http, scheme: {{ $scheme }} }
             periodSeconds: 5
           livenessProbe:
-            httpGet: { path: /healthz, port: http }
+            httpGet: { path: /healthz, port: http, scheme: {{ $scheme }} }
             periodSeconds: 10
             failureThreshold: 6
-          resources: {{- toYaml .Values.controller.resources | nindent 12 }}
-          securityContext: {{- toYaml .Values.containerSecurityContext | nindent 12 }}
+          terminationMessagePolicy: FallbackToLogsOnError
+          resources: {{- toYaml $values.resources | nindent 12 }}
+          securityContext: {{- toYaml $.Values.containerSecurityContext | nindent 12 }}
           volumeMounts:
             - { name: data, mountPath: /var/lib/goatq }
             - { name: config, mountPath: /etc/goatq, readOnly: true }
+            - { name: chart, mountPath: /etc/goatq-chart, readOnly: true }
+            {{- if $plan.tlsSecret }}
+            - { name: tls, mountPath: /etc/goatq-tls, readOnly: true }
+            {{- end }}
+            {{- with $pool.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
+        {{- with $values.sidecars }}{{ toYaml . | nindent 8 }}{{ end }}
       volumes:
-        - name: config
-          configMap:
-            name: {{ .Values.existingConfigmap | default (include "goatq.name" .) }}
-        {{- if not .Values.controller.persistence.enabled }}
-        - name: data
-          emptyDir: {}
+        - { name: config, configMap: { name: {{ $pool.existingConfigmap | default $pool.name | quote }} } }
+        - { name: chart, configMap: { name: {{ $plan.name }}-chart } }
+        {{- with $plan.tlsSecret }}
+        - { name: tls, secret: { secretName: {{ quote . }} } }
         {{- end }}
+        {{- if not $values.persistence.enabled }}
+        - { name: data, emptyDir: {} }
+        {{- end }}
+        {{- with $pool.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
+{{- end }}
+{{- end }}

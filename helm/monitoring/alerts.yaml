@@ -1,0 +1,156 @@
+# Prometheus alert rules for scrape jobs with "goatq" in their name, one job per cluster. Put the address at which your
+# team reads the docs before each runbook_url. The chart's metrics.prometheusRule adjusts both.
+groups:
+  - name: goatq
+    rules:
+      - alert: GoatQNodeDown
+        expr: up{job=~".*goatq.*"} == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "Prometheus cannot scrape {{ $labels.instance }}."
+          runbook_url: docs/runbook.md#goatqnodedown
+
+      - alert: GoatQBrokerDown
+        expr: max by (namespace, job, broker) (goatq_broker_fenced{job=~".*goatq.*"}) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Broker {{ $labels.broker }} is down."
+          runbook_url: docs/runbook.md#goatqbrokerdown
+
+      - alert: GoatQNoActiveController
+        expr: sum by (namespace, job) (kafka_controller_kafkacontroller_activecontrollercount{job=~".*goatq.*"}) != 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The cluster has {{ $value }} active controllers instead of one."
+          runbook_url: docs/runbook.md#goatqnoactivecontroller
+
+      - alert: GoatQOfflinePartitions
+        expr: sum by (namespace, job) (kafka_controller_kafkacontroller_offlinepartitionscount{job=~".*goatq.*"}) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} partitions have no leader."
+          runbook_url: docs/runbook.md#goatqofflinepartitions
+
+      - alert: GoatQUnderMinIsr
+        expr: sum by (namespace, job) (kafka_server_replicamanager_underminisrpartitioncount{job=~".*goatq.*"}) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} partitions reject writes with acks=all."
+          runbook_url: docs/runbook.md#goatqunderminisr
+
+      - alert: GoatQUnderReplicated
+        expr: sum by (namespace, job) (kafka_server_replicamanager_underreplicatedpartitions{job=~".*goatq.*"}) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} partitions have replicas out of sync."
+          runbook_url: docs/runbook.md#goatqunderreplicated
+
+      - alert: GoatQDiskFailed
+        expr: kafka_log_logmanager_offlinelogdirectorycount{job=~".*goatq.*"} > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "A log directory of {{ $labels.instance }} is offline."
+          runbook_url: docs/runbook.md#goatqdiskfailed
+
+      - alert: GoatQDiskLow
+        expr: goatq_log_dir_available_bytes{job=~".*goatq.*"} / goatq_log_dir_total_bytes{job=~".*goatq.*"} < 0.15
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.dir }} on {{ $labels.instance }} has less than 15% free space."
+          runbook_url: docs/runbook.md#goatqdisklow
+
+      - alert: GoatQDiskFull
+        expr: goatq_log_dirs_without_room{job=~".*goatq.*"} > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} rejects writes because a disk is full."
+          runbook_url: docs/runbook.md#goatqdiskfull
+
+      - alert: GoatQCorruption
+        expr: >-
+          increase(goatq_replication_healed_logs_total{job=~".*goatq.*"}[60m]) > 0
+          or kafka_log_logcleanermanager_uncleanable_partitions_count{job=~".*goatq.*"} > 0
+          or goatq_replication_short_logs_total{job=~".*goatq.*"} > 0
+          and time() - process_start_time_seconds{job=~".*goatq.*"} < 3600
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} found corrupt or missing data on its disk."
+          runbook_url: docs/runbook.md#goatqcorruption
+
+      - alert: GoatQRecordsLost
+        expr: >-
+          goatq_replication_lost_records_total{job=~".*goatq.*"} > 0
+          unless goatq_replication_lost_records_total{job=~".*goatq.*"}
+          == goatq_replication_lost_records_total{job=~".*goatq.*"} offset 60m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} truncated records after an unclean leader election."
+          runbook_url: docs/runbook.md#goatqrecordslost
+
+      - alert: GoatQQuarantinedLogs
+        expr: goatq_log_dir_quarantined_logs{job=~".*goatq.*"} > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.dir }} on {{ $labels.instance }} has {{ $value }} quarantined logs."
+          runbook_url: docs/runbook.md#goatqquarantinedlogs
+
+      - alert: GoatQConsumerLagGrowing
+        expr: >-
+          max by (namespace, job, consumergroup, topic) (kafka_consumergroup_lag_sum{job=~".*goatq.*"}) > 1000
+          and max by (namespace, job, consumergroup, topic) (kafka_consumergroup_lag_sum{job=~".*goatq.*"})
+          > max by (namespace, job, consumergroup, topic) (kafka_consumergroup_lag_sum{job=~".*goatq.*"} offset 5m)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Group {{ $labels.consumergroup }} is falling behind on {{ $labels.topic }} ({{ $value }} records)."
+          runbook_url: docs/runbook.md#goatqconsumerlaggrowing
+
+      - alert: GoatQConsumerLagUnknown
+        expr: sum by (namespace, job) (goatq_consumergroup_lag_unknown_partitions{job=~".*goatq.*"}) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The lag of {{ $value }} committed offsets is unknown."
+          runbook_url: docs/runbook.md#goatqconsumerlagunknown
+
+      - alert: GoatQFileDescriptorsLow
+        expr: process_open_fds{job=~".*goatq.*"} / process_max_fds{job=~".*goatq.*"} > 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} uses more than 80% of its file descriptors."
+          runbook_url: docs/runbook.md#goatqfiledescriptorslow
+
+      - alert: GoatQCertificateExpiring
+        expr: goatq_tls_certificate_expiry_timestamp_seconds{job=~".*goatq.*"} - time() < 14 * 86400
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "A certificate in the {{ $labels.store }} of {{ $labels.instance }} expires within 14 days."
+          runbook_url: docs/runbook.md#goatqcertificateexpiring
+
+      - alert: GoatQCertificateReloadFailed
+        expr: goatq_tls_reload_failed{job=~".*goatq.*"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot load the new TLS files of listener {{ $labels.listener }}."
+          runbook_url: docs/runbook.md#goatqcertificatereloadfailed
+
+      - alert: GoatQMirrorStalled
+        expr: >-
+          sum by (namespace, job, mirror) (goatq_mirror_partitions{job=~".*goatq.*", state=~"stopped|retrying"}) > 0
+          or sum by (namespace, job, mirror) (goatq_mirror_problems{job=~".*goatq.*"}) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Mirror {{ $labels.mirror }} is not copying everything."
+          runbook_url: docs/runbook.md#goatqmirrorstalled

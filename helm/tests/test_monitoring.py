@@ -1,0 +1,224 @@
+"""Runs the dashboard's queries and the alert rules in a real Prometheus that scrapes three nodes."""
+
+import json
+import os
+import re
+import socket
+import subprocess
+import threading
+import time
+import urllib.parse
+import urllib.request
+from contextlib import ExitStack
+from fnmatch import fnmatchcase
+
+import pytest
+import yaml
+from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic
+
+from testbed import CHART, VALUES, render, run, wait_until
+
+# The length of a minute in the alert rules, in seconds.
+MINUTE = 60 if os.environ.get("REAL_TIME") else 1
+ALERTS = CHART / "monitoring/alerts.yaml"
+
+
+def get(address, path, **parameters):
+    url = f"http://{address}{path}?{urllib.parse.urlencode(parameters)}"
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    with opener.open(urllib.request.Request(url, headers={"Accept": "text/plain"}), timeout=30) as response:
+        return response.read().decode()
+
+
+class Cluster:
+    """Three nodes, a producer, a group that has stopped reading, and Prometheus."""
+
+    def __init__(self, work, cleanup):
+        self.work, self.cleanup = work, cleanup
+        self.kafka, self.http, self.quorum = ([self.reserve() for _ in range(3)] for _ in range(3))
+        self.prometheus = self.reserve()
+        self.start_prometheus()
+        self.nodes = [self.start_node(node) for node in range(3)]
+        wait_until("the nodes are ready", lambda: all(get(address, "/readyz") for address in self.http))
+        client = {"bootstrap.servers": ",".join(self.kafka), "log_level": 2}
+        self.admin = admin = AdminClient(client)
+        topics = [NewTopic("orders", 3, 3), NewTopic("single", 1, replica_assignment=[[2]])]
+        for created in admin.create_topics(topics).values():
+            created.result()
+        assert admin.create_topics(topics[:1])["orders"].exception(), "the error panel needs a failed request"
+        consumer = Consumer(client | {"group.id": "billing"})
+        consumer.commit(offsets=[TopicPartition("orders", index, 0) for index in range(3)], asynchronous=False)
+        consumer.close()
+        self.batch, self.stopped = 1, threading.Event()
+        cleanup.callback(self.stopped.set)
+        threading.Thread(target=self.produce, args=[Producer(client)]).start()
+
+    def reserve(self):
+        """Holds a port, which only a server with SO_REUSEADDR can then take."""
+        holder = self.cleanup.enter_context(socket.socket())
+        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        holder.bind(("127.0.0.1", 0))
+        return "{}:{}".format(*holder.getsockname())
+
+    def start(self, name, *command):
+        with (self.work / f"{name}.log").open("a") as log:
+            process = subprocess.Popen(command, cwd=self.work, env={"PATH": os.environ["PATH"]}, stdout=log, stderr=log)
+        self.cleanup.callback(self.cleanup.enter_context(process).kill)
+        return process
+
+    def start_node(self, node):
+        config = {
+            "node.id": node,
+            "cluster.id": "goats-goats-goats-goaw",
+            "controller.quorum.voters": ",".join(f"{voter}@{address}" for voter, address in enumerate(self.quorum)),
+            "listeners": f"PLAINTEXT://{self.kafka[node]},CONTROLLER://{self.quorum[node]}",
+            "http.listener": self.http[node],
+            "log.dirs": f"node-{node}",
+            "min.insync.replicas": 2,
+            "offsets.topic.num.partitions": 1,
+        }
+        return self.start(
+            node,
+            os.path.abspath(os.environ["GOATQ"]),
+            "serve",
+            *(f"--set={key}={value}" for key, value in config.items()),
+        )
+
+    def start_prometheus(self):
+        endpoint, _ = render("-f", VALUES / "load-balancers.yaml")["ServiceMonitor/goatq"]["spec"]["endpoints"]
+        job = {
+            "job_name": "goatq",
+            "static_configs": [
+                {"targets": [address], "labels": {"__meta_kubernetes_pod_name": f"goatq-{node}"}}
+                for node, address in enumerate(self.http)
+            ],
+            "relabel_configs": json.loads(json.dumps(endpoint["relabelings"]).replace("Label", "_label")),
+        }
+        intervals = dict.fromkeys(["scrape_interval", "evaluation_interval"], f"{min(MINUTE, 10)}s")
+        config = {"global": intervals, "rule_files": ["alerts.yaml"], "scrape_configs": [job]}
+        (self.work / "prometheus.yaml").write_text(yaml.safe_dump(config))
+        (self.work / "alerts.yaml").write_text(
+            re.sub(r"\b(\d+)m\b", lambda m: f"{int(m[1]) * MINUTE}s", ALERTS.read_text())
+        )
+        self.start(
+            "prometheus",
+            "prometheus",
+            "--config.file=prometheus.yaml",
+            "--storage.tsdb.path=tsdb",
+            f"--web.listen-address={self.prometheus}",
+        )
+
+    def produce(self, producer):
+        while not self.stopped.wait(0.5):
+            for _ in range(self.batch):
+                producer.produce("orders", "value")
+            producer.poll(0)
+
+    def query(self, expression):
+        series = json.loads(get(self.prometheus, "/api/v1/query", query=expression))["data"]["result"]
+        return [one for one in series if one["value"][1] != "NaN"]
+
+    def expect(self, expression):
+        return wait_until(f"Prometheus returns data for {expression}", lambda: self.query(expression), 90 + 12 * MINUTE)
+
+    def expect_alert(self, name, labels=""):
+        started = time.monotonic()
+        self.expect(f'ALERTS{{alertname="GoatQ{name}", alertstate="firing", {labels}}}')
+        print(f"{name} fired after {time.monotonic() - started:.0f} s")
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    with ExitStack() as cleanup:
+        yield Cluster(tmp_path_factory.mktemp("monitoring"), cleanup)
+
+
+def test_every_dashboard_query_returns_data(cluster):
+    dashboard = json.loads((CHART / "monitoring/dashboard.json").read_text())
+    variables = [variable for variable in dashboard["templating"]["list"] if variable["type"] == "query"]
+    values = {variable["name"]: variable.get("allValue") for variable in variables} | {
+        "job": "goatq",
+        "__rate_interval": "1m",
+    }
+    queries = [target["expr"] for panel in dashboard["panels"] for target in panel.get("targets", [])]
+    queries += [re.fullmatch(r"label_values\((.*), \w+\)", variable["query"])[1] for variable in variables]
+    for query in queries:
+        cluster.expect(re.sub(r"\$(\w+)", lambda name: values[name[1]], query))
+    print(f"{len(queries)} queries returned data")
+
+
+def test_sums_over_nodes_count_everything_once(cluster):
+    for metric, total in {
+        'kafka_topic_partitions{topic="orders"}': 3,
+        'kafka_topic_partition_replicas{topic="orders"}': 9,
+        "kafka_brokers": 3,
+        "kafka_broker_info": 3,
+        "kafka_controller_kafkacontroller_activebrokercount": 3,
+        "kafka_controller_kafkacontroller_globaltopiccount": 3,
+        "kafka_controller_kafkacontroller_globalpartitioncount": 5,
+        # A topic with one replica accepts writes although min.insync.replicas is 2.
+        "kafka_server_replicamanager_underminisrpartitioncount": 0,
+    }.items():
+        cluster.expect(f"sum({metric}) == {total}")
+
+
+def test_names_and_labels_of_strimzis_dashboards(cluster):
+    labels = '{strimzi_io_cluster="goatq", strimzi_io_name="goatq-kafka", kubernetes_pod_name=~"goatq-.*", container="kafka"}'
+    raft, channel = "kafka_server_raftmetrics", "kafka_server_raftchannelmetrics"
+    cluster.expect(f"count(process_open_fds{labels} > 10) == 3")
+    cluster.expect("count(0 < time() - process_start_time_seconds < 3600) == 3")
+    cluster.expect(f'count({raft}_current_state{{current_state="follower"}}) == 2')
+    cluster.expect(f"count({raft}_current_vote == {raft}_current_leader) == 3")
+    entry = ConfigEntry("retention.ms", "60000", incremental_operation=AlterConfigOpType.SET)
+    topic = ConfigResource("topic", "single", incremental_configs=[entry])
+    cluster.admin.incremental_alter_configs([topic])[topic].result()
+    for name in ("append_records_rate", "fetch_records_rate", "commit_latency_avg"):
+        cluster.expect(f"{raft}_{name}{labels} > 0")
+    for name in ("request", "response", "incoming_byte", "outgoing_byte"):
+        cluster.expect(f"rate({channel}_{name}_total{labels}[1m]) > 0")
+
+
+def test_promtool_objects_only_to_the_documented_names(cluster):
+    section = (CHART / "../docs/metrics.md").read_text().split("## promtool")[1].split("\n## ")[0]
+    allowed = re.findall(r"(?m)^\| `(\S+)`", section)
+    for address in cluster.http:
+        metrics = get(address, "/metrics")
+        result = subprocess.run(
+            ["promtool", "check", "metrics"], input=metrics, capture_output=True, text=True, check=False
+        )
+        problems = result.stderr.splitlines()
+        assert problems, "promtool accepts Kafka's names now; update the docs"
+        assert [line for line in problems if not any(fnmatchcase(line.split()[0], name) for name in allowed)] == []
+
+
+def test_alerts_use_existing_metrics(cluster):
+    assert "SUCCESS" in run("promtool", "check", "rules", ALERTS)
+    sources = "".join(path.read_text() for path in (CHART / "../broker/src").rglob("*.rs"))
+    for name in re.findall(r"(\w+)\{job", ALERTS.read_text()):
+        # This cluster has neither TLS nor a mirror.
+        if name.startswith(("goatq_tls_", "goatq_mirror_")):
+            assert sources.count(f'"{name}"'), name
+        else:
+            cluster.expect(name)
+
+
+def test_alerts_fire_for_growing_lag_and_a_dead_broker(cluster):
+    cluster.expect("sum(up) == 3")
+    # The disk of the machine that runs the test may really be low.
+    cluster.expect('absent(ALERTS{alertname!="GoatQDiskLow"})')
+    cluster.batch = 500
+    cluster.expect_alert("ConsumerLagGrowing", 'consumergroup="billing", topic="orders"')
+    cluster.batch = 1
+    cluster.nodes[2].kill()
+    cluster.expect_alert("BrokerDown", 'broker="2"')
+    cluster.expect_alert("NodeDown", f'instance="{cluster.http[2]}"')
+    cluster.expect_alert("OfflinePartitions")
+    cluster.expect("sum(kafka_controller_kafkacontroller_offlinepartitionscount) == 1")
+    [follower] = cluster.expect('kafka_server_raftmetrics_current_state{state="follower"}')
+    follower = cluster.http.index(follower["metric"]["instance"])
+    cluster.nodes[follower].kill()
+    cluster.expect_alert("NoActiveController")
+    for node in (follower, 2):
+        cluster.nodes[node] = cluster.start_node(node)
+    cluster.expect('sum(kafka_brokers) == 3 unless on () ALERTS{severity="critical"}')

@@ -1,0 +1,85 @@
+"""An idempotent producer and a consumer group that run while the cluster changes."""
+
+import threading
+import time
+from collections.abc import Iterable
+from typing import Any
+
+from confluent_kafka import OFFSET_BEGINNING, Consumer, Producer, TopicPartition
+
+from . import Object, wait_until
+
+TOPIC = "orders"
+GROUP = "billing"
+
+# Values by partition and offset.
+Records = dict[tuple[int, int], bytes]
+
+
+def by_position(messages: Iterable[Any]) -> Records:
+    return {(message.partition(), message.offset()): message.value() for message in messages if not message.error()}
+
+
+class Load(threading.Thread):
+    """Writes up to 200 records a second."""
+
+    def __init__(self, client: Object) -> None:
+        super().__init__(daemon=True)
+        self.client = client | {"log_level": 2}
+        self.sent = 0
+        self.acknowledged: Records = {}
+        self.consumed: Records = {}
+        self.errors: list[str] = []
+        self.slowest = 0.0
+        self.stopped = threading.Event()
+        self.start()
+
+    def run(self) -> None:
+        producer = Producer(self.client | {"enable.idempotence": True, "on_delivery": self.on_delivery})
+        consumer = Consumer(self.client | {"group.id": GROUP, "auto.offset.reset": "earliest"})
+        consumer.subscribe([TOPIC])
+        while not self.stopped.wait(0.1):
+            for _ in range(20):
+                producer.produce(TOPIC, key=str(self.sent), value=f"{self.sent:0200}")
+                self.sent += 1
+            producer.poll(0)
+            self.consumed |= by_position(consumer.consume(10_000, 0))
+        producer.flush(120)
+        self.catch_up(consumer, self.consumed)
+
+    def on_delivery(self, error: object, message: Any) -> None:
+        if error:
+            self.errors.append(str(error))
+        else:
+            self.acknowledged |= by_position([message])
+            self.slowest = max(self.slowest, message.latency())
+
+    def catch_up(self, consumer: Any, records: Records) -> None:
+        deadline = time.monotonic() + 120
+        while self.acknowledged.keys() - records.keys() and time.monotonic() < deadline:
+            records |= by_position(consumer.consume(10_000, 0.5))
+        consumer.close()
+
+    def checkpoint(self, step: str) -> None:
+        """Waits until records written after the step have been read."""
+        target = self.sent + 200
+        wait_until(f"records flow after: {step}", lambda: self.errors or len(self.consumed) >= target)
+        assert not self.errors, self.errors[0]
+        print(f"{step}: {len(self.acknowledged)} records acknowledged, the slowest in {self.slowest:.1f} s")
+        self.slowest = 0
+
+    def finish(self) -> None:
+        self.stopped.set()
+        self.join()
+        assert len(self.acknowledged) == self.sent, self.errors[:1]
+        assert self.consumed == self.acknowledged, "the group did not read exactly the acknowledged records"
+
+    def verify(self, client: Object) -> None:
+        """Reads the topic from the start. Each record must be there once, at its acknowledged offset."""
+        consumer = Consumer(client | {"group.id": GROUP, "enable.auto.commit": False})
+        partitions = {partition for partition, _ in self.acknowledged}
+        consumer.assign([TopicPartition(TOPIC, partition, OFFSET_BEGINNING) for partition in partitions])
+        stored: Records = {}
+        self.catch_up(consumer, stored)
+        assert stored == self.acknowledged, f"{len(stored)} records stored, {len(self.acknowledged)} acknowledged"
+        print(f"read all {len(stored)} records through {client['bootstrap.servers']}")

@@ -1,1 +1,0 @@
-rack: { fromTopologyLabel: example.org/rack }

@@ -1,1 +1,0 @@
-controller: { replicaCount: 3 }

@@ -1,1 +1,0 @@
-kafkaVersion: 4
