@@ -73,6 +73,9 @@ impl StreamsGroup {
     fn add_released_tasks(&self, member: &ByteString, mut tasks: Tasks, target: &Tasks) -> Tasks {
         let process = |id: &ByteString| self.members.get(id).map(|member| &member.process_id);
         let (mut active, mut standby) = (&target.active - &tasks.active, &target.standby - &tasks.standby);
+        // As in Kafka, a task whose revocation this heartbeat acknowledges returns with the next one at the earliest.
+        let current = self.assignment(member);
+        active.retain(|task| !current.revoking.active.contains(task));
         for (id, other) in self.assignments.iter().filter(|(id, _)| *id != member) {
             let is_sibling = process(id) == process(member);
             for held in [&other.assigned, &other.revoking] {

@@ -141,6 +141,16 @@ fn a_standby_is_promoted_in_one_heartbeat() {
 }
 
 #[test]
+fn a_revoked_task_returns_after_its_revocation_is_acknowledged() {
+    let mut app = App::new(2, 0);
+    ["a", "b", "a"].iter().for_each(|member| drop(app.heartbeat(member)));
+    app.leave("b");
+    assert_eq!(app.heartbeat("a").active_tasks, None);
+    app.heartbeat("a");
+    assert_eq!(app.task_counts("a"), (2, 0));
+}
+
+#[test]
 fn settings_delay_and_change_the_assignment() {
     let mut app = App::new(4, 0);
     (app.settings.initial_rebalance_delay, app.settings.assignment_interval_ms) = (Duration::from_secs(3), 1_000);

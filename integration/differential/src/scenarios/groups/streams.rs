@@ -43,11 +43,6 @@ fn owning(active: Vec<TaskIds>, request: Heartbeat) -> Heartbeat {
     Heartbeat { active_tasks: Some(active), standby_tasks: Some(Vec::new()), warmup_tasks: Some(Vec::new()), ..request }
 }
 
-/// Keeps only the number of tasks. Which of them a member gets depends on Kafka's hash order.
-fn renumber<'a>(tasks: impl Iterator<Item = &'a mut TaskIds>) {
-    tasks.flat_map(|tasks| tasks.partitions.iter_mut().zip(0..)).for_each(|(partition, index)| *partition = index);
-}
-
 fn describe(fixture: &Fixture, client: Client) -> Result<()> {
     let seq = fixture.seq;
     let request = StreamsGroupDescribeRequest {
@@ -55,13 +50,7 @@ fn describe(fixture: &Fixture, client: Client) -> Result<()> {
         include_authorized_operations: seq.chance(50),
         ..Default::default()
     };
-    seq.request(client, seq.version::<StreamsGroupDescribeRequest>(), &request)
-        .normalize(|response| {
-            for member in response.groups.iter_mut().flat_map(|group| &mut group.members) {
-                renumber(member.assignment.active_tasks.iter_mut().chain(&mut member.target_assignment.active_tasks));
-            }
-        })
-        .check()
+    seq.check(client, &request)
 }
 
 /// Two members share either one task, whose offsets they commit, or two tasks, which they hand over.
@@ -106,7 +95,6 @@ fn member_heartbeat(fixture: &Fixture, member: &mut Identity, join: Heartbeat) -
     let response = seq
         .request(fixture.client(), seq.version::<Heartbeat>(), &request)
         .case("reports other tasks", epoch > 0 && request.active_tasks.is_some())
-        .normalize(|response| renumber(response.active_tasks.iter_mut().flatten()))
         .send()?;
     if response.error_code == ErrorCode::None.code() {
         member.epoch = response.member_epoch.max(0);
