@@ -120,7 +120,7 @@ impl Admin {
     }
 
     pub(super) fn backoff(&self) -> Backoff {
-        Backoff { deadline: Instant::now() + self.retry_for, delay: MIN_BACKOFF }
+        Backoff { retry_for: self.retry_for, first_failure: None, delay: MIN_BACKOFF }
     }
 
     pub(super) fn remember_brokers(&self, brokers: impl Iterator<Item = Broker>) {
@@ -195,18 +195,41 @@ fn connection_error(target: Target, error: &io::Error) -> AdminError {
 
 /// The pauses between the attempts of one operation.
 pub(super) struct Backoff {
-    deadline: Instant,
+    retry_for: Duration,
+    /// The period starts here, so that a request that timed out is retried too.
+    first_failure: Option<Instant>,
     delay: Duration,
 }
 
 impl Backoff {
     /// Pauses before the next attempt, or returns the error if it is permanent or the time is up.
     pub(super) async fn after(&mut self, error: AdminError) -> Result<()> {
-        if !error.is_transient() || Instant::now() >= self.deadline {
+        if !error.is_transient() || self.first_failure.get_or_insert_with(Instant::now).elapsed() >= self.retry_for {
             return Err(error);
         }
         sleep(self.delay).await;
         self.delay = (self.delay * 2).min(MAX_BACKOFF);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Never completes a connection.
+    struct Silent;
+
+    impl Connector for Silent {
+        fn connect<'a>(&'a self, _: Option<&'a Broker>) -> BoxFuture<'a, io::Result<Box<dyn Connection>>> {
+            Box::pin(std::future::pending())
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_timeout_longer_than_the_retry_period_is_retried_once() {
+        let (admin, started) = (Admin::new(Arc::new(Silent), "test", REQUEST_TIMEOUT / 2), Instant::now());
+        assert_eq!(admin.cluster().await.unwrap_err().kind, ErrorKind::Unreachable);
+        assert_eq!(started.elapsed().as_secs(), 2 * REQUEST_TIMEOUT.as_secs());
     }
 }
