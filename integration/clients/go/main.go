@@ -194,7 +194,7 @@ func (c *checks) groupRebalance(kind string, balancer kgo.GroupBalancer) (string
 }
 
 func (c *checks) committed(group string) (sum int64, err error) {
-	offsets, err := c.admin.FetchOffsets(c.ctx, group)
+	offsets, err := c.admin.FetchOffsets(kadm.RequireStable(c.ctx), group)
 	offsets.Each(func(o kadm.OffsetResponse) { sum += o.At })
 	return sum, err
 }
