@@ -69,6 +69,7 @@ fn or_skipped(check: &'static str, findings: Result<Vec<Finding>>) -> Vec<Findin
     findings.unwrap_or_else(|error| {
         let remedy = match error.kind {
             ErrorKind::Denied => "Run the check as a super user.",
+            ErrorKind::Conflict => "Upgrade the node.",
             _ => "Run the check again when the brokers respond.",
         };
         vec![Finding::new(Severity::Skipped, check, error.to_string(), remedy)]
@@ -160,7 +161,7 @@ impl Admin {
     async fn check_certificates(&self, brokers: &[i32]) -> Vec<Finding> {
         let mut findings = Vec::new();
         for (id, configs) in self.broker_configs(brokers, &[CERTIFICATE_EXPIRY]).await {
-            let missing = AdminError::new(ErrorKind::Failed, "its release does not report certificates");
+            let missing = AdminError::new(ErrorKind::Conflict, "its release does not report certificates");
             let expiries = configs.and_then(|configs| value_of::<String>(&configs, CERTIFICATE_EXPIRY).ok_or(missing));
             let found =
                 expiries.map(|expiries| nodes::certificates(id, &expiries, SystemClock::new().wall_ms() / 1000));

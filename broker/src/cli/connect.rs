@@ -198,7 +198,8 @@ impl ClientArgs {
         if self.json { eprintln!("{text}") } else { println!("{text}") }
     }
 
-    /// Applies `action`, which returns a status word and a sentence, to every name. The first failure sets the exit code.
+    /// Applies `action`, which returns a status word and a sentence, to every name.
+    /// The first failure sets the exit code.
     pub(super) async fn for_each(
         &self,
         names: &[String],

@@ -83,7 +83,7 @@ pub(super) fn configs(topics: &[(&Topic, Vec<ConfigEntry>)]) -> Vec<Finding> {
         (
             weak,
             "with min.insync.replicas=1, an acknowledged record may have only one copy",
-            "Run `goatq topic alter TOPIC -c min.insync.replicas=2`, or set the default with `goatq cluster config set`.",
+            "Run `goatq topic alter TOPIC -c min.insync.replicas=2`, or `goatq cluster config set` for all topics.",
         ),
         (
             strict,

@@ -51,7 +51,8 @@ pub(in crate::cli) struct Alter {
     #[arg(long, short, group = "change", value_name = "N", value_parser = value_parser!(i32).range(1..))]
     partitions: Option<i32>,
     /// Add or remove replicas until every partition has N.
-    #[arg(long, short, alias = "replicas", group = "change", value_name = "N", value_parser = value_parser!(u16).range(1..))]
+    #[arg(long, short, alias = "replicas", group = "change", value_name = "N")]
+    #[arg(value_parser = value_parser!(u16).range(1..))]
     replication_factor: Option<u16>,
     /// Set a topic config. Repeatable.
     #[arg(long, short, alias = "set", group = "change", value_name = "KEY=VALUE", value_parser = parse::config)]

@@ -32,7 +32,8 @@ pub(in crate::cli) struct Produce {
     #[arg(long, short)]
     key: Option<String>,
     /// Split each line into key and value at the first occurrence of this text (\t for a tab).
-    #[arg(long, short = 'K', value_name = "TEXT", conflicts_with = "key", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long, short = 'K', value_name = "TEXT", conflicts_with = "key")]
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
     key_separator: Option<String>,
     /// A header for every record. Repeatable.
     #[arg(long, short = 'H', value_name = "KEY=VALUE", value_parser = header)]

@@ -110,7 +110,8 @@ fn acls_grant_and_revoke_access() {
     root.ok("topic create app.events private");
     app.fails("topic produce app.events --value v", 4, "ACL on the topic");
     for _ in 0..2 {
-        root.ok("acl create --allow-principal app --producer --consumer --topic app. --group app. --resource-pattern-type PREFIXED");
+        root.ok("acl create --allow-principal app --producer --consumer --topic app. --group app. \
+             --resource-pattern-type PREFIXED");
     }
     let operations = column(&root.json("acl list --principal User:app --topic app."), "operation");
     assert_eq!(operations, json!(["read", "write", "create", "describe"]));
