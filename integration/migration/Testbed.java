@@ -1,6 +1,7 @@
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import java.lang.ProcessBuilder.Redirect;
+import java.net.BindException;
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.nio.file.Files;
@@ -10,6 +11,7 @@ import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.Random;
 import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutionException;
@@ -52,9 +54,13 @@ final class Testbed {
         });
     }
 
+    /** Picks a port below the ephemeral range, where no other socket takes it while its node is down. */
     static String freeAddress() throws Exception {
-        try (var socket = new ServerSocket(0, 1, InetAddress.getLoopbackAddress())) {
-            return USED_PORTS.add(socket.getLocalPort()) ? "127.0.0.1:" + socket.getLocalPort() : freeAddress();
+        int port = new Random().nextInt(10_000, 19_000);
+        try (var socket = new ServerSocket(port, 1, InetAddress.getLoopbackAddress())) {
+            return USED_PORTS.add(socket.getLocalPort()) ? "127.0.0.1:" + port : freeAddress();
+        } catch (BindException inUse) {
+            return freeAddress();
         }
     }
 
@@ -147,7 +153,10 @@ final class Testbed {
             startNode(id);
         }
         var admin = Admin.create(Map.of("bootstrap.servers", goatq));
-        until("goatQ has started", () -> admin.describeCluster().nodes().get().size() == nodes.length);
+        until("goatQ has started", () -> {
+            check(List.of(nodes).stream().allMatch(Process::isAlive), "a goatQ node has exited");
+            return admin.describeCluster().nodes().get().size() == nodes.length;
+        });
         return admin;
     }
 
