@@ -6,6 +6,8 @@ import type { Failure, KafkaRecord, Payload, Position, RecordPage } from "./type
 export const PAGE_RECORDS = 500;
 const MAX_KEPT_RECORDS = 2000;
 const MAX_KEPT_CHARACTERS = 32 << 20;
+/** Large records or many matches spread the latest records over several pages. */
+const MAX_LOOKBACK_PAGES = 10;
 const TAIL_INTERVAL_MS = 500;
 
 export interface Search {
@@ -21,6 +23,10 @@ export interface Read {
   earlier?: RecordPage;
   mode: "page" | "tail" | "paused";
 }
+
+/** Returns how far before the end of each partition a search starts, or 0 if it starts elsewhere. */
+export const lookback = ({ position }: Search) =>
+  typeof position === "object" && "shift" in position ? -position.shift : 0;
 
 const length = (payload: Payload) => (typeof payload === "string" ? payload : (payload?.base64 ?? "")).length;
 
@@ -41,13 +47,17 @@ export function useRecords(topic: string, read: Read) {
     let page = read.earlier;
     let timer: number | undefined;
     const request = new AbortController();
-    const next = async () => {
+    let pagesLeft = read.mode === "page" ? MAX_LOOKBACK_PAGES : 0;
+    const next = async (): Promise<void> => {
       try {
         // A tail that cannot keep up skips to the end.
         const start = read.mode === "tail" && !page?.at_end ? { position: "end" } : { cursor: page?.cursor };
         const body = { ...read.search, ...start, limit: PAGE_RECORDS };
         page = append(page, await call<RecordPage>("POST", url("records/read", { topic }), body, request.signal));
-        setState({ page });
+        const wanted = lookback(read.search) * Object.keys(page.cursor.next).length;
+        const busy = --pagesLeft > 0 && !page.at_end && page.scanned < wanted;
+        setState({ page, busy });
+        if (busy) return next();
       } catch (thrown) {
         if (request.signal.aborted) return;
         const error = toFailure(thrown);

@@ -130,7 +130,7 @@ export interface RecordPage {
   records: KafkaRecord[];
   scanned: number;
   at_end: boolean;
-  cursor: unknown;
+  cursor: { next: Record<number, number> };
 }
 
 interface GroupListing {

@@ -33,7 +33,7 @@ function startTraffic() {
   const producer = kcat("-P", "-t", "orders", "-K", "|");
   let id = 0;
   traffic = setInterval(() => {
-    for (let left = 60 + 25 * Math.sin(Date.now() / 5000); left > 0; left--) {
+    for (let left = 60 + 25 * Math.sin(Date.now() / 8000); left > 0; left--) {
       producer.stdin.write(
         `order-${++id}|${JSON.stringify({ id, status: "paid", total: (id * 37) % 500, items: [{ sku: `A-${id % 90}`, quantity: 2 }] })}\n`,
       );
@@ -119,6 +119,7 @@ test("the message browser seeks, pages, filters and tails", async () => {
   await search("Offset", { Offset: "123" }, "click 123.");
   const inTokyo = new Date(start + (200 + 9 * 60) * MINUTE).toISOString().slice(0, 16);
   await search("Time", { "Local time": inTokyo }, "click 200.");
+  await search("Latest", { Filter: "click" }, "click 599.");
   await search("Latest", { Filter: "CLICK 7." }, "click 7.");
   await tab.see("1 record of 600 read");
   await tab.press("Live tail");
@@ -366,6 +367,8 @@ test("the overview and broker pages show every broker, and one that stops", asyn
   await tab.see("Healthy.");
   await tab.see(/p99 [\d.]+ m?s/);
   for (const id of [1, 2, 3]) await tab.row(new RegExp(`Broker ${id}Online.*kB/s`)).waitFor();
+  const hasHistory = async () => assert((await node.call("GET", "activity"))[0].samples.length > 30);
+  if (process.env.SCREENSHOTS) await eventually(hasHistory, 2 * MINUTE);
   await tab.screenshot("overview");
   await tab.follow("Broker 2");
   await tab.fill({ "Search configs": "rack" });
@@ -382,7 +385,7 @@ test("the overview and broker pages show every broker, and one that stops", asyn
   await tab.press("Check for risks");
   await tab.page
     .getByRole("region", { name: "Risks" })
-    .getByText(/broker 3/i)
+    .getByText(/down.*3/)
     .first()
     .waitFor();
   await tab.screenshot("degraded");

@@ -5,6 +5,7 @@ import { dateTime } from "../format";
 import { Card } from "./layout";
 
 const COLORS = ["#14a08c", "#8672f0"];
+const TICKS_MS = [5, 10, 20, 30, 60, 120, 180, 300, 600, 1800, 3600, 21_600, 86_400].map((seconds) => seconds * 1000);
 const HEIGHT = 190;
 const MIN_SPAN_MS = 30_000;
 
@@ -16,6 +17,12 @@ interface Props {
 }
 
 const clock = (ms: number) => dateTime(ms).slice(11, 19);
+
+/** Returns the samples that no line reaches. */
+function isolatedPoints(plot: uPlot, series: number): number[] {
+  const values = Array.from<number | null | undefined>(plot.data[series] ?? []);
+  return [...values.keys()].filter((at) => values[at] != null && values[at - 1] == null && values[at + 1] == null);
+}
 
 function options({ series, format }: Props, width: number, onHover: (index: number | null) => void): uPlot.Options {
   const axis = {
@@ -37,10 +44,10 @@ function options({ series, format }: Props, width: number, onHover: (index: numb
           return [Math.min(times[0] ?? end, end - MIN_SPAN_MS), end];
         },
       },
-      y: { range: (_plot, _min, max) => [0, max ? max * 1.15 : 4] },
+      y: { range: (_plot, _min, max) => [0, Math.max(4, max * 1.15)] },
     },
     axes: [
-      { ...axis, size: 30, space: 85, grid: { show: false }, values: (_, ticks) => ticks.map(clock) },
+      { ...axis, size: 30, space: 64, incrs: TICKS_MS, grid: { show: false }, values: (_, ticks) => ticks.map(clock) },
       { ...axis, size: 72, grid: { stroke: "#7a859126", width: 1 }, values: (_, ticks) => ticks.map(format) },
     ],
     series: [
@@ -48,8 +55,8 @@ function options({ series, format }: Props, width: number, onHover: (index: numb
       ...Object.keys(series).map((_, index) => ({
         stroke: COLORS[index],
         fill: `${COLORS[index]}18`,
-        width: 2,
-        points: { show: true, size: 3, fill: COLORS[index] },
+        width: 1.5,
+        points: { show: false, filter: isolatedPoints, size: 4, fill: COLORS[index] },
       })),
     ],
     hooks: { setCursor: [(plot) => onHover(plot.cursor.idx ?? null)] },

@@ -2,6 +2,7 @@
 import type { ComponentChildren as Children } from "preact";
 import { useEffect } from "preact/hooks";
 import { type Query, refresh } from "../api";
+import { sentence } from "../format";
 import type { Failure } from "../types";
 
 export type Tone = "good" | "warn" | "bad" | "plain";
@@ -90,7 +91,7 @@ export function ErrorState({ error, retry = refresh }: { error: Failure; retry?:
   return (
     <div class="empty" role="alert">
       <strong>{ERROR_TITLES[error.kind] ?? "The request failed"}</strong>
-      <p>{error.message}</p>
+      <p>{sentence(error.message.replace(/permission denied; /i, ""))}</p>
       <button onClick={retry}>Try again</button>
     </div>
   );

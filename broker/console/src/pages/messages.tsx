@@ -6,7 +6,7 @@ import { PositionFields, positionOf } from "../components/position";
 import { Table, text } from "../components/table";
 import { count, dateTime, plural } from "../format";
 import type { Format } from "../payload";
-import { PAGE_RECORDS, type Read, type Search, useRecords } from "../reader";
+import { lookback, PAGE_RECORDS, type Read, type Search, useRecords } from "../reader";
 import type { KafkaRecord, RecordPage } from "../types";
 import { FormatPicker, Preview, RecordDialog } from "./record";
 
@@ -25,12 +25,10 @@ function searchOf(field: Fields, partitionCount: number): Search {
   };
 }
 
-/** Returns how far before the end of each partition a search starts, or 0 if it starts elsewhere. */
-const lookback = ({ position }: Search) => (typeof position === "object" && "shift" in position ? -position.shift : 0);
-
-function progress({ search, mode }: Read, { records, scanned }: RecordPage): string {
+function progress({ search, mode }: Read, { records, scanned, at_end }: RecordPage): string {
   const found = plural(records.length, "record") + (scanned > records.length ? ` of ${count(scanned)} read` : "");
   if (mode !== "page") return `${found}. The tail skips ahead when it cannot keep up.`;
+  if (!at_end) return `${found}. Newer records follow.`;
   return lookback(search) ? `${found} from the last ${plural(lookback(search), "offset")} of each partition` : found;
 }
 

@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks";
 import { refresh, useQuery } from "../api";
 import { ActivityCharts } from "../components/activity";
-import { Badge, Card, Empty, Loaded, Page, Stats } from "../components/layout";
+import { Badge, Card, Empty, ErrorState, Loaded, Page, Stats } from "../components/layout";
 import { count, plural, sentence } from "../format";
 import type { BrokerActivity, Cluster, Finding } from "../types";
 import { BrokerTable } from "./brokers";
@@ -87,7 +87,11 @@ export function Overview() {
                 Offline: count(cluster.offline),
               }}
             />
-            {activity.data && query.error ? (
+            {activity.error && !activity.data ? (
+              <Card title="Throughput and latency">
+                <ErrorState error={activity.error} />
+              </Card>
+            ) : activity.data && query.error ? (
               <ActivityCharts brokers={activity.data} />
             ) : (
               <Loaded query={activity}>{(brokers) => <ActivityCharts brokers={brokers} />}</Loaded>
