@@ -117,7 +117,7 @@ mod tests {
 
     fn load(text: &str) -> Result<ClientSecurity, String> {
         let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&file, text).unwrap();
+        io::Write::write_all(&mut file.as_file(), text.as_bytes()).unwrap();
         ClientSecurity::from_file(file.path()).map_err(|error| error.to_string())
     }
 
