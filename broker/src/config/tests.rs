@@ -443,7 +443,6 @@ fn honoured_keys_are_read() {
         include_str!("../mirror/security.rs"),
         include_str!("inter_node.rs"),
         &sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../protocol/security/src/sasl"), &["tests.rs"]),
-        include_str!("http.rs"),
         include_str!("live.rs"),
         include_str!("topic.rs"),
         include_str!("group.rs"),
