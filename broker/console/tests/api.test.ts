@@ -209,3 +209,15 @@ test("PLAIN passwords and OAuth tokens log in", async () => {
   await expect(401, secure.request("/metrics", bearer("other", 600)));
   await expect(401, secure.request("/metrics", bearer("goatq", -600)));
 });
+
+test("the HTTP port can have its own key, and a missing one stops the node", async () => {
+  const ca = certificate("web-ca").cert;
+  const settings = () => ({
+    "http.ssl.enable": true,
+    "listener.name.http.ssl.certificate.location": "web.crt",
+    "listener.name.http.ssl.key.location": "web.key",
+  });
+  await assert.rejects(startNode(settings), /listener http: .*web\./);
+  certificate("web", "web-ca");
+  await expect(200, (await startNode(settings, { ca })).request("/api/v1/topics"));
+});
