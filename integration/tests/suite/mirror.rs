@@ -22,7 +22,7 @@ fn goatq(node: &Node, words: &str) -> (bool, String) {
 }
 
 #[track_caller]
-fn succeeds(node: &Node, words: &str) -> String {
+pub(crate) fn succeeds(node: &Node, words: &str) -> String {
     let (succeeded, output) = goatq(node, words);
     assert!(succeeded, "{words}: {output}");
     output

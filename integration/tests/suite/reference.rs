@@ -108,6 +108,15 @@ fn generate_traffic(node: &Node) -> BaseConsumer {
     consumer
 }
 
+/// Starts a node with a TLS listener and a mirror of `source`, for their metrics.
+fn start_standby(source: &Node) -> Node {
+    let key_store = concat!("ssl.keystore.location=", env!("CARGO_MANIFEST_DIR"), "/../broker/testdata/localhost.pem");
+    let node = Node::start_with_listener(Some("SSL://127.0.0.1:0"), &[key_store]).unwrap();
+    wait_for_brokers(&node, 1).unwrap();
+    crate::mirror::succeeds(&node, &format!("mirror create m --source {}", source.bootstrap()));
+    node
+}
+
 #[test]
 fn metrics_page_is_current() {
     let settings =
@@ -115,9 +124,10 @@ fn metrics_page_is_current() {
     let cluster = Cluster::start_with(3, &settings).unwrap();
     cluster.nodes.iter().for_each(|node| wait_for_brokers(node, 3).unwrap());
     let _group_member = generate_traffic(&cluster.nodes[0]);
+    let standby = start_standby(&cluster.nodes[0]);
     let mut families = BTreeMap::new();
     wait_until("every metric has a sample", || {
-        for node in &cluster.nodes {
+        for node in cluster.nodes.iter().chain([&standby]) {
             add_scrape(&mut families, &node.get("/metrics")?);
         }
         match families.iter().find(|(_, family)| family.labels.is_none()) {
