@@ -31,6 +31,8 @@ import org.apache.kafka.common.serialization.StringSerializer;
 final class StreamsChecks {
     private static final int PARTITIONS = 4;
     private static final int WORDS = 37;
+    /** The producer pauses at this many uncounted records, so that a slow machine does not fall further behind. */
+    private static final int MAX_BACKLOG = 1000;
     private static final String GROUP = WordCount.GROUP;
     private static final String GROUPS_TOOL = "streams.StreamsGroupCommand";
 
@@ -164,7 +166,8 @@ final class StreamsChecks {
     }
 
     private void exchangeRecords() {
-        for (int index = 0; isProducing && index < 2 * WORDS; index++) {
+        long backlog = records - counted.values().stream().mapToLong(Long::longValue).sum();
+        for (int index = 0; isProducing && backlog < MAX_BACKLOG && index < 2 * WORDS; index++) {
             String word = "word-" + index % WORDS;
             producer.send(new ProducerRecord<>(WordCount.INPUT, Long.toString(records++), word));
             sent.merge(word, 1L, Long::sum);

@@ -19,6 +19,7 @@ final class WordCount {
         var config = new Properties();
         config.put("application.id", GROUP);
         config.put("processing.guarantee", "exactly_once_v2");
+        config.put("commit.interval.ms", "500");
         // Without a cache, every input record has its own output record.
         config.put("statestore.cache.max.bytes", "0");
         for (String setting : settings) {
