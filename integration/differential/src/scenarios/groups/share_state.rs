@@ -43,6 +43,12 @@ pub(super) fn reads_and_writes(seq: &Sequence) -> Result<()> {
     };
     let (mut state_epoch, mut leader_epoch, mut start_offset) = (1, 0, 0);
     valid().initialize(state_epoch, -1)?;
+    let denied = Target { client: operator, ..valid() };
+    denied.initialize(state_epoch, -1)?;
+    denied.read(leader_epoch)?;
+    denied.summarize()?;
+    denied.write(state_epoch, leader_epoch, start_offset)?;
+    denied.delete()?;
     for _ in 0..80 {
         let mut target = valid();
         target.client = seq.mostly(broker, &[ADMIN, operator]);
