@@ -47,4 +47,4 @@ def test_pods(values, tmp_path):
 @pytest.mark.parametrize("name", ["one-node", "three-nodes"])
 def test_compose_services(name):
     for service in yaml.safe_load((CHART / f"../packaging/compose/{name}.yaml").read_text())["services"].values():
-        assert not config_warnings(env=service["environment"] | {"GOATQ_IMAGE": "1"})
+        assert not config_warnings("--image-defaults", env=service["environment"])

@@ -25,9 +25,10 @@ class Load(threading.Thread):
 
     def __init__(self, client: Object) -> None:
         super().__init__(daemon=True)
-        self.client = client | {"log_level": 2}
+        self.client = client
         self.sent = 0
-        self.acknowledged: Records = {}
+        # Partition and offset by value. librdkafka gives no offset if it infers success from a later batch's response.
+        self.acknowledged: dict[bytes, tuple[int, int | None]] = {}
         self.consumed: Records = {}
         self.errors: list[str] = []
         self.slowest = 0.0
@@ -51,12 +52,12 @@ class Load(threading.Thread):
         if error:
             self.errors.append(str(error))
         else:
-            self.acknowledged |= by_position([message])
+            self.acknowledged[message.value()] = (message.partition(), message.offset())
             self.slowest = max(self.slowest, message.latency())
 
     def catch_up(self, consumer: Any, records: Records) -> None:
         deadline = time.monotonic() + 120
-        while self.acknowledged.keys() - records.keys() and time.monotonic() < deadline:
+        while self.acknowledged.keys() - records.values() and time.monotonic() < deadline:
             records |= by_position(consumer.consume(10_000, 0.5))
         consumer.close()
 
@@ -72,14 +73,22 @@ class Load(threading.Thread):
         self.stopped.set()
         self.join()
         assert len(self.acknowledged) == self.sent, self.errors[:1]
-        assert self.consumed == self.acknowledged, "the group did not read exactly the acknowledged records"
+        self.compare(self.consumed)
+
+    def compare(self, records: Records) -> None:
+        missing = [self.acknowledged[value] for value in self.acknowledged.keys() - records.values()]
+        assert not missing, f"{len(missing)} records are missing, such as {missing[:10]}"
+        assert len(records) == self.sent, "some records are stored twice"
+        for (partition, offset), value in records.items():
+            assert self.acknowledged[value] in ((partition, offset), (partition, None)), (partition, offset)
 
     def verify(self, client: Object) -> None:
         """Reads the topic from the start. Each record must be there once, at its acknowledged offset."""
         consumer = Consumer(client | {"group.id": GROUP, "enable.auto.commit": False})
-        partitions = {partition for partition, _ in self.acknowledged}
+        partitions = {partition for partition, _ in self.acknowledged.values()}
         consumer.assign([TopicPartition(TOPIC, partition, OFFSET_BEGINNING) for partition in partitions])
         stored: Records = {}
         self.catch_up(consumer, stored)
-        assert stored == self.acknowledged, f"{len(stored)} records stored, {len(self.acknowledged)} acknowledged"
-        print(f"read all {len(stored)} records through {client['bootstrap.servers']}")
+        self.compare(stored)
+        inferred = sum(offset is None for _, offset in self.acknowledged.values())
+        print(f"read all {len(stored)} records; {inferred} were acknowledged without an offset")

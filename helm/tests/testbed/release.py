@@ -13,7 +13,7 @@ class Release:
         self.nodes, self.api, self.namespace = nodes, nodes.api, namespace
         labels = {"pod-security.kubernetes.io/enforce": "restricted"}
         self.api.request("POST", "/api/v1/namespaces", {"metadata": {"name": namespace, "labels": labels}})
-        self.plaintext = {"bootstrap.servers": f"goatq.{namespace}.svc:9092"}
+        self.plaintext = {"bootstrap.servers": f"goatq.{namespace}.svc:9092", "log_level": 2}
 
     def helm(self, command: str, *arguments: object) -> str:
         return run("helm", command, "goatq", "--namespace", self.namespace, *arguments)
