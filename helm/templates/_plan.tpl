@@ -85,7 +85,7 @@ Works out, once per render, what follows from the values and from the installed 
   {{- $hosts := $service.loadBalancerNames | default $service.loadBalancerIPs }}
   {{- $addresses := list }}
   {{- if eq $service.type "NodePort" }}
-    {{- range $service.nodePorts }}{{ $addresses = append $addresses (dict "host" $service.domain "port" (int .)) }}{{ end }}
+    {{- range $service.nodePorts }}{{ $addresses = append $addresses (dict "host" ($service.domain | default "") "port" (int .)) }}{{ end }}
   {{- else }}
     {{- if and (not $hosts) $service.domain }}
       {{- $_ := set $pool "namedAfterPods" true }}
