@@ -320,15 +320,16 @@ func (c *checks) adminCalls() (string, error) {
 	if _, err := c.admin.AlterTopicConfigs(c.ctx, set, topic); err != nil {
 		return "", err
 	}
-	configs, err := c.admin.DescribeTopicConfigs(c.ctx, topic)
-	if err != nil {
-		return "", err
-	}
 	found := map[string]string{}
-	for _, config := range configs[0].Configs {
-		found[config.Key] = config.MaybeValue()
-	}
-	if found["retention.ms"] != value || found["cleanup.policy"] != "delete" {
+	if !within(func() bool {
+		configs, _ := c.admin.DescribeTopicConfigs(c.ctx, topic)
+		for _, resource := range configs {
+			for _, config := range resource.Configs {
+				found[config.Key] = config.MaybeValue()
+			}
+		}
+		return found["retention.ms"] == value && found["cleanup.policy"] == "delete"
+	}) {
 		return "", fmt.Errorf("configs: %v", found)
 	}
 	if _, err := c.admin.CreatePartitions(c.ctx, 2, topic); err != nil {

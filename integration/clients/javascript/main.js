@@ -170,9 +170,9 @@ async function adminCalls() {
   assert((await admin.describeCluster()).brokers.length > 0, 'there are brokers')
   const resource = { type: ConfigResourceTypes.TOPIC, name: target }
   await admin.alterConfigs({ resources: [{ ...resource, configEntries: [{ name: 'retention.ms', value: '3600000' }] }] })
-  const { resources } = await admin.describeConfigs({ resources: [resource] })
-  const entry = resources[0].configEntries.find(e => e.configName === 'retention.ms')
-  assert(entry.configValue === '3600000', `retention.ms is ${entry.configValue}`)
+  const entries = async () => (await admin.describeConfigs({ resources: [resource] })).resources[0].configEntries
+  const isSet = e => e.configName === 'retention.ms' && e.configValue === '3600000'
+  await until(async () => (await entries()).some(isSet), 'retention.ms is set')
   await admin.createPartitions({ topicPartitions: [{ topic: target, count: 3 }] })
   const count = async () => (await admin.fetchTopicMetadata({ topics: [target] })).topics[0].partitions.length
   await until(async () => (await count()) === 3, 'three partitions')

@@ -131,7 +131,7 @@ class Checks:
         topic = self.topic("admin", 1)
         assert self.client.broker_ids(), "no brokers in the cluster description"
         self.client.set_config(topic, "retention.ms", "3600000")
-        assert self.client.get_config(topic, "retention.ms") == "3600000"
+        wait_for(lambda: self.client.get_config(topic, "retention.ms") == "3600000", "retention.ms is set")
         assert self.client.get_config(topic, "cleanup.policy") == "delete"
         self.client.grow(topic, 3)
         wait_for(lambda: self.client.partitions(topic) == 3, "three partitions")

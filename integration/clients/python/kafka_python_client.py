@@ -21,7 +21,7 @@ def create_topic(topic, partitions):
 
 
 def produce(topic, pairs, codec, timestamps=None):
-    producer = KafkaProducer(**COMMON, compression_type=None if codec == "none" else codec, acks="all", linger_ms=20)
+    producer = KafkaProducer(**COMMON, compression_type=None if codec == "none" else codec, acks="all", linger_ms=20, retries=20)
     futures = [
         producer.send(
             topic,

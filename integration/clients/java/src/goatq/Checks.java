@@ -393,6 +393,7 @@ public final class Checks {
         var resource = new ConfigResource(ConfigResource.Type.TOPIC, topic);
         var set = new AlterConfigOp(new ConfigEntry("retention.ms", "3600000"), AlterConfigOp.OpType.SET);
         admin.incrementalAlterConfigs(Map.of(resource, List.of(set))).all().get();
+        until(() -> !admin.describeConfigs(List.of(resource)).all().get().get(resource).get("retention.ms").isDefault(), "altered");
         var config = admin.describeConfigs(List.of(resource)).all().get().get(resource);
         check(config.get("retention.ms").value().equals("3600000"), "retention.ms is set");
         check(config.get("retention.ms").source() == ConfigEntry.ConfigSource.DYNAMIC_TOPIC_CONFIG, "source of retention.ms");
