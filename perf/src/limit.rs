@@ -148,7 +148,7 @@ fn probes(frame: usize) -> Vec<(String, Probe)> {
         (Pattern::Direct, MIB, 1),
         (Pattern::Direct, MIB, 2),
     ] {
-        let times = if in_flight > 1 { format!(", {in_flight} in flight") } else { String::new() };
+        let times = if in_flight > 1 { format!(", {in_flight} under way") } else { String::new() };
         let name = format!("sustained synced writes of {}, {pattern}{times}", size_name(size));
         probes.push((name, Probe::Sustained { pattern, size, in_flight }));
     }
