@@ -107,7 +107,7 @@ EOF
   secure() { tool "org.apache.kafka.tools.$1" --bootstrap-server "$SECURE" --command-config "$work/client.properties" "${@:2}" 2>&1; }
   secure_producer() { seq 1 50 | secure ConsoleProducer --topic "$1"; echo "status $?"; }
   secure_kcat() { # password arguments...
-    timeout 60 kcat -b "$SECURE" -X security.protocol=SASL_SSL -X sasl.mechanism=SCRAM-SHA-512 -X sasl.username="$user" \
+    env -u KCAT_CONFIG timeout 60 kcat -b "$SECURE" -X security.protocol=SASL_SSL -X sasl.mechanism=SCRAM-SHA-512 -X sasl.username="$user" \
       -X sasl.password="$1" -X ssl.ca.location="$CA" "${@:2}" 2>&1
   }
   check scram-set "Completed updating config for user $user" tool kafka.admin.ConfigCommand --bootstrap-server "$BOOTSTRAP" --alter \
