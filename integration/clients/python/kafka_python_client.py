@@ -64,8 +64,10 @@ def read_all(topic, partitions, count):
 
 def join(topic, group, on_records, owned, stop):
     c = consumer(group, topic, session_timeout_ms=10_000, heartbeat_interval_ms=500)
+    # The client stops its heartbeats for good if a rejoin that new metadata caused outlasts a poll.
+    c.partitions_for_topic(topic)
     while not stop.is_set():
-        found = c.poll(200)
+        found = c.poll(2000)
         owned.clear()
         owned.update(p.partition for p in c.assignment())
         if found:
