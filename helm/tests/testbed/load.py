@@ -25,7 +25,8 @@ class Load(threading.Thread):
 
     def __init__(self, client: Object) -> None:
         super().__init__(daemon=True)
-        self.client = client
+        # A connection attempt to a deleted pod gets no response, and librdkafka waits 30 seconds for it by default.
+        self.client = client | {"socket.connection.setup.timeout.ms": 3000}
         self.sent = 0
         # Partition and offset by value. librdkafka gives no offset if it infers success from a later batch's response.
         self.acknowledged: dict[bytes, tuple[int, int | None]] = {}
