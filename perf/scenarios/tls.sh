@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # Broker CPU per GB at replication factor 3, with mutual TLS on every listener: goatQ, then Kafka.
 #
-# Environment, with defaults: GOATQ, PERF (in target/release), PORT (35200, the first of six), DURATION (15 seconds),
-# WARM_UP (25 seconds, for the JIT compiler), RATE (20000 records of 1 KiB per second).
+# Environment, with defaults: GOATQ, PERF (in target/release), PORT (25200, the first of six), DURATION (15 seconds),
+# WARM_UP (110 seconds, for Kafka's JIT compiler), RATE (10000 records of 1 KiB per second).
 set -euo pipefail
 root=$(cd "$(dirname "$0")/../.." && pwd)
-goatq=${GOATQ:-$root/target/release/goatq} perf=${PERF:-$root/target/release/goatq-perf} port=${PORT:-35200}
+goatq=${GOATQ:-$root/target/release/goatq} perf=${PERF:-$root/target/release/goatq-perf} port=${PORT:-25200}
 voters=1@127.0.0.1:$((port + 3)),2@127.0.0.1:$((port + 4)),3@127.0.0.1:$((port + 5))
 work=$(mktemp -d)
 pids=()
@@ -38,13 +38,14 @@ for system in goatq kafka; do
     fi >"$work/$id.log" 2>&1
     pids+=($!)
   done
+  if [ $system = kafka ]; then warm_up=${WARM_UP:-110}; else warm_up=5; fi
   SECONDS=0
-  until "$perf" topic create "${client[@]}" --partitions 12 --replication-factor 3 >"$work/topic.log" 2>&1; do
+  until timeout 60 "$perf" topic create "${client[@]}" --partitions 12 --replication-factor 3 >"$work/topic.log" 2>&1; do
     ((SECONDS < 120)) || { tail "$work"/*.log >&2 && exit 1; }
     sleep 1
   done
-  "$perf" produce "${client[@]}" "${pids[@]/#/--broker-pid=}" --batch-bytes 64k --linger 50 --rate "${RATE:-20000}" \
-    --warm-up "${WARM_UP:-25}" --duration "${DURATION:-15}" --scenario "RF 3, mutual TLS" --label $system --quiet \
+  "$perf" produce "${client[@]}" "${pids[@]/#/--broker-pid=}" --batch-bytes 64k --linger 50 --rate "${RATE:-10000}" \
+    --warm-up "$warm_up" --duration "${DURATION:-15}" --scenario "RF 3, mutual TLS" --label $system --quiet \
     --json "$work/$system.json"
   stop
 done
