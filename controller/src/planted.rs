@@ -22,6 +22,9 @@ pub enum Planted {
     /// A voter with an empty disk forms a cluster without checking that none exists.
     #[cfg(feature = "planted")]
     FormWithoutProof,
+    /// A new leader of a queue ignores the locks that its predecessor granted.
+    #[cfg(feature = "planted")]
+    ForgetQueueLocks,
 }
 
 impl Planted {
@@ -61,6 +64,14 @@ impl Planted {
     pub fn deletes_unknown_logs(self) -> bool {
         #[cfg(feature = "planted")]
         return self == Self::DeleteUnknownLogs;
+        #[cfg(not(feature = "planted"))]
+        match self {}
+    }
+
+    /// Whether a new leader of a queue ignores its predecessor's locks.
+    pub fn forgets_queue_locks(self) -> bool {
+        #[cfg(feature = "planted")]
+        return self == Self::ForgetQueueLocks;
         #[cfg(not(feature = "planted"))]
         match self {}
     }
