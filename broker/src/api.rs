@@ -41,6 +41,7 @@ pub(crate) mod elect_leaders;
 pub(crate) mod end_txn;
 pub(crate) mod expire_delegation_token;
 pub(crate) mod fetch;
+mod fetch_ahead;
 pub(crate) mod find_coordinator;
 pub(crate) mod forward;
 pub(crate) mod get_telemetry_subscriptions;
@@ -220,6 +221,7 @@ impl Dispatcher {
         let mut cx = RequestContext { node, connection, api_version, correlation_id, client_id, size };
         if api_key == ApiKey::Envelope && !self.of_controller {
             return match api_version {
+                crate::fetch::ahead::VERSION => Ok(Started::Running(Box::pin(fetch_ahead::handle(cx, body)))),
                 crate::mirror::wire::VERSION => Ok(Started::Running(Box::pin(mirror::handle(cx, body)))),
                 forward::VERSION => Ok(Started::Running(Box::pin(forward::handle(cx, body)))),
                 describe_activity::VERSION => Ok(Started::Done(cx.reply(&describe_activity::handle(&cx)))),

@@ -1,5 +1,6 @@
 //! Fetch state shared across requests: sessions, read limits and the memory budget. The handler is `api/fetch.rs`.
 
+pub(crate) mod ahead;
 pub mod planner;
 pub mod session;
 

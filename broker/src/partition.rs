@@ -149,6 +149,8 @@ pub struct Partition {
     reassigning: AtomicBool,
     /// Whether the local replica is being added by a reassignment.
     adding_local_replica: AtomicBool,
+    /// Whether a consumer has fetched from this follower in the current leader epoch.
+    has_follower_reads: AtomicBool,
     /// On a follower, the last high watermark received from the leader.
     leaders_high_watermark: AtomicI64,
     /// Advanced only on a leader that has followers.
@@ -190,6 +192,7 @@ impl Partition {
             repair_pending: AtomicBool::new(false),
             reassigning: AtomicBool::new(false),
             adding_local_replica: AtomicBool::new(false),
+            has_follower_reads: AtomicBool::new(false),
             leaders_high_watermark: AtomicI64::new(start),
             log_end: OffsetGate::new(start),
             durable: OffsetGate::new(start),

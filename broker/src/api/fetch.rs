@@ -1,13 +1,14 @@
 //! Fetch (key 1, versions 4-18): reads record batches.
 //!
 //! KIP-74 (size limits), KIP-98 (isolation), KIP-227 (sessions, version 7), KIP-320 (leader epochs, 9), KIP-595
-//! (divergence, 12), KIP-516 (topic ids, 13), KIP-903 (follower broker epochs, 15), KIP-951 (leader hints, 16). The
-//! wait for data is capped at [`MAX_WAIT`].
+//! (divergence, 12), KIP-516 (topic ids, 13), KIP-903 (follower broker epochs, 15), KIP-951 (leader hints, 16), KIP-1166
+//! (follower high watermarks, 18; valid for one request). The wait for data is capped at [`MAX_WAIT`].
 //!
 //! Followers read up to the log end offset, and their fetch offset acknowledges everything below it. A follower fetch
 //! from a broker that is not a replica is rejected. Consumers may read from a follower, up to the follower's high
 //! watermark. With `replica.selector.class`, the leader redirects them to a replica in their rack (KIP-392).
 
+mod follower;
 mod load;
 mod rack;
 mod read;
@@ -20,10 +21,12 @@ use goatq_protocol::ErrorCode;
 use goatq_protocol::message::fetch::{FetchRequest, FetchResponse};
 
 use super::RequestContext;
+use crate::fetch::ahead::SyncingPartition;
 use crate::fetch::planner::Isolation;
 use crate::fetch::session::{FINAL_EPOCH, NO_SESSION, PartitionKey, Position, SessionError, SessionRequest, TopicKey};
 use crate::net::{Outcome, Reply};
 use crate::security::quotas::QuotaType;
+use follower::FollowerReport;
 use read::{FetchOperation, FetchParams, Follower};
 
 /// First version with fetch sessions.
@@ -38,6 +41,11 @@ const REPLICA_STATE_VERSION: i16 = 15;
 const MAX_WAIT: Duration = Duration::from_secs(300);
 
 pub(crate) async fn handle(cx: &RequestContext, request: FetchRequest) -> Outcome {
+    serve(cx, request, &[]).await
+}
+
+/// Serves a fetch. `syncing` lists the partitions for which a follower acknowledges less than its fetch offset.
+pub(super) async fn serve(cx: &RequestContext, request: FetchRequest, syncing: &[SyncingPartition]) -> Outcome {
     let (replica_id, replica_epoch) = match cx.api_version {
         REPLICA_STATE_VERSION.. => (request.replica_state.replica_id, request.replica_state.replica_epoch),
         _ => (request.replica_id, -1),
@@ -55,14 +63,16 @@ pub(crate) async fn handle(cx: &RequestContext, request: FetchRequest) -> Outcom
     };
     let now = cx.node.clock.monotonic();
     let rack = client_rack(cx, params, &request);
+    let report = params.follower.map(|_| FollowerReport::new(&request, syncing)).unwrap_or_default();
     let session = match cx.node.fetch.begin(session_request(cx.api_version, replica_id, params.isolation, request), now)
     {
         Ok(session) => session,
         Err(error) => return session_error_reply(cx, error),
     };
     let kind = session.kind;
-    let mut operation = FetchOperation::new(cx, params, rack, session);
+    let mut operation = FetchOperation::new(cx, params, rack, report, session);
     operation.wait_for_min_bytes().await;
+    operation.refresh_high_watermarks();
     // Other connections may have used up the quota during the wait.
     if allowance() == 0 {
         operation.withhold_records();

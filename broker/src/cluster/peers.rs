@@ -8,16 +8,15 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use goatq_protocol::client::ClientCodec;
 use goatq_protocol::message::fetch::{FetchRequest, FetchResponse};
-use goatq_protocol::wire::Request;
+use goatq_protocol::wire::{Request, Versioned};
+use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
 use super::dialer::NodeDialer;
 use super::lost::LostBrokers;
 use super::metadata::applied::AppliedMetadata;
+use crate::fetch::ahead::{self, FETCH_VERSION, FetchAheadRequest, SyncingPartition};
 use crate::net::client::{Client, ClientError};
-
-/// The Fetch version used between brokers.
-pub(crate) const FETCH_VERSION: i16 = 17;
 
 /// Why a request to another broker failed.
 #[derive(Debug, thiserror::Error)]
@@ -55,7 +54,12 @@ pub(crate) trait Peers: Send + Sync + 'static {
 /// A connection to one leader.
 pub(crate) trait LeaderConnection: Send {
     /// Sends a fetch and waits for the response. The connection is unusable after an error or if the future is dropped.
-    fn fetch(&mut self, request: FetchRequest) -> BoxFuture<'_, Result<FetchResponse, PeerError>>;
+    /// With `syncing` partitions, it is a [fetch ahead](ahead).
+    fn fetch(
+        &mut self,
+        request: FetchRequest,
+        syncing: Vec<SyncingPartition>,
+    ) -> BoxFuture<'_, Result<FetchResponse, PeerError>>;
 }
 
 /// Settings for inter-broker connections.
@@ -122,8 +126,25 @@ pub(crate) struct TcpConnection {
 }
 
 impl LeaderConnection for TcpConnection {
-    fn fetch(&mut self, request: FetchRequest) -> BoxFuture<'_, Result<FetchResponse, PeerError>> {
-        async move { self.send(&request, FETCH_VERSION).await }.boxed()
+    fn fetch(
+        &mut self,
+        request: FetchRequest,
+        syncing: Vec<SyncingPartition>,
+    ) -> BoxFuture<'_, Result<FetchResponse, PeerError>> {
+        async move {
+            if syncing.is_empty() {
+                return self.send(&request, FETCH_VERSION).await;
+            }
+            let call = async {
+                let request = FetchAheadRequest { fetch: request.to_bytes(FETCH_VERSION)?, syncing };
+                let chunks = self.client.codec.encode(&request, ahead::VERSION)?;
+                let frame = self.client.call_encoded(chunks).await?;
+                Ok(self.client.codec.decode(frame, FETCH_VERSION)?)
+            };
+            let response = timeout(self.request_timeout, call).await;
+            self.finish(response)
+        }
+        .boxed()
     }
 }
 
@@ -135,6 +156,11 @@ impl TcpConnection {
     /// See [`PeerError`].
     pub(crate) async fn send<R: Request>(&mut self, request: &R, version: i16) -> Result<R::Response, PeerError> {
         let response = timeout(self.request_timeout, self.client.call(request, version)).await;
+        self.finish(response)
+    }
+
+    /// Acts on a timeout or a broken connection.
+    fn finish<T>(&mut self, response: Result<Result<T, ClientError>, Elapsed>) -> Result<T, PeerError> {
         let response = response.unwrap_or(Err(ClientError::Timeout)).map_err(PeerError::from);
         if matches!(response, Err(PeerError::Timeout)) {
             // The caller may retry, and the original request must not arrive after the retry.

@@ -114,6 +114,11 @@ impl LiveConfig {
         self.current.read().config.clone()
     }
 
+    /// Returns `num.replica.fetchers`.
+    pub(crate) fn replica_fetchers(&self) -> u32 {
+        self.with_layers(|layers| layers.get("num.replica.fetchers")).unwrap_or(1).max(1)
+    }
+
     /// Returns the dynamic configs.
     pub fn dynamic(&self) -> Arc<Dynamic> {
         self.current.read().dynamic.clone()

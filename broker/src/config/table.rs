@@ -51,7 +51,6 @@ const OWN_METADATA_LOG: &str = "Metadata log segments and snapshots are managed 
 const OWN_METRICS: &str =
     "Metrics are cumulative since startup and exposed at /metrics; there are no sample windows to configure.";
 const OWN_LEADERS: &str = "The controller runs an enabled unclean election within a second of it becoming possible.";
-const OWN_FETCHERS: &str = "Each follower uses one connection per leader for all partitions.";
 const OWN_PURGATORY: &str = "Completed operations leave the purgatory immediately, so there is nothing to purge.";
 const OWN_RAFT: &str = "The active controller pushes metadata to followers immediately; there is no fetching, lingering or sampling to \
  configure.";

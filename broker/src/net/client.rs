@@ -14,6 +14,8 @@ use tokio::time::{Instant, timeout};
 use super::transport::{SaslSession, Stream};
 
 const INITIAL_BUFFER_BYTES: usize = 16 << 10;
+/// How much a length prefix alone may allocate. A fetch response of the default size fits, so it is never copied.
+const MAX_PREALLOCATED_BYTES: usize = 16 << 20;
 /// The share of a SASL session's lifetime after which the client authenticates again.
 const RENEWAL_POINT: f64 = 0.8;
 
@@ -101,8 +103,7 @@ impl Client {
     async fn fill(&mut self, buffer: &mut BytesMut, length: usize) -> Result<(), ClientError> {
         let (mut reader, _) = self.stream.split();
         while buffer.len() < length {
-            // Grow with the bytes received, so that a length prefix alone cannot cause a large allocation.
-            buffer.reserve((length - buffer.len()).min(buffer.len().max(INITIAL_BUFFER_BYTES)));
+            buffer.reserve((length - buffer.len()).min(buffer.len().max(MAX_PREALLOCATED_BYTES)));
             let read = timeout(self.read_timeout, reader.read(buffer)).await.map_err(|_| ClientError::Timeout)?;
             if read? == 0 {
                 return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());

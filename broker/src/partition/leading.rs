@@ -7,7 +7,7 @@ use goatq_controller::planted::Planted;
 use goatq_protocol::Uuid;
 use parking_lot::MutexGuard;
 
-use super::{Assignment, Partition};
+use super::{Assignment, NONE, Partition};
 use crate::replication::follower::Follower;
 use crate::replication::leader::{
     BrokerStatus, Effects, FollowerFetch, FollowerRefusal, FollowerState, IsrProposal, IsrResponse, Leader,
@@ -47,6 +47,7 @@ impl Partition {
             self.leader_id.store(assignment.leader, Ordering::Release);
             self.leader_epoch.store(assignment.leader_epoch, Ordering::Release);
             self.is_leader.store(leads, Ordering::Release);
+            self.has_follower_reads.store(false, Ordering::Relaxed);
             let high_watermark = self.high_watermark.reached();
             let follows = !leads && assignment.leader >= 0;
             if follows && self.context.planted.is_some_and(Planted::truncates_to_high_watermark) {
@@ -164,10 +165,26 @@ impl Partition {
         status: Option<BrokerStatus>,
         now: Duration,
     ) -> Result<(), FollowerRefusal> {
+        self.on_follower_fetch_from((fetch.offset, NONE), fetch, status, now)
+    }
+
+    /// Like [`Self::on_follower_fetch`], for a fetch offset that may be above the acknowledged one. The position was
+    /// validated in `leader_epoch`, or -1 if the follower sent none.
+    pub(crate) fn on_follower_fetch_from(
+        &self,
+        (fetch_offset, leader_epoch): (i64, i32),
+        mut fetch: FollowerFetch,
+        status: Option<BrokerStatus>,
+        now: Duration,
+    ) -> Result<(), FollowerRefusal> {
+        if self.context.planted.is_some_and(Planted::counts_fetch_ahead) {
+            fetch.offset = fetch_offset;
+        }
         let mut leader = self.leader.lock();
-        let Some(state) = leader.as_mut() else { return Err(FollowerRefusal::NotAReplica) };
+        let state = leader.as_mut().filter(|state| leader_epoch < 0 || state.epoch() == leader_epoch);
+        let state = state.ok_or(FollowerRefusal::NotAReplica)?;
         let moved = state.log_start_of(fetch.node) != Some(fetch.log_start);
-        let effects = state.on_fetch(fetch, self.log().log_end_offset(), status, now)?;
+        let effects = state.on_fetch_from(fetch_offset, fetch, self.log().log_end_offset(), status, now)?;
         self.apply_effects(leader, Some(effects));
         if moved {
             self.log_starts.nudge();

@@ -59,6 +59,21 @@ impl Partition {
         self.follower.lock().as_ref()?.next_fetch(&Replica(&self.log()), now)
     }
 
+    /// Returns the position and the durable end offset for a fetch during a sync. See [`Follower::fetch_ahead`].
+    pub(crate) fn fetch_ahead(&self, previous: &FetchPosition, now: Duration) -> Option<(FetchPosition, i64)> {
+        self.follower.lock().as_ref().filter(|_| !self.is_failed())?.fetch_ahead(previous, &Replica(&self.log()), now)
+    }
+
+    /// Records that a consumer fetches from this follower.
+    pub(crate) fn record_follower_read(&self) {
+        self.has_follower_reads.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether a consumer has fetched from this follower in the current leader epoch.
+    pub(crate) fn has_follower_reads(&self) -> bool {
+        self.has_follower_reads.load(Ordering::Relaxed)
+    }
+
     /// Returns whether this follower cannot fetch because records it appended, possibly from an earlier leader, are not
     /// durable yet.
     pub fn has_undurable(&self) -> bool {
@@ -235,7 +250,12 @@ impl Partition {
 
     /// Waits until the whole log is durable, or the partition fails or closes. Cancel-safe.
     pub async fn wait_all_durable(&self) {
-        self.durable.pass(self.log().log_end_offset(), &self.context.commits).await;
+        self.wait_durable_below(i64::MAX).await;
+    }
+
+    /// Like [`Self::wait_all_durable`], for the records below `offset`.
+    pub(crate) async fn wait_durable_below(&self, offset: i64) {
+        self.durable.pass(offset.min(self.log().log_end_offset()), &self.context.commits).await;
     }
 
     /// Stops all reads and writes, because continuing would lose committed records (invariant 2).

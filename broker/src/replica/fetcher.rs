@@ -1,9 +1,10 @@
 //! Replica fetchers, which keep this node's follower replicas caught up with their leaders.
 //!
-//! Each leader broker has one task, one connection and one request in flight. A request covers all partitions followed
-//! from that leader in one session. The next request is sent only when the whole response is appended *and durable*,
-//! because its fetch offsets acknowledge those records (invariant 1). The syncs for one response form one group commit.
-//! Memory use per leader is one response: `replica.fetch.response.max.bytes` plus one batch.
+//! Each leader broker has up to `num.replica.fetchers` fetchers, which are spread over the network threads. A fetcher has
+//! one connection, one session and one request in flight. It sends the next request when the whole response is appended
+//! *and durable*, because fetch offsets acknowledge those records (invariant 1). While the leader has a backlog, it
+//! [fetches ahead](crate::fetch::ahead) by one response instead. Memory use per fetcher is thus two responses, each of
+//! `replica.fetch.response.max.bytes` plus one batch.
 //!
 //! A request delayed at the leader does not include partitions assigned after it was sent. Producers are waiting on
 //! those partitions, so the fetcher reconnects instead of waiting for the response.
@@ -11,6 +12,8 @@
 //! [`crate::replication::follower`] decides what to fetch and how to handle responses; [`crate::cluster::peers`]
 //! connects to leaders.
 
+mod assignment;
+mod flow;
 mod response;
 mod session;
 
@@ -26,18 +29,21 @@ use goatq_protocol::message::fetch::{
 use goatq_protocol::wire::Records;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use crate::cluster::metadata::applied::AppliedMetadata;
 use crate::cluster::peers::{LeaderConnection, PeerError, Peers};
+use crate::config::LiveConfig;
+use crate::fetch::ahead::{self, SyncingPartition};
 use crate::partition::{Partition, PartitionRegistry};
 use crate::replication::follower::FetchPosition;
 use crate::replication::throttle::Throttles;
 use crate::runtime::backoff::ExponentialBackoff;
 use crate::runtime::clock::Clock;
 use crate::runtime::threads::offload::Offload;
+use crate::runtime::threads::workers::Workers;
 use crate::telemetry::metrics::replication::ReplicationCounts;
+pub(crate) use assignment::ReplicaFetchers;
+use flow::{BUSY_INTERVAL, Flow};
 use session::{FetchSession, PartitionId, SessionDelta};
 
 /// Initial backoff after a connection failure; doubles up to `replica.fetch.backoff.ms`.
@@ -69,6 +75,8 @@ pub(crate) struct FetcherConfig {
 #[derive(Clone)]
 pub(crate) struct FetcherParts {
     pub(crate) config: FetcherConfig,
+    pub(crate) live_config: Arc<LiveConfig>,
+    pub(crate) workers: Arc<Workers>,
     pub(crate) partitions: Arc<PartitionRegistry>,
     pub(crate) applied: AppliedMetadata,
     pub(crate) peers: Arc<dyn Peers>,
@@ -81,83 +89,6 @@ pub(crate) struct FetcherParts {
 
 /// The partitions assigned to one fetcher.
 type Followed = BTreeMap<PartitionId, Arc<Partition>>;
-
-/// Manages all replica fetchers of a node.
-pub(crate) struct ReplicaFetchers {
-    parts: FetcherParts,
-    tasks: TaskTracker,
-    by_leader: BTreeMap<i32, (watch::Sender<Followed>, CancellationToken)>,
-}
-
-impl ReplicaFetchers {
-    /// Creates the manager with no fetchers running.
-    pub(crate) fn new(parts: FetcherParts) -> Self {
-        Self { parts, tasks: TaskTracker::new(), by_leader: BTreeMap::new() }
-    }
-
-    /// Tracks the applied metadata until cancelled. Returns once all fetchers have stopped.
-    pub(crate) async fn run(mut self, cancel: CancellationToken) {
-        let mut images = self.parts.applied.watch();
-        loop {
-            images.borrow_and_update();
-            self.reconcile(&cancel);
-            tokio::select! {
-                () = cancel.cancelled() => break,
-                changed = images.changed() => if changed.is_err() { break },
-            }
-        }
-        self.by_leader.clear();
-        self.tasks.close();
-        self.tasks.wait().await;
-    }
-
-    /// Starts and stops fetchers so that there is exactly one per leader.
-    fn reconcile(&mut self, cancel: &CancellationToken) {
-        let mut assignments: BTreeMap<i32, Followed> = BTreeMap::new();
-        for partition in self.parts.partitions.all() {
-            let (leader, _) = partition.leader();
-            if leader >= 0 && leader != self.parts.config.node_id {
-                let key = (partition.topic_id(), partition.index());
-                assignments.entry(leader).or_default().insert(key, partition);
-            }
-        }
-        self.by_leader.retain(|leader, (_, stop)| {
-            let keep = assignments.contains_key(leader);
-            if !keep {
-                stop.cancel();
-            }
-            keep
-        });
-        for (leader, followed) in assignments {
-            match self.by_leader.get(&leader) {
-                Some((partitions, _)) => {
-                    partitions.send_replace(followed);
-                }
-                None => self.start(leader, followed, cancel.child_token()),
-            }
-        }
-    }
-
-    fn start(&mut self, leader: i32, followed: Followed, stop: CancellationToken) {
-        let (sender, partitions) = watch::channel(followed);
-        let fetcher = LeaderFetcher {
-            parts: self.parts.clone(),
-            leader,
-            partitions,
-            session: FetchSession::default(),
-            stalled: BTreeSet::new(),
-            short_wait_until: None,
-        };
-        let stopped = stop.clone();
-        self.tasks.spawn(async move {
-            tokio::select! {
-                () = stopped.cancelled() => {}
-                () = fetcher.run() => {}
-            }
-        });
-        self.by_leader.insert(leader, (sender, stop));
-    }
-}
 
 /// How long a fetcher waits for appended records to become durable. Partitions that take longer are marked as stalled
 /// and no longer hold up the others.
@@ -176,12 +107,17 @@ enum Round {
     Abandoned,
 }
 
+type Positions = BTreeMap<PartitionId, FetchPosition>;
+
 /// Fetches from one leader.
 struct LeaderFetcher {
     parts: FetcherParts,
     leader: i32,
-    partitions: watch::Receiver<Followed>,
+    partitions: watch::Receiver<Arc<Followed>>,
     session: FetchSession,
+    flow: Flow,
+    /// Whether the next request may be sent before the last response is durable.
+    may_fetch_ahead: bool,
     /// Partitions whose disk is very slow or full.
     stalled: BTreeSet<PartitionId>,
     /// Set after a durability wait times out. Until this time, such waits use the short timeout.
@@ -189,6 +125,19 @@ struct LeaderFetcher {
 }
 
 impl LeaderFetcher {
+    fn new(parts: FetcherParts, leader: i32, partitions: watch::Receiver<Arc<Followed>>) -> Self {
+        Self {
+            parts,
+            leader,
+            partitions,
+            session: FetchSession::default(),
+            flow: Flow::default(),
+            may_fetch_ahead: false,
+            stalled: BTreeSet::new(),
+            short_wait_until: None,
+        }
+    }
+
     async fn run(mut self) {
         let mut backoff = ExponentialBackoff::new(INITIAL_BACKOFF, self.parts.config.max_backoff.max(INITIAL_BACKOFF));
         loop {
@@ -222,14 +171,11 @@ impl LeaderFetcher {
     /// Sends one request and processes the response.
     async fn round(&mut self, connection: &mut dyn LeaderConnection, keep_until: Instant) -> Result<Round, PeerError> {
         let followed = self.partitions.borrow_and_update().clone();
-        let mut now = self.parts.clock.monotonic();
-        let mut fetch_positions = self.fetch_positions(&followed, now);
         self.stalled.retain(|key| followed.get(key).is_some_and(|partition| partition.has_undurable()));
-        if fetch_positions.len() < followed.len() {
-            self.wait_durable(&followed).await;
-            now = self.parts.clock.monotonic();
-            fetch_positions = self.fetch_positions(&followed, now);
-        }
+        self.wait_durable(&followed).await;
+        let now = self.parts.clock.monotonic();
+        let (fetch_positions, syncing) = self.fetch_positions(&followed, now);
+        self.may_fetch_ahead = false;
         if fetch_positions.is_empty() {
             // All partitions are backing off; a new assignment may end that early.
             let resumes = followed.values().filter_map(|partition| partition.fetch_paused_until());
@@ -245,12 +191,15 @@ impl LeaderFetcher {
         } else {
             followed.values().filter_map(|partition| partition.fetch_paused_until()).filter(|at| *at > now).min()
         };
-        let delta = self.session.next_request(fetch_positions);
         let max_wait = resumes.map_or(self.parts.config.max_wait, |at| self.parts.config.max_wait.min(at - now));
-        let max_wait = self.cap_wait(max_wait);
-        let request = self.request(delta, max_wait);
+        let (awaited, wait_limit) = self.awaited_high_watermarks(&followed, &fetch_positions);
+        // A fetch ahead must not wait at the leader, because the acknowledgement has to follow it.
+        let max_wait = if syncing.is_empty() { self.cap_wait(max_wait.min(wait_limit)) } else { Duration::ZERO };
+        awaited.keys().for_each(|key| self.session.resend(*key));
+        let delta = self.session.next_request(fetch_positions);
+        let request = self.request(delta, &awaited, max_wait);
         let response = tokio::select! {
-            response = connection.fetch(request) => response?,
+            response = connection.fetch(request, syncing) => response?,
             () = self.new_partitions(keep_until) => return Ok(Round::Abandoned),
         };
         match ErrorCode::from_code(response.error_code) {
@@ -271,13 +220,49 @@ impl LeaderFetcher {
         Ok(Round::Completed)
     }
 
-    /// Returns the positions to fetch now, skipping partitions that exceed the replication throttle.
-    fn fetch_positions(&self, followed: &Followed, now: Duration) -> BTreeMap<PartitionId, FetchPosition> {
+    /// Returns the positions to fetch now and those that are not durable yet. Skips partitions that exceed the
+    /// replication throttle.
+    fn fetch_positions(&self, followed: &Followed, now: Duration) -> (Positions, Vec<SyncingPartition>) {
         let exceeded = self.parts.throttles.follower().is_exceeded(now);
         let is_held_back =
             |partition: &Partition| exceeded && self.is_throttled(partition) && partition.lag() != Some(0);
         let unthrottled = followed.iter().filter(|(_, partition)| !is_held_back(partition));
-        unthrottled.filter_map(|(key, partition)| Some((*key, partition.next_fetch(now)?))).collect()
+        let mut syncing = Vec::new();
+        let positions = unthrottled.filter_map(|(key, partition)| {
+            if let Some(position) = partition.next_fetch(now) {
+                return Some((*key, position));
+            }
+            let (position, durable_end) = partition.fetch_ahead(&self.ahead_of(*key, partition)?, now)?;
+            syncing.push(SyncingPartition { topic_id: key.0, partition: key.1, durable_end });
+            Some((*key, position))
+        });
+        (positions.collect(), syncing)
+    }
+
+    /// Returns a partition's position in the last request, if the next request may fetch ahead of its response.
+    fn ahead_of(&self, key: PartitionId, partition: &Partition) -> Option<FetchPosition> {
+        self.session.requested(key).filter(|last| self.may_fetch_ahead && last.leader_epoch == partition.leader_epoch())
+    }
+
+    /// Returns the high watermarks whose advance the leader must send at once (KIP-1166), and how long the others may
+    /// wait. From a busy leader, that takes a round trip of its own only for partitions with consumers on this node.
+    fn awaited_high_watermarks(
+        &self,
+        followed: &Followed,
+        positions: &Positions,
+    ) -> (BTreeMap<PartitionId, i64>, Duration) {
+        let (mut awaited, mut wait_limit) = (BTreeMap::new(), Duration::MAX);
+        for (key, position) in positions {
+            let Some(partition) = followed.get(key).filter(|it| it.high_watermark() < position.offset) else {
+                continue;
+            };
+            if self.flow.is_busy() && !partition.has_follower_reads() {
+                wait_limit = BUSY_INTERVAL;
+            } else {
+                awaited.insert(*key, partition.high_watermark());
+            }
+        }
+        (awaited, wait_limit)
     }
 
     fn is_throttled(&self, partition: &Partition) -> bool {
@@ -316,7 +301,7 @@ impl LeaderFetcher {
     }
 
     /// Builds a request. `max_wait` is how long the leader may wait for data.
-    fn request(&self, delta: SessionDelta, max_wait: Duration) -> FetchRequest {
+    fn request(&self, delta: SessionDelta, awaited: &BTreeMap<PartitionId, i64>, max_wait: Duration) -> FetchRequest {
         let config = &self.parts.config;
         let image = self.parts.applied.image();
         let replica_epoch = image.brokers.get(config.node_id).map_or(-1, |broker| broker.epoch);
@@ -340,6 +325,7 @@ impl LeaderFetcher {
                 last_fetched_epoch: position.last_epoch,
                 log_start_offset: position.log_start,
                 partition_max_bytes: config.partition_bytes,
+                high_watermark: awaited.get(&(topic_id, partition)).copied().unwrap_or(i64::MAX),
                 ..FetchPartition::default()
             };
             if let Some(topic) = request.topics.last_mut() {
@@ -353,34 +339,35 @@ impl LeaderFetcher {
         request
     }
 
-    /// Appends the records in a response and waits until they are durable.
+    /// Appends the records in a response.
     async fn process_response(&mut self, followed: &Followed, response: FetchResponse) {
         let clocks = (self.parts.clock.monotonic(), self.parts.clock.wall_ms());
-        let mut appended = false;
+        let mut total_bytes = 0;
         for topic in response.responses {
             for data in topic.partitions {
                 let key = (topic.topic_id, data.partition_index);
                 let (Some(partition), Some(requested)) = (followed.get(&key), self.session.requested(key)) else {
                     continue;
                 };
-                self.record_bytes_in(partition, data.records.as_ref().map_or(0, Records::len), clocks.0);
-                if response::apply(partition, requested, data, clocks, self.parts.offload).await {
-                    appended = true;
-                }
+                let bytes = data.records.as_ref().map_or(0, Records::len);
+                total_bytes += bytes;
+                self.record_bytes_in(partition, bytes, clocks.0);
+                response::apply(partition, requested, data, clocks, self.parts.offload).await;
             }
         }
-        if appended {
-            self.wait_durable(followed).await;
-        }
+        self.flow.on_response(total_bytes, usize::try_from(self.parts.config.partition_bytes).unwrap_or(0), clocks.0);
+        self.may_fetch_ahead =
+            self.flow.has_backlog() && self.parts.applied.image().features.format_level() >= ahead::FORMAT_LEVEL;
     }
 
-    /// Waits until all appended records are durable, including those fetched from earlier leaders; a partition cannot
-    /// fetch further until then. Marks partitions that take too long as stalled.
+    /// Waits until the records that hold up the next fetch are durable, including those fetched from earlier leaders.
+    /// Marks partitions that take too long as stalled.
     async fn wait_durable(&mut self, followed: &Followed) {
         let undurable =
             followed.iter().filter(|(key, partition)| !self.stalled.contains(key) && partition.has_undurable());
+        let goal = |key, partition| self.ahead_of(key, partition).map_or(i64::MAX, |last| last.offset);
         let (keys, waits): (Vec<_>, Vec<_>) =
-            undurable.map(|(key, partition)| (*key, partition.wait_all_durable())).unzip();
+            undurable.map(|(key, partition)| (*key, partition.wait_durable_below(goal(*key, partition)))).unzip();
         let short_wait = self.short_wait_until.is_some_and(|until| Instant::now() < until);
         let wait_timeout = if short_wait { STALL_CHECK_INTERVAL } else { DURABILITY_TIMEOUT };
         if tokio::time::timeout(wait_timeout, join_all(waits)).await.is_err() {
@@ -405,7 +392,7 @@ impl LeaderFetcher {
 }
 
 /// Waits for a new assignment. Never completes if the sender is dropped, because the manager then cancels this fetcher.
-async fn changed(partitions: &mut watch::Receiver<Followed>) {
+async fn changed(partitions: &mut watch::Receiver<Arc<Followed>>) {
     if partitions.changed().await.is_err() {
         std::future::pending::<()>().await;
     }

@@ -160,7 +160,7 @@ async fn fetch(
         topics: vec![topic],
         ..FetchRequest::default()
     };
-    let response = connection.fetch(request).await?;
+    let response = connection.fetch(request, Vec::new()).await?;
     let data = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
     let Some(data) = data.filter(|_| response.error_code == 0) else { return Err(RepairError::Refused("nothing")) };
     if data.error_code != ErrorCode::None.code() {

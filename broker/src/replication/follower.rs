@@ -2,7 +2,8 @@
 //!
 //! **Position.** A follower fetches from its log end offset and sends the epoch of its last record, which lets the
 //! leader detect divergence (KIP-320, within the Fetch request as in KIP-595). The fetch offset acknowledges all
-//! records below it, so the follower does not fetch until its whole log is durable.
+//! records below it, so the follower does not fetch until its whole log is durable. The exception is a *fetch ahead*,
+//! which acknowledges only the durable end offset.
 //!
 //! **Truncation** is by epoch, never to the high watermark (KIP-101). The leader returns its latest epoch not above the
 //! requested one, and that epoch's end offset. The follower truncates to where the logs agree, in several steps if it
@@ -45,7 +46,7 @@ pub trait ReplicaLog {
 pub struct FetchPosition {
     /// The current leader epoch.
     pub leader_epoch: i32,
-    /// The follower's log end offset. All records below it are durable.
+    /// The follower's log end offset. All records below it are durable, except in a fetch ahead.
     pub offset: i64,
     /// Epoch of the last record, or -1 if there is none.
     pub last_epoch: i32,
@@ -173,15 +174,31 @@ impl Follower {
 
     /// Returns the position to fetch, or `None` if the follower must not fetch now.
     pub fn next_fetch(&self, log: &impl ReplicaLog, now: Duration) -> Option<FetchPosition> {
+        self.position(log, now).filter(|position| log.durable_end() >= position.offset)
+    }
+
+    /// Returns the position to fetch while the response to `previous` is still being synced, and the offset to
+    /// acknowledge. All earlier responses must be durable, which bounds the unsynced records to two responses.
+    pub(crate) fn fetch_ahead(
+        &self,
+        previous: &FetchPosition,
+        log: &impl ReplicaLog,
+        now: Duration,
+    ) -> Option<(FetchPosition, i64)> {
+        let (position, durable_end) = (self.position(log, now)?, log.durable_end());
+        (previous.leader_epoch == self.leader_epoch && durable_end >= previous.offset)
+            .then_some((position, durable_end))
+    }
+
+    fn position(&self, log: &impl ReplicaLog, now: Duration) -> Option<FetchPosition> {
         let ready = match self.phase {
             Phase::Fetching => true,
             Phase::BackingOff(until) => now >= until,
             Phase::Fenced | Phase::Stopped => false,
         };
-        let end = log.end();
-        (ready && log.durable_end() >= end).then(|| FetchPosition {
+        ready.then(|| FetchPosition {
             leader_epoch: self.leader_epoch,
-            offset: end,
+            offset: log.end(),
             last_epoch: log.last_epoch().unwrap_or(-1),
             log_start: log.start(),
         })

@@ -83,7 +83,7 @@ pub struct FollowerFetch {
     pub node: i32,
     /// The follower's broker epoch, or -1 if not sent.
     pub broker_epoch: i64,
-    /// The fetch offset, which acknowledges all records below it.
+    /// The end offset of the records that the follower acknowledges as durable.
     pub offset: i64,
     /// The follower's log start offset, or -1 if not sent.
     pub log_start: i64,
@@ -158,10 +158,10 @@ impl Follower {
         }
     }
 
-    fn on_fetch(&mut self, fetch: FollowerFetch, log_end: i64, now: Duration) {
-        if fetch.offset >= log_end {
+    fn on_fetch(&mut self, fetch_offset: i64, fetch: FollowerFetch, log_end: i64, now: Duration) {
+        if fetch_offset >= log_end {
             self.caught_up = self.caught_up.max(Some(now));
-        } else if fetch.offset >= self.fetched_log_end {
+        } else if fetch_offset >= self.fetched_log_end {
             self.caught_up = self.caught_up.max(Some(self.fetched));
         }
         (self.end, self.broker_epoch) = (Some(fetch.offset), fetch.broker_epoch);
@@ -351,11 +351,24 @@ impl Leader {
         status: Option<BrokerStatus>,
         now: Duration,
     ) -> Result<Effects, FollowerRefusal> {
+        self.on_fetch_from(fetch.offset, fetch, log_end, status, now)
+    }
+
+    /// Like [`Self::on_fetch`], for a fetch offset that may be above the acknowledged one. It counts only for the lag:
+    /// under steady load, the acknowledgements of a follower that fetches ahead always trail by one response.
+    pub(crate) fn on_fetch_from(
+        &mut self,
+        fetch_offset: i64,
+        fetch: FollowerFetch,
+        log_end: i64,
+        status: Option<BrokerStatus>,
+        now: Duration,
+    ) -> Result<Effects, FollowerRefusal> {
         let follower = self.followers.get_mut(&fetch.node).ok_or(FollowerRefusal::NotAReplica)?;
         if fetch.broker_epoch != UNKNOWN_EPOCH && status.is_some_and(|known| known.epoch > fetch.broker_epoch) {
             return Err(FollowerRefusal::StaleBroker);
         }
-        follower.on_fetch(fetch, log_end, now);
+        follower.on_fetch(fetch_offset, fetch, log_end, now);
         let outside = !self.isr.contains(fetch.node);
         let eligible = follower.is_eligible(status);
         follower.joining = outside && eligible && follower.keeps_up(log_end, self.max_lag / JOIN_LAG_DIVISOR, now);

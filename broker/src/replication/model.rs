@@ -23,15 +23,23 @@ const MAX_STATES: usize = 100_000;
 
 const ONCE: Budget = Budget { appends: 1, crashes: 0, fences: 0, ticks: 0, retries: 0, repeats: 0 };
 
+const BASE: Scope = Scope {
+    nodes: 2,
+    min_insync: 1,
+    disks: Disks::Synced,
+    fetches: Fetches::Immediate,
+    fetch_ahead: false,
+    budget: ONCE,
+    checkpoints: false,
+    fault: None,
+};
+
 /// Checks every reachable state. Requires `at_least` states, to catch a scope that is smaller than intended.
 fn exhaustive(min_insync: usize, nodes: i32, fetches: Fetches, budget: Budget, at_least: usize) {
     // High watermark checkpoints only matter with crashes.
     let checkpoint_modes: &[bool] = if budget.crashes > 0 { &[false, true] } else { &[false] };
     for &checkpoints in checkpoint_modes {
-        search_all(
-            Scope { min_insync, disks: Disks::Synced, nodes, fetches, budget, checkpoints, fault: None },
-            at_least,
-        );
+        search_all(Scope { min_insync, nodes, fetches, budget, checkpoints, ..BASE }, at_least);
     }
 }
 
@@ -56,6 +64,15 @@ fn crashes_with_late_requests() {
 fn crashes_and_fencing() {
     exhaustive(1, 2, Fetches::Immediate, Budget { crashes: 1, fences: 1, ..ONCE }, 1_000);
     exhaustive(2, 2, Fetches::Immediate, Budget { crashes: 2, ..ONCE }, 1_000);
+}
+
+/// Followers fetch with unsynced records, which a crash loses or a new leader lacks.
+#[test]
+fn fetching_ahead() {
+    let (ahead, crash) = (Scope { fetch_ahead: true, ..BASE }, Budget { crashes: 1, ..ONCE });
+    search_all(Scope { fetches: Fetches::Late, budget: crash, ..ahead }, 1_000);
+    search_all(Scope { budget: Budget { fences: 1, ..crash }, checkpoints: true, ..ahead }, 1_000);
+    search_all(Scope { budget: Budget { appends: 2, ..crash }, ..ahead }, 500);
 }
 
 /// Leaders are deposed and re-elected; their truncated records must not reappear.
@@ -97,7 +114,7 @@ fn lossy_crashes() {
             (3, Budget { crashes: 1, ..ONCE }),
         ] {
             let fetches = Fetches::Immediate;
-            search_all(Scope { min_insync: 2, disks, nodes, fetches, budget, checkpoints: false, fault: None }, 500);
+            search_all(Scope { min_insync: 2, disks, nodes, fetches, budget, ..BASE }, 500);
         }
     }
 }
@@ -109,9 +126,8 @@ fn long_histories() {
     for (min_insync, nodes) in [(1, 2), (1, 3), (2, 3)] {
         for fetches in [Fetches::Immediate, Fetches::Late] {
             for seed in 0..150 {
-                let checkpoints = seed % 2 == 0;
-                let scope =
-                    Scope { min_insync, disks: Disks::Synced, nodes, fetches, budget, checkpoints, fault: None };
+                let (checkpoints, fetch_ahead) = (seed % 2 == 0, seed % 4 < 2);
+                let scope = Scope { min_insync, nodes, fetches, budget, checkpoints, fetch_ahead, ..BASE };
                 if let Some((what, trace)) = walk(Simulation::new(scope), seed, 120) {
                     panic!("seed {seed}: {what}\n{trace}");
                 }

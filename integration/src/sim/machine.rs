@@ -319,6 +319,9 @@ fn settings(id: i32, spec: &ClusterSpec) -> Vec<(&'static str, String)> {
         ("connections.max.idle.ms", text("10000")),
         ("replica.lag.time.max.ms", text("1500")),
         ("replica.fetch.wait.max.ms", text("200")),
+        // Node 2 fills its responses and so fetches ahead.
+        ("replica.fetch.max.bytes", text(if id == 2 { "2048" } else { "1048576" })),
+        ("num.replica.fetchers", text(if id == 3 { "2" } else { "1" })),
         ("replica.socket.timeout.ms", text("1000")),
         ("replica.fetch.backoff.ms", text("100")),
         ("min.insync.replicas", spec.min_insync.to_string()),

@@ -96,7 +96,7 @@ impl FetchOperation<'_> {
     /// Locates the records and loads those that cannot be sent in place. Also returns their charge against the response
     /// memory budget.
     pub(super) async fn load(self) -> (Vec<(SessionPartition, PartitionResult)>, Watch, Option<Charge>) {
-        let Self { cx, params, deadline, targets, mut watch, kind, .. } = self;
+        let Self { cx, params, deadline, targets, mut watch, kind, report, .. } = self;
         let mut sources = Vec::with_capacity(targets.len());
         let mut parts = Vec::with_capacity(targets.len());
         let mut cold = 0;
@@ -132,7 +132,13 @@ impl FetchOperation<'_> {
         for ((requested, log_start_offset, preferred_replica, part), source) in parts.into_iter().zip(sources) {
             let result = match part {
                 Ok(part) => {
-                    PartitionResult { preferred_replica, ..part.into_result(&cx.node, source, params.isolation).await }
+                    let awaited =
+                        report.awaited_high_watermark(&part.partition).is_some_and(|goal| part.high_watermark >= goal);
+                    PartitionResult {
+                        preferred_replica,
+                        awaited,
+                        ..part.into_result(&cx.node, source, params.isolation).await
+                    }
                 }
                 Err(error) => PartitionResult { log_start_offset, ..PartitionResult::failed(error) },
             };
@@ -295,6 +301,7 @@ impl LocatedPartition {
                     aborted,
                     records,
                     watched: self.watched,
+                    awaited: false,
                 }
             }
             Err(error) => PartitionResult::failed(self.record_failure(&error)),

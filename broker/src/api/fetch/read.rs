@@ -9,6 +9,7 @@ use goatq_protocol::ErrorCode;
 use tokio::time::Instant;
 
 use super::super::RequestContext;
+use super::follower::FollowerReport;
 use super::rack::select_replica;
 use crate::api::common::partition_error::{leader_code, not_hosted_code, read_code, report_read_error};
 use crate::fetch::planner::{Isolation, Planner, ReadBounds};
@@ -16,7 +17,7 @@ use crate::fetch::session::{FetchContext, Kind, PartitionKey, Position, SessionP
 use crate::partition::{Partition, PartitionRead, PartitionReadError, TopicPartitions};
 use crate::replica::in_sync::broker_status;
 use crate::replication::leader::{BrokerStatus, FollowerFetch, FollowerRefusal, has_diverged};
-use crate::runtime::purgatory::{OffsetGate, Watch, Watched};
+use crate::runtime::purgatory::{OffsetGate, Watch, Watched, Watcher};
 
 /// Request-level fetch parameters.
 #[derive(Debug, Clone, Copy)]
@@ -68,6 +69,7 @@ pub(super) struct FetchOperation<'a> {
     pending_follower_fetch: Option<(Follower, Option<BrokerStatus>)>,
     /// The consumer's rack, if rack-aware replica selection applies.
     rack: Option<ByteString>,
+    pub(super) report: FollowerReport,
 }
 
 impl<'a> FetchOperation<'a> {
@@ -75,6 +77,7 @@ impl<'a> FetchOperation<'a> {
         cx: &'a RequestContext,
         params: FetchParams,
         rack: Option<ByteString>,
+        report: FollowerReport,
         session: FetchContext<Watch>,
     ) -> Self {
         let FetchContext { partitions, quiet: idle_count, watch, kind } = session;
@@ -91,6 +94,7 @@ impl<'a> FetchOperation<'a> {
             idle_count,
             pending_follower_fetch,
             rack,
+            report,
         }
     }
 
@@ -103,12 +107,36 @@ impl<'a> FetchOperation<'a> {
             if done || Instant::now() >= self.deadline {
                 return;
             }
+            let Some(_watchers) = self.watch_high_watermarks() else { return };
             match self.register_watches() {
                 Watched::Reached => {}
                 Watched::Refused => return,
                 Watched::Placed => done |= !self.wait_for_wakeup().await,
             }
             done |= !self.process_wakeups();
+        }
+    }
+
+    /// Watches the high watermarks that a follower awaits. Returns `None` if one has been reached or cannot be watched.
+    fn watch_high_watermarks(&self) -> Option<Vec<Watcher>> {
+        let partitions = self.targets.iter().flat_map(|target| &target.partition);
+        let awaited =
+            partitions.filter_map(|it| Some((it.high_watermark_gate(), self.report.awaited_high_watermark(it)?)));
+        awaited.map(|(gate, goal)| gate.wait_for(goal, self.watch.signal(), &self.cx.node.fetch.purgatory)).collect()
+    }
+
+    /// Gives a follower the current high watermarks, including those of partitions that were read before the wait.
+    pub(super) fn refresh_high_watermarks(&mut self) {
+        if self.params.follower.is_none() {
+            return;
+        }
+        for target in &mut self.targets {
+            let (Ok(partition), Ok(read)) = (&target.partition, &mut target.read) else { continue };
+            let high_watermark = partition.high_watermark();
+            // Check afterwards: a high watermark of a later epoch may cover other records than the follower has.
+            if partition.check_leader(target.requested.position.current_leader_epoch).is_ok() {
+                read.high_watermark = high_watermark;
+            }
         }
     }
 
@@ -172,6 +200,9 @@ impl<'a> FetchOperation<'a> {
                 }
             };
             reads += 1;
+            if self.params.any_replica && !partition.is_leader() {
+                partition.record_follower_read();
+            }
             (target.diverging, target.preferred_replica) = (None, None);
             let position = &target.requested.position;
             if let Some(rack) = &self.rack {
@@ -183,11 +214,8 @@ impl<'a> FetchOperation<'a> {
             let bounds = if skip_records { None } else { Some(planner.next_read(position.max_bytes)) };
             respond_now |= target.preferred_replica.is_some();
             let mut found = read(partition, position, bounds.flatten(), self.params);
-            if let (Ok(ReadOutcome::Records(read)), Some(follower_fetch)) = (&mut found, follower_fetch) {
-                match record_follower_fetch(partition, position, follower_fetch) {
-                    Ok(()) => read.high_watermark = partition.high_watermark(),
-                    Err(error) => found = Err(error),
-                }
+            if let (Ok(ReadOutcome::Records(_)), Some(follower_fetch)) = (&found, follower_fetch) {
+                found = record_follower_fetch(partition, position, &self.report, follower_fetch).and(found);
             }
             target.read = match found {
                 Ok(ReadOutcome::Records(read)) => Ok(read),
@@ -342,16 +370,19 @@ fn preferred_replica(cx: &RequestContext, partition: &Partition, position: &Posi
 fn record_follower_fetch(
     partition: &Partition,
     position: &Position,
+    report: &FollowerReport,
     (follower, status, now): (Follower, Option<BrokerStatus>, Duration),
 ) -> Result<(), ErrorCode> {
     let Follower { node, broker_epoch } = follower;
-    let (offset, log_start) = (position.fetch_offset, position.log_start_offset);
+    let (offset, log_start) = (report.acknowledged(partition, position.fetch_offset), position.log_start_offset);
     let fetch = FollowerFetch { node, broker_epoch, offset, log_start };
-    partition.on_follower_fetch(fetch, status, now).map_err(|refusal| match refusal {
-        // The follower may have seen a newer assignment than this broker.
-        FollowerRefusal::NotAReplica if position.current_leader_epoch >= 0 => ErrorCode::UnknownLeaderEpoch,
-        FollowerRefusal::NotAReplica | FollowerRefusal::StaleBroker => ErrorCode::NotLeaderOrFollower,
-    })
+    partition
+        .on_follower_fetch_from((position.fetch_offset, position.current_leader_epoch), fetch, status, now)
+        .map_err(|refusal| match refusal {
+            // The follower may have seen a newer assignment than this broker.
+            FollowerRefusal::NotAReplica if position.current_leader_epoch >= 0 => ErrorCode::UnknownLeaderEpoch,
+            FollowerRefusal::NotAReplica | FollowerRefusal::StaleBroker => ErrorCode::NotLeaderOrFollower,
+        })
 }
 
 /// A topic lookup: the local topic, if any, or an authorization error.

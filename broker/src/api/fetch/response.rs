@@ -34,6 +34,8 @@ pub(super) struct PartitionResult {
     pub(super) records: FetchedRecords,
     /// The partition is idle and need not be read again until its watch fires.
     pub(super) watched: bool,
+    /// The follower awaits this high watermark, even if an earlier response of the session carried it.
+    pub(super) awaited: bool,
 }
 
 impl PartitionResult {
@@ -48,6 +50,7 @@ impl PartitionResult {
             aborted: None,
             records: FetchedRecords::default(),
             watched: false,
+            awaited: false,
         }
     }
 }
@@ -59,7 +62,7 @@ pub(super) fn summarize(results: &[(SessionPartition, PartitionResult)]) -> Vec<
         high_watermark: result.high_watermark,
         log_start_offset: result.log_start_offset,
         error: result.error != ErrorCode::None,
-        notable: result.diverging.is_some() || result.preferred_replica.is_some(),
+        notable: result.awaited || result.diverging.is_some() || result.preferred_replica.is_some(),
         watched: result.watched,
     };
     results.iter().map(|(requested, result)| (requested, summary(result))).collect()

@@ -1,6 +1,6 @@
 //! Replication and quotas.
 
-use super::{NO_JAVA, OWN_FETCHERS, OWN_LEADERS, OWN_SOCKETS};
+use super::{NO_JAVA, OWN_LEADERS, OWN_SOCKETS};
 use crate::config::key::Valid::{Any, AtLeast, OneOf};
 use crate::config::key::keys;
 use crate::config::table::RACK_AWARE_SELECTOR;
@@ -32,7 +32,8 @@ keys! { pub(super) KEYS:
     "num.replica.alter.log.dirs.threads" Int None, High ReadOnly AtLeast(1), Honoured
         "Number of replicas moved between log directories concurrently. Defaults to the number of log \
          directories.";
-    "num.replica.fetchers" Int Some("1"), High Cluster AtLeast(1), Inert OWN_FETCHERS;
+    "num.replica.fetchers" Int Some("1"), High Cluster AtLeast(1), Honoured
+        "Number of fetchers per leader broker. Each has its own connection, and they share the network threads.";
     "quota.window.num" Int Some("11"), Low ReadOnly AtLeast(1), Honoured
         "Number of sample windows for client quotas.";
     "quota.window.size.seconds" Int Some("1"), Low ReadOnly AtLeast(1), Honoured

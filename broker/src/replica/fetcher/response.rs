@@ -10,15 +10,14 @@ use crate::partition::{LeaderRecords, Partition};
 use crate::replication::follower::{FetchPosition, FetchRejection};
 use crate::runtime::threads::offload::Offload;
 
-/// Passes the response to the follower. Returns whether records may have been appended that still need to become
-/// durable.
+/// Passes the response to the follower.
 pub(super) async fn apply(
     partition: &Arc<Partition>,
     requested: FetchPosition,
     data: PartitionData,
     clocks: (Duration, i64),
     offload: Offload,
-) -> bool {
+) {
     let (now, now_ms) = clocks;
     let Some(rejection) = rejection(partition, &data) else {
         let fetched = LeaderRecords {
@@ -29,14 +28,13 @@ pub(super) async fn apply(
         if let Err(error) = partition.on_leader_records(&requested, fetched, now, now_ms) {
             tracing::error!(?partition, offset = requested.offset, %error, "failed to append records fetched from the leader");
         }
-        return true;
+        return;
     };
     let replica = partition.clone();
     let result = offload.run(move || replica.on_fetch_rejected(&requested, rejection, now)).await;
     if let Err(error) = result {
         tracing::error!(?partition, offset = requested.offset, %error, "failed to truncate the follower log to match the leader");
     }
-    false
 }
 
 fn rejection(partition: &Partition, data: &PartitionData) -> Option<FetchRejection> {

@@ -47,6 +47,11 @@ impl FetchSession {
         SessionDelta { id: self.id, epoch: self.epoch, partitions, forgotten }
     }
 
+    /// Makes the next request list this partition even if its position has not changed.
+    pub(super) fn resend(&mut self, key: PartitionId) {
+        self.known.remove(&key);
+    }
+
     /// Returns the position last requested for a partition.
     pub(super) fn requested(&self, key: PartitionId) -> Option<FetchPosition> {
         self.known.get(&key).copied()

@@ -18,6 +18,8 @@ use goatq_storage::health::Reserve;
 use goatq_storage::log_dir::{LogDir, LogDirConfig, LogRequest};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 use super::*;
 use crate::cluster::dialer::NodeDialer;
@@ -58,12 +60,16 @@ impl Command for TwoReplicas {
 }
 
 async fn leader(dir: &Path) -> RunningNode {
+    leader_with_lag(dir, "1500").await
+}
+
+async fn leader_with_lag(dir: &Path, max_lag_ms: &str) -> RunningNode {
     let dir = dir.display().to_string();
     let settings = [
         ("node.id", "1"),
         ("log.dirs", dir.as_str()),
         ("listeners", "PLAINTEXT://127.0.0.1:0"),
-        ("replica.lag.time.max.ms", "1500"),
+        ("replica.lag.time.max.ms", max_lag_ms),
         // The follower sends no heartbeats.
         ("broker.session.timeout.ms", "600000"),
     ];
@@ -123,6 +129,8 @@ fn parts(leader: &RunningNode, partitions: Arc<PartitionRegistry>) -> FetcherPar
         applied,
         clock: node.clock.clone(),
         offload: Offload::Threads,
+        live_config: node.config.clone(),
+        workers: Arc::new(Workers::current()),
         throttles: node.throttles.clone(),
         counts: Arc::default(),
     }
@@ -294,6 +302,57 @@ async fn fetcher_waits_for_unsynced_records_of_previous_fetcher() {
     node.shutdown().await;
 }
 
+async fn wait_for_high_watermark(partition: &Partition, offset: i64) {
+    let purgatory = Purgatory::new(1);
+    let reached = partition.high_watermark_gate().pass(offset, &purgatory);
+    assert!(tokio::time::timeout(TEST_TIMEOUT / 2, reached).await.expect("in time"));
+}
+
+#[tokio::test]
+async fn high_watermarks_do_not_wait_for_the_fetch_to_expire() {
+    let (leader_dir, follower_dir) = (TempDir::new().expect("temp dir"), TempDir::new().expect("temp dir"));
+    let node = leader_with_lag(leader_dir.path(), "600000").await;
+    let leader_replica = node.node().partitions.get("t", 0).expect("led");
+    let mut follower = Follower::new(&node, follower_dir.path());
+    follower.parts.config.max_wait = 5 * TEST_TIMEOUT;
+    follower.sync();
+    follower.fetch();
+    for end in 1..=10 {
+        if end == 5 {
+            follower.partition.record_follower_read();
+        }
+        produce(&leader_replica, "a");
+        wait_for_high_watermark(&follower.partition, end).await;
+    }
+    follower.shutdown().await;
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_follower_fetches_one_response_ahead_and_acknowledges_only_what_is_durable() {
+    let (leader_dir, follower_dir) = (TempDir::new().expect("temp dir"), TempDir::new().expect("temp dir"));
+    let node = leader_with_lag(leader_dir.path(), "600000").await;
+    let leader_replica = node.node().partitions.get("t", 0).expect("led");
+    let [.., last] = ["a", "b", "c", "d"].map(|value| produce(&leader_replica, value));
+    leader_replica.wait_durable(last.last_offset, last.leader_epoch).await.expect("durable");
+    let mut follower = Follower::new(&node, follower_dir.path());
+    // Each response has one batch, and the follower does not sync yet.
+    follower.parts.config.partition_bytes = 1;
+    let followed = Followed::from([((follower.partition.topic_id(), 0), follower.partition.clone())]);
+    let mut fetcher = LeaderFetcher::new(follower.parts.clone(), LEADER, watch::channel(Arc::new(followed)).1);
+    fetcher.short_wait_until = Some(Instant::now() + TEST_TIMEOUT);
+    let mut connection = follower.parts.peers.connect(LEADER).await.expect("connected");
+    for end in [1, 2, 2] {
+        fetcher.round(connection.as_mut(), Instant::now()).await.expect("a response");
+        assert_eq!((follower.partition.log_end_offset(), leader_replica.high_watermark()), (end, 0));
+    }
+    follower.sync();
+    follower.fetch();
+    wait_for_high_watermark(&follower.partition, 4).await;
+    follower.shutdown().await;
+    node.shutdown().await;
+}
+
 /// Wraps leader connections to count requests for partition 1.
 struct CountingPeers {
     peers: Arc<dyn Peers>,
@@ -315,11 +374,15 @@ struct CountingConnection {
 }
 
 impl LeaderConnection for CountingConnection {
-    fn fetch(&mut self, request: FetchRequest) -> BoxFuture<'_, Result<FetchResponse, PeerError>> {
+    fn fetch(
+        &mut self,
+        request: FetchRequest,
+        syncing: Vec<SyncingPartition>,
+    ) -> BoxFuture<'_, Result<FetchResponse, PeerError>> {
         if request.topics.iter().flat_map(|topic| &topic.partitions).any(|requested| requested.partition == 1) {
             self.requested.send_modify(|requested| *requested += 1);
         }
-        self.connection.fetch(request)
+        self.connection.fetch(request, syncing)
     }
 }
 
@@ -353,15 +416,8 @@ fn idle_fetcher_does_not_spin_when_assignment_channel_closes() {
             let leader_dir = TempDir::new().expect("temp dir");
             let node = leader(leader_dir.path()).await;
             let parts = parts(&node, Arc::default());
-            let (_, partitions) = watch::channel(Followed::new());
-            let fetcher = LeaderFetcher {
-                parts,
-                leader: LEADER,
-                partitions,
-                session: FetchSession::default(),
-                stalled: BTreeSet::new(),
-                short_wait_until: None,
-            };
+            let (_, partitions) = watch::channel(Arc::default());
+            let fetcher = LeaderFetcher::new(parts, LEADER, partitions);
             assert!(
                 tokio::time::timeout(Duration::from_millis(200), fetcher.run()).await.is_err(),
                 "the fetcher exited"

@@ -187,18 +187,24 @@ impl Node {
         self.apply_effects(effects, scope)
     }
 
-    /// Returns this follower's leader and next fetch position.
-    pub(super) fn next_fetch(&self, scope: &Scope) -> Option<(i32, FetchPosition)> {
+    /// Returns this follower's leader, its next fetch position and the offset that it acknowledges.
+    pub(super) fn next_fetch(&self, scope: &Scope) -> Option<(i32, FetchPosition, i64)> {
         let Role::Follows(follower, leader) = &self.role else { return None };
         let mut log = self.log.clone();
         if scope.fault == Some(Fault::FollowerAcksUnsynced) {
             log.durable = log.records.len();
         }
-        let mut position = follower.next_fetch(&log, NOW)?;
+        // Safety must not depend on the previous request, so the model fetches ahead at any time: also right after a
+        // change of the leader, with unsynced records that diverge.
+        let previous = FetchPosition { leader_epoch: self.leader_epoch, offset: 0, last_epoch: -1, log_start: 0 };
+        let (mut position, durable_end) = match scope.fetch_ahead {
+            true => follower.fetch_ahead(&previous, &log, NOW)?,
+            false => follower.next_fetch(&log, NOW).map(|position| (position, position.offset))?,
+        };
         if scope.fault == Some(Fault::EpochsNotCompared) {
             position.last_epoch = -1;
         }
-        Some((*leader, position))
+        Some((*leader, position, durable_end))
     }
 
     /// Handles a follower's fetch request.
@@ -206,7 +212,7 @@ impl Node {
         &mut self,
         from: i32,
         broker_epoch: i64,
-        sent: &FetchPosition,
+        (sent, durable_end): (&FetchPosition, i64),
         scope: &Scope,
     ) -> (Option<Response>, Option<IsrProposal>) {
         let broker_status = broker_status(&self.brokers, from);
@@ -223,8 +229,11 @@ impl Node {
         if sent.offset > self.log.end() {
             return (None, None);
         }
-        let fetch = FollowerFetch { node: from, broker_epoch, offset: sent.offset, log_start: 0 };
-        let Ok(effects) = leader.on_fetch(fetch, self.log.end(), broker_status, NOW) else { return (None, None) };
+        let offset = if scope.fault == Some(Fault::FetchAheadCounted) { sent.offset } else { durable_end };
+        let fetch = FollowerFetch { node: from, broker_epoch, offset, log_start: 0 };
+        let Ok(effects) = leader.on_fetch_from(sent.offset, fetch, self.log.end(), broker_status, NOW) else {
+            return (None, None);
+        };
         let proposal = self.apply_effects(effects, scope);
         let records = self.log.from(sent.offset);
         (Some(Response::Records { records, high_watermark: self.high_watermark }), proposal)

@@ -81,6 +81,8 @@ pub(super) enum Fault {
     LeaderCountsUnsynced,
     /// A follower sends its next fetch before syncing.
     FollowerAcksUnsynced,
+    /// The leader counts the offset of a fetch ahead as durable.
+    FetchAheadCounted,
     /// A follower omits its last epoch, so divergence goes undetected.
     EpochsNotCompared,
     /// The high watermark passes a replica that is about to join (before KIP-497).
@@ -94,13 +96,14 @@ pub(super) enum Fault {
 }
 
 impl Fault {
-    pub(super) const ALL: [Self; 11] = [
+    pub(super) const ALL: [Self; 12] = [
         Self::HighWatermarkBeforeIsr,
         Self::PartitionEpochNotChecked,
         Self::BrokerEpochNotChecked,
         Self::TruncationToHighWatermark,
         Self::LeaderCountsUnsynced,
         Self::FollowerAcksUnsynced,
+        Self::FetchAheadCounted,
         Self::EpochsNotCompared,
         Self::PendingIsrIgnored,
         Self::MinInsyncIgnored,
@@ -116,7 +119,9 @@ impl Fault {
             Self::PartitionEpochNotChecked => (1, Budget { ticks: 2, retries: 1, ..none }),
             Self::BrokerEpochNotChecked => (1, Budget { crashes: 2, ..none }),
             Self::TruncationToHighWatermark => (2, Budget { fences: 2, ..none }),
-            Self::LeaderCountsUnsynced | Self::FollowerAcksUnsynced => (1, Budget { fences: 1, crashes: 1, ..none }),
+            Self::LeaderCountsUnsynced | Self::FollowerAcksUnsynced | Self::FetchAheadCounted => {
+                (1, Budget { fences: 1, crashes: 1, ..none })
+            }
             Self::EpochsNotCompared => (1, Budget { appends: 2, fences: 1, ..none }),
             Self::PendingIsrIgnored => (1, Budget { appends: 2, ticks: 2, ..none }),
             Self::MinInsyncIgnored => (2, Budget { ticks: 1, fences: 1, ..none }),
@@ -127,7 +132,8 @@ impl Fault {
         let disks = if cached { Disks::Cached } else { Disks::Synced };
         let late = self == Self::TruncationToHighWatermark;
         let fetches = if late { Fetches::LateResponses } else { Fetches::Immediate };
-        Scope { nodes: 2, min_insync, disks, fetches, budget, checkpoints: false, fault: Some(self) }
+        let fetch_ahead = self == Self::FetchAheadCounted;
+        Scope { nodes: 2, fetch_ahead, min_insync, disks, fetches, budget, checkpoints: false, fault: Some(self) }
     }
 }
 
@@ -138,6 +144,8 @@ pub(super) struct Scope {
     pub(super) min_insync: usize,
     pub(super) disks: Disks,
     pub(super) fetches: Fetches,
+    /// Whether followers fetch while they sync.
+    pub(super) fetch_ahead: bool,
     pub(super) budget: Budget,
     /// Whether high watermarks survive a crash.
     pub(super) checkpoints: bool,
@@ -146,7 +154,7 @@ pub(super) struct Scope {
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(super) enum Message {
-    Fetch { from: i32, to: i32, broker_epoch: i64, sent: FetchPosition },
+    Fetch { from: i32, to: i32, broker_epoch: i64, sent: FetchPosition, durable_end: i64 },
     Response { to: i32, sent: FetchPosition, response: Response },
     Alter { from: i32, proposal: IsrProposal },
     Altered { to: i32, proposal: IsrProposal, response: IsrResponse },
@@ -257,8 +265,8 @@ impl Simulation {
                 events.push(Event::Retry { node: at });
             }
         }
-        if let Some((to, sent)) = node.next_fetch(&self.scope) {
-            let message = Message::Fetch { from: node.id, to, broker_epoch: node.broker_epoch, sent };
+        if let Some((to, sent, durable_end)) = node.next_fetch(&self.scope) {
+            let message = Message::Fetch { from: node.id, to, broker_epoch: node.broker_epoch, sent, durable_end };
             let concerns = |message: &&Message| match message {
                 Message::Fetch { from, .. } => *from == node.id,
                 Message::Response { to, .. } => *to == node.id,
@@ -327,8 +335,8 @@ impl Simulation {
 
     fn fetch(&mut self, node: usize) {
         let node = &self.nodes[node];
-        let Some((to, sent)) = node.next_fetch(&self.scope) else { return };
-        let request = Message::Fetch { from: node.id, to, broker_epoch: node.broker_epoch, sent };
+        let Some((to, sent, durable_end)) = node.next_fetch(&self.scope) else { return };
+        let request = Message::Fetch { from: node.id, to, broker_epoch: node.broker_epoch, sent, durable_end };
         if self.scope.fetches == Fetches::Late {
             self.network.insert(request);
             return;
@@ -389,12 +397,13 @@ impl Simulation {
 
     fn deliver(&mut self, message: &Message) {
         match message {
-            Message::Fetch { from, to, broker_epoch, sent } => {
+            Message::Fetch { from, to, broker_epoch, sent, durable_end } => {
                 let at = index(*to);
                 if !self.nodes[at].up {
                     return;
                 }
-                let (response, proposal) = self.nodes[at].on_fetch(*from, *broker_epoch, sent, &self.scope);
+                let (response, proposal) =
+                    self.nodes[at].on_fetch(*from, *broker_epoch, (sent, *durable_end), &self.scope);
                 self.network.extend(response.map(|response| Message::Response { to: *from, sent: *sent, response }));
                 self.propose(at, proposal);
             }

@@ -22,6 +22,7 @@ use crate::replica::in_sync::IsrUpdater;
 use crate::replica::moves::Mover;
 use crate::replica::repair::SegmentRepairer;
 use crate::replication::throttle::Throttles;
+use crate::runtime::threads::workers::Workers;
 
 /// How long a leader may stay silent beyond the requested wait before the connection is replaced. After an outage, TCP
 /// backoff can stall an old connection for as long again, whereas a new one sends immediately.
@@ -49,6 +50,7 @@ pub(super) fn context(
 pub(super) fn start(
     starting: &StartupContext,
     node: &Arc<Node>,
+    workers: &Arc<Workers>,
     (proposed, corruptions): (UnboundedReceiver<PartitionProposal>, UnboundedReceiver<Corruption>),
 ) {
     let (tracker, cancel) = (&starting.tracker, &starting.cancel);
@@ -65,7 +67,7 @@ pub(super) fn start(
     let routing = (starting.dialer.clone(), node.applied.clone(), node.lost_brokers.clone());
     let peers: Arc<dyn Peers> =
         Arc::new(peers(&node.config.current(), routing, ("fetcher", node.config.current().replication.fetch_max_wait)));
-    tracker.spawn(fetchers(node, peers.clone()).run(cancel.clone()));
+    tracker.spawn(fetchers(node, peers.clone(), workers.clone()).run(cancel.clone()));
     let repairer = SegmentRepairer {
         partitions: node.partitions.clone(),
         peers,
@@ -126,7 +128,7 @@ pub(super) fn peers(
     TcpPeers { dialer, applied, lost, config }
 }
 
-fn fetchers(node: &Node, peers: Arc<dyn Peers>) -> ReplicaFetchers {
+fn fetchers(node: &Node, peers: Arc<dyn Peers>, workers: Arc<Workers>) -> ReplicaFetchers {
     let replication = &node.config.current().replication;
     ReplicaFetchers::new(FetcherParts {
         config: FetcherConfig {
@@ -141,6 +143,8 @@ fn fetchers(node: &Node, peers: Arc<dyn Peers>) -> ReplicaFetchers {
         applied: node.applied.clone(),
         peers,
         clock: node.clock.clone(),
+        workers,
+        live_config: node.config.clone(),
         offload: node.offload,
         throttles: node.throttles.clone(),
         counts: node.metrics.replication.clone(),

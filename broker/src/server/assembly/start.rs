@@ -218,7 +218,7 @@ async fn start_all(options: NodeOptions, cancel: CancellationToken) -> Result<Ru
     starting.certificates.reload(starting.offload).await;
     let node = node(&mut starting, directories, controller, partitions, applied, options.loggers);
     start_background_tasks(&starting, &node, &dirs);
-    replication::start(&starting, &node, (receivers.proposals, receivers.corruptions));
+    replication::start(&starting, &node, &workers, (receivers.proposals, receivers.corruptions));
     replication::start_moves(&mut starting, &node, receivers.misplaced_tx);
     sasl::start(&starting, &node).await?;
     let http_address = http.map(|http| http.attach(&mut starting, &node));

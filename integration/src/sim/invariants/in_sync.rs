@@ -1,4 +1,4 @@
-//! Every ISR and ELR member has all committed records.
+//! Every ISR and ELR member has all committed records on its disk.
 //!
 //! The committed offset is the highest high watermark ever seen on any node. Membership comes from the newest metadata
 //! ever seen, because a node that was offline has a stale view.
@@ -43,10 +43,12 @@ impl Invariant for IsrHasCommitted {
                 let eligible = known.is_some_and(|known| {
                     (known.isr.contains(&view.id) || known.elr.contains(&view.id)) && !known.is_lost(view.id)
                 });
-                let (end, committed) = (partition.log_end_offset(), self.committed[&key]);
+                let (end, committed) = (partition.log().durable_end(), self.committed[&key]);
                 if eligible && end < committed {
-                    let detail =
-                        format!("{partition:?} on node {} ends at {end}, but {committed} is committed", view.id);
+                    let detail = format!(
+                        "{partition:?} on node {} is durable up to {end}, but {committed} is committed",
+                        view.id
+                    );
                     return Err(format!(
                         "ISR or ELR member lacks committed records: {detail}; metadata at {}: {known:?}",
                         self.newest.applied_index

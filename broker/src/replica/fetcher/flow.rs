@@ -1,0 +1,58 @@
+//! Chooses the kind of a fetcher's next request from its recent responses, so that neither fetching ahead nor prompt
+//! high watermarks add round trips under load. Does no I/O.
+
+use std::time::Duration;
+
+/// A leader that sends records at least this often is busy: its next response will carry the high watermarks anyway.
+pub(super) const BUSY_INTERVAL: Duration = Duration::from_millis(50);
+
+#[derive(Debug, Default)]
+pub(super) struct Flow {
+    last_records: Option<Duration>,
+    is_busy: bool,
+    has_backlog: bool,
+}
+
+impl Flow {
+    /// Records a response with `bytes` of records. `partition_limit` is `replica.fetch.max.bytes`.
+    pub(super) fn on_response(&mut self, bytes: usize, partition_limit: usize, now: Duration) {
+        if bytes == 0 {
+            (self.is_busy, self.has_backlog) = (false, false);
+            return;
+        }
+        self.is_busy = self.last_records.replace(now).is_some_and(|last| now.saturating_sub(last) < BUSY_INTERVAL);
+        // With batches of one size, a response that the limit has cut short fills more than half of it.
+        self.has_backlog |= bytes > partition_limit / 2;
+    }
+
+    pub(super) fn is_busy(&self) -> bool {
+        self.is_busy
+    }
+
+    /// Returns whether the leader probably has more records now: from a large response until an empty one.
+    pub(super) fn has_backlog(&self) -> bool {
+        self.has_backlog
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn frequent_records_are_busy_and_a_large_response_starts_a_backlog() {
+        let mut flow = Flow::default();
+        for (ms, bytes, expected) in [
+            (0, 10, (false, false)),
+            (1000, 10, (false, false)),
+            (1001, 0, (false, false)),
+            (1010, 10, (true, false)),
+            (1020, 600, (true, true)),
+            (1030, 10, (true, true)),
+            (1040, 0, (false, false)),
+        ] {
+            flow.on_response(bytes, 1000, Duration::from_millis(ms));
+            assert_eq!((flow.is_busy(), flow.has_backlog()), expected, "at {ms} ms");
+        }
+    }
+}
