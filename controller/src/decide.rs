@@ -31,6 +31,7 @@ pub mod mirrors;
 pub mod partitions;
 pub mod producer_ids;
 pub mod reassign;
+pub mod remote;
 pub mod tokens;
 pub mod topics;
 

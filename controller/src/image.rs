@@ -18,6 +18,7 @@ mod features;
 mod mirrors;
 pub mod ordered;
 mod records;
+mod remote;
 mod removals;
 mod topics;
 
@@ -28,6 +29,7 @@ pub use delta::{MetadataDelta, TopicChange};
 pub use features::FeaturesImage;
 pub use mirrors::{MirrorsImage, ProducerIdRanges};
 pub use records::records;
+pub use remote::RemoteLogsImage;
 pub(crate) use removals::Removal;
 pub use removals::RemovalHistory;
 pub use topics::{LOST_DIRECTORY, NO_LEADER, PartitionImage, TopicImage, TopicsImage};

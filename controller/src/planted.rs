@@ -28,9 +28,20 @@ pub enum Planted {
     /// A new leader of a queue ignores the locks that its predecessor granted.
     #[cfg(feature = "planted")]
     ForgetQueueLocks,
+    /// A leader deletes its local segment before the controller has recorded the upload.
+    #[cfg(feature = "planted")]
+    DeleteBeforeUploadRecorded,
 }
 
 impl Planted {
+    /// Whether a leader deletes a segment whose upload is not recorded yet.
+    pub fn deletes_before_upload_recorded(self) -> bool {
+        #[cfg(feature = "planted")]
+        return self == Self::DeleteBeforeUploadRecorded;
+        #[cfg(not(feature = "planted"))]
+        match self {}
+    }
+
     /// Whether a leader commits without its followers.
     pub fn commits_alone(self) -> bool {
         #[cfg(feature = "planted")]

@@ -12,6 +12,7 @@ pub mod broker;
 pub mod cluster;
 pub mod config;
 pub mod mirror;
+pub mod remote;
 pub mod token;
 pub mod topic;
 
@@ -22,6 +23,7 @@ pub use config::ConfigRecord;
 pub use mirror::{
     MirrorAclRecord, MirrorProducerIdsRecord, MirrorRecord, MirrorTopicRecord, SourceProperty, StoppedPartition,
 };
+pub use remote::{RemoteEntry, RemoteEpoch, RemoteLogRecord, RemoveRemoteLogsRecord};
 pub use token::{DelegationTokenRecord, RemoveDelegationTokenRecord};
 pub use topic::{
     NO_LEADER_CHANGE, PartitionChangeRecord, PartitionRecord, RemovalRecord, RemoveTopicRecord, TopicRecord,
@@ -142,6 +144,10 @@ metadata_records! {
     20 v 0 level 2 => MirrorAcl(MirrorAclRecord),
     /// Divides producer ids between this cluster and the sources of its mirrors.
     21 v 0 level 2 => MirrorProducerIds(MirrorProducerIdsRecord),
+    /// Sets the manifest of a tiered partition.
+    26 v 0 level 2 => RemoteLog(RemoteLogRecord),
+    /// Drops the manifests of a removed topic.
+    27 v 0 level 2 => RemoveRemoteLogs(RemoveRemoteLogsRecord),
 }
 
 impl MetadataRecord {

@@ -114,6 +114,7 @@ pub fn replay(image: &mut MetadataImage, record: &MetadataRecord) -> Result<(), 
             let topic = image.topics.remove(&record.topic_id).ok_or(ReplayError::NoTopic(record.topic_id))?;
             image.configs.remove(&ConfigResource::topic(&*topic.name));
             image.topics.add_removal(Removal::topic(record.topic_id));
+            image.topics.remote_logs.on_topic_removed(record.topic_id);
         }
         MetadataRecord::Removal(record) => image.topics.add_removal(Removal {
             topic_id: record.topic_id,
@@ -131,6 +132,8 @@ pub fn replay(image: &mut MetadataImage, record: &MetadataRecord) -> Result<(), 
         MetadataRecord::MirrorProducerIds(record) => {
             image.topics.mirrors.producer_ids = Some(ProducerIdRanges::new(record.allocated));
         }
+        MetadataRecord::RemoteLog(record) => image.topics.remote_logs.set(record.clone()),
+        MetadataRecord::RemoveRemoteLogs(record) => image.topics.remote_logs.remove(record.topic_id),
         MetadataRecord::ProducerIds(record) => {
             image.next_producer_id =
                 check_monotonic("the next producer id", image.next_producer_id, record.next_producer_id)?;

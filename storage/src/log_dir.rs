@@ -61,6 +61,9 @@ pub use meta_properties::MetaProperties;
 use offset_checkpoint::OffsetCheckpoints;
 pub use quarantine::LogFolder;
 
+/// The folder of a log directory that holds the default object store of tiered storage.
+pub const OBJECT_STORE_DIR: &str = "remote-storage";
+
 /// Directory of the metadata log, which the broker does not treat as a partition.
 pub const CLUSTER_METADATA_DIR: &str = "__cluster_metadata-0";
 
@@ -402,7 +405,7 @@ fn find_partitions(
             let known = crate::layout::names::is_deleted_dir(name)
                 || crate::layout::names::parse_future_dir(name).is_some()
                 || crate::layout::names::parse_stray_dir(name).is_some();
-            if !known && name != "lost+found" {
+            if !known && name != "lost+found" && name != OBJECT_STORE_DIR {
                 tracing::warn!(dir = %path.display(), name, "ignoring unrecognized subdirectory in log directory");
             }
             return None;

@@ -181,7 +181,8 @@ fn decide_each<C>(
             Some(_) => Err(AlterConfigError::DuplicateResource),
         };
         let decided = decided.and_then(|after| {
-            let new = difference(cx, &resource, &after);
+            let mut new = difference(cx, &resource, &after);
+            new.extend(super::remote::on_config_change(cx.image, &resource, &after)?);
             match records.len() + new.len() > MAX_CONFIGS_PER_REQUEST {
                 true => Err(AlterConfigError::TooMany),
                 false => Ok(new),

@@ -249,6 +249,7 @@ fn checked_configs(topic: &NewTopic, cx: &Context<'_>) -> Result<BTreeMap<String
     if !changed.is_empty() {
         cx.validator.validate(&ConfigResource::topic(&*topic.name), &configs, &changed)?;
     }
+    super::remote::on_config_change(cx.image, &ConfigResource::topic(&*topic.name), &configs)?;
     Ok(configs)
 }
 

@@ -32,6 +32,7 @@ pub fn records(image: &MetadataImage) -> impl Iterator<Item = MetadataRecord> + 
         cluster.into_iter().chain(features).chain(counters).chain(brokers).chain(topics).chain(configs).chain(acls);
     let state = state.chain(image.delegation_tokens().values().map(|token| (**token).clone().into()));
     let state = state.chain(image.topics.mirrors().records());
+    let state = state.chain(image.topics.remote_logs().iter().map(|manifest| (**manifest).clone().into()));
     let level = image.features.format_level();
     state.chain(deleted_users).chain(removals).filter(move |record| record.format_level() <= level)
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytestring::ByteString;
 use goatq_protocol::Uuid;
 
-use super::{MirrorsImage, Removal, RemovalHistory, ordered::OrderedMap};
+use super::{MirrorsImage, RemoteLogsImage, Removal, RemovalHistory, ordered::OrderedMap};
 use crate::topic_name;
 
 /// The leader of a partition that has none.
@@ -113,6 +113,7 @@ pub struct TopicsImage {
     partitions: usize,
     removals: RemovalHistory,
     pub(crate) mirrors: MirrorsImage,
+    pub(crate) remote_logs: RemoteLogsImage,
 }
 
 impl TopicsImage {
@@ -164,6 +165,11 @@ impl TopicsImage {
     /// The mirrors that copy topics from other clusters.
     pub fn mirrors(&self) -> &MirrorsImage {
         &self.mirrors
+    }
+
+    /// The manifests of tiered partitions.
+    pub fn remote_logs(&self) -> &RemoteLogsImage {
+        &self.remote_logs
     }
 
     pub(crate) fn add_removal(&mut self, removal: Removal) {

@@ -5,7 +5,7 @@ use goatq_protocol::Uuid;
 
 fn every_kind() -> Vec<MetadataRecord> {
     let id = Uuid::from_u128(500);
-    cluster_kinds(id).into_iter().chain(mirror_kinds(id)).collect()
+    cluster_kinds(id).into_iter().chain(mirror_kinds(id)).chain(remote_kinds(id)).collect()
 }
 
 fn cluster_kinds(id: Uuid) -> Vec<MetadataRecord> {
@@ -92,6 +92,15 @@ fn mirror_kinds(id: Uuid) -> [MetadataRecord; 4] {
     ]
 }
 
+fn remote_kinds(topic_id: Uuid) -> [MetadataRecord; 2] {
+    let entries = vec![RemoteEntry { id: topic_id, level: 1, end_offset: 9, checksum: 7, ..Default::default() }];
+    let epochs = vec![RemoteEpoch { epoch: 2, start_offset: 3 }];
+    [
+        RemoteLogRecord { topic_id, revision: 4, entries, epochs, ..Default::default() }.into(),
+        RemoveRemoteLogsRecord { topic_id }.into(),
+    ]
+}
+
 fn encoded(records: &[MetadataRecord]) -> Bytes {
     let mut out = BytesMut::new();
     records.iter().for_each(|record| record.encode(&mut out).unwrap());
@@ -103,7 +112,7 @@ fn records_of_every_kind_round_trip() {
     let records = every_kind();
     assert_eq!(MetadataRecord::decode_all(encoded(&records)).unwrap(), records);
     let kinds: std::collections::BTreeSet<u16> = records.iter().map(MetadataRecord::kind).collect();
-    assert!(kinds.into_iter().eq(1..=21), "every_kind() is missing a record type");
+    assert!(kinds.into_iter().eq((1..=21).chain(26..=27)), "every_kind() is missing a record type");
 }
 
 /// Pins the version 0 encoding of every record. It is stored on disk, so any change needs a new version.

@@ -31,6 +31,7 @@ use crate::{
         partitions::CreatePartitions,
         producer_ids::AllocateProducerIds,
         reassign::AlterPartitionReassignments,
+        remote::{ChangeRemoteLog, RemoveRemoteLogs},
         tokens::{AlterToken, CreateToken, RemoveExpiredTokens},
         topics::{CreateTopics, DeleteTopics},
     },
@@ -161,6 +162,7 @@ macro_rules! calls {
 }
 
 calls! {
+    ChangeRemoteLog, RemoveRemoteLogs,
     AlterToken, CreateToken, RemoveExpiredTokens,
     ChangeMirror, CreateMirror,
     AllocateProducerIds, AlterConfigs, AlterPartition, AlterPartitionReassignments, AssignDirectories, ChangeBroker, CreateAcls,

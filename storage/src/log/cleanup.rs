@@ -4,4 +4,5 @@ pub(crate) mod compact;
 pub(super) mod compaction;
 pub(super) mod retention;
 pub(super) mod salvage;
+mod tiering;
 pub(super) mod truncate;

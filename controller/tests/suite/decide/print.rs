@@ -198,6 +198,8 @@ pub(crate) fn record(image: &MetadataImage, before: &MetadataImage, record: &Met
         MetadataRecord::Mirror(_)
         | MetadataRecord::MirrorTopic(_)
         | MetadataRecord::MirrorAcl(_)
+        | MetadataRecord::RemoteLog(_)
+        | MetadataRecord::RemoveRemoteLogs(_)
         | MetadataRecord::MirrorProducerIds(_) => format!("{record:?}"),
         MetadataRecord::Removal(record) => format!("{record:?}"),
         MetadataRecord::ProducerIds(record) => format!("producer ids up to {}", record.next_producer_id),

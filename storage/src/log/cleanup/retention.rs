@@ -91,6 +91,23 @@ impl Log {
         Ok(self.try_retain(now_ms, high_watermark, true)?.unwrap_or_default())
     }
 
+    /// Returns the offset up to which [`Self::retain`] would delete with these limits in place of the log's own,
+    /// whatever its cleanup policy. Blocks.
+    pub fn expired_end(
+        &self,
+        retention_ms: i64,
+        retention_bytes: i64,
+        now_ms: i64,
+        limit: i64,
+    ) -> Result<i64, LogError> {
+        let mut view = self.retention_view()?;
+        let config = Arc::make_mut(&mut view.config);
+        (config.retention_ms, config.retention_bytes, config.cleanup_policy.delete) =
+            (retention_ms, retention_bytes, true);
+        let expired = &view.segments[..view.expired(self, now_ms, limit)?];
+        Ok(expired.last().map_or(view.start, |(_, end)| view.start.max(*end)))
+    }
+
     /// Deletes expired segments, or returns `None` if a checkpoint is needed first. Producer state must outlive the
     /// records, so a durable snapshot has to cover the deleted segments. If `checkpointed` is set, segments that are
     /// still not covered are kept.
@@ -133,7 +150,7 @@ impl Log {
     }
 
     /// Rolls the active segment. Returns false, without rolling, if the log end offset is no longer `end`.
-    fn roll_at(&self, end: i64, now_ms: i64) -> Result<bool, LogError> {
+    pub(super) fn roll_at(&self, end: i64, now_ms: i64) -> Result<bool, LogError> {
         let mut state = self.state.lock();
         if state.end != end {
             return Ok(false);

@@ -13,6 +13,7 @@ use crate::log::recovery::open::Loader;
 use crate::log::recovery::{Trust, replay};
 use crate::log::state::State;
 use crate::log::{Log, OpenOptions, files};
+use crate::producer::snapshot;
 use crate::producer::state::ProducerState;
 use crate::segment::Segment;
 use crate::segment::cursor::HEADER_WINDOW;
@@ -50,12 +51,12 @@ impl Log {
             return Ok(());
         }
         if offset < start {
-            return self.restart_at(offset);
+            return self.restart_at(offset, ProducerState::default());
         }
         // The batch that contains `offset` is removed whole, so the next append may start below `offset`.
         let point = self.truncation_point(&segment, view, offset)?;
         if point.offset < start {
-            return self.restart_at(start);
+            return self.restart_at(start, ProducerState::default());
         }
         // Outside the state lock, because this may copy most of a segment.
         let truncation = segment.prepare_truncation(self.resources.disk().as_ref(), point.position);
@@ -71,7 +72,7 @@ impl Log {
         let result = self.truncate_at(&mut state, point, &mut truncation).and_then(|()| {
             // If offsets have gaps, the previous batch may end even lower.
             self.checkpoints.lower_recovery_point(&self.name, state.end)?;
-            if state.end < start { self.remove_all(&mut state, start) } else { Ok(()) }
+            if state.end < start { self.remove_all(&mut state, start, ProducerState::default()) } else { Ok(()) }
         });
         self.publish(&state);
         result.map_err(|error| LogError::Io(self.poison("truncation", error)))
@@ -81,15 +82,24 @@ impl Log {
     pub fn truncate_fully_and_start_at(&self, offset: i64) -> Result<(), LogError> {
         let _structure = self.structure.lock();
         self.check_writable(&self.state.lock())?;
-        self.restart_at(offset)
+        self.restart_at(offset, ProducerState::default())
     }
 
-    fn restart_at(&self, offset: i64) -> Result<(), LogError> {
+    /// Like [`Self::truncate_fully_and_start_at`], but continues with the state from another replica's
+    /// [`Self::producer_snapshot_at`]. Blocks.
+    pub fn restart_with_producers(&self, offset: i64, producer_snapshot: &[u8]) -> Result<(), LogError> {
+        let producers = snapshot::decode(producer_snapshot).map_err(io::Error::other)?;
+        let _structure = self.structure.lock();
+        self.check_writable(&self.state.lock())?;
+        self.restart_at(offset, producers)
+    }
+
+    fn restart_at(&self, offset: i64, producers: ProducerState) -> Result<(), LogError> {
         self.checkpoints.lower_recovery_point(&self.name, offset)?;
         let mut state = self.state.lock();
         self.write_all_staged(&mut state)?;
         self.invalidate_journal_for_truncation(&mut state, false)?;
-        let restarted = self.remove_all(&mut state, offset);
+        let restarted = self.remove_all(&mut state, offset, producers);
         self.publish(&state);
         restarted.map_err(|error| LogError::Io(self.poison("truncation", error)))
     }
@@ -124,16 +134,21 @@ impl Log {
         })
     }
 
-    fn remove_all(&self, state: &mut State, offset: i64) -> io::Result<()> {
+    fn remove_all(&self, state: &mut State, offset: i64, producers: ProducerState) -> io::Result<()> {
         state.epochs.truncate_end(i64::MIN);
         state.epochs_on_disk = None;
         files::write_epochs(self.resources.disk().as_ref(), &self.dir, &state.epochs)?;
         self.delete_segments_from(state, i64::MIN)?;
+        let (disk, has_producers) = (self.resources.disk().as_ref(), producers.len() > 0);
+        if has_producers {
+            // Before the segment exists, so that a crash cannot leave a log at this offset without its producers.
+            files::replace_snapshot(disk, &self.dir, offset, &snapshot::encode(&producers))?;
+            state.snapshots.insert(offset);
+        }
         state.writer = self.new_segment(state, offset)?;
         (state.start, state.first_dirty) = (offset, offset);
-        state.producers = ProducerState::default();
-        let dir = self.resources.disk();
-        files::remove_snapshots(dir.as_ref(), &self.dir, &mut state.snapshots, |_| true)?;
+        state.producers = producers;
+        files::remove_snapshots(disk, &self.dir, &mut state.snapshots, |at| !has_producers || at != offset)?;
         state.unsynced.clear();
         self.finish_truncation(state, offset)
     }

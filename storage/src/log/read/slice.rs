@@ -100,6 +100,14 @@ pub struct LogSlice {
     content: Content,
 }
 
+impl From<Bytes> for LogSlice {
+    /// Wraps whole batches that were read elsewhere.
+    fn from(batches: Bytes) -> Self {
+        let len = batches.len();
+        Self::memory(if len == 0 { Vec::new() } else { vec![batches] }, len)
+    }
+}
+
 impl LogSlice {
     pub(in crate::log) fn memory(chunks: Vec<Bytes>, len: usize) -> LogSlice {
         LogSlice { content: Content::Memory { chunks, len } }
