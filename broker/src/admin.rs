@@ -17,6 +17,7 @@ mod mirrors;
 pub(crate) mod offsets;
 pub(crate) mod placement;
 pub(crate) mod produce;
+pub(crate) mod queues;
 pub(crate) mod quotas;
 pub(crate) mod reset;
 pub(crate) mod topics;

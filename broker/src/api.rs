@@ -83,6 +83,7 @@ pub(crate) mod txn_offset_commit;
 pub(crate) mod unregister_broker;
 pub(crate) mod unregister_controller;
 pub(crate) mod update_features;
+mod write_dead_letters;
 pub(crate) mod write_share_group_state;
 pub(crate) mod write_txn_markers;
 
@@ -223,6 +224,9 @@ impl Dispatcher {
             return match api_version {
                 crate::fetch::ahead::VERSION => Ok(Started::Running(Box::pin(fetch_ahead::handle(cx, body)))),
                 crate::mirror::wire::VERSION => Ok(Started::Running(Box::pin(mirror::handle(cx, body)))),
+                crate::share::wire::WRITE_DEAD_LETTERS => {
+                    Ok(Started::Running(Box::pin(write_dead_letters::handle(cx, body))))
+                }
                 forward::VERSION => Ok(Started::Running(Box::pin(forward::handle(cx, body)))),
                 describe_activity::VERSION => Ok(Started::Done(cx.reply(&describe_activity::handle(&cx)))),
                 _ => Err(CloseReason::UnknownApi(api_key.code())),

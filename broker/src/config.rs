@@ -17,6 +17,7 @@ pub mod listener;
 pub mod live;
 pub mod machine;
 pub(crate) mod overrides;
+pub(crate) mod queue;
 mod quorum;
 mod rules;
 mod sasl;

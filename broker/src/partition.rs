@@ -17,6 +17,7 @@ mod handover;
 mod leading;
 mod listener;
 mod mirrored;
+pub(crate) mod queue;
 mod read;
 pub mod registry;
 mod replica;
@@ -135,6 +136,7 @@ pub struct Partition {
     leader_epoch: AtomicI32,
     /// Producers that may begin a transaction here.
     admissions: Mutex<VerificationGuards>,
+    queue: queue::QueueState,
     /// The leader epoch in which client appends are rejected because of a handover.
     handing_over: AtomicI32,
     /// Whether only a mirror may append.
@@ -181,6 +183,7 @@ impl Partition {
             follower: Mutex::new(None),
             leader: Mutex::new(None),
             admissions: Mutex::default(),
+            queue: queue::QueueState::default(),
             is_leader: AtomicBool::new(false),
             leader_id: AtomicI32::new(NONE),
             leader_epoch: AtomicI32::new(NONE),

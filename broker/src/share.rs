@@ -8,11 +8,14 @@
 //!
 //! `coordinator::group::share` manages membership, and `coordinator::share` stores the durable state.
 
+pub(crate) mod dead_letters;
 pub(crate) mod loaded;
 pub(crate) mod partition;
 pub(crate) mod session;
+pub(crate) mod stats;
 #[cfg(test)]
 mod tests;
+pub(crate) mod wire;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,7 +33,9 @@ use crate::coordinator::share::error::ShareStateError;
 use crate::coordinator::share::state::ShareKey;
 use crate::partition::Partition;
 use crate::runtime::clock::Clock;
+use crate::telemetry::metrics::queues::QueueOutcomes;
 use crate::telemetry::metrics::shares::ShareMetrics;
+use dead_letters::DeadLetters;
 use loaded::LoadedSharePartition;
 use session::{SessionError, Sessions, ShareSessionRequest};
 
@@ -41,6 +46,8 @@ pub(crate) struct Shares {
     tasks: TaskTracker,
     cancel: CancellationToken,
     pub(crate) metrics: Arc<ShareMetrics>,
+    pub(crate) outcomes: Arc<QueueOutcomes>,
+    pub(crate) dead_letters: DeadLetters,
     /// Share partitions that are loaded or loading. Bounded by the number that the share coordinator knows.
     partitions: Mutex<BTreeMap<ShareKey, Arc<OnceCell<Arc<LoadedSharePartition>>>>>,
     sessions: Mutex<Sessions>,
@@ -54,9 +61,20 @@ impl Shares {
         (tasks, cancel): (TaskTracker, CancellationToken),
         metrics: Arc<ShareMetrics>,
         max_sessions: usize,
+        dead_letters: DeadLetters,
     ) -> Self {
         let sessions = Mutex::new(Sessions::new(max_sessions));
-        Self { coordinator, clock, tasks, cancel, metrics, partitions: Mutex::default(), sessions }
+        Self {
+            coordinator,
+            clock,
+            tasks,
+            cancel,
+            metrics,
+            outcomes: dead_letters.outcomes.clone(),
+            dead_letters,
+            partitions: Mutex::default(),
+            sessions,
+        }
     }
 
     /// Returns a share partition, loading its state from the share coordinator on first use.

@@ -149,6 +149,17 @@ pub trait ConfigValidator: Send + Sync + fmt::Debug {
         changed: &[&str],
     ) -> Result<(), InvalidConfig>;
 
+    /// Like [`Self::validate`], with the rules that depend on the cluster, such as its format level.
+    fn validate_in(
+        &self,
+        _image: &MetadataImage,
+        resource: &ConfigResource,
+        values: &BTreeMap<String, String>,
+        changed: &[&str],
+    ) -> Result<(), InvalidConfig> {
+        self.validate(resource, values, changed)
+    }
+
     /// Returns the value that APPEND and SUBTRACT start from when a list config has no dynamic value. Returns `None` if
     /// the key is unknown or not a list.
     fn list_base(&self, resource: &ConfigResource, key: &str) -> Option<String>;

@@ -177,10 +177,16 @@ impl AutoCreate {
     /// # Errors
     /// See [`AutoCreateError`]; `api/create_topics` maps it to error codes.
     pub(crate) async fn topic(&self, name: &str) -> Result<Uuid, AutoCreateError> {
+        self.topic_with(name, &[]).await
+    }
+
+    /// Like [`Self::topic`], with config overrides.
+    pub(crate) async fn topic_with(&self, name: &str, configs: &[(&str, &str)]) -> Result<Uuid, AutoCreateError> {
         let (config, image) = (self.config.current(), self.controller.image());
         let topic = NewTopic {
             partitions: config.topics.num_partitions,
             replication_factor: default_replication_factor(&config, &image),
+            configs: configs.iter().map(|&(key, value)| (key.into(), text(value))).collect(),
             ..NewTopic::named(name.to_owned())
         };
         self.create(&image, topic).await

@@ -35,8 +35,6 @@ const OWN_STATES: &str =
 const OWN_SUBSCRIPTIONS: &str = "Regex subscriptions are re-evaluated on every metadata change.";
 const OWN_DIRECTORY_FAILURE: &str = "A log directory failure is reported to the active controller immediately and in every heartbeat, with no \
  timeout.";
-const NO_DLQ: &str =
-    "Dead-letter queues (KIP-1191) are not implemented: a record that is never accepted is archived and counted.";
 const NO_JAVA: &str = "Names a Java class, which this broker cannot load.";
 const NO_REPORTERS: &str = "Metrics reporters are Java classes, which this broker cannot load. Scrape /metrics on the HTTP listener \
  instead.";

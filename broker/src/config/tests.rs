@@ -447,6 +447,7 @@ fn honoured_keys_are_read() {
         include_str!("topic.rs"),
         include_str!("group.rs"),
         include_str!("group/streams.rs"),
+        include_str!("queue.rs"),
         include_str!("../api/common/client_telemetry.rs"),
         include_str!("table/group.rs"),
         include_str!("../cluster/unclean_election.rs"),

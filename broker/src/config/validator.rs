@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use goatq_controller::decide::{ConfigValidator, InvalidConfig};
-use goatq_controller::image::{ConfigKind, ConfigResource};
+use goatq_controller::image::{ConfigKind, ConfigResource, MetadataImage};
 
 use super::group::streams::StreamsSettings;
 use super::key::{Key, Kind, Scope, Status};
 use super::layers::{Dynamic, Layers};
-use super::{GroupSettings, LiveConfig, check, client_metrics, overrides, table};
+use super::{GroupSettings, LiveConfig, check, client_metrics, overrides, queue, table};
 use crate::security::quotas::entity::Entity;
 
 /// Validates changes against one node's configuration. All nodes in a cluster use the same table.
@@ -171,6 +171,18 @@ impl ConfigValidator for TableValidator {
             // Generated only by nodes, from AlterUserScramCredentials requests.
             ConfigKind::ScramUser => Ok(()),
         }
+    }
+
+    fn validate_in(
+        &self,
+        image: &MetadataImage,
+        resource: &ConfigResource,
+        values: &BTreeMap<String, String>,
+        changed: &[&str],
+    ) -> Checked {
+        self.validate(resource, values, changed)?;
+        let level = image.features.format_level();
+        self.config.with_layers(|layers| queue::validate(resource.kind, values, layers, level)).map_err(InvalidConfig)
     }
 
     fn list_base(&self, resource: &ConfigResource, key: &str) -> Option<String> {

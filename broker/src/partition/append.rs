@@ -64,8 +64,11 @@ impl Partition {
         let header = *accepted.batch.header();
         let bytes = accepted.batch.size() as u64;
         // Check again under the lock: a transaction marker may have been written in the meantime.
-        let appended =
-            self.append(accepted.batch, Origin::Client, now_ms, || self.check_transaction(&header, admission))?;
+        let permit = || self.check_transaction(&header, admission);
+        let appended = match self.queue_config() {
+            Some(queue) => self.append_to_queue(accepted.batch, &queue, now_ms, permit)?,
+            None => self.append(accepted.batch, Origin::Client, now_ms, permit)?,
+        };
         self.counts.messages_in.add(u64::try_from(header.record_count).unwrap_or(0));
         self.counts.bytes_in.add(bytes);
         if accepted.converted {

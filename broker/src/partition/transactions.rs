@@ -187,7 +187,7 @@ impl Partition {
             self.admissions.lock().end(end);
             Ok(())
         };
-        Ok(self.append(marker, Origin::Coordinator, now_ms, permit)?)
+        Ok(self.track_marker(end, || self.append(marker, Origin::Coordinator, now_ms, permit))?)
     }
 }
 

@@ -5,6 +5,7 @@
 //! its header may be wrong: the broker corrects the maximum timestamp and renumbers offset deltas. The decompressed
 //! size is not known in advance, so [`ValidationMode`] limits it on a thread that serves other connections.
 
+pub(super) mod queue;
 mod records;
 
 use goatq_protocol::record::{Batch, BatchError, BatchErrorKind, Compression, Limits, RecordFault, TimestampType};
@@ -73,7 +74,7 @@ pub struct Accepted {
 }
 
 impl Refusal {
-    fn new(kind: RefusalKind, message: impl Into<String>) -> Self {
+    pub(super) fn new(kind: RefusalKind, message: impl Into<String>) -> Self {
         Self { kind, message: message.into(), records: Vec::new() }
     }
 }

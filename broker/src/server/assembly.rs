@@ -12,6 +12,7 @@ mod listeners;
 mod mirrors;
 mod network;
 mod preflight;
+mod queues;
 mod recovery;
 mod replication;
 mod sasl;

@@ -12,6 +12,7 @@ pub(crate) mod idle;
 pub mod lag;
 pub mod network;
 pub(crate) mod plain_text;
+pub(crate) mod queues;
 pub(crate) mod quorum;
 pub mod replication;
 pub mod requests;

@@ -134,7 +134,7 @@ impl Command for AlterConfigs {
                 after.insert(key.to_string(), require_value(key, value.as_ref())?.to_owned());
             }
             let changed: Vec<&str> = after.keys().map(String::as_str).collect();
-            cx.validator.validate(resource, &after, &changed)?;
+            cx.validator.validate_in(cx.image, resource, &after, &changed)?;
             Ok(after)
         })
     }
@@ -155,7 +155,7 @@ impl Command for IncrementalAlterConfigs {
                 .filter(|change| change.operation != ConfigOperation::Delete)
                 .map(|change| &*change.key)
                 .collect();
-            cx.validator.validate(resource, &after, &changed)?;
+            cx.validator.validate_in(cx.image, resource, &after, &changed)?;
             Ok(after)
         })
     }

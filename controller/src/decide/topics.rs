@@ -247,7 +247,7 @@ fn checked_configs(topic: &NewTopic, cx: &Context<'_>) -> Result<BTreeMap<String
     }
     let changed: Vec<&str> = configs.keys().map(String::as_str).collect();
     if !changed.is_empty() {
-        cx.validator.validate(&ConfigResource::topic(&*topic.name), &configs, &changed)?;
+        cx.validator.validate_in(cx.image, &ConfigResource::topic(&*topic.name), &configs, &changed)?;
     }
     super::remote::on_config_change(cx.image, &ConfigResource::topic(&*topic.name), &configs)?;
     Ok(configs)

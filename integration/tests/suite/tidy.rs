@@ -63,6 +63,7 @@ const PURE: &[&str] = &[
     "broker/src/replication",
     "broker/src/mirror/cursor.rs",
     "broker/src/partition/validate.rs",
+    "broker/src/partition/queue/message_ids.rs",
     "broker/src/cluster/quorum/backoff.rs",
     "broker/src/cluster/quorum/identity.rs",
 ];

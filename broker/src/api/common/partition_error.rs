@@ -9,6 +9,7 @@ use goatq_protocol::message::fetch::{LeaderIdAndEpoch, NodeEndpoint};
 use goatq_storage::error::AppendError as LogAppendError;
 
 use crate::api::RequestContext;
+use crate::partition::queue::OpenTransaction;
 use crate::partition::validate::RefusalKind;
 use crate::partition::{AppendError, CommitError, LeaderError, Partition, PartitionReadError};
 
@@ -122,6 +123,10 @@ pub(in crate::api) fn append_code(error: &AppendError) -> ErrorCode {
             LogAppendError::TooLarge { .. } => ErrorCode::RecordListTooLarge,
             LogAppendError::Malformed(_) => ErrorCode::InvalidRecord,
             LogAppendError::Closed => ErrorCode::NotLeaderOrFollower,
+            // As for a concurrent transaction: every producer retries this code.
+            LogAppendError::Io(error) if error.get_ref().is_some_and(|cause| cause.is::<OpenTransaction>()) => {
+                ErrorCode::NotEnoughReplicas
+            }
             // Retriable, including in the Java client: disk space may be freed, or leadership may move.
             LogAppendError::OutOfSpace | LogAppendError::Behind | LogAppendError::Poisoned | LogAppendError::Io(_) => {
                 ErrorCode::KafkaStorageError

@@ -2,7 +2,7 @@
 //!
 //! The first stage of Produce validates up to [`FIRST_STAGE_COST`] of a request's compressed batches. Later batches
 //! take turns with other connections. A batch that exceeds the limits of [`ValidationMode::InPassing`] moves to a
-//! blocking thread.
+//! blocking thread, and so does one that waits for a new leader to load its partition's message ids.
 
 use std::sync::Arc;
 
@@ -68,6 +68,9 @@ async fn append_offloaded(
     // close. Other connections wait for the slot.
     let (mut cancel, _cancel_on_drop) = oneshot::channel::<()>();
     let work = tokio::spawn(async move {
+        if let Err(error) = log.load_message_ids(offload, now_ms).await {
+            return Some(Err(AppendError::Log(std::io::Error::other(error).into())));
+        }
         let _slot = tokio::select! {
             slot = decompression_lock.0.acquire() => slot,
             () = cancel.closed() => return None,
@@ -75,6 +78,8 @@ async fn append_offloaded(
         Some(offload.run(move || append(&log, records, options, now_ms)).await)
     });
     match work.await.map_err(JoinError::try_into_panic) {
+        // The leader epoch or the config changed after the message ids were loaded. The producer retries.
+        Ok(Some(Err(error))) if needs_offload(&error) => Err(AppendError::NotLeader),
         Ok(Some(appended)) => appended,
         Err(Ok(panic)) => std::panic::resume_unwind(panic),
         // The connection has closed or the node is shutting down, so this future is not polled again.

@@ -25,6 +25,7 @@ use super::plan::{PartitionKey, Plan, plan};
 use super::reconcile::{Reconciler, Restorable, Transition};
 use crate::cluster::lifecycle::DetectedLoss;
 use crate::config::layers::Dynamic;
+use crate::config::queue::TopicQueue;
 use crate::config::validator::CLUSTER_WIDE_ONLY;
 use crate::config::{LiveConfig, TopicConfig};
 use crate::partition::directories::{Directories, LogLocation, recovery_thread_count};
@@ -192,6 +193,7 @@ impl Parts {
         // Apply an increase of `min.insync.replicas` before the leader and ISR changes of the same image, and a
         // decrease after them. In between, the higher value holds.
         for (partition, config) in &reconfigured {
+            partition.set_queue_config(TopicQueue::of(image, partition.topic()));
             partition.raise_min_insync(config.min_insync_replicas);
         }
         for key in &steps.remove {
@@ -343,7 +345,7 @@ impl Parts {
                 if let Ok(log) = &log {
                     self.report_if_replaced(key, log, dir, image);
                 }
-                self.on_log_opened(key, config, log, dir);
+                self.on_log_opened(key, (config, TopicQueue::of(image, &key.topic)), log, dir);
             }
         }
     }
@@ -376,7 +378,7 @@ impl Parts {
     fn on_log_opened(
         &self,
         key: &PartitionKey,
-        config: Arc<TopicConfig>,
+        (config, queue): (Arc<TopicConfig>, Option<TopicQueue>),
         log: Result<Arc<Log>, OpenLogError>,
         dir: &LogDir,
     ) {
@@ -387,6 +389,7 @@ impl Parts {
                 let counts = self.metrics.topics.topic(&key.topic);
                 self.check_loss(key, &config, &log, dir);
                 let partition = Partition::new(name, self.context.clone(), log, config, counts);
+                partition.set_queue_config(queue);
                 if let Some(known) = dir.high_watermark(&key.topic, key.index) {
                     partition.remember_committed(known, dir.last_shutdown() == LastShutdown::Unclean);
                 }

@@ -1,8 +1,9 @@
 //! Group config keys, and the broker keys that set their defaults and bounds.
 
 use super::{NO_WARMUP, OWN_ASSIGNMENT, STICKY_ONLY};
-use crate::config::key::Valid::{Any, AtLeast, OneOf, ShareStart};
+use crate::config::key::Valid::{Any, AtLeast, Between, OneOf, Ratio, ShareStart};
 use crate::config::key::keys;
+use crate::config::queue::MAX_DELAY_MS;
 
 keys! { pub(super) KEYS:
     "consumer.assignment.interval.ms" Int Some("1000"), Medium Cluster AtLeast(0), Inert OWN_ASSIGNMENT;
@@ -10,6 +11,27 @@ keys! { pub(super) KEYS:
         "Heartbeat interval for members of the consumer group.";
     "consumer.session.timeout.ms" Int Some("45000"), Medium Cluster AtLeast(1), Honoured
         "A member that sends no heartbeat for this long is removed from the consumer group.";
+    "errors.deadletterqueue.copy.record.enable" Boolean Some("false"), Medium Cluster Any, Honoured
+        "Whether a dead letter has the key, value and headers of its record, besides the record's position.";
+    "errors.deadletterqueue.topic.name" Text Some(""), Medium Cluster Any, Honoured
+        "Topic for the share group's records that are rejected, expire or reach the delivery limit; empty for none.";
+    "queue.fairness.header" Text Some(""), Medium Cluster Any, Honoured
+        "Header whose value names a record's tenant. The share group serves tenants in turn.";
+    "queue.filter" Text Some(""), Medium Cluster Any, Honoured
+        "Comma-separated conditions on headers, such as region=eu, kind!=test, urgent or !draft. The share group \
+         skips records that fail any of them.";
+    "queue.ordering" Text Some("none"), Medium Cluster OneOf(&["none", "key"]), Honoured
+        "With key, the share group receives the records of each key in order, and different keys in parallel.";
+    "queue.retry.backoff.jitter" Double Some("0.2"), Low Cluster Ratio(0.0, 1.0), Honoured
+        "Largest fraction of the retry backoff that the broker adds at random.";
+    "queue.retry.backoff.max.ms" Long Some("900000"), Medium Cluster Between(0, MAX_DELAY_MS), Honoured
+        "Value at which the retry backoff stops growing, before jitter.";
+    "queue.retry.backoff.ms" Long Some("0"), Medium Cluster Between(0, MAX_DELAY_MS), Honoured
+        "Time between a record's first failed delivery and its second delivery; 0 always redelivers at once.";
+    "queue.retry.backoff.multiplier" Double Some("2.0"), Low Cluster Ratio(1.0, 100.0), Honoured
+        "Factor by which the retry backoff grows with each further failed delivery.";
+    "queue.single.active.consumer" Boolean Some("false"), Medium Cluster Any, Honoured
+        "Whether only one member of the share group at a time receives the records of a partition.";
     "share.assignment.interval.ms" Int Some("1000"), Medium Cluster AtLeast(0), Inert OWN_ASSIGNMENT;
     "share.auto.offset.reset" Text Some("latest"), Medium Cluster ShareStart, Honoured
         "The share group's initial position in a partition: latest, earliest, or by_duration:PnDTnHnMn.nS before \

@@ -1,15 +1,17 @@
 //! The newer group protocols: consumer (KIP-848), share (KIP-932), streams (KIP-1071).
 
 use super::{
-    NO_DLQ, NO_JAVA, NO_WARMUP, ONE_ASSIGNOR, OWN_ASSIGNMENT, OWN_PURGATORY, OWN_RUNTIME, OWN_SHARE_INIT, OWN_STATES,
+    NO_JAVA, NO_WARMUP, ONE_ASSIGNOR, OWN_ASSIGNMENT, OWN_PURGATORY, OWN_RUNTIME, OWN_SHARE_INIT, OWN_STATES,
     OWN_SUBSCRIPTIONS, STICKY_ONLY,
 };
 use crate::config::key::Valid::{Any, AtLeast, Between, ListOf, OneOfIgnoringCase};
 use crate::config::key::keys;
 
 keys! { pub(super) KEYS:
-    "errors.deadletterqueue.auto.create.topics.enable" Boolean Some("false"), Medium ReadOnly Any, Inert NO_DLQ;
-    "errors.deadletterqueue.topic.name.prefix" Text Some("dlq."), Medium ReadOnly Any, Inert NO_DLQ;
+    "errors.deadletterqueue.auto.create.topics.enable" Boolean Some("false"), Medium Cluster Any, Honoured
+        "Whether the broker creates a share group's dead-letter topic if it does not exist.";
+    "errors.deadletterqueue.topic.name.prefix" Text Some("dlq."), Medium Cluster Any, Honoured
+        "Prefix that the name of a dead-letter topic must have; empty for no restriction.";
     "group.consumer.assignment.interval.ms" Int Some("1000"), Medium Cluster AtLeast(0), Inert OWN_ASSIGNMENT;
     "group.consumer.assignor.offload.enable" Boolean Some("true"), Medium ReadOnly Any, Inert OWN_RUNTIME;
     "group.consumer.assignors" List Some("uniform,range"), Medium ReadOnly ListOf(&["uniform", "range"]), Honoured

@@ -1,8 +1,9 @@
 //! Topic config keys.
 
-use super::{NO_DLQ, NO_TIERING, UNCLEAN_ELECTION};
+use super::{NO_TIERING, UNCLEAN_ELECTION};
 use crate::config::key::Valid::{Any, AnyOf, AtLeast, Between, GzipLevel, OneOf, Ratio, ThrottledReplicas};
 use crate::config::key::keys;
+use crate::config::queue::MAX_DELAY_MS;
 
 keys! { pub(super) KEYS:
     "cleanup.policy" List Some("delete"), Medium Cluster AnyOf(&["compact", "delete"]), Honoured
@@ -24,7 +25,8 @@ keys! { pub(super) KEYS:
         "Durability of acknowledged records. fsync: records are synced to disk by group commit before they are \
          acknowledged, and survive power loss. page-cache: records survive only a process crash, and \
          flush.messages and flush.ms apply.";
-    "errors.deadletterqueue.group.enable" Boolean Some("false"), Medium Cluster Any, Inert NO_DLQ;
+    "errors.deadletterqueue.group.enable" Boolean Some("false"), Medium Cluster Any, Honoured
+        "Whether share groups may use the topic as their dead-letter queue.";
     "file.delete.delay.ms" Long Some("60000"), Medium Cluster AtLeast(0), Honoured
         "How long files of deleted segments stay on disk before they are removed.";
     "flush.messages" Long Some("9223372036854775807"), Medium Cluster AtLeast(1), Honoured
@@ -61,6 +63,19 @@ keys! { pub(super) KEYS:
          rejected.";
     "preallocate" Boolean Some("false"), Medium Cluster Any, Honoured
         "Whether to preallocate the full size of new segment files.";
+    "queue.deduplication.max.records" Int Some("250000"), Low Cluster Between(1, 100_000_000), Honoured
+        "Number of a partition's latest offsets that the deduplication window covers at most. It bounds the leader's \
+         memory, and what a new leader reads.";
+    "queue.deduplication.window.ms" Long Some("300000"), Medium Cluster Between(0, MAX_DELAY_MS), Honoured
+        "How long after a record the leader drops others with the same goatq-message-id header from the partition; \
+         0 turns deduplication off.";
+    "queue.delivery.delay.ms" Long Some("0"), Medium Cluster Between(0, MAX_DELAY_MS), Honoured
+        "Time from a record's timestamp until share groups receive it, unless its headers set a delay.";
+    "queue.enable" Boolean Some("false"), Medium Cluster Any, Honoured
+        "Whether the broker validates and applies the work queue headers: delay, expiry, priority and message id. \
+         The topic's other queue configs need it.";
+    "queue.message.ttl.ms" Long Some("-1"), Medium Cluster AtLeast(-1), Honoured
+        "Time from when a record is due until it expires for share groups; -1 for no limit.";
     "remote.copy.lag.bytes" Long Some("-1"), Medium Cluster AtLeast(-1), Inert NO_TIERING;
     "remote.copy.lag.ms" Long Some("0"), Medium Cluster AtLeast(-1), Inert NO_TIERING;
     "remote.log.copy.disable" Boolean Some("false"), Medium Cluster Any, Inert NO_TIERING;

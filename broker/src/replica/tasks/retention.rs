@@ -23,7 +23,9 @@ fn retain(parts: &TaskParts) -> (usize, u64) {
         if parts.stopping() {
             break;
         }
-        match partition.log().retain(now_ms, partition.high_watermark()) {
+        partition.expire_message_ids(now_ms);
+        let limit = partition.retention_limit(now_ms, || parts.stopping());
+        match limit.and_then(|limit| partition.log().retain(now_ms, limit)) {
             Ok(removed) => {
                 if removed.segments > 0 {
                     partition.nudge_readers();

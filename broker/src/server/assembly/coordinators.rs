@@ -96,6 +96,7 @@ pub(super) fn start(
         (starting.tracker.clone(), starting.cancel.clone()),
         starting.metrics.shares.clone(),
         config.groups.shares.max_sessions,
+        super::queues::dead_letters(starting, controller, partitions, applied),
     ));
     let (tracker, cancel) = (&starting.tracker, &starting.cancel);
     tracker.spawn(placement::follow(groups.clone(), partitions.clone(), applied.watch(), cancel.clone()));

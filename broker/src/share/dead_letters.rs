@@ -1,0 +1,252 @@
+//! Writes the dead letters of share groups (KIP-1191), at least once and with the guarantee of `acks=all`.
+//!
+//! The writer queues nothing: a share partition keeps its records until [`DeadLetters::write`] reports them as durable.
+
+mod batch;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use goatq_controller::image::{ConfigResource, MetadataImage};
+use goatq_protocol::Uuid;
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+
+use super::wire::{WRITE_DEAD_LETTERS, WriteDeadLettersRequest};
+use crate::cluster::auto_create::{AutoCreate, AutoCreateError};
+use crate::cluster::inter_broker::InterBrokerClient;
+use crate::cluster::metadata::applied::AppliedMetadata;
+use crate::cluster::peers::PeerError;
+use crate::config::LiveConfig;
+use crate::config::queue::{DEAD_LETTERS_ENABLE, DeadLetterConfig, DeadLetterPolicy, GroupQueue, accepts_dead_letters};
+use crate::partition::validate::ValidationMode;
+use crate::partition::{AppendError, ClientAppend, CommitError, Partition, PartitionReadError, PartitionRegistry};
+use crate::runtime::backoff::exponential_delay;
+use crate::runtime::clock::Clock;
+use crate::runtime::threads::offload::Offload;
+use crate::telemetry::metrics::queues::{Outcome, QueueOutcomes};
+use batch::LetterBatch;
+
+/// How long a batch may take to commit.
+pub(crate) const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Batches that a node builds or writes at a time, which bounds their memory.
+const MAX_WRITES: usize = 16;
+const MAX_BATCH_LETTERS: usize = 2_000;
+const READ_BYTES: usize = 64 << 10;
+const MIN_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(2);
+/// A failure that no retry has renewed for this long belongs to a share partition that has left this node.
+const FAILURE_TTL: Duration = Duration::from_secs(60);
+const PRODUCE_VERSION: i16 = 13;
+
+/// Why a record is dead-lettered.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Cause {
+    Rejected,
+    DeliveryLimit,
+    Expired,
+}
+
+/// A record that a share group has given up on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct DeadLetter {
+    pub(crate) offset: i64,
+    pub(crate) deliveries: i16,
+    pub(crate) cause: Cause,
+}
+
+/// Why dead letters were not written.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DeadLetterError {
+    #[error("the dead-letter topic does not exist; create it with {DEAD_LETTERS_ENABLE}=true")]
+    Missing,
+    #[error("the dead-letter topic needs {DEAD_LETTERS_ENABLE}=true")]
+    NotEnabled,
+    #[error("the dead-letter topic's name must start with {0:?} (errors.deadletterqueue.topic.name.prefix)")]
+    Prefix(String),
+    #[error("cannot create the dead-letter topic: {0}")]
+    Create(#[from] AutoCreateError),
+    #[error("cannot read the records: {0}")]
+    Read(#[from] PartitionReadError),
+    #[error(transparent)]
+    Build(#[from] goatq_protocol::record::BuildError),
+    #[error("the dead-letter partition has no leader")]
+    NoLeader,
+    #[error("cannot reach the leader of the dead-letter partition: {0}")]
+    Unreachable(#[from] PeerError),
+    #[error("{0}")]
+    Remote(String),
+    #[error("the dead-letter partition refused the records: {0}")]
+    Append(#[from] AppendError),
+    #[error("the dead-letter partition did not commit the records: {0}")]
+    Commit(#[from] CommitError),
+    #[error("the replicas of the dead-letter partition did not acknowledge the records in time")]
+    Timeout,
+}
+
+/// The consecutive failures of one share partition.
+#[derive(Default)]
+struct Failure {
+    count: u32,
+    at: Duration,
+    message: String,
+}
+
+/// The dependencies of [`DeadLetters`].
+pub(crate) struct DeadLetterParts {
+    pub(crate) node_id: i32,
+    pub(crate) config: Arc<LiveConfig>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) applied: AppliedMetadata,
+    pub(crate) partitions: Arc<PartitionRegistry>,
+    pub(crate) auto_create: AutoCreate,
+    pub(crate) peers: InterBrokerClient,
+    pub(crate) offload: Offload,
+}
+
+/// The dead-letter writer of a node.
+pub(crate) struct DeadLetters {
+    parts: DeadLetterParts,
+    pub(super) outcomes: Arc<QueueOutcomes>,
+    writes: Semaphore,
+    /// By group, topic and partition.
+    failures: Mutex<BTreeMap<(String, Uuid, i32), Failure>>,
+}
+
+impl DeadLetters {
+    pub(crate) fn new(parts: DeadLetterParts) -> Self {
+        Self { parts, outcomes: Arc::default(), writes: Semaphore::new(MAX_WRITES), failures: Mutex::default() }
+    }
+
+    /// Writes one batch of `letters`, whose offsets ascend. Returns how many leading letters the group may archive: all
+    /// if it has no dead-letter topic, and 0, after a backoff, if the write failed. Cancel-safe.
+    pub(crate) async fn write(&self, group: &str, source: &Arc<Partition>, letters: &[DeadLetter]) -> usize {
+        let config = GroupQueue::of(&self.parts.applied.image(), group).dead_letters;
+        let Some(config) = config.filter(|_| !letters.is_empty()) else { return letters.len() };
+        let key = (group.to_owned(), source.topic_id(), source.index());
+        let error = match Box::pin(self.try_write(group, &config, source, letters)).await {
+            Ok(written) => {
+                self.failures.lock().remove(&key);
+                self.outcomes.count(group, source.topic(), Outcome::DeadLettered, written as u64);
+                return written;
+            }
+            Err(error) => error.to_string(),
+        };
+        let backoff = {
+            let (mut failures, now) = (self.failures.lock(), self.parts.clock.monotonic());
+            failures.retain(|_, failure| now < failure.at + FAILURE_TTL);
+            let failure = failures.entry(key).or_default();
+            if failure.message != error {
+                tracing::warn!(group, partition = ?source, dead_letter_topic = config.topic, error,
+                    "failed to write dead letters; the records stay in the queue and the broker retries");
+            }
+            *failure = Failure { count: failure.count.saturating_add(1), at: now, message: error };
+            exponential_delay(MIN_BACKOFF, MAX_BACKOFF, failure.count - 1)
+        };
+        tokio::time::sleep(backoff).await;
+        0
+    }
+
+    /// Returns why a share partition cannot write to `topic`: a wrong config, or the failure of its last write.
+    pub(super) fn problem(&self, group: &str, source: &Partition, topic: &str) -> Option<String> {
+        self.check_topic(&self.parts.applied.image(), topic).err().map(|error| error.to_string()).or_else(|| {
+            let failures = self.failures.lock();
+            let failure = failures.get(&(group.to_owned(), source.topic_id(), source.index()))?;
+            (self.parts.clock.monotonic() < failure.at + FAILURE_TTL).then(|| failure.message.clone())
+        })
+    }
+
+    fn check_topic(&self, image: &MetadataImage, topic: &str) -> Result<(), DeadLetterError> {
+        let policy = self.parts.config.with_layers(DeadLetterPolicy::build);
+        match image.topics.by_name(topic) {
+            _ if !topic.starts_with(&policy.name_prefix) => Err(DeadLetterError::Prefix(policy.name_prefix)),
+            None if !policy.auto_create => Err(DeadLetterError::Missing),
+            Some(_) if !accepts_dead_letters(image, topic) => Err(DeadLetterError::NotEnabled),
+            _ => Ok(()),
+        }
+    }
+
+    async fn try_write(
+        &self,
+        group: &str,
+        config: &DeadLetterConfig,
+        source: &Arc<Partition>,
+        letters: &[DeadLetter],
+    ) -> Result<usize, DeadLetterError> {
+        let parts = &self.parts;
+        let image = parts.applied.image();
+        self.check_topic(&image, &config.topic)?;
+        if image.topics.by_name(&config.topic).is_none() {
+            let configs = [(DEAD_LETTERS_ENABLE, "true"), ("message.timestamp.type", "CreateTime")];
+            parts.auto_create.topic_with(&config.topic, &configs).await?;
+        }
+        let _permit = self.writes.acquire().await;
+        let image = parts.applied.image();
+        let topic = image.topics.by_name(&config.topic).ok_or(DeadLetterError::Missing)?;
+        let partition = source.index() % topic.partition_count().max(1);
+        let target =
+            topic.partition(partition).filter(|target| target.has_leader()).ok_or(DeadLetterError::NoLeader)?;
+        let limits = parts.config.topic(image.config(&ConfigResource::topic(&*config.topic)));
+        let max_bytes = limits.max_message_bytes.min(usize::try_from(limits.log.segment_bytes).unwrap_or(usize::MAX));
+        let letters = &letters[..letters.len().min(MAX_BATCH_LETTERS)];
+        let batch = LetterBatch::new(group, source, letters, max_bytes, parts.clock.wall_ms());
+        let (written, batch) = if config.copy_record { self.copy(source, batch).await? } else { batch }.finish()?;
+        let request = WriteDeadLettersRequest { topic_id: topic.id, partition, batch };
+        if target.leader == parts.node_id {
+            return self.append(request).await.map(|()| written);
+        }
+        let error = parts.peers.send(target.leader, &request, WRITE_DEAD_LETTERS).await?.error;
+        if error.is_empty() { Ok(written) } else { Err(DeadLetterError::Remote(error.to_string())) }
+    }
+
+    /// Fills the batch with copies of the records.
+    async fn copy(&self, source: &Partition, mut batch: LetterBatch) -> Result<LetterBatch, DeadLetterError> {
+        while let Some(offset) = batch.next_offset() {
+            let chunks = match source.read_committed_batches(offset, READ_BYTES).await {
+                Err(PartitionReadError::OutOfRange { start, .. }) if offset < start => {
+                    batch.add_missing(start)?;
+                    continue;
+                }
+                chunks => chunks?,
+            };
+            if chunks.is_empty() && offset >= source.high_watermark() {
+                // A new leader learns the high watermark from its followers.
+                return Err(PartitionReadError::OutOfRange {
+                    start: source.log_start_offset(),
+                    end: source.high_watermark(),
+                }
+                .into());
+            }
+            let add = move || {
+                batch
+                    .add_copies(&Bytes::from(chunks.concat()))
+                    .and_then(|()| batch.add_missing(offset + 1))
+                    .map(|()| batch)
+            };
+            batch = self.parts.offload.run(add).await?;
+        }
+        Ok(batch)
+    }
+
+    /// Appends a batch to a dead-letter partition that this node leads, and waits until it is committed.
+    pub(crate) async fn append(&self, request: WriteDeadLettersRequest) -> Result<(), DeadLetterError> {
+        let parts = &self.parts;
+        let target = parts.partitions.get_by_id(request.topic_id, request.partition).ok_or(AppendError::NotLeader)?;
+        if target.topic().starts_with("__") || !accepts_dead_letters(&parts.applied.image(), target.topic()) {
+            return Err(DeadLetterError::NotEnabled);
+        }
+        let options = ClientAppend {
+            version: PRODUCE_VERSION,
+            all_in_sync: true,
+            admission: None,
+            pace: ValidationMode::Thorough,
+        };
+        let (partition, now_ms) = (target.clone(), parts.clock.wall_ms());
+        let appended =
+            parts.offload.run(move || partition.append_client(Some(request.batch.into()), options, now_ms)).await?;
+        let committed = target.wait_committed(appended.last_offset, appended.leader_epoch);
+        Ok(tokio::time::timeout(COMMIT_TIMEOUT, committed).await.map_err(|_| DeadLetterError::Timeout)??)
+    }
+}

@@ -1,0 +1,54 @@
+//! Counts the records that leave a work queue without being accepted.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use parking_lot::Mutex;
+use prometheus_client::encoding::DescriptorEncoder;
+
+use super::encode::{Metric, shorten_label};
+
+/// Pairs of group and topic with series of their own. Further pairs share the series with empty labels.
+const MAX_QUEUES: usize = 5_000;
+/// The label of each [`Outcome`].
+const OUTCOMES: [&str; 4] = ["dead_lettered", "expired", "filtered", "lost"];
+
+/// Why a record left a queue. An expired record may be dead-lettered too.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    DeadLettered,
+    Expired,
+    Filtered,
+    /// Retention or DeleteRecords removed the record before the group finished it.
+    Lost,
+}
+
+/// Counts by group and topic.
+#[derive(Debug, Default)]
+pub(crate) struct QueueOutcomes(Mutex<BTreeMap<(String, String), [u64; OUTCOMES.len()]>>);
+
+impl QueueOutcomes {
+    pub(crate) fn count(&self, group: &str, topic: &str, outcome: Outcome, records: u64) {
+        let mut key = (group.to_owned(), topic.to_owned());
+        shorten_label(&mut key.0);
+        let mut counts = self.0.lock();
+        if counts.len() >= MAX_QUEUES && !counts.contains_key(&key) {
+            key = Default::default();
+        }
+        counts.entry(key).or_default()[outcome as usize] += records;
+    }
+
+    /// Writes the counters, and drops those of deleted topics.
+    pub(crate) fn encode(&self, encoder: &mut DescriptorEncoder<'_>, exists: impl Fn(&str) -> bool) -> fmt::Result {
+        let help = "Records that left a queue unaccepted: dead_lettered, expired, filtered, or lost to retention.";
+        let mut metric = Metric::counter(encoder, "goatq_queue_records", help)?;
+        let mut counts = self.0.lock();
+        counts.retain(|(_, topic), _| topic.is_empty() || exists(topic));
+        for ((group, topic), counts) in counts.iter() {
+            for (outcome, count) in OUTCOMES.iter().zip(counts) {
+                metric.count(&[("group", group), ("topic", topic), ("outcome", outcome)], *count)?;
+            }
+        }
+        Ok(())
+    }
+}
