@@ -19,6 +19,7 @@
 //! - [`security`]: TLS, SASL, ACLs and quotas.
 //! - [`replication`]: the leader and follower state machines.
 //! - [`telemetry`]: metrics, log levels and health state.
+//! - `objects`: the object store client and formats, for tiered storage and backups.
 //! - [`runtime`]: threads, time and memory budgets.
 //!
 //! See `docs/architecture.md` for an overview.
@@ -34,6 +35,7 @@ pub mod fetch;
 mod mirror;
 pub mod net;
 pub mod node;
+mod objects;
 pub mod partition;
 mod replica;
 pub mod replication;

@@ -1,0 +1,47 @@
+//! Object storage for tiered storage and backups: the client, the key layout and the object formats.
+//!
+//! 1. Every key starts with the cluster id, so clusters can share a bucket.
+//! 2. A segment object is never overwritten: each upload has its own id.
+//! 3. A reader returns only checked bytes. The manifest's [`Seal`] covers the footer, which covers each block.
+
+mod bucket;
+mod document;
+mod footer;
+mod layout;
+mod reader;
+mod settings;
+#[cfg(test)]
+mod tests;
+mod writer;
+
+pub(crate) use bucket::Bucket;
+pub(crate) use footer::{Block, Seal, SegmentState};
+pub(crate) use layout::{Layout, SegmentName};
+pub(crate) use object_store::path::Path as Key;
+pub(crate) use reader::SegmentReader;
+pub(crate) use settings::StoreSettings;
+pub(crate) use writer::{SegmentSummary, SegmentWriter};
+
+/// Size of an upload's parts, and of the reads that go through a whole object. S3 requires at least 5 MiB.
+const PART_BYTES: usize = 8 << 20;
+
+/// Why an operation on the object store failed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum ObjectError {
+    #[error("cannot use the object store: {0}")]
+    Settings(String),
+    #[error("object {key} does not exist")]
+    NotFound { key: String },
+    #[error("object {key} is corrupt: {reason}")]
+    Corrupt { key: String, reason: String },
+    #[error("the object store request for \"{key}\" failed: {reason}")]
+    Unavailable { key: String, reason: String },
+}
+
+impl ObjectError {
+    pub(crate) fn corrupt(key: &Key, reason: impl ToString) -> Self {
+        Self::Corrupt { key: key.to_string(), reason: reason.to_string() }
+    }
+}
+
+type Result<T> = std::result::Result<T, ObjectError>;

@@ -1,0 +1,61 @@
+//! Object keys: `<cluster id>/<tiered or backup>/segments/<topic id>/<partition>/<base offset>-<segment id>.segment`.
+
+use goatq_protocol::Uuid;
+
+use super::Key;
+
+/// What a segment object's key says.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct SegmentName {
+    pub(crate) topic_id: Uuid,
+    pub(crate) partition: i32,
+    pub(crate) base_offset: i64,
+    /// Different for every upload.
+    pub(crate) id: Uuid,
+}
+
+/// The keys of one cluster's tiered storage or backups. They share no object, so each cleans up on its own.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Layout {
+    root: Key,
+}
+
+impl Layout {
+    pub(crate) fn tiered(cluster_id: &str) -> Self {
+        Self { root: Key::from_iter([cluster_id, "tiered"]) }
+    }
+
+    pub(crate) fn backup(cluster_id: &str) -> Self {
+        Self { root: Key::from_iter([cluster_id, "backup"]) }
+    }
+
+    /// Returns the prefix of one kind of object.
+    pub(crate) fn folder(&self, name: &str) -> Key {
+        self.root.clone().join(name)
+    }
+
+    pub(crate) fn segments(&self) -> Key {
+        self.folder("segments")
+    }
+
+    pub(crate) fn topic(&self, topic_id: Uuid) -> Key {
+        self.segments().join(topic_id.to_string())
+    }
+
+    pub(crate) fn partition(&self, topic_id: Uuid, partition: i32) -> Key {
+        self.topic(topic_id).join(partition.to_string())
+    }
+
+    pub(crate) fn segment(&self, name: &SegmentName) -> Key {
+        self.partition(name.topic_id, name.partition).join(format!("{:020}-{}.segment", name.base_offset, name.id))
+    }
+
+    /// Reverses [`Self::segment`]. Returns `None` for any other key, which clean-up must leave alone.
+    pub(crate) fn parse(&self, key: &Key) -> Option<SegmentName> {
+        let mut parts = key.as_ref().rsplit('/');
+        let (base_offset, id) = parts.next()?.strip_suffix(".segment")?.split_once('-')?;
+        let (partition, topic_id) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+        let name = SegmentName { topic_id, partition, base_offset: base_offset.parse().ok()?, id: id.parse().ok()? };
+        (self.segment(&name) == *key).then_some(name)
+    }
+}
