@@ -64,6 +64,7 @@ pub(crate) mod offset_fetch;
 pub(crate) mod offset_for_leader_epoch;
 pub(crate) mod produce;
 pub(crate) mod push_telemetry;
+mod queue_state;
 pub(crate) mod read_share_group_state;
 pub(crate) mod read_share_group_state_summary;
 pub(crate) mod remove_raft_voter;
@@ -227,6 +228,7 @@ impl Dispatcher {
                 crate::share::wire::WRITE_DEAD_LETTERS => {
                     Ok(Started::Running(Box::pin(write_dead_letters::handle(cx, body))))
                 }
+                queue_state::VERSION => Ok(Started::Running(Box::pin(queue_state::handle(cx, body)))),
                 forward::VERSION => Ok(Started::Running(Box::pin(forward::handle(cx, body)))),
                 describe_activity::VERSION => Ok(Started::Done(cx.reply(&describe_activity::handle(&cx)))),
                 _ => Err(CloseReason::UnknownApi(api_key.code())),

@@ -1,6 +1,7 @@
 //! Fetch state shared across requests: sessions, read limits and the memory budget. The handler is `api/fetch.rs`.
 
 pub(crate) mod ahead;
+pub(crate) mod batches;
 pub mod planner;
 pub mod session;
 

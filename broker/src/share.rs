@@ -5,12 +5,18 @@
 //! - [`crate::coordinator::share::runs`]: a map from offset ranges to values.
 //! - [`session`]: share sessions, also pure.
 //! - [`loaded`]: a loaded share partition, persisted through the share coordinator.
+//! - [`scheduler`] and [`queue`]: what takes the place of `partition` and `loaded` for a group or topic with queue
+//!   settings. [`load`] chooses between the two.
 //!
 //! `coordinator::group::share` manages membership, and `coordinator::share` stores the durable state.
 
 pub(crate) mod dead_letters;
+mod load;
 pub(crate) mod loaded;
 pub(crate) mod partition;
+pub(crate) mod queue;
+pub(crate) mod readable;
+pub(crate) mod scheduler;
 pub(crate) mod session;
 pub(crate) mod stats;
 #[cfg(test)]
@@ -21,27 +27,56 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytestring::ByteString;
+use goatq_controller::image::MetadataImage;
+use goatq_controller::planted::Planted;
 use goatq_protocol::Uuid;
+use goatq_storage::io::Disk;
 use parking_lot::Mutex;
-use tokio::sync::OnceCell;
+use rand::rngs::StdRng;
+use tokio::sync::{OnceCell, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::config::group::ShareRules;
+use crate::config::LiveConfig;
+use crate::coordinator::runtime::machine::Now;
 use crate::coordinator::share::ShareCoordinator;
-use crate::coordinator::share::error::ShareStateError;
 use crate::coordinator::share::state::ShareKey;
-use crate::partition::Partition;
 use crate::runtime::clock::Clock;
+use crate::runtime::threads::offload::{DecompressionSlots, Offload};
 use crate::telemetry::metrics::queues::QueueOutcomes;
 use crate::telemetry::metrics::shares::ShareMetrics;
 use dead_letters::DeadLetters;
-use loaded::LoadedSharePartition;
-use session::{SessionError, Sessions, ShareSessionRequest};
+pub(crate) use load::Loaded;
+use queue::Queue;
+use session::{FIRST, SessionError, Sessions, ShareSessionRequest};
+
+/// The dependencies of [`Shares`].
+pub(crate) struct SharesParts {
+    pub(crate) coordinator: Arc<ShareCoordinator>,
+    pub(crate) config: Arc<LiveConfig>,
+    pub(crate) images: watch::Receiver<Arc<MetadataImage>>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) offload: Offload,
+    pub(crate) rng: StdRng,
+    pub(crate) tasks: TaskTracker,
+    pub(crate) cancel: CancellationToken,
+    pub(crate) metrics: Arc<ShareMetrics>,
+    pub(crate) dead_letters: DeadLetters,
+    pub(crate) planted: Option<Planted>,
+}
 
 /// Manages the share partitions and share sessions of this node.
 pub(crate) struct Shares {
     coordinator: Arc<ShareCoordinator>,
+    config: Arc<LiveConfig>,
+    images: watch::Receiver<Arc<MetadataImage>>,
+    /// Locked while a queue creates its index file.
+    index_disk: Mutex<Arc<dyn Disk>>,
+    offload: Offload,
+    decompression: DecompressionSlots,
+    rng: Mutex<StdRng>,
+    planted: Option<Planted>,
     clock: Arc<dyn Clock>,
     tasks: TaskTracker,
     cancel: CancellationToken,
@@ -49,74 +84,65 @@ pub(crate) struct Shares {
     pub(crate) outcomes: Arc<QueueOutcomes>,
     pub(crate) dead_letters: DeadLetters,
     /// Share partitions that are loaded or loading. Bounded by the number that the share coordinator knows.
-    partitions: Mutex<BTreeMap<ShareKey, Arc<OnceCell<Arc<LoadedSharePartition>>>>>,
+    partitions: Mutex<BTreeMap<ShareKey, Arc<OnceCell<Loaded>>>>,
     sessions: Mutex<Sessions>,
 }
 
 impl Shares {
-    /// Creates an empty manager that allows up to `max_sessions` sessions.
-    pub(crate) fn new(
-        coordinator: Arc<ShareCoordinator>,
-        clock: Arc<dyn Clock>,
-        (tasks, cancel): (TaskTracker, CancellationToken),
-        metrics: Arc<ShareMetrics>,
-        max_sessions: usize,
-        dead_letters: DeadLetters,
-    ) -> Self {
-        let sessions = Mutex::new(Sessions::new(max_sessions));
+    pub(crate) fn new(parts: SharesParts) -> Self {
         Self {
-            coordinator,
-            clock,
-            tasks,
-            cancel,
-            metrics,
-            outcomes: dead_letters.outcomes.clone(),
-            dead_letters,
+            sessions: Mutex::new(Sessions::new(parts.config.current().groups.shares.max_sessions)),
+            coordinator: parts.coordinator,
+            config: parts.config,
+            images: parts.images,
+            index_disk: Mutex::new(parts.disk),
+            offload: parts.offload,
+            decompression: DecompressionSlots::default(),
+            rng: Mutex::new(parts.rng),
+            planted: parts.planted,
+            clock: parts.clock,
+            tasks: parts.tasks,
+            cancel: parts.cancel,
+            metrics: parts.metrics,
+            outcomes: parts.dead_letters.outcomes.clone(),
+            dead_letters: parts.dead_letters,
             partitions: Mutex::default(),
-            sessions,
         }
     }
 
-    /// Returns a share partition, loading its state from the share coordinator on first use.
-    ///
-    /// # Errors
-    /// See [`ShareStateError`].
-    pub(crate) async fn get_or_load(
-        self: &Arc<Self>,
-        key: ShareKey,
-        partition: &Arc<Partition>,
-        rules: &ShareRules,
-    ) -> Result<Arc<LoadedSharePartition>, ShareStateError> {
-        loop {
-            let cell = self.partitions.lock().entry(key.clone()).or_default().clone();
-            let found = cell.get_or_try_init(|| LoadedSharePartition::load(self, key.clone(), partition, rules)).await;
-            match found {
-                Ok(loaded) if loaded.is_current(partition) => return Ok(loaded.clone()),
-                Ok(_) => self.evict(&key, &cell),
-                Err(error) => {
-                    self.evict(&key, &cell);
-                    return Err(error);
-                }
-            }
-        }
+    fn now(&self) -> Now {
+        Now { monotonic: self.clock.monotonic(), wall_ms: self.clock.wall_ms() }
     }
 
     /// Returns a share partition if it is already loaded.
-    pub(crate) fn get(&self, key: &ShareKey) -> Option<Arc<LoadedSharePartition>> {
+    pub(crate) fn get(&self, key: &ShareKey) -> Option<Loaded> {
         self.partitions.lock().get(key)?.get().cloned()
     }
 
-    /// Evicts a share partition, unless its entry has since been replaced.
-    fn evict(&self, key: &ShareKey, known: &Arc<OnceCell<Arc<LoadedSharePartition>>>) {
+    /// Evicts a queue that has stopped, unless its entry has since been replaced.
+    fn evict_queue(&self, key: &ShareKey, stopped: &Arc<Queue>) {
         let mut all = self.partitions.lock();
-        if all.get(key).is_some_and(|cell| Arc::ptr_eq(cell, known)) {
+        if matches!(all.get(key).and_then(|cell| cell.get()), Some(Loaded::Queue(queue)) if Arc::ptr_eq(queue, stopped))
+        {
             all.remove(key);
         }
     }
 
     /// Applies a ShareFetch request to its session and returns the partitions to fetch.
     pub(crate) fn open(&self, request: ShareSessionRequest<'_>) -> Result<Vec<(Uuid, i32)>, SessionError> {
-        self.sessions.lock().open(request)
+        let ShareSessionRequest { group, member, epoch, .. } = request;
+        let may_shrink = epoch == FIRST || !request.forgotten.is_empty();
+        let partitions = self.sessions.lock().open(request)?;
+        for key in if may_shrink { self.keys_of(group) } else { Vec::new() } {
+            let Some(Loaded::Queue(queue)) = self.get(&key) else { continue };
+            if epoch == FIRST {
+                queue.on_new_session();
+            }
+            if !partitions.contains(&(key.topic, key.partition)) {
+                queue.call(|scheduler, _| scheduler.deactivate(member));
+            }
+        }
+        Ok(partitions)
     }
 
     /// Advances the session for a ShareAcknowledge request.
@@ -127,40 +153,50 @@ impl Shares {
     /// Closes a member's session and releases its acquired records.
     pub(crate) fn end(self: &Arc<Self>, group: &ByteString, member: &ByteString) {
         if self.sessions.lock().end(group, member) {
-            self.release(group, member);
+            self.release(group, member, true);
         }
     }
 
     /// Closes the sessions of a disconnected client and releases their records.
     fn on_disconnect(self: &Arc<Self>, connection: u64) {
         let ended = self.sessions.lock().on_disconnect(connection);
-        ended.into_iter().for_each(|(group, member)| self.release(&group, &member));
+        ended.into_iter().for_each(|(group, member)| self.release(&group, &member, false));
     }
 
-    fn release(self: &Arc<Self>, group: &ByteString, member: &ByteString) {
+    fn keys_of(&self, group: &ByteString) -> Vec<ShareKey> {
         let first = ShareKey { group: group.clone(), topic: Uuid::ZERO, partition: i32::MIN };
-        let keys: Vec<ShareKey> = self
-            .partitions
-            .lock()
-            .range(first..)
-            .map(|(key, _)| key)
-            .take_while(|key| key.group == *group)
-            .cloned()
-            .collect();
-        for key in keys {
-            if let Some(loaded) = self.get(&key) {
-                loaded.release(self, member);
+        let all = self.partitions.lock();
+        all.range(first..).map(|(key, _)| key).take_while(|key| key.group == *group).cloned().collect()
+    }
+
+    /// `is_closed` is false if the member only lost its connection.
+    fn release(self: &Arc<Self>, group: &ByteString, member: &ByteString, is_closed: bool) {
+        for key in self.keys_of(group) {
+            match self.get(&key) {
+                Some(Loaded::Plain(plain)) => plain.release(self, member),
+                Some(Loaded::Queue(queue)) => queue.call(|scheduler, now| scheduler.release(member, is_closed, now)),
+                None => {}
             }
             self.evict_if_unused(&key);
         }
     }
 
     /// Drops a share partition whose group has no session on this node. It stays while a state write is in flight: the
-    /// next member would otherwise load the delivery counts from before that write.
+    /// next member would otherwise load the delivery counts from before that write. A queue stays loaded, because
+    /// records expire without members and its index is costly to rebuild.
     fn evict_if_unused(&self, key: &ShareKey) {
         let sessions = self.sessions.lock();
-        if !sessions.has_members(&key.group) && self.get(key).is_none_or(|partitions| !partitions.is_saving()) {
-            self.partitions.lock().remove(key);
+        if sessions.has_members(&key.group) {
+            return;
+        }
+        let mut all = self.partitions.lock();
+        let is_unused = |cell: &Arc<OnceCell<Loaded>>| match cell.get() {
+            Some(loaded) => loaded.plain().is_some_and(|plain| !plain.is_saving()),
+            // Another reference means that a load is in progress.
+            None => Arc::strong_count(cell) == 1,
+        };
+        if all.get(key).is_some_and(is_unused) {
+            all.remove(key);
         }
     }
 }

@@ -5,7 +5,6 @@ pub(super) mod acknowledgements;
 pub(super) mod acls;
 pub(super) mod admin_log;
 pub(super) mod authorized;
-pub(crate) mod batches;
 pub(super) mod client_telemetry;
 pub(super) mod cluster_view;
 pub(super) mod commit_offsets;

@@ -174,6 +174,11 @@ impl GroupQueue {
     }
 }
 
+/// Returns how many records a queue of the group chooses among. This key alone does not make a queue.
+pub(crate) fn lookahead_records(overrides: Option<&Overrides>) -> usize {
+    Values(overrides.unwrap_or(&Overrides::new()), table::group_key).parse("queue.lookahead.records")
+}
+
 /// Returns whether a topic or group key is one that nodes at format level 1 do not know.
 fn is_queue_key(name: &str) -> bool {
     name.starts_with("queue.") || name.starts_with("errors.deadletterqueue.") && name != DEAD_LETTERS_ENABLE

@@ -3,9 +3,10 @@
 //! Group coordinators and partition leaders call [`ShareCoordinator`]. It routes each request to the share partition's
 //! shard: the `__share_group_state` partition that its key hashes to, on this broker or another (`remote`). A shard is
 //! a pure state machine. `state` holds the logic for one share partition, `shard` dispatches events, and `records`
-//! defines the log format.
+//! defines the log format. `queue` holds the additional state of a queue.
 
 pub(crate) mod error;
+pub(crate) mod queue;
 pub(crate) mod records;
 pub(crate) mod remote;
 pub(crate) mod runs;
@@ -18,6 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use goatq_controller::format::BASE_FORMAT_LEVEL;
 use goatq_controller::image::{MetadataDelta, MetadataImage};
 use goatq_protocol::Uuid;
 use tokio::sync::watch;
@@ -32,6 +34,7 @@ use crate::cluster::inter_broker::InterBrokerClient;
 use crate::config::broker::ShareStateConfig;
 use crate::runtime::clock::Clock;
 use error::ShareStateError;
+use queue::{QueueChange, QueueState};
 use shard::{ShareRequest, ShareShard, ShareStateResult};
 use state::{ShareKey, ShareProgress, StateChange};
 
@@ -121,13 +124,37 @@ impl ShareCoordinator {
         self.route(&key.clone(), ShareRequest::Initialize { key, state_epoch, start_offset }).await.map(drop)
     }
 
-    /// Reads a share partition's state for its leader, fencing earlier leader epochs.
+    /// Reads a share partition's state for its leader, fencing earlier leader epochs. With `is_queue`, the
+    /// share partition gets queue state if it has none and the format level allows it.
     ///
     /// # Errors
     /// See [`ShareStateError`].
-    pub(crate) async fn read_state(&self, key: ShareKey, leader_epoch: i32) -> Result<ShareProgress, ShareStateError> {
-        let state = self.route(&key.clone(), ShareRequest::Read { key, leader_epoch }).await?;
-        state.map(|state| *state).ok_or(ShareStateError::Unexpected)
+    pub(crate) async fn read_state(
+        &self,
+        key: &ShareKey,
+        leader_epoch: i32,
+        is_queue: bool,
+    ) -> Result<(ShareProgress, QueueState), ShareStateError> {
+        let level = self.placement.images.borrow().features.format_level();
+        let request = match level > BASE_FORMAT_LEVEL {
+            true => ShareRequest::LoadQueue { key: key.clone(), leader_epoch, create: is_queue },
+            false => ShareRequest::Read { key: key.clone(), leader_epoch },
+        };
+        let reply = self.route(key, request).await?;
+        Ok((*reply.progress.ok_or(ShareStateError::Unexpected)?, reply.queue))
+    }
+
+    /// Persists a change of queue state from the partition leader.
+    ///
+    /// # Errors
+    /// See [`ShareStateError`].
+    pub(crate) async fn write_queue(
+        &self,
+        key: ShareKey,
+        leader_epoch: i32,
+        change: QueueChange,
+    ) -> Result<(), ShareStateError> {
+        self.route(&key.clone(), ShareRequest::WriteQueue { key, leader_epoch, change }).await.map(drop)
     }
 
     /// Persists a state change from the partition leader.
@@ -142,8 +169,8 @@ impl ShareCoordinator {
     ///
     /// # Errors
     /// See [`ShareStateError`].
-    pub(crate) async fn read_summary(&self, key: ShareKey) -> ShareStateResult {
-        self.route(&key.clone(), ShareRequest::ReadSummary(key)).await
+    pub(crate) async fn read_summary(&self, key: ShareKey) -> Result<Option<Box<ShareProgress>>, ShareStateError> {
+        self.route(&key.clone(), ShareRequest::ReadSummary(key)).await.map(|reply| reply.progress)
     }
 
     /// Deletes a share partition's state.

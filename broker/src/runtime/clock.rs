@@ -1,7 +1,7 @@
 //! The broker's only source of time.
 //!
-//! Timeouts, leases and rate limits use [`Clock::monotonic`]. [`Clock::wall_ms`] is only for record timestamps and
-//! retention. Tests and the simulator inject their own clock.
+//! Timeouts, leases and rate limits use [`Clock::monotonic`]. [`Clock::wall_ms`] is only for record timestamps,
+//! retention and the due and expiry times of queues. Tests and the simulator inject their own clock.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 

@@ -14,7 +14,7 @@ use super::partition::{AcknowledgeType, AcquireRequest, AcquiredRange, InvalidAc
 use crate::config::group::{ShareRules, ShareStart};
 use crate::coordinator::share::error::ShareStateError;
 use crate::coordinator::share::runs::Run;
-use crate::coordinator::share::state::ShareKey;
+use crate::coordinator::share::state::{ShareKey, ShareProgress};
 use crate::partition::Partition;
 use crate::runtime::purgatory::OffsetGate;
 
@@ -62,24 +62,21 @@ impl Drop for FetchGuard<'_> {
 pub(crate) enum AcknowledgeError {
     /// The acknowledgement is invalid.
     Refused(InvalidAcknowledgement),
-    /// The state could not be persisted, so the member still holds the records.
+    /// The state could not be persisted. Except in a queue, the member still holds the records.
     NotPersisted(ShareStateError),
 }
 
 impl LoadedSharePartition {
-    /// Loads the state of a partition that this node leads from the share coordinator.
-    pub(super) async fn load(
+    /// Restores the stored state of a partition that this node leads. A new group starts at `initial_offset`.
+    pub(super) fn start(
         shares: &Arc<Shares>,
         key: ShareKey,
-        partition: &Arc<Partition>,
+        (partition, epoch): (&Arc<Partition>, i32),
+        (stored, initial_offset): (&ShareProgress, i64),
         rules: &ShareRules,
-    ) -> Result<Arc<Self>, ShareStateError> {
-        let epoch = partition.leader_epoch();
-        let stored = shares.coordinator.read_state(key.clone(), epoch).await?;
-        let initial_offset =
-            if stored.start_offset < 0 { initial_offset(shares, partition, rules).await } else { stored.start_offset };
+    ) -> Arc<Self> {
         let state = State {
-            machine: SharePartition::new(&stored, initial_offset, epoch),
+            machine: SharePartition::new(stored, initial_offset, epoch),
             config: *rules,
             waiting: BTreeMap::new(),
         };
@@ -93,7 +90,7 @@ impl LoadedSharePartition {
             is_fenced: AtomicBool::new(false),
         });
         loaded.save(shares, *rules);
-        Ok(loaded)
+        loaded
     }
 
     /// Returns whether this state is unfenced and belongs to `partition` in its current leader epoch.
@@ -235,13 +232,7 @@ impl LoadedSharePartition {
         if let Err(error) = saved {
             tracing::debug!(partition = %self.key.text(), %error, "failed to persist share partition state; pending acknowledgements are rolled back");
         }
-        let is_fatal = matches!(
-            saved,
-            Err(ShareStateError::FencedLeader
-                | ShareStateError::FencedState
-                | ShareStateError::NotInitialized
-                | ShareStateError::UnknownPartition)
-        );
+        let is_fatal = saved.is_err_and(ShareStateError::is_fenced);
         let (waiters, next) = {
             let mut state = self.state.lock();
             state.machine.on_saved(save, saved.is_ok(), rules, shares.clock.monotonic());
@@ -264,7 +255,7 @@ impl LoadedSharePartition {
 }
 
 /// Returns the initial start offset of a group on a partition.
-async fn initial_offset(shares: &Shares, partition: &Partition, rules: &ShareRules) -> i64 {
+pub(super) async fn initial_offset(shares: &Shares, partition: &Partition, rules: &ShareRules) -> i64 {
     let latest = partition.high_watermark();
     match rules.start {
         ShareStart::Latest => latest,

@@ -15,6 +15,7 @@ mod consumers;
 mod lapses;
 mod mixed;
 mod requests;
+mod scheduling;
 mod shares;
 mod show;
 mod walk;

@@ -61,6 +61,7 @@ const PURE: &[&str] = &[
     "broker/src/fetch/planner.rs",
     "broker/src/replica/fetcher/session.rs",
     "broker/src/replication",
+    "broker/src/share/scheduler",
     "broker/src/mirror/cursor.rs",
     "broker/src/partition/validate.rs",
     "broker/src/partition/queue/message_ids.rs",

@@ -7,20 +7,20 @@ use goatq_protocol::message::write_share_group_state::PartitionStateResult;
 use crate::api::RequestContext;
 use crate::coordinator::share::error::ShareStateError;
 use crate::coordinator::share::remote::code;
-use crate::coordinator::share::shard::{ShareRequest, ShareStateResult};
-use crate::coordinator::share::state::ShareKey;
+use crate::coordinator::share::shard::ShareRequest;
+use crate::coordinator::share::state::{ShareKey, ShareProgress};
 
 /// Authorizes a request and passes it to this node's share coordinator.
 pub(in crate::api) async fn call_local_coordinator(
     cx: &RequestContext,
     key: &ShareKey,
     request: ShareRequest,
-) -> ShareStateResult {
+) -> Result<Option<Box<ShareProgress>>, ShareStateError> {
     authorize(cx)?;
     if key.partition < 0 {
         return Err(ShareStateError::NegativePartition);
     }
-    cx.node.share_states.call_local(key, request).await
+    cx.node.share_states.call_local(key, request).await.map(|reply| reply.progress)
 }
 
 /// Requires CLUSTER_ACTION on the cluster.

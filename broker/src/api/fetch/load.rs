@@ -14,8 +14,8 @@ use tokio::time::Instant;
 
 use super::read::{FetchOperation, Target};
 use super::response::PartitionResult;
-use crate::api::common::batches::next_offset_after;
 use crate::api::common::partition_error::report_read_error;
+use crate::fetch::batches::next_offset_after;
 use crate::fetch::planner::Isolation;
 use crate::fetch::session::{Kind, SessionPartition};
 use crate::node::Node;

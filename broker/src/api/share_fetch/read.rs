@@ -1,5 +1,7 @@
 //! Finds, waits for and acquires records for a share group member.
 
+mod queues;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,18 +15,20 @@ use goatq_storage::log::LogSlice;
 use tokio::time::Instant;
 
 use super::super::RequestContext;
-use crate::api::common::batches::{Span, slice, spans};
 use crate::api::common::partition_error::{find_leader_partition, report_read_error};
 use crate::api::common::share_state_error::to_wire_error;
 use crate::api::common::submit::WireError;
 use crate::config::group::ShareRules;
 use crate::coordinator::share::state::ShareKey;
+use crate::fetch::batches::{slice, spans};
 use crate::fetch::planner::{Isolation, Planner};
 use crate::partition::{Partition, PartitionReadError};
 use crate::runtime::budget::Charge;
 use crate::runtime::purgatory::{Signal, Watcher};
+use crate::share::Loaded;
 use crate::share::loaded::{FetchGuard, LoadedSharePartition};
-use crate::share::partition::{AcquireRequest, Batch};
+use crate::share::partition::AcquireRequest;
+use crate::share::readable::readable;
 
 /// Maximum bytes per partition read, unless the first batch is larger.
 const MAX_READ_BYTES: usize = 1 << 20;
@@ -72,7 +76,7 @@ pub(super) struct Reader<'a> {
 }
 
 type Partitions = Vec<(Uuid, i32)>;
-type Opened = Vec<((Uuid, i32), Result<(Arc<Partition>, Arc<LoadedSharePartition>), WireError>)>;
+type Opened = Vec<((Uuid, i32), Result<(Arc<Partition>, Loaded), WireError>)>;
 
 impl Reader<'_> {
     /// Polls until the member has acquired enough records, an error occurs or the wait expires.
@@ -84,14 +88,30 @@ impl Reader<'_> {
             return (failed.collect(), None);
         }
         let deadline = Instant::now() + self.params.max_wait;
+        let (lookahead_deadline, mut ends) = (deadline.min(Instant::now() + queues::LOOKAHEAD_WAIT), None);
         loop {
             let opened = self.open(&partitions).await;
             let is_last = Instant::now() >= deadline || self.cx.node.fetch.stopping.is_cancelled();
             let signal = Signal::default();
             // Register watches before polling, so that records arriving in between are not missed.
             let watches = self.register_watches(&opened, &signal);
+            let has_queues = opened.iter().any(|(_, opened)| matches!(opened, Ok((_, Loaded::Queue(_)))));
+            let looks_ahead = has_queues && Instant::now() < lookahead_deadline;
+            let ends: &[i64] = if looks_ahead { ends.get_or_insert_with(|| self.queue_ends(&opened)) } else { &[] };
+            // A response has the records of queues or of plain partitions. The session's rotation gives each its turn.
+            let queues_first = has_queues && !matches!(opened[0].1, Ok((_, Loaded::Plain(_))));
+            if queues_first && let Some(read) = self.read_queues(&opened, ends, deadline).await {
+                return read;
+            }
             let (candidates, mut found) = self.poll_partitions(&opened);
             let bytes: usize = candidates.iter().map(|open_partition| open_partition.slice.max_len()).sum();
+            if has_queues
+                && !queues_first
+                && bytes < self.params.min_bytes.max(1)
+                && let Some(read) = self.read_queues(&opened, ends, deadline).await
+            {
+                return read;
+            }
             if bytes >= self.params.min_bytes.max(1) || is_last || !found.is_empty() {
                 let (acquired, charge) = self.acquire(candidates, deadline).await;
                 found.extend(acquired);
@@ -106,7 +126,7 @@ impl Reader<'_> {
             } else {
                 drop(candidates);
             }
-            self.wait(&opened, &signal, deadline).await;
+            self.wait(&opened, &signal, if looks_ahead { lookahead_deadline } else { deadline }).await;
             drop(watches);
         }
     }
@@ -126,11 +146,7 @@ impl Reader<'_> {
         find_leader_partition(self.cx, name, index, -1).map_err(wire)
     }
 
-    async fn open_partition(
-        &self,
-        topic: Uuid,
-        index: i32,
-    ) -> Result<(Arc<Partition>, Arc<LoadedSharePartition>), WireError> {
+    async fn open_partition(&self, topic: Uuid, index: i32) -> Result<(Arc<Partition>, Loaded), WireError> {
         let partition = self.find(topic, index)?;
         let key = ShareKey { group: self.params.group.clone(), topic, partition: index };
         let share_partition =
@@ -151,7 +167,11 @@ impl Reader<'_> {
                 Isolation::LastStableOffset => partition.last_stable_gate(),
                 _ => partition.high_watermark_gate(),
             };
-            for gate in [gate, share_partition.availability()] {
+            let gates = match share_partition {
+                Loaded::Plain(plain) => [Some(gate), Some(plain.availability())],
+                Loaded::Queue(queue) => [None, Some(queue.availability())],
+            };
+            for gate in gates.into_iter().flatten() {
                 watches.extend(gate.wait_for(gate.reached() + 1, signal, waiting));
             }
         }
@@ -162,7 +182,7 @@ impl Reader<'_> {
     async fn wait(&self, opened: &Opened, signal: &Signal, deadline: Instant) {
         let share_partitions = opened.iter().filter_map(|(_, opened)| opened.as_ref().ok());
         let now = self.cx.node.clock.monotonic();
-        let expiry = share_partitions.filter_map(|(_, share_partition)| share_partition.next_expiry()).min();
+        let expiry = share_partitions.filter_map(|(_, share_partition)| share_partition.plain()?.next_expiry()).min();
         let until = expiry.map_or(deadline, |expiry| deadline.min(Instant::now() + expiry.saturating_sub(now)));
         tokio::select! {
             _ = self.cx.connection.timer.limit(until, signal.woken()) => {}
@@ -178,7 +198,8 @@ impl Reader<'_> {
             let mut fail =
                 |error| found.push(PartitionResult { topic: *topic, partition: *index, outcome: Err(error) });
             let (partition, share_partition) = match opened {
-                Ok(opened) => opened,
+                Ok((partition, Loaded::Plain(plain))) => (partition, plain),
+                Ok((_, Loaded::Queue(_))) => continue,
                 Err(error) => {
                     fail(error.clone());
                     continue;
@@ -249,24 +270,16 @@ impl Reader<'_> {
         records: i64,
     ) -> Result<AcquiredBatches, WireError> {
         let Candidate { share_partition, partition, offset, slice: log_slice, _fetch_lock } = open_partition;
-        let failed = |error: PartitionReadError| {
-            tracing::error!(?partition, offset, %error, "failed to load records for ShareFetch; returning an error for the partition");
-            let code = report_read_error(&partition, &error);
-            (code, ByteString::from_static(code.name()))
-        };
+        let failed = |error: PartitionReadError| load_error(&partition, &error);
         let chunks = log_slice.load().await.map_err(|error| failed(error.into()))?;
         let spans = spans(&chunks);
-        let found = self.readable(&partition, offset, &spans).await.map_err(failed)?;
+        let found = readable(&partition, self.params.rules.read_committed, offset, &spans).await.map_err(failed)?;
         let ShareFetchParams { member, strict_limit, batch_size, ref rules, .. } = self.params;
         let request = AcquireRequest { member, records, exact: strict_limit, batch_size, from: offset, found: &found };
         let ranges = share_partition.acquire(&self.cx.node.shares, &request, rules);
         let (Some(first), Some(last)) = (ranges.first(), ranges.last()) else { return Ok((Vec::new(), Vec::new())) };
         let records = slice(&chunks, &spans, first.first, last.last);
-        let length: usize = records.iter().map(Bytes::len).sum();
-        partition.counts().fetch_requests.add(1);
-        partition.counts().bytes_out.add(length as u64);
-        let count: i64 = ranges.iter().map(|run| run.last - run.first + 1).sum();
-        self.cx.node.shares.metrics.acquired.add(u64::try_from(count).unwrap_or(0));
+        self.count(&partition, &records, ranges.iter().map(|run| run.last - run.first + 1).sum());
         let acquired = ranges.into_iter().map(|run| AcquiredRecords {
             first_offset: run.first,
             last_offset: run.last,
@@ -275,29 +288,15 @@ impl Reader<'_> {
         Ok((records, acquired.collect()))
     }
 
-    /// Marks which batches are deliverable. Control batches and aborted transactions are not.
-    async fn readable(
-        &self,
-        partition: &Partition,
-        from: i64,
-        spans: &[Span],
-    ) -> Result<Vec<Batch>, PartitionReadError> {
-        let mut aborted = match spans.last() {
-            Some(last) if self.params.rules.read_committed => {
-                partition.aborted_transactions(from, last.last + 1).await?
-            }
-            _ => Vec::new(),
-        };
-        let mut batch = |span: &Span| {
-            let is_aborted =
-                aborted.iter().any(|txn| txn.producer_id == span.producer_id && txn.first_offset <= span.last);
-            if span.is_control && is_aborted {
-                // The producer's records after this marker belong to a new transaction.
-                aborted.retain(|txn| txn.producer_id != span.producer_id || txn.first_offset > span.last);
-            }
-            let is_readable = !(span.is_control || span.is_transactional && is_aborted);
-            Batch { first: span.first, last: span.last, is_readable }
-        };
-        Ok(spans.iter().map(&mut batch).collect())
+    fn count(&self, partition: &Partition, batches: &[Bytes], records: i64) {
+        partition.counts().fetch_requests.add(1);
+        partition.counts().bytes_out.add(batches.iter().map(|chunk| chunk.len() as u64).sum());
+        self.cx.node.shares.metrics.acquired.add(u64::try_from(records).unwrap_or(0));
     }
+}
+
+fn load_error(partition: &Partition, error: &PartitionReadError) -> WireError {
+    tracing::error!(?partition, %error, "failed to load records for ShareFetch; returning an error for the partition");
+    let code = report_read_error(partition, error);
+    (code, ByteString::from_static(code.name()))
 }

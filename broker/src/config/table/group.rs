@@ -20,6 +20,9 @@ keys! { pub(super) KEYS:
     "queue.filter" Text Some(""), Medium Cluster Any, Honoured
         "Comma-separated conditions on headers, such as region=eu, kind!=test, urgent or !draft. The share group \
          skips records that fail any of them.";
+    "queue.lookahead.records" Int Some("20000"), Low Cluster Between(10, 1_000_000), Honoured
+        "Unfinished records per partition among which priorities, fairness and key order choose. Each takes about 200 \
+         bytes of memory.";
     "queue.ordering" Text Some("none"), Medium Cluster OneOf(&["none", "key"]), Honoured
         "With key, the share group receives the records of each key in order, and different keys in parallel.";
     "queue.retry.backoff.jitter" Double Some("0.2"), Low Cluster Ratio(0.0, 1.0), Honoured

@@ -43,6 +43,13 @@ pub(crate) enum ShareStateError {
     Unexpected,
 }
 
+impl ShareStateError {
+    /// Whether the leader's copy of the state is invalid, so that a retry cannot succeed.
+    pub(crate) fn is_fenced(self) -> bool {
+        matches!(self, Self::FencedLeader | Self::FencedState | Self::NotInitialized | Self::UnknownPartition)
+    }
+}
+
 impl From<CallError> for ShareStateError {
     fn from(error: CallError) -> Self {
         match error.kind() {

@@ -3,24 +3,47 @@
 //! Kafka writes updates with occasional snapshots, and deletes the log below the oldest one still needed. goatQ writes
 //! only snapshots and compacts the topic: a snapshot is rarely larger than an update, and no pruning is needed. Update
 //! records can still be read.
+//!
+//! Queues add a record type of goatQ's own, for their heads and pages.
 
 use bytes::Bytes;
+use bytestring::ByteString;
+use goatq_protocol::Uuid;
 use goatq_protocol::message::internal::{
     ShareSnapshotValue, ShareStateKey, ShareUpdateValue, decode_versioned, encode_versioned, split_version,
 };
 use goatq_protocol::message::write_share_group_state::StateBatch;
-use goatq_protocol::wire::{EncodeError, Versioned};
+use goatq_protocol::wire::{DecodeError, EncodeError, Message, Versioned};
 
+use super::queue::QueueHead;
 use super::runs::Run;
 use super::state::{Delivery, DeliveryState, ShareKey, ShareProgress, ShareState, StateChange};
-use crate::coordinator::own::own;
+use crate::coordinator::own::{own, own_bytes};
 use crate::coordinator::runtime::machine::{EncodedRecord, RecordError};
 
 /// Key versions, which identify the record type.
 const SNAPSHOT: i16 = 0;
 const UPDATE: i16 = 1;
+const QUEUE: i16 = 10_000;
+/// The page number in the key of a queue's head.
+const HEAD: i64 = -1;
 /// The only version of each value.
 const VALUE_VERSION: i16 = 0;
+
+#[derive(Debug, Clone, PartialEq, Message)]
+#[message(versions = "10000")]
+struct QueueKey {
+    group_id: ByteString,
+    topic_id: Uuid,
+    partition: i32,
+    page: i64,
+}
+
+#[derive(Debug, Clone, PartialEq, Message)]
+#[message(versions = "0", flexible = "0+")]
+struct QueuePageValue {
+    data: Bytes,
+}
 
 /// A record for one share partition.
 #[derive(Debug, Clone)]
@@ -36,6 +59,10 @@ pub(crate) enum ShareValue {
     State(Option<Box<ShareState>>),
     /// An incremental update. Read, but never written.
     Change(StateChange),
+    /// A queue's head. `None` is a tombstone.
+    QueueHead(Option<QueueHead>),
+    /// A queue's page and its number. `None` is a tombstone.
+    QueuePage(i64, Option<Bytes>),
 }
 
 impl ShareRecord {
@@ -43,10 +70,20 @@ impl ShareRecord {
     pub(super) fn encode(&self) -> Result<EncodedRecord, RecordError> {
         let encode_error = |error: EncodeError| RecordError { what: "share state", why: error.to_string() };
         let ShareKey { group, topic, partition } = &self.key;
-        let key = ShareStateKey { group_id: group.clone(), topic_id: *topic, partition: *partition };
-        let key = encode_versioned(&key, SNAPSHOT).map_err(encode_error)?;
-        let value = match &self.value {
-            ShareValue::State(state) => state.as_ref().map(|state| encode_versioned(&to_message(state), VALUE_VERSION)),
+        let (group_id, topic_id, partition) = (group.clone(), *topic, *partition);
+        let (key, value) = match &self.value {
+            ShareValue::State(state) => (
+                encode_versioned(&ShareStateKey { group_id, topic_id, partition }, SNAPSHOT),
+                state.as_ref().map(|state| encode_versioned(&to_message(state), VALUE_VERSION)),
+            ),
+            ShareValue::QueueHead(head) => (
+                encode_versioned(&QueueKey { group_id, topic_id, partition, page: HEAD }, QUEUE),
+                head.as_ref().map(|head| encode_versioned(head, VALUE_VERSION)),
+            ),
+            ShareValue::QueuePage(page, data) => (
+                encode_versioned(&QueueKey { group_id, topic_id, partition, page: *page }, QUEUE),
+                data.clone().map(|data| encode_versioned(&QueuePageValue { data }, VALUE_VERSION)),
+            ),
             ShareValue::Change(_) => {
                 return Err(RecordError {
                     what: "share state",
@@ -54,13 +91,16 @@ impl ShareRecord {
                 });
             }
         };
-        Ok(EncodedRecord { key, value: value.transpose().map_err(encode_error)? })
+        Ok(EncodedRecord { key: key.map_err(encode_error)?, value: value.transpose().map_err(encode_error)? })
     }
 
     /// Decodes a log record into owned data. Returns `None` for unknown record types.
     pub(super) fn decode(key: &Bytes, value: Option<&Bytes>) -> Result<Option<Self>, RecordError> {
         let decode_error = |why: String| RecordError { what: "share state", why };
         let (version, body) = split_version(key.clone()).map_err(|error| decode_error(error.to_string()))?;
+        if version == QUEUE {
+            return Self::decode_queue(body, value.cloned()).map(Some).map_err(|error| decode_error(error.to_string()));
+        }
         if version != SNAPSHOT && version != UPDATE {
             return Ok(None);
         }
@@ -82,6 +122,17 @@ impl ShareRecord {
             }
         };
         Ok(Some(Self { key, value }))
+    }
+
+    fn decode_queue(key: Bytes, value: Option<Bytes>) -> Result<Self, DecodeError> {
+        let QueueKey { group_id, topic_id, partition, page } = QueueKey::from_bytes(key, QUEUE)?;
+        let value = if page == HEAD {
+            ShareValue::QueueHead(value.map(decode_versioned).transpose()?.map(|(_, head)| head))
+        } else {
+            let value = value.map(decode_versioned::<QueuePageValue>).transpose()?;
+            ShareValue::QueuePage(page, value.map(|(_, value)| own_bytes(&value.data)))
+        };
+        Ok(Self { key: ShareKey { group: own(&group_id), topic: topic_id, partition }, value })
     }
 }
 

@@ -1,4 +1,4 @@
-//! Sends share state requests to other brokers using Kafka's APIs, and maps their error codes.
+//! Sends share state requests to other brokers and maps their error codes. All but queue state uses Kafka's APIs.
 
 use bytestring::ByteString;
 use goatq_protocol::ErrorCode;
@@ -20,9 +20,10 @@ use goatq_protocol::message::write_share_group_state::{
 use goatq_protocol::wire::Request;
 
 use super::error::ShareStateError;
+use super::queue::{QueueChange, QueueState, QueueStateRequest, QueueStateResponse};
 use super::records::{from_batches, to_batch};
 use super::runs::{Run, Runs};
-use super::shard::{ShareRequest, ShareStateResult};
+use super::shard::{ShareReply, ShareRequest, ShareStateResult};
 use super::state::{ShareKey, ShareProgress, StateChange, UNINITIALIZED_START_OFFSET};
 use crate::cluster::inter_broker::InterBrokerClient;
 
@@ -79,6 +80,13 @@ pub(super) async fn forward(client: &InterBrokerClient, broker: i32, request: Sh
             let found = results.into_iter().flat_map(|topic| topic.partitions).next();
             decode_state(found.ok_or(ShareStateError::Unexpected)?, leader_epoch)
         }
+        ShareRequest::LoadQueue { key, leader_epoch, create } => {
+            decode_queue(send(client, broker, queue_request(key, leader_epoch, create, None)).await?, leader_epoch)
+        }
+        ShareRequest::WriteQueue { key, leader_epoch, change } => {
+            let response = send(client, broker, queue_request(key, leader_epoch, false, Some(change))).await?;
+            check(response.error_code).map(|()| ShareReply::default())
+        }
         ShareRequest::ReadSummary(key) => {
             let (group_id, topics) = read(key, -1);
             let request = ReadShareGroupStateSummaryRequest { group_id, topics };
@@ -87,7 +95,7 @@ pub(super) async fn forward(client: &InterBrokerClient, broker: i32, request: Sh
             summary(&found.ok_or(ShareStateError::Unexpected)?)
         }
         // Each coordinator learns of topic deletions from its own metadata.
-        ShareRequest::TopicsDeleted(_) => Ok(None),
+        ShareRequest::TopicsDeleted(_) => Ok(ShareReply::default()),
     }
 }
 
@@ -120,19 +128,37 @@ fn write(key: &ShareKey, change: StateChange) -> WriteStateTopic {
 fn outcome(results: Vec<StateResult>) -> ShareStateResult {
     let found = results.into_iter().flat_map(|topic| topic.partitions).next();
     check(found.ok_or(ShareStateError::Unexpected)?.error_code)?;
-    Ok(None)
+    Ok(ShareReply::default())
 }
 
 fn decode_state(found: PartitionState, leader_epoch: i32) -> ShareStateResult {
     check(found.error_code)?;
     let records = from_batches(found.state_batches).ok_or(ShareStateError::Unexpected)?;
-    Ok(Some(Box::new(ShareProgress {
+    Ok(ShareReply::from(ShareProgress {
         state_epoch: found.state_epoch,
         leader_epoch,
         start_offset: found.start_offset,
         delivery_complete_count: -1,
         records: records.into_iter().collect(),
-    })))
+    }))
+}
+
+fn queue_request(key: ShareKey, leader_epoch: i32, create: bool, change: Option<QueueChange>) -> QueueStateRequest {
+    QueueStateRequest {
+        group_id: key.group,
+        topic_id: key.topic,
+        partition: key.partition,
+        leader_epoch,
+        create,
+        change,
+    }
+}
+
+fn decode_queue(response: QueueStateResponse, leader_epoch: i32) -> ShareStateResult {
+    let QueueStateResponse { error_code, state_epoch, start_offset, state_batches, head, pages } = response;
+    let state = PartitionState { error_code, state_epoch, start_offset, state_batches, ..PartitionState::default() };
+    let pages = pages.into_iter().map(|page| (page.number, page.data)).collect();
+    Ok(ShareReply { queue: QueueState { head, pages }, ..decode_state(state, leader_epoch)? })
 }
 
 fn summary(found: &PartitionStateSummary) -> ShareStateResult {
@@ -144,7 +170,7 @@ fn summary(found: &PartitionStateSummary) -> ShareStateResult {
         delivery_complete_count: found.delivery_complete_count,
         records: Runs::default(),
     };
-    Ok((found.start_offset != UNINITIALIZED_START_OFFSET).then(|| Box::new(progress)))
+    Ok(if found.start_offset == UNINITIALIZED_START_OFFSET { ShareReply::default() } else { progress.into() })
 }
 
 #[cfg(test)]

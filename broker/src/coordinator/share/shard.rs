@@ -7,6 +7,7 @@ use bytes::Bytes;
 use goatq_protocol::Uuid;
 
 use super::error::ShareStateError;
+use super::queue::{QueueChange, QueueState};
 use super::records::{ShareRecord, ShareValue};
 use super::state::{ShareKey, ShareProgress, ShareState, StateChange};
 use crate::coordinator::own::own;
@@ -27,6 +28,10 @@ pub(crate) enum ShareRequest {
     Read { key: ShareKey, leader_epoch: i32 },
     /// A partition leader writes a state change.
     Write { key: ShareKey, change: StateChange },
+    /// Like `Read`, and also returns the queue state. With `create`, the share partition becomes a queue.
+    LoadQueue { key: ShareKey, leader_epoch: i32, create: bool },
+    /// A partition leader writes a change of queue state.
+    WriteQueue { key: ShareKey, leader_epoch: i32, change: QueueChange },
     /// Reads the group's progress without fencing.
     ReadSummary(ShareKey),
     /// The group coordinator deletes a share partition.
@@ -35,59 +40,93 @@ pub(crate) enum ShareRequest {
     TopicsDeleted(Vec<Uuid>),
 }
 
-/// The result of a request. Reads return the state, if there is any.
-pub(crate) type ShareStateResult = Result<Option<Box<ShareProgress>>, ShareStateError>;
+/// The response to a request. Reads return the state, if there is any.
+#[derive(Debug, Default)]
+pub(crate) struct ShareReply {
+    pub(crate) progress: Option<Box<ShareProgress>>,
+    pub(crate) queue: QueueState,
+}
+
+impl From<ShareProgress> for ShareReply {
+    fn from(progress: ShareProgress) -> Self {
+        Self { progress: Some(Box::new(progress)), queue: QueueState::default() }
+    }
+}
+
+pub(crate) type ShareStateResult = Result<ShareReply, ShareStateError>;
 
 /// The share partitions stored in one partition of the state topic. All of this state is durable.
 #[derive(Debug, Default)]
 pub(crate) struct ShareShard {
     states: BTreeMap<ShareKey, ShareState>,
+    queues: BTreeMap<ShareKey, QueueState>,
 }
 
 impl ShareShard {
     /// Returns the durable state, for comparison with a replay of the log.
-    pub(super) fn durable(&self) -> &BTreeMap<ShareKey, ShareState> {
-        &self.states
+    pub(super) fn durable(&self) -> (&BTreeMap<ShareKey, ShareState>, &BTreeMap<ShareKey, QueueState>) {
+        (&self.states, &self.queues)
     }
 
     /// Computes a request's records and response.
-    fn decide(
-        &self,
-        request: ShareRequest,
-        now_ms: i64,
-    ) -> Result<(Vec<ShareRecord>, Option<Box<ShareProgress>>), ShareStateError> {
-        let record = |key: &ShareKey, state: ShareState| {
-            let key = ShareKey { group: own(&key.group), ..key.clone() };
-            vec![ShareRecord { key, value: ShareValue::State(Some(Box::new(state))) }]
-        };
-        let tombstone = |key: &ShareKey| ShareRecord { key: key.clone(), value: ShareValue::State(None) };
+    fn decide(&self, request: ShareRequest, now_ms: i64) -> Result<(Vec<ShareRecord>, ShareReply), ShareStateError> {
         let known = |key: &ShareKey| self.states.get(key).ok_or(ShareStateError::NotInitialized);
-        Ok(match request {
+        let no_queue = QueueState::default();
+        let queue = |key: &ShareKey| self.queues.get(key).unwrap_or(&no_queue);
+        let snapshot = |state| ShareValue::State(Some(Box::new(state)));
+        let replace = |key: &ShareKey, value| records(key, queue(key).tombstones().into_iter().chain([value]));
+        let delete = |key: &ShareKey| replace(key, ShareValue::State(None));
+        let mut reply = ShareReply::default();
+        let records = match request {
             ShareRequest::Initialize { key, state_epoch, start_offset } => {
                 let before = self.states.get(&key);
                 if before.is_none() && self.states.len() >= MAX_STATES {
                     return Err(ShareStateError::NotAvailable);
                 }
                 let initialized = ShareState::initialize(before, state_epoch, start_offset, now_ms)?;
-                (initialized.map(|state| record(&key, state)).unwrap_or_default(), None)
+                initialized.map(|state| replace(&key, snapshot(state))).unwrap_or_default()
             }
             ShareRequest::Read { key, leader_epoch } => {
                 let before = known(&key)?;
                 let updated = before.update_leader_epoch(leader_epoch, now_ms)?;
-                let response = Some(Box::new(updated.as_ref().unwrap_or(before).progress.clone()));
-                (updated.map(|state| record(&key, state)).unwrap_or_default(), response)
+                reply = updated.as_ref().unwrap_or(before).progress.clone().into();
+                records(&key, updated.map(snapshot))
             }
-            ShareRequest::Write { key, change } => (record(&key, known(&key)?.write(&change, now_ms)?), None),
+            ShareRequest::LoadQueue { key, leader_epoch, create } => {
+                let (mut all, read) = self.decide(ShareRequest::Read { key: key.clone(), leader_epoch }, now_ms)?;
+                let (values, queue) = queue(&key).load(create, now_ms);
+                reply = ShareReply { queue, ..read };
+                all.extend(records(&key, values));
+                all
+            }
+            ShareRequest::Write { key, change } => records(&key, [snapshot(known(&key)?.write(&change, now_ms)?)]),
+            ShareRequest::WriteQueue { key, leader_epoch, change } => {
+                records(&key, queue(&key).write(known(&key)?, leader_epoch, change, now_ms)?)
+            }
             ShareRequest::ReadSummary(key) => {
-                (Vec::new(), self.states.get(&key).map(|known| Box::new(known.progress.clone())))
+                reply.progress = self.states.get(&key).map(|known| Box::new(known.progress.clone()));
+                Vec::new()
             }
-            ShareRequest::Delete(key) => (self.states.get(&key).map(|_| tombstone(&key)).into_iter().collect(), None),
+            ShareRequest::Delete(key) => self.states.get(&key).map(|_| delete(&key)).unwrap_or_default(),
             ShareRequest::TopicsDeleted(topics) => {
-                let gone = self.states.keys().filter(|key| topics.contains(&key.topic));
-                (gone.map(tombstone).collect(), None)
+                self.states.keys().filter(|key| topics.contains(&key.topic)).flat_map(delete).collect()
             }
-        })
+        };
+        Ok((records, reply))
     }
+
+    fn change_queue(&mut self, key: ShareKey, change: impl FnOnce(&mut QueueState)) {
+        let queue = self.queues.entry(key.clone()).or_default();
+        change(queue);
+        if *queue == QueueState::default() {
+            self.queues.remove(&key);
+        }
+    }
+}
+
+fn records(key: &ShareKey, values: impl IntoIterator<Item = ShareValue>) -> Vec<ShareRecord> {
+    let key = ShareKey { group: own(&key.group), ..key.clone() };
+    values.into_iter().map(|value| ShareRecord { key: key.clone(), value }).collect()
 }
 
 impl StateMachine for ShareShard {
@@ -98,12 +137,11 @@ impl StateMachine for ShareShard {
     type Written = Infallible;
 
     fn on_request(&mut self, call: CallId, request: ShareRequest, now: Now) -> Effects<Self> {
-        let divisible = matches!(request, ShareRequest::TopicsDeleted(_));
         let (records, response) = match self.decide(request, now.wall_ms) {
-            Ok((records, progress)) => (records, Ok(progress)),
+            Ok((records, reply)) => (records, Ok(reply)),
             Err(error) => (Vec::new(), Err(error)),
         };
-        Effects { records, divisible, replies: vec![(call, response, Release::Committed)], ..Effects::default() }
+        Effects { records, divisible: true, replies: vec![(call, response, Release::Committed)], ..Effects::default() }
     }
 
     fn on_timer(&mut self, timer: Infallible, _now: Now) -> Effects<Self> {
@@ -122,6 +160,11 @@ impl StateMachine for ShareShard {
         match value {
             ShareValue::State(Some(state)) => drop(self.states.insert(key, *state)),
             ShareValue::State(None) => drop(self.states.remove(&key)),
+            ShareValue::QueueHead(head) => self.change_queue(key, |queue| queue.head = head),
+            ShareValue::QueuePage(number, data) => self.change_queue(key, |queue| match data {
+                Some(data) => drop(queue.pages.insert(number, data)),
+                None => drop(queue.pages.remove(&number)),
+            }),
             ShareValue::Change(change) => {
                 if let Some(state) = self.states.get_mut(&key) {
                     state.progress.apply(&change);

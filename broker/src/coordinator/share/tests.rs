@@ -160,7 +160,6 @@ fn show_response(response: Result<ShareStateResult, CallError>) -> String {
     match response {
         Err(error) => format!("{error:?}"),
         Ok(Err(error)) => format!("{error:?}"),
-        Ok(Ok(None)) => "ok".to_owned(),
-        Ok(Ok(Some(progress))) => show(&progress),
+        Ok(Ok(reply)) => reply.progress.map_or("ok".to_owned(), |progress| show(&progress)),
     }
 }

@@ -20,7 +20,8 @@ use crate::coordinator::share::{ShareCoordinator, ShareParts};
 use crate::coordinator::txn::markers::Markers;
 use crate::coordinator::txn::{TxnCoordinator, TxnParts};
 use crate::partition::PartitionRegistry;
-use crate::share::Shares;
+use crate::share::dead_letters::DeadLetters;
+use crate::share::{Shares, SharesParts};
 
 /// How long a transaction marker may take to commit before the sender gets a timeout.
 const MARKER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -90,17 +91,33 @@ pub(super) fn start(
         tasks: starting.tracker.clone(),
         cancel: starting.cancel.clone(),
     }));
-    let shares = Arc::new(Shares::new(
-        share_states.clone(),
-        starting.clock.clone(),
-        (starting.tracker.clone(), starting.cancel.clone()),
-        starting.metrics.shares.clone(),
-        config.groups.shares.max_sessions,
-        super::queues::dead_letters(starting, controller, partitions, applied),
-    ));
+    let dead_letters = super::queues::dead_letters(starting, controller, partitions, applied);
+    let shares = shares(starting, &share_states, applied, dead_letters);
     let (tracker, cancel) = (&starting.tracker, &starting.cancel);
     tracker.spawn(placement::follow(groups.clone(), partitions.clone(), applied.watch(), cancel.clone()));
     tracker.spawn(placement::follow(txns.clone(), partitions.clone(), applied.watch(), cancel.clone()));
     tracker.spawn(placement::follow(share_states.clone(), partitions.clone(), applied.watch(), cancel.clone()));
     Coordinators { groups, txns, share_states, shares, markers, inter_broker, producer_ids }
+}
+
+fn shares(
+    starting: &mut StartupContext,
+    coordinator: &Arc<ShareCoordinator>,
+    applied: &AppliedMetadata,
+    dead_letters: DeadLetters,
+) -> Arc<Shares> {
+    Arc::new(Shares::new(SharesParts {
+        coordinator: coordinator.clone(),
+        config: starting.config.clone(),
+        images: applied.watch(),
+        clock: starting.clock.clone(),
+        disk: starting.disk.clone(),
+        offload: starting.offload,
+        rng: StdRng::from_seed(starting.seed()),
+        tasks: starting.tracker.clone(),
+        cancel: starting.cancel.clone(),
+        metrics: starting.metrics.shares.clone(),
+        dead_letters,
+        planted: starting.injected_bug,
+    }))
 }

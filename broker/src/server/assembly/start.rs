@@ -98,6 +98,7 @@ pub struct NodeOptions {
 pub(super) struct StartupContext {
     pub(super) config: Arc<LiveConfig>,
     pub(super) clock: Arc<dyn Clock>,
+    pub(super) disk: Arc<dyn Disk>,
     pub(super) offload: Offload,
     pub(super) transport: Transport,
     pub(super) dialer: NodeDialer,
@@ -143,6 +144,7 @@ impl StartupContext {
             quotas: Arc::new(client_quotas(&config)),
             config,
             clock: options.clock.clone(),
+            disk: options.disk.clone(),
             offload: options.offload,
             transport: options.transport.clone(),
             metrics,

@@ -39,29 +39,37 @@ fn start_with_one_record() -> (Node, Uuid) {
     let topic_id = create_queue(&node, "jobs");
     let mut batch = BatchBuilder::new(BatchOptions::default());
     batch.push(NewRecord { timestamp: -1, value: Some(b"poison"), ..Default::default() }).unwrap();
-    let partition_data = vec![PartitionProduceData { index: 0, records: Some(batch.build().unwrap().into()) }];
-    let topic_data = vec![TopicProduceData { name: "jobs".into(), partition_data, ..Default::default() }];
-    let produced =
-        send_request(&node, &ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data, ..Default::default() }, 9);
-    assert_eq!(produced.unwrap().responses[0].partition_responses[0].error_code, 0);
+    produce(&node, batch);
     (node, topic_id)
 }
 
-/// Opens a share session and returns the delivery count of the record that it acquires, if any.
-fn acquire(peer: &mut Peer, member: i16, topic_id: Uuid) -> Option<i16> {
-    let request = ShareFetchRequest {
+pub(crate) fn produce(node: &Node, batch: BatchBuilder) {
+    let partition_data = vec![PartitionProduceData { index: 0, records: Some(batch.build().unwrap().into()) }];
+    let topic_data = vec![TopicProduceData { name: "jobs".into(), partition_data, ..Default::default() }];
+    let produced =
+        send_request(node, &ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data, ..Default::default() }, 9);
+    assert_eq!(produced.unwrap().responses[0].partition_responses[0].error_code, 0);
+}
+
+/// Returns a request that opens a share session.
+pub(crate) fn fetch_request(member: i16, topic_id: Uuid) -> ShareFetchRequest {
+    ShareFetchRequest {
         group_id: Some(GROUP.into()),
         member_id: Some(member.to_string().into()),
         max_records: 1,
         topics: vec![ShareFetchTopic { topic_id, partitions: vec![ShareFetchPartition::default()] }],
         ..Default::default()
-    };
-    let response = peer.request(&request, 1).unwrap().unwrap();
+    }
+}
+
+/// Opens a share session and returns the delivery count of the record that it acquires, if any.
+fn acquire(peer: &mut Peer, member: i16, topic_id: Uuid) -> Option<i16> {
+    let response = peer.request(&fetch_request(member, topic_id), 1).unwrap().unwrap();
     assert_eq!(response.error_code, 0);
     Some(response.responses.first()?.partitions[0].acquired_records.first()?.delivery_count)
 }
 
-fn await_start_offset(node: &Node, expected: i64) {
+pub(crate) fn await_start_offset(node: &Node, expected: i64) {
     let request =
         DescribeShareGroupOffsetsRequest { groups: vec![ShareOffsetsGroup { group_id: GROUP.into(), topics: None }] };
     wait_until("the start offset is persisted", || {

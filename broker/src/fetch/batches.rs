@@ -49,19 +49,19 @@ impl Chunks<'_> {
 
 /// A batch's position and header fields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::api) struct Span {
-    pub(in crate::api) first: i64,
-    pub(in crate::api) last: i64,
+pub(crate) struct Span {
+    pub(crate) first: i64,
+    pub(crate) last: i64,
     /// Byte position of the batch within the chunks.
     position: usize,
     len: usize,
-    pub(in crate::api) producer_id: i64,
-    pub(in crate::api) is_transactional: bool,
-    pub(in crate::api) is_control: bool,
+    pub(crate) producer_id: i64,
+    pub(crate) is_transactional: bool,
+    pub(crate) is_control: bool,
 }
 
 /// Returns the spans of all complete batches.
-pub(in crate::api) fn spans(chunks: &[Bytes]) -> Vec<Span> {
+pub(crate) fn spans(chunks: &[Bytes]) -> Vec<Span> {
     let mut chunks = Chunks { remaining: chunks.iter(), current: &[] };
     let (mut spans, mut position) = (Vec::new(), 0);
     let mut head = [0; BATCH_HEADER_LEN];
@@ -87,7 +87,7 @@ pub(in crate::api) fn spans(chunks: &[Bytes]) -> Vec<Span> {
 }
 
 /// Returns the chunks covering the batches that contain offsets `first` through `last`, without copying.
-pub(in crate::api) fn slice(chunks: &[Bytes], spans: &[Span], first: i64, last: i64) -> Vec<Bytes> {
+pub(crate) fn slice(chunks: &[Bytes], spans: &[Span], first: i64, last: i64) -> Vec<Bytes> {
     let mut overlapping = spans.iter().filter(|span| span.last >= first && span.first <= last);
     let Some(begin) = overlapping.next() else { return Vec::new() };
     let end = overlapping.next_back().unwrap_or(begin);

@@ -1,0 +1,95 @@
+//! The look-ahead window: the records in memory, and the order in which they are delivered.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU64;
+use std::ops::Bound::{Excluded, Included};
+
+use super::entry::Entry;
+
+/// Priority, tenant and offset.
+type Rank = (Reverse<u8>, u64, i64);
+
+fn rank(entry: &Entry) -> Rank {
+    (Reverse(entry.priority), entry.tenant, entry.offset)
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Window {
+    entries: BTreeMap<i64, Entry>,
+    /// The offsets of each key. Only a key's first may be delivered.
+    keys: BTreeSet<(NonZeroU64, i64)>,
+    /// The records that may be delivered now.
+    ready: BTreeSet<Rank>,
+    /// The due and expiry times of unlocked records, with their offsets.
+    alarms: BTreeSet<(i64, i64)>,
+    /// The tenant that was served last, per priority.
+    served: BTreeMap<u8, u64>,
+}
+
+impl Window {
+    pub(super) fn entries(&self) -> &BTreeMap<i64, Entry> {
+        &self.entries
+    }
+
+    /// Adds or replaces a record, without scheduling it.
+    pub(super) fn insert(&mut self, entry: Entry) {
+        self.keys.extend(entry.key.map(|key| (key, entry.offset)));
+        self.entries.insert(entry.offset, entry);
+    }
+
+    /// Removes a record, and returns the record that is now first of its key.
+    pub(super) fn remove(&mut self, offset: i64) -> Option<Entry> {
+        let entry = self.entries.remove(&offset)?;
+        self.unschedule(&entry);
+        self.keys.remove(&(entry.key?, offset));
+        self.entries.get(&self.first_of(entry.key?)?).copied()
+    }
+
+    /// Makes an unlocked record ready, or sets the alarm for when it is due. Returns whether it became ready.
+    pub(super) fn schedule(&mut self, entry: &Entry, now_ms: i64) -> bool {
+        if entry.expires_ms != i64::MAX {
+            self.alarms.insert((entry.expires_ms, entry.offset));
+        }
+        if entry.due_ms > now_ms {
+            self.alarms.insert((entry.due_ms, entry.offset));
+            return false;
+        }
+        entry.key.is_none_or(|key| self.first_of(key) == Some(entry.offset)) && self.ready.insert(rank(entry))
+    }
+
+    /// Returns the next record to deliver: of the highest priority, the next tenant's lowest offset.
+    pub(super) fn peek(&self) -> Option<Entry> {
+        let first = self.ready.first()?;
+        let priority = first.0;
+        let after = |tenant| (Excluded((priority, tenant, i64::MAX)), Included((priority, u64::MAX, i64::MAX)));
+        let next_tenant = self.served.get(&priority.0).and_then(|tenant| self.ready.range(after(*tenant)).next());
+        self.entries.get(&next_tenant.unwrap_or(first).2).copied()
+    }
+
+    /// Notes that a record is being delivered. It stays in the window, and holds up its key.
+    pub(super) fn take(&mut self, entry: &Entry) {
+        self.unschedule(entry);
+        self.served.insert(entry.priority, entry.tenant);
+    }
+
+    pub(super) fn next_alarm_ms(&self) -> Option<i64> {
+        self.alarms.first().map(|(at_ms, _)| *at_ms)
+    }
+
+    /// Returns a record that has become due or has expired.
+    pub(super) fn pop_alarm(&mut self, now_ms: i64) -> Option<Entry> {
+        self.next_alarm_ms().filter(|at_ms| *at_ms <= now_ms)?;
+        self.entries.get(&self.alarms.pop_first()?.1).copied()
+    }
+
+    fn unschedule(&mut self, entry: &Entry) {
+        self.ready.remove(&rank(entry));
+        self.alarms.remove(&(entry.due_ms, entry.offset));
+        self.alarms.remove(&(entry.expires_ms, entry.offset));
+    }
+
+    fn first_of(&self, key: NonZeroU64) -> Option<i64> {
+        self.keys.range((key, i64::MIN)..=(key, i64::MAX)).next().map(|(_, offset)| *offset)
+    }
+}
