@@ -5,7 +5,7 @@ mod compare;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand, ValueEnum};
 use goatq_protocol::record::Compression;
 
 pub(crate) use crate::args::compare::CompareArgs;
@@ -30,6 +30,12 @@ pub(crate) enum Command {
     Consume(ConsumeArgs),
     /// Produces at a fixed rate while consuming, and measures latency from the scheduled send time to receipt
     EndToEnd(EndToEndArgs),
+    /// Publishes to a temporary work queue, named after --topic, while consumers acknowledge every message
+    Queue(QueueArgs),
+    /// Joins many members to a new group and prints, as JSON, the time until it is stable
+    Rebalance(RebalanceArgs),
+    /// Freezes a leader (SIGSTOP), prints as JSON the time until Metadata names another, and resumes it
+    FailOver(FailOverArgs),
     /// Starts a broker, measures the time to its first acknowledgement, then kills it (kill -9)
     Start(StartArgs),
     /// Measures the disk and network limits of this machine, without a broker
@@ -194,6 +200,81 @@ pub(crate) struct EndToEndArgs {
     /// Records per second over all connections
     #[arg(long, default_value = "5000", value_parser = parse_rate)]
     pub(crate) rate: f64,
+    /// Address of a follower to fetch from instead of the leader; it must have a replica of every partition
+    #[arg(long)]
+    pub(crate) fetch_from: Option<String>,
+}
+
+/// Options of `queue`.
+#[derive(Debug, Clone, Args)]
+#[command(mut_arg("connections", |arg| arg.help("Publishers, each with its own connection")))]
+#[command(mut_arg("keep_going", |arg| arg.hide(true)))]
+pub(crate) struct QueueArgs {
+    #[command(flatten)]
+    pub(crate) run: RunArgs,
+    /// The kind of queue. rabbitmq and nats need a build with `--features peers`
+    #[arg(long, default_value = "share-group")]
+    pub(crate) kind: QueueKind,
+    /// Size of each message in bytes; at least 8
+    #[arg(long, default_value = "1k", value_parser = parse_bytes)]
+    pub(crate) record_size: usize,
+    /// Most messages that a publisher sends before it waits for their confirmation
+    #[arg(long, default_value_t = 250, value_parser = clap::value_parser!(u16).range(1..=5000))]
+    pub(crate) batch_records: u16,
+    /// Consumers, each with its own connection
+    #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) consumers: u16,
+    /// Messages per second. By default, publishers send as fast as the consumers acknowledge
+    #[arg(long, value_parser = parse_rate)]
+    pub(crate) rate: Option<f64>,
+    /// Delays each message by this many milliseconds and measures latency from its due time (goatQ only)
+    #[arg(long, value_parser = parse_millis, requires = "rate")]
+    pub(crate) delay: Option<Duration>,
+    /// First publishes this many messages that are due in 1 to 24 hours, in random order
+    #[arg(long, requires = "delay")]
+    pub(crate) delayed_backlog: Option<usize>,
+}
+
+/// The servers that `queue` has a client for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum QueueKind {
+    ShareGroup,
+    Rabbitmq,
+    Nats,
+}
+
+/// Options of `rebalance`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct RebalanceArgs {
+    /// Address of a broker
+    #[arg(long, default_value = "127.0.0.1:9092")]
+    pub(crate) bootstrap: String,
+    /// An existing topic to subscribe to
+    #[arg(long, default_value = "goatq-perf")]
+    pub(crate) topic: String,
+    /// Members, each with its own connection
+    #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) members: u16,
+    /// Uses JoinGroup and SyncGroup instead of the consumer protocol (KIP-848)
+    #[arg(long)]
+    pub(crate) classic: bool,
+    /// Milliseconds between a member's heartbeats
+    #[arg(long, default_value = "500", value_parser = parse_millis)]
+    pub(crate) heartbeat: Duration,
+}
+
+/// Options of `fail-over`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct FailOverArgs {
+    /// Address of a broker other than the leader
+    #[arg(long)]
+    pub(crate) bootstrap: String,
+    /// A replicated topic with one partition
+    #[arg(long, default_value = "goatq-perf")]
+    pub(crate) topic: String,
+    /// Process id of the partition's leader
+    #[arg(long, value_parser = clap::value_parser!(i32).range(2..))]
+    pub(crate) leader_pid: i32,
 }
 
 /// Options of `topic`.

@@ -26,11 +26,15 @@ impl Clock {
     }
 }
 
-/// Returns milliseconds since the Unix epoch, for record timestamps.
+/// Returns the time since the Unix epoch.
 #[expect(clippy::disallowed_methods, reason = "this is the clock")]
+pub(crate) fn wall() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+/// Returns milliseconds since the Unix epoch, for record timestamps.
 pub(crate) fn wall_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+    i64::try_from(wall().as_millis()).unwrap_or(i64::MAX)
 }
 
 /// A timer for one task, precise to tens of microseconds. Tokio's timer has only millisecond resolution.

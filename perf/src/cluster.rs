@@ -176,7 +176,8 @@ async fn wait_for_leaders(connection: &mut Connection, topics: &[String]) -> Res
         .map(drop)
 }
 
-async fn poll(
+/// Requests the metadata of `topics` until it satisfies `done`.
+pub(crate) async fn poll(
     connection: &mut Connection,
     topics: &[String],
     done: impl Fn(&MetadataResponse) -> bool,

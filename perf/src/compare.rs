@@ -23,6 +23,7 @@ use crate::clock::wall_ms;
 use crate::compare::system::System;
 pub(crate) use crate::compare::system::{Running, Start};
 use crate::limit::{self, Limits, ProbeResult};
+use crate::process::raise_file_limit;
 use crate::report::{Machine, Report, write_json, write_text};
 use crate::workload::{self, Durability, Rate, Task, Workload, execute};
 use idle_disk::Disk;
@@ -177,14 +178,6 @@ fn selected_workloads(args: &CompareArgs) -> Result<Vec<Workload>> {
 /// Returns the run order of a round. It rotates, so that each contender gets to go first.
 fn order(contenders: usize, round: usize) -> impl Iterator<Item = usize> {
     (0..contenders).map(move |index| (index + round) % contenders)
-}
-
-/// Raises the open file limit, for workloads with thousands of connections.
-fn raise_file_limit() {
-    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-    let limit = getrlimit(Resource::Nofile);
-    // If this fails, the workloads that need more descriptors report their own errors.
-    setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).ok();
 }
 
 /// The running systems under test.

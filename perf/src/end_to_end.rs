@@ -20,6 +20,9 @@ pub(crate) async fn run(args: &EndToEndArgs) -> Result<Report> {
     for assignment in cluster::distribute(&partitions, usize::from(args.run.connections)) {
         let mut reader = Reader::open(assignment, &args.fetch).await?;
         reader.seek_to_end();
+        if let Some(follower) = &args.fetch_from {
+            reader.switch_to(follower).await?;
+        }
         readers.push(reader);
     }
     let assignments = produce::assign(&partitions, usize::from(args.run.connections));

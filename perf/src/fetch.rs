@@ -82,6 +82,12 @@ impl Reader {
         Ok(reader)
     }
 
+    /// Fetches from another replica (KIP-392). Call it before the first fetch.
+    pub(crate) async fn switch_to(&mut self, address: &str) -> Result<()> {
+        self.connection = Connection::open(address).await?;
+        Ok(())
+    }
+
     /// Removes the empty partitions.
     pub(crate) fn drop_empty(&mut self) {
         self.positions.retain(|position| position.first < position.end);

@@ -9,15 +9,20 @@ mod cluster;
 mod compare;
 mod consume;
 mod end_to_end;
+mod fail_over;
 mod fetch;
+mod group;
 mod limit;
 mod open_loop;
 mod payload;
 mod process;
 mod produce;
+mod queue;
+mod rebalance;
 mod report;
 mod run;
 mod security;
+mod spread;
 mod start;
 mod stats;
 mod table;
@@ -50,6 +55,9 @@ fn run(cli: &Cli) -> Result<()> {
         Command::Produce(args) => report::emit(&block_on(produce::run(args))?, &args.run),
         Command::Consume(args) => report::emit(&block_on(consume::run(args))?, &args.run),
         Command::EndToEnd(args) => report::emit(&block_on(end_to_end::run(args))?, &args.run),
+        Command::Queue(args) => report::emit(&block_on(queue::run(args))?, &args.run),
+        Command::Rebalance(args) => block_on(rebalance::run(args)),
+        Command::FailOver(args) => block_on(fail_over::run(args)),
         Command::Start(args) => block_on(start::run(args)),
         Command::Limit(args) => limit::run(args),
         Command::Compare(args) => compare::run(args),

@@ -61,6 +61,14 @@ impl Sample {
     }
 }
 
+/// Raises the open file limit, for workloads with thousands of connections.
+pub(crate) fn raise_file_limit() {
+    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+    let limit = getrlimit(Resource::Nofile);
+    // If this fails, the workloads that need more descriptors report their own errors.
+    setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).ok();
+}
+
 /// Parses the sum of user and system ticks. The second field, the process name, may contain spaces and parentheses.
 fn cpu_ticks(stat: &str) -> Option<u64> {
     let mut fields = stat.get(stat.rfind(')')? + 1..)?.split_ascii_whitespace().skip(11);

@@ -156,7 +156,7 @@ impl Report {
         self.option("fetch_max_wait_ms", fetch.fetch_max_wait_ms);
     }
 
-    fn option(&mut self, name: &str, value: impl fmt::Display) {
+    pub(crate) fn option(&mut self, name: &str, value: impl fmt::Display) {
         self.options.insert(name.to_owned(), value.to_string());
     }
 

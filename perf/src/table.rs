@@ -6,6 +6,7 @@ use anyhow::{Context, Result};
 
 use crate::args::TableArgs;
 use crate::report::Report;
+use crate::spread::{Spread, cell};
 
 const HEADER: &str = "\
 | Scenario | Broker | MB/s | k records/s | p50 ms | p99 ms | p99.9 ms | broker CPU s/GB | CPU µs per request | RSS MB |
@@ -35,7 +36,9 @@ pub(crate) fn table(reports: &[Report]) -> String {
     }
     let mut text = HEADER.to_owned();
     for (scenario, label, runs) in rows {
-        let cell = |value: &dyn Fn(&Report) -> Option<f64>| cell(runs.iter().filter_map(|run| value(run)).collect());
+        let cell = |value: &dyn Fn(&Report) -> Option<f64>| {
+            cell(Spread::of(runs.iter().filter_map(|run| value(run)).collect()))
+        };
         let ms = |micros: u64| micros as f64 / 1000.0;
         let latency = |run: &Report| run.end_to_end.or(run.latency);
         let cells = [
@@ -55,26 +58,16 @@ pub(crate) fn table(reports: &[Report]) -> String {
     text
 }
 
-fn cell(mut values: Vec<f64>) -> String {
-    values.sort_by(f64::total_cmp);
-    let (Some(min), Some(max)) = (values.first(), values.last()) else { return "–".to_owned() };
-    let median = number(values[values.len() / 2]);
-    if values.len() == 1 { median } else { format!("{median} ({}–{})", number(*min), number(*max)) }
-}
-
-/// Formats a measurement to about three significant digits.
-pub(crate) fn number(value: f64) -> String {
-    match value.abs() {
-        100.0.. => format!("{value:.0}"),
-        10.0.. => format!("{value:.1}"),
-        _ => format!("{value:.2}"),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::report::tests::sample;
+
+    #[test]
+    fn the_median_of_two_runs_is_their_mean() {
+        let text = table(&[sample("s", "l", 1_000_000), sample("s", "l", 2_000_000)]);
+        assert!(text.contains("| s | l | 150 (100–200) |"), "{text}");
+    }
 
     #[test]
     fn runs_of_a_row_are_summarized() {

@@ -1,8 +1,8 @@
 //! goatQ's performance goals, in a form that a comparison can check.
 
 use crate::compare::Comparison;
-use crate::compare::summary::{Metric, Spread, ratio};
-use crate::table::number;
+use crate::compare::summary::{Metric, ratio};
+use crate::spread::{Spread, number};
 use crate::workload::Durability::{self, PageCache, Synced};
 
 /// The value that a result is compared with.

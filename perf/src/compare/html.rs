@@ -3,10 +3,11 @@
 use std::fmt::Write as _;
 
 use crate::compare::goals::evaluate_goals;
-use crate::compare::markdown::{cell, describe, machine};
+use crate::compare::markdown::{describe, machine};
 use crate::compare::plot::{Bar, Curve, bars, curves};
 use crate::compare::summary::{Metric, Row};
 use crate::compare::{Comparison, WorkloadResults};
+use crate::spread::cell;
 use crate::workload::Rate;
 
 const COLUMNS: [Metric; 9] = [

@@ -3,9 +3,9 @@
 use std::fmt::Write as _;
 
 use crate::compare::goals::evaluate_goals;
-use crate::compare::summary::{Floor, Metric, Row, Spread, ratio};
+use crate::compare::summary::{Floor, Metric, Row, ratio};
 use crate::compare::{Comparison, WorkloadResults};
-use crate::table::number;
+use crate::spread::{Spread, cell, number};
 use crate::workload::{Rate, Workload};
 
 const COLUMNS: [Metric; 11] = [
@@ -130,16 +130,6 @@ pub(super) fn describe(workload: &Workload) -> String {
         workload.duration_s,
         workload.warm_up_s,
     )
-}
-
-pub(super) fn cell(spread: Option<Spread>) -> String {
-    match spread {
-        None => "–".to_owned(),
-        Some(Spread { median, count: 1, .. }) => number(median),
-        Some(Spread { min, median, max, .. }) => {
-            format!("{} ({}–{})", number(median), number(min), number(max))
-        }
-    }
 }
 
 fn ratios(row: &Row<'_>, reference: &Row<'_>) -> String {

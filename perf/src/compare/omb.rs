@@ -2,9 +2,10 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::compare::summary::{Row, Spread};
+use crate::compare::summary::Row;
 use crate::compare::{Comparison, WorkloadResults};
 use crate::report::Report;
+use crate::spread::Spread;
 
 /// OpenMessaging Benchmark's quantile names. All latencies are in ms.
 const QUANTILES: [(&str, f64); 7] = [

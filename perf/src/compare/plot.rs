@@ -4,8 +4,7 @@
 use std::fmt::Write as _;
 
 use crate::compare::html::escape;
-use crate::compare::summary::Spread;
-use crate::table::number;
+use crate::spread::{Spread, number};
 
 const WIDTH: f64 = 640.0;
 /// The x coordinates where bars start and where the longest whisker ends.

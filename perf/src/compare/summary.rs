@@ -2,27 +2,8 @@
 
 use crate::compare::{Comparison, WorkloadResults};
 use crate::report::Report;
+use crate::spread::Spread;
 use crate::workload::Durability;
-
-/// The minimum, median and maximum of one metric over several runs.
-#[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) struct Spread {
-    pub(super) min: f64,
-    pub(super) median: f64,
-    pub(super) max: f64,
-    pub(super) count: usize,
-}
-
-impl Spread {
-    /// Summarizes `values`, or returns `None` if there are none. For an even count, the median is the mean of the
-    /// middle two.
-    pub(super) fn of(mut values: Vec<f64>) -> Option<Self> {
-        values.sort_by(f64::total_cmp);
-        let (min, max, count) = (*values.first()?, *values.last()?, values.len());
-        let median = (values[(count - 1) / 2] + values[count / 2]) / 2.0;
-        Some(Self { min, median, max, count })
-    }
-}
 
 /// A metric reported for each run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -133,7 +114,7 @@ impl Row<'_> {
         }
         for name in self.runs.first().iter().flat_map(|run| run.figures.keys()) {
             let values = self.runs.iter().filter_map(|run| run.figures.get(name).copied()).collect();
-            notes.extend(Spread::of(values).map(|spread| format!("{name}: {}", crate::table::number(spread.median))));
+            notes.extend(Spread::of(values).map(|spread| format!("{name}: {}", crate::spread::number(spread.median))));
         }
         if self.failed() > 0 {
             notes.push(format!("{} records failed", self.failed()));
@@ -210,7 +191,7 @@ pub(super) fn records_per_s(comparison: &Comparison, workload: &str, system: &st
 /// Formats a run as one line of progress output.
 pub(super) fn one_line(report: &Report) -> String {
     let show = |metric: Metric| {
-        let value = metric.of(report).map_or_else(|| "–".to_owned(), crate::table::number);
+        let value = metric.of(report).map_or_else(|| "–".to_owned(), crate::spread::number);
         format!("{value} {}", metric.name())
     };
     [
@@ -228,8 +209,6 @@ pub(super) fn one_line(report: &Report) -> String {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use proptest::prelude::*;
-
     use super::*;
     use crate::compare::Round;
     use crate::limit::ProbeResult;
@@ -294,17 +273,5 @@ pub(crate) mod tests {
         assert_eq!(records_per_s(&comparison, "produce-64k-synced", "kafka"), None);
         assert_eq!(rows[0].curve().last(), Some(&(1.0, 12.34)));
         assert_eq!(ratio(1.0, 0.0), None);
-    }
-
-    proptest! {
-        #[test]
-        fn median_splits_the_values(values in proptest::collection::vec(-1e9..1e9_f64, 1..50)) {
-            let spread = Spread::of(values.clone()).unwrap();
-            prop_assert!(spread.min <= spread.median && spread.median <= spread.max);
-            let below = values.iter().filter(|value| **value < spread.median).count();
-            let above = values.iter().filter(|value| **value > spread.median).count();
-            prop_assert!(2 * below <= values.len() && 2 * above <= values.len());
-            prop_assert_eq!(spread.count, values.len());
-        }
     }
 }

@@ -102,7 +102,7 @@ impl fmt::Display for ProbeResult {
         if let Some(reason) = &self.impossible {
             return write!(f, "| {}: unavailable ({reason}) | – | – | – | – | – | – | – |", self.name);
         }
-        let number = |value: Option<f64>| value.map_or_else(|| "–".to_owned(), crate::table::number);
+        let number = |value: Option<f64>| value.map_or_else(|| "–".to_owned(), crate::spread::number);
         let micros = |value: fn(&Quantiles) -> u64| number(self.latency.as_ref().map(|latency| value(latency) as f64));
         write!(
             f,

@@ -74,7 +74,8 @@ impl Progress {
         BacklogRead { bytes: self.backlog_bytes.get(), elapsed, complete: self.caught_up_at.get().is_some() }
     }
 
-    fn complete(&self, now: Duration) -> bool {
+    /// Returns whether all records have arrived, or the time for that is over.
+    pub(crate) fn complete(&self, now: Duration) -> bool {
         self.sent_at.get().is_some_and(|at| self.lost() == 0 || now > at + ARRIVAL_TIMEOUT)
     }
 

@@ -1,0 +1,120 @@
+"""Runs rows: starts the servers, warms them up, rotates them through the rounds and records failures."""
+
+import os
+import sys
+import time
+from collections.abc import Generator, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from catalogue import Row
+from loads import TOPIC_PREFIX, Loads
+from processes import cpu_seconds, jit_seconds, wait_until
+from results import Cell, Sample
+from servers import PORTS_PER_SERVER, Kafka, Server
+
+# Kafka is warm when its JIT compiler takes less than this share of its CPU time.
+WARM_JIT_PERCENT = 5
+# No run starts while the servers hold more than this. One run writes less than 10 GB.
+MAX_LEFTOVER_BYTES = 5e9
+STARTED = time.monotonic()
+
+
+def log(text: str) -> None:
+    print(f"{time.monotonic() - STARTED:4.0f} s  {text}", file=sys.stderr)
+
+
+@contextmanager
+def recording(failures: list[str], what: str) -> Iterator[None]:
+    try:
+        yield
+    except Exception as error:  # noqa: BLE001 - no failure of one server may end the report
+        failures.append(" ".join(str(error).split()))
+        log(f"{what}: FAILED: {error!r}")
+
+
+def disk_usage(directory: Path) -> int:
+    size = 0
+    for parent, _, files in os.walk(directory):
+        for name in files:
+            with suppress(FileNotFoundError):
+                size += os.stat(f"{parent}/{name}").st_blocks * 512
+    return size
+
+
+def settle(server: Server) -> None:
+    """Waits until the server has removed the run's topics, so that the next run does not pay for that."""
+    with suppress(TimeoutError):  # MAX_LEFTOVER_BYTES bounds what remains.
+        wait_until(lambda: not any(server.directory.glob(f"*/log/{TOPIC_PREFIX}-*")), "the deletion of topics", 5)
+    os.sync()
+
+
+@dataclass
+class Bench:
+    loads: Loads
+    directory: Path
+    port: int
+    rounds: int
+    warm_up: float
+
+    def run(self, servers: list[Server], rows: list[Row]) -> Generator[tuple[Row, dict[str, Cell]], None, None]:
+        """Yields a row's cells after each of its rounds."""
+        with TemporaryDirectory(prefix="goatq-report-", dir=self.directory) as data, ExitStack() as running:
+            running.callback(self.loads.java.stop)
+            versions: dict[Server, str] = {}
+            failures: dict[Server, list[str]] = {server: [] for server in servers}
+            for index, server in enumerate(servers):
+                running.callback(server.stop)
+                with recording(failures[server], server.name):
+                    versions[server] = server.start(Path(data, str(index)), self.port + index * PORTS_PER_SERVER)
+                    log(f"started {server.name} ({versions[server]})")
+            for row in rows:
+                cells = {s: Cell(version=versions.get(s, ""), samples=[], failures=[*failures[s]]) for s in servers}
+                for number in range(max(1, round(self.rounds * row.rounds_factor))):
+                    self.run_round(row, number, cells)
+                    yield row, {server.name: cell for server, cell in cells.items()}
+
+    def run_round(self, row: Row, number: int, cells: dict[Server, Cell]) -> None:
+        def run_one(server: Server) -> None:
+            with recording(cells[server]["failures"], f"{row.title}: {server.name}"):
+                if number == 0 and isinstance(server, Kafka):
+                    self.warm(row, server)
+                cells[server]["samples"].append(self.sample(row, server))
+
+        # A server that failed a row skips its other rounds, each of which could take a whole timeout.
+        servers = [server for server, cell in cells.items() if not cell["failures"]]
+        with ThreadPoolExecutor() as pool:
+            for index in range(len(servers)):
+                server = servers[(index + number) % len(servers)]
+                if row.concurrent:
+                    pool.submit(run_one, server)
+                    time.sleep(0.3)  # Keeps the servers' requests apart.
+                else:
+                    run_one(server)
+
+    def warm(self, row: Row, server: Server) -> None:
+        deadline = time.monotonic() + row.warm_up_s * self.warm_up
+        while time.monotonic() < deadline:
+            # A cold JVM may fall behind an offered rate. A lasting fault fails the measured run too.
+            with recording([], f"{row.title}: {server.name}, warm-up"):
+                if self.sample(row, server, ", warm-up")["JIT %"] < WARM_JIT_PERCENT:
+                    return
+            server.check_running()
+
+    def sample(self, row: Row, server: Server, note: str = "") -> Sample:
+        server.check_running()
+        if (leftover := disk_usage(server.directory.parent)) > MAX_LEFTOVER_BYTES:
+            raise RuntimeError(f"earlier runs left {leftover / 1e9:.1f} GB; the limit is {MAX_LEFTOVER_BYTES / 1e9} GB")
+        cpu, jit = cpu_seconds(server.pids), jit_seconds(server.pids)
+        try:
+            sample = row.load(self.loads, server)
+            if isinstance(server, Kafka):
+                sample["JIT %"] = 100 * (jit_seconds(server.pids) - jit) / max(0.01, cpu_seconds(server.pids) - cpu)
+        finally:
+            settle(server)
+        shown = (f"{sample[measure]:.2f} {measure}" for measure in (*row.measures, "JIT %") if measure in sample)
+        log(f"{row.title}: {server.name}{note}: {', '.join(shown)}")
+        return {measure: round(value, 3) for measure, value in sample.items()}

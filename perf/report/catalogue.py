@@ -1,0 +1,143 @@
+"""The tables of the report. The rows of a table share its running servers."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+from loads import Loads
+from results import Sample
+from servers import Disk, Goatq, Kafka, Nats, RabbitMQ, Server
+
+
+@dataclass(frozen=True)
+class Row:
+    # The name that selects the row on the command line.
+    section: str
+    title: str
+    # A method of Loads.
+    load: Callable[..., Sample]
+    measures: tuple[str, ...]
+    # Kafka repeats the load, unmeasured, for this long or until its JIT compiler is nearly idle.
+    warm_up_s: float = 0
+    # The row's rounds as a multiple of --rounds. There is always at least one.
+    rounds_factor: float = 1
+    # The load mostly waits for timers, so all servers run it at the same time.
+    concurrent: bool = False
+
+
+@dataclass(frozen=True)
+class Table:
+    # The name that selects the table, with others, on the command line.
+    group: str
+    title: str
+    # Takes the goatQ binaries by column name.
+    servers: Callable[[dict[str, Path]], list[Server]]
+    rows: list[Row]
+
+
+def goatqs(binaries: dict[str, Path], nodes: int = 1) -> list[Server]:
+    return [Goatq(name, nodes, binary) for name, binary in binaries.items()]
+
+
+def brokers(binaries: dict[str, Path], nodes: int = 1) -> list[Server]:
+    return [Kafka("Kafka", nodes), *goatqs(binaries, nodes)]
+
+
+def queue_servers(binaries: dict[str, Path]) -> list[Server]:
+    return [
+        RabbitMQ("RabbitMQ, fsync"),
+        Nats("NATS, fsync", "always"),
+        Nats("NATS, no fsync", "2m"),
+        Kafka("Kafka, no fsync", 1),
+        Goatq("goatQ, fsync", 1, binaries["goatQ"]),
+    ]
+
+
+THROUGHPUT = ("MB/s", "CPU s/GB")
+LATENCY = ("p50 ms", "p99 ms")
+QUEUE = ("records/s", "CPU µs/record", "RSS MiB")
+REBALANCE = ("s", "CPU s")
+
+DISK = [
+    Row(
+        "disk",
+        "1 GB in synced writes of 1 MiB to a growing file",
+        partial(Loads.disk, pattern="growing file"),
+        ("MB/s",),
+    ),
+    Row(
+        "disk",
+        "The same with direct I/O over an existing file",
+        partial(Loads.disk, pattern="overwritten file, direct"),
+        ("MB/s",),
+        rounds_factor=0,
+    ),
+]
+OFFERED_RATES = {
+    rate: Row("latency", f"{rate:,} records/s, end to end", partial(Loads.latency, rate=rate), LATENCY, warm_up_s)
+    for rate, warm_up_s in [(5_000, 25), (20_000, 2), (50_000, 0), (150_000, 0)]
+}
+ONE_NODE = [
+    *OFFERED_RATES.values(),
+    Row("produce", "64 KiB batches", partial(Loads.produce, records=1_000_000), (*THROUGHPUT, "RSS MiB"), 6),
+    Row(
+        "synced",
+        "64 KiB batches, Kafka with fsync",
+        partial(Loads.produce, records=250_000, synced=True),
+        THROUGHPUT,
+        2,
+    ),
+    Row("fetch", "Fetch of recent records", Loads.fetch, THROUGHPUT, 3),
+    Row("librdkafka", "librdkafka producer, lz4", Loads.librdkafka, THROUGHPUT, 6),
+    Row("java", "Java producer", Loads.java_producer, THROUGHPUT, 12),
+    Row("transactions", "Java producer, transactions", Loads.transactions, ("commits/s", "CPU ms/commit"), 8),
+    Row("tls", "64 KiB batches, TLS", partial(Loads.produce, records=300_000, tls=True), THROUGHPUT, 14),
+    Row("compaction", "Compaction", Loads.compaction, THROUGHPUT, 5),
+    Row("rebalance", "1,000 members join, classic protocol", partial(Loads.rebalance, classic=True), REBALANCE, 8),
+    Row("rebalance", "1,000 members join, consumer protocol", partial(Loads.rebalance, classic=False), REBALANCE, 5),
+]
+THREE_NODES = [
+    Row("replicated", "64 KiB batches, RF 3", partial(Loads.produce, records=300_000), (*THROUGHPUT, "RSS MiB"), 45),
+    *(
+        Row(
+            "follower",
+            f"1 record/s, consumer on {name}",
+            partial(Loads.trickle, node=node),
+            ("p50 ms",),
+            rounds_factor=0,
+            concurrent=True,
+        )
+        for node, name in enumerate(["the leader", "a follower"])
+    ),
+    Row("fail-over", "Leader frozen, until Metadata has a new one", Loads.fail_over, ("s",), concurrent=True),
+]
+SINGLE_MESSAGES = partial(Loads.queue, connections=32, batch_records=1)
+QUEUES = [
+    Row("queues", "32 publishers, 1 unconfirmed message each", SINGLE_MESSAGES, QUEUE, 25),
+    Row("queues", "4 publishers, 250 unconfirmed messages each", Loads.queue, QUEUE, 5),
+    Row("queues", "1,000 messages/s, end to end", partial(Loads.queue, rate=1000), LATENCY, 2),
+]
+PLAIN_SHARE_GROUPS = [
+    Row("plain-share", "Single messages", SINGLE_MESSAGES, QUEUE, rounds_factor=2),
+    Row("plain-share", "Batches of 250", Loads.queue, QUEUE, rounds_factor=2),
+]
+DELAYED = [
+    Row("lateness", "Lateness at 2,000 messages/s", partial(Loads.delayed, backlog=0), LATENCY),
+    Row(
+        "backlog",
+        "The same behind 10 million delayed records",
+        partial(Loads.delayed, backlog=10_000_000),
+        (*LATENCY, "RSS MiB", "peak RSS MiB"),
+        rounds_factor=0,
+    ),
+]
+
+TABLES = [
+    Table("streaming", "The disk's sustained rate", lambda _: [Disk("File system")], DISK),
+    Table("streaming", "One node", brokers, ONE_NODE),
+    Table("streaming", "Three nodes", partial(brokers, nodes=3), THREE_NODES),
+    Table("queues", "Work queues", queue_servers, QUEUES),
+    Table("scheduling", "Share groups without queue configs", goatqs, PLAIN_SHARE_GROUPS),
+    Table("scheduling", "Delayed delivery", lambda binaries: goatqs({"goatQ": binaries["goatQ"]}), DELAYED),
+]

@@ -1,0 +1,100 @@
+"""Loads from the stock Java and librdkafka producers."""
+
+import json
+import random
+import subprocess
+import time
+from functools import cache
+
+from confluent_kafka import Producer
+from processes import HERE, ROOT, cpu_seconds, install
+from results import Sample
+from servers import Server
+
+RECORD_BYTES = 1024
+
+
+class Stopwatch:
+    """Measures elapsed time and a server's CPU time."""
+
+    def __init__(self, server: Server) -> None:
+        self.pids = server.pids
+        self.started, self.cpu = time.monotonic(), cpu_seconds(self.pids)
+
+    def elapsed(self) -> Sample:
+        return {"s": time.monotonic() - self.started, "CPU s": cpu_seconds(self.pids) - self.cpu}
+
+    def throughput(self, size: int) -> Sample:
+        taken = self.elapsed()
+        return taken | {"MB/s": size / 1e6 / taken["s"], "CPU s/GB": taken["CPU s"] / (size / 1e9)}
+
+
+class JavaProducer:
+    """Drives JavaLoad.java, which ends when this process closes its input."""
+
+    process: subprocess.Popen[str] | None = None
+
+    def produce(self, server: Server, topic: str, records: int, per_transaction: int) -> Sample:
+        if self.process is None:
+            logging = f"-Dlog4j2.configurationFile={ROOT}/integration/kafka/log4j2.properties"
+            jvm = ["java", "-Xmx512M", "-XX:+UseSerialGC", logging, "-cp", f"{install('kafka')}/*"]
+            self.process = subprocess.Popen(
+                [*jvm, HERE / "JavaLoad.java"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+            )
+        print(server.address(), topic, records, per_transaction, file=self.process.stdin, flush=True)
+        self.expect("started")
+        stopwatch = Stopwatch(server)
+        self.expect("done")
+        return stopwatch.throughput(records * RECORD_BYTES)
+
+    def expect(self, line: str) -> None:
+        assert self.process and self.process.stdout
+        if self.process.stdout.readline().strip() != line:
+            self.stop()
+            raise RuntimeError("the Java producer failed; its exception is on standard error")
+
+    def stop(self) -> None:
+        if self.process:
+            self.process.kill()
+            self.process.wait()
+            self.process = None
+
+
+@cache
+def json_values() -> list[bytes]:
+    """Returns 4 MiB of distinct JSON-like values: repeated names with random numbers."""
+    rng = random.Random(1)
+
+    def event() -> dict[str, object]:
+        kind = rng.choice(["view", "click", "purchase"])
+        return {"id": rng.randbytes(8).hex(), "type": kind, "user": rng.randrange(10**6), "price": rng.randrange(999)}
+
+    return [json.dumps([event() for _ in range(20)]).encode()[:RECORD_BYTES] for _ in range(4096)]
+
+
+def produce_lz4(server: Server, topic: str, records: int) -> Sample:
+    errors: list[object] = []
+    producer = Producer(
+        {
+            "bootstrap.servers": server.address(),
+            "compression.type": "lz4",
+            "message.timeout.ms": 40_000,
+            "delivery.report.only.error": True,
+            "on_delivery": lambda error, _: errors.append(error),
+        }
+    )
+    values = json_values()
+    producer.produce(topic, values[0])
+    producer.flush()
+    stopwatch = Stopwatch(server)
+    sent = 0
+    while sent < records and not errors:
+        try:
+            producer.produce(topic, values[sent % len(values)])
+            sent += 1
+        except BufferError:
+            producer.poll(0.005)
+    producer.flush()
+    if errors:
+        raise RuntimeError(f"{len(errors)} records failed: {errors[0]}")
+    return stopwatch.throughput(records * RECORD_BYTES)

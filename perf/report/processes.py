@@ -1,0 +1,59 @@
+"""Running programs, and reading their CPU time and memory from /proc."""
+
+import os
+import subprocess
+import time
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+ROOT = HERE.parent.parent
+
+
+@cache
+def install(program: str) -> Path:
+    """Builds or fetches a program and returns its path."""
+    return Path(subprocess.check_output([HERE / "install", program], text=True).strip())
+
+
+def output(*command: object, timeout: float = 60) -> str:
+    """Returns a command's standard output. A failure raises the end of its standard error."""
+    words = [str(word) for word in command]
+    try:
+        done = subprocess.run(words, capture_output=True, text=True, timeout=timeout, check=False)
+    except subprocess.TimeoutExpired:
+        raise TimeoutError(f"{Path(words[0]).name} did not finish within {timeout:.0f} s") from None
+    if done.returncode != 0:
+        raise RuntimeError(done.stderr.strip()[-300:] or f"exit status {done.returncode}")
+    return done.stdout.strip()
+
+
+def wait_until(condition: Callable[[], bool], what: str, timeout: float = 60) -> None:
+    deadline = time.monotonic() + timeout
+    while not condition():
+        if time.monotonic() > deadline:
+            raise TimeoutError(f"waited {timeout:.0f} s for {what}")
+        time.sleep(0.05)
+
+
+def stat_seconds(stat: str) -> float:
+    user, system = stat.rpartition(")")[2].split()[11:13]
+    return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
+
+
+def cpu_seconds(pids: Iterable[int]) -> float:
+    return sum(stat_seconds(Path(f"/proc/{pid}/stat").read_text()) for pid in pids)
+
+
+def jit_seconds(pids: Iterable[int]) -> float:
+    """Returns the CPU time of the compiler threads of JVMs."""
+    seconds = 0.0
+    for pid in pids:
+        for thread in Path(f"/proc/{pid}/task").iterdir():
+            with suppress(OSError):  # The thread has ended.
+                stat = (thread / "stat").read_text()
+                if "CompilerThre" in stat:
+                    seconds += stat_seconds(stat)
+    return seconds
