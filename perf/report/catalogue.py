@@ -76,7 +76,7 @@ DISK = [
 ]
 OFFERED_RATES = {
     rate: Row("latency", f"{rate:,} records/s, end to end", partial(Loads.latency, rate=rate), LATENCY, warm_up_s)
-    for rate, warm_up_s in [(5_000, 25), (20_000, 2), (50_000, 0), (150_000, 0)]
+    for rate, warm_up_s in [(5_000, 25), (20_000, 2), (50_000, 0), (100_000, 0)]
 }
 ONE_NODE = [
     *OFFERED_RATES.values(),

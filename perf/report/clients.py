@@ -7,6 +7,7 @@ import time
 from functools import cache
 
 from confluent_kafka import Producer
+
 from processes import HERE, ROOT, cpu_seconds, install
 from results import Sample
 from servers import Server
@@ -37,7 +38,7 @@ class JavaProducer:
     def produce(self, server: Server, topic: str, records: int, per_transaction: int) -> Sample:
         if self.process is None:
             logging = f"-Dlog4j2.configurationFile={ROOT}/integration/kafka/log4j2.properties"
-            jvm = ["java", "-Xmx512M", "-XX:+UseSerialGC", logging, "-cp", f"{install('kafka')}/*"]
+            jvm = ["env", "LOG=error", "java", "-Xmx512M", "-XX:+UseSerialGC", logging, "-cp", f"{install('kafka')}/*"]
             self.process = subprocess.Popen(
                 [*jvm, HERE / "JavaLoad.java"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
             )
@@ -77,6 +78,7 @@ def produce_lz4(server: Server, topic: str, records: int) -> Sample:
     producer = Producer(
         {
             "bootstrap.servers": server.address(),
+            "log_level": 3,
             "compression.type": "lz4",
             "message.timeout.ms": 40_000,
             "delivery.report.only.error": True,

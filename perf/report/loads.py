@@ -9,8 +9,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from clients import JavaProducer, Stopwatch, produce_lz4
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic, ResourceType
+
+from clients import JavaProducer, Stopwatch, produce_lz4
 from processes import output, wait_until
 from results import Sample
 from servers import Broker, Server

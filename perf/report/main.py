@@ -16,6 +16,7 @@ from bench import Bench, log
 from catalogue import TABLES
 from loads import Loads
 from processes import ROOT, install
+from servers import Disk, Goatq
 
 
 def absolute(text: str) -> Path:
@@ -42,6 +43,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--rounds", type=int, default=3, help="runs per row and server (default: 3)")
     add("--scale", type=float, default=1, help="multiplies the length of each run; 0.01 to 3 (default: 1)")
     add("--warm-up", type=float, default=1, help="multiplies the time limits of Kafka's warm-up (default: 1)")
+    add("--only-goatq", action="store_true", help="leave out the other brokers")
     add("--render", action="store_true", help="only rewrite the page from the saved results")
     args = parser.parse_intermixed_args()
     if unknown := [name for name in args.sections if name not in names]:
@@ -71,7 +73,8 @@ def measure(args: argparse.Namespace, path: Path) -> bool:
     saved, succeeded = results.load(path), True
     for table in TABLES:
         if rows := [row for row in table.rows if {table.group, row.section} & args.sections]:
-            with closing(bench.run(table.servers(binaries), rows)) as rounds:
+            servers = [s for s in table.servers(binaries) if isinstance(s, Goatq | Disk) or not args.only_goatq]
+            with closing(bench.run(servers, rows)) as rounds:
                 for row, cells in rounds:
                     saved[row.title] = {"setup": describe_setup(args.scale), "cells": cells}
                     results.save(path, saved)

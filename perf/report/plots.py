@@ -4,9 +4,10 @@ from pathlib import Path
 from statistics import median
 
 import matplotlib
-from catalogue import LATENCY, OFFERED_RATES, ONE_NODE, QUEUE, QUEUES, THREE_NODES, THROUGHPUT, Row
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
+
+from catalogue import LATENCY, OFFERED_RATES, ONE_NODE, QUEUE, QUEUES, THREE_NODES, THROUGHPUT, Row
 from results import Cell, Results, values
 
 # From the Okabe-Ito palette, which readers with color blindness can tell apart.

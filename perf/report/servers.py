@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from confluent_kafka.admin import AdminClient
+
 from processes import ROOT, install, output, wait_until
 
 HOST = "127.0.0.1"
