@@ -1,7 +1,7 @@
 # Sourced by the scenarios with three nodes: how nodes of goatQ or of Kafka start and end, and what they say of themselves.
 #
 # Env: SYSTEM       goatq (the default) or kafka          GOATQ, PERF  the programs (target/release/...)
-#      KAFKA        script that starts one node of Kafka, as for cluster.sh
+#      KAFKA        script that starts one node of Kafka (integration/kafka/kafka.sh)
 #      DATA         folder (a new one in /tmp; removed at the end)
 #      PORT         the first of six (35100)
 # shellcheck shell=bash

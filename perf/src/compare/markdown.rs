@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use crate::compare::goals::evaluate_goals;
 use crate::compare::summary::{Floor, Metric, Row, ratio};
 use crate::compare::{Comparison, WorkloadResults};
-use crate::spread::{Spread, cell, number};
+use crate::spread::{Spread, cell};
 use crate::workload::{Rate, Workload};
 
 const COLUMNS: [Metric; 11] = [
