@@ -23,6 +23,7 @@ mod rules;
 mod sasl;
 pub mod security;
 pub mod settings;
+mod silence;
 pub mod table;
 pub mod throttled;
 pub mod topic;

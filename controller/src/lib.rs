@@ -27,6 +27,7 @@ pub mod record;
 pub mod recovery;
 pub mod replay;
 pub mod service;
+mod silence;
 pub mod topic_name;
 
 pub use service::Controller;

@@ -2,8 +2,8 @@
 //!
 //! When a process exits, its connections close, which is detected immediately. [`LostNodes`] then gives the node a
 //! short lease, during which it is probed. If it refuses connections after a quarter of that lease, it is declared dead
-//! without further waiting. A node whose connections stay open but silent (paused or partitioned) gets the full session
-//! timeout.
+//! without further waiting. A node whose connections stay open (paused or partitioned) gets the full session timeout,
+//! unless the voters find it silent first (the `silence` module).
 //!
 //! Pure: time is an argument (monotonic, from any fixed origin). A new leader grants every broker a full session,
 //! because it does not know their last heartbeat times. The broker in the leader's own process never expires.
@@ -118,6 +118,13 @@ impl BrokerSessions {
         if let Some(session) = self.sessions.get_mut(&id).filter(|session| session.epoch == epoch) {
             session.last_heartbeat = session.last_heartbeat.max(now);
             session.applied = session.applied.max(applied);
+        }
+    }
+
+    /// Extends every session by a time in which the controller did not run, and so could receive no heartbeat.
+    pub(crate) fn discount_pause(&mut self, pause: Duration, now: Duration) {
+        for session in self.sessions.values_mut() {
+            session.last_heartbeat = session.last_heartbeat.saturating_add(pause).min(now);
         }
     }
 

@@ -46,6 +46,7 @@ use crate::{
 
 mod activity;
 mod balance;
+mod beacons;
 pub mod calls;
 mod disconnects;
 mod format;
@@ -61,6 +62,7 @@ mod writer;
 
 pub use activity::{CommitTotals, QuorumActivity};
 pub use balance::BrokerReport;
+pub use beacons::SilenceConfig;
 use calls::LeaderRequest;
 pub(crate) use start::open_storage;
 use writer::{Job, Submission};
@@ -285,7 +287,8 @@ struct Running {
     sessions: Mutex<BrokerSessions>,
     /// Lock order: after `sessions`.
     lost: Mutex<LostNodes>,
-    /// Incremented when `lost` changes.
+    beacons: beacons::Beacons,
+    /// Incremented when `lost` changes, and while a node is silent.
     losses: watch::Sender<u64>,
     /// Time of the last leader message, or of this node's last announcement.
     last_leader_contact: Mutex<Instant>,

@@ -156,6 +156,11 @@ impl Node {
         }
     }
 
+    /// Sends a signal, such as SIGSTOP or SIGCONT.
+    pub fn signal(&self, signal: Signal) -> anyhow::Result<()> {
+        Ok(kill_process(Pid::from_child(self.process.as_ref().context("the node is not running")?), signal)?)
+    }
+
     /// `host:port` for clients.
     pub fn bootstrap(&self) -> String {
         self.address().to_string()

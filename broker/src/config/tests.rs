@@ -55,6 +55,23 @@ fn tables_are_sorted_and_defaults_are_valid() {
 }
 
 #[test]
+fn explicit_timeouts_turn_silence_detection_off() {
+    let silence = |pairs: &[(&str, &str)]| {
+        live(pairs).unwrap().silence().map(|config| (config.timeout.as_millis(), config.fences, config.elects))
+    };
+    let (session, election) =
+        (("broker.session.timeout.ms", "9000"), ("controller.quorum.election.timeout.ms", "1000"));
+    assert_eq!(silence(&[]), Some((1250, true, true)));
+    assert_eq!(silence(&[session]), Some((1250, false, true)));
+    assert_eq!(silence(&[("broker.heartbeat.interval.ms", "3000")]), Some((1250, false, true)));
+    assert_eq!(silence(&[election]), Some((1250, true, false)));
+    assert_eq!(silence(&[("controller.quorum.fetch.timeout.ms", "5000")]), Some((1250, true, false)));
+    assert_eq!(silence(&[session, election]), None);
+    assert_eq!(silence(&[session, election, ("node.silence.timeout.ms", "700")]), Some((700, true, true)));
+    assert_eq!(silence(&[("node.silence.timeout.ms", "0")]), None);
+}
+
+#[test]
 fn cluster_wide_keys_cannot_be_set_per_broker() {
     let validator = validator::TableValidator::new(Arc::new(live(&[]).unwrap()));
     let set = |resource, name| {
@@ -442,6 +459,7 @@ fn honoured_keys_are_read() {
         include_str!("http.rs"),
         include_str!("../mirror/security.rs"),
         include_str!("inter_node.rs"),
+        include_str!("silence.rs"),
         &sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../protocol/security/src/sasl"), &["tests.rs"]),
         include_str!("live.rs"),
         include_str!("topic.rs"),

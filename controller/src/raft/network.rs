@@ -26,7 +26,11 @@ use super::{
     guard::{HistoryGuard, NodeClient},
     snapshot::SnapshotData,
 };
-use crate::{image::Endpoint, service::SubmitError, service::calls::is_heartbeat};
+use crate::{
+    image::Endpoint,
+    service::SubmitError,
+    service::calls::{is_beacon, is_heartbeat},
+};
 
 /// Soft limit on the record bytes in one append request.
 const APPEND_BYTES: usize = 1 << 20;
@@ -76,6 +80,11 @@ impl LeaderCall {
     /// Whether this is a heartbeat or heartbeat probe. These are fast and must not queue behind slow calls.
     pub fn is_heartbeat(&self) -> bool {
         is_heartbeat(&self.name)
+    }
+
+    /// Whether this is a beacon. It must not queue behind any request that can wait for a disk, as a heartbeat can.
+    pub fn is_beacon(&self) -> bool {
+        is_beacon(&self.name)
     }
 }
 

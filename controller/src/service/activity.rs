@@ -32,6 +32,10 @@ pub struct QuorumActivity {
     pub is_candidate: bool,
     /// What this node has committed as leader.
     pub commits: CommitTotals,
+    /// How often another node's beacons stopped for half of `node.silence.timeout.ms`.
+    pub late_nodes: u64,
+    /// How often they stopped for the whole timeout.
+    pub missed_nodes: u64,
 }
 
 impl Controller {
@@ -39,10 +43,13 @@ impl Controller {
     pub fn activity(&self) -> QuorumActivity {
         let metrics = self.running.server_metrics();
         let vote = metrics.vote.leader_id();
+        let detector = self.running.beacons.detector.lock();
         QuorumActivity {
             voted_for: i32::try_from(vote.voted_for).ok().filter(|_| vote.term > 0),
             is_candidate: metrics.state == ServerState::Candidate,
             commits: *self.running.commits.lock(),
+            late_nodes: detector.late_count,
+            missed_nodes: detector.missed_count,
         }
     }
 }

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 
 use super::{
     BrokerReport, Controller, QuorumStatus, SubmitError,
+    beacons::BeaconCall,
     format::DescribeFormat,
     voters::{AddVoter, ForgetNode, RemoveVoter},
 };
@@ -48,6 +49,8 @@ use crate::{
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// Timeout of a request to one node.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
+/// A replaced leader that takes this long to respond to a probe is not expected to respond to a request either.
+const REPLACED_LEADER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Registers a node's endpoints with the leader, which then replicates metadata to it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -131,6 +134,11 @@ pub(crate) fn is_heartbeat(name: &str) -> bool {
     [BrokerHeartbeat::NAME, WantHeartbeat::NAME, ProbeLog::NAME].contains(&name)
 }
 
+/// Whether the named call is a beacon.
+pub(crate) fn is_beacon(name: &str) -> bool {
+    name == BeaconCall::NAME
+}
+
 macro_rules! calls {
     ($($command:ident),*; $($other:ident),*) => {
         $(impl LeaderRequest for $command {
@@ -168,7 +176,7 @@ calls! {
     AllocateProducerIds, AlterConfigs, AlterPartition, AlterPartitionReassignments, AssignDirectories, ChangeBroker, CreateAcls,
     CreatePartitions, CreateTopics, DeleteAcls, DeleteTopics, ElectLeaders, IncrementalAlterConfigs, RegisterBroker, ReportLosses, UnregisterBroker;
     AddVoter, Announce, BrokerHeartbeat, BrokerReport, Describe, DescribeFormat, ForgetNode, LogDiverged, ProbeLog,
-    RemoveVoter, UpdateFeatures, WantHeartbeat
+    BeaconCall, RemoveVoter, UpdateFeatures, WantHeartbeat
 }
 
 async fn handle_json<C: LeaderRequest>(controller: &Controller, body: &[u8]) -> Result<Bytes, SubmitError> {
@@ -261,8 +269,13 @@ impl Controller {
         let Some((target, node)) = reachable.or_else(|| self.running.next_server()) else {
             return SendOutcome::NotSent;
         };
-        let deadline = call.deadline;
-        match self.running.transport.send(target, &node, QuorumRequest::Call(call), deadline).await {
+        let (deadline, may_repeat) = (call.deadline, call.is_heartbeat() && known == Some(target));
+        let response = tokio::select! {
+            biased;
+            response = self.running.transport.send(target, &node, QuorumRequest::Call(call), deadline) => response,
+            () = self.until_abandoned(target, &node, may_repeat) => return SendOutcome::Lost,
+        };
+        match response {
             Ok(QuorumResponse::Call(response)) => SendOutcome::Response(response),
             Ok(_) => SendOutcome::Lost,
             Err(error) if error.sent => SendOutcome::Lost,
@@ -270,6 +283,22 @@ impl Controller {
                 tracing::debug!(%error, "failed to forward request to the active controller");
                 SendOutcome::NotSent
             }
+        }
+    }
+
+    /// Waits until another node than `target` leads and `target` no longer responds. A heartbeat does not wait for the
+    /// second condition: it is safe to repeat, and its session on the new leader has begun.
+    async fn until_abandoned(&self, target: u64, node: &QuorumNode, may_repeat: bool) {
+        let mut metrics = self.running.raft.server_metrics();
+        while self.running.leader().is_none_or(|leader| leader == target) {
+            if metrics.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+        }
+        let mut may_respond = !may_repeat;
+        while may_respond {
+            let probe = self.clone().send_beacon(target, node.clone(), None, REPLACED_LEADER_TIMEOUT);
+            (may_respond, ()) = tokio::join!(probe, tokio::time::sleep(REPLACED_LEADER_TIMEOUT));
         }
     }
 

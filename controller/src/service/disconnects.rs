@@ -41,10 +41,16 @@ impl Controller {
         }));
     }
 
+    /// Records a message from a node, which clears any suspicion that it is dead.
+    pub(super) fn record_contact(&self, node: i32) {
+        self.running.lost.lock().record_contact(node);
+        self.running.beacons.detector.lock().record_contact(node);
+    }
+
     /// Records contact from the quorum leader.
     pub(super) fn record_leader_contact(&self, leader: Option<u64>) {
         if let Some(leader) = leader.and_then(|leader| i32::try_from(leader).ok()) {
-            self.running.lost.lock().record_contact(leader);
+            self.record_contact(leader);
             *self.running.last_leader_contact.lock() = Instant::now();
         }
     }
@@ -69,8 +75,8 @@ impl Controller {
         }
     }
 
-    /// On a following voter, starts an election after this voter's stagger delay if the leader is dead. Returns when to
-    /// check again.
+    /// On a following voter, starts an election if the leader is silent, or after this voter's stagger delay if it has
+    /// disconnected. Returns when to check again.
     pub(super) async fn elect_if_leader_dead(&self) -> Option<Duration> {
         let running = &self.running;
         let leader = running.leader().and_then(|leader| i32::try_from(leader).ok());
@@ -89,11 +95,15 @@ impl Controller {
         };
         let stagger = PROBE_INTERVAL.saturating_mul(stagger);
         let now = running.started.elapsed();
-        let deadline = running.lost.lock().end(leader)?.saturating_add(stagger);
-        if now < deadline {
-            return Some(deadline);
+        if self.should_replace_silent(leader, vote.leader_id().term) {
+            tracing::warn!(leader, "quorum leader was silent for node.silence.timeout.ms; starting an election");
+        } else {
+            let deadline = running.lost.lock().end(leader)?.saturating_add(stagger);
+            if now < deadline {
+                return Some(deadline);
+            }
+            tracing::warn!(leader, "quorum leader disconnected; starting an election");
         }
-        tracing::warn!(leader, "quorum leader disconnected; starting an election");
         // Act as if the leader had transferred leadership, so that voters need not wait for its lease to expire.
         let transfer = TransferLeaderRequest::new(vote, *running.raft.node_id(), None);
         if let Err(error) = running.raft.handle_transfer_leader(transfer).await {

@@ -23,6 +23,8 @@ pub(super) const RECENT_CONTACT_MS: u64 = 2_000;
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 /// A node announces itself again after this long without leader contact.
 const REANNOUNCE_AFTER: Duration = Duration::from_secs(5);
+/// The longest sleep while sessions run. A pause of the controller costs a session at most this much.
+const MAX_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Controller {
     /// Sends a broker heartbeat to the active controller.
@@ -33,6 +35,9 @@ impl Controller {
         &self,
         beat: BrokerHeartbeat,
     ) -> Result<Result<HeartbeatOutcome, UnknownBroker>, SubmitError> {
+        if u64::try_from(beat.id) == Ok(*self.running.raft.node_id()) {
+            *self.running.beacons.broker_epoch.lock() = Some(beat.epoch);
+        }
         self.call(beat).await
     }
 
@@ -91,7 +96,7 @@ impl Controller {
         };
         let now = self.running.started.elapsed();
         self.running.sessions.lock().record_heartbeat(beat.id, beat.epoch, beat.applied, now);
-        self.running.lost.lock().record_contact(beat.id);
+        self.record_contact(beat.id);
         if u64::try_from(beat.id).ok() == Some(*self.running.raft.node_id()) {
             self.running.local_applied.fetch_max(beat.applied, Ordering::AcqRel);
         }
@@ -248,12 +253,17 @@ impl Controller {
         let mut losses = self.running.losses.subscribe();
         loop {
             let wake = self.check_sessions().await;
+            let now = Instant::now();
+            let wake = wake.map(|wake| wake.clamp(now, now + MAX_CHECK_INTERVAL));
             tokio::select! {
                 _ = stop.wait_for(|stop| *stop) => return,
                 changed = images.changed() => if changed.is_err() { return },
                 changed = metrics.changed() => if changed.is_err() { return },
                 changed = losses.changed() => if changed.is_err() { return },
                 () = sleep_until(wake) => {}
+            }
+            if let Some(pause) = wake.map(|wake| wake.elapsed()).filter(|late| *late > PROBE_INTERVAL) {
+                self.running.sessions.lock().discount_pause(pause, self.running.started.elapsed());
             }
         }
     }
@@ -288,6 +298,10 @@ impl Controller {
             tracing::warn!(broker = id, epoch, "fencing broker: its heartbeat session expired");
         }
         expired.extend(dead);
+        for (id, epoch) in self.silent_brokers_to_fence(&image) {
+            tracing::warn!(broker = id, epoch, "fencing broker: it was silent for node.silence.timeout.ms");
+            expired.push((id, epoch));
+        }
         for (id, epoch) in &expired {
             let fence = ChangeBroker { id: *id, epoch: *epoch, change: BrokerChange::Fence };
             if let Err(error) = self.submit_here(fence).await {

@@ -90,6 +90,7 @@ pub(super) async fn start(
         started: Instant::now(),
         sessions: Mutex::new(BrokerSessions::new(config.session_timeout, config.node_id)),
         lost: Mutex::new(LostNodes::new(config.timing.lost_after)),
+        beacons: Default::default(),
         losses: watch::Sender::new(0),
         last_leader: Mutex::default(),
         heartbeat_requests: watch::Sender::new(0),

@@ -6,5 +6,6 @@ mod log_store;
 mod losses;
 mod quorum;
 mod service;
+mod silence;
 mod support;
 mod voters;

@@ -7,6 +7,7 @@ pub mod in_sync;
 pub mod metadata;
 pub(super) mod mirror;
 pub mod one_leader;
+pub(super) mod silence;
 pub(super) mod tokens;
 pub mod topics;
 

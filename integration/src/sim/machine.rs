@@ -283,6 +283,14 @@ fn metadata_dir(spec: &ClusterSpec) -> &'static str {
     if spec.disks == DiskMode::Failing { METADATA } else { DATA }
 }
 
+const FAILURE_TIMEOUTS: [(&str, &str); 5] = [
+    ("controller.quorum.election.timeout.ms", "300"),
+    ("controller.quorum.request.timeout.ms", "500"),
+    ("broker.heartbeat.interval.ms", "300"),
+    ("broker.session.timeout.ms", "1500"),
+    ("node.silence.timeout.ms", "750"),
+];
+
 /// Returns the node settings. Timeouts are shortened so that a short run contains many elections.
 fn settings(id: i32, spec: &ClusterSpec) -> Vec<(&'static str, String)> {
     let voters: Vec<_> = (1..=spec.machines).map(|id| format!("{id}@{}:9093", host(id))).collect();
@@ -312,10 +320,6 @@ fn settings(id: i32, spec: &ClusterSpec) -> Vec<(&'static str, String)> {
         ("delegation.token.secret.key", text("secret")),
         ("http.listener", text("")),
         quorum,
-        ("controller.quorum.election.timeout.ms", text("300")),
-        ("controller.quorum.request.timeout.ms", text("500")),
-        ("broker.heartbeat.interval.ms", text("300")),
-        ("broker.session.timeout.ms", text("1500")),
         ("connections.max.idle.ms", text("10000")),
         ("replica.lag.time.max.ms", text("1500")),
         ("replica.fetch.wait.max.ms", text("200")),
@@ -356,6 +360,7 @@ fn settings(id: i32, spec: &ClusterSpec) -> Vec<(&'static str, String)> {
         // Wall clocks are set hours forward and back.
         ("log.message.timestamp.after.max.ms", i64::MAX.to_string()),
     ];
+    settings.extend(FAILURE_TIMEOUTS.map(|(name, ms)| (name, text(ms))));
     if spec.rolls {
         let intervals = ["log.roll.ms", "log.cleaner.backoff.ms", "log.retention.check.interval.ms"];
         settings.extend(intervals.map(|name| (name, text("1000"))));

@@ -26,6 +26,7 @@ use turmoil::{Builder, Sim};
 use super::crash_budget::CrashBudget;
 use super::defect::Defect;
 use super::invariants::coordinators::StateMatchesLog;
+use super::invariants::silence::NoFalseSilence;
 use super::invariants::{self, Invariant, NodeView};
 use super::isr_race::IsrRace;
 use super::machine::{ClusterSpec, CrashKind, DiskMode, Machine};
@@ -119,6 +120,7 @@ struct Simulation {
     rng: StdRng,
     invariants: Vec<Box<dyn Invariant>>,
     coordinators: StateMatchesLog,
+    silence: NoFalseSilence,
     /// Machines that are down, and when they start again.
     down: Vec<(Arc<Machine>, Duration)>,
     /// Whether the load topic uses page-cache durability.
@@ -196,6 +198,7 @@ impl Simulation {
             rng,
             invariants: invariants::all(),
             coordinators: StateMatchesLog::default(),
+            silence: NoFalseSilence::default(),
             down: Vec::new(),
             network_fault: None,
             injections: 0,
@@ -261,6 +264,7 @@ impl Simulation {
             for invariant in &mut self.invariants {
                 invariant.check(&nodes)?;
             }
+            self.check_silence(&nodes, now)?;
             if !self.disks.is_any_slow() {
                 poll_to_completion(self.coordinators.check(&nodes, false)).unwrap_or(Ok(()))?;
             }

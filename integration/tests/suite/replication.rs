@@ -2,6 +2,7 @@
 //! end up byte-identical.
 
 mod deleted;
+mod frozen;
 mod groups;
 mod kills;
 mod lost_disks;

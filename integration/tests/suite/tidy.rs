@@ -56,6 +56,7 @@ const PURE: &[&str] = &[
     "controller/src/raft/pieces.rs",
     "controller/src/recovery/plan.rs",
     "controller/src/record.rs",
+    "controller/src/silence.rs",
     "broker/src/coordinator/group",
     "broker/src/fetch/session.rs",
     "broker/src/fetch/planner.rs",

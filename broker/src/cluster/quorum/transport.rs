@@ -1,6 +1,6 @@
 //! Sends the controller's requests to other nodes. Responses on a connection are ordered, so a slow request blocks
-//! later ones. Raft and heartbeats therefore each have their own connection, and other requests to the leader use the
-//! least loaded of a small pool.
+//! later ones. Raft, heartbeats and beacons therefore each have their own connection, and other requests to the leader
+//! use the least loaded of a small pool.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -17,6 +17,7 @@ use goatq_controller::raft::wire::{self, RequestKind, WireResponse};
 use goatq_controller::raft::{SnapshotMeta, Vote};
 use goatq_controller::service::QuorumNode;
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
 use super::frame::Key;
@@ -35,18 +36,20 @@ const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 enum LaneKind {
     Raft,
     Heartbeats,
+    Beacons,
     Calls(u8),
 }
 
 /// Connections per node for potentially slow calls.
 const CALLS: u8 = 3;
 /// Total connections per node.
-const LANES: usize = 2 + CALLS as usize;
+const LANES: usize = 3 + CALLS as usize;
 
 impl LaneKind {
     /// Returns the lanes that may carry a request.
     fn for_request(request: &QuorumRequest) -> Vec<Self> {
         match request {
+            QuorumRequest::Call(call) if call.is_beacon() => vec![Self::Beacons],
             QuorumRequest::Call(call) if call.is_heartbeat() => vec![Self::Heartbeats],
             // On a slow link, log entries must not delay the leader's heartbeats.
             QuorumRequest::Append(append) if append.entries.is_empty() => vec![Self::Heartbeats],
@@ -100,6 +103,11 @@ impl Peers {
 
     pub(super) fn shared(&self) -> Arc<Shared> {
         self.inner.shared.clone()
+    }
+
+    /// Returns the runtime of the connections.
+    pub(crate) fn runtime(&self) -> &Handle {
+        &self.inner.shared.runtime
     }
 
     /// Returns the request and response counters.

@@ -13,7 +13,7 @@ keys! { pub(super) KEYS:
         "Rack or zone of this node. Advertised to clients and used for rack-aware replica placement.";
     "broker.session.timeout.ms" Int Some("9000"), Medium ReadOnly Any, Honoured
         "A broker that sends no heartbeat for this long is fenced: it loses leadership and is no longer \
-         advertised to clients.";
+         advertised to clients. While this key is unset, node.silence.timeout.ms usually fences it sooner.";
     "cluster.id" Text None, Medium ReadOnly Any, Honoured
         "Cluster id: any text, usually a base64 UUID. Must match any existing data directory. A single-node \
          cluster generates one if unset; in a larger cluster, set the same id on every node.";
@@ -31,8 +31,8 @@ keys! { pub(super) KEYS:
          voter. Not needed if controller.quorum.voters is set.";
     "controller.quorum.election.backoff.max.ms" Int Some("1000"), High ReadOnly AtLeast(0), Inert OWN_RAFT;
     "controller.quorum.election.timeout.ms" Int Some("1000"), High ReadOnly AtLeast(0), Honoured
-        "A voter starts an election after losing contact with the active controller for between one and two \
-         times this timeout.";
+        "A voter starts an election after losing contact with the active controller for between three and four \
+         times this timeout. While this key is unset, node.silence.timeout.ms usually starts it sooner.";
     "controller.quorum.fetch.max.bytes" Int Some("1048576"), Low ReadOnly AtLeast(1), Inert OWN_RAFT;
     "controller.quorum.fetch.snapshot.max.bytes" Int Some("1048576"), Low ReadOnly AtLeast(1), Inert OWN_RAFT;
     "controller.quorum.fetch.timeout.ms" Int Some("2000"), High ReadOnly AtLeast(0), Inert OWN_RAFT;
@@ -65,6 +65,11 @@ keys! { pub(super) KEYS:
     "metadata.max.retention.ms" Long Some("604800000"), High ReadOnly Any, Inert OWN_METADATA_LOG;
     "node.id" Int Some("1"), High ReadOnly AtLeast(0), Honoured
         "Unique, non-negative id of this node. Never reuse a lost node's id unless its disk has been wiped.";
+    "node.silence.timeout.ms" Int Some("1250"), Medium ReadOnly AtLeast(0), Honoured
+        "A node from which most voters receive nothing for this long is fenced, and replaced as active controller; 0 \
+         disables this. While this key is unset, setting broker.session.timeout.ms or broker.heartbeat.interval.ms \
+         disables the fencing, and setting controller.quorum.election.timeout.ms or \
+         controller.quorum.fetch.timeout.ms disables the replacement.";
     "process.roles" List Some("broker,controller"), High ReadOnly ListOf(&["broker", "controller"]), Honoured
         "Roles of this process: broker (serves clients), controller (runs the metadata quorum), or both.";
 }

@@ -17,6 +17,7 @@ use goatq_protocol::Uuid;
 use goatq_storage::config::Durability;
 use goatq_storage::health::DirHealth;
 use goatq_storage::io::Disk;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use super::error::StartError;
@@ -30,9 +31,9 @@ use crate::cluster::metadata::applied::AppliedMetadata;
 use crate::cluster::quorum::access::PeerAccess;
 use crate::cluster::quorum::frame::MAX_REQUEST;
 use crate::cluster::quorum::identity::Identity;
-use crate::cluster::quorum::poller;
 use crate::cluster::quorum::service::{PeerService, Ready};
 use crate::cluster::quorum::transport::Peers;
+use crate::cluster::quorum::{poller, thread};
 use crate::config::BrokerConfig;
 use crate::config::broker::QuorumAddress;
 use crate::config::listener::{Listener, SecurityProtocol};
@@ -167,11 +168,19 @@ pub(super) async fn start_controller(
     cluster.topic_defaults.synced = topics.log.durability == Durability::Fsync;
     let storage = metadata_storage(disk, dirs, starting.offload);
     let validator = Arc::new(TableValidator::new(starting.config.clone()));
-    let peers = Arc::new(Peers::new(own, starting.dialer.clone(), config.quorum.request_timeout, starting.seed()));
+    let is_standalone = config.quorum.is_standalone(own.node_id);
+    let peers = {
+        let runtime = quorum_runtime(starting, is_standalone)?;
+        let _context = runtime.enter();
+        Arc::new(Peers::new(own, starting.dialer.clone(), config.quorum.request_timeout, starting.seed()))
+    };
     let has_partitions = dirs.data.iter().any(|dir| !dir.found().is_empty());
     let local = LocalNode { is_controller: config.quorum.is_controller, has_partitions };
     starting.metrics.collect_from(peers.traffic());
     let controller = Controller::start_on_node(cluster, local, storage, validator, peers.clone()).await?;
+    if let Some(silence) = starting.config.silence().filter(|_| !is_standalone) {
+        peers.runtime().spawn(controller.clone().detect_silence(silence));
+    }
     if starting.config.polls_controllers() {
         let polling = poller::run(peers.clone(), controller.clone(), configured_controllers(config));
         starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(polling));
@@ -180,6 +189,16 @@ pub(super) async fn start_controller(
     let report = report_problems(controller.clone(), disks, starting.health.clone());
     starting.tracker.spawn(starting.cancel.clone().run_until_cancelled_owned(report));
     Ok((controller, peers))
+}
+
+/// Returns the runtime for quorum connections: a new thread's, except on a standalone or simulated node.
+fn quorum_runtime(starting: &StartupContext, is_standalone: bool) -> Result<Handle, StartError> {
+    if is_standalone || starting.offload != Offload::Threads {
+        return Ok(Handle::current());
+    }
+    thread::start(starting.cancel.clone()).map_err(|error| {
+        goatq_controller::service::StartError::Raft(format!("failed to start the quorum thread: {error}")).into()
+    })
 }
 
 fn configured_controllers(config: &BrokerConfig) -> BTreeMap<u64, QuorumNode> {
@@ -259,7 +278,11 @@ pub(super) fn serve_peers(
         limits: limits(&config.network),
         request_budget: MemoryBudget::new(PEER_MEMORY),
     };
-    let server = nodes.serve(settings, workers.clone(), service, network);
+    let quorum_thread = {
+        let _context = transport.runtime().enter();
+        Arc::new(Workers::current())
+    };
+    let server = nodes.serve(settings, quorum_thread, service, network);
     PeerServers { nodes: Some(Arc::new(server)), clients: None, client_service }
 }
 

@@ -66,6 +66,10 @@ impl View {
         ] {
             Metric::gauge(encoder, &family(name), help)?.integer(&[], value)?;
         }
+        for (name, part, count) in [("late", "half of ", activity.late_nodes), ("silent", "", activity.missed_nodes)] {
+            let help = format!("Times that this voter received nothing from a node for {part}node.silence.timeout.ms.");
+            Metric::counter(encoder, &format!("goatq_quorum_{name}_nodes"), &help)?.count(&[], count)?;
+        }
         let at = self.node.clock.monotonic();
         let rates = history.advance(Sample { at, last_index: status.last_index, commits: activity.commits });
         let (appended, fetched) =

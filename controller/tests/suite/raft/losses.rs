@@ -13,12 +13,12 @@ use crate::raft::quorum::{NODES, Quorum, number};
 /// Shorter than both the election timeout and the session timeout.
 const DETECTION_LIMIT: Duration = Duration::from_millis(700);
 
-fn others(node: u64) -> [u64; 2] {
+pub(super) fn others(node: u64) -> [u64; 2] {
     let others: Vec<_> = NODES.into_iter().filter(|other| *other != node).collect();
     [others[0], others[1]]
 }
 
-fn is_fenced(controller: &Controller, broker: u64) -> bool {
+pub(super) fn is_fenced(controller: &Controller, broker: u64) -> bool {
     controller.image().brokers.get(number(broker)).unwrap().fenced
 }
 
@@ -30,7 +30,7 @@ async fn beat(controller: &Controller, broker: u64) {
 }
 
 /// Registers and unfences a node's broker.
-async fn register_and_unfence(quorum: &Quorum, node: u64) {
+pub(super) async fn register_and_unfence(quorum: &Quorum, node: u64) {
     let controller = quorum.node(node);
     let command = RegisterBroker {
         id: number(node),

@@ -1,5 +1,9 @@
 //! Applies and removes network faults.
 
+use std::time::Duration;
+
+use super::super::invariants::NodeView;
+use super::super::invariants::silence::cuts_off;
 use super::super::machine::host;
 use super::super::nemesis::Fault;
 use super::{Simulation, TICK};
@@ -9,6 +13,15 @@ impl Simulation {
     fn others(&self, id: i32) -> Vec<String> {
         let machines = self.machines.iter().filter(|machine| machine.id != id).map(|machine| machine.host.clone());
         machines.chain(traffic::names()).collect()
+    }
+
+    pub(super) fn check_silence(&mut self, nodes: &[NodeView], now: Duration) -> Result<(), String> {
+        let is_reachable = |id| {
+            self.machines.iter().any(|machine| machine.id == id && machine.is_serving())
+                && self.isr_race.is_none()
+                && self.network_fault.as_ref().is_none_or(|(fault, _)| !cuts_off(fault, id))
+        };
+        self.silence.check(nodes, is_reachable, now)
     }
 
     pub(super) fn break_network(&self, fault: &Fault) {

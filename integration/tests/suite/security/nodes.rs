@@ -98,6 +98,10 @@ fn nodes_replicate_over_sasl_and_renew_their_sessions() {
         let started = std::time::Instant::now();
         replicate(&nodes, || started.elapsed().as_secs() >= 5);
         assert!(nodes.iter().all(|node| !node.log().contains("node-password")));
+        // The broker polls. It is not taken for silent while it runs, and is as soon as it freezes.
+        assert!(!nodes[0].log().contains("it was silent"), "{}", nodes[0].log());
+        nodes[1].signal(rustix::process::Signal::STOP).unwrap();
+        wait_until("a silent broker", || Ok(nodes[0].log().contains("it was silent").then_some(()))).unwrap();
     }
 }
 

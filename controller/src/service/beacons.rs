@@ -1,0 +1,137 @@
+//! Exchanges beacons with the voters, and acts on the nodes that [`crate::silence`] finds silent.
+
+use std::{collections::BTreeSet, sync::OnceLock, time::Duration};
+
+use openraft::async_runtime::watch::WatchReceiver;
+use parking_lot::Mutex;
+use tokio::time::MissedTickBehavior;
+
+use super::{Controller, QuorumNode, SubmitError, calls::LeaderRequest};
+use crate::{
+    image::MetadataImage,
+    raft::guard::NodeClient,
+    silence::{BEACONS_PER_TIMEOUT, Beacon, SilenceDetector},
+};
+
+/// Shorter timeouts count as this one.
+const MIN_TIMEOUT: Duration = Duration::from_millis(50);
+
+/// How this node takes part in detecting silent nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SilenceConfig {
+    /// `node.silence.timeout.ms`.
+    pub timeout: Duration,
+    /// Whether this node fences, and may be fenced, before the session timeout.
+    pub fences: bool,
+    /// Whether this node replaces the quorum leader, and may be replaced, before the election timeout.
+    pub elects: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Beacons {
+    config: OnceLock<SilenceConfig>,
+    pub(super) detector: Mutex<SilenceDetector>,
+    /// The epoch in the local broker's last heartbeat.
+    pub(super) broker_epoch: Mutex<Option<i64>>,
+}
+
+/// Any node handles this call. Without a beacon, it only checks that the node responds.
+pub(super) type BeaconCall = Option<Beacon>;
+
+impl LeaderRequest for BeaconCall {
+    const NAME: &'static str = "Beacon";
+    type Answer = ();
+
+    async fn answer(self, controller: &Controller) -> Result<(), SubmitError> {
+        let running = &controller.running;
+        let is_member = |id: i32| u64::try_from(id).is_ok_and(|id| running.members.get(id).is_some());
+        let Some(mut beacon) = self.filter(|beacon| is_member(beacon.node_id)) else { return Ok(()) };
+        beacon.missed.retain(|id| is_member(*id));
+        let may_confirm = !beacon.missed.is_empty();
+        running.beacons.detector.lock().record_beacon(beacon);
+        if may_confirm {
+            controller.wake_if_any_silent();
+        }
+        Ok(())
+    }
+}
+
+impl Controller {
+    /// Sends beacons and, on a voter, watches those of other nodes, until the controller stops. Run it, and the
+    /// transport, on a thread that neither clients nor disks can delay.
+    pub async fn detect_silence(self, config: SilenceConfig) {
+        let (running, beacons) = (&self.running, &self.running.beacons);
+        let config = beacons.config.get_or_init(|| config);
+        let (node_id, timeout) = (self.status().node_id, config.timeout.max(MIN_TIMEOUT));
+        *beacons.detector.lock() = SilenceDetector::new(node_id, timeout);
+        let mut ticks = tokio::time::interval(timeout / BEACONS_PER_TIMEOUT);
+        // A pause of this process must count as one tick.
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut stop = running.stop.subscribe();
+        loop {
+            tokio::select! {
+                biased;
+                _ = stop.wait_for(|stop| *stop) => return,
+                _ = ticks.tick() => {}
+            }
+            let metrics = running.server_metrics();
+            let voters: BTreeSet<_> = metrics.membership_config.voter_ids().collect();
+            beacons.detector.lock().tick(voters.iter().filter_map(|id| i32::try_from(*id).ok()).collect());
+            let beacon = Beacon {
+                node_id,
+                timeout,
+                broker_epoch: beacons.broker_epoch.lock().filter(|_| config.fences),
+                term: config.elects.then_some(metrics.vote.leader_id().term),
+                last_index: self.last_log_index(),
+                missed: beacons.detector.lock().missed().collect(),
+            };
+            for voter in voters.into_iter().filter(|voter| *voter != metrics.id) {
+                let Some(node) = running.members.get(voter) else { continue };
+                tokio::spawn(self.clone().send_beacon(voter, node, Some(beacon.clone()), timeout));
+            }
+            self.wake_if_any_silent();
+        }
+    }
+
+    /// Returns the nodes whose beacons this voter and a majority of all voters have recently stopped receiving.
+    pub fn silent_nodes(&self) -> Vec<i32> {
+        self.running.beacons.detector.lock().silent().map(|beacon| beacon.node_id).collect()
+    }
+
+    /// Returns whether the node responded in time. A release without beacons responds with an error, which counts.
+    pub(super) async fn send_beacon(
+        self,
+        target: u64,
+        node: QuorumNode,
+        beacon: BeaconCall,
+        timeout: Duration,
+    ) -> bool {
+        let client = NodeClient { transport: &*self.running.transport, target, node: &node, timeout };
+        client.call::<()>(BeaconCall::NAME, &beacon).await.is_ok()
+    }
+
+    fn wake_if_any_silent(&self) {
+        if !self.silent_nodes().is_empty() {
+            self.running.losses.send_modify(|count| *count = count.wrapping_add(1));
+        }
+    }
+
+    fn last_log_index(&self) -> Option<u64> {
+        self.running.raft.metrics().borrow_watched().last_log_index
+    }
+
+    /// Whether this voter should start an election because the leader of `term` is silent.
+    pub(super) fn should_replace_silent(&self, leader: i32, term: u64) -> bool {
+        let (beacons, last_index) = (&self.running.beacons, self.last_log_index());
+        beacons.config.get().is_some_and(|config| config.elects)
+            && beacons.detector.lock().should_replace(leader, term, last_index)
+    }
+
+    /// Returns the id and epoch of each broker to fence for its silence.
+    pub(super) fn silent_brokers_to_fence(&self, image: &MetadataImage) -> Vec<(i32, i64)> {
+        let beacons = &self.running.beacons;
+        let config = beacons.config.get().filter(|config| config.fences);
+        let silent = config.and_then(|_| beacons.detector.lock().silent_brokers());
+        silent.map_or_else(Vec::new, |silent| silent.to_fence(image))
+    }
+}
