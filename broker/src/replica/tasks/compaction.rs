@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use goatq_protocol::Uuid;
 use goatq_storage::error::{LogError, ReadError};
 use goatq_storage::log::{Cleanable, CompactOptions, Compacted};
 use parking_lot::Mutex;
@@ -12,11 +13,23 @@ use super::TaskParts;
 use crate::config::broker::CleanerConfig;
 use crate::partition::Partition;
 
-/// Names of logs that are being compacted.
-type Busy = Arc<Mutex<BTreeSet<String>>>;
+/// The work that the cleaner threads share.
+#[derive(Default)]
+struct Schedule {
+    /// Names of logs that are being compacted.
+    busy: BTreeSet<String>,
+    /// What remains of the last search through all logs, dirtiest last. A search per log would take quadratic time.
+    due: Vec<DueLog>,
+}
+
+struct DueLog {
+    dirty_ratio: f64,
+    topic_id: Uuid,
+    index: i32,
+}
 
 pub(super) async fn run(parts: TaskParts) {
-    let busy = Busy::default();
+    let schedule = Mutex::default();
     let delay = parts.config.current().log.initial_task_delay.min(parts.config.current().cleaner.backoff);
     tokio::select! {
         () = parts.cancel.cancelled() => return,
@@ -24,14 +37,14 @@ pub(super) async fn run(parts: TaskParts) {
     }
     // The worker count is fixed at startup; the other cleaner settings are reread for each log.
     let workers = parts.config.current().cleaner.threads;
-    futures_util::future::join_all((0..workers).map(|worker| work(&parts, &busy, worker as u64))).await;
+    futures_util::future::join_all((0..workers).map(|worker| work(&parts, &schedule, worker as u64))).await;
 }
 
-async fn work(parts: &TaskParts, busy: &Busy, worker: u64) {
+async fn work(parts: &TaskParts, schedule: &Mutex<Schedule>, worker: u64) {
     let mut round = worker;
     while !parts.stopping() {
         let cleaner = parts.config.current().cleaner.clone();
-        let next = if cleaner.enabled { choose(parts, busy) } else { None };
+        let next = if cleaner.enabled { choose(parts, schedule) } else { None };
         let Some(partition) = next else {
             tokio::select! {
                 () = parts.cancel.cancelled() => return,
@@ -43,7 +56,7 @@ async fn work(parts: &TaskParts, busy: &Busy, worker: u64) {
         let name = partition.log().name().to_owned();
         let (work, seed) = (parts.clone(), round);
         let result = parts.offload.run(move || compact(&work, &partition, &cleaner, seed)).await;
-        busy.lock().remove(&name);
+        schedule.lock().busy.remove(&name);
         match result {
             Ok(done) => report(&name, &done),
             Err(error) => {
@@ -69,16 +82,30 @@ fn report(log: &str, done: &Compacted) {
     );
 }
 
-/// Picks the dirtiest log that is not already being compacted, and marks it as busy.
-fn choose(parts: &TaskParts, busy: &Busy) -> Option<Arc<Partition>> {
+/// Picks the next log that is due and not already being compacted, and marks it as busy.
+fn choose(parts: &TaskParts, schedule: &Mutex<Schedule>) -> Option<Arc<Partition>> {
     let now_ms = parts.clock.wall_ms();
-    let mut busy = busy.lock();
-    let due = |partition: Arc<Partition>| {
+    let Schedule { busy, due } = &mut *schedule.lock();
+    let dirty_ratio = |partition: &Partition| {
         let Cleanable { dirty_ratio, due } = partition.log().cleanable(now_ms, partition.high_watermark())?;
-        (due && !busy.contains(partition.log().name())).then_some((dirty_ratio, partition))
+        (due && !busy.contains(partition.log().name())).then_some(dirty_ratio)
     };
-    let dirtiest = parts.partitions.all().into_iter().filter_map(due).max_by(|(a, _), (b, _)| a.total_cmp(b));
-    let (_, partition) = dirtiest?;
+    let next = |due: &mut Vec<DueLog>| {
+        let logs = std::iter::from_fn(|| due.pop());
+        let mut partitions = logs.filter_map(|log| parts.partitions.get_by_id(log.topic_id, log.index));
+        partitions.find(|partition| dirty_ratio(partition).is_some())
+    };
+    let partition = next(due).or_else(|| {
+        due.extend(parts.partitions.all().iter().filter_map(|partition| {
+            Some(DueLog {
+                dirty_ratio: dirty_ratio(partition)?,
+                topic_id: partition.topic_id(),
+                index: partition.index(),
+            })
+        }));
+        due.sort_by(|a, b| a.dirty_ratio.total_cmp(&b.dirty_ratio));
+        next(due)
+    })?;
     busy.insert(partition.log().name().to_owned());
     Some(partition)
 }
