@@ -3,7 +3,7 @@
 # Env: SYSTEM       goatq (the default) or kafka          GOATQ, PERF  the programs (target/release/...)
 #      KAFKA        script that starts one node of Kafka (integration/kafka/kafka.sh)
 #      DATA         folder (a new one in /tmp; removed at the end)
-#      PORT         the first of six (35100)
+#      PORT         the nodes use the next nine (35100)
 # shellcheck shell=bash
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 GOATQ=${GOATQ:-$here/target/release/goatq} PERF=${PERF:-$here/target/release/goatq-perf}
@@ -13,6 +13,11 @@ cluster=goats-goats-goats-goaw
 voters=1@127.0.0.1:$((PORT + 4)),2@127.0.0.1:$((PORT + 5)),3@127.0.0.1:$((PORT + 6))
 bootstrap=127.0.0.1:$((PORT + 1))
 declare -A node
+# A scenario may set these: goatQ's extra key=value settings, and the prefix of each node's cgroup directory.
+settings=() cgroup='' poll_seconds=0.1
+# shellcheck disable=SC2034 # Used by the scenarios.
+prompt_retention=(log.retention.bytes=33554432 log.segment.bytes=33554432 log.retention.check.interval.ms=1000
+  log.segment.delete.delay.ms=1000 log.initial.task.delay.ms=1000)
 
 start() { # id
   if [ "$SYSTEM" = kafka ]; then
@@ -21,9 +26,12 @@ start() { # id
       "${KAFKA:?a script that starts a node}" 2>>"$DATA/$1.log" | tail -n 1)
     return
   fi
-  "$GOATQ" serve --set node.id="$1" --set cluster.id=$cluster --set log.dirs="$DATA/$1" --set http.listener= \
-    --set controller.quorum.voters="$voters" --set listeners=PLAINTEXT://127.0.0.1:$((PORT + $1)),CONTROLLER://127.0.0.1:$((PORT + 3 + $1)) \
-    >>"$DATA/$1.log" 2>&1 &
+  (
+    [ -z "$cgroup" ] || echo $BASHPID >"$cgroup-$1/cgroup.procs"
+    exec "$GOATQ" serve --set node.id="$1" --set cluster.id=$cluster --set log.dirs="$DATA/$1" \
+      --set http.listener=127.0.0.1:$((PORT + 6 + $1)) --set controller.quorum.voters="$voters" \
+      --set listeners=PLAINTEXT://127.0.0.1:$((PORT + $1)),CONTROLLER://127.0.0.1:$((PORT + 3 + $1)) "${settings[@]/#/--set=}"
+  ) >>"$DATA/$1.log" 2>&1 &
   node[$1]=$!
   disown # The shell has nothing to say of its end.
 }
@@ -35,6 +43,7 @@ end() { # signal id...
   done
 }
 finish() {
+  jobs -pr | xargs -r kill 2>/dev/null || true
   end KILL "${!node[@]}"
   rm -rf "$DATA"
 }
@@ -43,12 +52,28 @@ status() { "$GOATQ" cluster status -b "${1:-$bootstrap}" 2>/dev/null; }
 rss() { for id in "${!node[@]}"; do sed -n 's/^VmRSS:[^0-9]*\([0-9]*\) kB/\1/p' "/proc/${node[$id]}/status"; done | paste -sd+ | bc; }
 now() { date +%s.%N; }
 since() { printf %.2f "$(bc <<<"$(now) - $1")"; }
+die() {
+  echo "FAILED: $1" >&2
+  exit 1
+}
+metric() { # name; prints the sum over the nodes
+  curl -fsS --noproxy '*' "http://127.0.0.1:[$((PORT + 7))-$((PORT + 9))]/metrics" |
+    awk -v name="$1" '$1 == name { sum += $2; found = 1 } END { print sum; exit !found }'
+}
+wait_for() { # command...
+  local deadline=$((SECONDS + 900))
+  until "$@"; do
+    ((SECONDS < deadline)) || die "timed out waiting for: $*"
+    sleep "$poll_seconds"
+  done
+}
+says() { grep -qE "$2" <<<"$(status "$1")"; }
 # Waits until a pattern stands in the status that a node gives.
 until_says() { # bootstrap pattern
-  until status "$1" | grep -qE "$2"; do sleep 0.1; done
+  wait_for says "$@"
 }
 start_all() {
   mkdir -p "$DATA"
   for id in 1 2 3; do start $id; done
-  until_says "$bootstrap" '3 nodes'
+  "$GOATQ" cluster wait --brokers 3 -b "$bootstrap" --wait 2m >/dev/null
 }
