@@ -20,6 +20,7 @@ mod mirror;
 mod parse;
 mod progress;
 mod prompt;
+mod queue;
 mod quota;
 mod serve;
 mod table;
@@ -69,6 +70,9 @@ enum Command {
     /// Inspect and manage consumer, share and Streams groups.
     #[command(alias = "groups")]
     Group(connect::Remote<group::GroupCommand>),
+    /// Manage work queues, and redrive their dead letters.
+    #[command(alias = "queues")]
+    Queue(Box<connect::Remote<queue::QueueCommand>>),
     /// Manage SCRAM users.
     #[command(alias = "users")]
     User(connect::Remote<user::UserCommand>),
@@ -156,6 +160,7 @@ pub fn main() -> ExitCode {
         Some(Command::DevNode(settings)) => dev::run_node(&settings),
         Some(Command::Topic(remote)) => remote.run(topic::run),
         Some(Command::Group(remote)) => remote.run(group::run),
+        Some(Command::Queue(remote)) => remote.run(queue::run),
         Some(Command::User(remote)) => remote.run(user::run),
         Some(Command::Acl(remote)) => remote.run(acl::run),
         Some(Command::Mirror(remote)) => remote.run(mirror::run),

@@ -21,6 +21,14 @@ export function bytes(n: number | null): string {
   return `${short.format(n / 1000 ** exponent)} ${["B", "kB", "MB", "GB", "TB", "PB"][exponent]}`;
 }
 
+/** Formats a duration in the largest unit of which it has two. */
+export function age(ms: number | null): string {
+  if (ms === null) return UNKNOWN;
+  const units = Object.entries({ d: 86_400_000, h: 3_600_000, min: 60_000 });
+  const [unit, length] = units.find(([, length]) => ms >= 2 * length) ?? ["s", 1000];
+  return `${count(Math.floor(ms / length))} ${unit}`;
+}
+
 /** Formats a timestamp in local time. Producers may set any 64-bit number. */
 export function dateTime(ms: number): string {
   if (ms < 0) return UNKNOWN;

@@ -16,6 +16,7 @@ import { Groups } from "./pages/groups";
 import { Login } from "./pages/login";
 import { Mirrors } from "./pages/mirrors";
 import { Overview } from "./pages/overview";
+import { QueuePage, Queues } from "./pages/queues";
 import { Reassignments } from "./pages/reassignments";
 import { TopicPage } from "./pages/topic";
 import { Topics } from "./pages/topics";
@@ -30,6 +31,8 @@ const PAGES = new Map<string, FunctionComponent<{ name: string; tab?: string }>>
   ["topic", TopicPage],
   ["groups", Groups],
   ["group", GroupPage],
+  ["queues", Queues],
+  ["queue", QueuePage],
   ["mirrors", Mirrors],
   ["reassignments", Reassignments],
   ["users", Users],

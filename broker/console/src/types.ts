@@ -207,6 +207,41 @@ export interface Acl {
   permission: string;
 }
 
+export interface QueueFigures {
+  depth: number;
+  in_flight: number;
+  delayed: number;
+  dead_lettered: number;
+  oldest_age_ms: number | null;
+  dead_letter_topic: string | null;
+}
+
+export interface QueueSummary extends QueueFigures {
+  name: string;
+  topics: string[];
+  consumers: number;
+  problems: string[];
+}
+
+export interface QueuePartition extends QueueFigures {
+  group: string;
+  topic: string;
+  partition: number;
+  dead_letter_error: string | null;
+}
+
+export interface QueueConfig {
+  /** Null for a config of the group. */
+  topic: string | null;
+  name: string;
+  value: string | null;
+}
+
+export interface Queue extends QueueSummary {
+  partitions: QueuePartition[];
+  configs: QueueConfig[];
+}
+
 export interface MirrorPartition {
   topic: string;
   partition: number;

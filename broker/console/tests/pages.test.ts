@@ -232,6 +232,24 @@ test("a reassignment is started, listed and reverted", async () => {
   await tab.see("No reassignments in progress");
 });
 
+test("a queue shows its figures and settings, and links to its dead letters", async () => {
+  await command(node, "queue", "create", "emails", "--backoff", "5s");
+  const produce = (header: string, count: number) =>
+    command(node, "topic", "produce", "emails", "-H", header, ...Array<string>(count).fill(`--value=${header}`));
+  await produce("goatq-priority=1", 4);
+  await produce("goatq-delay-ms=86400000", 3);
+  await produce("goatq-ttl-ms=0", 1);
+  await tab.follow("Queues");
+  await tab.row(/emailsemails07031\d+ s/).waitFor();
+  await tab.screenshot("queues");
+  await tab.follow("emails");
+  await tab.row("queue.retry.backoff.ms5000").waitFor();
+  await tab.row(/^emails07031\d+ s/).waitFor();
+  await tab.screenshot("queue");
+  await tab.follow("dlq.emails");
+  await tab.see("goatq-ttl-ms=0");
+});
+
 test("a mirror shows its partitions", async () => {
   const source = await startNode();
   await source.call("POST", "topics", { name: "shipments", partitions: 2 });
@@ -289,6 +307,7 @@ test("a user without permission sees nothing and changes nothing", async () => {
     "broker?name=2",
     "topic?name=orders",
     "group?name=fulfilment",
+    "queue?name=emails",
     "mirrors",
     "reassignments",
     "users",
@@ -343,6 +362,7 @@ test("a new node needs no login, shows empty states, keeps the theme and reports
   const states = {
     topics: "No topics",
     groups: "No groups",
+    queues: "No queues",
     mirrors: "No mirrors",
     acls: "Authorization is off",
     users: "No users",

@@ -94,7 +94,7 @@ pub(super) fn entries(result: &DescribeConfigsResult) -> Result<Vec<ConfigEntry>
 }
 
 /// Returns the parsed value of a key.
-pub(super) fn value_of<T: std::str::FromStr>(entries: &[ConfigEntry], key: &str) -> Option<T> {
+pub(crate) fn value_of<T: std::str::FromStr>(entries: &[ConfigEntry], key: &str) -> Option<T> {
     entries.iter().find(|entry| entry.name == key)?.value.as_ref()?.parse().ok()
 }
 

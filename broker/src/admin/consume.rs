@@ -82,7 +82,7 @@ impl ConsumedRecord {
     }
 
     /// Returns the memory that the record occupies.
-    fn size(&self) -> usize {
+    pub(super) fn size(&self) -> usize {
         let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
         let headers = self.headers.iter().map(|header| size_of_val(header) + header.0.len() + length(&header.1));
         size_of::<Self>() + length(&self.key) + length(&self.value) + headers.sum::<usize>()

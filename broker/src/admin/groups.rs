@@ -181,6 +181,10 @@ impl Admin {
             Some(names) => self.retrying(|| self.find_groups(names)).await?,
             None => self.list_groups().await?,
         };
+        self.describe_groups(listings).await
+    }
+
+    pub(super) async fn describe_groups(&self, listings: Vec<GroupListing>) -> Result<Vec<Group>> {
         let mut batches: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for listing in listings {
             batches.entry((listing.coordinator, listing.group_type)).or_default().push(listing);

@@ -187,6 +187,15 @@ impl Admin {
         single(self.topics(Some(&[name.to_owned()])).await?)
     }
 
+    /// Waits until the responding broker knows a topic that was just created, perhaps through another broker.
+    pub(crate) async fn wait_for_topic(&self, name: &str) -> Result<()> {
+        let transient = |error: AdminError| match error.kind {
+            ErrorKind::NotFound => AdminError { kind: ErrorKind::Failed, ..error },
+            _ => error,
+        };
+        self.retrying(|| async { self.topic(name).await.map(drop).map_err(transient) }).await
+    }
+
     pub(crate) async fn list_topics(&self) -> Result<Vec<TopicSummary>> {
         let (topics, dirs) = tokio::join!(self.topics(None), self.log_dirs(true));
         let dirs = dirs.unwrap_or_default();

@@ -8,6 +8,7 @@ use jiff::{Span, SpanRelativeTo, Timestamp};
 
 use crate::admin::offsets::Position;
 use crate::admin::reset::TopicSelection;
+use crate::config::queue::filter::Filter;
 use crate::runtime::clock::{Clock, SystemClock};
 
 const DEFAULT_PORT: u16 = 9092;
@@ -33,6 +34,11 @@ pub(super) fn config(text: &str) -> Result<(String, String), String> {
     let (key, value) = key_value(text)?;
     let list = value.strip_prefix('[').and_then(|value| value.strip_suffix(']')).filter(|_| !key.contains("password"));
     Ok((key, list.unwrap_or(&value).to_owned()))
+}
+
+/// Checks the syntax of `queue.filter`.
+pub(super) fn header_filter(text: &str) -> Result<String, String> {
+    text.parse::<Filter>().map(|_| text.to_owned())
 }
 
 /// Parses `[NAME://]HOST[:PORT]`, with an IPv6 address in brackets.

@@ -21,7 +21,7 @@ use filter::Filter;
 pub(crate) const MAX_DELAY_MS: i64 = 366 * 86_400_000;
 /// The topic config that allows share groups to write dead letters to a topic.
 pub(crate) const DEAD_LETTERS_ENABLE: &str = "errors.deadletterqueue.group.enable";
-const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+pub(crate) const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 
 type Overrides = BTreeMap<String, String>;
 

@@ -3,6 +3,7 @@
 mod cluster;
 mod dev;
 mod groups;
+mod queues;
 mod security;
 mod terminal;
 mod topics;

@@ -6,8 +6,8 @@ export const TopicLink = ({ name }: { name: string }) => (
   </a>
 );
 
-export const GroupLink = ({ name }: { name: string }) => (
-  <a href={url("#/group", { name })} title={name}>
+export const GroupLink = ({ name, page = "group" }: { name: string; page?: "group" | "queue" }) => (
+  <a href={url(`#/${page}`, { name })} title={name}>
     {name.trim() ? name : `"${name}"`}
   </a>
 );

@@ -3,14 +3,12 @@ import { call, url, useQuery } from "../api";
 import { Chart } from "../components/chart";
 import { Action, Field, type Fields, Form } from "../components/forms";
 import { Alert, Card, Empty, Loaded, Page, Stats } from "../components/layout";
-import { TopicLink } from "../components/links";
+import { PARTITION_COLUMNS, partitionId } from "../components/partitions";
 import { PositionFields, positionOf } from "../components/position";
 import { number, Table, text } from "../components/table";
 import { compact, count, ids, plural } from "../format";
 import { lagHistory, recordLag } from "../lag";
 import type { Group, GroupOffset, Member, OffsetChange, ResetPlan } from "../types";
-
-const partitionId = (row: { topic: string; partition: number }) => `${row.topic} ${row.partition}`;
 
 function ResetForm({ group: { name, offsets, members } }: { group: Group }) {
   const [plan, setPlan] = useState<ResetPlan>();
@@ -117,12 +115,7 @@ export function GroupPage({ name }: { name: string }) {
                 id={partitionId}
                 empty={<Empty title="No committed offsets" />}
                 columns={[
-                  text(
-                    "Topic",
-                    (row) => row.topic,
-                    (row) => <TopicLink name={row.topic} />,
-                  ),
-                  text("Partition", (row) => row.partition),
+                  ...PARTITION_COLUMNS,
                   text("Member", (row) => row.member),
                   number("Committed", (row) => row.committed),
                   number("End offset", (row) => row.end_offset),

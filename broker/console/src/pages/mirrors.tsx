@@ -1,6 +1,6 @@
 import { useQuery } from "../api";
 import { Badge, Card, Empty, Loaded, Page, type Tone } from "../components/layout";
-import { TopicLink } from "../components/links";
+import { PARTITION_COLUMNS, partitionId } from "../components/partitions";
 import { number, Table, text } from "../components/table";
 import { count } from "../format";
 import type { Mirror, MirrorPartition } from "../types";
@@ -25,16 +25,11 @@ function MirrorCard({ mirror }: { mirror: Mirror }) {
       ))}
       <Table<MirrorPartition>
         rows={mirror.partitions}
-        id={(row) => `${row.topic} ${row.partition}`}
+        id={partitionId}
         search="Search partitions"
         empty={<Empty title="No mirrored topics" />}
         columns={[
-          text(
-            "Topic",
-            (row) => row.topic,
-            (row) => <TopicLink name={row.topic} />,
-          ),
-          text("Partition", (row) => row.partition),
+          ...PARTITION_COLUMNS,
           text("State", (row) => row.state, badge),
           { title: "Problem", class: "wrap", value: (row) => row.message },
           number("Source end offset", (row) => row.source_end_offset),

@@ -69,6 +69,8 @@ pub(super) async fn dispatch(method: &str, route: &str, call: &Call) -> Result<R
         ("GET", "group") => json(admin.group(name()?).await),
         ("DELETE", "group") => json(admin.delete_group(name()?).await),
         ("POST", "group/reset") => reset_offsets(call).await,
+        ("GET", "queues") => json(admin.list_queues().await),
+        ("GET", "queue") => json(admin.describe_queue(name()?).await),
         ("GET", "mirrors") => json(admin.mirrors().await),
         ("GET", "reassignments") => json(admin.reassignments().await),
         ("POST" | "DELETE", "reassignments") => {

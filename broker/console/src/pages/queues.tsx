@@ -1,0 +1,110 @@
+import { url, useQuery } from "../api";
+import { Card, Empty, Loaded, Page, Stats } from "../components/layout";
+import { GroupLink, TopicLink } from "../components/links";
+import { PARTITION_COLUMNS, partitionId } from "../components/partitions";
+import { type Column, number, Table, text } from "../components/table";
+import { age, plural, sentence } from "../format";
+import type { Queue, QueueConfig, QueueFigures, QueuePartition, QueueSummary } from "../types";
+
+const FIGURES: Column<QueueFigures>[] = [
+  number("Depth", (row) => row.depth),
+  number("In flight", (row) => row.in_flight),
+  number("Delayed", (row) => row.delayed),
+  number("Dead-lettered", (row) => row.dead_lettered),
+  number("Oldest age", (row) => row.oldest_age_ms, age),
+];
+
+const warnings = ({ name, problems }: QueueSummary) =>
+  problems.map((problem) => <p class="notice warn">{sentence(`Queue ${name}: ${problem}`)}</p>);
+
+export function Queues() {
+  const query = useQuery<QueueSummary[]>("queues", 3000);
+  return (
+    <Page title="Queues" note="Share groups and their unfinished records">
+      {query.data?.flatMap(warnings).slice(0, 5)}
+      <Card>
+        <Loaded query={query}>
+          {(queues) => (
+            <Table<QueueSummary>
+              rows={queues}
+              id={(queue) => queue.name}
+              search="Search queues"
+              empty={
+                <Empty title="No queues">
+                  Create one with <code>goatq queue create</code>.
+                </Empty>
+              }
+              columns={[
+                {
+                  title: "Name",
+                  value: ({ name }) => name,
+                  cell: ({ name }) => <GroupLink name={name} page="queue" />,
+                },
+                text("Topics", ({ topics }) => topics.join(", ") || null),
+                number("Consumers", ({ consumers }) => consumers),
+                ...FIGURES,
+              ]}
+            />
+          )}
+        </Loaded>
+      </Card>
+    </Page>
+  );
+}
+
+const links = ({ name, consumers, dead_letter_topic: topic }: Queue) => (
+  <>
+    <a href={url("#/group", { name })}>{plural(consumers, "consumer")}</a>
+    {topic ? (
+      <>
+        {" "}
+        · dead letters go to <TopicLink name={topic} />
+      </>
+    ) : (
+      " · no dead-letter topic"
+    )}
+  </>
+);
+
+export function QueuePage({ name }: { name: string }) {
+  const query = useQuery<Queue>(url("queue", { name }), 2000);
+  return (
+    <Page title={name} parent="Queues" note={query.data && links(query.data)}>
+      <Loaded query={query}>
+        {(queue) => (
+          <>
+            {warnings(queue)}
+            <Stats values={Object.fromEntries(FIGURES.map(({ title, cell }) => [title, cell?.(queue)]))} />
+            <Card title="Partitions">
+              <Table<QueuePartition>
+                rows={queue.partitions}
+                id={partitionId}
+                empty={<Empty title="No partitions" />}
+                columns={[...PARTITION_COLUMNS, ...FIGURES]}
+              />
+            </Card>
+            <Card
+              title="Settings"
+              aside={
+                <>
+                  Change them with <code>goatq queue alter</code>
+                </>
+              }
+            >
+              <Table<QueueConfig>
+                rows={queue.configs}
+                id={(config) => `${config.topic ?? ""} ${config.name}`}
+                empty={<Empty title="No config is set" />}
+                columns={[
+                  text("Name", (config) => config.name),
+                  { title: "Value", class: "wrap", value: (config) => config.value },
+                  text("Set on", ({ topic }) => (topic ? `Topic ${topic}` : "Group")),
+                ]}
+              />
+            </Card>
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
+}
