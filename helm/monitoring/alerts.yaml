@@ -121,6 +121,22 @@ groups:
           summary: "The lag of {{ $value }} committed offsets is unknown."
           runbook_url: docs/runbook.md#goatqconsumerlagunknown
 
+      - alert: GoatQQueueBacklogOld
+        expr: max by (namespace, job, group, topic) (goatq_queue_oldest_age_seconds{job=~".*goatq.*"}) > 3600
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Queue {{ $labels.group }} has a record in {{ $labels.topic }} that has been due for over an hour."
+          runbook_url: docs/runbook.md#goatqqueuebacklogold
+
+      - alert: GoatQDeadLettersFailing
+        expr: max by (namespace, job, group) (goatq_queue_dead_letters_failing{job=~".*goatq.*"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Queue {{ $labels.group }} cannot write its dead letters."
+          runbook_url: docs/runbook.md#goatqdeadlettersfailing
+
       - alert: GoatQFileDescriptorsLow
         expr: process_open_fds{job=~".*goatq.*"} / process_max_fds{job=~".*goatq.*"} > 0.8
         for: 5m

@@ -32,7 +32,7 @@ def get(address, path, **parameters):
 
 
 class Cluster:
-    """Three nodes, a producer, a group that has stopped reading, and Prometheus."""
+    """Three nodes, a producer, a group that has stopped reading, a queue, and Prometheus."""
 
     def __init__(self, work, cleanup):
         self.work, self.cleanup = work, cleanup
@@ -50,9 +50,14 @@ class Cluster:
         consumer = Consumer(client | {"group.id": "billing"})
         consumer.commit(offsets=[TopicPartition("orders", index, 0) for index in range(3)], asynchronous=False)
         consumer.close()
+        self.goatq("queue create jobs -r 3 --wait 2m")
+        self.goatq("topic produce jobs --value expired -H goatq-ttl-ms=0")
         self.batch, self.stopped = 1, threading.Event()
         cleanup.callback(self.stopped.set)
         threading.Thread(target=self.produce, args=[Producer(client)]).start()
+
+    def goatq(self, line):
+        run(os.path.abspath(os.environ["GOATQ"]), *line.split(), "-b", ",".join(self.kafka), "--yes")
 
     def reserve(self):
         """Holds a port, which only a server with SO_REUSEADDR can then take."""
@@ -77,6 +82,7 @@ class Cluster:
             "log.dirs": f"node-{node}",
             "min.insync.replicas": 2,
             "offsets.topic.num.partitions": 1,
+            "share.coordinator.state.topic.num.partitions": 1,
         }
         return self.start(
             node,
@@ -155,8 +161,9 @@ def test_sums_over_nodes_count_everything_once(cluster):
         "kafka_brokers": 3,
         "kafka_broker_info": 3,
         "kafka_controller_kafkacontroller_activebrokercount": 3,
-        "kafka_controller_kafkacontroller_globaltopiccount": 3,
-        "kafka_controller_kafkacontroller_globalpartitioncount": 5,
+        "kafka_controller_kafkacontroller_globaltopiccount": 6,
+        "kafka_controller_kafkacontroller_globalpartitioncount": 8,
+        'goatq_queue_records_total{outcome="dead_lettered"}': 1,
         # A topic with one replica accepts writes although min.insync.replicas is 2.
         "kafka_server_replicamanager_underminisrpartitioncount": 0,
     }.items():
@@ -203,13 +210,20 @@ def test_alerts_use_existing_metrics(cluster):
             cluster.expect(name)
 
 
-def test_alerts_fire_for_growing_lag_and_a_dead_broker(cluster):
+def test_alerts_fire_for_growing_lag_a_stuck_queue_and_a_dead_broker(cluster):
     cluster.expect("sum(up) == 3")
     # The disk of the machine that runs the test may really be low.
     cluster.expect('absent(ALERTS{alertname!="GoatQDiskLow"})')
+    cluster.goatq("topic delete dlq.jobs")
+    cluster.goatq("topic produce jobs --value expired -H goatq-ttl-ms=0")
+    producer = Producer({"bootstrap.servers": ",".join(cluster.kafka), "log_level": 2})
+    producer.produce("jobs", "old", timestamp=int(time.time() - 7200) * 1000)
+    producer.flush()
     cluster.batch = 500
     cluster.expect_alert("ConsumerLagGrowing", 'consumergroup="billing", topic="orders"')
     cluster.batch = 1
+    cluster.expect_alert("QueueBacklogOld", 'group="jobs"')
+    cluster.expect_alert("DeadLettersFailing", 'group="jobs"')
     cluster.nodes[2].kill()
     cluster.expect_alert("BrokerDown", 'broker="2"')
     cluster.expect_alert("NodeDown", f'instance="{cluster.http[2]}"')
