@@ -23,6 +23,8 @@ use crate::config::table::group_key;
 const QUEUE_ENABLE: &str = "queue.enable";
 const COPY_RECORD: &str = "errors.deadletterqueue.copy.record.enable";
 const DEFAULT_PREFIX: &str = "dlq.";
+/// Fits a record from the largest decompressed batch of a queue, with a dead letter's headers.
+const MAX_DEAD_LETTER_BYTES: usize = 17 << 20;
 
 /// New values by key. `None` returns a key to its default.
 type Changes = BTreeMap<String, Option<String>>;
@@ -168,7 +170,9 @@ impl Create {
         }
         let dead_letters = dead_letter_topic(&changes).map(|name| format!(", with dead letters in {name}"));
         let topic_changes = configure_group(admin, queue, changes, self.replication_factor).await?;
-        let created = create_or_alter(admin, topic, self.partitions, self.replication_factor, &topic_changes).await?;
+        let Self { partitions, replication_factor, .. } = *self;
+        let new = NewTopic { name: topic.clone(), partitions, replication_factor, configs: BTreeMap::new() };
+        let created = create_or_alter(admin, new, &topic_changes).await?;
         let selection = TopicSelection { topic: topic.clone(), partitions: Vec::new() };
         let plan = admin.plan_reset(queue, &[selection], self.from).await?;
         // A consumer may have created the group meanwhile.
@@ -243,23 +247,19 @@ async fn configure_group(
         admin.alter_configs(&Resource::Group(queue.to_owned()), &own).await?;
     }
     if let Some(name) = dead_letter_topic(&own) {
-        create_or_alter(admin, name, Some(1), replicas, &[set(DEAD_LETTERS_ENABLE, "true")].into()).await?;
+        let configs = BTreeMap::from([("max.message.bytes".to_owned(), MAX_DEAD_LETTER_BYTES.to_string())]);
+        let topic = NewTopic { name: name.to_owned(), partitions: Some(1), replication_factor: replicas, configs };
+        create_or_alter(admin, topic, &[set(DEAD_LETTERS_ENABLE, "true")].into()).await?;
     }
     Ok(others)
 }
 
-/// Returns whether the topic is new.
-async fn create_or_alter(
-    admin: &Admin,
-    name: &str,
-    partitions: Option<i32>,
-    replication_factor: Option<i16>,
-    changes: &Changes,
-) -> anyhow::Result<bool> {
+/// Creates `topic` with the changes and returns true, or applies only the changes to an existing topic.
+async fn create_or_alter(admin: &Admin, mut topic: NewTopic, changes: &Changes) -> anyhow::Result<bool> {
+    let name = &topic.name;
     let result = match admin.topic(name).await {
         Err(error) if error.kind == ErrorKind::NotFound => {
-            let configs = changes.clone().into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
-            let topic = NewTopic { name: name.to_owned(), partitions, replication_factor, configs };
+            topic.configs.extend(changes.clone().into_iter().filter_map(|(key, value)| Some((key, value?))));
             admin.create_topic(&topic).await.map(|_| true)
         }
         found => admin.alter_configs(&Resource::Topic(found?.name), changes).await.map(|()| false),
